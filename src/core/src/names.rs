@@ -10,10 +10,10 @@ use crate::limits::{BUCKET_BYTES_MAX, KEY_BYTES_MAX, NODE_NAME_BYTES_MAX};
 use crate::owned_bytes::OwnedBytes;
 use bytes::Bytes;
 use md5::{Digest as _, Md5};
+use smol_str::SmolStr;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Deref;
-use std::sync::Arc;
 
 /// Milliseconds of a clock that never goes back; used for deadlines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -86,9 +86,9 @@ fn check_name(what: &'static str, name: &str, limit: usize) -> Result<(), NameEr
     }
 }
 
-/// A physical node of the cluster.
+/// A physical node of the cluster. A short name is stored inline, so shards that copy it share no reference count.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct NodeId(Arc<str>);
+pub struct NodeId(SmolStr);
 
 impl NodeId {
     pub fn new(name: &str) -> Result<Self, NameError> {
@@ -119,7 +119,7 @@ impl fmt::Debug for NodeId {
 /// and stored and sent under a name of its own (`carts~1`), so that nothing of the one before is ever taken for it.
 /// The stored name of a bucket with collections also has their separator, in hexadecimal (`feed~0~2f`).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct BucketName(Arc<str>);
+pub struct BucketName(SmolStr);
 
 /// Separates a name from its generation; not allowed in a client's bucket name.
 const GENERATION_MARK: char = '~';
@@ -191,9 +191,7 @@ impl BucketName {
 
     /// The name that clients know it by.
     pub fn plain(&self) -> &str {
-        self.0
-            .split_once(GENERATION_MARK)
-            .map_or(&*self.0, |(plain, _)| plain)
+        split_at_mark(&self.0).0
     }
 
     /// How many buckets of this name were removed before it.
@@ -204,13 +202,21 @@ impl BucketName {
 
     /// The digits of the generation, and those of the separator.
     fn suffixes(&self) -> (&str, Option<&str>) {
-        let mut parts = self.0.splitn(3, GENERATION_MARK).skip(1);
-        (parts.next().unwrap_or(""), parts.next())
+        split_at_mark(split_at_mark(&self.0).1.unwrap_or(""))
     }
 
     /// With its generation and its separator.
     pub fn as_str(&self) -> &str {
         &self.0
+    }
+}
+
+/// What precedes the first mark, and what follows it. Each request does this several times, and on names this short a plain loop is
+/// faster than `split_once`.
+fn split_at_mark(name: &str) -> (&str, Option<&str>) {
+    match name.bytes().position(|byte| byte == GENERATION_MARK as u8) {
+        Some(index) => (&name[..index], Some(&name[index + 1..])),
+        None => (name, None),
     }
 }
 

@@ -18,7 +18,14 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     // Nothing that knows time, the network, the disk or WebAssembly.
     (
         "core",
-        &["bytes", "hex", "md-5", "thiserror", "xxhash-rust"],
+        &[
+            "bytes",
+            "hex",
+            "md-5",
+            "smol_str",
+            "thiserror",
+            "xxhash-rust",
+        ],
     ),
     // A user's program must not compile the server.
     (

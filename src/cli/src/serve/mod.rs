@@ -207,7 +207,7 @@ async fn run_node(
     };
     let node = Arc::clone(&services.node);
     let (cutting, cut) = watch::channel(false);
-    let supervisor = &services.request_tasks;
+    let supervisor = &services.request_tasks[0];
     let serving = serve_clients(Arc::clone(&services), listeners.clients, closed(&node));
     let clients = supervisor.server("clients", until_cut(serving, cut.clone()));
     let serving = serve_peers(Arc::clone(&services), listeners.peers, closed(&node));

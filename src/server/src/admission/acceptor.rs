@@ -1,16 +1,15 @@
-//! Connections from their first packet to their first request: slot, handshake, certificate, first bytes of HTTP.
+//! Connections from their first packet to their first request: handshake, certificate, first bytes of HTTP.
 //!
-//! These steps run concurrently with the accept loop, so that a slow or silent connection delays no other, with or without TLS.
+//! Each connection takes these steps in a task of its own, so that a slow or silent one delays no other, with or without TLS.
 //! Knows nothing of requests.
 //!
 //! Invariant: a connection holds one of the listener's slots before any of its bytes are read; a connection that is passed on has
 //! begun to speak HTTP, and carries only a name that its certificate proves.
 
-use super::accept_queue::{AcceptQueue, NewConnection};
 use super::budget::ListenerBudget;
 use super::connection::{FIRST_WORDS_BYTES, OpenedConnection, PREFACE, ServedConnection};
+use super::distribution::AssignedConnection;
 use super::pauses::PauseWatch;
-use super::slots::{ConnectionSlot, ConnectionSlots};
 use rejoin_core::limits::transport::OPENING_TIMEOUT_MS;
 use rejoin_security::access::Access;
 use rejoin_security::authority::Realm;
@@ -25,9 +24,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_stream::Stream;
@@ -35,8 +34,6 @@ use tokio_util::either::Either;
 
 /// How a TLS connection begins: a handshake record.
 const TLS_HANDSHAKE: u8 = 0x16;
-/// The pause before a retry when the process has run out of file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Decides which connections a listener accepts, and where rejections are recorded.
 #[derive(Clone)]
@@ -46,6 +43,11 @@ pub enum Acceptor {
 }
 
 impl Acceptor {
+    /// Reports a connection for which there was no slot.
+    pub fn on_full(&self, remote: SocketAddr) {
+        self.refused(remote, &Refusal::Full);
+    }
+
     /// The current TLS configuration: a rotation applies from the next connection on.
     fn config(&self) -> Option<Arc<ServerConfig>> {
         match self {
@@ -143,58 +145,43 @@ impl From<io::Error> for Refusal {
     }
 }
 
-/// The opened connections of a listener, limited by its slots.
+/// The opened connections of one thread of a listener. `pauses` watches that thread.
 pub fn incoming(
-    listener: TcpListener,
-    slots: Arc<ConnectionSlots>,
+    assigned: mpsc::Receiver<AssignedConnection>,
     acceptor: Acceptor,
     unread: Arc<ListenerBudget>,
     pauses: Arc<PauseWatch>,
 ) -> impl Stream<Item = io::Result<ServedConnection>> {
     let opening = Opening {
-        queue: AcceptQueue::new(listener, &pauses),
+        assigned,
         pauses,
         acceptor,
         unread,
-        slots,
-        waiting: None,
         tasks: JoinSet::new(),
     };
     futures_util::stream::unfold(opening, async |mut opening| {
-        Some((Ok(opening.next().await), opening))
+        Some((Ok(opening.next().await?), opening))
     })
 }
 
-/// A listener and its connections that are not ready yet, which are dropped with it.
+/// The connections of a thread that are not ready yet, which are dropped with it.
 struct Opening {
-    queue: AcceptQueue,
+    assigned: mpsc::Receiver<AssignedConnection>,
     pauses: Arc<PauseWatch>,
     acceptor: Acceptor,
     unread: Arc<ListenerBudget>,
-    slots: Arc<ConnectionSlots>,
-    /// An accepted connection that has no slot yet.
-    waiting: Option<NewConnection>,
     tasks: JoinSet<Option<ServedConnection>>,
 }
 
 impl Opening {
-    async fn next(&mut self) -> ServedConnection {
+    /// `None` when the listener has closed.
+    async fn next(&mut self) -> Option<ServedConnection> {
         loop {
             tokio::select! {
-                arrived = arrive(&mut self.queue, &self.slots, &mut self.waiting) => match arrived {
-                    Ok((arrival, Some(slot))) => self.open(arrival, slot),
-                    Ok((arrival, None)) => {
-                        self.queue.on_placed(&arrival);
-                        self.acceptor.refused(arrival.remote, &Refusal::Full);
-                    }
-                    Err(error) => {
-                        tracing::warn!(%error, "cannot accept a connection");
-                        tokio::time::sleep(ACCEPT_PAUSE).await;
-                    }
-                },
+                assigned = self.assigned.recv() => self.open(assigned?),
                 Some(opened) = self.tasks.join_next() => {
                     if let Ok(Some(connection)) = opened {
-                        return connection;
+                        return Some(connection);
                     }
                 }
             }
@@ -203,15 +190,20 @@ impl Opening {
 
     #[expect(
         clippy::disallowed_methods,
-        reason = "the accept loop joins these tasks, and ends with them"
+        reason = "the stream of connections joins these tasks, and ends with them"
     )]
-    fn open(&mut self, arrival: NewConnection, slot: ConnectionSlot) {
-        let waited_ms = self.queue.on_placed(&arrival);
+    fn open(&mut self, assigned: AssignedConnection) {
         let delay = self.pauses.watch(match self.acceptor {
-            Acceptor::Clients(..) => waited_ms,
+            Acceptor::Clients(..) => assigned.waited_ms(),
             Acceptor::Peers(..) => 0, // A peer sends no request before its handshake is answered.
         });
-        let NewConnection { stream, remote, .. } = arrival;
+        let AssignedConnection {
+            stream,
+            remote,
+            slot,
+            share,
+            ..
+        } = assigned;
         let (acceptor, unread) = (self.acceptor.clone(), Arc::clone(&self.unread));
         self.tasks.spawn(async move {
             let limit = Duration::from_millis(OPENING_TIMEOUT_MS);
@@ -226,35 +218,17 @@ impl Opening {
             if acceptor.knows(&opened.info) {
                 slot.connection().note_known();
             }
-            Some(opened.holding(slot, unread.open(), delay))
+            Some(opened.holding(slot, share, unread.open(), delay))
         });
     }
 }
 
-/// The next connection and its slot; none if all slots are busy for too long. Cancel-safe: the accepted connection is kept in
-/// `waiting` meanwhile.
-async fn arrive(
-    queue: &mut AcceptQueue,
-    slots: &Arc<ConnectionSlots>,
-    waiting: &mut Option<NewConnection>,
-) -> io::Result<(NewConnection, Option<ConnectionSlot>)> {
-    if waiting.is_none() {
-        *waiting = Some(queue.accept().await?);
-    }
-    let came_at = waiting
-        .as_ref()
-        .map_or_else(Instant::now, |arrival| arrival.at);
-    let until = came_at + Duration::from_millis(OPENING_TIMEOUT_MS);
-    let slot = tokio::time::timeout_at(until, slots.take()).await.ok();
-    let arrival = waiting.take().expect("it waits for its slot");
-    Ok((arrival, slot))
-}
-
 async fn open(
-    stream: TcpStream,
+    stream: std::net::TcpStream,
     remote: SocketAddr,
     acceptor: &Acceptor,
 ) -> Result<OpenedConnection, Refusal> {
+    let stream = TcpStream::from_std(stream)?;
     stream.set_nodelay(true)?;
     let (mut stream, certificate, revocation_guard) = match acceptor.config() {
         None => (Either::Left(stream), None, None),
@@ -327,8 +301,23 @@ async fn read_first_words(
 mod tests {
     use super::*;
     use crate::admission::budget::ListenerBudgets;
-    use crate::admission::slots::SlotBounds;
+    use crate::admission::distribution::Distributor;
+    use crate::admission::slots::{ConnectionSlots, SlotBounds};
+    use tokio::net::TcpListener;
     use tonic::transport::server::Connected as _;
+
+    /// The connections of a listener with one thread.
+    fn listen(
+        listener: TcpListener,
+        slots: Arc<ConnectionSlots>,
+        acceptor: Acceptor,
+        unread: Arc<ListenerBudget>,
+        pauses: Arc<PauseWatch>,
+    ) -> impl Stream<Item = io::Result<ServedConnection>> {
+        let mut distributor = Distributor::new(listener, slots, &pauses);
+        let connections = incoming(distributor.add_thread(), acceptor, unread, pauses);
+        futures_util::StreamExt::take_until(connections, distributor.run(drop))
+    }
 
     async fn refusal(bytes: &'static [u8]) -> Option<Refusal> {
         let mut bytes = bytes;
@@ -371,7 +360,7 @@ mod tests {
         let access = Arc::new(Access::for_everybody());
         let acceptor = Acceptor::Clients(Arc::new(Transport::insecure()), access);
         let slots = ConnectionSlots::new(SlotBounds { known: 1, new: 20 });
-        let mut connections = Box::pin(incoming(
+        let mut connections = Box::pin(listen(
             listener,
             slots,
             acceptor,
@@ -445,7 +434,7 @@ mod tests {
         let url = format!("https://{}", listener.local_addr().expect("its address"));
         let acceptor = Acceptor::Clients(transport, Arc::new(Access::for_everybody()));
         let slots = ConnectionSlots::new(SlotBounds { known: 9, new: 9 });
-        let mut connections = Box::pin(incoming(
+        let mut connections = Box::pin(listen(
             listener,
             slots,
             acceptor,

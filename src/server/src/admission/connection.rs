@@ -8,6 +8,7 @@
 use super::budget::ConnectionBudget;
 use super::budget::stall_timeout::StallTimeout;
 use super::coalescing::Coalescing;
+use super::distribution::ThreadShare;
 use super::pauses::SocketDelay;
 use super::read_turn::ReadTurn;
 use super::slots::{ConnectionSlot, ConnectionUse};
@@ -47,6 +48,7 @@ impl OpenedConnection {
     pub fn holding(
         self,
         slot: ConnectionSlot,
+        share: ThreadShare,
         account: Arc<ConnectionBudget>,
         delay: Arc<SocketDelay>,
     ) -> ServedConnection {
@@ -59,6 +61,7 @@ impl OpenedConnection {
             revocation_guard: self.revocation_guard,
             places: Arc::new(Semaphore::new(REQUESTS_PER_CONNECTION_MAX)),
             slot,
+            _share: share,
             delay,
             turn: ReadTurn::default(),
         }
@@ -78,6 +81,7 @@ pub struct ServedConnection {
     /// One permit for each request in flight.
     places: Arc<Semaphore>,
     slot: ConnectionSlot,
+    _share: ThreadShare,
     delay: Arc<SocketDelay>,
     turn: ReadTurn,
 }

@@ -1,6 +1,6 @@
 //! What a connection and its requests pass before a service sees them.
 //!
-//! In order: `acceptor` (a slot, the handshake), `shutdown`, `request_limit`, `budget`, `authentication` (before a byte of the body
+//! In order: `distribution` (a slot, a thread), `acceptor` (the handshake), `shutdown`, `request_limit`, `budget`, `authentication` (before a byte of the body
 //! is read), `deadline`, and `authorization` (when the request is decoded and its bucket is known). Knows nothing of what a service
 //! does.
 //!
@@ -17,6 +17,7 @@ mod coalescing;
 pub(crate) mod connection;
 pub(crate) mod connection_limit;
 pub mod deadline;
+pub(crate) mod distribution;
 pub mod pauses;
 pub mod permission;
 mod read_turn;

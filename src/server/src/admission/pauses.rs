@@ -22,7 +22,7 @@ use tonic::{Status, Streaming};
 /// Bytes that were read become requests in other tasks. Those have run after so many further checks.
 const SETTLING_CHECKS: u64 = 2;
 
-/// Notices the pauses of the threads that serve one listener. Times are milliseconds since its creation.
+/// Notices the pauses of one thread of a listener. Times are milliseconds since its creation.
 #[derive(Debug)]
 pub struct PauseWatch {
     created: Instant,
@@ -83,7 +83,7 @@ pub struct DelayedMessages<T> {
 }
 
 impl PauseWatch {
-    /// The caller must poll [`Self::run`] on the threads that serve the listener.
+    /// The caller must poll [`Self::run`] on that thread.
     pub fn new() -> Arc<Self> {
         Arc::new(Self {
             created: Instant::now(),

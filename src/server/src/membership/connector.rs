@@ -10,6 +10,7 @@ use super::dialer::{DialTarget, keep_connected};
 use super::idle_links;
 use super::streams::PeerContext;
 use crate::config::Config;
+use crate::runtime::request_threads::RequestTasks;
 use rejoin_core::membership::overlay;
 use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::names::NodeId;
@@ -26,13 +27,14 @@ const AGAIN_INTERVAL: Duration = Duration::from_secs(1);
 pub async fn meet_everybody(
     config: Config,
     exchange: PeerContext,
-    supervisor: Supervisor,
+    threads: RequestTasks,
     mut stopping: watch::Receiver<bool>,
 ) {
     let mut meeting = Meeting {
         config,
         exchange,
-        supervisor,
+        threads,
+        started: 0,
         dialled: BTreeMap::new(),
     };
     meeting.dial_seeds(&stopping);
@@ -64,17 +66,26 @@ struct Meeting {
     exchange: PeerContext,
     /// For each node, the dialled address and the sender that stops its task.
     dialled: BTreeMap<NodeId, (String, watch::Sender<bool>)>,
-    supervisor: Supervisor,
+    threads: RequestTasks,
+    /// The dialling tasks so far.
+    started: usize,
 }
 
 impl Meeting {
+    /// Links take the threads in turn, from the last: listeners begin with the first.
+    fn next_thread(&mut self) -> &Supervisor {
+        let turn = self.started % self.threads.len();
+        self.started += 1;
+        &self.threads[self.threads.len() - 1 - turn]
+    }
+
     fn dial_seeds(&mut self, stopping: &watch::Receiver<bool>) {
-        for seed in &self.config.seeds {
+        for seed in self.config.seeds.clone() {
             let stopping = stopping.clone();
             let (address, exchange) = (seed.clone(), self.exchange.clone());
             let name = format!("dialling the seed {seed}");
             let dialling = keep_connected(DialTarget::Seed, address, exchange, stopping);
-            drop(self.supervisor.task(name, dialling));
+            drop(self.next_thread().task(name, dialling));
         }
     }
 
@@ -121,7 +132,7 @@ impl Meeting {
             let exchange = self.exchange.clone();
             let name = format!("dialling {node}");
             let dialling = keep_connected(target, address.clone(), exchange, ended);
-            drop(self.supervisor.task(name, dialling));
+            drop(self.next_thread().task(name, dialling));
             self.dialled.insert(node.clone(), (address.clone(), ending));
         }
     }

@@ -9,8 +9,9 @@ use super::streams::{PeerContext, PeerFilter, check_protocol, until_too_old};
 use crate::peers::certificates::{connect, peer_url};
 use crate::peers::client::{client, frames, messages};
 use crate::peers::handshake::{PeerProcess, check_named};
-use crate::peers::links::{NameTaken, OutgoingMessage, PeerLink};
-use crate::peers::queue::{FrameAge, Queued};
+use crate::peers::link::PeerLink;
+use crate::peers::name_claim::NameTaken;
+use crate::peers::queue::{FrameAge, OutgoingMessage, Queued};
 use anyhow::Context as _;
 use futures_util::{FutureExt as _, StreamExt as _};
 use rejoin_core::limits::links::{REDIAL_MS_MAX, REDIAL_MS_PER_NODE};
@@ -193,7 +194,9 @@ impl PeerContext {
             return Ok(Dialled::NotNeeded);
         }
         self.admit(&process)?;
-        let mut claim = link.claim(&process, |disk| self.membership.has_departed(&peer, disk))?;
+        let mut claim = link
+            .name
+            .claim(&process, |disk| self.membership.has_departed(&peer, disk))?;
         let (channel, shard_router) = (opened.channel.clone(), &self.shard_router);
         let Some(queue) = link.connect(&peer, channel, shard_router, met).await else {
             self.membership.seed(peer);

@@ -8,6 +8,7 @@
 use crate::peers::links::Peers;
 use crate::reason::{Outcome, Reason};
 use crate::status;
+use arc_swap::{ArcSwap, Guard};
 use rejoin_core::bucket::Properties;
 use rejoin_core::limits::PLUGINS_MAX;
 use rejoin_core::membership::gossip::Gossip;
@@ -90,6 +91,8 @@ pub struct MembershipHandle {
     peers: Arc<Peers>,
     orders: mpsc::Sender<Order>,
     current: watch::Receiver<Arc<Snapshot>>,
+    /// The same snapshot, for readers that take no lock. It is replaced first.
+    latest: Arc<ArcSwap<Snapshot>>,
     agreeing: watch::Receiver<Agreement>,
     suspected: watch::Receiver<Suspected>,
     overruled: watch::Receiver<u64>,
@@ -180,12 +183,20 @@ pub enum Hearing {
 /// The membership task's ends of the channels of a membership handle.
 pub(crate) struct TaskChannels {
     pub(crate) orders: mpsc::Receiver<Order>,
-    pub(crate) publish: watch::Sender<Arc<Snapshot>>,
+    published: watch::Sender<Arc<Snapshot>>,
+    latest: Arc<ArcSwap<Snapshot>>,
     pub(crate) agreeing: watch::Sender<Agreement>,
     pub(crate) suspected: watch::Sender<Suspected>,
     pub(crate) overruled: watch::Sender<u64>,
     /// Whether this node has left the cluster and has nothing left to do.
     pub(crate) left: watch::Sender<bool>,
+}
+
+impl TaskChannels {
+    pub(crate) fn publish(&self, snapshot: Arc<Snapshot>) {
+        self.latest.store(Arc::clone(&snapshot));
+        self.published.send_replace(snapshot);
+    }
 }
 
 /// A membership handle, and what the membership node's task needs to serve it.
@@ -194,7 +205,8 @@ pub(crate) fn connected(
     peers: Arc<Peers>,
 ) -> (MembershipHandle, TaskChannels) {
     let (send_orders, orders) = mpsc::channel(ORDERS_MAX);
-    let (publish, current) = watch::channel(first);
+    let latest = Arc::new(ArcSwap::new(Arc::clone(&first)));
+    let (published, current) = watch::channel(first);
     let (agreeing, agreed) = watch::channel(Agreement { now: 1, most: 1 });
     let (suspecting, suspected) = watch::channel(Suspected::new());
     let (overruling, overruled) = watch::channel(0);
@@ -203,6 +215,7 @@ pub(crate) fn connected(
         peers,
         orders: send_orders,
         current,
+        latest: Arc::clone(&latest),
         agreeing: agreed,
         suspected,
         overruled,
@@ -210,7 +223,8 @@ pub(crate) fn connected(
     };
     let channels = TaskChannels {
         orders,
-        publish,
+        published,
+        latest,
         agreeing,
         suspected: suspecting,
         overruled: overruling,
@@ -221,7 +235,12 @@ pub(crate) fn connected(
 
 impl MembershipHandle {
     pub fn snapshot(&self) -> Arc<Snapshot> {
-        self.current.borrow().clone()
+        self.latest.load_full()
+    }
+
+    /// The same for a moment, without a write that other threads would wait for. Not to be held over an await.
+    pub fn peek(&self) -> Guard<Arc<Snapshot>> {
+        self.latest.load()
     }
 
     /// Whether another node has had the same catalog since this one started, or there is no other node. Until then, this node may
@@ -236,7 +255,7 @@ impl MembershipHandle {
     }
 
     pub fn catalog(&self) -> Arc<Catalog> {
-        Arc::clone(&self.snapshot().catalog)
+        Arc::clone(&self.peek().catalog)
     }
 
     /// The nodes that are reported unreachable, as far as this node knows.
@@ -251,7 +270,7 @@ impl MembershipHandle {
 
     /// Whether a node may talk to the shards and use the services for nodes.
     pub fn knows(&self, node: &NodeId) -> bool {
-        self.current.borrow().is_heard(node)
+        self.peek().is_heard(node)
     }
 
     /// Which messages are accepted from a node with this disk.
@@ -264,7 +283,7 @@ impl MembershipHandle {
     }
 
     pub fn has_departed(&self, node: &NodeId, disk: DiskId) -> bool {
-        self.current.borrow().catalog.departed(node, disk).is_some()
+        self.peek().catalog.departed(node, disk).is_some()
     }
 
     /// A message came from a disk that has left the cluster.

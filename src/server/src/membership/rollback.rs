@@ -118,7 +118,8 @@ impl RollbackHandle {
 
     /// Whether the node must neither talk to other nodes nor serve clients.
     pub fn is_held(&self) -> bool {
-        *self.held.borrow()
+        // Every request asks. A node that was never held answers without the lock.
+        self.held.has_changed().unwrap_or(true) && *self.held.borrow()
     }
 
     /// Resolves when the node is held.

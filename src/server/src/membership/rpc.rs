@@ -1,7 +1,8 @@
 //! The part of `rejoin.v1.Cluster` that shows and changes the members.
 
 use super::handle::{MembershipHandle, Suspected};
-use crate::peers::links::{PeerLink, Peers};
+use crate::peers::link::PeerLink;
+use crate::peers::links::Peers;
 use crate::reason::Reason;
 use crate::runtime::clock::Clock;
 use crate::status;
@@ -97,7 +98,7 @@ fn info(
     let link = link.as_deref();
     let process = match is_me {
         true => Some(node.peers.process()),
-        false => link.and_then(PeerLink::process),
+        false => link.and_then(|link| link.name.process()),
     };
     proto::NodeInfo {
         node: id.to_string(),

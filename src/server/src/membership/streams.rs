@@ -11,8 +11,10 @@ use crate::admission::pauses::{Arrival, DelayedMessages};
 use crate::admission::slots::ConnectionUse;
 use crate::peers::client::{frames, messages};
 use crate::peers::handshake::{PeerIdentity, PeerProcess, check_named};
-use crate::peers::links::{NameClaim, OutgoingMessage, PeerLink, Peers};
-use crate::peers::queue::{FrameAge, Queued};
+use crate::peers::link::PeerLink;
+use crate::peers::links::Peers;
+use crate::peers::name_claim::NameClaim;
+use crate::peers::queue::{FrameAge, OutgoingMessage, Queued};
 use crate::runtime::shard_router::ShardRouter;
 use crate::status;
 use futures_util::{FutureExt as _, StreamExt as _};
@@ -113,7 +115,7 @@ pub async fn accept(
     let Some(link) = context.peers.meet(&peer.node) else {
         return Err(Status::resource_exhausted("too many nodes are known"));
     };
-    if link.is_resting() && link.process() != Some(peer.process) {
+    if link.is_resting() && link.name.process() != Some(peer.process) {
         // Only a dial shows whether the process that has the name still runs.
         link.reach().await;
     }
@@ -185,7 +187,9 @@ fn claim_name(
     if let Hearing::Departed = membership.hearing(&peer.node, peer.disk) {
         return Ok(None);
     }
-    let claim = link.claim(peer, |disk| membership.has_departed(&peer.node, disk));
+    let claim = link
+        .name
+        .claim(peer, |disk| membership.has_departed(&peer.node, disk));
     match claim {
         Ok(claim) => Ok(Some(claim)),
         Err(taken) => Err(Status::already_exists(taken.to_string())),

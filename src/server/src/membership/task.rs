@@ -387,7 +387,7 @@ impl MembershipTask {
                     self.store(vec![name]).await?;
                 }
                 MembershipEffect::Publish(snapshot) => {
-                    self.channels.publish.send_replace(snapshot);
+                    self.channels.publish(snapshot);
                     self.tell_shards().await;
                 }
                 MembershipEffect::Send { to, gossip } => self.peers.send_gossip(&to, gossip),

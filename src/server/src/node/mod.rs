@@ -114,6 +114,11 @@ impl Node {
         self.membership.snapshot()
     }
 
+    /// Tells a client whether its ring is this node's.
+    pub fn ring_hash(&self) -> u64 {
+        self.membership.peek().placement.hash()
+    }
+
     /// The nodes that take part, as this one knows them.
     pub fn nodes_total(&self) -> usize {
         self.snapshot().placement.nodes().len()
@@ -168,7 +173,7 @@ impl Node {
     }
 
     pub fn has_cluster(&self) -> bool {
-        self.membership.catalog().change().is_some()
+        self.membership.peek().catalog.change().is_some()
     }
 
     pub fn readiness(&self) -> Readiness {
@@ -193,7 +198,7 @@ impl Node {
 
     /// Whether it is a member, or is joining or leaving while others wait for it. Only then do peers answer its replica requests.
     pub fn takes_part(&self) -> bool {
-        takes_part(&self.snapshot(), self.id()) && !self.rollback.is_held()
+        takes_part(&self.membership.peek(), self.id()) && !self.rollback.is_held()
     }
 
     /// Whether it knows the buckets: from another node since it started, or from its own disk if no node is reachable. Once true,

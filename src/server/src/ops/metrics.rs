@@ -9,7 +9,7 @@ use super::files;
 use super::repairs;
 use crate::admission::budget::{ListenerBudget, ListenerBudgets};
 use crate::node::{Node, Readiness, usage};
-use crate::peers::links::LinkCounts;
+use crate::peers::link::LinkCounts;
 use crate::plugins::guests::meter;
 use crate::plugins::host::PluginHost;
 use crate::runtime::inbox::{Input, Repairs};

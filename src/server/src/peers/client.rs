@@ -2,8 +2,8 @@
 //!
 //! Queued messages share a frame. Does not interpret the messages.
 
-use super::links::OutgoingMessage;
-use super::queue::Queued;
+use super::queue::{OutgoingMessage, Queued};
+use crate::runtime::wake_batches::woken_in_batches;
 use rejoin_core::limits::PEER_MESSAGE_BYTES_MAX;
 use rejoin_core::membership::gossip::Gossip;
 use rejoin_wire::peer::{decode, encode};
@@ -30,8 +30,11 @@ pub fn frames(
     queue: mpsc::Receiver<Queued<OutgoingMessage>>,
 ) -> impl Stream<Item = Frame> + Send + 'static {
     futures_util::stream::unfold(queue, async |mut queue| {
+        let first = woken_in_batches(queue.recv()).await?;
         let mut frame = Frame::default();
-        let first = queue.recv().await?;
+        frame
+            .envelopes
+            .reserve_exact(BATCH_MAX.min(1 + queue.len()));
         frame.waited_ms = first.waited_ms(); // Later messages have waited less.
         let mut bytes = enclose(&mut frame, first.outgoing);
         let mut count = 1;

@@ -1,6 +1,6 @@
 //! Whether the connection that this node dialled to a peer is still in use.
 //!
-//! Closes nothing: `links` does.
+//! Closes nothing: `link` does.
 //!
 //! Invariant: a connection is not idle while a sender may still wait for an answer on it.
 

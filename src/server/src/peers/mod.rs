@@ -8,6 +8,8 @@ pub mod certificates;
 pub mod client;
 mod demand;
 pub mod handshake;
+pub mod link;
 pub mod links;
+pub mod name_claim;
 mod pending_requests;
 pub mod queue;

@@ -5,8 +5,12 @@
 //!
 //! Invariant: while new requests arrive, no entry is kept for longer than two request lifetimes.
 
+use rejoin_core::coordinator::replica_slot::Standing;
+use rejoin_core::coordinator::request::{PutError, UnknownCause};
 use rejoin_core::limits::ASKED_LIFE_MS;
+use rejoin_core::machine::message::{Message, ReplicaFailure};
 use rejoin_core::names::RequestId;
+use rejoin_core::repair::inquiry::{TreeAnswer, TreeRefusal};
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
@@ -16,6 +20,17 @@ pub struct Unanswered<K> {
     /// The entries of the current period and the previous one; the older entries are dropped when a period ends.
     lives: [HashMap<RequestId, K>; 2],
     since: Instant,
+}
+
+/// The kind of a request, which decides the reply that says that it has failed.
+#[derive(Clone, Copy)]
+pub enum Asked {
+    Read,
+    Write,
+    Forward,
+    List,
+    Scan,
+    Repair,
 }
 
 impl<K> Default for Unanswered<K> {
@@ -49,6 +64,60 @@ impl<K> Unanswered<K> {
     /// Removes and returns all entries.
     pub fn take(&mut self) -> impl Iterator<Item = (RequestId, K)> + use<K> {
         std::mem::take(&mut self.lives).into_iter().flatten()
+    }
+}
+
+/// `None` for a message that waits for no answer.
+pub fn asked(message: &Message) -> Option<Asked> {
+    match message {
+        Message::Read { .. } => Some(Asked::Read),
+        Message::Write { .. } => Some(Asked::Write),
+        Message::Forward { .. } => Some(Asked::Forward),
+        Message::List { .. } => Some(Asked::List),
+        Message::Scan { .. } => Some(Asked::Scan),
+        Message::Repair { .. } => Some(Asked::Repair),
+        Message::Repaired { .. } => None,
+        Message::ReadReply { .. } | Message::WriteReply { .. } | Message::ForwardReply { .. } => {
+            None
+        }
+        Message::ListReply { .. } | Message::ScanReply { .. } | Message::ReadMatch { .. } => None,
+        Message::Ping { .. } | Message::Pong { .. } => None,
+    }
+}
+
+/// A request whose stream broke may or may not have been served.
+pub fn broken(request_id: RequestId, kind: Asked) -> Message {
+    let unreachable = ReplicaFailure::Unreachable;
+    match kind {
+        Asked::Read => Message::ReadReply {
+            request_id,
+            outcome: Err(unreachable),
+            standing: Standing::Asked,
+        },
+        Asked::Write => Message::WriteReply {
+            request_id,
+            outcome: Err(unreachable),
+        },
+        Asked::List => Message::ListReply {
+            request_id,
+            outcome: Err(unreachable),
+            standing: Standing::Asked,
+        },
+        Asked::Scan => Message::ScanReply {
+            request_id,
+            outcome: Err(unreachable),
+        },
+        Asked::Repair => Message::Repaired {
+            request_id,
+            answer: Box::new(TreeAnswer::Refused(TreeRefusal::Unreachable)),
+        },
+        Asked::Forward => Message::ForwardReply {
+            request_id,
+            outcome: Err(PutError::Unheard {
+                cause: UnknownCause::Shortage,
+                reason: "the connection to the coordinator broke".to_owned(),
+            }),
+        },
     }
 }
 

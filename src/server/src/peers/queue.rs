@@ -1,4 +1,4 @@
-//! The messages that wait for a peer: their bytes, and their age when a shard processes them. `links` owns the queues.
+//! The messages that wait for a peer: their bytes, and their age when a shard processes them. `link` owns the queues.
 //!
 //! The tombstone horizon depends on a bound on that age: a request sent before all replicas had a tombstone must not be served
 //! after the tombstone is removed. The clocks of two nodes are not compared; each node adds the time that the message waited there:
@@ -11,10 +11,24 @@ use rejoin_core::limits::{
     MESSAGE_LIFE_MS_MAX, PEER_MESSAGE_SMALL_BYTES, PEER_QUEUE_BYTES_MAX, PEER_QUEUES_BYTES_MAX,
 };
 use rejoin_core::machine::message::Message;
+use rejoin_core::membership::gossip::Gossip;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
+
+/// A peer message, sent to one other node over its stream.
+#[derive(Debug)]
+pub enum OutgoingMessage {
+    /// From shard to shard.
+    Message(Message),
+    /// From membership node to membership node.
+    Gossip {
+        gossip: Gossip,
+        /// The disk of the sender takes no new values.
+        is_full: bool,
+    },
+}
 
 /// A peer message in the queue of a stream.
 #[derive(Debug)]

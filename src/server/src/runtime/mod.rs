@@ -9,3 +9,4 @@ pub mod inbox;
 pub mod request_threads;
 pub mod shard_router;
 pub mod store;
+pub mod wake_batches;

@@ -6,7 +6,9 @@ use super::inbox::{
     GetOutcome, INBOX_MAX, Inbox, Input, Inspection, ListOutcome, PutOutcome, RestoreOutcome,
     ScanOutcome,
 };
+use super::wake_batches::woken_in_batches;
 use crate::telemetry::traces::Trace;
+use arc_swap::ArcSwap;
 use rejoin_core::bucket::BucketTable;
 use rejoin_core::coordinator::request::{GetError, GetRequest, PutError, PutRequest, UnknownCause};
 use rejoin_core::coordinator::restore::RestoreError;
@@ -20,7 +22,7 @@ use rejoin_core::replica::key_range::KeyRange;
 use rejoin_core::replica::storage::StorageError;
 use rejoin_core::ring::partition::{PartitionId, Partitions, Token};
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Semaphore, oneshot};
@@ -33,7 +35,7 @@ pub struct ShardRouter {
     /// The budget for queued peer messages, in KiB.
     room: Arc<Semaphore>,
     /// The stored names of the buckets that have collections, by the names that clients know.
-    collections: Arc<RwLock<BTreeMap<BucketName, BucketName>>>,
+    collections: Arc<ArcSwap<BTreeMap<BucketName, BucketName>>>,
 }
 
 /// How long to wait beyond a request's deadline before it counts as lost.
@@ -63,10 +65,7 @@ impl ShardRouter {
     pub fn set_buckets(&self, buckets: &BucketTable) {
         let stored = buckets.keys().filter(|name| name.separator().is_some());
         let collections = stored.map(|name| (name.of(0), name.clone())).collect();
-        *self
-            .collections
-            .write()
-            .unwrap_or_else(PoisonError::into_inner) = collections;
+        self.collections.store(Arc::new(collections));
     }
 
     /// The shard of a key in the bucket that has its bucket's name now, whatever the key's own generation and separator.
@@ -86,10 +85,7 @@ impl ShardRouter {
 
     /// The stored name of the bucket that has this name now, if it has collections.
     pub fn with_collections(&self, bucket: &BucketName) -> Option<BucketName> {
-        let collections = self
-            .collections
-            .read()
-            .unwrap_or_else(PoisonError::into_inner);
+        let collections = self.collections.load();
         if collections.is_empty() {
             return None;
         }
@@ -138,6 +134,7 @@ impl ShardRouter {
             Err(TrySendError::Full(_)) => return Err(PutError::Overloaded { limit: INBOX_MAX }),
             Err(TrySendError::Closed(_)) => return Err(PutError::NotStored(STOPPING.to_owned())),
         }
+        let outcome = woken_in_batches(outcome);
         match tokio::time::timeout(Duration::from_millis(timeout_ms) + GRACE, outcome).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) => Err(PutError::Unheard {
@@ -315,15 +312,16 @@ impl ShardRouter {
         };
         let kib = message.size_bytes().div_ceil(1024).min(ROOM_KIB);
         let room = Arc::clone(&self.room).acquire_many_owned(kib as u32);
-        let (from, room) = (from.clone(), room.await.ok());
+        let room = room.await.ok();
         // A shard that has stopped takes nothing; the node is going down.
-        let input = Input::Message {
-            from,
-            message,
-            since,
-            room,
-        };
-        drop(inbox.send(input).await);
+        if let Ok(place) = inbox.reserve().await {
+            place.send(Input::Message {
+                from: from.clone(),
+                message,
+                since,
+                room,
+            });
+        }
     }
 
     /// Tells all shards that the connection to a peer came up or broke.
@@ -342,21 +340,24 @@ impl ShardRouter {
     }
 }
 
-/// Queues a read at a shard, and waits for its outcome.
-async fn read<T>(
+/// Queues a read at a shard, and waits for its outcome. No `async fn`, whose future would keep room for the input.
+fn read<T>(
     inbox: &Inbox,
     input: Input,
     outcome: oneshot::Receiver<Result<T, GetError>>,
     timeout_ms: u64,
-) -> Result<T, GetError> {
-    match inbox.try_send(input) {
-        Ok(()) => {}
-        Err(TrySendError::Full(_)) => return Err(GetError::Overloaded { limit: INBOX_MAX }),
-        Err(TrySendError::Closed(_)) => return Err(GetError::Stopping),
-    }
-    match tokio::time::timeout(Duration::from_millis(timeout_ms) + GRACE, outcome).await {
-        Ok(outcome) => outcome.unwrap_or(Err(GetError::Stopping)),
-        Err(_) => Err(GetError::NoAnswer),
+) -> impl Future<Output = Result<T, GetError>> + use<T> {
+    let queued = inbox.try_send(input).map_err(|error| match error {
+        TrySendError::Full(_) => GetError::Overloaded { limit: INBOX_MAX },
+        TrySendError::Closed(_) => GetError::Stopping,
+    });
+    async move {
+        queued?;
+        let limit = Duration::from_millis(timeout_ms) + GRACE;
+        match tokio::time::timeout(limit, woken_in_batches(outcome)).await {
+            Ok(outcome) => outcome.unwrap_or(Err(GetError::Stopping)),
+            Err(_) => Err(GetError::NoAnswer),
+        }
     }
 }
 

@@ -1,18 +1,18 @@
 //! The listeners of a node, each with every limit set.
 //!
 //! Clients, peers and metrics have separate listeners: a flood on one does not take the connections of another. See
-//! `docs/design.md#listeners` for the reasons. `acceptor` opens the connections.
+//! `docs/design.md#listeners` for the reasons. `serving` runs each on all request threads.
 //!
 //! Invariant: each listener bounds its connections, streams, headers, messages, unread bytes and waiting.
 
 use super::Services;
 use super::peer_service::PeerService;
-use crate::admission::acceptor::{Acceptor, incoming};
+use super::serving::Listener;
+use crate::admission::acceptor::Acceptor;
 use crate::admission::authentication::AuthenticationLayer;
 use crate::admission::authorization::Guarded;
 use crate::admission::budget::layer::BudgetLayer;
 use crate::admission::deadline::intercept;
-use crate::admission::pauses::PauseWatch;
 use crate::admission::request_limit::RequestLimitLayer;
 use crate::admission::rules::services;
 use crate::admission::shutdown::ShutdownLayer;
@@ -85,13 +85,18 @@ pub async fn serve_clients(
     let joining = report_health(Arc::clone(node), health);
     let reflection = described().build_v1()?;
     let old_reflection = described().build_v1alpha()?;
-    let kv = KvService::new(Arc::clone(node), Arc::clone(host));
-    let pipeline = PipelineServer::new(Guarded(PipelineService(kv.clone())))
-        .max_decoding_message_size(PIPELINE_MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(ENCODED_BYTES_MAX);
-    let kv = KvServer::new(Guarded(kv))
-        .max_decoding_message_size(DECODED_BYTES_MAX)
-        .max_encoding_message_size(KV_ENCODED_BYTES_MAX);
+    let keys = KvService::new(Arc::clone(node), Arc::clone(host));
+    // Each thread has its own, because every request clones its service, and threads would contend for the count.
+    let pipeline = || {
+        PipelineServer::new(Guarded(PipelineService(keys.clone())))
+            .max_decoding_message_size(PIPELINE_MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(ENCODED_BYTES_MAX)
+    };
+    let kv = || {
+        KvServer::new(Guarded(keys.clone()))
+            .max_decoding_message_size(DECODED_BYTES_MAX)
+            .max_encoding_message_size(KV_ENCODED_BYTES_MAX)
+    };
     let buckets = BucketsServer::new(Guarded(BucketsService {
         node: Arc::clone(node),
         host: Arc::clone(host),
@@ -127,10 +132,12 @@ pub async fn serve_clients(
         stopping: node.closing(),
     };
     let authentication = AuthenticationLayer::new(Arc::clone(&node.access));
-    let unread = Arc::clone(&node.unread.clients);
-    let slots = Arc::clone(&node.slots.clients);
-    let pauses = PauseWatch::new();
-    let connections = incoming(listener, slots, acceptor, unread, Arc::clone(&pauses));
+    let listener = Listener {
+        socket: listener,
+        acceptor,
+        slots: Arc::clone(&node.slots.clients),
+        unread: Arc::clone(&node.unread.clients),
+    };
     let cluster = ClusterServer::new(Guarded(ClusterService {
         node: Arc::clone(node),
         host: Arc::clone(host),
@@ -138,31 +145,32 @@ pub async fn serve_clients(
     }))
     .max_decoding_message_size(DECODED_BYTES_MAX)
     .max_encoding_message_size(KV_ENCODED_BYTES_MAX); // It explains keys of any size.
-    let serving = for_clients(CONNECTION_AGE_MAX)
-        .layer(GatewayLayer {
-            node: Arc::clone(node),
-        })
-        .layer(closing)
-        .layer(RequestLimitLayer {
-            stall_timeout: REQUEST_TIMEOUT,
-        })
-        .layer(BudgetLayer)
-        .layer(authentication)
-        .add_service(health_service)
-        .add_service(reflection)
-        .add_service(old_reflection)
-        .add_service(InterceptedService::new(kv, intercept))
-        .add_service(InterceptedService::new(pipeline, intercept))
-        .add_service(InterceptedService::new(buckets, intercept))
-        .add_service(InterceptedService::new(plugins, intercept))
-        .add_service(InterceptedService::new(cluster, intercept))
-        .add_service(InterceptedService::new(inbox, intercept))
-        .add_service(InterceptedService::new(backups, intercept))
-        .serve_with_incoming_shutdown(connections, stop);
+    let serving = listener.serve(&services.request_tasks, stop, |_, connections, stop| {
+        for_clients(CONNECTION_AGE_MAX)
+            .layer(GatewayLayer {
+                node: Arc::clone(node),
+            })
+            .layer(closing.clone())
+            .layer(RequestLimitLayer {
+                stall_timeout: REQUEST_TIMEOUT,
+            })
+            .layer(BudgetLayer)
+            .layer(authentication.clone())
+            .add_service(health_service.clone())
+            .add_service(reflection.clone())
+            .add_service(old_reflection.clone())
+            .add_service(InterceptedService::new(kv(), intercept))
+            .add_service(InterceptedService::new(pipeline(), intercept))
+            .add_service(InterceptedService::new(buckets.clone(), intercept))
+            .add_service(InterceptedService::new(plugins.clone(), intercept))
+            .add_service(InterceptedService::new(cluster.clone(), intercept))
+            .add_service(InterceptedService::new(inbox.clone(), intercept))
+            .add_service(InterceptedService::new(backups.clone(), intercept))
+            .serve_with_incoming_shutdown(connections, stop)
+    });
     tokio::select! {
-        served = serving => Ok(served?),
+        () = serving => Ok(()),
         never = joining => match never {},
-        never = pauses.run() => match never {},
     }
 }
 
@@ -252,28 +260,33 @@ pub async fn serve_peers(
     stop: impl Future<Output = ()>,
 ) -> anyhow::Result<()> {
     let node = &services.node;
-    let acceptor = Acceptor::Peers(Arc::clone(&node.transport), Arc::clone(&node.access));
-    let peer = PeerServer::new(PeerService {
-        node: Arc::clone(node),
-        host: Arc::clone(&services.host),
-        claims: Arc::clone(&services.claims),
-        streams: Opaque::new(services.streams.clone()),
-        request_tasks: services.request_tasks.clone(),
-    })
-    .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
-    .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX);
-    let unread = Arc::clone(&node.unread.peers);
-    let slots = Arc::clone(&node.slots.peers);
-    let pauses = PauseWatch::new();
-    let connections = incoming(listener, slots, acceptor, unread, Arc::clone(&pauses));
-    let serving = for_peers()
-        .layer(BudgetLayer)
-        .add_service(peer)
-        .serve_with_incoming_shutdown(connections, stop);
-    tokio::select! {
-        served = serving => Ok(served?),
-        never = pauses.run() => match never {},
-    }
+    let listener = Listener {
+        socket: listener,
+        acceptor: Acceptor::Peers(Arc::clone(&node.transport), Arc::clone(&node.access)),
+        slots: Arc::clone(&node.slots.peers),
+        unread: Arc::clone(&node.unread.peers),
+    };
+    let serving = listener.serve(
+        &services.request_tasks,
+        stop,
+        |thread, connections, stop| {
+            let peer = PeerServer::new(PeerService {
+                node: Arc::clone(node),
+                host: Arc::clone(&services.host),
+                claims: Arc::clone(&services.claims),
+                streams: Opaque::new(services.streams.clone()),
+                request_tasks: thread.clone(),
+            })
+            .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX);
+            for_peers()
+                .layer(BudgetLayer)
+                .add_service(peer)
+                .serve_with_incoming_shutdown(connections, stop)
+        },
+    );
+    serving.await;
+    Ok(())
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ pub mod listeners;
 pub mod monitoring;
 mod peer_service;
 pub mod secrets;
+mod serving;
 
 use crate::admission::authentication::keep_reading;
 use crate::admission::budget::ListenerBudgets;
@@ -39,8 +40,9 @@ use crate::plugins::shadow::Shadows;
 use crate::runtime::clock::Clock;
 use crate::runtime::failure::NodeFailure;
 use crate::runtime::inbox::{INBOX_MAX, Input, ShardProgress};
-use crate::runtime::request_threads::RequestThreads;
+use crate::runtime::request_threads::{RequestTasks, RequestThreads};
 use crate::runtime::shard_router::{ShardHandle, ShardRouter};
+use crate::runtime::wake_batches::woken_in_batches;
 use crate::shard::commit::Committer;
 use crate::shard::disk::watch_disk;
 use crate::shard::{Shard, ShardIo};
@@ -79,8 +81,8 @@ pub struct Services {
     claims: Arc<Claims>,
     scrubber: Opaque<Arc<Scrubber>>,
     streams: PeerContext,
-    /// Starts tasks on the request threads; the node's own supervisor starts them beside those.
-    pub request_tasks: Supervisor,
+    /// Start tasks on the request threads; the node's own supervisor starts them beside those.
+    pub request_tasks: RequestTasks,
 }
 
 /// The running components that have to be stopped.
@@ -109,7 +111,7 @@ impl Services {
         let supervisor = Supervisor::on_runtime(move |why| NodeFailure::Ended(why).tell(&telling));
         let threads = RequestThreads::start(config.shards(), &supervisor)
             .context("starting the request threads")?;
-        let request_tasks = supervisor.starting_on(threads.handle().clone());
+        let request_tasks = Arc::clone(threads.tasks());
         #[cfg(feature = "otlp")]
         let collector = export::install(&config)?;
         let instruments = instruments(&config);
@@ -325,14 +327,14 @@ fn start_shards(
     bootstrap: &Bootstrap,
     committer: &Committer,
     ((progress, shadows), watermark): (&(mpsc::Sender<ShardProgress>, Arc<Shadows>), Watermark),
-    supervisor: &Supervisor,
+    threads: &RequestTasks,
 ) -> (ShardRouter, Vec<Ended>) {
     let partitions = bootstrap.identity.partitions;
     let alone = Placement::alone(partitions, bootstrap.identity.me.clone());
     let alone = Arc::new(alone); // Until the membership node publishes the placement.
     let mut lines = Vec::new();
     let mut shards = Vec::new();
-    for number in 0..config.shards() {
+    for (number, supervisor) in threads.iter().enumerate() {
         let (inbox, queue) = mpsc::channel(INBOX_MAX);
         let incarnation = Incarnation(rand::random());
         let me = bootstrap.peers.me().clone();
@@ -371,8 +373,8 @@ fn start_shards(
     let shard_router = ShardRouter::new(partitions, lines);
     let mut tasks = Vec::new();
     for (number, (shard, queue)) in shards.into_iter().enumerate() {
-        let serving = shard.among(shard_router.clone()).serve(queue);
-        tasks.push(supervisor.late_service(format!("shard-{number}"), serving));
+        let serving = woken_in_batches(shard.among(shard_router.clone()).serve(queue));
+        tasks.push(threads[number].late_service(format!("shard-{number}"), serving));
     }
     (shard_router, tasks)
 }

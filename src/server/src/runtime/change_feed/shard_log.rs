@@ -62,7 +62,10 @@ impl ShardLog {
     /// Appends a change, drops the oldest beyond the bounds, and wakes the watchers.
     pub fn push(&self, change: KeyChange) {
         self.held().push(change);
-        self.notifier.send_modify(|notifier| notifier.changes += 1);
+        // All shards share the notifier. A watcher subscribes before it reads a log, so a later one finds this change.
+        if self.notifier.receiver_count() > 0 {
+            self.notifier.send_modify(|notifier| notifier.changes += 1);
+        }
     }
 
     /// A batch of the changes after the first `count`. If some are no longer held, the error has the current count.
