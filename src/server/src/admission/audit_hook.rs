@@ -29,13 +29,13 @@ impl Permission {
     /// The line to write before a request begins; `None` for most requests, which are not audited.
     pub(crate) fn line(&self, asked: &impl RequestScope) -> Option<AuditLine> {
         let rule = self.rule.filter(|rule| rule.noted == AuditLevel::Yes)?;
-        self.access.audit.as_ref()?;
+        self.client.access.audit.as_ref()?;
         let detail = asked.detail();
         Some(AuditLine {
             bucket: asked.bucket().map(shown).unwrap_or_default(),
             plugin: asked.plugin().map(shown).unwrap_or_default(),
             detail: detail.map(|detail| shown(&detail)).unwrap_or_default(),
-            ..AuditLine::begun(&self.caller, rule.path, &self.request)
+            ..AuditLine::begun(&self.client.caller, rule.path, &self.request)
         })
     }
 
@@ -43,11 +43,11 @@ impl Permission {
     pub(crate) async fn begin(&self, line: AuditLine) -> Result<Record, Status> {
         // Created before the line is written: if the caller disconnects meanwhile, the start line still needs an end line.
         let mut record = Record {
-            access: Arc::clone(&self.access),
+            access: Arc::clone(&self.client.access),
             line,
             is_ended: false,
         };
-        if let Some(audit) = &self.access.audit
+        if let Some(audit) = &self.client.access.audit
             && let Err(error) = audit.record(&record.line).await
         {
             record.is_ended = true; // It has not begun.
@@ -113,6 +113,7 @@ fn word_for<R>(outcome: &Result<Response<R>, Status>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::admission::permission::KnownCaller;
     use crate::admission::rules::rule;
     use rejoin_security::caller::{Caller, Proof};
     use rejoin_system::supervisor::Supervisor;
@@ -126,11 +127,13 @@ mod tests {
         let access = Access::open(None, Some(&path), "n1", &Supervisor::of_library());
         let access = access.expect("a log");
         let permission = Permission {
-            access: Arc::new(access),
-            caller: Arc::new(Caller {
-                name: "".into(),
-                proof: Proof::Nothing,
-                remote: None,
+            client: Arc::new(KnownCaller {
+                access: Arc::new(access),
+                caller: Caller {
+                    name: "".into(),
+                    proof: Proof::Nothing,
+                    remote: None,
+                },
             }),
             rule: rule("/rejoin.v1.Buckets/Create"),
             request: "r-1".into(),
@@ -140,7 +143,7 @@ mod tests {
         // Polled once: the line is on its way, and the caller has gone.
         let begun = permission.begin(line.clone());
         drop(tokio::time::timeout(Duration::ZERO, begun).await);
-        let audit = permission.access.audit.as_ref().expect("a log");
+        let audit = permission.client.access.audit.as_ref().expect("a log");
         audit.record(&line).await.expect("it is written after them");
         let text = std::fs::read_to_string(&path).expect("a log");
         assert!(text.contains("ABANDONED"), "{text}");

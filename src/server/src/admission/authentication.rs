@@ -4,8 +4,8 @@
 //!
 //! Invariant: a request goes on with a `Permission` in its extensions, or it needs none, or it is refused.
 
-use super::permission::Permission;
-use super::request_trace::{name_request, say_name};
+use super::permission::{KnownCaller, Permission};
+use super::request_trace::{request_id, say_name};
 use super::rules::rule;
 use super::slots::ConnectionUse;
 use crate::status;
@@ -72,7 +72,7 @@ where
         if rule.is_some_and(|rule| rule.need == Requirement::Nothing) {
             return Either::Left(self.inner.call(request));
         }
-        let id = name_request(request.headers_mut());
+        let id = request_id(request.headers());
         let connection = request.extensions().get::<ConnectionInfo>();
         let connection = connection.cloned().unwrap_or_default();
         let authorization = request.headers().get_all(http::header::AUTHORIZATION);
@@ -85,10 +85,12 @@ where
                 // Inner layers need the caller's name, not the secret.
                 request.headers_mut().remove(http::header::AUTHORIZATION);
                 request.extensions_mut().insert(Permission {
-                    access: Arc::clone(&self.access),
-                    caller: Arc::new(caller),
+                    client: Arc::new(KnownCaller {
+                        access: Arc::clone(&self.access),
+                        caller,
+                    }),
                     rule,
-                    request: id.into(),
+                    request: id,
                 });
                 Either::Left(self.inner.call(request))
             }

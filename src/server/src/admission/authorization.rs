@@ -6,15 +6,17 @@
 //! Invariant: nothing of a service runs before its request is admitted.
 
 use super::audit_hook::{Record, about_plugin};
-use super::deadline::check_write;
+use super::deadline::{Deadline, check_write};
 use super::permission::Permission;
 use super::request_scope::RequestScope;
-use super::rules::only_reads;
+use super::rules::is_read_only;
 #[cfg(feature = "otlp")]
 use crate::telemetry::otlp::spans::{RequestSpan, SpanSubject};
 use futures_util::stream::BoxStream;
+use rejoin_security::audit::AuditLine;
 use rejoin_wire::proto::v1 as proto;
 use tokio_stream::{Stream, StreamExt as _};
+use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};
 
 /// The responses of a streaming method.
@@ -25,6 +27,29 @@ pub struct Guarded<S>(pub S);
 
 include!(concat!(env!("OUT_DIR"), "/guards.rs"));
 
+/// A decoded request, however it has arrived.
+pub(crate) trait Incoming {
+    fn message(&self) -> &impl RequestScope;
+
+    fn metadata(&self) -> &MetadataMap;
+
+    fn write_deadline(&self) -> Result<Deadline, Status>;
+}
+
+impl<Q: RequestScope> Incoming for Request<Q> {
+    fn message(&self) -> &impl RequestScope {
+        self.get_ref()
+    }
+
+    fn metadata(&self) -> &MetadataMap {
+        self.metadata()
+    }
+
+    fn write_deadline(&self) -> Result<Deadline, Status> {
+        Deadline::of_write(self)
+    }
+}
+
 /// Serves a request if its caller may send it, and adds the request id to any outcome.
 async fn pass<Q: RequestScope, R, F>(
     request: Request<Q>,
@@ -34,32 +59,50 @@ where
     F: Future<Output = Result<Response<R>, Status>>,
 {
     let permission = Permission::of(&request)?;
-    #[cfg(feature = "otlp")]
-    let span = RequestSpan::start(SpanSubject {
-        path: permission.rule.map_or("", |rule| rule.path),
-        request_id: &permission.request,
-        bucket: request.get_ref().bucket(),
-        metadata: request.metadata(),
-    });
-    let serving = std::pin::pin!(served(&permission, request, serve));
-    #[cfg(feature = "otlp")]
-    let serving = span.around(serving);
-    permission.named(serving.await)
+    permission.named(guarded(&permission, request, serve).await)
 }
 
-async fn served<Q: RequestScope, R, F>(
+/// Serves a request if its caller may send it, within its span and between its audit lines.
+pub(crate) async fn guarded<Q: Incoming, R, F>(
     permission: &Permission,
-    request: Request<Q>,
-    serve: impl FnOnce(Request<Q>) -> F,
+    request: Q,
+    serve: impl FnOnce(Q) -> F,
 ) -> Result<Response<R>, Status>
 where
     F: Future<Output = Result<Response<R>, Status>>,
 {
-    permission.admit(request.get_ref())?;
-    let Some(line) = permission.line(request.get_ref()) else {
-        check_in_time(permission, &request)?;
-        return serve(request).await;
-    };
+    #[cfg(feature = "otlp")]
+    let span = RequestSpan::start(SpanSubject {
+        path: permission.rule.map_or("", |rule| rule.path),
+        request_id: &permission.request,
+        bucket: request.message().bucket(),
+        metadata: request.metadata(),
+    });
+    #[cfg(not(feature = "otlp"))]
+    let _ = request.metadata(); // Only spans read it.
+    let serving = std::pin::pin!(async move {
+        permission.admit(request.message())?;
+        let Some(line) = permission.line(request.message()).map(Box::new) else {
+            check_in_time(permission, &request)?;
+            return serve(request).await;
+        };
+        // Boxed, so that the many requests without an audit line have no room for it in their futures.
+        Box::pin(audited(permission, *line, request, serve)).await
+    });
+    #[cfg(feature = "otlp")]
+    let serving = span.around(serving);
+    serving.await
+}
+
+async fn audited<Q: Incoming, R, F>(
+    permission: &Permission,
+    line: AuditLine,
+    request: Q,
+    serve: impl FnOnce(Q) -> F,
+) -> Result<Response<R>, Status>
+where
+    F: Future<Output = Result<Response<R>, Status>>,
+{
     let record = permission.begin(line).await?;
     // After the audit line, which may have waited for the disk.
     let outcome = match check_in_time(permission, &request) {
@@ -72,11 +115,11 @@ where
 }
 
 /// A change that starts after its deadline could undo what its client has done since.
-fn check_in_time<Q>(permission: &Permission, request: &Request<Q>) -> Result<(), Status> {
-    if permission.rule.is_some_and(|rule| only_reads(rule.path)) {
+fn check_in_time(permission: &Permission, request: &impl Incoming) -> Result<(), Status> {
+    if permission.rule.is_some_and(is_read_only) {
         return Ok(());
     }
-    check_write(request)
+    check_write(request.write_deadline()?)
 }
 
 /// The same for a streaming response: the stream ends when the caller loses the required rights.

@@ -28,16 +28,18 @@ pub fn intercept(request: Request<()>) -> Result<Request<()>, Status> {
 /// Milliseconds that the node may take.
 #[allow(clippy::result_large_err)] // Its callers return it as it is.
 pub fn timeout_ms(metadata: &MetadataMap) -> Result<u64, Status> {
-    let Some(asked_ms) = asked_ms(metadata)? else {
-        return Ok(DEADLINE_DEFAULT_MS);
-    };
+    Ok(asked_ms(metadata)?.map_or(DEADLINE_DEFAULT_MS, own_ms))
+}
+
+/// The part of a client's timeout that the node may take.
+fn own_ms(asked_ms: u64) -> u64 {
     let asked_ms = asked_ms.min(DEADLINE_MAX_MS);
-    Ok(asked_ms.saturating_sub(RETURN_MS.min(asked_ms / 2)).max(1))
+    asked_ms.saturating_sub(RETURN_MS.min(asked_ms / 2)).max(1)
 }
 
 /// Refuses a request that changes something if its deadline may have passed while it waited.
-pub fn check_write<T>(request: &Request<T>) -> Result<(), Status> {
-    if Deadline::of_write(request)?.instant() > Instant::now() {
+pub fn check_write(deadline: Deadline) -> Result<(), Status> {
+    if deadline.instant() > Instant::now() {
         return Ok(());
     }
     // Not `DEADLINE`: the client may still be waiting, and should then retry.
@@ -107,6 +109,11 @@ impl Deadline {
         })
     }
 
+    /// The deadline of a request whose client waits this much longer.
+    pub fn within(left: Duration) -> Self {
+        Self::after(own_ms(left.as_micros().div_ceil(1_000) as u64))
+    }
+
     pub fn at(instant: Instant) -> Self {
         Self(instant)
     }
@@ -122,6 +129,12 @@ impl Deadline {
 
     pub fn after(ms: u64) -> Self {
         Self(Instant::now() + Duration::from_millis(ms))
+    }
+
+    /// The milliseconds that are left, rounded up.
+    pub fn timeout_ms(self) -> u64 {
+        let left = self.0.saturating_duration_since(Instant::now());
+        (left.as_micros().div_ceil(1_000) as u64).max(1)
     }
 
     /// At least 1, so that the next step reports the timeout.

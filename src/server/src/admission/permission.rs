@@ -18,12 +18,17 @@ use tonic::{Request, Response, Status};
 /// What a caller may do with one request; the authentication layer puts it into the request's extensions.
 #[derive(Clone)]
 pub struct Permission {
-    pub(crate) access: Arc<Access>,
-    pub(crate) caller: Arc<Caller>,
+    pub(crate) client: Arc<KnownCaller>,
     /// `None`: the request is always refused.
     pub(crate) rule: Option<&'static Rule>,
     /// The request id, shared by the client and the logs.
     pub(crate) request: Arc<str>,
+}
+
+/// Who has sent a request or opened a stream, and the access file that decides what they may do.
+pub(crate) struct KnownCaller {
+    pub access: Arc<Access>,
+    pub caller: Caller,
 }
 
 impl Permission {
@@ -58,7 +63,7 @@ impl Permission {
             return Err(status::no_rule());
         };
 
-        let checked = self.access.judge(&self.caller, |rights| {
+        let checked = self.client.access.judge(&self.client.caller, |rights| {
             rule.need.check(rights, bucket)?;
             rule.also
                 .iter()
@@ -71,12 +76,12 @@ impl Permission {
 
     fn refuse(&self, refusal: &AccessRefusal) -> Status {
         let attempt = Attempt {
-            caller: Some(&self.caller),
-            remote: self.caller.remote,
+            caller: Some(&self.client.caller),
+            remote: self.client.caller.remote,
             rpc: self.rule.map_or("", |rule| rule.path),
             request: &self.request,
         };
-        self.access.on_refusal(refusal, attempt);
+        self.client.access.on_refusal(refusal, attempt);
         status::of_refusal(refusal)
     }
 
@@ -116,7 +121,10 @@ impl Permission {
     }
 
     fn has(&self, judge: impl FnOnce(&Rights) -> bool) -> bool {
-        self.access.judge(&self.caller, judge).unwrap_or(false)
+        self.client
+            .access
+            .judge(&self.client.caller, judge)
+            .unwrap_or(false)
     }
 
     /// Hides the result of a merge on put from a caller that may write but not read.

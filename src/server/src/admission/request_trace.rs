@@ -10,6 +10,8 @@ use crate::telemetry::traces::{Trace, TraceStep};
 use http::HeaderMap;
 use rejoin_core::limits::operations::{REQUEST_ID_BYTES_MAX, TRACE_STEP_BYTES_MAX};
 use std::future::Future;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::time::Instant;
 use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 use tonic::{Response, Status};
@@ -19,69 +21,58 @@ use tracing::Level;
 const REQUEST_ID: &str = "x-request-id";
 const TRACE: &str = "rejoin-trace";
 
-/// Serves a request under its id.
+/// Serves a request under its id. The future is borrowed, because each layer that owned it would add a copy to its own.
 pub async fn traced<T>(
     operation: &'static str,
+    id: &Arc<str>,
     metadata: &MetadataMap,
-    request: impl Future<Output = Result<T, Status>>,
+    request: Pin<&mut impl Future<Output = Result<T, Status>>>,
 ) -> Result<Response<T>, Status> {
-    let id = request_id(metadata);
     let wants_trace = metadata.get(TRACE).is_some_and(|value| value == "1");
     // A sampled request has a trace already.
     let trace = wants_trace.then(|| Trace::current().unwrap_or_else(Trace::begin));
-    let begun = Instant::now();
-    let served = async {
+    let begun = tracing::enabled!(Level::DEBUG).then(Instant::now);
+    let served = pin!(async {
         let outcome = match &trace {
             Some(trace) => trace.clone().scope(request).await,
             None => request.await,
         };
-        if tracing::enabled!(Level::DEBUG) {
+        if let Some(begun) = begun {
             let ms = begun.elapsed().as_millis() as u64;
             let code = outcome.as_ref().err().map(Status::code);
             request_span::current().in_scope(|| tracing::debug!(ms, ?code, "answered"));
         }
         outcome
-    };
-    let outcome = request_span::scope(id.clone(), operation, served).await;
-    let steps = trace.map(|trace| trace.steps()).unwrap_or_default();
+    });
+    let outcome = request_span::scope(Arc::clone(id), operation, served).await;
+    let steps = trace.as_deref().map(Trace::steps).unwrap_or_default();
     match outcome {
         Ok(answer) => {
             let mut response = Response::new(answer);
-            add(response.metadata_mut(), &id, &steps);
+            add_steps(response.metadata_mut(), &steps);
             Ok(response)
         }
         Err(mut status) => {
-            add(status.metadata_mut(), &id, &steps);
+            add_steps(status.metadata_mut(), &steps);
             Err(status)
         }
     }
 }
 
 /// The client's request id if it is valid, otherwise a new one.
-pub fn request_id(metadata: &MetadataMap) -> String {
-    let given = metadata.get(REQUEST_ID).and_then(|id| id.to_str().ok());
-    taken_or_drawn(given)
-}
-
-/// The same at the HTTP level; stores the id in the header for later layers.
-pub fn name_request(headers: &mut HeaderMap) -> String {
-    let given = headers.get(REQUEST_ID).and_then(|id| id.to_str().ok());
-    let id = taken_or_drawn(given);
-    if let Ok(value) = id.parse() {
-        headers.insert(REQUEST_ID, value);
-    }
-    id
-}
-
-fn taken_or_drawn(given: Option<&str>) -> String {
+pub fn request_id(headers: &HeaderMap) -> Arc<str> {
     let is_good = |id: &&str| {
         let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.:/".contains(&byte);
         (1..=REQUEST_ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(allowed)
     };
-    match given.filter(is_good) {
-        Some(id) => id.to_owned(),
-        None => format!("{:016x}", rand::random::<u64>()),
+    let given = headers.get(REQUEST_ID).and_then(|id| id.to_str().ok());
+    if let Some(id) = given.filter(is_good) {
+        return id.into();
     }
+    let mut digits = [0; 16];
+    hex::encode_to_slice(rand::random::<u64>().to_be_bytes(), &mut digits)
+        .expect("two digits for each byte");
+    str::from_utf8(&digits).expect("digits are text").into()
 }
 
 /// Returns the request id to the client.
@@ -93,8 +84,7 @@ pub fn say_name(metadata: &mut MetadataMap, id: &str) {
     }
 }
 
-fn add(metadata: &mut MetadataMap, id: &str, steps: &[TraceStep]) {
-    say_name(metadata, id);
+fn add_steps(metadata: &mut MetadataMap, steps: &[TraceStep]) {
     for step in steps {
         let step = step.to_string();
         let printable = step
@@ -114,7 +104,7 @@ mod tests {
     fn named(id: &'static str) -> String {
         let mut metadata = MetadataMap::new();
         metadata.insert(REQUEST_ID, AsciiMetadataValue::from_static(id));
-        request_id(&metadata)
+        request_id(metadata.as_ref()).to_string()
     }
 
     #[test]
@@ -125,9 +115,6 @@ mod tests {
         }
         let long = "a".repeat(REQUEST_ID_BYTES_MAX + 1);
         assert_eq!(named(long.leak()).len(), 16);
-        assert_ne!(
-            request_id(&MetadataMap::new()),
-            request_id(&MetadataMap::new())
-        );
+        assert_ne!(request_id(&HeaderMap::new()), request_id(&HeaderMap::new()));
     }
 }

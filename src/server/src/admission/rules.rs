@@ -27,6 +27,10 @@ pub(crate) fn services() -> Vec<&'static str> {
 
 /// Whether a request can safely be refused after its response is built.
 pub(crate) fn only_reads(path: &str) -> bool {
+    rule(path).is_some_and(is_read_only)
+}
+
+pub(crate) fn is_read_only(rule: &Rule) -> bool {
     let reads = |need| {
         matches!(
             need,
@@ -36,8 +40,7 @@ pub(crate) fn only_reads(path: &str) -> bool {
                 | Requirement::InEach(Role::Read)
         )
     };
-    path != PIPELINE
-        && rule(path).is_some_and(|rule| reads(rule.need) && rule.noted == AuditLevel::No)
+    rule.path != PIPELINE && reads(rule.need) && rule.noted == AuditLevel::No
 }
 
 #[cfg(test)]

@@ -10,8 +10,8 @@ use crate::admission::budget::{ConnectionBudget, QueuedReservation, of_unread};
 use crate::admission::deadline::{Deadline, RETURN_MS};
 use crate::admission::pauses::{Arrival, DelayedMessages};
 use crate::status;
-use futures_util::StreamExt as _;
 use futures_util::stream::{BoxStream, unfold};
+use futures_util::{FutureExt as _, StreamExt as _};
 use prost::Message;
 use rejoin_core::limits::transport::{BATCH_ITEMS_FIRST, BATCH_WINDOW_BYTES, STREAM_WINDOW_BYTES};
 use rejoin_core::limits::{BATCH_IDLE_MS, BATCH_ITEMS_MAX, DEADLINE_DEFAULT_MS};
@@ -184,12 +184,11 @@ where
         self.largest_request = self.largest_request.max(bytes);
         let held = scale.account.requests().map(|sent| sent.reserve(bytes));
         self.taken += 1;
-        let answering = (self.answer)(item);
-        self.under_way.spawn(async move {
-            let made = scale.weigh(index, answering.await);
+        self.under_way.spawn((self.answer)(item).map(move |reply| {
+            let made = scale.weigh(index, reply);
             drop(held);
             made
-        });
+        }));
     }
 
     /// How many requests may be under way: fewer if they or their replies are large, and before the size of these is known.

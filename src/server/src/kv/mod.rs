@@ -8,15 +8,15 @@ pub mod listing;
 pub(crate) mod pipeline;
 mod preview;
 mod scan;
+mod unary;
 mod view;
 pub mod watch;
 mod write;
 
-use crate::admission::budget::{ConnectionBudget, of_unread};
+use crate::admission::budget::ConnectionBudget;
 use crate::admission::deadline::{Deadline, asked_ms, timeout_ms};
 use crate::admission::pauses::Arrival;
 use crate::admission::permission::{Permission, each, each_put};
-use crate::admission::request_trace::traced;
 use crate::node::{Node, lookup};
 use crate::plugins::host::PluginHost;
 use crate::status;
@@ -58,55 +58,28 @@ impl Kv for KvService {
         &self,
         request: Request<proto::GetRequest>,
     ) -> Result<Response<proto::GetResponse>, Status> {
-        let timeout_ms = timeout_ms(request.metadata())?;
-        let account = ConnectionBudget::of(&request);
-        let (metadata, _, asked) = request.into_parts();
-        let response = traced("get", &metadata, self.get_one(asked, timeout_ms)).await?;
-        reserved(response, account)
+        unary::serve_request(self, request).await
     }
 
     async fn scan(
         &self,
         request: Request<proto::ScanRequest>,
     ) -> Result<Response<proto::ScanResponse>, Status> {
-        let deadline = Deadline::of(&request)?;
-        let account = ConnectionBudget::of(&request);
-        let (metadata, _, asked) = request.into_parts();
-        let begun = RequestTimer::new(&asked.bucket, Operation::Scan);
-        let page = async {
-            self.check_cluster()?;
-            scan::page(&self.host, asked, deadline).await
-        };
-        let outcome = traced("scan", &metadata, page).await;
-        begun.end(&self.node, &outcome);
-        reserved(outcome?, account)
+        unary::serve_request(self, request).await
     }
 
     async fn put(
         &self,
         request: Request<proto::PutRequest>,
     ) -> Result<Response<proto::PutResponse>, Status> {
-        let deadline = Deadline::of_write(&request)?;
-        let permission = Permission::of(&request)?;
-        let (metadata, _, asked) = request.into_parts();
-        let bucket = asked.bucket.clone();
-        let response = traced("put", &metadata, self.put_one(asked, deadline)).await?;
-        Ok(response.map(|reply| permission.veiled(&bucket, reply)))
+        unary::serve_request(self, request).await
     }
 
     async fn apply(
         &self,
         request: Request<proto::ApplyRequest>,
     ) -> Result<Response<proto::ApplyResponse>, Status> {
-        let deadline = Deadline::of_write(&request)?;
-        let permission = Permission::of(&request)?;
-        let (metadata, _, asked) = request.into_parts();
-        traced(
-            "apply",
-            &metadata,
-            self.apply_one(asked, deadline, &permission),
-        )
-        .await
+        unary::serve_request(self, request).await
     }
 
     async fn preview(
@@ -123,9 +96,7 @@ impl Kv for KvService {
         &self,
         request: Request<proto::DeleteRequest>,
     ) -> Result<Response<proto::DeleteResponse>, Status> {
-        let deadline = Deadline::of_write(&request)?;
-        let (metadata, _, asked) = request.into_parts();
-        traced("delete", &metadata, self.delete_one(asked, deadline)).await
+        unary::serve_request(self, request).await
     }
 
     type WatchStream = WatchEvents;
@@ -156,17 +127,18 @@ impl Kv for KvService {
         request: Request<Streaming<proto::GetRequest>>,
     ) -> Result<Response<Self::BatchGetStream>, Status> {
         use proto::batch_get_response::Outcome;
-        let (service, permission) = (self.clone(), Permission::of(&request)?);
+        let shared = Arc::new((self.clone(), Permission::of(&request)?));
         let turned_away = |index, error| proto::BatchGetResponse {
             index,
             outcome: Some(Outcome::Error(error)),
         };
         self.batch(request, Some(turned_away), move |item| {
-            let (service, index) = (service.clone(), item.index);
-            let permission = permission.clone();
+            let shared = Arc::clone(&shared);
             async move {
+                let (service, permission) = &*shared;
+                let index = item.index;
                 let serve = |asked| service.get_one(asked, item.deadline.left_ms());
-                let outcome = match each(&permission, item.request, serve).await {
+                let outcome = match each(permission, item.request, serve).await {
                     Ok(response) => Outcome::Response(response),
                     Err(status) => Outcome::Error(status::of_item(&status)),
                 };
@@ -183,13 +155,14 @@ impl Kv for KvService {
         request: Request<Streaming<proto::PutRequest>>,
     ) -> Result<Response<Self::BatchPutStream>, Status> {
         use proto::batch_put_response::Outcome;
-        let (service, permission) = (self.clone(), Permission::of(&request)?);
+        let shared = Arc::new((self.clone(), Permission::of(&request)?));
         self.batch(request, None, move |item| {
-            let (service, index) = (service.clone(), item.index);
-            let permission = permission.clone();
+            let shared = Arc::clone(&shared);
             async move {
+                let (service, permission) = &*shared;
+                let index = item.index;
                 let serve = |asked| service.put_one(asked, item.write_deadline);
-                let outcome = match each_put(&permission, item.request, serve).await {
+                let outcome = match each_put(permission, item.request, serve).await {
                     Ok(response) => Outcome::Response(response),
                     Err(status) => Outcome::Error(status::of_item(&status)),
                 };
@@ -206,14 +179,13 @@ impl Kv for KvService {
         request: Request<Streaming<proto::ApplyRequest>>,
     ) -> Result<Response<Self::BatchApplyStream>, Status> {
         use proto::batch_apply_response::Outcome;
-        let service = self.clone();
-        let permission = Permission::of(&request)?;
+        let shared = Arc::new((self.clone(), Permission::of(&request)?));
         self.batch(request, None, move |item| {
-            let service = service.clone();
-            let permission = permission.clone();
+            let shared = Arc::clone(&shared);
             async move {
-                let serve = |asked| service.apply_one(asked, item.write_deadline, &permission);
-                let outcome = match each(&permission, item.request, serve).await {
+                let (service, permission) = &*shared;
+                let serve = |asked| service.apply_one(asked, item.write_deadline, permission);
+                let outcome = match each(permission, item.request, serve).await {
                     Ok(response) => Outcome::Response(response),
                     Err(status) => Outcome::Error(status::of_item(&status)),
                 };
@@ -277,10 +249,9 @@ impl KvService {
         request: proto::GetRequest,
         timeout_ms: u64,
     ) -> Result<proto::GetResponse, Status> {
-        let begun = RequestTimer::new(&request.bucket, Operation::Get);
-        let outcome = self.try_get(request, timeout_ms).await;
-        begun.end(&self.node, &outcome);
-        outcome
+        let timer = RequestTimer::new(&request.bucket, Operation::Get);
+        self.timed(timer, || self.try_get(request, timeout_ms))
+            .await
     }
 
     async fn try_get(
@@ -288,7 +259,6 @@ impl KvService {
         request: proto::GetRequest,
         timeout_ms: u64,
     ) -> Result<proto::GetResponse, Status> {
-        self.check_cluster()?;
         let with_siblings = request.with_siblings;
         let is_raw = request.raw;
         let request = wire::decode_get(request).map_err(status::of_request)?;
@@ -299,24 +269,24 @@ impl KvService {
         let viewer = if is_raw {
             None
         } else {
-            Viewer::new(&self.node, key.bucket())
+            Viewer::new(&self.node, key.bucket()).map(Box::new)
         };
         if let Some(viewer) = &viewer {
             let left_ms = timeout_ms.saturating_sub(begun.elapsed().as_millis() as u64);
             let reply = &mut *reply;
-            viewer
-                .show(
-                    &self.host,
-                    &key,
-                    &mut reply.versions,
-                    &mut reply.resolved,
-                    left_ms,
-                )
-                .await?;
+            // Boxed, so that plain gets have no room for it in their futures.
+            Box::pin(viewer.show(
+                &self.host,
+                &key,
+                &mut reply.versions,
+                &mut reply.resolved,
+                left_ms,
+            ))
+            .await?;
         }
         Ok(proto::GetResponse {
             is_view: viewer.is_some(),
-            ring_hash: self.node.snapshot().placement.hash(),
+            ring_hash: self.node.ring_hash(),
             ..wire::encode_get(&key, *reply, with_siblings)
         })
     }
@@ -327,7 +297,7 @@ impl KvService {
         deadline: Deadline,
     ) -> Result<proto::PutResponse, Status> {
         let timer = RequestTimer::new(&request.bucket, Operation::Put);
-        self.timed(timer, write::put(&self.node, request, deadline))
+        self.timed(timer, || write::put(&self.node, request, deadline))
             .await
     }
 
@@ -341,7 +311,7 @@ impl KvService {
         let may_read = permission.may(Role::Read, &request.bucket);
         request.omit_value |= !may_read;
         let timer = RequestTimer::new(&request.bucket, Operation::Apply);
-        let applied = write::apply(&self.node, request, deadline);
+        let applied = || write::apply(&self.node, request, deadline);
         let mut reply = self.timed(timer, applied).await?;
         if !may_read {
             reply.warnings.clear(); // They tell the size of the state.
@@ -355,18 +325,28 @@ impl KvService {
         deadline: Deadline,
     ) -> Result<proto::DeleteResponse, Status> {
         let timer = RequestTimer::new(&request.bucket, Operation::Delete);
-        self.timed(timer, write::delete(&self.node, request, deadline))
+        self.timed(timer, || write::delete(&self.node, request, deadline))
             .await
     }
 
-    /// Runs a write if this node serves keys, and records its outcome.
-    async fn timed<R>(
+    async fn scan_one(
+        &self,
+        request: proto::ScanRequest,
+        deadline: Deadline,
+    ) -> Result<proto::ScanResponse, Status> {
+        let timer = RequestTimer::new(&request.bucket, Operation::Scan);
+        self.timed(timer, || scan::page(&self.host, request, deadline))
+            .await
+    }
+
+    /// Serves a request if this node serves keys, and records its outcome.
+    async fn timed<R, F: Future<Output = Result<R, Status>>>(
         &self,
         timer: RequestTimer,
-        write: impl Future<Output = Result<R, Status>>,
+        serve: impl FnOnce() -> F,
     ) -> Result<R, Status> {
         let outcome = match self.check_cluster() {
-            Ok(()) => write.await,
+            Ok(()) => serve().await,
             Err(status) => Err(status),
         };
         timer.end(&self.node, &outcome);
@@ -383,23 +363,9 @@ impl KvService {
     }
 }
 
-/// Charges a response to its connection before it is encoded, which needs the same amount of memory again.
-#[allow(clippy::result_large_err)] // Its callers return it as it is.
-fn reserved<T: Message>(
-    mut response: Response<T>,
-    account: Option<Arc<ConnectionBudget>>,
-) -> Result<Response<T>, Status> {
-    if let Some(account) = account {
-        let reservation = account.try_reserve(response.get_ref().encoded_len());
-        let reservation = reservation.map_err(of_unread)?;
-        response.extensions_mut().insert(Arc::new(reservation));
-    }
-    Ok(response)
-}
-
 /// Records the duration and the outcome of a request in the metrics. Only the name of an existing bucket becomes a label.
 struct RequestTimer {
-    bucket: String,
+    bucket: Option<BucketName>,
     operation: Operation,
     at: Instant,
 }
@@ -407,7 +373,7 @@ struct RequestTimer {
 impl RequestTimer {
     fn new(bucket: &str, operation: Operation) -> Self {
         Self {
-            bucket: bucket.to_owned(),
+            bucket: BucketName::new(bucket).ok(),
             operation,
             at: Instant::now(),
         }
@@ -416,8 +382,9 @@ impl RequestTimer {
     /// Notes the request as answered now.
     fn end<T>(self, node: &Node, answer: &Result<T, Status>) {
         let taken = self.at.elapsed();
-        let name = BucketName::new(&self.bucket).ok();
-        let bucket = name.and_then(|name| node.membership.catalog().bucket_id(&name));
+        let bucket = self
+            .bucket
+            .and_then(|name| node.membership.peek().catalog.bucket_id(&name));
         let outcome = outcome(answer.as_ref().err().map(Status::code));
         let Instruments {
             requests,

@@ -27,7 +27,7 @@ pub struct Viewer {
 impl Viewer {
     /// None unless the bucket has a type.
     pub fn new(node: &Node, bucket: &BucketName) -> Option<Self> {
-        let snapshot = node.snapshot();
+        let snapshot = node.membership.peek();
         let properties = snapshot.catalog.bucket(bucket)?;
         properties.data_type.as_ref()?;
         let properties = snapshot.catalog.restricted(properties);

@@ -30,7 +30,7 @@ pub async fn put(
         reply.merged = None; // The context of a put never covers what a merge took in.
     }
     Ok(proto::PutResponse {
-        ring_hash: node.snapshot().placement.hash(),
+        ring_hash: node.ring_hash(),
         ..wire::encode_put(&key, reply)
     })
 }
@@ -48,7 +48,7 @@ pub async fn apply(
         omit_view(&mut reply);
     }
     Ok(proto::ApplyResponse {
-        ring_hash: node.snapshot().placement.hash(),
+        ring_hash: node.ring_hash(),
         ..wire::encode_apply(&key, reply)
     })
 }
@@ -62,7 +62,7 @@ pub async fn delete(
     let key = request.key.clone();
     let reply = store(node, request, deadline).await?;
     Ok(proto::DeleteResponse {
-        ring_hash: node.snapshot().placement.hash(),
+        ring_hash: node.ring_hash(),
         ..wire::encode_delete(&key, reply)
     })
 }
@@ -86,8 +86,10 @@ async fn store(
         return Err(status::invalid(Reason::NotDurable, error));
     }
     lookup::check_zone_terms(node, request.key.bucket(), request.zones)?;
-    if request.terms.is_ordered() && node.snapshot().cluster_version() < ORDERED_WRITES_SINCE {
-        request = without_order(node, request, deadline).await?;
+    if request.terms.is_ordered() && node.membership.peek().cluster_version() < ORDERED_WRITES_SINCE
+    {
+        // Boxed, so that other writes have no room for it in their futures.
+        request = Box::pin(without_order(node, request, deadline)).await?;
     }
     let reply = node.shards.put(request, deadline.instant()).await;
     Ok(*reply.map_err(|error| lookup::of_put(node, error))?)

@@ -1,36 +1,40 @@
 //! Runs one pipelined call as the unary request that it stands for.
 //!
-//! Invariant: a call reaches `Kv` only through `Guarded`, so authorization, audit, tracing and metrics have one implementation.
+//! Invariant: a call reaches `Kv` only through `guarded`, so authorization, audit and tracing have one implementation.
 
-use crate::admission::authorization::Guarded;
-use crate::admission::budget::ConnectionBudget;
+use crate::admission::authorization::guarded;
+use crate::admission::budget::{ConnectionBudget, Reservation};
+use crate::admission::deadline::Deadline;
 use crate::admission::permission::Permission;
-use crate::admission::request_trace::{name_request, say_name};
+use crate::admission::request_trace::{request_id, say_name};
 use crate::admission::rules::rule;
 use crate::kv::KvService;
+use crate::kv::unary::{self, Call, Method};
 use crate::reason::{Outcome, Reason};
 use crate::status;
 use bytes::Bytes;
-use http::{Extensions, HeaderMap, HeaderValue};
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, ready};
+use http::{HeaderMap, HeaderValue};
 use prost::Message;
-use rejoin_core::limits::DEADLINE_MAX_MS;
-use rejoin_wire::pipeline::UnaryRequest;
-use rejoin_wire::proto::v1::kv_server::Kv as _;
 use rejoin_wire::proto::v1::{
-    PipelineCall, PipelineError, PipelineHeader, PipelineMethod, PipelineReply,
+    self as proto, PipelineCall, PipelineError, PipelineHeader, PipelineMethod, PipelineReply,
 };
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
+use tonic::Status;
 use tonic::metadata::MetadataMap;
-use tonic::{Request, Response, Status};
 
 /// The metadata that a call may have.
 const HEADERS: [&str; 4] = ["x-request-id", "rejoin-trace", "traceparent", "tracestate"];
 
+/// The whole reply to a call, and its bytes in the connection's budget.
+pub type Answer = (PipelineReply, Reservation);
+
 /// What the calls of one stream share.
 pub struct Dispatcher {
-    kv: Guarded<KvService>,
+    kv: KvService,
     /// That of the stream, which names the caller.
     permission: Permission,
     budget: Arc<ConnectionBudget>,
@@ -39,86 +43,99 @@ pub struct Dispatcher {
 impl Dispatcher {
     pub fn new(kv: KvService, permission: Permission, budget: Arc<ConnectionBudget>) -> Self {
         Self {
-            kv: Guarded(kv),
+            kv,
             permission,
             budget,
         }
     }
 
-    /// The whole reply to a call whose deadline counts from `ready_at`.
-    pub async fn answer(&self, call: PipelineCall, ready_at: Instant) -> PipelineReply {
-        let mut reply = PipelineReply {
-            id: call.id,
-            ..PipelineReply::default()
-        };
-        let has_headers = !call.headers.is_empty();
-        let kv = &self.kv;
-        kv.0.node.instruments.pipelined_calls.fetch_add(1, Relaxed);
-        let outcome = match call.method() {
-            PipelineMethod::Get => self.serve(call, ready_at, |get| kv.get(get)).await,
-            PipelineMethod::Put => self.serve(call, ready_at, |put| kv.put(put)).await,
-            PipelineMethod::Apply => self.serve(call, ready_at, |apply| kv.apply(apply)).await,
-            PipelineMethod::Delete => self.serve(call, ready_at, |delete| kv.delete(delete)).await,
-            PipelineMethod::Scan => self.serve(call, ready_at, |scan| kv.scan(scan)).await,
-            PipelineMethod::Unspecified => Err(status::no_such_method()),
-        };
-        match outcome {
-            Ok(response) => {
-                if has_headers {
-                    reply.headers = reply_headers(response.metadata());
-                }
-                reply.response = response.into_inner();
-            }
-            Err(status) => {
-                reply.headers = reply_headers(status.metadata());
-                reply.error = Some(PipelineError {
-                    code: status.code().into(),
-                    message: status.message().to_owned(),
-                    details: Bytes::copy_from_slice(status.details()),
-                });
+    /// Counts the calls of a message that have started.
+    pub fn on_started(&self, calls: u64) {
+        let instruments = &self.kv.node.instruments;
+        instruments.pipelined_calls.fetch_add(calls, Relaxed);
+    }
+
+    /// Answers a call whose deadline counts from `ready_at`.
+    pub fn answer(&self, call: PipelineCall, ready_at: Instant) -> BoxFuture<'_, Answer> {
+        match call.method() {
+            PipelineMethod::Get => self.run::<proto::GetRequest>(call, ready_at).boxed(),
+            PipelineMethod::Put => self.run::<proto::PutRequest>(call, ready_at).boxed(),
+            PipelineMethod::Apply => self.run::<proto::ApplyRequest>(call, ready_at).boxed(),
+            PipelineMethod::Delete => self.run::<proto::DeleteRequest>(call, ready_at).boxed(),
+            PipelineMethod::Scan => self.run::<proto::ScanRequest>(call, ready_at).boxed(),
+            PipelineMethod::Unspecified => {
+                ready(self.failed(call.id, &status::no_such_method())).boxed()
             }
         }
-        reply
     }
 
-    async fn serve<Q: UnaryRequest, F: Future<Output = Result<Response<Q::Response>, Status>>>(
-        &self,
-        call: PipelineCall,
-        ready_at: Instant,
-        method: impl FnOnce(Request<Q>) -> F,
-    ) -> Result<Response<Bytes>, Status> {
-        let response = method(self.request(call, ready_at)?).await?;
-        Ok(response.map(|message| message.encode_to_vec().into()))
-    }
-
-    /// The request as the listener's layers would have passed it on.
-    fn request<Q: UnaryRequest>(
-        &self,
-        call: PipelineCall,
-        ready_at: Instant,
-    ) -> Result<Request<Q>, Status> {
-        let mut headers = request_headers(&call.headers);
-        let id = name_request(&mut headers);
-        let named = |mut status: Status| {
-            say_name(status.metadata_mut(), &id);
-            status
-        };
-        let timeout = time_left(call.deadline_ms, ready_at).map_err(named)?;
-        // From a slice, which copies: a key that is kept must not keep the buffer of a whole message.
-        let message = Q::decode(&call.request[..])
-            .map_err(|error| named(status::invalid(Reason::BadMessage, error)))?;
-        let mut extensions = Extensions::new();
-        extensions.insert(Arc::clone(&self.budget));
-        extensions.insert(Permission {
+    async fn run<Q: Method>(&self, call: PipelineCall, ready_at: Instant) -> Answer {
+        let id = call.id;
+        let has_headers = !call.headers.is_empty();
+        let metadata = MetadataMap::from_headers(request_headers(&call.headers));
+        let permission = &Permission {
+            client: Arc::clone(&self.permission.client),
             rule: rule(Q::PATH),
-            request: id.into(),
-            ..self.permission.clone()
+            request: request_id(metadata.as_ref()),
+        };
+        let serve = |call| unary::serve(&self.kv, permission, call);
+        let outcome = match decode::<Q>(call, &metadata, ready_at) {
+            Ok(call) => guarded(permission, call, serve).await,
+            Err(status) => Err(status),
+        };
+        let answer = outcome.and_then(|mut response| {
+            let reservation = unary::reserve::<Q>(response.get_ref(), &self.budget)?;
+            let mut reply = PipelineReply {
+                id,
+                response: response.get_ref().encode_to_vec().into(),
+                ..PipelineReply::default()
+            };
+            if !has_headers {
+                return Ok((reply, reservation));
+            }
+            say_name(response.metadata_mut(), &permission.request);
+            reply.headers = reply_headers(response.metadata());
+            Ok(self.reserved(reply))
         });
-        let metadata = MetadataMap::from_headers(headers);
-        let mut request = Request::from_parts(metadata, extensions, message);
-        request.set_timeout(timeout);
-        Ok(request)
+        answer.unwrap_or_else(|mut status| {
+            say_name(status.metadata_mut(), &permission.request);
+            self.failed(id, &status)
+        })
     }
+
+    fn failed(&self, id: u64, status: &Status) -> Answer {
+        self.reserved(PipelineReply {
+            id,
+            headers: reply_headers(status.metadata()),
+            error: Some(PipelineError {
+                code: status.code().into(),
+                message: status.message().to_owned(),
+                details: Bytes::copy_from_slice(status.details()),
+            }),
+            ..PipelineReply::default()
+        })
+    }
+
+    fn reserved(&self, reply: PipelineReply) -> Answer {
+        let reservation = self.budget.reserve(reply.encoded_len());
+        (reply, reservation)
+    }
+}
+
+fn decode<Q: Method>(
+    call: PipelineCall,
+    metadata: &MetadataMap,
+    ready_at: Instant,
+) -> Result<Call<'_, Q>, Status> {
+    let deadline = Deadline::within(time_left(call.deadline_ms, ready_at)?);
+    // From a slice, which copies: a key that is kept must not keep the buffer of a whole message.
+    let message =
+        Q::decode(&call.request[..]).map_err(|error| status::invalid(Reason::BadMessage, error))?;
+    Ok(Call {
+        message,
+        metadata,
+        deadline,
+    })
 }
 
 fn time_left(deadline_ms: u64, ready_at: Instant) -> Result<Duration, Status> {
@@ -131,7 +148,7 @@ fn time_left(deadline_ms: u64, ready_at: Instant) -> Result<Duration, Status> {
         let error = "the deadline passed before the call began";
         return Err(status::expired(error, Some(Outcome::NotStored)));
     }
-    Ok(left.min(Duration::from_millis(DEADLINE_MAX_MS)))
+    Ok(left)
 }
 
 fn request_headers(given: &[PipelineHeader]) -> HeaderMap {

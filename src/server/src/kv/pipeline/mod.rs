@@ -1,6 +1,6 @@
 //! `rejoin.v1.Pipeline`: concurrent calls of `Kv` over one stream.
 //!
-//! `stream` decides which calls start, `dispatch` runs each through the guarded service that unary calls use, and `replies` sends
+//! `stream` decides which calls start, `dispatch` runs each through the guard and the methods that unary calls use, and `replies` sends
 //! the outcomes. The protocol is described in `pipeline.proto`.
 //!
 //! Invariant: a stream, its requests and its unsent replies all count against the budgets of their connection.

@@ -3,14 +3,13 @@
 //! Invariant: replies take turns, a part at a time, so a large one delays another by one part. Each stays reserved in the
 //! connection's budget until its last part has left.
 
-use crate::admission::budget::{ConnectionBudget, QueuedReservation};
+use crate::admission::budget::{QueuedReservation, Reservation};
 use prost::Message as _;
 use rejoin_core::limits::pipeline::{PIPELINE_MESSAGE_BYTES_MAX, PIPELINE_PART_BYTES_MAX};
 use rejoin_wire::proto::v1::{
     PipelineCallsResponse, PipelineClosing, PipelineReady, PipelineReply,
 };
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 /// The unsent replies and notices of a stream.
 #[derive(Default)]
@@ -27,9 +26,8 @@ pub struct QueuedMessage {
 }
 
 impl ReplyQueue {
-    pub fn push(&mut self, reply: PipelineReply, budget: &Arc<ConnectionBudget>) {
-        let reservation = budget.reserve(reply.encoded_len()).queue();
-        self.replies.push_back((reply, reservation));
+    pub fn push(&mut self, reply: PipelineReply, reservation: Reservation) {
+        self.replies.push_back((reply, reservation.queue()));
     }
 
     pub fn cancel(&mut self, id: u64) {

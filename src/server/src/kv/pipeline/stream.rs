@@ -4,7 +4,7 @@
 //!
 //! Invariant: every call up to the `last_id` of `closing` is answered unless it is cancelled, and no later call starts.
 
-use super::dispatch::Dispatcher;
+use super::dispatch::{Answer, Dispatcher};
 use super::replies::{QueuedMessage, ReplyQueue};
 use crate::admission::budget::{ConnectionBudget, PipelinedSlot};
 use crate::reason::Reason;
@@ -18,9 +18,7 @@ use rejoin_core::limits::pipeline::{
 };
 use rejoin_core::limits::transport::STREAM_WINDOW_BYTES;
 use rejoin_wire::pipeline::call_bytes;
-use rejoin_wire::proto::v1::{
-    PipelineCall, PipelineCallsRequest, PipelineClosing, PipelineReady, PipelineReply,
-};
+use rejoin_wire::proto::v1::{PipelineCall, PipelineCallsRequest, PipelineClosing, PipelineReady};
 use std::collections::BTreeMap;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -47,7 +45,7 @@ pub struct ServedStream<'a> {
     ready_at: Option<Instant>,
     last_id: u64,
     running: BTreeMap<u64, (AbortHandle, PipelinedSlot)>,
-    answers: FuturesUnordered<Abortable<BoxFuture<'a, PipelineReply>>>,
+    answers: FuturesUnordered<Abortable<BoxFuture<'a, Answer>>>,
     queue: ReplyQueue,
 }
 
@@ -90,8 +88,8 @@ impl<'a> ServedStream<'a> {
                 // All answers that are ready come first, so that they share a message.
                 biased;
                 Some(answer) = self.answers.next() => {
-                    if let Ok(reply) = answer {
-                        self.on_answer(reply);
+                    if let Ok(answer) = answer {
+                        self.on_answer(answer);
                     }
                 }
                 permit = responses.reserve(), if !self.queue.is_empty() => match permit {
@@ -128,11 +126,14 @@ impl<'a> ServedStream<'a> {
             self.ready_at = Some(Instant::now());
             self.queue.ready = Some(LIMITS);
         }
+        let running = self.running.len();
         for call in message.calls {
             if let (Intake::Open, Some(ready_at)) = (&self.intake, self.ready_at) {
                 self.start(call, ready_at);
             }
         }
+        let started = self.running.len() - running;
+        self.dispatcher.on_started(started as u64);
     }
 
     fn start(&mut self, call: PipelineCall, ready_at: Instant) {
@@ -152,18 +153,18 @@ impl<'a> ServedStream<'a> {
             return self.close();
         };
         self.last_id = call.id;
-        let (answer, handle) = abortable(self.dispatcher.answer(call, ready_at).boxed());
+        let (answer, handle) = abortable(self.dispatcher.answer(call, ready_at));
         self.running.insert(self.last_id, (handle, slot));
         self.answers.push(answer);
     }
 
-    fn on_answer(&mut self, reply: PipelineReply) {
+    fn on_answer(&mut self, (reply, reservation): Answer) {
         self.running.remove(&reply.id);
         let code = reply.error.as_ref().map(|error| Code::from(error.code));
         if code == Some(Code::Unauthenticated) {
             self.close();
         }
-        self.queue.push(reply, &self.budget);
+        self.queue.push(reply, reservation);
     }
 
     fn close(&mut self) {

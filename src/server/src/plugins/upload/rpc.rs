@@ -54,7 +54,7 @@ pub fn uploader<T>(request: &Request<T>) -> Result<Uploader, Status> {
     } else {
         Origin::Upload
     };
-    let author = Arc::clone(&permission.caller.name);
+    let author = Arc::clone(&permission.client.caller.name);
     Ok(Uploader { author, origin })
 }
 
