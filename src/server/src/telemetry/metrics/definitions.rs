@@ -91,25 +91,25 @@ metrics! {
             "Seconds since the process was started";
             alert "it falls and nobody has restarted the node";
         LOG_LINES_DROPPED = Counter "log_lines_dropped":
-            "Lines of the log that were dropped because nobody read standard error";
-            alert "it grows: what collects the log has stopped";
+            "Log lines dropped because nothing read standard error";
+            alert "it grows: the log collector has stopped";
         OTLP_EXPORTS_FAILED = Counter "otlp_exports_failed" by "signal":
-            "Exports that the OpenTelemetry collector did not take; absent without one";
+            "Exports that the OpenTelemetry collector did not accept; absent without one";
             alert "it grows: the log says why";
     }
     "The process" {
         PROCESS_CPU = Counter "process_cpu" in Seconds:
             "User and system CPU time, without the child processes that compile plugins";
-            alert "its rate comes near the number of cores";
+            alert "its rate approaches the number of cores";
         PROCESS_MEMORY = Gauge "process_resident_memory" in Bytes:
             "Resident memory";
-            alert "it comes near the limit of the machine or container";
+            alert "it approaches the limit of the machine or container";
         PROCESS_THREADS = Gauge "process_threads":
             "Threads of the process";
-            alert "never by itself";
+            alert "(informational)";
         PROCESS_OPEN_FDS = Gauge "process_open_fds":
             "Open file descriptors, connections included";
-            alert "it comes near `rejoin_process_max_fds`";
+            alert "it approaches `rejoin_process_max_fds`";
         PROCESS_MAX_FDS = Gauge "process_max_fds":
             "The limit of open file descriptors";
             alert "below 2048: the node accepts fewer connections";
@@ -132,12 +132,12 @@ metrics! {
             alert "below `rejoin_members` - 1 for some minutes";
         PEER_LINKS_OPEN = Gauge "peer_links_open":
             "Connections that this node has dialled and keeps open; in a large cluster the other links rest";
-            alert "never by itself";
+            alert "(informational)";
         PEERS_KNOWN = Gauge "peers_known":
             "Other nodes that this node has met since it was started, connected or not";
-            alert "never by itself";
+            alert "(informational)";
         EDITS_OVERRULED = Counter "edits_overruled":
-            "Changes of buckets, plugins or members made at this node that a concurrent one has overruled";
+            "Changes to buckets, plugins or members that were made at this node and lost to a concurrent change";
             alert "it grows: two operators or programs change the same thing";
     }
     "Links to other members" {
@@ -155,35 +155,35 @@ metrics! {
             alert "it stays high: the member is overloaded";
         PEER_REPLIES = Counter "peer_replies" by "peer":
             "Requests of this node that the member has answered";
-            alert "it stands still while clients write";
+            alert "it stops growing while clients write";
         PEER_REPLY_WAIT = Counter "peer_reply_wait" in Seconds by "peer":
             "Total time that those replies took, the member's disk included";
             alert "its rate divided by that of `rejoin_peer_replies_total` is much higher for one member";
     }
     "Requests of clients" {
         REQUEST_DURATION = Histogram "request_duration" in Seconds by "bucket" "operation" "outcome":
-            "Time from a request of a client to its answer; requests that their client gave up are not counted";
+            "Time from a client's request to its response; cancelled requests are not counted";
             alert "the share of `unavailable`, `overloaded`, `deadline` or `failed` grows, or a high percentile does";
         PIPELINED_CALLS = Counter "pipelined_calls":
             "Requests that shared a stream with others; they count in all other metrics too";
             alert "it stops growing under concurrent load: a proxy may not carry the stream";
         SLOW_REQUESTS = Counter "slow_requests":
-            "Gets, puts and deletes that took longer than the setting `slow_request`";
+            "Gets, scans and writes that took longer than the setting `slow_request`";
             alert "it grows: the log names their buckets";
         GETS = Counter "gets":
             "Gets that this node has coordinated";
-            alert "it stands still while clients ask";
+            alert "it stops growing while clients read";
         PUTS = Counter "puts":
             "Puts and deletes that this node has coordinated";
-            alert "it stands still while clients write";
+            alert "it stops growing while clients write";
         LISTS = Counter "lists":
-            "Steps of listings of keys that this node has coordinated";
-            alert "never by itself";
+            "Steps of key listings that this node has coordinated";
+            alert "(informational)";
         FORWARDS = Counter "forwards":
-            "Puts that this node has passed on because it does not keep their key";
+            "Puts that this node forwarded because it is no replica of their key";
             alert "it grows as fast as `rejoin_puts_total`: clients do not use the preference list";
         FALLBACKS = Counter "fallbacks":
-            "Requests to a fallback in the place of a primary that could not be reached";
+            "Requests sent to a fallback because a primary was unreachable";
             alert "it grows while all members are up";
         PUT_WARNINGS = Counter "put_warnings":
             "Warnings in the answers to puts, such as one about many siblings";
@@ -192,7 +192,7 @@ metrics! {
     "Buckets" {
         BUCKET_KEYS = Gauge "bucket_keys" by "bucket":
             "An estimate of the keys with a value in the whole cluster, each counted once; every node reports it, so do not add nodes";
-            alert "never by itself";
+            alert "(informational)";
         BUCKET_BYTES = Gauge "bucket_bytes" by "bucket":
             "An estimate of the bytes of those keys and their values, for one copy of each";
             alert "it grows faster than the disks allow: each byte is stored n times";
@@ -211,89 +211,89 @@ metrics! {
             "Writes that left more than 16 siblings under their key";
             alert "it grows: a client writes without the context of its reads";
         BACKGROUND_MERGES = Counter "background_merges":
-            "Conflicts in keys that nobody wrote for a while that this node has merged and stored";
-            alert "never by itself";
+            "Conflicts in idle keys that this node has merged and stored";
+            alert "(informational)";
         BACKGROUND_MERGES_FAILED = Counter "background_merges_failed":
-            "Background merges that came to nothing and are tried again later";
+            "Background merges that failed and will be retried";
             alert "it grows and `rejoin_background_merges_total` does not: the plugin fails";
         MERGES_RETAINED = Counter "merges_retained":
             "Versions that a merge has replaced and that are kept for `rejoin plugin unmerge`";
-            alert "never by itself";
+            alert "(informational)";
     }
     "Plugins" {
         RESOLVER_INCIDENTS = Gauge "resolver_incidents":
             "Buckets whose resolver has broken a law on live siblings, or is quarantined";
             alert "above 0: see `rejoin bucket list`";
         MERGES_AUDITED = Counter "merges_audited":
-            "Merges of this node that another node has made again for comparison";
-            alert "it stands still while resolvers are called";
+            "Merges of this node that another node has repeated for comparison";
+            alert "it stops growing while resolvers are called";
         KEYS_MONITORED = Counter "keys_monitored":
-            "Keys on whose live siblings this node has tried the laws of merging";
-            alert "never by itself";
+            "Keys whose live siblings this node has checked against the merge laws";
+            alert "(informational)";
         GUEST_CALLS = Counter "guest_calls":
-            "Questions that the requests and background merges of this node have put to plugins";
-            alert "never by itself";
+            "Plugin calls made by this node's requests and background merges";
+            alert "(informational)";
         GUEST_FAILURES = Counter "guest_failures":
-            "Questions of these that no plugin has answered";
+            "Plugin calls that failed";
             alert "it grows: see `rejoin plugin stats` and `rejoin plugin logs`";
         GUEST_QUESTIONS = Counter "guest_questions" by "bucket" "plugin" "role" "outcome":
-            "Questions to plugins by how they ended: an answer, or the code of a failure";
+            "Plugin calls by outcome: an answer, or the code of a failure";
             alert "an outcome that begins with `R` grows";
         GUEST_REMEMBERED = Counter "guest_remembered" by "bucket" "plugin" "role":
-            "Questions whose answer was remembered, so that no guest ran";
-            alert "never by itself";
+            "Plugin calls answered from the cache, without running the plugin";
+            alert "(informational)";
         GUEST_RUN_DURATION = Histogram "guest_run_duration" in Seconds by "bucket" "plugin" "role":
-            "Time of one run of a guest";
-            alert "a high percentile comes near the bucket's `wall_ms`";
+            "Duration of one plugin run";
+            alert "a high percentile approaches the bucket's `wall` limit";
         GUEST_RUN_FUEL = Histogram "guest_run_fuel" by "bucket" "plugin" "role":
-            "Fuel of one run of a guest, whether it gave an answer or not";
-            alert "a high percentile comes near the bucket's `fuel`";
+            "Fuel used by one plugin run, including failed runs";
+            alert "a high percentile approaches the bucket's `fuel`";
         GUEST_MEMORY_MAX = Gauge "guest_memory_max" in Bytes by "bucket" "plugin" "role":
-            "The most linear memory that one run of a guest had since the node was started";
-            alert "it comes near the bucket's `memory_bytes`";
+            "The most linear memory that one plugin run has used since the node started";
+            alert "it approaches the bucket's `memory_bytes`";
         GUEST_BREAKER_OPEN = Gauge "guest_breaker_open" by "bucket" "plugin":
-            "1 if a plugin is not asked in a bucket for a while because it has failed too often, else 0";
+            "1 while a plugin is suspended in a bucket because it has failed too often, else 0";
             alert "above 0: reads of the bucket return siblings meanwhile";
         GUEST_WAITING = Gauge "guest_waiting":
-            "Questions that wait for a free guest thread";
-            alert "above 0 for minutes: the plugins of this node take more than its threads";
+            "Plugin calls waiting for a free guest thread";
+            alert "above 0 for minutes: the plugins need more threads than this node has";
         GUEST_MEMO_ENTRIES = Gauge "guest_memo_entries":
-            "Merges whose result is remembered";
-            alert "never by itself";
+            "Merge results in the cache";
+            alert "(informational)";
         GUEST_MEMO_SIZE = Gauge "guest_memo" in Bytes:
-            "Size of the merge results that are remembered";
-            alert "never by itself";
+            "Size of the merge results in the cache";
+            alert "(informational)";
     }
     "Replication and repair" {
         READ_REPAIRS = Counter "read_repairs":
-            "Replicas that lacked something at a get and were sent it";
+            "Stale replicas that a get has repaired";
             alert "it grows in an idle cluster, or jumps: a replica has lost data or was cut off";
         ANTI_ENTROPY_ROUNDS = Counter "anti_entropy_rounds":
             "Rounds in which this node has compared all its partitions with their other owners";
-            alert "it stands still for longer than two intervals of anti-entropy";
+            alert "it stops growing for longer than two intervals of anti-entropy";
         EXCHANGES = Counter "exchanges":
             "Comparisons of one partition with one other node";
-            alert "never by itself";
+            alert "(informational)";
         EXCHANGES_FAILED = Counter "exchanges_failed":
-            "Comparisons of one partition with one other node that did not end well and are made again";
+            "Comparisons of one partition with one other node that failed and will be retried";
             alert "it grows while all members are up";
         ANTI_ENTROPY_REPAIRS = Counter "anti_entropy_repairs":
             "Keys that a comparison has changed on either side";
             alert "it grows in an idle cluster";
         BACKGROUND_RATE = Gauge "background_rate":
-            "Keys that repairs, hints and transfers may take in a second now; slow requests of clients lower it";
+            "The current limit on keys per second for repairs, hints and transfers; slow client requests lower it";
             alert "at its lowest for an hour: the node is overloaded, and repairs fall behind";
         HINTS_PENDING = Gauge "hints_pending":
             "Writes that this node keeps for other nodes that could not be reached";
             alert "it does not fall after those nodes are back";
         HINTS_SIZE = Gauge "hint" in Bytes:
             "Size of the writes that this node keeps for other nodes";
-            alert "it comes near the limit, at which hints are dropped";
+            alert "it approaches the limit, at which hints are dropped";
         HINTS_DELIVERED = Counter "hints_delivered":
             "Writes kept for other nodes that have reached them";
-            alert "it stands still while `rejoin_hints_pending` is above 0 and all members are up";
+            alert "it stops growing while `rejoin_hints_pending` is above 0 and all members are up";
         HINTS_DROPPED = Counter "hints_dropped":
-            "Writes for other nodes that were not kept because there were too many; anti-entropy brings them";
+            "Hints dropped because there were too many; anti-entropy repairs those keys";
             alert "it grows: a node is away for too long; replace it or bring it back";
         ZONE_LAG = Gauge "zone_lag" in Seconds by "zone":
             "How long this node has been holding writes that the zone has not confirmed; absent in a cluster without zones";
@@ -302,37 +302,37 @@ metrics! {
             "Writes that this node keeps for nodes of the zone; absent in a cluster without zones";
             alert "it does not fall after the zone is back";
         AMNESIA_DETECTED = Counter "amnesia_detected":
-            "Keys of which another replica knew more writes of this process than its own record: a disk has lost data";
+            "Keys for which another replica knew of writes by this process that its own record lacks: a disk has lost data";
             alert "it grows at all";
         TOMBSTONES_REAPED = Counter "tombstones_reaped":
             "Records of deleted keys that were dropped after all replicas had agreed";
-            alert "never by itself";
+            alert "(informational)";
         REAPS_REFUSED = Counter "reaps_refused":
             "Records of deleted keys that stay for now because a replica has not agreed";
             alert "it grows for days and `rejoin_tombstones_reaped_total` does not: a member is away";
         PROOF_REQUESTS = Counter "tombstone_proof_requests":
             "Requests to other nodes to attest or remove a batch of tombstones; each has one reply";
-            alert "never by itself";
+            alert "(informational)";
         ACTORS_RETIRED = Counter "actors_retired":
             "Entries of ended processes that were dropped from the clocks of keys after all replicas had agreed";
-            alert "never by itself";
+            alert "(informational)";
         RECORDS_CLEARED = Counter "records_cleared":
             "Records of removed buckets that were dropped";
-            alert "never by itself";
+            alert "(informational)";
     }
     "Changes of the owners" {
         PARTITIONS_MOVING = Gauge "partitions_moving":
             "Partitions of the cluster whose owners are changing";
             alert "it does not fall for an hour: see `rejoin cluster members`";
         TRANSFERS_PENDING = Gauge "transfers_pending":
-            "Partitions that this node still has to give or take";
+            "Partitions that this node still has to send or receive";
             alert "it does not fall for an hour";
         TRANSFERS_FAILING = Gauge "transfers_failing":
-            "Partitions that this node still has to give or take and that have failed at least once";
+            "Pending partition transfers of this node that have failed at least once";
             alert "above 0 for some minutes: see `rejoin cluster members`";
         KEYS_TRANSFERRED = Counter "keys_transferred":
-            "Keys that changed something at the new owner that they were sent to";
-            alert "it stands still while `rejoin_transfers_pending` is above 0";
+            "Transferred keys that their new owner did not have yet, or had in an older state";
+            alert "it stops growing while `rejoin_transfers_pending` is above 0";
         STRAYS_HANDED_OVER = Counter "strays_handed_over":
             "Copies of keys that this node does not own and has given to their owners";
             alert "it grows while no owners change";
@@ -343,25 +343,25 @@ metrics! {
             alert "it grows in an idle cluster";
         STORAGE_SYNCS = Counter "storage_syncs":
             "Syncs of the storage to the disk that succeeded";
-            alert "it stands still while clients write";
+            alert "it stops growing while clients write";
         STORAGE_SYNC_DURATION = Histogram "storage_sync_duration" in Seconds:
             "Time of one sync; a durable write waits for up to two";
             alert "a high percentile is above 100 ms: the disk is slow or shared";
         STORAGE_CORRUPT_ITEMS = Counter "storage_corrupt_items":
             "Items that the storage engine has found damaged on the disk";
-            alert "it grows at all: the disk fails";
+            alert "it grows at all: the disk is failing";
         CHECKSUM_ERRORS = Counter "checksum_errors":
             "Records whose checksum was wrong and that were repaired from the other replicas";
-            alert "it grows at all: the disk fails";
+            alert "it grows at all: the disk is failing";
         DATA_SIZE = Gauge "data_size" in Bytes:
             "Space that the files in the data folder take";
-            alert "never by itself";
+            alert "(informational)";
         DISK_FREE = Gauge "disk_free" in Bytes:
-            "Space that may still be written where the data folder is";
+            "Free space on the file system of the data folder";
             alert "below 10 % of `rejoin_disk_size_bytes` or 1 GiB; below 5 % the node takes no more values";
         DISK_SIZE = Gauge "disk_size" in Bytes:
             "Size of the file system of the data folder";
-            alert "never by itself";
+            alert "(informational)";
     }
     "Connections and access" {
         CERTIFICATE_EXPIRY = Gauge "certificate_expiry_timestamp" in Seconds by "certificate":
@@ -369,42 +369,42 @@ metrics! {
             alert "less than two weeks ahead";
         CONNECTIONS_REFUSED = Counter "connections_refused" by "listener":
             "Connections that were refused before their first request";
-            alert "it grows: a certificate has expired, or somebody tries the ports";
+            alert "it grows: a certificate has expired, or someone is probing the ports";
         CONNECTIONS_REFUSED_UNLISTED = Counter "connections_refused_unlisted":
             "Refused connections without a line in the log because there were too many in a second";
-            alert "it grows: somebody tries the ports";
+            alert "it grows: someone is probing the ports";
         ACCESS_DENIED = Counter "access_denied" by "reason":
             "Requests that were refused because of who sent them";
-            alert "it grows: a program has a wrong token, or somebody tries some";
+            alert "it grows: a program has a wrong token, or someone is guessing tokens";
         ACCESS_CALLERS = Gauge "access_callers":
             "Callers in the access file that is in force; absent without an access file";
             alert "it changes and nobody has edited the file";
         ACCESS_FILE_BROKEN = Gauge "access_file_broken":
-            "1 if the access file on the disk is wrong, so that the one before is still in force, else 0";
+            "1 if the access file on disk is invalid, so that the previous one is still in force, else 0";
             alert "above 0";
         ACCESS_FILE_FAILURES = Counter "access_file_failures":
-            "Reads of a changed access file that found it wrong";
+            "Reloads that found the access file invalid";
             alert "it grows";
         AUDIT_LINES = Counter "audit_lines":
             "Lines written to the audit log; absent without one";
-            alert "never by itself";
+            alert "(informational)";
         AUDIT_FAILURES = Counter "audit_failures":
-            "Lines that could not be written to the audit log; what they would tell is refused meanwhile";
+            "Lines that could not be written to the audit log; audited requests are refused meanwhile";
             alert "it grows at all";
         AUDIT_UNLISTED = Counter "audit_unlisted":
             "Refusals without a line in the audit log because there were too many in a second";
-            alert "it grows: somebody tries tokens";
+            alert "it grows: someone is guessing tokens";
         UNREAD_ANSWERS = Gauge "unread_answer" in Bytes by "listener":
-            "Size of the answers that are made and that their clients have not read";
-            alert "it comes near 512 MiB, at which requests are refused";
+            "Size of the responses that clients have not read yet";
+            alert "it approaches 512 MiB, at which requests are refused";
         ARRIVING_REQUESTS = Gauge "arriving_request" in Bytes by "listener":
-            "Size of the requests that are on their way in or not answered yet";
+            "Size of the requests that are being received or served";
             alert "it stays high: clients send more than the node takes, and get RESOURCE_EXHAUSTED";
         UNREAD_REFUSED = Counter "unread_refused" by "listener":
             "Requests that were refused because their connection has too many unread answers";
-            alert "it grows: a client asks faster than it reads";
+            alert "it grows: a client sends requests faster than it reads responses";
         UNREAD_CLOSED = Counter "unread_closed" by "listener":
-            "Connections that were closed because their client read nothing of its answers";
+            "Connections that were closed because their client read none of its responses";
             alert "it grows: a client hangs";
     }
 }
