@@ -5,7 +5,7 @@
 //! Invariant: code is loaded only if this node sealed it for this plugin and this engine; anything else
 //! is not an error but a reason to compile again.
 
-use crate::engine::{Allocation, CompiledComponent, GuestEngine};
+use crate::engine::GuestEngine;
 use rejoin_core::names::Digest;
 use sha2::{Digest as _, Sha256};
 use wasmtime::component::Component;
@@ -45,18 +45,13 @@ fn checksum(native: &[u8], digest: Digest, engine: &GuestEngine) -> [u8; SEAL_BY
 ///
 /// `native` comes from our own compiler's child process, directly or through `seal` and `unseal`.
 #[expect(unsafe_code, reason = "native code can only be loaded this way")]
-pub(super) fn load(native: &[u8], engine: &GuestEngine) -> Result<CompiledComponent, String> {
-    let (&copy_fuel, native) = native.split_last().ok_or("the native code is empty")?;
-    let engine = engine.wasmtime(Allocation::for_copy_fuel(copy_fuel));
+pub(super) fn load(native: &[u8], engine: &GuestEngine) -> Result<Component, String> {
     // SAFETY: `deserialize` runs whatever it is given as machine code, so it must be given only what
     // `precompile_component` returned. Both callers guarantee that: one hands over what the child
     // process just wrote to a pipe that only this process can read, the other what `unseal` accepted,
     // which is byte for byte what an earlier compilation sealed in a folder that only our user can
     // write (mode 0700). Nothing that a client or a peer sends reaches this function; peers exchange
     // Wasm and compile it themselves. Wasmtime itself refuses code of another version or CPU.
-    let component = unsafe { Component::deserialize(engine, native) };
-    Ok(CompiledComponent {
-        component: component.map_err(|error| format!("{error:#}"))?,
-        copy_fuel,
-    })
+    let component = unsafe { Component::deserialize(engine.wasmtime(), native) };
+    component.map_err(|error| format!("{error:#}"))
 }

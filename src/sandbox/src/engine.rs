@@ -1,4 +1,4 @@
-//! The configuration under which guests are compiled and run, and the clock that interrupts them.
+//! The one configuration under which guests are compiled and run, and the clock that interrupts them.
 //!
 //! Decides which WebAssembly proposals exist for guests and how instances are allocated; runs nothing
 //! itself. `docs/design.md#the-sandbox` says why each is so.
@@ -7,7 +7,6 @@
 //! one loads in the other; and two nodes of a release give the same fuel and bytes (law 7).
 
 use crate::features::FEATURES;
-use crate::recycling;
 use rejoin_core::limits::{
     GUEST_INSTANCES_MAX, GUEST_MEMORIES_MAX, GUEST_MEMORY_SCALED_BYTES_MAX, GUEST_STACK_BYTES_MAX,
     GUEST_TABLE_ELEMENTS_MAX, GUEST_TABLES_MAX,
@@ -19,7 +18,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
-use wasmtime::component::Component;
 use wasmtime::{
     Config, Engine, InstanceAllocationStrategy, OptLevel, PoolingAllocationConfig, Strategy,
     WasmFeatures,
@@ -28,6 +26,11 @@ use xxhash_rust::xxh3::Xxh3;
 
 /// How often the wall clock is looked at; a guest is interrupted at most this much too late.
 pub const TICK_MS: u64 = 10;
+
+/// What a slot of the pool keeps in memory after a call; Wasmtime overwrites it and gives the rest back to the kernel.
+/// `pagemap_scan` stays off: it overwrites only pages that are present at that moment. It is the likely, though unproven,
+/// cause of a call seeing what an earlier call had left.
+const KEEP_RESIDENT_BYTES: usize = 256 * 1024;
 
 /// An upload has one memory for each module. A second one is used by the adapters that Wasmtime emits between the parts of a
 /// plugin, and by the instrumented copy of the law check.
@@ -44,40 +47,9 @@ pub enum EngineError {
     Ticker(std::io::Error),
 }
 
-/// Where the instances of a plugin get their memory. Native code is compiled for one of the two.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Allocation {
-    /// From Wasmtime's pool, with the data mapped copy-on-write.
-    Pooled,
-    /// From `recycling`, with the data copied.
-    Recycled,
-}
-
-impl Allocation {
-    /// The cheaper one for this component. Answers and fuel are the same with both.
-    pub fn for_component(component: &[u8]) -> Self {
-        Self::for_copy_fuel(recycling::copy_fuel(component))
-    }
-
-    pub(crate) fn for_copy_fuel(copy_fuel: u8) -> Self {
-        match copy_fuel {
-            0 => Self::Pooled,
-            _ => Self::Recycled,
-        }
-    }
-}
-
-/// Native code that is loaded into one of the engines.
-pub(crate) struct CompiledComponent {
-    pub(crate) component: Component,
-    /// See `recycling::copy_fuel`.
-    pub(crate) copy_fuel: u8,
-}
-
 /// The engine of a node: compiled code belongs to it, and it ticks until it is dropped.
 pub struct GuestEngine {
-    pooled: Opaque<Engine>,
-    recycled: Opaque<Engine>,
+    engine: Opaque<Engine>,
     slots: Slots,
     _ticker: Ticker,
 }
@@ -86,39 +58,23 @@ impl GuestEngine {
     /// Sets the engine up for so many guests at a time.
     pub fn start(concurrency: usize, supervisor: &Supervisor) -> Result<Self, EngineError> {
         let concurrency = concurrency.max(1);
-        let engine = |allocation| {
-            let mut config = tunables(allocation);
-            match allocation {
-                Allocation::Pooled => {
-                    config.allocation_strategy(InstanceAllocationStrategy::Pooling(pool(
-                        concurrency,
-                    )));
-                }
-                Allocation::Recycled => recycling::install(&mut config),
-            }
-            Engine::new(&config).map_err(|error| EngineError::Engine {
-                concurrency,
-                message: format!("{error:#}"),
-            })
-        };
-        let pooled = engine(Allocation::Pooled)?;
-        let recycled = engine(Allocation::Recycled)?;
-        let ticker = Ticker::start([pooled.clone(), recycled.clone()], supervisor)
-            .map_err(EngineError::Ticker)?;
+        let mut config = tunables();
+        config.allocation_strategy(InstanceAllocationStrategy::Pooling(pool(concurrency)));
+        let engine = Engine::new(&config).map_err(|error| EngineError::Engine {
+            concurrency,
+            message: format!("{error:#}"),
+        })?;
+        let ticker = Ticker::start(&engine, supervisor).map_err(EngineError::Ticker)?;
         let slots = Slots::new(concurrency);
         Ok(Self {
-            pooled: Opaque::new(pooled),
-            recycled: Opaque::new(recycled),
+            engine: Opaque::new(engine),
             slots,
             _ticker: ticker,
         })
     }
 
-    pub fn wasmtime(&self, allocation: Allocation) -> &Engine {
-        match allocation {
-            Allocation::Pooled => &self.pooled,
-            Allocation::Recycled => &self.recycled,
-        }
+    pub fn wasmtime(&self) -> &Engine {
+        &self.engine
     }
 
     /// Waits until one more guest fits into the pool. Held for one call, which is bounded in time.
@@ -134,15 +90,15 @@ impl GuestEngine {
     /// Names the compiler, its settings and this CPU: native code of another name is of no use.
     pub fn compatibility(&self) -> u64 {
         let mut hasher = Xxh3::new();
-        for engine in [&self.pooled, &self.recycled] {
-            engine.precompile_compatibility_hash().hash(&mut hasher);
-        }
+        self.engine
+            .precompile_compatibility_hash()
+            .hash(&mut hasher);
         hasher.finish()
     }
 }
 
-/// Everything that native code depends on. The child adds nothing, the node adds its allocator.
-pub fn tunables(allocation: Allocation) -> Config {
+/// Everything that native code depends on. The child adds nothing, the node adds its pool.
+pub fn tunables() -> Config {
     let mut config = Config::new();
     config
         .strategy(Strategy::Cranelift)
@@ -155,15 +111,9 @@ pub fn tunables(allocation: Allocation) -> Config {
         .max_wasm_stack(GUEST_STACK_BYTES_MAX)
         .memory_reservation(4 << 30)
         .relaxed_simd_deterministic(true);
-    if allocation == Allocation::Recycled {
-        recycling::tune(&mut config);
-    }
     config
 }
 
-/// After a call, Wasmtime overwrites what a slot keeps resident, and gives the rest back to the kernel.
-/// `pagemap_scan` stays off: it overwrites only pages that are present at that moment. It is the likely, though unproven,
-/// cause of a call seeing what an earlier call had left.
 fn pool(concurrency: usize) -> PoolingAllocationConfig {
     let per_call = |each: usize| u32::try_from(concurrency * each).unwrap_or(u32::MAX);
     let mut pool = PoolingAllocationConfig::new();
@@ -182,7 +132,7 @@ fn pool(concurrency: usize) -> PoolingAllocationConfig {
         .max_memory_size(GUEST_MEMORY_SCALED_BYTES_MAX)
         .table_elements(GUEST_TABLE_ELEMENTS_MAX)
         .total_gc_heaps(0)
-        .linear_memory_keep_resident(recycling::RESIDENT_BYTES)
+        .linear_memory_keep_resident(KEEP_RESIDENT_BYTES)
         .table_keep_resident(64 * 1024);
     pool
 }
@@ -229,20 +179,20 @@ impl Drop for Slot<'_> {
     }
 }
 
-/// Raises the engines' epochs every `TICK_MS`.
+/// Raises the engine's epoch every `TICK_MS`.
 struct Ticker {
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Ticker {
-    fn start(engines: [Engine; 2], supervisor: &Supervisor) -> std::io::Result<Self> {
+    fn start(engine: &Engine, supervisor: &Supervisor) -> std::io::Result<Self> {
         let stop = Arc::new(AtomicBool::new(false));
-        let stopped = Arc::clone(&stop);
+        let (engine, stopped) = (engine.clone(), Arc::clone(&stop));
         let tick = move || {
             while !stopped.load(Ordering::Relaxed) {
                 std::thread::park_timeout(Duration::from_millis(TICK_MS));
-                engines.iter().for_each(Engine::increment_epoch);
+                engine.increment_epoch();
             }
         };
         let thread = Some(supervisor.thread("guest-clock", tick)?);
@@ -268,11 +218,9 @@ mod tests {
     #[test]
     fn node_and_compiler_agree_on_native_code() {
         let node = GuestEngine::start(1, &Supervisor::of_library()).unwrap();
+        let child = Engine::new(&tunables()).unwrap();
         let mut hasher = Xxh3::new();
-        for allocation in [Allocation::Pooled, Allocation::Recycled] {
-            let child = Engine::new(&tunables(allocation)).unwrap();
-            child.precompile_compatibility_hash().hash(&mut hasher);
-        }
+        child.precompile_compatibility_hash().hash(&mut hasher);
         assert_eq!(node.compatibility(), hasher.finish());
     }
 }

@@ -23,7 +23,6 @@ pub mod laws;
 pub mod library;
 pub mod local;
 mod plugin_store;
-mod recycling;
 pub mod sample_run;
 pub mod stubbing;
 mod turns;

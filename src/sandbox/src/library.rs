@@ -332,7 +332,7 @@ impl Library {
         // A plugin that has all the memories that it may have leaves none for the trace, on any node.
         let component = artefact::load(&native, &self.engine).ok();
         let mut copy = component
-            .map(|component| Plugin::link(digest, &component))
+            .map(|component| Plugin::link(&self.engine, digest, &component))
             .transpose()?;
         if let (Some(copy), Some(plain)) = (&mut copy, self.loaded(digest)) {
             copy.is_three_way = plain.plugin.is_three_way;

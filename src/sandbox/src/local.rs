@@ -4,13 +4,12 @@
 //!
 //! Invariant: the engine, the call and the check of the answer are those of a node, so bytes and fuel are the same (law 7).
 
-use crate::engine::{Allocation, CompiledComponent, EngineError, GuestEngine};
+use crate::engine::{EngineError, GuestEngine};
 use crate::guest::introduce;
 use crate::guest::{Caller, Plugin};
 use crate::inspection::StructureLimits;
 use crate::inspection::inspect;
 use crate::library::digest_of;
-use crate::recycling;
 use crate::upload_error::UploadError;
 use bytes::Bytes;
 use rejoin_core::bucket::binding::Binding;
@@ -56,18 +55,11 @@ impl LocalResolver {
         let mut binding = binding.ok_or(LocalResolverError::OtherPlugin)?.clone();
         let engine = GuestEngine::start(1, &Supervisor::of_library())?;
         let limits = StructureLimits::for_stored();
-        let component = inspect(bytes, &limits)?;
-        let copy_fuel = recycling::copy_fuel(&component);
-        let wasmtime = engine.wasmtime(Allocation::for_copy_fuel(copy_fuel));
-        let component = Component::from_binary(wasmtime, &component);
+        let component = Component::from_binary(engine.wasmtime(), &inspect(bytes, &limits)?);
         let component = component.map_err(|error| UploadError::CompileRefused {
             message: format!("{error:#}"),
         })?;
-        let compiled = CompiledComponent {
-            component,
-            copy_fuel,
-        };
-        let (plugin, _) = introduce(&engine, binding.digest, &compiled)?;
+        let (plugin, _) = introduce(&engine, binding.digest, &component)?;
         // The properties do not say whether the bucket chose its fuel. An amount that can be a default is taken for one, so that
         // this merges whatever a node merges.
         binding.scaling = match binding.fuel {

@@ -20,7 +20,6 @@ mod operation_laws;
 mod plugin_contract;
 mod plugin_test;
 mod plugins;
-mod recycling;
 mod refusals;
 mod running;
 mod shipped;

@@ -5,8 +5,7 @@
 //!
 //! Invariant: ends by itself, since CPU time and memory are bounded and stdin ends with the parent.
 
-use crate::engine::{Allocation, tunables};
-use crate::recycling;
+use crate::engine::tunables;
 use rejoin_core::limits::PLUGIN_BYTES_MAX;
 use rejoin_system::platform;
 use rustix::process::{Resource, Rlimit, setrlimit};
@@ -84,16 +83,10 @@ fn read() -> Result<Vec<u8>, String> {
     }
 }
 
-/// The native code, followed by one byte from which `artefact::load` learns its allocator.
 fn compile(component: &[u8]) -> Result<Vec<u8>, String> {
-    let copy_fuel = recycling::copy_fuel(component);
-    let config = tunables(Allocation::for_copy_fuel(copy_fuel));
-    let engine = wasmtime::Engine::new(&config).map_err(|error| format!("{error:#}"))?;
+    let engine = wasmtime::Engine::new(&tunables()).map_err(|error| format!("{error:#}"))?;
     let artefact = engine.precompile_component(component);
-    let mut artefact = artefact.map_err(|error| format!("{error:#}"))?;
-    artefact.reserve_exact(1);
-    artefact.push(copy_fuel);
-    Ok(artefact)
+    artefact.map_err(|error| format!("{error:#}"))
 }
 
 #[expect(

@@ -30,11 +30,12 @@ use bytes::Bytes;
 use rejoin_core::causality::ancestry::common_ancestor;
 use rejoin_core::names::Digest;
 use std::borrow::Cow;
+use wasmtime::component::Component;
 use wit_types::{
     DescriptionTaken, RefusalTaken, ResolutionTaken, ResolveGiven, SiblingGiven, ValidateGiven,
 };
 
-use crate::engine::{CompiledComponent, GuestEngine, Slot, TICK_MS};
+use crate::engine::{GuestEngine, Slot, TICK_MS};
 use crate::instrument::TRACE_FUNCTION;
 use crate::upload_error::UploadError;
 use host::{Budget, Host, Phase};
@@ -79,9 +80,9 @@ struct Ran<R> {
 pub(super) fn introduce(
     engine: &GuestEngine,
     digest: Digest,
-    compiled: &CompiledComponent,
+    component: &Component,
 ) -> Result<(Plugin, Description), UploadError> {
-    let mut plugin = Plugin::link(digest, compiled)?;
+    let mut plugin = Plugin::link(engine, digest, component)?;
     // Admission is rare, and a first call has to fault everything in: it gets more time.
     let description = Caller {
         engine,
@@ -333,7 +334,7 @@ impl Caller<'_> {
         let _slot = self.inline.is_none().then(|| self.engine.slot());
         let started = Instant::now();
         let host = Host::new(budget.memory_bytes, budget.log_lines);
-        let mut store = Store::new(self.plugin.pre.engine(), host);
+        let mut store = Store::new(self.engine.wasmtime(), host);
         store.limiter(|host| host);
         store.set_hostcall_fuel(budget.output_bytes);
         store.set_max_component_handles(GUEST_HANDLES_MAX);
@@ -384,7 +385,7 @@ impl Caller<'_> {
         pauses: &mut u32,
     ) -> wasmtime::Result<Instance> {
         store.fuel_async_yield_interval(Some(GUEST_SLICE_FUEL))?;
-        refuel(store, fuel + self.plugin.copy_fuel)?;
+        refuel(store, fuel)?;
         in_slices(self.plugin.pre.instantiate_async(store), pauses)
     }
 }

@@ -11,7 +11,7 @@ use super::wit_types::{
     ApplyGiven, ApplyTaken, DescriptionTaken, EditGiven, RefusalTaken, ResolutionTaken,
     ResolveGiven, ValidateGiven, ValueGiven, ViewGiven, ViewTaken,
 };
-use crate::engine::CompiledComponent;
+use crate::engine::GuestEngine;
 use crate::guest::wit_types::UpgradeGiven;
 use crate::upload_error::UploadError;
 use rejoin_core::limits::PLUGIN_NAME_BYTES_MAX;
@@ -19,7 +19,7 @@ use rejoin_core::names::Digest;
 use rejoin_system::opaque::Opaque;
 use wasmtime::Store;
 use wasmtime::component::{
-    ComponentExportIndex, ComponentNamedList, Instance, InstancePre, Lift, Linker, Lower,
+    Component, ComponentExportIndex, ComponentNamedList, Instance, InstancePre, Lift, Linker, Lower,
 };
 
 /// The functions of a plugin that defines a data type.
@@ -74,8 +74,6 @@ pub struct Roles {
 pub(crate) struct Plugin {
     pub(super) digest: Digest,
     pub(super) pre: Opaque<InstancePre<Host>>,
-    /// Added to the fuel for starting, so that what the plugin pays does not depend on its allocator.
-    pub(super) copy_fuel: u64,
     pub(super) describe: ComponentExportIndex,
     pub(super) check_params: ComponentExportIndex,
     pub(super) resolve: Option<ComponentExportIndex>,
@@ -91,9 +89,12 @@ pub(crate) struct Plugin {
 }
 
 impl Plugin {
-    pub(crate) fn link(digest: Digest, compiled: &CompiledComponent) -> Result<Self, UploadError> {
-        let component = &compiled.component;
-        let mut linker = Linker::new(component.engine());
+    pub(crate) fn link(
+        engine: &GuestEngine,
+        digest: Digest,
+        component: &Component,
+    ) -> Result<Self, UploadError> {
+        let mut linker = Linker::new(engine.wasmtime());
         let pre = host::link(&mut linker).and_then(|()| linker.instantiate_pre(component));
         let pre = pre.map_err(|error| UploadError::WrongShape {
             function: "log.emit",
@@ -137,7 +138,6 @@ impl Plugin {
         Ok(Self {
             digest,
             pre: Opaque::new(pre),
-            copy_fuel: compiled.copy_fuel.into(),
             describe: find("plugin/about", "describe").ok_or(UploadError::NoAbout)?,
             check_params: find("plugin/about", "check-params").ok_or(UploadError::NoAbout)?,
             resolve,

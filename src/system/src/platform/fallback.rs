@@ -37,16 +37,6 @@ pub fn limit_memory(_bytes: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Fails: elsewhere, discarded pages may keep their content.
-///
-/// # Safety
-///
-/// As on Linux.
-#[expect(unsafe_code, reason = "it has the signature of the function for Linux")]
-pub unsafe fn discard_pages(_start: *mut u8, _bytes: usize) -> io::Result<()> {
-    Err(io::ErrorKind::Unsupported.into())
-}
-
 /// Does nothing: the process outlives a parent that is killed.
 pub fn end_with_parent() -> io::Result<()> {
     Ok(())

@@ -156,20 +156,6 @@ pub fn limit_memory(bytes: u64) -> io::Result<()> {
     Ok(setrlimit(Resource::As, limit)?)
 }
 
-/// Frees pages of memory, which read as zero afterwards.
-///
-/// # Safety
-///
-/// The range is page-aligned and lies in a private anonymous mapping of the caller's, and nothing refers to its content.
-#[expect(unsafe_code, reason = "it changes memory behind the compiler's back")]
-pub unsafe fn discard_pages(start: *mut u8, bytes: usize) -> io::Result<()> {
-    // SAFETY: the caller owns the range.
-    match unsafe { libc::madvise(start.cast(), bytes, libc::MADV_DONTNEED) } {
-        0 => Ok(()),
-        _ => Err(io::Error::last_os_error()),
-    }
-}
-
 /// Has the kernel send SIGTERM to this process when its parent ends.
 pub fn end_with_parent() -> io::Result<()> {
     Ok(set_parent_process_death_signal(Some(Signal::TERM))?)

@@ -32,7 +32,6 @@ mod tests {
             fallback::lower_thread_priority,
         ];
         let _ = [linux::limit_memory, fallback::limit_memory];
-        let _ = [linux::discard_pages, fallback::discard_pages];
         let _ = [linux::end_with_parent, fallback::end_with_parent];
         let _ = [linux::create_files_as, fallback::create_files_as];
         let _ = [linux::memory_limit, fallback::memory_limit];
