@@ -2,11 +2,11 @@
 //!
 //! Invariant: a catalog is stored before it is published, and published before the others hear of it.
 
-use super::departures;
 use super::gossip::{Gossip, Reply};
 use super::heard::Heard;
 use super::memo::MembershipMemo;
 use super::node_set::NodeSet;
+use super::open_departures;
 use super::overlay::{OVERLAY_SINCE, Overlay, Shape};
 use super::plan::{ChangePlan, PlanError, Requester, Wish, plan};
 use super::snapshot::{CommitError, MembershipEffect, NodeIdentity, Snapshot, placement_of};
@@ -398,7 +398,7 @@ impl MembershipContext {
         let (me, disk) = (self.identity.me.clone(), self.identity.facts.disk);
         if placement.nodes().contains(&me) {
             self.member_under = catalog.change().map(|change| change.version);
-            return departures::complete_after_joining(catalog, &me, disk) || is_changed;
+            return open_departures::complete_after_joining(catalog, &me, disk) || is_changed;
         }
         // The node left after it took part with this disk; a member of an overruled change has not left by any change.
         let later = |departure: &Departure| {
@@ -409,7 +409,7 @@ impl MembershipContext {
             .departures_of(&me)
             .find(|(_, departure)| departure.is_complete && later(departure))
             .map(|(_, departure)| departure.clone())
-            .or_else(|| departures::inherited(catalog, &me));
+            .or_else(|| open_departures::inherited(catalog, &me));
         if let Some(departure) = missed.filter(|_| placement.is_settled())
             && catalog.departure(&me, disk).is_none()
         {

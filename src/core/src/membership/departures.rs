@@ -12,13 +12,13 @@
 use super::context::MembershipContext;
 use super::failures::Failures;
 use super::gossip::Reply;
+use super::open_departures::complete;
 use super::snapshot::{MembershipEffect, Snapshot};
 use crate::limits::{DRAINING_SILENCE_MS, GOSSIP_INTERVAL_MS};
 use crate::metadata::catalog::Catalog;
-use crate::metadata::departure::{Departure, DiskId};
+use crate::metadata::departure::DiskId;
 use crate::metadata::row::{Fact, Subject};
 use crate::names::{Millis, NodeId};
-use crate::ring::member;
 use std::collections::BTreeMap;
 
 /// The end of this node's own departure, and the departed disks that came back.
@@ -148,28 +148,6 @@ pub fn is_draining(cx: &MembershipContext) -> bool {
     has_left(cx) && departure.is_some_and(|departure| !departure.is_complete)
 }
 
-/// The open departure of an earlier disk, which a node outside the cluster continues with its current one.
-pub fn inherited(catalog: &Catalog, me: &NodeId) -> Option<Departure> {
-    let (_, open) = catalog
-        .departures_of(me)
-        .find(|(_, departure)| !departure.is_complete)?;
-    (!catalog.policy().paused && catalog.has_room_for_departures(1)).then(|| open.clone())
-}
-
-/// Completes the departures of a member's earlier disks. Tombstones are removed again once it has joined, so those disks must not
-/// come back (law 9). Returns whether the catalog changed.
-pub fn complete_after_joining(catalog: &mut Catalog, me: &NodeId, disk: DiskId) -> bool {
-    let Some(change) = catalog.change() else {
-        return false;
-    };
-    let is_member = member::position(&change.members, me).is_some();
-    if !is_member || catalog.disk(me) != disk || catalog.departure(me, disk).is_some() {
-        return false;
-    }
-    let version = change.version;
-    !complete(catalog, me, |_, departure| departure.version < version).is_empty()
-}
-
 /// Gives up departing nodes that most members cannot reach; they will hand off nothing more.
 pub fn give_up_silent_leavers(
     cx: &mut MembershipContext,
@@ -207,24 +185,4 @@ pub fn give_up_silent_leavers(
         cx.adopt(catalog, effects);
         cx.tell_neighbours(&told, effects);
     }
-}
-
-/// Completes the chosen open departures of a node, and returns their subjects.
-fn complete(
-    catalog: &mut Catalog,
-    node: &NodeId,
-    is_chosen: impl Fn(DiskId, &Departure) -> bool,
-) -> Vec<Subject> {
-    let open: Vec<(DiskId, Departure)> = catalog
-        .departures_of(node)
-        .filter(|(disk, departure)| !departure.is_complete && is_chosen(*disk, departure))
-        .map(|(disk, departure)| (disk, departure.clone()))
-        .collect();
-    let mut subjects = Vec::new();
-    for (disk, mut departure) in open {
-        departure.is_complete = true;
-        catalog.note_departure(node.clone(), disk, departure);
-        subjects.push(Subject::Departure(node.clone(), disk));
-    }
-    subjects
 }

@@ -19,6 +19,7 @@ mod merging;
 pub mod mesh;
 pub mod node;
 mod node_set;
+mod open_departures;
 pub mod opinions;
 pub mod overlay;
 pub mod plan;

@@ -13,7 +13,7 @@
 //! and no chunk that nothing refers to.
 
 use super::extent::{CHUNK_BYTES, Extent};
-use super::queue::{Change, Value};
+use super::queue::{Change, QueuedValue};
 use super::stored::Stored;
 use crate::envelope;
 use bytes::Bytes;
@@ -121,10 +121,10 @@ impl Plan {
         Ok(plan)
     }
 
-    fn head(&mut self, identities: &Identities, key: &[u8], value: &Value) -> IVec {
+    fn head(&mut self, identities: &Identities, key: &[u8], value: &QueuedValue) -> IVec {
         match value {
-            Value::Inline(sealed) => sealed.clone(),
-            Value::Long(value) => {
+            QueuedValue::Inline(sealed) => sealed.clone(),
+            QueuedValue::Long(value) => {
                 identities.has_long_values.store(true, Relaxed);
                 let run = identities.run(value);
                 self.fresh.push((run, value.clone()));

@@ -23,14 +23,14 @@ const LIGHT_SYNC_WEIGHT: usize = 512 * 1024;
 /// The batches that are not synced.
 #[derive(Debug)]
 pub struct Pending {
-    lanes: Lanes<Lane>,
+    lanes: Lanes<PendingLane>,
     bytes: Total,
     weight: Total,
 }
 
 /// One shard's part.
 #[derive(Debug, Default)]
-pub struct Lane {
+pub struct PendingLane {
     buffer: Buffer,
     queue: Queue,
     bytes: Share,
@@ -54,9 +54,9 @@ pub struct Backlog {
 impl Pending {
     /// So many lanes, which share `cache_bytes` for their items.
     pub fn new(lanes: usize, cache_bytes: usize) -> Self {
-        let lane = || Lane {
+        let lane = || PendingLane {
             buffer: Buffer::new(cache_bytes / lanes.max(1)),
-            ..Lane::default()
+            ..PendingLane::default()
         };
         Self {
             lanes: Lanes::new(lanes, lane),
@@ -65,7 +65,7 @@ impl Pending {
         }
     }
 
-    pub fn lanes(&self) -> &Lanes<Lane> {
+    pub fn lanes(&self) -> &Lanes<PendingLane> {
         &self.lanes
     }
 
@@ -130,7 +130,7 @@ impl Pending {
         self.backlog(first)
     }
 
-    fn backlog(&self, lane: &mut Lane) -> Backlog {
+    fn backlog(&self, lane: &mut PendingLane) -> Backlog {
         let weight = lane.weight.sum(&self.weight, lane.queue.weight());
         Backlog {
             bytes: lane.bytes.sum(&self.bytes, lane.queue.bytes()),
@@ -142,7 +142,7 @@ impl Pending {
     }
 }
 
-impl Lane {
+impl PendingLane {
     /// Whether a read of sled must be protected from waiting for the running sync.
     ///
     /// The start of a light sync on a fast disk is exempt. Its few pages are almost certainly still cached, and a node under a
@@ -168,7 +168,7 @@ impl Lane {
     }
 }
 
-impl AsMut<Buffer> for Lane {
+impl AsMut<Buffer> for PendingLane {
     fn as_mut(&mut self) -> &mut Buffer {
         &mut self.buffer
     }

@@ -33,13 +33,13 @@ pub struct Queue {
 pub struct Change {
     pub key: Bytes,
     /// `None` deletes.
-    pub value: Option<Value>,
+    pub value: Option<QueuedValue>,
     ends_batch: bool,
 }
 
 /// A value on its way into sled.
 #[derive(Debug)]
-pub enum Value {
+pub enum QueuedValue {
     /// In its envelope already. The buffer, the cache and sled's page share these bytes.
     Inline(sled::IVec),
     /// To be stored as a run.
@@ -115,9 +115,9 @@ impl Change {
     pub fn new(key: Bytes, value: Option<Bytes>) -> Self {
         let value = value.map(|value| {
             if value.len() <= CHUNK_BYTES {
-                Value::Inline(Stored::Inline(&value).seal(&key).into())
+                QueuedValue::Inline(Stored::Inline(&value).seal(&key).into())
             } else {
-                Value::Long(value)
+                QueuedValue::Long(value)
             }
         });
         Self {
@@ -130,15 +130,15 @@ impl Change {
     /// What a read of the key returns after this change.
     pub fn content(&self) -> Option<Bytes> {
         self.value.as_ref().map(|value| match value {
-            Value::Inline(sealed) => stored::inline_value(sealed.clone()),
-            Value::Long(value) => value.clone(),
+            QueuedValue::Inline(sealed) => stored::inline_value(sealed.clone()),
+            QueuedValue::Long(value) => value.clone(),
         })
     }
 
     fn value_bytes(&self) -> Option<usize> {
         self.value.as_ref().map(|value| match value {
-            Value::Inline(sealed) => sealed.len(),
-            Value::Long(value) => value.len(),
+            QueuedValue::Inline(sealed) => sealed.len(),
+            QueuedValue::Long(value) => value.len(),
         })
     }
 

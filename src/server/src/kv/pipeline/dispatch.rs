@@ -30,7 +30,7 @@ use tonic::metadata::MetadataMap;
 const HEADERS: [&str; 4] = ["x-request-id", "rejoin-trace", "traceparent", "tracestate"];
 
 /// The whole reply to a call, and its bytes in the connection's budget.
-pub type Answer = (PipelineReply, Reservation);
+pub type ReservedReply = (PipelineReply, Reservation);
 
 /// What the calls of one stream share.
 pub struct Dispatcher {
@@ -56,7 +56,7 @@ impl Dispatcher {
     }
 
     /// Answers a call whose deadline counts from `ready_at`.
-    pub fn answer(&self, call: PipelineCall, ready_at: Instant) -> BoxFuture<'_, Answer> {
+    pub fn answer(&self, call: PipelineCall, ready_at: Instant) -> BoxFuture<'_, ReservedReply> {
         match call.method() {
             PipelineMethod::Get => self.run::<proto::GetRequest>(call, ready_at).boxed(),
             PipelineMethod::Put => self.run::<proto::PutRequest>(call, ready_at).boxed(),
@@ -69,7 +69,7 @@ impl Dispatcher {
         }
     }
 
-    async fn run<Q: Method>(&self, call: PipelineCall, ready_at: Instant) -> Answer {
+    async fn run<Q: Method>(&self, call: PipelineCall, ready_at: Instant) -> ReservedReply {
         let id = call.id;
         let has_headers = !call.headers.is_empty();
         let metadata = MetadataMap::from_headers(request_headers(&call.headers));
@@ -103,7 +103,7 @@ impl Dispatcher {
         })
     }
 
-    fn failed(&self, id: u64, status: &Status) -> Answer {
+    fn failed(&self, id: u64, status: &Status) -> ReservedReply {
         self.reserved(PipelineReply {
             id,
             headers: reply_headers(status.metadata()),
@@ -116,7 +116,7 @@ impl Dispatcher {
         })
     }
 
-    fn reserved(&self, reply: PipelineReply) -> Answer {
+    fn reserved(&self, reply: PipelineReply) -> ReservedReply {
         let reservation = self.budget.reserve(reply.encoded_len());
         (reply, reservation)
     }

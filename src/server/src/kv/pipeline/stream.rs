@@ -4,7 +4,7 @@
 //!
 //! Invariant: every call up to the `last_id` of `closing` is answered unless it is cancelled, and no later call starts.
 
-use super::dispatch::{Answer, Dispatcher};
+use super::dispatch::{Dispatcher, ReservedReply};
 use super::replies::{QueuedMessage, ReplyQueue};
 use crate::admission::budget::{ConnectionBudget, PipelinedSlot};
 use crate::reason::Reason;
@@ -45,7 +45,7 @@ pub struct ServedStream<'a> {
     ready_at: Option<Instant>,
     last_id: u64,
     running: BTreeMap<u64, (AbortHandle, PipelinedSlot)>,
-    answers: FuturesUnordered<Abortable<BoxFuture<'a, Answer>>>,
+    answers: FuturesUnordered<Abortable<BoxFuture<'a, ReservedReply>>>,
     queue: ReplyQueue,
 }
 
@@ -158,7 +158,7 @@ impl<'a> ServedStream<'a> {
         self.answers.push(answer);
     }
 
-    fn on_answer(&mut self, (reply, reservation): Answer) {
+    fn on_answer(&mut self, (reply, reservation): ReservedReply) {
         self.running.remove(&reply.id);
         let code = reply.error.as_ref().map(|error| Code::from(error.code));
         if code == Some(Code::Unauthenticated) {
