@@ -10,6 +10,7 @@ use rejoin_core::limits::PLUGIN_BYTES_MAX;
 use rejoin_system::platform;
 use rustix::process::{Resource, Rlimit, setrlimit};
 use std::io::{Read, Write};
+use std::panic::{UnwindSafe, catch_unwind, resume_unwind};
 use std::process::ExitCode;
 
 /// The first argument that leads here.
@@ -27,11 +28,9 @@ pub fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
         Ok(()) => {}
         Err(message) => return complain(EXIT_USAGE, &message),
     }
-    match read().and_then(|component| compile(&component)) {
+    match read().and_then(|component| catching_lack_of_memory(|| compile(&component))) {
         Ok(artefact) => write(&artefact),
-        Err(message) if message.contains("Cannot allocate memory") => {
-            complain(EXIT_BUDGET, &message)
-        }
+        Err(message) if is_lack_of_memory(&message) => complain(EXIT_BUDGET, &message),
         Err(message) => complain(EXIT_REFUSED, &message),
     }
 }
@@ -89,6 +88,26 @@ fn compile(component: &[u8]) -> Result<Vec<u8>, String> {
     artefact.map_err(|error| format!("{error:#}"))
 }
 
+/// Whether a message is the system's or Wasmtime's report of a failed allocation.
+fn is_lack_of_memory(message: &str) -> bool {
+    [
+        "Cannot allocate memory",
+        "out of memory (failed to allocate",
+    ]
+    .iter()
+    .any(|report| message.contains(report))
+}
+
+/// Depending on where an allocation fails, Wasmtime aborts, returns an error or panics. This turns that panic into an error.
+fn catching_lack_of_memory<T>(
+    work: impl FnOnce() -> Result<T, String> + UnwindSafe,
+) -> Result<T, String> {
+    catch_unwind(work).unwrap_or_else(|panic| match panic.downcast_ref::<String>() {
+        Some(message) if is_lack_of_memory(message) => Err(message.clone()),
+        _ => resume_unwind(panic),
+    })
+}
+
 #[expect(
     clippy::disallowed_methods,
     reason = "the child answers its parent here"
@@ -109,4 +128,24 @@ fn complain(code: u8, message: &str) -> ExitCode {
     // If the parent reads no more, the exit status says enough.
     let _ = std::io::stderr().lock().write_all(line.as_bytes());
     ExitCode::from(code)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_panic_over_a_failed_allocation_is_a_lack_of_memory() {
+        let failure = wasmtime::OutOfMemory::new(4096);
+        let ended =
+            catching_lack_of_memory::<()>(|| panic!("unhandled out-of-memory error: {failure}"));
+        assert!(is_lack_of_memory(&ended.unwrap_err()));
+    }
+
+    #[test]
+    #[should_panic(expected = "index 7")]
+    fn any_other_panic_stays_a_panic() {
+        let index = std::hint::black_box(7);
+        let _ = catching_lack_of_memory::<()>(|| panic!("index {index}"));
+    }
 }
