@@ -85,6 +85,33 @@ fn nested(number: usize) -> String {
     format!("{}{number}{}", "[".repeat(30), "]".repeat(30))
 }
 
+/// The JSON plugins have small stacks, and recurse at each level.
+#[tokio::test]
+async fn values_at_the_depth_limit_fit_the_stack() {
+    const DEPTH_MAX: usize = 128;
+    let arrays = |leaf| format!("{}{leaf}{}", "[".repeat(DEPTH_MAX), "]".repeat(DEPTH_MAX));
+    let objects = |leaf| {
+        let levels = r#"{"a":"#.repeat(DEPTH_MAX - 1);
+        format!(r#"{levels}{{"{leaf}":1}}{}"#, "}".repeat(DEPTH_MAX - 1))
+    };
+    for (name, values) in [
+        ("grow-only-set", [11, 22].map(arrays)),
+        ("json-merge", [11, 22].map(objects)),
+    ] {
+        let siblings = canonical(values.map(|value| Version::value(value, 1)).to_vec());
+        let report = Shipped::load(name).await.ask("", Ask::Resolve(siblings));
+        let Answer::Resolved {
+            resolution: Resolution::Merged(merged),
+            ..
+        } = &report.answer
+        else {
+            panic!("{name}: {:?}", report.answer);
+        };
+        let merged = String::from_utf8_lossy(merged);
+        assert!(merged.contains("11") && merged.contains("22"), "{merged}");
+    }
+}
+
 #[tokio::test]
 #[ignore = "long"]
 async fn grow_only_set_merges_values_at_the_size_limit() {

@@ -1,4 +1,5 @@
-//! Gives the plugins a small stack. The server resets an instance's memory after every write, and the default is 1 MiB.
+//! The build script that gives a plugin a small stack. A node keeps the first 256 KiB of a memory resident between calls, and with
+//! the default stack of 1 MiB, each call would fault its data and heap in again.
 
 fn main() {
     if std::env::var("CARGO_CFG_TARGET_FAMILY").is_ok_and(|family| family == "wasm") {
