@@ -22,6 +22,8 @@ from nodes import ROOT, CheckError, Cluster, Node, execute, require, takes_durat
 
 # Each stage of the upgrade lasts until this many more keys are acknowledged.
 WRITES_PER_STAGE = 15
+# The exit status of a write that may or may not have been stored.
+UNKNOWN_OUTCOME = 5
 # From this version of the peer protocol on, a node confirms changes of the members.
 CONFIRMS_SINCE = 5
 CREATE_TYPED = "bucket create likes --type counter --collection-separator / --resolver-limit wall=2s"
@@ -81,6 +83,17 @@ def check_backup(cluster: Cluster, new: Path) -> None:
     require(done.returncode == 0, f"the backup of a mixed cluster fails: {done.stderr}")
 
 
+def check_ignored_zones(at: Node) -> None:
+    """A release ignores `write_zones`, so today's commands must not report success."""
+    for line, stdin in [
+        ("put unzoned a 1", ""),
+        ("delete unzoned a", ""),
+        ("import unzoned -", '{"key": "b", "value": "1"}\n'),
+    ]:
+        done = at.run(f"{line} --write-zones 2", stdin=stdin)
+        require(done.returncode == UNKNOWN_OUTCOME and "write_zones" in done.stderr, f"`{line}` gives: {done.stderr}")
+
+
 def check_change(cluster: Cluster) -> None:
     """Changes the members at the only upgraded node."""
     node = cluster.nodes[0]
@@ -130,6 +143,7 @@ def upgrade(cluster: Cluster, old: Path, new: Path, engine: str) -> None:
     first.lines(f"bucket create scores --resolver max --merge-on-put true --resolver-limit {wall}")
     # Strict quorums overlap, so a read that misses an acknowledged write is a fault.
     first.lines("bucket create notes --pr 2 --pw 2")
+    first.lines("bucket create unzoned")
     cluster.settle()
     version_before = first.ask("cluster members")["cluster_version"]
 
@@ -146,6 +160,7 @@ def upgrade(cluster: Cluster, old: Path, new: Path, engine: str) -> None:
             writer.wait_for_writes()
             if node is first:
                 check_backup(cluster, new)
+                check_ignored_zones(dataclasses.replace(last, command=new))
                 early = dataclasses.replace(first, command=new).run(CREATE_TYPED)
                 require("upgrade them first" in early.stderr, f"a type in a mixed cluster gives: {early.stderr}")
                 for at, is_paused in ((first, True), (last, False), (last, True), (first, False)):

@@ -10,6 +10,7 @@ use crate::readable::count;
 use crate::streams;
 use anyhow::Context as _;
 use bytes::Bytes;
+use rejoin_client::retry::check_zones;
 use rejoin_core::causality::context::Context;
 use rejoin_core::escape::{escape, one_line, printable_bytes};
 use rejoin_core::limits::PAGE_KEYS_MAX;
@@ -198,6 +199,7 @@ pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
     }
     let reply = connection.kv().put(connection.request(request)).await;
     let reply = connection.shown(reply)?;
+    check_zones(put.write.write_zones, &reply.zones, &server.server)?;
     let names = names_for(&reply.resolved, &[], &connection, format).await;
     let view = PutView::new(&reply, &names);
     format.print(&view);
@@ -251,7 +253,10 @@ pub async fn delete(delete: DeleteArgs, server: &Server) -> anyhow::Result<()> {
         require_first_primary: delete.write.require_first_primary,
     };
     let reply = connection.kv().delete(connection.request(request)).await;
-    let (view, format) = (DeleteView::new(&connection.shown(reply)?), server.format());
+    let reply = connection.shown(reply)?;
+    check_zones(delete.write.write_zones, &reply.zones, &server.server)?;
+    let view = DeleteView::new(&reply);
+    let format = server.format();
     format.print(&view);
     if let remaining @ 1.. = view.siblings {
         format.note(format_args!(

@@ -184,7 +184,7 @@ pub fn backoff(attempt: u32, jitter: f64) -> Duration {
 }
 
 /// Fails a write that fewer zones acknowledged than it asked for: a node before 0.2.0 ignores `write_zones`.
-pub(crate) fn check_zones(wanted: Option<u32>, zones: &[String], node: &str) -> Result<(), Error> {
+pub fn check_zones(wanted: Option<u32>, zones: &[String], node: &str) -> Result<(), Error> {
     // Any acknowledgement is from one zone, although a cluster without zones names none.
     match wanted {
         Some(wanted) if wanted as usize > zones.len().max(1) => Err(Error::UnknownOutcome {

@@ -18,6 +18,7 @@ use crate::progress::ProgressLine;
 use crate::readable::count;
 use crate::retry::retrying;
 use bytes::Bytes;
+use rejoin_client::retry::check_zones;
 use rejoin_core::escape::{escape, one_line};
 use rejoin_core::limits::{CLOCK_SKEW_MS_MAX, TTL_MS_MAX};
 use rejoin_security::rfc3339::now_ms;
@@ -246,7 +247,10 @@ impl Importer<'_> {
             let request = connection.request(request.clone());
             connection.shown(connection.kv().put(request).await)
         };
-        retrying(CommandEffect::Reads, attempt).await
+        let reply = retrying(CommandEffect::Reads, attempt).await?;
+        check_zones(request.write_zones, &reply.zones, &reply.coordinator)
+            .map_err(|error| Status::unknown(error.to_string()))?;
+        Ok(reply)
     }
 
     async fn get(&self, key: &Bytes) -> Result<proto::GetResponse, Status> {
