@@ -139,7 +139,7 @@ pub struct Config {
     /// Bytes of an uploaded plugin. More than 1 MiB also raises the budget of its compilation.
     #[serde(default = "defaults::plugin_bytes", with = "size")]
     pub plugin_bytes_max: usize,
-    /// Bytes of database pages kept in memory.
+    /// Bytes of database pages and records kept in memory.
     #[serde(default = "defaults::cache_bytes", with = "size")]
     pub cache_bytes: usize,
     /// If the database cannot be opened, set it aside and continue with an empty one.
