@@ -387,7 +387,7 @@ impl MembershipContext {
     pub fn tell_departure(&self, effects: &mut Vec<MembershipEffect>) {
         if let Some(departure) = self.snapshot.departed(&self.identity.me) {
             effects.push(MembershipEffect::Warn(format!(
-                "this node left the cluster by {departure}: it hands over nothing and answers nobody, and its data is kept. `rejoin cluster departed` lists what it holds; to merge that into the cluster, `rejoin backup create` here and `rejoin backup restore` at a member; to join again, start this node with an empty data folder"
+                "this node left the cluster by {departure}. It keeps its data, but does not serve it or hand it over. `rejoin cluster departed` lists what it holds. To merge that into the cluster, run `rejoin backup create` here and `rejoin backup restore` at a member. To join again, start this node with an empty data folder"
             )));
         }
     }
