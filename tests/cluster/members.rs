@@ -2,6 +2,7 @@
 
 use super::command_line::{Shell, exit};
 use super::harness::{Harness, Node, WAIT_MAX, error_info, getting, plugin_bytes, putting, until};
+use super::scans::{page, scanning};
 use rejoin_cli::plugin::push;
 use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
@@ -235,6 +236,35 @@ async fn the_stop_button_keeps_a_newcomer_waiting_until_it_is_released() {
         .map(|n| n.node)
         .collect();
     assert_eq!(names.len(), 4);
+    harness.end().await;
+}
+
+/// No change of a bucket's quorums waits for such a node, so it could read with outdated ones.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_waits_to_join_serves_no_keys_of_a_bucket_that_it_knows() {
+    let mut harness = Harness::with_spares(StorageEngine::Sled, 3, 1).await;
+    let member = harness.node(0).await;
+    member.create("notes", proto::Properties::default()).await;
+    let paused = proto::SetPolicyRequest {
+        paused: Some(true),
+        ..proto::SetPolicyRequest::default()
+    };
+    member.set_policy(paused).await;
+    harness.all_agree().await;
+    harness.restart(3).await;
+    let waiting = harness.node(3).await;
+    until("the newcomer knows the bucket", async || {
+        waiting.properties("notes").await.is_some()
+    })
+    .await;
+    let got = waiting.try_get(getting("notes", "key")).await.map(drop);
+    let put = waiting.try_put(putting("notes", "key", "value")).await;
+    let scanned = page(&waiting, scanning("notes", "")).await.map(drop);
+    for outcome in [got, put.map(drop), scanned] {
+        let refused = outcome.expect_err("it is no member");
+        assert_eq!(refused.code(), Code::Unavailable, "{refused}");
+        assert!(refused.message().contains("not a member"), "{refused}");
+    }
     harness.end().await;
 }
 

@@ -76,6 +76,11 @@ impl World {
             && membership.is_none_or(|membership| membership.has_cluster() && !is_past(membership))
     }
 
+    /// Whether a server would refuse keys at this node. No change waits for such a node, so its quorums may be outdated.
+    pub fn is_outsider(&self, node: usize) -> bool {
+        self.nodes[node].member.membership.is_some() && !self.is_heard(node)
+    }
+
     /// What a process starts with: its placement and its buckets.
     pub fn view_at_start(&mut self, node: usize) -> (Arc<Placement>, Arc<BucketTable>) {
         if !self.setup.plan.changes_members {

@@ -121,8 +121,8 @@ fn plan(seed: u64, weather: Weather) -> Plan {
     plan
 }
 
-fn run(seed: u64, weather: Weather, mutant: Mutant) -> World {
-    let mut world = World::new(plan(seed, weather), mutant, Trace::hashed());
+fn run(seed: u64, weather: Weather, mutant: Mutant, trace: Trace) -> World {
+    let mut world = World::new(plan(seed, weather), mutant, trace);
     let mut rng = ChaCha8Rng::seed_from_u64(seed.rotate_left(41));
     while !world.clients.are_done() && world.now_ms < WORK_MS_MAX {
         world.ask_for_page(weather, &mut rng);
@@ -156,7 +156,7 @@ impl World {
                 meant.ack == Ack::Durable
                     && meant.pw + usize::from(bucket.pr) > usize::from(bucket.n)
             }
-            Weather::Changing => true,
+            Weather::Changing => !self.is_outsider(node),
         };
         let must_see = (0..KEYS.len()).map(|key| self.history.acknowledged_as(key, is_certain));
         let pending = PendingPage {
@@ -326,9 +326,11 @@ fn survey_in(weather: Weather) {
     let mut shown = 0;
     let mut hidden = 0;
     for seed in survey(suite::size(MUTANT_SEEDS).max(4)) {
-        let world = run(seed, weather, Mutant::None);
-        let first = world.history.violations.first();
-        assert!(first.is_none(), "seed {seed}: {first:?}");
+        let world = run(seed, weather, Mutant::None, Trace::hashed());
+        if let Some(first) = world.history.violations.first() {
+            let replay = run(seed, weather, Mutant::None, Trace::kept());
+            panic!("seed {seed}: {first}\n{}", replay.trace.tail());
+        }
         shown += world.scanners.shown;
         hidden += world.scanners.hidden;
     }
@@ -340,8 +342,11 @@ fn survey_in(weather: Weather) {
 }
 
 fn assert_caught(mutant: Mutant, weather: Weather, check: Check) {
-    let mut violations =
-        (0..MUTANT_SEEDS).flat_map(|seed| run(seed, weather, mutant).history.violations);
+    let mut violations = (0..MUTANT_SEEDS).flat_map(|seed| {
+        run(seed, weather, mutant, Trace::hashed())
+            .history
+            .violations
+    });
     assert!(
         violations.any(|violation| violation.check == check && violation.what.contains("a page"))
     );

@@ -872,7 +872,7 @@ impl World {
                 pr,
                 timeout_ms,
             } => {
-                let is_strict = self.setup.plan.is_strict();
+                let is_strict = self.setup.plan.is_strict() && !self.is_outsider(node);
                 let pending = Pending {
                     client,
                     node,
