@@ -63,6 +63,24 @@ func TestARequestGoesFirstToTheFirstNodeOfThePreferenceList(t *testing.T) {
 	}
 }
 
+func TestANodeWhoseBatchBrokeOffIsAvoided(t *testing.T) {
+	ctx, client, _ := newBucket(t, nil)
+	var asked []*node
+	results := batch[*rejoinpb.PutRequest, *rejoinpb.BatchPutResponse, Written]{
+		effect: writes,
+		open: func(_ context.Context, n *node) (stream[*rejoinpb.PutRequest, *rejoinpb.BatchPutResponse], error) {
+			asked = append(asked, n)
+			return nil, errors.New("the connection broke")
+		},
+	}.run(ctx, client.cluster, []*rejoinpb.PutRequest{{}})
+	if !errors.Is(results[0].Err, ErrUnknownOutcome) {
+		t.Errorf("the put ended with %v", results[0].Err)
+	}
+	if len(asked) != 1 || !asked[0].isAvoided() {
+		t.Errorf("%d nodes were asked; there should be one, which is now avoided", len(asked))
+	}
+}
+
 func TestAnEmptyValueIsNotAMissingOneAndSiblingsAreNotOneValue(t *testing.T) {
 	ctx, _, bucket := newBucket(t, nil)
 	_, err := bucket.Put(ctx, "k", nil, WithW(3))

@@ -16,9 +16,12 @@ from unittest import mock
 from uuid import uuid4
 
 import pytest
+from grpc import StatusCode
+from grpc.aio import AioRpcError, Metadata
 
 import rejoin
-from rejoin import _bucket, _liveness, aio
+from rejoin import _batch, _bucket, _liveness, aio
+from rejoin._errors import Effect
 from rejoin._routing import Route
 from rejoin.v1 import buckets_pb2, cluster_pb2
 
@@ -132,6 +135,22 @@ async def test_a_batch_may_be_longer_than_one_stream_takes() -> None:
         assert [type(result) for result in written] == [rejoin.Written] * 300 + [rejoin.RefusedError]
         reads = await bucket.batch_get(keys)
         assert [read.value for read in reads if isinstance(read, rejoin.Read)] == [key.encode() for key in keys]
+
+
+@in_event_loop
+async def test_a_node_whose_batch_broke_off_is_avoided() -> None:
+    asked = []
+
+    async def breaks(node, _requests, _timeout):
+        asked.append(node)
+        yield 0, "stored"
+        raise AioRpcError(StatusCode.UNAVAILABLE, Metadata(), Metadata(), "the connection broke")
+
+    async with new_bucket() as bucket:
+        first, second = await _batch.run(bucket._cluster, Effect.WRITE, breaks, ["a", "b"], None)
+        assert first == "stored"
+        assert isinstance(second, rejoin.UnknownOutcomeError)
+        assert [node.is_avoided() for node in asked] == [True]
 
 
 def test_a_bucket_takes_a_resolver_by_name_and_its_settings_as_arguments() -> None:

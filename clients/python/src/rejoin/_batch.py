@@ -57,13 +57,17 @@ async def _run_part(
                     record(unanswered.pop(position), outcome)
         except AioRpcError as error:
             ending = Failure.of_call(error)
-            if not ending.reason:
+            if ending.reason:
+                node.liveness.on_response()
+            else:
                 node.on_silence()
         for index in unanswered.values():
             record(index, ending)
         for index in sent:
             if index not in settled:
                 raise declined[index]
+        if unanswered:  # Returning would count as an answer of the node.
+            raise ending.error(effect)
 
     try:
         await cluster.call(effect, send, timeout)

@@ -169,9 +169,7 @@ class Cluster:
                     node.on_silence()
                     self._stale.set()
                 raise failure.error(effect) from error
-        # A batch also returns when its time is up.
-        if time.monotonic() < deadline:
-            node.on_answer()
+        node.on_answer()
         return reply
 
     async def _keep_fresh(self) -> None:
