@@ -141,7 +141,7 @@ async def test_a_batch_may_be_longer_than_one_stream_takes() -> None:
 async def test_a_node_whose_batch_broke_off_is_avoided() -> None:
     asked = []
 
-    async def breaks(node, _requests, _timeout):
+    async def breaks(node: Any, *_: object) -> AsyncIterator[tuple[int, str]]:
         asked.append(node)
         yield 0, "stored"
         raise AioRpcError(StatusCode.UNAVAILABLE, Metadata(), Metadata(), "the connection broke")
