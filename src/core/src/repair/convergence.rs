@@ -4,7 +4,6 @@
 //! policy: the caller reports the result for each key.
 //!
 //! Invariant: a key without writes is retried at growing intervals, and a key that is no longer in conflict is not retried.
-//! Keys of buckets that merge nothing take no room from those that can be merged.
 
 use crate::limits::{
     CONFLICTS_KNOWN_MAX, CONVERGE_QUIET_MS_DEFAULT, CONVERGE_RETRY_MS, CONVERGE_RETRY_MS_MAX,
@@ -32,6 +31,8 @@ enum State {
     /// To be checked at this time.
     Due(Millis),
     UnderWay,
+    /// Its bucket does not merge; parked until the bucket table changes.
+    Parked,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -46,8 +47,6 @@ pub struct Convergence {
     /// 0: nothing is merged in the background.
     quiet_ms: u64,
     known: KeyTable<Conflict>,
-    /// Keys whose bucket does not merge. They are only counted, until the bucket table changes.
-    parked: KeyTable<()>,
     due: BTreeSet<(Millis, Key)>,
     under_way: usize,
     /// Partitions still to be scanned, and the position in the first.
@@ -55,8 +54,6 @@ pub struct Convergence {
     after: Option<Key>,
     /// More conflicts than there is room for: another walk finds the rest.
     is_overfull: bool,
-    /// The same for `parked`.
-    is_parking_overfull: bool,
     /// Nothing is begun before then.
     held_until: Millis,
     merged: u64,
@@ -68,13 +65,11 @@ impl Default for Convergence {
         Self {
             quiet_ms: CONVERGE_QUIET_MS_DEFAULT,
             known: KeyTable::with_room(CONFLICTS_KNOWN_MAX, KEYS_KNOWN_BYTES_MAX),
-            parked: KeyTable::with_room(CONFLICTS_KNOWN_MAX, KEYS_KNOWN_BYTES_MAX),
             due: BTreeSet::new(),
             under_way: 0,
             walk: VecDeque::new(),
             after: None,
             is_overfull: false,
-            is_parking_overfull: false,
             held_until: Millis(0),
             merged: 0,
             failed: 0,
@@ -84,13 +79,14 @@ impl Default for Convergence {
 
 impl Convergence {
     /// How long a key has to be left alone first; 0: nothing is merged.
-    pub fn set_quiet_ms(&mut self, quiet_ms: u64) {
+    pub fn set_quiet_ms(&mut self, now: Millis, quiet_ms: u64) {
         self.quiet_ms = quiet_ms;
+        self.rearm(now);
     }
 
     pub fn status(&self) -> Converged {
         Converged {
-            open: (self.known.len() + self.parked.len()) as u64,
+            open: self.known.len() as u64,
             merged: self.merged,
             failed: self.failed,
         }
@@ -99,43 +95,38 @@ impl Convergence {
     /// Keys in conflict, by bucket.
     pub fn by_bucket(&self) -> BTreeMap<BucketName, u64> {
         let mut counts = BTreeMap::new();
-        for key in self.known.keys().chain(self.parked.keys()) {
+        for key in self.known.keys() {
             *counts.entry(key.bucket().clone()).or_insert(0) += 1;
         }
         counts
     }
 
-    /// Records the number of values in a replica that changed. `merges` tells whether a key's bucket merges.
-    pub fn note(&mut self, now: Millis, key: &Key, values: usize, merges: impl Fn(&Key) -> bool) {
-        self.forget(key);
-        if values > 1 {
-            self.admit(now, key, merges(key));
+    /// Records the number of values in a replica that changed.
+    pub fn note(&mut self, now: Millis, key: &Key, values: usize) {
+        if values < 2 {
+            if !self.known.is_empty() {
+                self.forget(key);
+            }
+            return;
         }
-    }
-
-    /// Schedules the parked keys whose bucket has begun to merge.
-    pub fn rearm(&mut self, now: Millis, merges: impl Fn(&Key) -> bool) {
-        let keys = self.parked.keys().filter(|key| merges(key));
-        for key in keys.cloned().collect::<Vec<_>>() {
-            self.parked.remove(&key);
-            self.admit(now, &key, true);
-        }
-        self.is_overfull |= self.is_parking_overfull;
-    }
-
-    /// Adds a key that is in neither table.
-    fn admit(&mut self, now: Millis, key: &Key, merges: bool) {
-        if !merges {
-            self.park(key);
-        } else if self.known.is_full() {
+        if !self.forget(key) && self.known.is_full() {
             self.is_overfull = true;
-        } else {
-            self.put(key.clone(), now.after(self.quiet_ms), 0);
+            return;
+        }
+        self.put(key.clone(), now.after(self.quiet_ms), 0);
+    }
+
+    /// Reschedules all keys after the buckets or the rules have changed.
+    pub fn rearm(&mut self, now: Millis) {
+        let at = now.after(self.quiet_ms);
+        let waiting = self.known.iter_mut();
+        for (key, conflict) in waiting.filter(|(_, conflict)| conflict.state == State::Parked) {
+            conflict.state = State::Due(at);
+            self.due.insert((at, key.clone()));
         }
     }
 
     fn forget(&mut self, key: &Key) -> bool {
-        self.parked.remove(key);
         let Some(conflict) = self.known.remove(key) else {
             return false;
         };
@@ -144,6 +135,7 @@ impl Convergence {
                 self.due.remove(&(at, key.clone()));
             }
             State::UnderWay => self.under_way -= 1,
+            State::Parked => {}
         }
         true
     }
@@ -182,11 +174,10 @@ impl Convergence {
 
     /// Its bucket merges nothing.
     pub fn park(&mut self, key: &Key) {
-        self.forget(key);
-        if self.parked.is_full() {
-            self.is_parking_overfull = true;
-        } else {
-            self.parked.insert(key.clone(), ());
+        if self.forget(key) {
+            let state = State::Parked;
+            let conflict = Conflict { state, failures: 0 };
+            self.known.insert(key.clone(), conflict);
         }
     }
 
@@ -218,14 +209,11 @@ impl Convergence {
         self.walk = partitions.collect();
         self.after = None;
         self.is_overfull = false;
-        self.is_parking_overfull = false;
     }
 
     /// Whether there is room again for conflicts that were skipped.
     pub fn wants_walk(&self) -> bool {
-        let has_room = (self.is_overfull && self.known.is_half_empty())
-            || (self.is_parking_overfull && self.parked.is_half_empty());
-        has_room && self.walk.is_empty()
+        self.is_overfull && self.walk.is_empty() && self.known.is_half_empty()
     }
 
     /// Where the walk goes on.
@@ -235,10 +223,14 @@ impl Convergence {
     }
 
     /// Handles the scan result for the position that `place` returned.
-    pub fn on_walked(&mut self, now: Millis, found: ConflictPage, merges: impl Fn(&Key) -> bool) {
+    pub fn on_walked(&mut self, now: Millis, found: ConflictPage) {
         for key in found.keys {
-            if !self.known.contains(&key) && !self.parked.contains(&key) {
-                self.admit(now, &key, merges(&key));
+            if self.known.is_full() {
+                self.is_overfull = true;
+                break;
+            }
+            if !self.known.contains(&key) {
+                self.put(key, now.after(self.quiet_ms), 0);
             }
         }
         self.after = found.next;
@@ -269,14 +261,14 @@ mod tests {
     #[test]
     fn a_key_is_due_once_it_was_left_alone() {
         let mut conflicts = Convergence::default();
-        conflicts.set_quiet_ms(100);
-        conflicts.note(Millis(0), &key("a"), 2, |_| true);
-        conflicts.note(Millis(60), &key("a"), 3, |_| true);
+        conflicts.set_quiet_ms(Millis(0), 100);
+        conflicts.note(Millis(0), &key("a"), 2);
+        conflicts.note(Millis(60), &key("a"), 3);
         assert_eq!(conflicts.next(Millis(100)), None);
         assert_eq!(conflicts.wakes_at(), Some(Millis(160)));
         assert_eq!(conflicts.next(Millis(160)), Some(key("a")));
         assert_eq!(conflicts.next(Millis(160)), None, "it is under way");
-        conflicts.note(Millis(170), &key("a"), 1, |_| true);
+        conflicts.note(Millis(170), &key("a"), 1);
         conflicts.on_merged();
         let status = conflicts.status();
         assert_eq!((status.open, status.merged), (0, 1));
@@ -286,8 +278,8 @@ mod tests {
     #[test]
     fn a_key_that_stays_in_conflict_is_tried_ever_more_rarely() {
         let mut conflicts = Convergence::default();
-        conflicts.set_quiet_ms(1);
-        conflicts.note(Millis(0), &key("a"), 2, |_| true);
+        conflicts.set_quiet_ms(Millis(0), 1);
+        conflicts.note(Millis(0), &key("a"), 2);
         let mut now = Millis(1);
         let mut pauses = Vec::new();
         for _ in 0..12 {
@@ -299,39 +291,21 @@ mod tests {
         }
         assert!(pauses.is_sorted(), "{pauses:?}");
         assert_eq!(pauses.last(), Some(&CONVERGE_RETRY_MS_MAX));
-        conflicts.note(now, &key("a"), 2, |_| true);
+        conflicts.note(now, &key("a"), 2);
         assert_eq!(conflicts.wakes_at(), Some(now.after(1)), "a write is news");
     }
 
     #[test]
     fn what_no_bucket_merges_waits_until_the_buckets_are_others() {
         let mut conflicts = Convergence::default();
-        conflicts.set_quiet_ms(10);
-        conflicts.note(Millis(0), &key("a"), 2, |_| true);
+        conflicts.set_quiet_ms(Millis(0), 10);
+        conflicts.note(Millis(0), &key("a"), 2);
         assert_eq!(conflicts.next(Millis(10)), Some(key("a")));
         conflicts.park(&key("a"));
         assert_eq!(conflicts.wakes_at(), None);
-        conflicts.rearm(Millis(20), |_| true);
+        conflicts.rearm(Millis(20));
         assert_eq!(conflicts.wakes_at(), Some(Millis(30)));
         assert_eq!(conflicts.status().open, 1);
-    }
-
-    #[test]
-    fn a_walk_over_too_many_parked_keys_asks_for_no_further_walk() {
-        let mut conflicts = Convergence::default();
-        let bucket = BucketName::new("b").expect("a good name");
-        let keys = (0..=CONFLICTS_KNOWN_MAX)
-            .map(|number| Key::new(bucket.clone(), number.to_string().into()).expect("a good key"))
-            .collect();
-        conflicts.begin_walk([PartitionId(3)].into_iter());
-        conflicts.on_walked(Millis(0), ConflictPage { keys, next: None }, |_| false);
-        assert!(!conflicts.wants_walk());
-        assert_eq!(conflicts.wakes_at(), None);
-        conflicts.note(Millis(0), &key("a"), 2, |_| true);
-        assert_eq!(
-            conflicts.next(Millis(CONVERGE_QUIET_MS_DEFAULT)),
-            Some(key("a"))
-        );
     }
 
     #[test]
@@ -342,12 +316,12 @@ mod tests {
             Key::new(bucket.clone(), Bytes::from(number.to_string())).expect("a good key")
         };
         for number in 0..=CONFLICTS_KNOWN_MAX {
-            conflicts.note(Millis(0), &numbered(number), 2, |_| true);
+            conflicts.note(Millis(0), &numbered(number), 2);
         }
         assert_eq!(conflicts.status().open, CONFLICTS_KNOWN_MAX as u64);
         assert!(!conflicts.wants_walk(), "there is no room yet");
         for number in 0..=CONFLICTS_KNOWN_MAX / 2 {
-            conflicts.note(Millis(0), &numbered(number), 1, |_| true);
+            conflicts.note(Millis(0), &numbered(number), 1);
         }
         assert!(conflicts.wants_walk());
         conflicts.begin_walk([PartitionId(3)].into_iter());
@@ -356,7 +330,7 @@ mod tests {
             keys: vec![numbered(CONFLICTS_KNOWN_MAX)],
             next: None,
         };
-        conflicts.on_walked(Millis(0), found, |_| true);
+        conflicts.on_walked(Millis(0), found);
         assert_eq!(conflicts.place(), None);
         assert!(!conflicts.wants_walk());
     }

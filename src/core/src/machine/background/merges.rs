@@ -6,8 +6,8 @@
 //! (law 6).
 
 use super::turn::TurnOutcome;
+use crate::bucket::Properties;
 use crate::bucket::binding::Policy;
-use crate::bucket::{BucketTable, Properties};
 use crate::coordinator::merge::Merge;
 use crate::limits::CONVERGE_ITEMS;
 use crate::machine::context::ShardContext;
@@ -28,25 +28,21 @@ impl BackgroundMerges {
         &self.conflicts
     }
 
-    pub fn on_settings(&mut self, settings: &RepairSettings) {
-        self.conflicts.set_quiet_ms(settings.converge_quiet_ms);
+    pub fn on_settings(&mut self, settings: &RepairSettings, now: Millis) {
+        self.conflicts.set_quiet_ms(now, settings.converge_quiet_ms);
     }
 
     /// The buckets are about to change. The first change starts a scan of all records.
-    pub fn on_buckets(&mut self, cx: &ShardContext, buckets: &BucketTable) {
+    pub fn on_buckets(&mut self, cx: &ShardContext) {
         if !cx.view.knows_buckets() {
             self.conflicts.begin_walk(cx.view.partitions());
         }
-        self.conflicts.rearm(cx.now.monotonic, merges_in(buckets));
+        self.conflicts.rearm(cx.now.monotonic);
     }
 
-    pub fn on_notice(&mut self, cx: &ShardContext, notice: Notice) {
-        let now = cx.now.monotonic;
+    pub fn on_notice(&mut self, notice: Notice, now: Millis) {
         match notice {
-            Notice::RecordChanged { key, values } => {
-                self.conflicts
-                    .note(now, &key, values, merges_in(cx.view.buckets()))
-            }
+            Notice::RecordChanged { key, values } => self.conflicts.note(now, &key, values),
             Notice::Merged => self.conflicts.on_merged(),
             Notice::MergeFailed(key) => self.conflicts.on_failed(now, &key),
             Notice::HintStored(_) | Notice::Misplaced(_) => {}
@@ -68,11 +64,8 @@ impl BackgroundMerges {
             }
             // A slice that cannot be read is skipped; gets still resolve its conflicts.
             let found = cx.store.conflicts(partition, after.as_ref());
-            self.conflicts.on_walked(
-                cx.now.monotonic,
-                found.unwrap_or_default(),
-                merges_in(cx.view.buckets()),
-            );
+            self.conflicts
+                .on_walked(cx.now.monotonic, found.unwrap_or_default());
         }
         self.conflicts
             .place()
@@ -109,10 +102,6 @@ impl BackgroundMerges {
         }
         None
     }
-}
-
-fn merges_in(buckets: &BucketTable) -> impl Fn(&Key) -> bool {
-    |key| buckets.get(key.bucket()).is_some_and(merges)
 }
 
 fn merges(properties: &Properties) -> bool {

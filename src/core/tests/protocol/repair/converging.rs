@@ -7,7 +7,6 @@ use bytes::Bytes;
 use rejoin_core::bucket::{Ack, Binding, BucketTable, Policy, Properties};
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
-use rejoin_core::limits::CONFLICTS_KNOWN_MAX;
 use rejoin_core::machine::event::Event;
 use rejoin_core::names::{BucketName, Digest, Key, NodeId};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution};
@@ -348,25 +347,4 @@ fn law_10_validators_judge_what_clients_write_and_never_what_is_replicated() {
         2 * keys.len(),
         "one question for each client's write"
     );
-}
-
-#[test]
-fn conflicts_that_no_bucket_merges_do_not_hold_up_the_others() {
-    let mut cluster = torn(&["a", "b", "c"], &keys(CONFLICTS_KNOWN_MAX + 1));
-    let with_carts = |change: fn(&mut Properties)| {
-        let mut table = buckets(|_| {});
-        let carts = BucketName::new("carts").expect("a good name");
-        table.extend(buckets(change).into_values().map(|it| (carts.clone(), it)));
-        table
-    };
-    cluster.rule(with_carts(|_| {}));
-    assert!(cluster.put("a", &key("carts", "anna"), "milk"));
-    assert!(cluster.put("b", &key("carts", "anna"), "eggs"));
-    cluster.run(5_000);
-    assert_eq!(merged(&cluster), 0);
-
-    cluster.rule(with_carts(merging));
-    cluster.run(60_000);
-    assert_eq!(merged(&cluster), 1);
-    assert_eq!(open(&cluster), 3 * CONFLICTS_KNOWN_MAX as u64);
 }
