@@ -141,12 +141,12 @@ func (b batch[Request, Reply, Answer]) run(ctx context.Context, c *cluster, requ
 		}
 		pending := slices.Clone(items)
 		err := c.do(ctx, call{effect: b.effect}, func(ctx context.Context, n *node) error {
-			b.exchange(ctx, c, n, pending)
+			ending := b.exchange(ctx, c, n, pending)
 			pending = slices.DeleteFunc(pending, func(item *batchItem[Request, Answer]) bool { return item.isSettled })
 			if len(pending) > 0 {
 				return pending[0].result.Err
 			}
-			return nil
+			return ending
 		})
 		for _, item := range items {
 			if !item.isSettled && item.result.Err == nil {
@@ -158,8 +158,8 @@ func (b batch[Request, Reply, Answer]) run(ctx context.Context, c *cluster, requ
 	return results
 }
 
-// exchange sends items over one stream, and leaves a result in each.
-func (b batch[Request, Reply, Answer]) exchange(ctx context.Context, c *cluster, n *node, items []*batchItem[Request, Answer]) {
+// exchange sends items over one stream, and leaves a result in each. It fails if the node did not answer them all.
+func (b batch[Request, Reply, Answer]) exchange(ctx context.Context, c *cluster, n *node, items []*batchItem[Request, Answer]) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var sending sync.WaitGroup
 	defer sending.Wait()
@@ -177,12 +177,14 @@ func (b batch[Request, Reply, Answer]) exchange(ctx context.Context, c *cluster,
 		}()
 		err = b.receive(stream, unanswered)
 	}
-	if len(unanswered) > 0 {
-		ending := c.onFailure(ctx, n, err).classify(b.effect)
-		for _, item := range unanswered {
-			item.fail(ending)
-		}
+	if len(unanswered) == 0 {
+		return nil
 	}
+	ending := c.onFailure(ctx, n, err).classify(b.effect)
+	for _, item := range unanswered {
+		item.fail(ending)
+	}
+	return ending
 }
 
 // receive removes each item that is answered, and returns the error that ends the stream.

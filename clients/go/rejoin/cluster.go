@@ -163,9 +163,7 @@ func (c *cluster) attempt(ctx context.Context, n *node, effect effect, send func
 	var failed *Error
 	switch {
 	case err == nil:
-		if time.Now().Before(deadline) { // A batch also returns when its time is up.
-			n.onAnswer()
-		}
+		n.onAnswer()
 		return nil
 	case errors.As(err, &failed):
 		return failed
