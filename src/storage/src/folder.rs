@@ -84,7 +84,7 @@ pub enum MarkerState {
 pub struct DataFolder {
     path: PathBuf,
     engine: EngineName,
-    _lock: File,
+    _lock: FolderLock,
 }
 
 impl DataFolder {
@@ -239,12 +239,25 @@ fn restrict(folder: &Path) {
     }
 }
 
-/// Keeps a folder from other processes for as long as the file is open; our number is inside, for people.
-pub fn lock(folder: &Path) -> Result<File, FolderError> {
+/// Keeps a folder from other processes until it is dropped.
+#[derive(Debug)]
+pub struct FolderLock(File);
+
+impl Drop for FolderLock {
+    /// Closing is not enough: a child process that any thread is starting shares the lock until it executes its program.
+    fn drop(&mut self) {
+        if let Err(error) = self.0.unlock() {
+            tracing::warn!(%error, "cannot unlock the data folder");
+        }
+    }
+}
+
+/// Locks a folder, and writes our process number into the lock file, for people.
+pub fn lock(folder: &Path) -> Result<FolderLock, FolderError> {
     let path = folder.join("lock");
     let mut options = files::options();
     let options = options.read(true).write(true).create(true).truncate(false);
-    let mut file = options.open(&path).map_err(at("open", &path))?;
+    let file = options.open(&path).map_err(at("open", &path))?;
     match file.try_lock() {
         Ok(()) => {}
         Err(TryLockError::WouldBlock) => {
@@ -256,9 +269,10 @@ pub fn lock(folder: &Path) -> Result<File, FolderError> {
         }
         Err(TryLockError::Error(error)) => return Err(at("lock", &path)(error)),
     }
-    file.set_len(0).map_err(at("write", &path))?;
-    write!(file, "{}", std::process::id()).map_err(at("write", &path))?;
-    Ok(file)
+    let mut lock = FolderLock(file);
+    lock.0.set_len(0).map_err(at("write", &path))?;
+    write!(lock.0, "{}", std::process::id()).map_err(at("write", &path))?;
+    Ok(lock)
 }
 
 fn holder(lock: File) -> String {

@@ -8,12 +8,11 @@
 use crate::links::Links;
 use anyhow::Context as _;
 use rejoin_server::config::{Config, MemberConfig, StorageEngine, TlsConfig};
-use rejoin_storage::folder::{FolderError, lock};
+use rejoin_storage::folder::{FolderError, FolderLock, lock};
 use rejoin_system::files;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
 use std::fmt;
-use std::fs::File;
 use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -63,7 +62,7 @@ pub struct LocalCluster {
     /// The first so many nodes have founded the cluster of this folder; the others join it.
     founders: usize,
     /// Keeps the folder from other clusters.
-    _lock: File,
+    _lock: FolderLock,
 }
 
 #[derive(Debug)]
@@ -409,7 +408,7 @@ fn founders_in(folder: &Path) -> anyhow::Result<Option<usize>> {
 }
 
 /// The folder for this cluster alone.
-fn claim(folder: &Path) -> anyhow::Result<File> {
+fn claim(folder: &Path) -> anyhow::Result<FolderLock> {
     let shown = std::path::absolute(folder)?;
     lock(folder).map_err(|error| match error {
         FolderError::InUse { pid, .. } => anyhow::anyhow!(

@@ -256,6 +256,30 @@ fn the_longest_keys_and_large_values_come_back() {
     });
 }
 
+/// Until it executes its program, a child process has copies of all descriptors, and so shares the locks.
+#[test]
+fn a_closed_folder_is_free_while_another_thread_starts_processes() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let reopenings: [fn(&Path); 3] = [
+        |path| drop(rejoin_storage::folder::lock(path).expect("the folder is free")),
+        |path| drop(sled(&path.join("sled"))),
+        |path| drop(redb(&path.join("redb"))),
+    ];
+    for reopen in reopenings {
+        let starter = std::thread::spawn(|| {
+            for _ in 0..200 {
+                std::process::Command::new("true")
+                    .status()
+                    .expect("it runs");
+            }
+        });
+        while !starter.is_finished() {
+            reopen(folder.path());
+        }
+        starter.join().expect("all processes ran");
+    }
+}
+
 /// One step of a random history.
 #[derive(Debug, Clone)]
 enum Step {
