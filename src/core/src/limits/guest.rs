@@ -105,7 +105,7 @@ pub const PLUGIN_LOG_LINES_MAX: usize = 512;
 pub const PLUGIN_LOGS_MAX: usize = 64;
 /// Pairs of bucket and plugin that have labels of their own in the metrics.
 pub const METRIC_TENANTS_MAX: usize = 64;
-/// Keys in conflict that one shard knows; beyond it the rest is found by the next walk.
+/// Keys in conflict that one shard knows of each kind: untried, postponed, and in buckets that do not merge. A walk finds the rest.
 /// Each is in two ordered indexes, which takes several times the bytes of a short key.
 pub const CONFLICTS_KNOWN_MAX: usize = 16 * 1024;
 /// Memory for the keys in conflict of one shard, and for each other kind of key that it remembers. It bounds long keys.

@@ -7,6 +7,7 @@
 
 pub mod admission;
 pub mod backfill;
+mod conflict_walk;
 pub mod contacts;
 pub mod convergence;
 pub mod detector;

@@ -65,10 +65,6 @@ impl<V> KeyTable<V> {
         self.entries.keys()
     }
 
-    pub fn iter_mut(&mut self) -> impl Iterator<Item = (&Key, &mut V)> {
-        self.entries.iter_mut()
-    }
-
     /// Inserts or replaces a key's value. Callers that can skip the insert check for space first.
     pub fn insert(&mut self, key: Key, value: V) {
         let bytes = held_bytes::<V>(&key);

@@ -6,8 +6,8 @@
 //! (law 6).
 
 use super::turn::TurnOutcome;
-use crate::bucket::Properties;
 use crate::bucket::binding::Policy;
+use crate::bucket::{BucketTable, Properties};
 use crate::coordinator::merge::Merge;
 use crate::limits::CONVERGE_ITEMS;
 use crate::machine::context::ShardContext;
@@ -28,21 +28,25 @@ impl BackgroundMerges {
         &self.conflicts
     }
 
-    pub fn on_settings(&mut self, settings: &RepairSettings, now: Millis) {
-        self.conflicts.set_quiet_ms(now, settings.converge_quiet_ms);
+    pub fn on_settings(&mut self, settings: &RepairSettings) {
+        self.conflicts.set_quiet_ms(settings.converge_quiet_ms);
     }
 
     /// The buckets are about to change. The first change starts a scan of all records.
-    pub fn on_buckets(&mut self, cx: &ShardContext) {
+    pub fn on_buckets(&mut self, cx: &ShardContext, buckets: &BucketTable) {
         if !cx.view.knows_buckets() {
             self.conflicts.begin_walk(cx.view.partitions());
         }
-        self.conflicts.rearm(cx.now.monotonic);
+        self.conflicts.rearm(cx.now.monotonic, merges_in(buckets));
     }
 
-    pub fn on_notice(&mut self, notice: Notice, now: Millis) {
+    pub fn on_notice(&mut self, cx: &ShardContext, notice: Notice) {
+        let now = cx.now.monotonic;
         match notice {
-            Notice::RecordChanged { key, values } => self.conflicts.note(now, &key, values),
+            Notice::RecordChanged { key, values } => {
+                self.conflicts
+                    .note(now, &key, values, merges_in(cx.view.buckets()))
+            }
             Notice::Merged => self.conflicts.on_merged(),
             Notice::MergeFailed(key) => self.conflicts.on_failed(now, &key),
             Notice::HintStored(_) | Notice::Misplaced(_) => {}
@@ -50,13 +54,14 @@ impl BackgroundMerges {
     }
 
     pub fn next_deadline(&self) -> Option<Millis> {
-        self.conflicts.wakes_at()
+        let walk = self.conflicts.wants_walk().then_some(Millis(0));
+        walk.or_else(|| self.conflicts.wakes_at())
     }
 
-    /// Scans one slice for conflicts. `Idle` means that the scan is over.
+    /// Scans one slice for conflicts. `Idle` means that the scan is over, or waits for room.
     pub fn scan(&mut self, cx: &mut ShardContext) -> TurnOutcome {
         if self.conflicts.wants_walk() {
-            self.conflicts.begin_walk(cx.view.partitions());
+            self.conflicts.continue_walk(cx.view.partitions());
         }
         if let Some((partition, after)) = self.conflicts.place() {
             if !cx.permit(WorkKind::Merges) {
@@ -64,8 +69,11 @@ impl BackgroundMerges {
             }
             // A slice that cannot be read is skipped; gets still resolve its conflicts.
             let found = cx.store.conflicts(partition, after.as_ref());
-            self.conflicts
-                .on_walked(cx.now.monotonic, found.unwrap_or_default());
+            self.conflicts.on_walked(
+                cx.now.monotonic,
+                found.unwrap_or_default(),
+                merges_in(cx.view.buckets()),
+            );
         }
         self.conflicts
             .place()
@@ -75,7 +83,7 @@ impl BackgroundMerges {
     /// The next key that this node has to merge now, if the background rate allows one.
     pub fn next_key(&mut self, cx: &mut ShardContext) -> Option<Key> {
         let now = cx.now.monotonic;
-        while self.next_deadline()? <= now {
+        while self.conflicts.wakes_at()? <= now {
             if cx.in_flight.is_full()
                 || !cx.rate.permit_heavy(now, WorkKind::Merges, CONVERGE_ITEMS)
             {
@@ -102,6 +110,10 @@ impl BackgroundMerges {
         }
         None
     }
+}
+
+fn merges_in(buckets: &BucketTable) -> impl Fn(&Key) -> bool {
+    |key| buckets.get(key.bucket()).is_some_and(merges)
 }
 
 fn merges(properties: &Properties) -> bool {

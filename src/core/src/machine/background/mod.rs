@@ -69,7 +69,7 @@ impl Background {
         self.rounds
             .set_interval(now, settings.anti_entropy_interval_ms);
         self.tombstones.on_settings(settings, now);
-        self.merges.on_settings(settings, now);
+        self.merges.on_settings(settings);
     }
 
     /// Takes a change of the cluster or an operator's command, and does a turn. Ignores other events.
@@ -78,7 +78,7 @@ impl Background {
         match event {
             Event::Buckets(buckets) => {
                 self.catch_up(cx);
-                self.merges.on_buckets(cx);
+                self.merges.on_buckets(cx, &buckets);
                 cx.hash_trees.on_buckets(cx.view.buckets(), &buckets);
                 cx.store.keep_merges(&buckets);
                 if cx.view.set_buckets(buckets) {
@@ -182,7 +182,7 @@ impl Background {
                     self.handoff.on_misplaced(partition);
                     self.next_turn = Some(now);
                 }
-                notice => self.merges.on_notice(notice, now),
+                notice => self.merges.on_notice(cx, notice),
             }
         }
     }

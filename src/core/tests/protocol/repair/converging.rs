@@ -7,6 +7,7 @@ use bytes::Bytes;
 use rejoin_core::bucket::{Ack, Binding, BucketTable, Policy, Properties};
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
+use rejoin_core::limits::{CONFLICTS_KNOWN_MAX, KEY_BYTES_MAX, KEYS_KNOWN_BYTES_MAX};
 use rejoin_core::machine::event::Event;
 use rejoin_core::names::{BucketName, Digest, Key, NodeId};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution};
@@ -347,4 +348,80 @@ fn law_10_validators_judge_what_clients_write_and_never_what_is_replicated() {
         2 * keys.len(),
         "one question for each client's write"
     );
+}
+
+#[test]
+fn conflicts_that_no_bucket_merges_do_not_hold_up_the_others() {
+    let mut cluster = torn(&["a", "b", "c"], &keys(CONFLICTS_KNOWN_MAX + 1));
+    let with_carts = |change: fn(&mut Properties)| {
+        let mut table = buckets(|_| {});
+        let carts = BucketName::new("carts").expect("a good name");
+        table.extend(buckets(change).into_values().map(|it| (carts.clone(), it)));
+        table
+    };
+    cluster.rule(with_carts(|_| {}));
+    assert!(cluster.put("a", &key("carts", "anna"), "milk"));
+    assert!(cluster.put("b", &key("carts", "anna"), "eggs"));
+    cluster.run(5_000);
+    assert_eq!(merged(&cluster), 0);
+
+    cluster.rule(with_carts(merging));
+    cluster.run(60_000);
+    assert_eq!(merged(&cluster), 1);
+    assert_eq!(open(&cluster), 3 * CONFLICTS_KNOWN_MAX as u64);
+}
+
+/// Keys so long that they fill a shard's tables of conflicts three times over.
+fn too_many_keys() -> Vec<Key> {
+    let name = |number: usize| key("notes", &format!("{number:0>KEY_BYTES_MAX$}"));
+    (0..3 * KEYS_KNOWN_BYTES_MAX / KEY_BYTES_MAX)
+        .map(name)
+        .collect()
+}
+
+fn traps_on_left(question: &Question) -> Answer {
+    let is_left = |version: &Version| version.bytes().is_some_and(|bytes| bytes == "left");
+    match &question.ask {
+        Ask::Resolve(siblings) if siblings.iter().any(is_left) => traps(question),
+        _ => union(question),
+    }
+}
+
+#[test]
+fn conflicts_that_the_resolver_fails_on_do_not_hold_up_the_others() {
+    let failing = too_many_keys();
+    let mut cluster = torn(&["a", "b", "c"], &failing);
+    for key in keys(50) {
+        assert!(cluster.put("a", &key, "milk"));
+        assert!(cluster.put("b", &key, "eggs"));
+    }
+    cluster.run(5_000);
+    cluster.guest = Some(traps_on_left);
+    cluster.rule(buckets(merging));
+    cluster.run(300_000);
+    assert_eq!(merged(&cluster), 50);
+
+    cluster.guest = Some(union);
+    cluster.run(600_000);
+    assert_eq!(merged(&cluster), 50 + failing.len() as u64);
+    assert_eq!(open(&cluster), 0);
+    check_rest(&mut cluster);
+}
+
+#[test]
+fn the_search_for_conflicts_ends_although_many_keys_keep_two_equal_merges() {
+    let keys = too_many_keys();
+    let mut cluster = torn(&["a", "b", "c"], &keys);
+    cluster.cut = parted(&cluster, "a");
+    cluster.rule(buckets(merging));
+    cluster.run(300_000);
+    cluster.cut.clear();
+    cluster.run(10_000);
+    for id in cluster.ids() {
+        cluster.step(&id, Event::ExchangeNow);
+    }
+    cluster.run(300_000);
+    cluster.check_settled(&keys);
+    assert_eq!(merged(&cluster), 2 * keys.len() as u64);
+    assert_eq!(open(&cluster), 0);
 }
