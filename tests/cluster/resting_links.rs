@@ -1,38 +1,43 @@
 //! In a large cluster idle connections are closed, and a closed connection means neither down nor attested.
 
 use super::harness::{Harness, Node, texts, until};
-use super::metrics::{ask, sample};
+use super::metrics::{ask, sample, samples};
 use super::names::second;
 use futures_util::future::join_all;
 use rejoin_server::config::StorageEngine;
+use rejoin_testkit::local::LocalCluster;
 use std::time::Duration;
 use tokio::sync::{Mutex, MutexGuard};
 
 const KEYS: usize = 5;
 /// Enough that most pairs of members are not neighbours.
-const MEMBERS: usize = 24;
+pub const MEMBERS: usize = 24;
+/// With these, no background work dials anybody.
+pub const QUIET_SETTINGS: [(&str, &str); 5] = [
+    ("REJOIN_ANTI_ENTROPY_INTERVAL", "0s"),
+    ("REJOIN_REAP_INTERVAL", "0s"),
+    ("REJOIN_PARTITIONS", "64"),
+    ("REJOIN_PROBE", "1s"),
+    ("REJOIN_FALLBACK_AFTER", "8s"),
+];
+/// Large clusters take turns, to leave CPU for other tests.
+pub static TURN: Mutex<()> = Mutex::const_new(());
 
-/// A cluster with the bucket `notes`, in which no background work dials anybody. Such clusters take turns, to leave CPU for other tests.
+/// A quiet cluster with the bucket `notes`.
 pub async fn at_rest(members: usize) -> (MutexGuard<'static, ()>, Harness) {
-    static TURN: Mutex<()> = Mutex::const_new(());
     let turn = TURN.lock().await;
-    let settings = [
-        ("REJOIN_ANTI_ENTROPY_INTERVAL", "0s"),
-        ("REJOIN_REAP_INTERVAL", "0s"),
-        ("REJOIN_PARTITIONS", "64"),
-        ("REJOIN_PROBE", "1s"),
-        ("REJOIN_FALLBACK_AFTER", "8s"),
-    ];
-    let harness = Harness::with_settings(StorageEngine::Sled, members, 1, &settings).await;
+    let harness = Harness::with_settings(StorageEngine::Sled, members, 1, &QUIET_SETTINGS).await;
     harness.edit("bucket create notes").await;
-    most_links_rest(&harness, members).await;
+    most_links_rest(&harness.cluster, members).await;
     (turn, harness)
 }
 
-async fn most_links_rest(harness: &Harness, members: usize) {
+pub async fn most_links_rest(cluster: &LocalCluster, members: usize) {
     for place in 0..members {
+        let address = cluster.metrics(place).expect("it has the listener");
         until("most links rest", async || {
-            sample(harness, place, "rejoin_peer_links_open").await < members as f64 / 2.0
+            let page = ask(address, "GET", "/metrics").await;
+            samples(&page)["rejoin_peer_links_open"] < members as f64 / 2.0
         })
         .await;
     }
@@ -95,7 +100,7 @@ async fn failures_and_a_second_process_are_noticed_behind_resting_links() {
     }
     rival.kill().await.expect("it ends");
 
-    most_links_rest(&harness, MEMBERS).await;
+    most_links_rest(&harness.cluster, MEMBERS).await;
     harness.pause(last).await;
     for place in 0..last {
         counts_up(&harness, place, MEMBERS - 1).await;
@@ -104,7 +109,7 @@ async fn failures_and_a_second_process_are_noticed_behind_resting_links() {
     harness.all_connected().await;
 
     // No gossip tells a node that it is cut off.
-    most_links_rest(&harness, MEMBERS).await;
+    most_links_rest(&harness.cluster, MEMBERS).await;
     (0..last).for_each(|place| harness.cluster.pause(place));
     counts_up(&harness, last, 1).await;
     let probes = harness.cluster.metrics(last).expect("it has the listener");
@@ -114,7 +119,7 @@ async fn failures_and_a_second_process_are_noticed_behind_resting_links() {
     harness.all_connected().await;
 
     // Too quick for a suspicion to spread: the new process meets nodes that keep the name for the old one.
-    most_links_rest(&harness, MEMBERS).await;
+    most_links_rest(&harness.cluster, MEMBERS).await;
     harness.kill(0).await;
     harness.restart(0).await;
     harness.all_connected().await;

@@ -4,6 +4,7 @@
 
 mod membership;
 mod metrics;
+mod resting_links;
 mod revocation;
 
 use super::command_line::exit;

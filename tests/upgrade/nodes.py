@@ -177,18 +177,22 @@ class Cluster:
             if error and node.log.exists():
                 print(f"--- {node.name} logged:", *node.log.read_text(errors="replace").splitlines()[-20:], sep="\n")
 
-    def configure(self, binary: Path, engine: str) -> None:
-        """Writes the configuration files in the syntax of this binary's release."""
+    def configure(self, binary: Path, engine: str, *, partitions: int = 8, zones: int = 0) -> None:
+        """Writes the configuration files in the syntax of this binary's release. Nodes take the zones in turns."""
         # Without reaping, what the merge log and the tombstones hold stays, however old it is.
         times = {"probe": 250, "hint_retry": 500, "foreground_p99": 3000, "reap_interval": 0}
         form = '{} = "{}ms"\n' if takes_durations(binary) else "{}_ms = {}\n"
         settings = "".join(form.format(name, ms) for name, ms in times.items())
-        members = "".join(f'\n[[members]]\nnode = "{node.name}"\npeer = "{node.peer}"\n' for node in self.nodes)
+        members = ""
+        for index, node in enumerate(self.nodes):
+            members += f'\n[[members]]\nnode = "{node.name}"\npeer = "{node.peer}"\n'
+            if zones:
+                members += f'zone = "z{index % zones}"\n'
         for node in self.nodes:
             node.config.write_text(
                 f'node = "{node.name}"\ndata = "{node.name}"\nstorage = "{engine}"\ninsecure = true\n'
                 f'client = "{node.client}"\npeer = "{node.peer}"\nmetrics = "{node.metrics}"\n'
-                f"partitions = 8\nshards = 1\n{settings}{members}"
+                f"partitions = {partitions}\nshards = 1\n{settings}{members}"
             )
 
     def running(self) -> Iterator[Node]:

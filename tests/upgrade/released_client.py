@@ -1,8 +1,8 @@
-"""Uses a bucket with collections through the Python client of a release that does not know them.
+"""Uses buckets with collections and replicas per zone through the Python client of a release that does not know them.
 
 usage: PYTHONPATH=SOURCES_OF_THAT_CLIENT released_client.py NEW_BINARY
 
-That client places a key by all its bytes. With five nodes, it therefore often asks one that keeps no replica.
+That client places a key by all its bytes and without zones, so it often asks a node that keeps no replica.
 """
 
 import sys
@@ -10,7 +10,8 @@ import tempfile
 from pathlib import Path
 
 import rejoin
-from nodes import CheckError, Cluster, require
+from nodes import CheckError, Cluster, require, until
+from rolling import texts
 
 KEYS = [f"{user}/{item:02}" for user in ("anna", "ben", "carla", "dev") for item in range(10)]
 
@@ -33,18 +34,24 @@ def use(feed: rejoin.Bucket) -> None:
 
 def main(new: Path) -> None:
     require(not hasattr(rejoin.Bucket, "scan"), f"{rejoin.__file__} is not the released client")
-    with tempfile.TemporaryDirectory(prefix="rejoin-client-") as folder, Cluster(Path(folder), 5, new) as cluster:
-        cluster.configure(new, "sled")
+    with tempfile.TemporaryDirectory(prefix="rejoin-client-") as folder, Cluster(Path(folder), 6, new) as cluster:
+        cluster.configure(new, "sled", zones=2)
         cluster.start(new)
         first = cluster.nodes[0]
         first.lines("bucket create feed --collection-separator / --pr 2 --pw 2")
+        until("all nodes know of zones", lambda: first.lines("bucket create zoned --replicas-per-zone 2"))
         cluster.settle()
         with rejoin.connect(f"http://{first.client}", timeout=60) as client:
             use(client.bucket("feed"))
+            use(client.bucket("zoned"))
         # Reads one range from the collection's replicas, so it finds only what was stored in the right place.
         scanned = [item["key"] for item in first.lines("scan feed --prefix anna/") if "key" in item]
         require(scanned == KEYS[1:10], f"the collection has {scanned}")
-    print(f"the released Python client wrote and read {len(KEYS)} keys of collections")
+        for node in cluster.nodes[:2]:
+            for key in KEYS[1:]:
+                read = texts(node.run(f"get zoned {key} --quorum local --r 2").stdout)
+                require(read == [f"{key}!"], f"in the zone of {node.name}, {key} reads {read}")
+    print(f"the released Python client wrote and read {len(KEYS)} keys of collections, and as many in zones")
 
 
 if __name__ == "__main__":
