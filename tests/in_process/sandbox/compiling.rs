@@ -87,14 +87,18 @@ async fn a_bomb_meets_the_limit_of_cpu_time() {
     assert_eq!(budget_of(error), "1 s of CPU time");
 }
 
+/// The limit decides what fails first: the growth of the stack, or one of several kinds of allocation.
 #[tokio::test]
 async fn a_bomb_meets_the_limit_of_memory() {
-    let budget = CompileBudget {
-        memory_bytes: 120 << 20,
-        ..patient()
-    };
-    let error = compile(&bomb(12), budget).await.unwrap_err();
-    assert_eq!(budget_of(error), "120 MiB of memory");
+    let (bomb, program_mib) = (bomb(12), program_bytes() >> 20);
+    for mib in [0, 4, 8, 12, 16, 32].map(|spare| program_mib + spare) {
+        let budget = CompileBudget {
+            memory_bytes: mib << 20,
+            ..patient()
+        };
+        let error = compile(&bomb, budget).await.unwrap_err();
+        assert_eq!(budget_of(error), format!("{mib} MiB of memory"));
+    }
 }
 
 #[tokio::test]

@@ -21,6 +21,8 @@ pub(super) const EXIT_REFUSED: u8 = 3;
 pub(super) const EXIT_BUDGET: u8 = 4;
 /// Whoever started this process is at fault.
 const EXIT_USAGE: u8 = 5;
+/// The stack that is mapped before memory is limited. The kernel starts a process with an eighth of it.
+const STACK_BYTES: usize = 1 << 20;
 
 /// Runs the subcommand with the arguments that follow its name: CPU seconds, bytes of address space.
 pub fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
@@ -63,12 +65,19 @@ fn bound(limits: Limits) -> Result<(), String> {
     };
     set(Resource::Core, 0, 0)?;
     set(Resource::Cpu, limits.cpu_s, limits.cpu_s + 1)?;
+    grow_stack();
     let limited = platform::limit_memory(limits.memory_bytes);
     limited.map_err(|error| format!("no limit on memory: {error}"))?;
     // A second fence: the compiler reads what a stranger wrote, and has no use for files, sockets or programs.
     // Where the kernel has no such filter, the limits above still hold, and plugins are still served.
     let _ = platform::confine();
     Ok(())
+}
+
+/// A stack that cannot grow at the limit of memory ends the process with SIGSEGV, which looks like a broken compiler.
+#[inline(never)]
+fn grow_stack() {
+    std::hint::black_box(&mut [0u8; STACK_BYTES]);
 }
 
 fn read() -> Result<Vec<u8>, String> {
@@ -92,6 +101,7 @@ fn compile(component: &[u8]) -> Result<Vec<u8>, String> {
 fn is_lack_of_memory(message: &str) -> bool {
     [
         "Cannot allocate memory",
+        "stdin: out of memory",
         "out of memory (failed to allocate",
     ]
     .iter()
