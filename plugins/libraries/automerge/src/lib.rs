@@ -22,6 +22,7 @@ pub struct AutomergeType;
 
 impl Library for AutomergeType {
     const NAME: &'static str = "automerge";
+    const VERSION: &'static str = env!("CARGO_PKG_VERSION");
     const VALUE: &'static str = "an Automerge document or change";
     // A client's document is compressed: a few kilobytes can hold ten thousand changes.
     const FUEL: u64 = 2_000_000_000;

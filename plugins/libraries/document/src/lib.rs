@@ -12,6 +12,8 @@ use edit::Choices;
 /// A CRDT library. Errors are for people, and continue the sentence "the value is not [`Library::VALUE`]: ".
 pub trait Library {
     const NAME: &'static str;
+    /// Ends in `+shipped`, which keeps a user's own plugin of this name and version from colliding with the shipped one.
+    const VERSION: &'static str;
     /// What clients put, with its article.
     const VALUE: &'static str;
     /// The fuel of a call with a small input.

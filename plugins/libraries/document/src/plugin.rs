@@ -57,8 +57,7 @@ impl<L: Library> about::Guest for Plugin<L> {
         );
         about::Description {
             name: L::NAME.into(),
-            // The build metadata keeps a user's own plugin of this name and version from colliding with the shipped one.
-            version: concat!(env!("CARGO_PKG_VERSION"), "+shipped").into(),
+            version: L::VERSION.into(),
             laws: about::Laws::all(),
             samples: sample::<L>().into_iter().collect(),
             extras: vec![about::Extra {

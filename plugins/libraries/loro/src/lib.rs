@@ -18,6 +18,7 @@ pub struct Loro;
 
 impl Library for Loro {
     const NAME: &'static str = "loro";
+    const VERSION: &'static str = env!("CARGO_PKG_VERSION");
     const VALUE: &'static str = "a Loro update or full snapshot";
     const FUEL: u64 = 400_000_000;
     const MEMORY_BYTES: u64 = 128 << 20;

@@ -22,6 +22,7 @@ pub struct Yjs;
 
 impl Library for Yjs {
     const NAME: &'static str = "yjs";
+    const VERSION: &'static str = env!("CARGO_PKG_VERSION");
     const VALUE: &'static str = "a Yjs update in format v1";
     const FUEL: u64 = 400_000_000;
     const MEMORY_BYTES: u64 = 128 << 20;
