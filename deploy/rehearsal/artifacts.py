@@ -51,7 +51,7 @@ def build_release(**options):
 
 @functools.cache
 def release():
-    return build_release()
+    return Path(os.environ.get("REJOIN_PACKAGES") or build_release())
 
 
 def release_file(ending):

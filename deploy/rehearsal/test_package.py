@@ -68,6 +68,13 @@ class Package(unittest.TestCase):
         self.assertNotIn("rejoin", run("chroot", root, "sh", "-c", f"systemd-analyze verify --man=no /{UNIT} 2>&1"))
         run("systemd-analyze", "security", "--offline=true", f"--threshold={EXPOSURE_MAX}", root / UNIT)
 
+    def test_the_installed_binary_runs_the_demo(self) -> None:
+        root = install()
+        run("mount", "-t", "proc", "proc", root / "proc")
+        run("ip", "link", "set", "dev", "lo", "up")
+        demo = ["env", "--ignore-environment", "--chdir=/tmp", "/usr/bin/rejoin", "dev", "--demo"]
+        self.assertIn("Demo finished.", run("chroot", "--userspec=rejoin:rejoin", root, *demo))
+
     def test_an_upgrade_keeps_the_configuration_and_a_purge_keeps_the_data(self):
         root = install()
         configuration, data = root / "etc/rejoin/rejoin.toml", root / "var/lib/rejoin/data"
