@@ -7,7 +7,6 @@ package rejoin
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"time"
 
@@ -46,7 +45,7 @@ func (e *UnknownApplyError) Unwrap() error {
 // Apply applies an operation in the format of the bucket's type, such as {"increment": 1}. It needs no context, and is
 // never counted twice. Without [WithTTL] the key keeps its expiry.
 func (b *Bucket) Apply(ctx context.Context, key string, operation []byte, options ...WriteOption) (Applied, error) {
-	request, err := b.applyRequest(key, operation, options)
+	request, err := b.applyRequest(Item{key, operation, options})
 	if err != nil {
 		return Applied{}, err
 	}
@@ -92,18 +91,7 @@ func (b *Bucket) Apply(ctx context.Context, key string, operation []byte, option
 // BatchApply applies many operations, as [Bucket.BatchPut] stores values. The Value of an item is its operation. One
 // whose outcome is unknown is not sent again, and fails with an [UnknownApplyError].
 func (b *Bucket) BatchApply(ctx context.Context, items []Item) []Result[Applied] {
-	results := make([]Result[Applied], len(items))
-	var requests []*rejoinpb.ApplyRequest
-	var indexes []int
-	for index, item := range items {
-		request, err := b.applyRequest(item.Key, item.Value, item.Options)
-		if err != nil {
-			results[index].Err = err
-			continue
-		}
-		requests, indexes = append(requests, request), append(indexes, index)
-	}
-	sent := batch[*rejoinpb.ApplyRequest, *rejoinpb.BatchApplyResponse, Applied]{
+	operations := batch[*rejoinpb.ApplyRequest, *rejoinpb.BatchApplyResponse, Applied]{
 		effect: writes,
 		open: func(ctx context.Context, n *node) (stream[*rejoinpb.ApplyRequest, *rejoinpb.BatchApplyResponse], error) {
 			return n.kv.BatchApply(ctx)
@@ -114,15 +102,12 @@ func (b *Bucket) BatchApply(ctx context.Context, items []Item) []Result[Applied]
 			}
 			return b.onApplied(request, reply.GetResponse()), true
 		},
-	}.run(ctx, b.cluster, requests)
-	for position, result := range sent {
-		if failed := checkZones(requests[position].GetWriteZones(), result.Answer.Zones); result.Err == nil && failed != nil {
-			result = Result[Applied]{Err: failed}
-		}
+	}
+	requests, results := runWrites(ctx, b.cluster, operations, items, b.applyRequest)
+	for index, result := range results {
 		if errors.Is(result.Err, ErrUnknownOutcome) {
-			result.Err = &UnknownApplyError{requests[position].RequestId, result.Err}
+			results[index].Err = &UnknownApplyError{requests[index].RequestId, result.Err}
 		}
-		results[indexes[position]] = result
 	}
 	return results
 }
@@ -134,28 +119,4 @@ func (b *Bucket) onApplied(request *rejoinpb.ApplyRequest, reply *rejoinpb.Apply
 		b.onReply(string(request.Key), reply)
 	}
 	return Applied{View: reply.GetView().GetValue(), Context: reply.Context, IsReplayed: reply.Replayed, Zones: reply.Zones}
-}
-
-func (b *Bucket) applyRequest(key string, operation []byte, options []WriteOption) (*rejoinpb.ApplyRequest, error) {
-	put := &rejoinpb.PutRequest{}
-	for _, option := range options {
-		option(put)
-	}
-	if put.Context != nil || put.ContentType != "" || put.Metadata != nil || put.Condition != 0 {
-		return nil, &Error{Class: ErrRefused, Message: "an operation has no context, content type, metadata or condition"}
-	}
-	if int64(put.GetTtlMs()) < 0 {
-		return nil, errNegativeTTL()
-	}
-	if len(put.RequestId) == 0 {
-		put.RequestId = make([]byte, 16)
-		if _, err := rand.Read(put.RequestId); err != nil {
-			return nil, unavailable("", "no request id could be drawn: %v", err)
-		}
-	}
-	return &rejoinpb.ApplyRequest{
-		Bucket: b.name, Key: []byte(key), Operation: operation, RequestId: put.RequestId,
-		W: put.W, Pw: put.Pw, Dw: put.Dw, Ack: put.Ack, TtlMs: put.TtlMs, RequireFirstPrimary: put.RequireFirstPrimary,
-		OmitValue: put.OmitValue, Quorum: put.Quorum, WriteZones: put.WriteZones,
-	}, nil
 }

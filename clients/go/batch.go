@@ -61,11 +61,7 @@ func (b *Bucket) BatchPut(ctx context.Context, items []Item) []Result[Written] {
 	if b.session != nil && b.isTyped(ctx) {
 		return slices.Repeat([]Result[Written]{{Err: b.typedRefusal()}}, len(items))
 	}
-	var requests []*rejoinpb.PutRequest
-	for _, item := range items {
-		requests = append(requests, b.putRequest(item))
-	}
-	results := batch[*rejoinpb.PutRequest, *rejoinpb.BatchPutResponse, Written]{
+	puts := batch[*rejoinpb.PutRequest, *rejoinpb.BatchPutResponse, Written]{
 		effect: writes,
 		open: func(ctx context.Context, n *node) (stream[*rejoinpb.PutRequest, *rejoinpb.BatchPutResponse], error) {
 			return n.kv.BatchPut(ctx)
@@ -77,13 +73,38 @@ func (b *Bucket) BatchPut(ctx context.Context, items []Item) []Result[Written] {
 			b.onReply(string(request.Key), reply.GetResponse())
 			return writtenOf(reply.GetResponse()), true
 		},
-	}.run(ctx, b.cluster, requests)
-	for index, result := range results {
-		if failed := checkZones(requests[index].GetWriteZones(), result.Answer.Zones); result.Err == nil && failed != nil {
-			results[index] = Result[Written]{Err: failed}
+	}
+	_, results := runWrites(ctx, b.cluster, puts, items, b.putRequest)
+	return results
+}
+
+type writeRequest interface{ GetWriteZones() uint32 }
+
+type writeAnswer interface{ zones() []string }
+
+func (w Written) zones() []string { return w.Zones }
+func (a Applied) zones() []string { return a.Zones }
+
+// runWrites returns the request and the result of each item. An item that build refuses is not sent.
+func runWrites[Request writeRequest, Reply itemReply, Answer writeAnswer](
+	ctx context.Context, c *cluster, b batch[Request, Reply, Answer], items []Item, build func(Item) (Request, error),
+) ([]Request, []Result[Answer]) {
+	requests := make([]Request, len(items))
+	results := make([]Result[Answer], len(items))
+	var valid []Request
+	var indexes []int
+	for index, item := range items {
+		if requests[index], results[index].Err = build(item); results[index].Err == nil {
+			valid, indexes = append(valid, requests[index]), append(indexes, index)
 		}
 	}
-	return results
+	for position, result := range b.run(ctx, c, valid) {
+		if failed := checkZones(valid[position].GetWriteZones(), result.Answer.zones()); result.Err == nil && failed != nil {
+			result = Result[Answer]{Err: failed}
+		}
+		results[indexes[position]] = result
+	}
+	return requests, results
 }
 
 type sender[Request any] interface {

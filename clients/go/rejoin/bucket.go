@@ -49,9 +49,9 @@ func (b *Bucket) getRequest(key string, options []GetOption) *rejoinpb.GetReques
 // Put stores a value. It replaces the versions that its causal context covers, and is a sibling of all others. In a
 // session, the default context is the key's latest, and a bucket that has a type is refused with BUCKET_IS_TYPED.
 func (b *Bucket) Put(ctx context.Context, key string, value []byte, options ...WriteOption) (Written, error) {
-	request := b.putRequest(Item{key, value, options})
-	if int64(request.GetTtlMs()) < 0 {
-		return Written{}, errNegativeTTL()
+	request, err := b.putRequest(Item{key, value, options})
+	if err != nil {
+		return Written{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, b.cluster.config.Timeout)
 	defer cancel()
@@ -72,13 +72,9 @@ func (b *Bucket) Put(ctx context.Context, key string, value []byte, options ...W
 
 // Delete deletes the versions that its causal context covers; without any context, all that the coordinator holds.
 func (b *Bucket) Delete(ctx context.Context, key string, options ...WriteOption) (Written, error) {
-	put := b.putRequest(Item{Key: key, Options: options})
-	if put.ContentType != "" || put.Metadata != nil || put.TtlMs != nil || put.RequestId != nil {
-		return Written{}, &Error{Class: ErrRefused, Message: "a delete has no content type, metadata, TTL or request id"}
-	}
-	request := &rejoinpb.DeleteRequest{
-		Bucket: b.name, Key: put.Key, Context: put.Context, W: put.W, Pw: put.Pw, Ack: put.Ack,
-		Condition: put.Condition, RequireFirstPrimary: put.RequireFirstPrimary, Quorum: put.Quorum, WriteZones: put.WriteZones,
+	request, err := b.deleteRequest(key, options)
+	if err != nil {
+		return Written{}, err
 	}
 	reply, err := callKey(ctx, b, writes, key, func(ctx context.Context, n *node) (*rejoinpb.DeleteResponse, error) {
 		return n.kv.Delete(ctx, request)
@@ -120,15 +116,6 @@ func (b *Bucket) Keys(ctx context.Context, prefix string, options ...KeysOption)
 			}
 		}
 	}
-}
-
-func (b *Bucket) putRequest(item Item) *rejoinpb.PutRequest {
-	context := b.session.recall(bucketKey{b.name, item.Key})
-	request := &rejoinpb.PutRequest{Bucket: b.name, Key: []byte(item.Key), Value: item.Value, Context: context}
-	for _, option := range item.Options {
-		option(request)
-	}
-	return request
 }
 
 // keyReply is the reply to a request for one key.

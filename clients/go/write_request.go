@@ -1,0 +1,69 @@
+// Turns write options into the request of a put, a delete or an operation.
+//
+// Invariant: an option reaches its request, or the write is refused.
+
+package rejoin
+
+import (
+	"crypto/rand"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"rejoin/rejoinpb"
+)
+
+func (b *Bucket) putRequest(item Item) (*rejoinpb.PutRequest, error) {
+	context := b.session.recall(bucketKey{b.name, item.Key})
+	put := &rejoinpb.PutRequest{Bucket: b.name, Key: []byte(item.Key), Value: item.Value, Context: context}
+	return put, setOptions(put, item.Options)
+}
+
+func (b *Bucket) deleteRequest(key string, options []WriteOption) (*rejoinpb.DeleteRequest, error) {
+	put, err := b.putRequest(Item{Key: key, Options: options})
+	if err != nil {
+		return nil, err
+	}
+	put.OmitValue = false // The answer to a delete never has a value.
+	request := &rejoinpb.DeleteRequest{}
+	return request, copyFields(put, request, "a delete")
+}
+
+func (b *Bucket) applyRequest(item Item) (*rejoinpb.ApplyRequest, error) {
+	put := &rejoinpb.PutRequest{}
+	if err := setOptions(put, item.Options); err != nil {
+		return nil, err
+	}
+	if len(put.RequestId) == 0 {
+		put.RequestId = make([]byte, 16)
+		if _, err := rand.Read(put.RequestId); err != nil {
+			return nil, unavailable("", "no request id could be drawn: %v", err)
+		}
+	}
+	request := &rejoinpb.ApplyRequest{Bucket: b.name, Key: []byte(item.Key), Operation: item.Value}
+	return request, copyFields(put, request, "an operation")
+}
+
+func setOptions(put *rejoinpb.PutRequest, options []WriteOption) error {
+	for _, option := range options {
+		option(put)
+	}
+	if int64(put.GetTtlMs()) < 0 {
+		return errNegativeTTL()
+	}
+	return nil
+}
+
+// copyFields copies each field that is set to the field of the same name, so a new option needs no code here.
+func copyFields(put *rejoinpb.PutRequest, request proto.Message, kind string) (err error) {
+	target := request.ProtoReflect()
+	put.ProtoReflect().Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
+		if same := target.Descriptor().Fields().ByName(field.Name()); same != nil {
+			target.Set(same, value)
+		} else {
+			err = &Error{Class: ErrRefused, Message: kind + " has no " + string(field.Name()) + "; leave that option out"}
+		}
+		return err == nil
+	})
+	return err
+}
