@@ -22,6 +22,7 @@ use std::process::Command;
 use std::time::Instant;
 
 /// The allocator of a node.
+#[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

@@ -1,11 +1,11 @@
 //! The `rejoin` binary: everything is in `rejoin_cli`.
 
 use std::process::ExitCode;
-use tikv_jemallocator::Jemalloc;
 
 /// Gives back to the system what a load has left.
+#[cfg(feature = "jemalloc")]
 #[global_allocator]
-static ALLOCATOR: Jemalloc = Jemalloc;
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     rejoin_cli::main()
