@@ -9,7 +9,7 @@ use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::replica_slot::Standing;
 use rejoin_core::coordinator::request::{
-    PutError, PutReply, PutRequest, Resolved, Ttl, WriteTerms,
+    PutError, PutReply, PutRequest, Resolved, Ttl, WriteOptions,
 };
 use rejoin_core::coordinator::warning::Warning;
 use rejoin_core::limits::FUEL_DEFAULT;
@@ -199,16 +199,15 @@ pub fn messages() -> Vec<Message> {
     let request_id = REQUEST_ID;
     let (hint_for, placement_version) = (Some(node("b")), 4);
     let request = PutRequest {
-        key: key("k"),
-        context: context(),
-        version: version(),
-        w: Some(2),
-        pw: Some(1),
-        dw: Some(1),
-        ack: Some(Ack::Durable),
         ttl: Ttl::of(Some(1_000)).expect("in bounds"),
-        terms: WriteTerms::default(),
-        zones: Default::default(),
+        options: WriteOptions {
+            w: Some(2),
+            pw: Some(1),
+            dw: Some(1),
+            ack: Some(Ack::Durable),
+            ..WriteOptions::default()
+        },
+        ..PutRequest::new(key("k"), context(), version())
     };
     let reply = PutReply {
         view: None,

@@ -9,7 +9,7 @@ use rejoin_core::bucket::{BucketTable, Properties};
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::dot::Incarnation;
 use rejoin_core::causality::version::Version;
-use rejoin_core::coordinator::request::{GetRequest, PutRequest, Ttl, WriteTerms};
+use rejoin_core::coordinator::request::{GetRequest, PutRequest, WriteOptions};
 use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
@@ -109,16 +109,11 @@ impl Shard {
 
     fn put(&mut self, client: u64) {
         let request = PutRequest {
-            key: key("k"),
-            context: Context::default(),
-            version: Version::value("milk", 0),
-            w: Some(1),
-            pw: None,
-            dw: None,
-            zones: Default::default(),
-            ack: None,
-            ttl: Ttl::default(),
-            terms: WriteTerms::default(),
+            options: WriteOptions {
+                w: Some(1),
+                ..WriteOptions::default()
+            },
+            ..PutRequest::new(key("k"), Context::default(), Version::value("milk", 0))
         };
         self.step(Event::Put {
             client: ClientId(client),

@@ -8,7 +8,7 @@ use crate::bucket;
 use crate::connection::Connection;
 use crate::failure::{CommandEffect, FailureKind, kind_of_status};
 use crate::input;
-use crate::key_value::{ack_choice, note_warnings, quorum_choice};
+use crate::key_value::note_warnings;
 use crate::lines::fields::JsonFields;
 use crate::lines::{LineError, LineJob};
 use crate::output::{BytesView, Format, ValueView};
@@ -16,6 +16,7 @@ use crate::retry::retrying;
 use bytes::Bytes;
 use rejoin_core::escape::{escape, one_line};
 use rejoin_wire::proto::v1 as proto;
+use rejoin_wire::write_options::WriteMessage as _;
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 use tonic::Status;
@@ -27,16 +28,9 @@ pub async fn run(apply: ApplyArgs, server: &Server) -> anyhow::Result<()> {
         .with_trace(apply.write.trace);
     let template = proto::ApplyRequest {
         bucket: apply.bucket,
-        w: apply.write.w,
-        pw: apply.write.pw,
-        dw: apply.write.dw,
-        quorum: quorum_choice(apply.write.quorum).into(),
-        write_zones: apply.write.write_zones,
-        ack: ack_choice(apply.write.ack).into(),
         ttl_ms: apply.ttl_ms,
-        require_first_primary: apply.write.require_first_primary,
         omit_value: apply.omit_value,
-        ..proto::ApplyRequest::default()
+        ..proto::ApplyRequest::default().with_options(apply.write.options())
     };
     if let Some(file) = &apply.batch {
         return batch(file, &template, &connection, format).await;

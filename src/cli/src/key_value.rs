@@ -1,6 +1,7 @@
 //! `rejoin get`, `put`, `delete` and `keys`.
 
-use crate::arguments::{AckChoice, DeleteArgs, GetArgs, KeysArgs, PutArgs, QuorumChoice, Server};
+use crate::arguments::bucket::quorum_choice;
+use crate::arguments::{DeleteArgs, GetArgs, KeysArgs, PutArgs, QuorumChoice, Server};
 use crate::connection::Connection;
 use crate::failure::FailureKind;
 use crate::input;
@@ -16,6 +17,7 @@ use rejoin_core::escape::{escape, one_line, printable_bytes};
 use rejoin_core::limits::PAGE_KEYS_MAX;
 use rejoin_wire::key_value::decode_key;
 use rejoin_wire::proto::v1 as proto;
+use rejoin_wire::write_options::WriteMessage as _;
 use std::fmt::{self, Display, Formatter};
 
 views! {
@@ -174,17 +176,10 @@ pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
         context,
         content_type: put.content_type,
         metadata: put.metadata.into_iter().collect(),
-        w: put.write.w,
-        pw: put.write.pw,
-        dw: put.write.dw,
-        quorum: quorum_choice(put.write.quorum).into(),
-        write_zones: put.write.write_zones,
-        ack: ack_choice(put.write.ack).into(),
         ttl_ms: put.ttl_ms,
         condition: condition.into(),
-        require_first_primary: put.write.require_first_primary,
         omit_value: put.omit_value,
-        ..proto::PutRequest::default()
+        ..proto::PutRequest::default().with_options(put.write.options())
     };
     let format = server.format();
     if put.dry_run {
@@ -243,14 +238,8 @@ pub async fn delete(delete: DeleteArgs, server: &Server) -> anyhow::Result<()> {
         bucket: delete.bucket,
         key: delete.key,
         context,
-        w: delete.write.w,
-        pw: delete.write.pw,
-        dw: delete.write.dw,
-        quorum: quorum_choice(delete.write.quorum).into(),
-        write_zones: delete.write.write_zones,
-        ack: ack_choice(delete.write.ack).into(),
         condition: condition(delete.if_context, delete.if_present).into(),
-        require_first_primary: delete.write.require_first_primary,
+        ..proto::DeleteRequest::default().with_options(delete.write.options())
     };
     let reply = connection.kv().delete(connection.request(request)).await;
     let reply = connection.shown(reply)?;
@@ -366,24 +355,6 @@ fn condition(if_context: bool, if_present: bool) -> proto::Condition {
         (true, _) => proto::Condition::IfContext,
         (false, true) => proto::Condition::IfPresent,
         (false, false) => proto::Condition::Unspecified,
-    }
-}
-
-/// Without a choice, the bucket's setting applies.
-pub fn ack_choice(choice: Option<AckChoice>) -> proto::Ack {
-    match choice {
-        None => proto::Ack::Unspecified,
-        Some(AckChoice::Buffered) => proto::Ack::Buffered,
-        Some(AckChoice::Durable) => proto::Ack::Durable,
-    }
-}
-
-/// Without a choice, the bucket's setting applies.
-pub fn quorum_choice(choice: Option<QuorumChoice>) -> proto::Quorum {
-    match choice {
-        None => proto::Quorum::Unspecified,
-        Some(QuorumChoice::Global) => proto::Quorum::Global,
-        Some(QuorumChoice::Local) => proto::Quorum::Local,
     }
 }
 

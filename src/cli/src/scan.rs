@@ -1,9 +1,9 @@
 //! `rejoin scan`, and the cursor with which it and `rejoin export` read a range of keys.
 
 use crate::arguments::Server;
+use crate::arguments::bucket::quorum_choice;
 use crate::arguments::data::{RangeArgs, ScanArgs};
 use crate::connection::Connection;
-use crate::key_value::quorum_choice;
 use crate::output::{BytesView, ResolvedView, ValueView, each};
 use crate::plugin_names::PluginNames;
 use crate::streams;

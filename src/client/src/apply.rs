@@ -3,16 +3,16 @@
 //! Invariant: an operation whose outcome is unknown is sent again only in an `exact` bucket. Elsewhere the next coordinator may
 //! not have its receipt, and would apply it a second time.
 
-use crate::bucket::{Bucket, ack_choice, ttl_ms};
+use crate::bucket::{Bucket, ttl_ms};
 use crate::calls::{self, WriteRoute};
 use crate::error::Error;
 use crate::nodes::NodeChannel;
 use crate::retry::{backoff, check_zones};
 use crate::value::OpaqueContext;
+use crate::write_options::write_option_setters;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
-use rejoin_core::bucket::Ack;
 use rejoin_core::limits::{CLIENT_ATTEMPTS_MAX, CLIENT_REQUESTS_PER_NODE_MAX};
 use rejoin_wire::proto::v1 as proto;
 use std::future::IntoFuture;
@@ -92,6 +92,8 @@ impl<V> Apply<V> {
         }
     }
 
+    write_option_setters!(request);
+
     /// Names the operation, in up to 128 bytes, in place of a random id. A node that remembers it does not apply it again.
     pub fn request_id(mut self, id: impl Into<Bytes>) -> Self {
         let id = id.into();
@@ -101,45 +103,9 @@ impl<V> Apply<V> {
         self
     }
 
-    /// Acknowledgements to wait for; overrides the bucket's W.
-    pub fn w(mut self, w: u8) -> Self {
-        self.request.w = Some(u32::from(w));
-        self
-    }
-
-    /// How many of the acknowledgements must come from the key's primaries; overrides the bucket's PW.
-    pub fn pw(mut self, pw: u8) -> Self {
-        self.request.pw = Some(u32::from(pw));
-        self
-    }
-
-    /// Which replicas count towards W; overrides the bucket's `quorum`.
-    pub fn quorum(mut self, quorum: proto::Quorum) -> Self {
-        self.request.quorum = quorum.into();
-        self
-    }
-
-    /// How many zones must acknowledge the write; overrides the bucket's `write_zones`. Zero means any.
-    pub fn write_zones(mut self, zones: u8) -> Self {
-        self.request.write_zones = Some(u32::from(zones));
-        self
-    }
-
-    /// When a replica acknowledges the operation; overrides the bucket's setting.
-    pub fn ack(mut self, ack: Ack) -> Self {
-        self.request.ack = ack_choice(ack);
-        self
-    }
-
     /// A new time to live; zero means that the key never expires. By default the key keeps its expiry.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.request.ttl_ms = Some(ttl_ms(ttl));
-        self
-    }
-
-    /// As [`Put::require_first_primary`](crate::Put::require_first_primary).
-    pub fn require_first_primary(mut self) -> Self {
-        self.request.require_first_primary = true;
         self
     }
 

@@ -14,10 +14,10 @@ use crate::resolver::{ResolverModule, download};
 use crate::retry::check_zones;
 use crate::session_contexts::{Seen, SessionContexts, covers};
 use crate::value::{Fetched, OpaqueContext, Read, Written, Zoned};
+use crate::write_options::write_option_setters;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
-use rejoin_core::bucket::Ack;
 use rejoin_core::limits::{CLIENT_REQUESTS_PER_NODE_MAX, DEADLINE_MAX_MS};
 use rejoin_core::names::{BucketName, Key};
 use rejoin_wire::proto::v1 as proto;
@@ -292,39 +292,11 @@ impl IntoFuture for Get {
 }
 
 impl Put {
+    write_option_setters!(asked);
+
     /// The context from the previous get or put.
     pub fn context(mut self, context: OpaqueContext) -> Self {
         self.context = Some(context);
-        self
-    }
-
-    /// Acknowledgements to wait for; overrides the bucket's W.
-    pub fn w(mut self, w: u8) -> Self {
-        self.asked.w = Some(u32::from(w));
-        self
-    }
-
-    /// How many of the acknowledgements must come from the key's primaries; overrides the bucket's PW.
-    pub fn pw(mut self, pw: u8) -> Self {
-        self.asked.pw = Some(u32::from(pw));
-        self
-    }
-
-    /// Which replicas count towards W; overrides the bucket's `quorum`.
-    pub fn quorum(mut self, quorum: proto::Quorum) -> Self {
-        self.asked.quorum = quorum.into();
-        self
-    }
-
-    /// How many zones must acknowledge the write; overrides the bucket's `write_zones`. Zero means any.
-    pub fn write_zones(mut self, zones: u8) -> Self {
-        self.asked.write_zones = Some(u32::from(zones));
-        self
-    }
-
-    /// When a replica acknowledges the write; overrides the bucket's setting.
-    pub fn ack(mut self, ack: Ack) -> Self {
-        self.asked.ack = ack_choice(ack);
         self
     }
 
@@ -338,12 +310,6 @@ impl Put {
     /// key's primaries are up; during a failure several may, as siblings.
     pub fn condition(mut self, condition: proto::Condition) -> Self {
         self.asked.condition = condition.into();
-        self
-    }
-
-    /// Fails with `FIRST_PRIMARY_UNREACHABLE`, and stores nothing, unless the key's first primary coordinates the write.
-    pub fn require_first_primary(mut self) -> Self {
-        self.asked.require_first_primary = true;
         self
     }
 
@@ -422,51 +388,17 @@ impl IntoFuture for Put {
 }
 
 impl Delete {
+    write_option_setters!(asked);
+
     /// The context from the previous get or put.
     pub fn context(mut self, context: OpaqueContext) -> Self {
         self.context = Some(context);
         self
     }
 
-    /// Acknowledgements to wait for, in place of the bucket's W.
-    pub fn w(mut self, w: u8) -> Self {
-        self.asked.w = Some(u32::from(w));
-        self
-    }
-
-    /// How many of the acknowledgements must come from the key's primaries; overrides the bucket's PW.
-    pub fn pw(mut self, pw: u8) -> Self {
-        self.asked.pw = Some(u32::from(pw));
-        self
-    }
-
     /// Refuses the delete with `CONDITION_FAILED` unless the condition holds: `IfContext` or `IfPresent`.
     pub fn condition(mut self, condition: proto::Condition) -> Self {
         self.asked.condition = condition.into();
-        self
-    }
-
-    /// As [`Put::require_first_primary`].
-    pub fn require_first_primary(mut self) -> Self {
-        self.asked.require_first_primary = true;
-        self
-    }
-
-    /// Which replicas count towards W; overrides the bucket's `quorum`.
-    pub fn quorum(mut self, quorum: proto::Quorum) -> Self {
-        self.asked.quorum = quorum.into();
-        self
-    }
-
-    /// How many zones must acknowledge the write; overrides the bucket's `write_zones`. Zero means any.
-    pub fn write_zones(mut self, zones: u8) -> Self {
-        self.asked.write_zones = Some(u32::from(zones));
-        self
-    }
-
-    /// When a replica acknowledges the delete; overrides the bucket's setting.
-    pub fn ack(mut self, ack: Ack) -> Self {
-        self.asked.ack = ack_choice(ack);
         self
     }
 
@@ -546,11 +478,4 @@ pub fn batch<T: Send + 'static>(
 /// Rounds up, because zero would mean that the value never expires.
 pub(super) fn ttl_ms(ttl: Duration) -> u64 {
     u64::try_from(ttl.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
-}
-
-pub(super) fn ack_choice(ack: Ack) -> i32 {
-    match ack {
-        Ack::Buffered => proto::Ack::Buffered.into(),
-        Ack::Durable => proto::Ack::Durable.into(),
-    }
 }

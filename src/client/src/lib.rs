@@ -63,6 +63,7 @@ mod update;
 mod upload;
 pub mod value;
 pub mod watch;
+mod write_options;
 
 pub use apply::{AppliedView, Apply, FailedApply, batch_apply};
 pub use bucket::{Bucket, Delete, Get, Put, batch};

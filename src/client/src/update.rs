@@ -5,9 +5,11 @@
 use crate::bucket::{Bucket, Put};
 use crate::error::Error;
 use crate::value::{Value, Written, Zoned};
+use crate::write_options::write_option_setters;
 use bytes::Bytes;
 use rejoin_core::limits::TTL_MS_MAX;
 use rejoin_wire::proto::v1 as proto;
+use rejoin_wire::write_options::{WriteFields, WriteMessage as _};
 use std::time::{Duration, Instant, SystemTime};
 
 /// Conditional puts before the condition may be dropped, so that a slow machine is not taken for endless contention.
@@ -23,9 +25,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 pub struct UpdateOptions {
     deadline: Option<Duration>,
     is_strict: bool,
-    require_first_primary: bool,
-    quorum: proto::Quorum,
-    write_zones: Option<u32>,
+    write: WriteFields,
 }
 
 /// The answer to an update.
@@ -40,6 +40,8 @@ pub struct UpdateResult {
 }
 
 impl UpdateOptions {
+    write_option_setters!(write);
+
     /// How long conflicts are retried; by default the client's deadline.
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.deadline = Some(deadline);
@@ -49,24 +51,6 @@ impl UpdateOptions {
     /// Fails with `CONDITION_FAILED` at the deadline, instead of putting without a condition.
     pub fn strict(mut self) -> Self {
         self.is_strict = true;
-        self
-    }
-
-    /// Which replicas count towards R and W; overrides the bucket's `quorum`.
-    pub fn quorum(mut self, quorum: proto::Quorum) -> Self {
-        self.quorum = quorum;
-        self
-    }
-
-    /// How many zones must acknowledge the write; overrides the bucket's `write_zones`. Zero means any.
-    pub fn write_zones(mut self, zones: u8) -> Self {
-        self.write_zones = Some(u32::from(zones));
-        self
-    }
-
-    /// As [`Put::require_first_primary`].
-    pub fn require_first_primary(mut self) -> Self {
-        self.require_first_primary = true;
         self
     }
 }
@@ -118,17 +102,14 @@ impl Bucket {
     ) -> Result<UpdateResult, E> {
         let start = Instant::now();
         let deadline = options.deadline.unwrap_or(self.deadline);
+        let quorum = options.write.quorum.try_into().unwrap_or_default();
         let mut conflicts: u32 = 0;
         loop {
             let is_unconditional = !options.is_strict
                 && conflicts >= CONDITIONAL_PUTS_MIN
                 && start.elapsed() >= deadline;
-            let mut put = self
-                .changed(key.as_ref(), options.quorum, &mut change)
-                .await?;
-            put.asked.require_first_primary = options.require_first_primary;
-            put.asked.quorum = options.quorum.into();
-            put.asked.write_zones = options.write_zones;
+            let mut put = self.changed(key.as_ref(), quorum, &mut change).await?;
+            put.asked = put.asked.with_options(options.write);
             if !is_unconditional {
                 put = put.condition(proto::Condition::IfContext);
             }

@@ -211,7 +211,7 @@ pub fn decode_ack(ack: i32) -> Result<Option<Ack>, PropertiesDecodeError> {
     }
 }
 
-fn encode_ack(ack: Ack) -> proto::Ack {
+pub fn encode_ack(ack: Ack) -> proto::Ack {
     match ack {
         Ack::Buffered => proto::Ack::Buffered,
         Ack::Durable => proto::Ack::Durable,

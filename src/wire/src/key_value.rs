@@ -1,7 +1,8 @@
 //! Gets, puts and deletes as clients say them, in protobuf.
 
-use crate::bucket::{PropertiesDecodeError, decode_ack, decode_quorum, decode_zone_terms, number};
+use crate::bucket::{PropertiesDecodeError, decode_quorum, number};
 use crate::proto::v1 as proto;
+use crate::write_options::WriteMessage as _;
 use bytes::Bytes;
 use rejoin_core::causality::ancestry::common_ancestor;
 use rejoin_core::causality::context::{Context, ContextError};
@@ -9,7 +10,7 @@ use rejoin_core::causality::dot::Dot;
 use rejoin_core::causality::version::{Content, Version, VersionError};
 use rejoin_core::coordinator::condition::WriteCondition;
 use rejoin_core::coordinator::request::{
-    GetReply, GetRequest, PutReply, PutRequest, Resolved, Ttl, TtlError, WriteTerms,
+    GetReply, GetRequest, PutReply, PutRequest, Resolved, Ttl, TtlError, WriteKind, WriteTerms,
 };
 use rejoin_core::coordinator::warning::Warning;
 use rejoin_core::limits::VALUE_BYTES_MAX;
@@ -57,7 +58,7 @@ pub fn decode_get(request: proto::GetRequest) -> Decoded<GetRequest> {
 }
 
 pub fn decode_put(request: proto::PutRequest) -> Decoded<PutRequest> {
-    let ack = decode_ack(request.ack)?;
+    let options = request.options();
     let key = decode_key(&request.bucket, request.key)?;
     let version = Version {
         // The rest of the request goes while the put goes on.
@@ -72,39 +73,29 @@ pub fn decode_put(request: proto::PutRequest) -> Decoded<PutRequest> {
         context: Context::decode(request.context, &key)?,
         key,
         version,
-        w: number("w", request.w)?,
-        pw: number("pw", request.pw)?,
-        dw: number("dw", request.dw)?,
-        zones: decode_zone_terms(request.quorum, request.write_zones)?,
-        ack,
+        options: options.decode()?,
         ttl: Ttl::of(request.ttl_ms)?,
         terms: WriteTerms {
-            is_operation: false,
+            kind: WriteKind::Version,
             condition: decode_condition(request.condition)?,
             request_id: decode_request_id(&request.request_id)?,
-            require_first_primary: request.require_first_primary,
         },
     })
 }
 
 /// An operation travels through the core as a put whose value is the operation.
 pub fn decode_apply(request: proto::ApplyRequest) -> Decoded<PutRequest> {
-    let mut put = decode_put(proto::PutRequest {
+    let options = request.options();
+    let put = proto::PutRequest {
         bucket: request.bucket,
         key: request.key,
         value: request.operation,
         request_id: request.request_id,
-        w: request.w,
-        pw: request.pw,
-        dw: request.dw,
-        quorum: request.quorum,
-        write_zones: request.write_zones,
-        ack: request.ack,
         ttl_ms: request.ttl_ms,
-        require_first_primary: request.require_first_primary,
         ..proto::PutRequest::default()
-    })?;
-    put.terms.is_operation = true;
+    };
+    let mut put = decode_put(put.with_options(options))?;
+    put.terms.kind = WriteKind::Operation;
     Ok(put)
 }
 
@@ -141,21 +132,16 @@ pub fn decode_delete(request: proto::DeleteRequest) -> Decoded<PutRequest> {
     if condition == Some(WriteCondition::IfAbsent) {
         return Err(RequestDecodeError::DeleteIfAbsent);
     }
-    let ack = decode_ack(request.ack)?;
+    let options = request.options();
     let key = decode_key(&request.bucket, request.key)?;
     Ok(PutRequest {
         context: Context::decode(request.context, &key)?,
         key,
         version: Version::tombstone(0),
-        w: number("w", request.w)?,
-        pw: number("pw", request.pw)?,
-        dw: number("dw", request.dw)?,
-        zones: decode_zone_terms(request.quorum, request.write_zones)?,
-        ack,
+        options: options.decode()?,
         ttl: Ttl::default(),
         terms: WriteTerms {
             condition,
-            require_first_primary: request.require_first_primary,
             ..WriteTerms::default()
         },
     })

@@ -27,3 +27,5 @@ pub mod unmerge;
 pub mod upload;
 pub mod warning;
 pub mod watch;
+#[doc(hidden)] // For the crates of this workspace: it gains a field with each option.
+pub mod write_options;

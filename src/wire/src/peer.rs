@@ -18,7 +18,7 @@ use rejoin_core::causality::object::{ClockHash, Object};
 use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::codec::{DecodeError, Reader, Writer};
 use rejoin_core::coordinator::request::{
-    PutReply, PutRequest, Ttl, TtlError, WriteTerms, ZoneTerms,
+    PutReply, PutRequest, Ttl, TtlError, WriteKind, WriteOptions, WriteTerms, ZoneTerms,
 };
 use rejoin_core::limits::versions::RETAINED_MERGES_READ_MAX;
 use rejoin_core::limits::{N_MAX, ZONE_BYTES_MAX};
@@ -319,14 +319,23 @@ fn encode_version(version: &Version) -> Bytes {
 }
 
 fn encode_forward(request: &PutRequest, timeout_ms: u64) -> proto::Forward {
+    // Without `..`, so that a new option cannot be lost on the way to the coordinator.
+    let WriteOptions {
+        w,
+        pw,
+        dw,
+        ack,
+        zones,
+        require_first_primary,
+    } = request.options;
     proto::Forward {
         key: Some(encode_key(&request.key)),
         version: encode_version(&request.version),
         context: request.context.encode(&request.key),
-        w: request.w.map(u32::from),
-        pw: request.pw.map(u32::from),
-        dw: request.dw.map(u32::from),
-        ack: match request.ack {
+        w: w.map(u32::from),
+        pw: pw.map(u32::from),
+        dw: dw.map(u32::from),
+        ack: match ack {
             None => 0,
             Some(Ack::Buffered) => 1,
             Some(Ack::Durable) => 2,
@@ -334,25 +343,19 @@ fn encode_forward(request: &PutRequest, timeout_ms: u64) -> proto::Forward {
         timeout_ms,
         ttl_ms: request.ttl.as_ms(),
         is_fallback: false,
-        is_operation: request.terms.is_operation,
+        is_operation: request.terms.kind == WriteKind::Operation,
         condition: encode_condition(request.terms.condition).into(),
         request_id: request.terms.request_id.clone(),
-        require_first_primary: request.terms.require_first_primary,
-        is_local: request
-            .zones
-            .quorum
-            .map(|scope| scope == QuorumScope::Local),
-        write_zones: request.zones.write_zones.map(u32::from),
+        require_first_primary,
+        is_local: zones.quorum.map(|scope| scope == QuorumScope::Local),
+        write_zones: zones.write_zones.map(u32::from),
     }
 }
 
 fn decode_forward(request_id: RequestId, forward: proto::Forward) -> Decoded<Message> {
     let key = decode_key(forward.key)?;
     let version = decode_version(forward.version)?;
-    let request = PutRequest {
-        context: Context::decode(forward.context, &key)?,
-        key,
-        version,
+    let options = WriteOptions {
         w: forward.w.and_then(|w| u8::try_from(w).ok()),
         pw: forward.pw.and_then(|pw| u8::try_from(pw).ok()),
         dw: forward.dw.and_then(|dw| u8::try_from(dw).ok()),
@@ -360,13 +363,6 @@ fn decode_forward(request_id: RequestId, forward: proto::Forward) -> Decoded<Mes
             1 => Some(Ack::Buffered),
             2 => Some(Ack::Durable),
             _ => None,
-        },
-        ttl: Ttl::of(forward.ttl_ms)?,
-        terms: WriteTerms {
-            is_operation: forward.is_operation,
-            condition: decode_condition(forward.condition)?,
-            request_id: decode_request_id(&forward.request_id)?,
-            require_first_primary: forward.require_first_primary,
         },
         zones: ZoneTerms {
             quorum: forward.is_local.map(|is_local| {
@@ -380,6 +376,23 @@ fn decode_forward(request_id: RequestId, forward: proto::Forward) -> Decoded<Mes
                 .write_zones
                 .map(|zones| u8::try_from(zones).unwrap_or(u8::MAX)),
         },
+        require_first_primary: forward.require_first_primary,
+    };
+    let request = PutRequest {
+        context: Context::decode(forward.context, &key)?,
+        key,
+        version,
+        ttl: Ttl::of(forward.ttl_ms)?,
+        terms: WriteTerms {
+            kind: if forward.is_operation {
+                WriteKind::Operation
+            } else {
+                WriteKind::Version
+            },
+            condition: decode_condition(forward.condition)?,
+            request_id: decode_request_id(&forward.request_id)?,
+        },
+        options,
     };
     Ok(Message::Forward {
         request_id,

@@ -9,7 +9,7 @@ use rejoin_core::causality::context::Context;
 use rejoin_core::causality::dot::{Actor, Incarnation};
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
-use rejoin_core::coordinator::request::{PutRequest, Ttl, WriteTerms};
+use rejoin_core::coordinator::request::PutRequest;
 use rejoin_core::machine::message::{Message, ReplicaFailure};
 use rejoin_core::membership::gossip::{Gossip, Reply};
 use rejoin_core::metadata::catalog::Catalog;
@@ -191,18 +191,7 @@ impl Speaker {
             },
             Message::Forward {
                 request_id: request_id(3),
-                request: Box::new(PutRequest {
-                    key,
-                    context: Context::default(),
-                    version,
-                    w: None,
-                    pw: None,
-                    ack: None,
-                    dw: None,
-                    ttl: Ttl::Bucket,
-                    terms: WriteTerms::default(),
-                    zones: Default::default(),
-                }),
+                request: Box::new(PutRequest::new(key, Context::default(), version)),
                 timeout_ms: 5_000,
                 is_fallback: true,
             },

@@ -9,7 +9,7 @@ use rejoin_core::bucket::{Ack, Binding, BucketTable, Policy, Properties};
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::dot::Incarnation;
 use rejoin_core::causality::version::Version;
-use rejoin_core::coordinator::request::{GetRequest, PutRequest, Ttl, WriteTerms};
+use rejoin_core::coordinator::request::{GetRequest, PutRequest, Ttl, WriteOptions};
 use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
@@ -266,16 +266,14 @@ impl<S: Storage> ScriptedCluster<S> {
             _ => Version::value(command.text("value").to_owned(), 0),
         };
         let request = PutRequest {
-            key: key(command),
-            context: context.unwrap_or_default(),
-            version,
-            w: command.number("w"),
-            pw: command.number("pw"),
-            ack: None,
-            dw: command.number("dw"),
             ttl: Ttl::of(command.number("ttl_ms")).expect("in bounds"),
-            terms: WriteTerms::default(),
-            zones: Default::default(),
+            options: WriteOptions {
+                w: command.number("w"),
+                pw: command.number("pw"),
+                dw: command.number("dw"),
+                ..WriteOptions::default()
+            },
+            ..PutRequest::new(key(command), context.unwrap_or_default(), version)
         };
         let timeout_ms = command.number("timeout_ms").unwrap_or(TIMEOUT_MS);
         let event = Event::Put {

@@ -12,9 +12,7 @@ use rejoin_core::bucket::{Ack, Binding, BucketTable, Policy, Properties};
 use rejoin_core::causality::dot::{Actor, Incarnation};
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
-use rejoin_core::coordinator::request::{
-    GetError, GetRequest, PutError, PutRequest, Ttl, WriteTerms,
-};
+use rejoin_core::coordinator::request::{GetError, GetRequest, PutError, PutRequest};
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::machine::router::Machine;
@@ -333,18 +331,11 @@ impl ShellCluster {
                     "carts"
                 });
                 let (reply, outcome) = oneshot::channel();
-                let request = PutRequest {
-                    key: key.clone(),
-                    context: Default::default(),
-                    version: Version::value(self.asked.to_string(), 0),
-                    w: None,
-                    pw: None,
-                    ack: None,
-                    dw: None,
-                    zones: Default::default(),
-                    ttl: Ttl::Bucket,
-                    terms: WriteTerms::default(),
-                };
+                let request = PutRequest::new(
+                    key.clone(),
+                    Default::default(),
+                    Version::value(self.asked.to_string(), 0),
+                );
                 let waits = Box::pin(async move {
                     let outcome = outcome.await;
                     counted.end(

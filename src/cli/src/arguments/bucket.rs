@@ -6,6 +6,7 @@ use super::quantity::{bytes, millis};
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use rejoin_core::limits::{DRY_RUN_KEYS_DEFAULT, DRY_RUN_KEYS_MAX};
+use rejoin_wire::proto::v1 as proto;
 use std::path::PathBuf;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -259,5 +260,23 @@ pub(super) fn name_and_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
         _ => Err("write it as NAME=VALUE".to_owned()),
+    }
+}
+
+/// Without a choice, the bucket's setting applies.
+pub fn ack_choice(choice: Option<AckChoice>) -> proto::Ack {
+    match choice {
+        None => proto::Ack::Unspecified,
+        Some(AckChoice::Buffered) => proto::Ack::Buffered,
+        Some(AckChoice::Durable) => proto::Ack::Durable,
+    }
+}
+
+/// Without a choice, the bucket's setting applies.
+pub fn quorum_choice(choice: Option<QuorumChoice>) -> proto::Quorum {
+    match choice {
+        None => proto::Quorum::Unspecified,
+        Some(QuorumChoice::Global) => proto::Quorum::Global,
+        Some(QuorumChoice::Local) => proto::Quorum::Local,
     }
 }

@@ -1,10 +1,11 @@
 //! Arguments of `rejoin apply`, `scan`, `export` and `import`.
 
-use super::bucket::{AckChoice, QuorumChoice};
+use super::bucket::{AckChoice, QuorumChoice, ack_choice, quorum_choice};
 use super::quantity::millis;
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use rejoin_core::escape::unescape;
+use rejoin_wire::write_options::WriteFields;
 use std::path::PathBuf;
 
 /// The options that all writes to keys share.
@@ -34,6 +35,20 @@ pub struct WriteArgs {
     /// Print the steps of the request on standard error.
     #[arg(long)]
     pub trace: bool,
+}
+
+impl WriteArgs {
+    pub fn options(&self) -> WriteFields {
+        WriteFields {
+            w: self.w,
+            pw: self.pw,
+            dw: self.dw,
+            ack: ack_choice(self.ack).into(),
+            quorum: quorum_choice(self.quorum).into(),
+            write_zones: self.write_zones,
+            require_first_primary: self.require_first_primary,
+        }
+    }
 }
 
 #[derive(Debug, Args)]

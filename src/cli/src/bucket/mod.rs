@@ -3,10 +3,9 @@
 pub mod conflicts;
 mod views;
 
-use crate::arguments::bucket::GuestLimit;
+use crate::arguments::bucket::{GuestLimit, ack_choice, quorum_choice};
 use crate::arguments::{BucketCommand, BucketProperties, CreateBucket, Server, SetBucket};
 use crate::connection::Connection;
-use crate::key_value::{ack_choice, quorum_choice};
 use crate::output::{Format, each, warn_unreached};
 use crate::plugin::list::binding;
 use crate::progress::ProgressLine;

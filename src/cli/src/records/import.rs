@@ -8,11 +8,11 @@
 use super::line::{ImportRecord, RecordExpiry, RecordValue};
 use crate::apply::random_id;
 use crate::arguments::Server;
+use crate::arguments::bucket::quorum_choice;
 use crate::arguments::data::{IfExists, ImportArgs};
 use crate::bucket;
 use crate::connection::Connection;
 use crate::failure::CommandEffect;
-use crate::key_value::{ack_choice, quorum_choice};
 use crate::lines::{LineError, LineJob};
 use crate::progress::ProgressLine;
 use crate::readable::count;
@@ -23,6 +23,7 @@ use rejoin_core::escape::{escape, one_line};
 use rejoin_core::limits::{CLOCK_SKEW_MS_MAX, TTL_MS_MAX};
 use rejoin_security::rfc3339::now_ms;
 use rejoin_wire::proto::v1 as proto;
+use rejoin_wire::write_options::WriteMessage as _;
 use serde::Serialize;
 use std::fmt::{self, Display, Formatter};
 use tonic::Status;
@@ -219,7 +220,6 @@ impl Importer<'_> {
                 (Some(at), Some(left))
             }
         };
-        let write = &self.arguments.write;
         proto::PutRequest {
             bucket: self.arguments.bucket.clone(),
             key: key.clone(),
@@ -228,15 +228,8 @@ impl Importer<'_> {
             metadata: value.metadata.clone(),
             expires_at_ms,
             ttl_ms,
-            w: write.w,
-            pw: write.pw,
-            dw: write.dw,
-            quorum: quorum_choice(write.quorum).into(),
-            write_zones: write.write_zones,
-            ack: ack_choice(write.ack).into(),
-            require_first_primary: write.require_first_primary,
             omit_value: true,
-            ..proto::PutRequest::default()
+            ..proto::PutRequest::default().with_options(self.arguments.write.options())
         }
     }
 

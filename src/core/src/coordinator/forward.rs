@@ -114,7 +114,7 @@ impl Forward {
             Ok(reply) => ForwardStep::Answer(Box::new(reply)),
             // A primary that is only slow still orders the key's other writes. A second coordinator could let two of them win.
             Err(error)
-                if self.request.terms.is_ordered()
+                if self.request.is_ordered()
                     && (matches!(error, PutError::Overloaded { .. })
                         || error == PutError::too_late()) =>
             {
@@ -192,7 +192,7 @@ mod tests {
     use crate::bucket::Ack;
     use crate::causality::context::Context;
     use crate::causality::version::Version;
-    use crate::coordinator::request::{Ttl, WriteTerms};
+    use crate::coordinator::request::WriteOptions;
     use crate::names::{BucketName, Key};
     use bytes::Bytes;
 
@@ -203,16 +203,15 @@ mod tests {
     fn forward(resort: Resort) -> Forward {
         let bucket = BucketName::new("carts").expect("a good name");
         let request = PutRequest {
-            key: Key::new(bucket, Bytes::from_static(b"k")).expect("a good key"),
-            context: Context::default(),
-            version: Version::tombstone(0),
-            w: None,
-            pw: None,
-            ack: Some(Ack::Buffered),
-            dw: None,
-            ttl: Ttl::Bucket,
-            terms: WriteTerms::default(),
-            zones: Default::default(),
+            options: WriteOptions {
+                ack: Some(Ack::Buffered),
+                ..WriteOptions::default()
+            },
+            ..PutRequest::new(
+                Key::new(bucket, Bytes::from_static(b"k")).expect("a good key"),
+                Context::default(),
+                Version::tombstone(0),
+            )
         };
         let primaries = vec![node("b"), node("c")];
         Forward::start(ClientId(1), request, primaries, resort, Millis(100))

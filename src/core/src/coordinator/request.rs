@@ -34,8 +34,17 @@ pub struct GetRequest {
 pub struct PutRequest {
     pub key: Key,
     pub context: Context,
-    /// The client's value, or a tombstone. Its write time is set by the coordinator, and so is its expiry unless it has one.
+    /// The client's value or operation, or a tombstone. Its write time is set by the coordinator, and so is its expiry unless it
+    /// has one.
     pub version: Version,
+    pub ttl: Ttl,
+    pub terms: WriteTerms,
+    pub options: WriteOptions,
+}
+
+/// Who coordinates a write, and what it waits for. Operations share a batch only if these are equal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct WriteOptions {
     /// Acknowledgements to wait for, in place of the bucket's W.
     pub w: Option<u8>,
     /// Of those, acknowledgements of primaries, in place of the bucket's PW.
@@ -44,9 +53,9 @@ pub struct PutRequest {
     pub ack: Option<Ack>,
     /// How many of the acknowledgements must be durable, whatever `ack` says.
     pub dw: Option<u8>,
-    pub ttl: Ttl,
-    pub terms: WriteTerms,
     pub zones: ZoneTerms,
+    /// No other node may coordinate it in place of the first primary.
+    pub require_first_primary: bool,
 }
 
 /// What a write asks for in place of its bucket's zone settings.
@@ -56,50 +65,54 @@ pub struct ZoneTerms {
     pub write_zones: Option<u8>,
 }
 
-/// What makes a write an ordered one: the key's first reachable primary coordinates those, one after the other.
+/// How a write depends on what its key holds. Each operation of a batch has its own terms.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct WriteTerms {
-    /// The request's value is an operation for the bucket's type.
-    pub is_operation: bool,
+    pub kind: WriteKind,
     pub condition: Option<WriteCondition>,
     /// Makes a repetition harmless. Empty: none.
     pub request_id: Bytes,
-    /// No other node may coordinate it in place of the first primary.
-    pub require_first_primary: bool,
 }
 
-impl WriteTerms {
-    pub fn is_ordered(&self) -> bool {
-        self.is_operation
-            || self.condition.is_some()
-            || !self.request_id.is_empty()
-            || self.require_first_primary
-    }
+/// What the coordinator does with a request's version.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum WriteKind {
+    /// Stores it: a value, or a tombstone.
+    #[default]
+    Version,
+    /// Passes its bytes to the bucket's type, and stores the resulting state.
+    Operation,
 }
 
 impl PutRequest {
-    /// The placeholder request of a background merge. The version is never stored.
-    pub fn background(key: Key, wall_ms: u64) -> Self {
+    /// A put or a delete with the bucket's settings.
+    pub fn new(key: Key, context: Context, version: Version) -> Self {
         Self {
             key,
-            context: Context::default(),
-            version: Version::tombstone(wall_ms),
-            w: None,
-            pw: None,
-            dw: None,
-            ack: None,
+            context,
+            version,
             ttl: Ttl::Bucket,
             terms: WriteTerms::default(),
-            zones: ZoneTerms::default(),
+            options: WriteOptions::default(),
         }
+    }
+
+    /// The placeholder request of a background merge. The version is never stored.
+    pub fn background(key: Key, wall_ms: u64) -> Self {
+        Self::new(key, Context::default(), Version::tombstone(wall_ms))
+    }
+
+    /// Whether the key's first reachable primary must coordinate it, in turn with the key's other ordered writes.
+    pub fn is_ordered(&self) -> bool {
+        self.terms != WriteTerms::default() || self.options.require_first_primary
     }
 
     /// Which replicas count, unless that is left to the bucket. A key has one first primary, whichever zone asks.
     pub fn scope(&self) -> Option<QuorumScope> {
-        if self.terms.require_first_primary {
+        if self.options.require_first_primary {
             Some(QuorumScope::Global)
         } else {
-            self.zones.quorum
+            self.options.zones.quorum
         }
     }
 
@@ -108,9 +121,14 @@ impl PutRequest {
         let id = &self.terms.request_id;
         (!id.is_empty()).then(|| {
             let value = self.version.bytes().map_or(&[][..], |bytes| bytes);
+            // Receipts are stored, so these numbers must not change.
+            let seed = match self.terms.kind {
+                WriteKind::Version => 0,
+                WriteKind::Operation => 1,
+            };
             RequestTag {
                 id: xxh3_64_with_seed(id, xxh3_64(self.key.bytes())),
-                content: xxh3_64_with_seed(value, u64::from(self.terms.is_operation)) as u32,
+                content: xxh3_64_with_seed(value, seed) as u32,
             }
         })
     }

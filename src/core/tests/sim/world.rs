@@ -24,7 +24,7 @@ use rejoin_core::bucket::{Ack, BucketTable, Policy};
 use rejoin_core::causality::dot::Dot;
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
-use rejoin_core::coordinator::request::{GetRequest, PutRequest, Ttl, WriteTerms};
+use rejoin_core::coordinator::request::{GetRequest, PutRequest, WriteOptions};
 use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
@@ -934,16 +934,14 @@ impl World {
                 };
                 let id = self.clients.open(pending);
                 let request = PutRequest {
-                    key: name,
-                    context,
-                    version: version(attempt, delete),
-                    w,
-                    pw,
-                    ack,
-                    dw: None,
-                    ttl: Ttl::default(),
-                    terms: WriteTerms::default(),
-                    zones: self.setup.plan.zone_terms(attempt),
+                    options: WriteOptions {
+                        w,
+                        pw,
+                        ack,
+                        zones: self.setup.plan.zone_terms(attempt),
+                        ..WriteOptions::default()
+                    },
+                    ..PutRequest::new(name, context, version(attempt, delete))
                 };
                 let request = Box::new(request);
                 let event = Event::Put {

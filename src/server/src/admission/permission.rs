@@ -52,7 +52,7 @@ impl Permission {
 
     /// Checks one element of a stream.
     #[allow(clippy::result_large_err)] // Its callers return it as it is.
-    fn admit_element(&self, asked: &impl RequestScope) -> Result<(), Status> {
+    pub(crate) fn admit_element(&self, asked: &impl RequestScope) -> Result<(), Status> {
         // An element without a bucket is checked against the empty name, which no bucket has.
         self.check(Some(asked.bucket().unwrap_or_default()), asked.also())
     }
@@ -137,31 +137,4 @@ impl Permission {
             },
         }
     }
-}
-
-/// Serves one element of a stream if the caller may ask for it.
-pub async fn each<Q: RequestScope, R, F>(
-    permission: &Permission,
-    asked: Q,
-    serve: impl FnOnce(Q) -> F,
-) -> Result<R, Status>
-where
-    F: Future<Output = Result<R, Status>>,
-{
-    permission.admit_element(&asked)?;
-    serve(asked).await
-}
-
-/// The same for a put, whose answer may show more than its caller may see.
-pub async fn each_put<F>(
-    permission: &Permission,
-    asked: proto::PutRequest,
-    serve: impl FnOnce(proto::PutRequest) -> F,
-) -> Result<proto::PutResponse, Status>
-where
-    F: Future<Output = Result<proto::PutResponse, Status>>,
-{
-    let bucket = asked.bucket.clone();
-    let reply = each(permission, asked, serve).await?;
-    Ok(permission.veiled(&bucket, reply))
 }

@@ -21,7 +21,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use rejoin_core::bucket::activation::QUARANTINED;
 use rejoin_core::bucket::binding::Binding;
 use rejoin_core::causality::version::Version;
-use rejoin_core::coordinator::request::{PutRequest, Resolved, Ttl, WriteTerms};
+use rejoin_core::coordinator::request::{PutRequest, Resolved, Ttl};
 use rejoin_core::limits::resolving::{
     CLAIM_MS_DEFAULT, CLAIM_MS_MAX, CLAIM_OWNER_BYTES_MAX, CLAIMS_MAX,
 };
@@ -215,16 +215,8 @@ impl Inbox for InboxService {
                 )
             });
             let put = PutRequest {
-                key,
-                context: found.context,
-                version: version.clone(),
-                w: None,
-                pw: None,
-                dw: None,
-                zones: Default::default(),
-                ack: None,
                 ttl,
-                terms: WriteTerms::default(),
+                ..PutRequest::new(key, found.context, version.clone())
             };
             node.shards
                 .put(put, deadline.instant())

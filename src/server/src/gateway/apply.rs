@@ -6,7 +6,7 @@ use super::body::BodyReader;
 use super::call::{Answered, GrpcCall};
 use super::entity_tag::Representation;
 use super::headers;
-use super::json::{self, ApplyJson, RESULT_JSON, ack_number, encode_token, quorum_number};
+use super::json::{self, ApplyJson, RESULT_JSON, encode_token};
 use super::keys::{self, WriteQuery};
 use super::preconditions::Preconditions;
 use super::prefer;
@@ -20,6 +20,7 @@ use http::{HeaderMap, StatusCode};
 use rejoin_core::limits::VALUE_BYTES_MAX;
 use rejoin_system::text::TextEncoding;
 use rejoin_wire::proto::v1 as proto;
+use rejoin_wire::write_options::WriteMessage as _;
 use serde::de::IgnoredAny;
 use tonic::Status;
 
@@ -62,17 +63,10 @@ pub async fn apply(
     let request = proto::ApplyRequest {
         bucket: addressed.bucket.clone(),
         key: addressed.key.clone(),
-        operation: Bytes::new(),
         request_id: headers::request_id(&asked)?,
-        w: query.w,
-        pw: query.pw,
-        dw: query.dw,
-        quorum: quorum_number(query.quorum),
-        write_zones: query.write_zones,
-        ack: ack_number(query.ack),
         ttl_ms: query.ttl_ms()?,
-        require_first_primary: query.require_first_primary.unwrap_or_default(),
         omit_value: is_minimal,
+        ..proto::ApplyRequest::default().with_options(query.options())
     };
     let request = async move {
         let operation = without_byte_order_mark(body.whole(VALUE_BYTES_MAX).await?);

@@ -7,12 +7,11 @@
 use super::batch_replies::{BatchReply, LineNumbers, ReplyLine, respond};
 use super::body::{BodyLine, BodyReader};
 use super::call::GrpcCall;
-use super::json::{
-    self, AckJson, QuorumJson, ack_number, decode_bytes, decode_context, quorum_number,
-};
+use super::json::{self, QuorumJson, decode_bytes, decode_context, quorum_number};
 use super::prefer;
 use super::problem::Problem;
 use super::target::Addressed;
+use super::write_options::{AckJson, with_write_options};
 use crate::reason::Reason;
 use crate::status;
 use axum::response::Response;
@@ -21,6 +20,7 @@ use futures_util::StreamExt as _;
 use http::HeaderMap;
 use prost::Message;
 use rejoin_wire::proto::v1 as proto;
+use rejoin_wire::write_options::WriteMessage as _;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
@@ -53,61 +53,49 @@ struct GetLine {
     raw: bool,
 }
 
-/// A line of a batch of puts: one of `key` and `key_base64`, and one of `value` and `value_base64`.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-struct PutLine {
-    key: Option<String>,
-    key_base64: Option<String>,
-    value: Option<String>,
-    value_base64: Option<String>,
-    #[serde(default)]
-    context: String,
-    #[serde(default)]
-    content_type: String,
-    #[serde(default)]
-    metadata: HashMap<String, String>,
-    ttl_ms: Option<u64>,
-    w: Option<u32>,
-    pw: Option<u32>,
-    dw: Option<u32>,
-    quorum: Option<QuorumJson>,
-    write_zones: Option<u32>,
-    ack: Option<AckJson>,
-    /// The same as the `Idempotency-Key` of a single put.
-    request_id: Option<String>,
-    request_id_base64: Option<String>,
-    #[serde(default)]
-    require_first_primary: bool,
-    /// Leave `merged` out of the reply. Overrides the header `Prefer`.
-    omit_value: Option<bool>,
+with_write_options! {
+    /// A line of a batch of puts: one of `key` and `key_base64`, and one of `value` and `value_base64`.
+    #[derive(Deserialize, ToSchema)]
+    #[serde(deny_unknown_fields)]
+    struct PutLine {
+        key: Option<String>,
+        key_base64: Option<String>,
+        value: Option<String>,
+        value_base64: Option<String>,
+        #[serde(default)]
+        context: String,
+        #[serde(default)]
+        content_type: String,
+        #[serde(default)]
+        metadata: HashMap<String, String>,
+        ttl_ms: Option<u64>,
+        /// The same as the `Idempotency-Key` of a single put.
+        request_id: Option<String>,
+        request_id_base64: Option<String>,
+        /// Leave `merged` out of the reply. Overrides the header `Prefer`.
+        omit_value: Option<bool>,
+    }
 }
 
-/// A line of a batch of operations: one of `key` and `key_base64`, and one of `operation` and `operation_base64`.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-struct ApplyLine {
-    key: Option<String>,
-    key_base64: Option<String>,
-    /// The operation itself, as in `{"increment": 1}`.
-    #[schema(value_type = Option<Object>)]
-    operation: Option<Box<RawValue>>,
-    /// An operation that is not JSON.
-    operation_base64: Option<String>,
-    /// The same as the `Idempotency-Key` of a single operation.
-    request_id: Option<String>,
-    request_id_base64: Option<String>,
-    ttl_ms: Option<u64>,
-    w: Option<u32>,
-    pw: Option<u32>,
-    dw: Option<u32>,
-    quorum: Option<QuorumJson>,
-    write_zones: Option<u32>,
-    ack: Option<AckJson>,
-    #[serde(default)]
-    require_first_primary: bool,
-    /// Leave `view` out of the reply, whose context then covers nothing. Overrides the header `Prefer`.
-    omit_value: Option<bool>,
+with_write_options! {
+    /// A line of a batch of operations: one of `key` and `key_base64`, and one of `operation` and `operation_base64`.
+    #[derive(Deserialize, ToSchema)]
+    #[serde(deny_unknown_fields)]
+    struct ApplyLine {
+        key: Option<String>,
+        key_base64: Option<String>,
+        /// The operation itself, as in `{"increment": 1}`.
+        #[schema(value_type = Option<Object>)]
+        operation: Option<Box<RawValue>>,
+        /// An operation that is not JSON.
+        operation_base64: Option<String>,
+        /// The same as the `Idempotency-Key` of a single operation.
+        request_id: Option<String>,
+        request_id_base64: Option<String>,
+        ttl_ms: Option<u64>,
+        /// Leave `view` out of the reply, whose context then covers nothing. Overrides the header `Prefer`.
+        omit_value: Option<bool>,
+    }
 }
 
 /// Get many keys
@@ -231,6 +219,7 @@ impl RequestLine for PutLine {
     type Reply = proto::BatchPutResponse;
 
     fn into_request(self, bucket: String, is_minimal: bool) -> Result<proto::PutRequest, Status> {
+        let options = self.options();
         let request_id = decode_bytes("request_id", self.request_id, self.request_id_base64)?;
         Ok(proto::PutRequest {
             bucket,
@@ -240,17 +229,9 @@ impl RequestLine for PutLine {
             content_type: self.content_type,
             metadata: self.metadata,
             ttl_ms: self.ttl_ms,
-            expires_at_ms: None,
-            w: self.w,
-            pw: self.pw,
-            dw: self.dw,
-            quorum: quorum_number(self.quorum),
-            write_zones: self.write_zones,
-            ack: ack_number(self.ack),
-            condition: proto::Condition::Unspecified.into(),
             request_id: request_id.unwrap_or_default(),
-            require_first_primary: self.require_first_primary,
             omit_value: self.omit_value.unwrap_or(is_minimal),
+            ..proto::PutRequest::default().with_options(options)
         })
     }
 }
@@ -262,6 +243,7 @@ impl RequestLine for ApplyLine {
     type Reply = proto::BatchApplyResponse;
 
     fn into_request(self, bucket: String, is_minimal: bool) -> Result<proto::ApplyRequest, Status> {
+        let options = self.options();
         // The text as it was sent, so that no number is rounded.
         let operation = self.operation.map(|json| json.get().to_owned());
         let request_id = decode_bytes("request_id", self.request_id, self.request_id_base64)?;
@@ -271,14 +253,8 @@ impl RequestLine for ApplyLine {
             operation: required("operation", operation, self.operation_base64)?,
             request_id: request_id.unwrap_or_default(),
             ttl_ms: self.ttl_ms,
-            w: self.w,
-            pw: self.pw,
-            dw: self.dw,
-            quorum: quorum_number(self.quorum),
-            write_zones: self.write_zones,
-            ack: ack_number(self.ack),
-            require_first_primary: self.require_first_primary,
             omit_value: self.omit_value.unwrap_or(is_minimal),
+            ..proto::ApplyRequest::default().with_options(options)
         })
     }
 }

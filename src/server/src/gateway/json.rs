@@ -290,24 +290,6 @@ impl From<proto::ApplyResponse> for ApplyJson {
     }
 }
 
-/// When a replica acknowledges a write.
-#[derive(Clone, Copy, Deserialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-pub enum AckJson {
-    Buffered,
-    Durable,
-}
-
-/// The number of an acknowledgement in the protos; none is the bucket's.
-pub fn ack_number(ack: Option<AckJson>) -> i32 {
-    let ack = match ack {
-        None => proto::Ack::Unspecified,
-        Some(AckJson::Buffered) => proto::Ack::Buffered,
-        Some(AckJson::Durable) => proto::Ack::Durable,
-    };
-    ack.into()
-}
-
 /// Which replicas count towards R and W: those of all zones, or those in the zone of the queried node.
 #[derive(Clone, Copy, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]

@@ -7,24 +7,25 @@ use super::call::{Answered, GrpcCall};
 use super::entity_tag::Representation;
 use super::headers;
 use super::json::{
-    self, AckJson, GetJson, JSON, PutJson, QuorumJson, RESULT_JSON, ResolvedJson, ack_number,
-    encode_token, quorum_number,
+    self, GetJson, JSON, PutJson, QuorumJson, RESULT_JSON, ResolvedJson, encode_token,
+    quorum_number,
 };
 use super::preconditions::Preconditions;
 use super::prefer;
 use super::problem::Problem;
 use super::target::{Addressed, QueryString};
+use super::write_options::{AckJson, with_write_options};
 use crate::reason::Reason;
 use crate::status;
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
-use bytes::Bytes;
 use http::StatusCode;
 use http::header::{self, HeaderMap};
 use rejoin_core::escape::escape;
 use rejoin_core::limits::VALUE_BYTES_MAX;
 use rejoin_system::units::parse_duration;
 use rejoin_wire::proto::v1 as proto;
+use rejoin_wire::write_options::WriteMessage as _;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use tonic::Status;
@@ -154,27 +155,16 @@ fn multipart(got: &proto::GetResponse) -> Response {
     ([(header::CONTENT_TYPE, content_type)], body).into_response()
 }
 
-/// The options of a put or an operation.
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-#[serde(deny_unknown_fields)]
-pub struct WriteQuery {
-    /// Acknowledgements to wait for, in place of the bucket's W.
-    pub w: Option<u32>,
-    /// How many of them must come from primaries.
-    pub pw: Option<u32>,
-    /// How many of them must be durable.
-    pub dw: Option<u32>,
+with_write_options! {
+    /// The options of a put or an operation.
+    #[derive(Deserialize, IntoParams)]
+    #[into_params(parameter_in = Query)]
+    #[serde(deny_unknown_fields)]
+    pub struct WriteQuery {
+        /// The time to live, as in `90s` or `7d`; `0`: no expiry.
+        ttl: Option<String>,
+    }
     #[param(inline)]
-    pub quorum: Option<QuorumJson>,
-    /// How many zones must acknowledge, in place of the bucket's `write_zones`.
-    pub write_zones: Option<u32>,
-    #[param(inline)]
-    pub ack: Option<AckJson>,
-    /// The time to live, as in `90s` or `7d`; `0`: no expiry.
-    ttl: Option<String>,
-    /// Fail with 503 unless the key's first primary coordinates the write.
-    pub require_first_primary: Option<bool>,
 }
 
 impl WriteQuery {
@@ -228,22 +218,14 @@ pub async fn put(
     let request = proto::PutRequest {
         bucket: addressed.bucket.clone(),
         key: addressed.key.clone(),
-        value: Bytes::new(),
         context: guard.context,
         content_type: value.content_type.clone(),
         metadata: value.metadata.clone(),
-        w: query.w,
-        pw: query.pw,
-        dw: query.dw,
-        quorum: quorum_number(query.quorum),
-        write_zones: query.write_zones,
-        ack: ack_number(query.ack),
         ttl_ms,
-        expires_at_ms: None,
         condition: guard.condition.into(),
         request_id,
-        require_first_primary: query.require_first_primary.unwrap_or_default(),
         omit_value: is_minimal,
+        ..proto::PutRequest::default().with_options(query.options())
     };
     let (report, reported) = oneshot::channel();
     let request = async move {
@@ -287,26 +269,15 @@ async fn check_length(call: &mut GrpcCall, bucket: &str, length: usize) -> Resul
     }
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-#[serde(deny_unknown_fields)]
-pub struct DeleteQuery {
-    /// Acknowledgements to wait for, in place of the bucket's W.
-    w: Option<u32>,
-    /// How many of them must come from primaries.
-    pw: Option<u32>,
-    /// How many of them must be durable.
-    dw: Option<u32>,
+with_write_options! {
+    #[derive(Deserialize, IntoParams)]
+    #[into_params(parameter_in = Query)]
+    #[serde(deny_unknown_fields)]
+    pub struct DeleteQuery {
+        /// Fail with 412, and change nothing, unless the ETag or context is current.
+        strict: Option<bool>,
+    }
     #[param(inline)]
-    quorum: Option<QuorumJson>,
-    /// How many zones must acknowledge, in place of the bucket's `write_zones`.
-    write_zones: Option<u32>,
-    #[param(inline)]
-    ack: Option<AckJson>,
-    /// Fail with 412, and change nothing, unless the ETag or context is current.
-    strict: Option<bool>,
-    /// Fail with 503 unless the key's first primary coordinates the write.
-    require_first_primary: Option<bool>,
 }
 
 /// The result of a delete.
@@ -347,14 +318,8 @@ pub async fn delete(
         bucket: addressed.bucket.clone(),
         key: addressed.key.clone(),
         context: guard.context,
-        w: query.w,
-        pw: query.pw,
-        dw: query.dw,
-        quorum: quorum_number(query.quorum),
-        write_zones: query.write_zones,
-        ack: ack_number(query.ack),
         condition: guard.condition.into(),
-        require_first_primary: query.require_first_primary.unwrap_or_default(),
+        ..proto::DeleteRequest::default().with_options(query.options())
     };
     let answered: Answered<proto::DeleteResponse> = call.ask("Kv/Delete", request).await?;
     let Answered {

@@ -29,6 +29,7 @@ mod rpc;
 mod streams;
 mod target;
 mod watch;
+mod write_options;
 
 use crate::admission::budget::layer::count_response;
 use crate::admission::connection::Arrived;

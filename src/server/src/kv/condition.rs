@@ -25,7 +25,7 @@ pub async fn check(
         key: request.key.clone(),
         r: None,
         pr: None,
-        quorum: request.zones.quorum,
+        quorum: request.options.zones.quorum,
     };
     let found = node.shards.get(get, deadline.left_ms()).await;
     let found = found.map_err(|error| lookup::of_put(node, error.into()))?;

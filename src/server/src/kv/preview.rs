@@ -24,8 +24,13 @@ pub async fn preview(
     node.snapshot().apply_plugin_facts(&mut properties);
     let omit_value = request.omit_value;
     let mut request = wire::decode_put(request).map_err(status::of_request)?;
-    let found =
-        lookup::get_within(node, &request.key, request.zones.quorum, deadline.left_ms()).await?;
+    let found = lookup::get_within(
+        node,
+        &request.key,
+        request.options.zones.quorum,
+        deadline.left_ms(),
+    )
+    .await?;
     let object = Object::from_parts(&found.context, found.siblings);
     let wall_ms = node.clock.now().wall_ms;
     request.key = request.key.within(properties.stored_name(&name));

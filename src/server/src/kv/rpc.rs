@@ -8,7 +8,7 @@ use super::{KvService, listing, preview, unary};
 use crate::admission::budget::ConnectionBudget;
 use crate::admission::deadline::{Deadline, asked_ms, timeout_ms};
 use crate::admission::pauses::Arrival;
-use crate::admission::permission::{Permission, each, each_put};
+use crate::admission::permission::Permission;
 use crate::status;
 use prost::Message;
 use rejoin_wire::keys::decode_page;
@@ -95,98 +95,79 @@ impl Kv for KvService {
         &self,
         request: Request<Streaming<proto::GetRequest>>,
     ) -> Result<Response<Self::BatchGetStream>, Status> {
-        use proto::batch_get_response::Outcome;
-        let shared = Arc::new((self.clone(), Permission::of(&request)?));
-        let turned_away = |index, error| proto::BatchGetResponse {
-            index,
-            outcome: Some(Outcome::Error(error)),
-        };
-        self.batch(request, Some(turned_away), move |item| {
-            let shared = Arc::clone(&shared);
-            async move {
-                let (service, permission) = &*shared;
-                let index = item.index;
-                let serve = |asked| service.get_one(asked, item.deadline.left_ms());
-                let outcome = match each(permission, item.request, serve).await {
-                    Ok(response) => Outcome::Response(response),
-                    Err(status) => Outcome::Error(status::of_item(&status)),
-                };
-                proto::BatchGetResponse {
-                    index,
-                    outcome: Some(outcome),
-                }
-            }
-        })
+        self.batch(request)
     }
 
     async fn batch_put(
         &self,
         request: Request<Streaming<proto::PutRequest>>,
     ) -> Result<Response<Self::BatchPutStream>, Status> {
-        use proto::batch_put_response::Outcome;
-        let shared = Arc::new((self.clone(), Permission::of(&request)?));
-        self.batch(request, None, move |item| {
-            let shared = Arc::clone(&shared);
-            async move {
-                let (service, permission) = &*shared;
-                let index = item.index;
-                let serve = |asked| service.put_one(asked, item.write_deadline);
-                let outcome = match each_put(permission, item.request, serve).await {
-                    Ok(response) => Outcome::Response(response),
-                    Err(status) => Outcome::Error(status::of_item(&status)),
-                };
-                proto::BatchPutResponse {
-                    index,
-                    outcome: Some(outcome),
-                }
-            }
-        })
+        self.batch(request)
     }
 
     async fn batch_apply(
         &self,
         request: Request<Streaming<proto::ApplyRequest>>,
     ) -> Result<Response<Self::BatchApplyStream>, Status> {
-        use proto::batch_apply_response::Outcome;
-        let shared = Arc::new((self.clone(), Permission::of(&request)?));
-        self.batch(request, None, move |item| {
-            let shared = Arc::clone(&shared);
-            async move {
-                let (service, permission) = &*shared;
-                let serve = |asked| service.apply_one(asked, item.write_deadline, permission);
-                let outcome = match each(permission, item.request, serve).await {
-                    Ok(response) => Outcome::Response(response),
-                    Err(status) => Outcome::Error(status::of_item(&status)),
-                };
-                proto::BatchApplyResponse {
-                    index: item.index,
-                    outcome: Some(outcome),
-                }
-            }
-        })
+        self.batch(request)
     }
 }
 
+/// The request of a method that also has a batch form.
+trait BatchMethod: unary::Method {
+    type Reply: Message + 'static;
+
+    fn reply(index: u64, outcome: Result<Self::Response, proto::ItemError>) -> Self::Reply;
+}
+
+macro_rules! batch_method {
+    ($request:ident, $reply:ident, $module:ident) => {
+        impl BatchMethod for proto::$request {
+            type Reply = proto::$reply;
+
+            fn reply(index: u64, outcome: Result<Self::Response, proto::ItemError>) -> Self::Reply {
+                use proto::$module::Outcome;
+                let outcome = Some(outcome.map_or_else(Outcome::Error, Outcome::Response));
+                proto::$reply { index, outcome }
+            }
+        }
+    };
+}
+
+batch_method!(GetRequest, BatchGetResponse, batch_get_response);
+batch_method!(PutRequest, BatchPutResponse, batch_put_response);
+batch_method!(ApplyRequest, BatchApplyResponse, batch_apply_response);
+
 impl KvService {
     #[allow(clippy::result_large_err)] // Its callers return it as it is.
-    fn batch<Q, P, F>(
+    fn batch<Q: BatchMethod>(
         &self,
         request: Request<Streaming<Q>>,
-        turned_away: Option<fn(u64, proto::ItemError) -> P>,
-        answer: impl Fn(BatchItem<Q>) -> F + Send + 'static,
-    ) -> Result<Response<Replies<P>>, Status>
-    where
-        Q: Message + 'static,
-        P: Message + 'static,
-        F: Future<Output = P> + Send + 'static,
-    {
+    ) -> Result<Response<Replies<Q::Reply>>, Status> {
+        let shared = Arc::new((self.clone(), Permission::of(&request)?));
+        let answer = move |item: BatchItem<Q>| {
+            let shared = Arc::clone(&shared);
+            async move {
+                let (service, permission) = &*shared;
+                let deadline = if Q::IS_READ {
+                    item.deadline
+                } else {
+                    item.write_deadline
+                };
+                let outcome = match permission.admit_element(&item.request) {
+                    Ok(()) => item.request.answer(service, deadline, permission).await,
+                    Err(refusal) => Err(refusal),
+                };
+                Q::reply(item.index, outcome.map_err(|error| status::of_item(&error)))
+            }
+        };
         let Some(account) = ConnectionBudget::of(&request) else {
             let error = "the connection has no response budget";
             return Err(status::internal(error.to_owned()));
         };
         let scale = Scale {
             account,
-            turned_away,
+            turned_away: Q::IS_READ.then_some(|index, error| Q::reply(index, Err(error))),
         };
         let call_ms = asked_ms(request.metadata())?;
         let arrival = request.extensions().get::<Arrival>().cloned();

@@ -12,7 +12,7 @@ use crate::status;
 use rejoin_core::bucket::Ack;
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::trail::ORDERED_WRITES_SINCE;
-use rejoin_core::coordinator::request::{PutReply, PutRequest};
+use rejoin_core::coordinator::request::{PutReply, PutRequest, WriteKind};
 use rejoin_wire::key_value as wire;
 use rejoin_wire::proto::v1 as proto;
 use tonic::Status;
@@ -80,14 +80,14 @@ async fn store(
     mut request: PutRequest,
     deadline: Deadline,
 ) -> Result<PutReply, Status> {
-    let is_durable = request.ack == Some(Ack::Durable) || request.dw.is_some_and(|dw| dw > 0);
+    let is_durable =
+        request.options.ack == Some(Ack::Durable) || request.options.dw.is_some_and(|dw| dw > 0);
     if is_durable && !node.store.is_durable() {
         let error = "this node keeps its data in memory, or does not run on Linux, and cannot acknowledge durably; ask for `buffered`, and for no dw";
         return Err(status::invalid(Reason::NotDurable, error));
     }
-    lookup::check_zone_terms(node, request.key.bucket(), request.zones)?;
-    if request.terms.is_ordered() && node.membership.peek().cluster_version() < ORDERED_WRITES_SINCE
-    {
+    lookup::check_zone_terms(node, request.key.bucket(), request.options.zones)?;
+    if request.is_ordered() && node.membership.peek().cluster_version() < ORDERED_WRITES_SINCE {
         // Boxed, so that other writes have no room for it in their futures.
         request = Box::pin(without_order(node, request, deadline)).await?;
     }
@@ -102,8 +102,8 @@ async fn without_order(
     deadline: Deadline,
 ) -> Result<PutRequest, Status> {
     let terms = std::mem::take(&mut request.terms);
-    let needs_order = match (terms.is_operation, terms.require_first_primary) {
-        (true, _) => Some("an operation"),
+    let needs_order = match (terms.kind, request.options.require_first_primary) {
+        (WriteKind::Operation, _) => Some("an operation"),
         (_, true) => Some("requiring the first primary"),
         _ => None,
     };

@@ -5,6 +5,7 @@
 //! Invariant: a shard never waits for another task, so no sender waits on its inbox for ever. It yields after each slice of
 //! background work and after each long turn, because connections share its thread.
 
+mod clients;
 pub mod commit;
 pub mod disk;
 
@@ -14,13 +15,11 @@ use crate::plugins::guests::Guests;
 use crate::plugins::shadow::Shadows;
 use crate::runtime::change_feed::shard_log::ShardLog;
 use crate::runtime::clock::Clock;
-use crate::runtime::inbox::{
-    GetOutcome, Inbox, Input, ListOutcome, PutOutcome, Repairs, RestoreOutcome, ScanOutcome,
-    ShardProgress, UnmergeOutcome,
-};
+use crate::runtime::inbox::{Inbox, Input, Repairs, ShardProgress};
 use crate::runtime::shard_router::ShardRouter;
 use crate::runtime::store::Store;
 use crate::telemetry::traces::Traced;
+use clients::WaitingClients;
 use commit::{Committing, Release};
 use futures_util::future::BoxFuture;
 use rejoin_core::limits::{SHARD_TURN_BYTES, SHARD_TURN_MS, SHARD_WAITING_MAX};
@@ -28,12 +27,12 @@ use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::machine::router::Machine;
-use rejoin_core::names::{ClientId, Millis, Now, RequestId};
+use rejoin_core::names::{Millis, Now, RequestId};
 use rejoin_core::reconcile::question::Question;
 use rejoin_system::supervisor::Supervisor;
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
 /// Inputs taken before the effects are carried out.
 const TURN_MAX: usize = 256;
@@ -61,7 +60,7 @@ pub struct Shard {
     clock: Clock,
     /// Rings at this time, which is the machine's next deadline or earlier.
     alarm: Option<(Millis, BoxFuture<'static, ()>)>,
-    clients: Clients,
+    clients: WaitingClients,
     traced: Traced,
     /// Requests that certainly never left, to be told to the machine.
     undelivered: VecDeque<Event>,
@@ -83,17 +82,6 @@ enum TurnEnd {
     Last,
 }
 
-#[derive(Default)]
-struct Clients {
-    used: u64,
-    gets: HashMap<ClientId, oneshot::Sender<GetOutcome>>,
-    puts: HashMap<ClientId, oneshot::Sender<PutOutcome>>,
-    lists: HashMap<ClientId, oneshot::Sender<ListOutcome>>,
-    scans: HashMap<ClientId, oneshot::Sender<ScanOutcome>>,
-    restores: HashMap<ClientId, oneshot::Sender<RestoreOutcome>>,
-    unmerges: HashMap<ClientId, oneshot::Sender<UnmergeOutcome>>,
-}
-
 impl Shard {
     pub fn new(machine: Machine<Store>, io: ShardIo, clock: Clock) -> Self {
         Self {
@@ -102,7 +90,7 @@ impl Shard {
             siblings: None,
             clock,
             alarm: None,
-            clients: Clients::default(),
+            clients: WaitingClients::default(),
             traced: Traced::default(),
             undelivered: VecDeque::new(),
             effects: Vec::new(),
@@ -237,9 +225,8 @@ impl Shard {
                 reply,
                 trace,
             } => {
-                let client = self.clients.next();
+                let client = self.clients.add(reply);
                 self.traced.begin(client, trace);
-                self.clients.gets.insert(client, reply);
                 self.step(Event::Get {
                     client,
                     request,
@@ -253,9 +240,8 @@ impl Shard {
                 reply,
                 trace,
             } => {
-                let client = self.clients.next();
+                let client = self.clients.add(reply);
                 self.traced.begin(client, trace);
-                self.clients.puts.insert(client, reply);
                 // The put is stamped with `now`. Read after the timeout, it could lie beyond a pause that the timeout has missed.
                 let now = self.clock.now();
                 let event = Event::Put {
@@ -270,8 +256,7 @@ impl Shard {
                 timeout_ms,
                 reply,
             } => {
-                let client = self.clients.next();
-                self.clients.lists.insert(client, reply);
+                let client = self.clients.add(reply);
                 self.step(Event::List {
                     client,
                     key_range,
@@ -285,9 +270,8 @@ impl Shard {
                 reply,
                 trace,
             } => {
-                let client = self.clients.next();
+                let client = self.clients.add(reply);
                 self.traced.begin(client, trace);
-                self.clients.scans.insert(client, reply);
                 self.step(Event::Scan {
                     client,
                     request,
@@ -299,8 +283,7 @@ impl Shard {
                 timeout_ms,
                 reply,
             } => {
-                let client = self.clients.next();
-                self.clients.restores.insert(client, reply);
+                let client = self.clients.add(reply);
                 self.step(Event::Restore {
                     client,
                     saved,
@@ -312,8 +295,7 @@ impl Shard {
                 timeout_ms,
                 reply,
             } => {
-                let client = self.clients.next();
-                self.clients.unmerges.insert(client, reply);
+                let client = self.clients.add(reply);
                 self.step(Event::Unmerge {
                     client,
                     request,
@@ -439,37 +421,12 @@ impl Shard {
             Effect::Reported { reported, share } => {
                 self.tell(ShardProgress::Bucket { reported, share });
             }
-            // The reply is dropped if the client has disconnected.
-            Effect::ReplyGet { client, outcome } => {
-                if let Some(reply) = self.clients.gets.remove(&client) {
-                    drop(reply.send(outcome));
-                }
-            }
-            Effect::ReplyUnmerge { client, outcome } => {
-                if let Some(reply) = self.clients.unmerges.remove(&client) {
-                    drop(reply.send(outcome));
-                }
-            }
-            Effect::ReplyList { client, outcome } => {
-                if let Some(reply) = self.clients.lists.remove(&client) {
-                    drop(reply.send(outcome));
-                }
-            }
-            Effect::ReplyScan { client, outcome } => {
-                if let Some(reply) = self.clients.scans.remove(&client) {
-                    drop(reply.send(outcome));
-                }
-            }
-            Effect::ReplyRestore { client, outcome } => {
-                if let Some(reply) = self.clients.restores.remove(&client) {
-                    drop(reply.send(outcome));
-                }
-            }
-            Effect::ReplyPut { client, outcome } => {
-                if let Some(reply) = self.clients.puts.remove(&client) {
-                    drop(reply.send(outcome));
-                }
-            }
+            Effect::ReplyGet { client, outcome } => self.clients.reply(client, outcome),
+            Effect::ReplyUnmerge { client, outcome } => self.clients.reply(client, outcome),
+            Effect::ReplyList { client, outcome } => self.clients.reply(client, outcome),
+            Effect::ReplyScan { client, outcome } => self.clients.reply(client, outcome),
+            Effect::ReplyRestore { client, outcome } => self.clients.reply(client, outcome),
+            Effect::ReplyPut { client, outcome } => self.clients.reply(client, outcome),
             Effect::Changed(change) => self.io.tail.push(change),
         }
     }
@@ -496,12 +453,5 @@ impl Shard {
                 shadows.compare(tried, said, guests.workers()).await;
             }
         }));
-    }
-}
-
-impl Clients {
-    fn next(&mut self) -> ClientId {
-        self.used += 1;
-        ClientId(self.used)
     }
 }

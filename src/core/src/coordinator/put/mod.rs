@@ -16,7 +16,7 @@ pub mod step;
 mod validation;
 
 use super::merge::Merge;
-use super::request::{PutError, PutRequest};
+use super::request::{PutError, PutRequest, WriteKind};
 use crate::causality::dot::Dot;
 use crate::causality::object::Object;
 use crate::names::{Millis, NodeId};
@@ -43,10 +43,13 @@ enum Work {
 impl PutCoordinator {
     /// A write that this node coordinates between now and its deadline.
     pub fn start(write: ClientWrite, me: NodeId, route: PutRoute, wall_ms: u64) -> Self {
-        let work = if write.request.terms.is_operation {
-            Work::Operations(OperationBatch::new(write, route.properties, me))
-        } else {
-            Work::Value(Preparation::new(write, route.properties, me, wall_ms))
+        let work = match write.request.terms.kind {
+            WriteKind::Version => {
+                Work::Value(Preparation::new(write, route.properties, me, wall_ms))
+            }
+            WriteKind::Operation => {
+                Work::Operations(OperationBatch::new(write, route.properties, me))
+            }
         };
         Self {
             work,

@@ -15,7 +15,9 @@ use crate::causality::object::Object;
 use crate::causality::trail::RequestTag;
 use crate::causality::version::{Content, Version};
 use crate::coordinator::guest_deadline::{judge_by, out_of_time};
-use crate::coordinator::request::{PutError, PutReply, PutRequest, Rejection, Resolved, Ttl};
+use crate::coordinator::request::{
+    PutError, PutReply, PutRequest, Rejection, Resolved, Ttl, WriteKind,
+};
 use crate::coordinator::warning::Warning;
 use crate::limits::VALUE_BYTES_MAX;
 use crate::limits::resolving::{UPDATE_BATCH_BYTES, UPDATES_PER_CALL_MAX};
@@ -26,10 +28,10 @@ use crate::reconcile::update::{StateView, UpdateOutcome};
 use crate::replica::store::{Coordinated, PendingWrite};
 use bytes::Bytes;
 
-/// Operations on one key that ask for the same quorums.
+/// Operations on one key that have the same options.
 #[derive(Debug)]
 pub struct OperationBatch {
-    /// The first request, for its key and its quorums.
+    /// The first request, for its key and its options.
     template: PutRequest,
     properties: Properties,
     me: NodeId,
@@ -140,24 +142,13 @@ impl OperationBatch {
 
     /// A repetition of a member stays out, and finds that member's receipt in a later turn.
     pub fn accepts(&self, request: &PutRequest) -> bool {
-        let options = |request: &PutRequest| {
-            let is_required = request.terms.require_first_primary;
-            (
-                request.w,
-                request.pw,
-                request.dw,
-                request.ack,
-                request.zones,
-                is_required,
-            )
-        };
         let id = &request.terms.request_id;
         let bytes: usize = self.requests().map(|it| it.version.size_bytes()).sum();
-        request.terms.is_operation
+        request.terms.kind == WriteKind::Operation
             && self.is_in_line()
             && self.members.len() < self.size_max
             && bytes + request.version.size_bytes() <= UPDATE_BATCH_BYTES
-            && options(request) == options(&self.template)
+            && request.options == self.template.options
             && (id.is_empty() || self.requests().all(|it| it.terms.request_id != id))
     }
 

@@ -112,7 +112,7 @@ impl Preparation {
             && self.properties.policy.resolver().is_some()
             && self.properties.paused().is_none()
             && !self.version().is_tombstone();
-        may_merge || self.write.request.terms.is_ordered()
+        may_merge || self.write.request.is_ordered()
     }
 
     pub fn begin(&mut self) -> PutStep {
@@ -155,7 +155,7 @@ impl Preparation {
     pub fn on_line(&mut self, now: Millis) {
         let deadline = self.write.deadline;
         let until = match self.properties.policy.resolver() {
-            Some(binding) if !self.write.request.terms.is_ordered() => {
+            Some(binding) if !self.write.request.is_ordered() => {
                 resolve_by(now, deadline, binding, std::slice::from_ref(self.version()))
             }
             _ => deadline,
@@ -265,7 +265,7 @@ impl Preparation {
             Phase::Validating | Phase::ValidatingMerged { .. } => {
                 self.properties.validator.as_ref()
             }
-            Phase::InLine if !self.write.request.terms.is_ordered() => {
+            Phase::InLine if !self.write.request.is_ordered() => {
                 if self.properties.data_type.is_some() {
                     self.context = Context::default();
                 }

@@ -79,7 +79,7 @@ impl Puts {
     /// Starts the background merge of a key of which this node is a primary.
     pub fn start_merge(&mut self, cx: &mut ShardContext, key: Key) {
         let mut request = PutRequest::background(key.clone(), cx.now.wall_ms);
-        request.zones.write_zones = Some(0); // A zone that misses the merge keeps its inputs.
+        request.options.zones.write_zones = Some(0); // A zone that misses the merge keeps its inputs.
         let origin = PutOrigin::Background(key);
         let route = PutPlan::new(cx, &request).and_then(|plan| plan.checked_route(&origin));
         let deadline = cx.deadline(CONVERGE_TIMEOUT_MS);
@@ -315,7 +315,7 @@ impl Puts {
             };
             write = refused;
         }
-        if length >= KEY_QUEUE_MAX && write.request.terms.is_ordered() {
+        if length >= KEY_QUEUE_MAX && write.request.is_ordered() {
             let limit = KEY_QUEUE_MAX;
             reply(cx, write.origin, Err(PutError::Overloaded { limit }));
             return None;

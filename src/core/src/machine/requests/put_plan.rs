@@ -13,7 +13,7 @@ use crate::coordinator::durable::Durable;
 use crate::coordinator::put::step::{OwnersVersion, PutOrigin, PutRoute};
 use crate::coordinator::quorum::Needed;
 use crate::coordinator::quorum_tracker::QuorumTracker;
-use crate::coordinator::request::{PutError, PutRequest, Rejection};
+use crate::coordinator::request::{PutError, PutRequest, Rejection, WriteKind};
 use crate::coordinator::scope::{ReplicaScope, ScopeKind};
 use crate::limits::SHARD_WAITING_MAX;
 use crate::machine::context::ShardContext;
@@ -55,14 +55,18 @@ impl<'a> PutPlan<'a> {
         }
         let plan = Self::new(cx, request)?;
         let properties = plan.properties;
-        properties.check_request(plan.quorum, ("w", request.w), ("pw", request.pw))?;
-        if let Some(dw) = request.dw {
+        properties.check_request(
+            plan.quorum,
+            ("w", request.options.w),
+            ("pw", request.options.pw),
+        )?;
+        if let Some(dw) = request.options.dw {
             check_durable(dw, plan.needed().answers)?;
         }
-        if let Some(found) = request.zones.write_zones {
+        if let Some(found) = request.options.zones.write_zones {
             check_write_zones(found, plan.zones_with(|_| true)).map_err(PropertiesError::from)?;
         }
-        if request.terms.is_operation && properties.data_type.is_none() {
+        if request.terms.kind == WriteKind::Operation && properties.data_type.is_none() {
             let name = request.key.bucket().plain();
             return Err(Rejection::BucketNotTyped.error(format!(
                 "the bucket {name} has no type, so it takes no operations; put a value, or create a bucket with `--type`"
@@ -79,7 +83,7 @@ impl<'a> PutPlan<'a> {
     /// Whether the key's first reachable primary is to coordinate. That is so for all writes of a typed bucket: an operation
     /// that had not yet heard of an acknowledged delete would bring the old state back.
     pub fn is_ordered(&self) -> bool {
-        self.request.terms.is_ordered() || self.properties.data_type.is_some()
+        self.request.is_ordered() || self.properties.data_type.is_some()
     }
 
     /// The primaries that are asked to coordinate before this node does, in that order.
@@ -94,7 +98,7 @@ impl<'a> PutPlan<'a> {
 
     pub fn check_first_primary(&self) -> Result<(), PutError> {
         match self.scope.list.primaries.first() {
-            Some(first) if self.request.terms.require_first_primary && first != self.cx.view.me() => {
+            Some(first) if self.request.options.require_first_primary && first != self.cx.view.me() => {
                 Err(Rejection::FirstPrimaryUnreachable.error(format!(
                     "nothing was stored: {first}, the key's first primary, cannot take the write; retry, or let another node coordinate it"
                 )))
@@ -124,8 +128,11 @@ impl<'a> PutPlan<'a> {
     }
 
     pub fn needed(&self) -> Needed {
-        self.scope
-            .write_quorum(self.properties, self.request.w, self.request.pw)
+        self.scope.write_quorum(
+            self.properties,
+            self.request.options.w,
+            self.request.options.pw,
+        )
     }
 
     pub fn into_scope(self) -> Arc<ReplicaScope> {
@@ -136,6 +143,7 @@ impl<'a> PutPlan<'a> {
     fn write_zones(&self) -> u8 {
         let zones = self
             .request
+            .options
             .zones
             .write_zones
             .unwrap_or(self.properties.zoning.write_zones);
@@ -189,7 +197,7 @@ impl<'a> PutPlan<'a> {
 
     pub fn tracker(&self, role: &ReplicaRole) -> QuorumTracker {
         let (needed, me) = (self.needed(), self.cx.view.me());
-        let asked = (self.request.dw, self.request.ack);
+        let asked = (self.request.options.dw, self.request.options.ack);
         let mut durable = Durable::of(asked, self.properties, needed.answers, me);
         if self.write_zones() > 0 {
             durable = durable.across_zones();
@@ -221,7 +229,7 @@ impl<'a> PutPlan<'a> {
             .filter(|node| *node != cx.view.me() && !cx.peers.is_down(node));
         if self.is_ordered() {
             let is_allowed = |node: &NodeId| {
-                !self.request.terms.require_first_primary
+                !self.request.options.require_first_primary
                     || self.scope.list.primaries.first() == Some(node)
             };
             let others = others.filter(|node| is_allowed(node) && !cx.peers.is_unreachable(node));

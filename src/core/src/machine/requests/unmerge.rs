@@ -9,7 +9,7 @@ use super::put_plan::PutPlan;
 use crate::causality::context::Context;
 use crate::causality::version::Version;
 use crate::coordinator::put::step::{ClientWrite, PutOrigin};
-use crate::coordinator::request::{PutError, PutRequest, Ttl, WriteTerms, ZoneTerms};
+use crate::coordinator::request::{PutError, PutRequest, Ttl};
 use crate::coordinator::unmerge::{Effort, UnmergeError, UnmergePlan, UnmergeRequest, Unmerged};
 use crate::limits::IN_FLIGHT_MAX;
 use crate::machine::context::ShardContext;
@@ -60,17 +60,10 @@ fn try_start(
         Effort::Whole if !is_whole => return Ok(Some(Unmerged::NotRetained)),
         Effort::Whole | Effort::Best => {}
     }
+    // The result of the merge takes the place of this value.
     let put = PutRequest {
-        key,
-        context: Context::default(),
-        version: Version::value(Bytes::new(), 0), // The result of the merge takes its place.
-        w: None,
-        pw: None,
-        dw: None,
-        ack: None,
         ttl: Ttl::Never,
-        terms: WriteTerms::default(),
-        zones: ZoneTerms::default(),
+        ..PutRequest::new(key, Context::default(), Version::value(Bytes::new(), 0))
     };
     let plan = PutPlan::admit(cx, &put)?;
     plan.check_reachable(plan.needed())?;

@@ -12,7 +12,7 @@ use rejoin_core::causality::dot::Incarnation;
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{
-    GetError, GetReply, GetRequest, PutError, PutReply, PutRequest, Ttl, WriteTerms,
+    GetError, GetReply, GetRequest, PutError, PutReply, PutRequest, Ttl, WriteOptions,
 };
 use rejoin_core::coordinator::unmerge::{UnmergeError, Unmerged};
 use rejoin_core::machine::effect::Effect;
@@ -606,16 +606,17 @@ impl Cluster {
     pub fn begin_lasting_put(&mut self, via: &str, key: &Key, value: &str, ttl: Ttl) {
         self.clients += 1;
         let request = PutRequest {
-            key: key.clone(),
-            context: Default::default(),
-            version: Version::value(value.to_owned(), 0),
-            w: self.w,
-            pw: self.pw,
-            ack: None,
-            dw: None,
             ttl,
-            terms: WriteTerms::default(),
-            zones: Default::default(),
+            options: WriteOptions {
+                w: self.w,
+                pw: self.pw,
+                ..WriteOptions::default()
+            },
+            ..PutRequest::new(
+                key.clone(),
+                Default::default(),
+                Version::value(value.to_owned(), 0),
+            )
         };
         let event = Event::Put {
             client: ClientId(self.clients),
@@ -628,18 +629,11 @@ impl Cluster {
     /// A put of a client that has seen all that its coordinator holds.
     pub fn put_over(&mut self, via: &str, key: &Key, value: &str) {
         self.clients += 1;
-        let request = PutRequest {
-            key: key.clone(),
-            context: self.object(&node(via), key).context(),
-            version: Version::value(value.to_owned(), 0),
-            w: None,
-            pw: None,
-            ack: None,
-            dw: None,
-            ttl: Ttl::Bucket,
-            terms: WriteTerms::default(),
-            zones: Default::default(),
-        };
+        let request = PutRequest::new(
+            key.clone(),
+            self.object(&node(via), key).context(),
+            Version::value(value.to_owned(), 0),
+        );
         let event = Event::Put {
             client: ClientId(self.clients),
             request: Box::new(request),
@@ -688,18 +682,11 @@ impl Cluster {
     /// Deletes whatever stands under a key, at all replicas.
     pub fn delete(&mut self, via: &str, key: &Key) {
         self.clients += 1;
-        let request = PutRequest {
-            key: key.clone(),
-            context: self.object(&node(via), key).context(),
-            version: Version::tombstone(0),
-            w: None,
-            pw: None,
-            ack: None,
-            dw: None,
-            ttl: Ttl::Bucket,
-            terms: WriteTerms::default(),
-            zones: Default::default(),
-        };
+        let request = PutRequest::new(
+            key.clone(),
+            self.object(&node(via), key).context(),
+            Version::tombstone(0),
+        );
         let event = Event::Put {
             client: ClientId(self.clients),
             request: Box::new(request),

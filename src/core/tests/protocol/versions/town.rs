@@ -12,7 +12,7 @@ use rejoin_core::causality::context::Context;
 use rejoin_core::causality::dot::Dot;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{
-    GetError, GetReply, GetRequest, PutError, PutReply, PutRequest, Ttl, WriteTerms,
+    GetError, GetReply, GetRequest, PutError, PutReply, PutRequest, WriteOptions,
 };
 use rejoin_core::coordinator::unmerge::{Effort, UnmergeError, UnmergeRequest, Unmerged};
 use rejoin_core::machine::event::Event;
@@ -302,16 +302,11 @@ impl Town {
     ) -> Result<PutReply, PutError> {
         let client = self.client();
         let request = PutRequest {
-            key: key.clone(),
-            context,
-            version: Version::value(value.to_owned(), 0),
-            w,
-            pw: None,
-            ack: None,
-            dw: None,
-            ttl: Ttl::default(),
-            terms: WriteTerms::default(),
-            zones: Default::default(),
+            options: WriteOptions {
+                w,
+                ..WriteOptions::default()
+            },
+            ..PutRequest::new(key.clone(), context, Version::value(value.to_owned(), 0))
         };
         let event = Event::Put {
             client,

@@ -13,7 +13,7 @@ use rejoin_core::bucket::{Binding, BucketTable, DataType, Policy, Properties};
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{
-    GetReply, GetRequest, PutError, PutReply, PutRequest, UnknownCause, WriteTerms,
+    GetReply, GetRequest, PutError, PutReply, PutRequest, UnknownCause, WriteKind, WriteTerms,
 };
 use rejoin_core::coordinator::unmerge::{UnmergeRequest, Unmerged};
 use rejoin_core::machine::effect::Effect;
@@ -110,7 +110,7 @@ pub fn put(value: Vec<u8>, request_id: Vec<u8>) -> PutRequest {
 
 pub fn increment(number: u8) -> PutRequest {
     let mut request = put(vec![number], vec![number]);
-    request.terms.is_operation = true;
+    request.terms.kind = WriteKind::Operation;
     request
 }
 

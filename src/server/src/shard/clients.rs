@@ -1,0 +1,34 @@
+//! The clients that wait for a shard's replies.
+//!
+//! Invariant: an id is used once, and its reply is of the kind that its request asked for.
+
+use rejoin_core::names::ClientId;
+use std::any::Any;
+use std::collections::HashMap;
+use tokio::sync::oneshot;
+
+/// The channel of each request that has no reply yet, whatever its kind.
+#[derive(Default)]
+pub struct WaitingClients {
+    used: u64,
+    channels: HashMap<ClientId, Box<dyn Any + Send + Sync>>,
+}
+
+impl WaitingClients {
+    pub fn add<T: Send + 'static>(&mut self, channel: oneshot::Sender<T>) -> ClientId {
+        self.used += 1;
+        let client = ClientId(self.used);
+        self.channels.insert(client, Box::new(channel));
+        client
+    }
+
+    /// The outcome is dropped if the client has disconnected.
+    pub fn reply<T: 'static>(&mut self, client: ClientId, outcome: T) {
+        if let Some(channel) = self.channels.remove(&client) {
+            let channel: Box<oneshot::Sender<T>> = channel
+                .downcast()
+                .expect("a reply is of its request's kind");
+            drop(channel.send(outcome));
+        }
+    }
+}
