@@ -97,18 +97,6 @@ async fn delete_for_good(harness: &Harness, contexts: &[Bytes]) {
     }
 }
 
-/// The links between the nodes run on the test's thread, so a slow disk must not block it.
-async fn on_disk<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    tokio::task::spawn_blocking(work)
-        .await
-        .expect("it succeeds")
-}
-
-async fn copy(from: &Path, to: &Path) {
-    let (from, to) = (from.to_owned(), to.to_owned());
-    on_disk(move || copy_tree(&from, &to)).await;
-}
-
 fn copy_tree(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("creates");
     for entry in fs::read_dir(from).expect("the folder is there") {
@@ -126,7 +114,7 @@ fn copy_tree(from: &Path, to: &Path) {
 async fn snapshot(harness: &Harness, place: usize) -> TempDir {
     let snapshot = tempfile::tempdir().expect("a folder");
     harness.pause(place).await;
-    copy(&harness.cluster.folder(place), snapshot.path()).await;
+    copy_tree(&harness.cluster.folder(place), snapshot.path());
     harness.cluster.resume(place);
     // The copy may have outlasted the node's connections.
     harness.all_connected().await;
@@ -137,14 +125,14 @@ async fn put_back(harness: &mut Harness, place: usize, snapshot: &TempDir) {
     harness.kill(place).await;
     let folder = harness.cluster.folder(place);
     tokio::fs::remove_dir_all(&folder).await.expect("removes");
-    copy(snapshot.path(), &folder).await;
+    copy_tree(snapshot.path(), &folder);
 }
 
 /// The id of the disk in a snapshot, and its ledger.
-async fn ledger_in(snapshot: &TempDir) -> (DiskId, Ledger) {
+fn ledger_in(snapshot: &TempDir) -> (DiskId, Ledger) {
     let scratch = tempfile::tempdir().expect("a folder");
-    copy(snapshot.path(), scratch.path()).await;
-    on_disk(move || read_ledger(scratch.path())).await
+    copy_tree(snapshot.path(), scratch.path());
+    read_ledger(scratch.path())
 }
 
 fn read_ledger(folder: &Path) -> (DiskId, Ledger) {
@@ -174,11 +162,11 @@ async fn outdate(
     mut work: impl AsyncFnMut(),
 ) {
     let n3 = NodeId::new("n3").expect("a good name");
-    let (disk, own) = ledger_in(of_n3).await;
+    let (disk, own) = ledger_in(of_n3);
     for place in 0..2 {
         until("a later mark is remembered", async || {
             work().await;
-            let (_, ledger) = ledger_in(&snapshot(harness, place).await).await;
+            let (_, ledger) = ledger_in(&snapshot(harness, place).await);
             count(ledger.mark(&n3, disk)) > count(own.mark(&n3, disk))
         })
         .await;
@@ -388,7 +376,7 @@ async fn an_older_folder_brings_no_key_back_and_its_records_can_be_read() {
     // As the manual says: n3 runs for a while on a copy of what was set aside.
     let aside = tempfile::tempdir().expect("a folder");
     let quarantined = entries_named(&harness.cluster.folder(2), "quarantine-");
-    copy(&quarantined[0], &aside.path().join("sled")).await;
+    copy_tree(&quarantined[0], &aside.path().join("sled"));
     let current = snapshot(&harness, 2).await;
     put_back(&mut harness, 2, &aside).await;
     harness.restart(2).await;
@@ -496,15 +484,9 @@ async fn a_large_cluster_notices_lost_writes_and_a_forgotten_proof() {
     const MEMBERS: usize = 24;
     let (_turn, mut harness) = super::resting_links::at_rest(MEMBERS).await;
     let older = snapshot(&harness, 2).await;
-    let ((disk, _), n3) = (
-        ledger_in(&older).await,
-        NodeId::new("n3").expect("a good name"),
-    );
+    let ((disk, _), n3) = (ledger_in(&older), NodeId::new("n3").expect("a good name"));
     let mark_at = async |harness: &Harness, place| {
-        ledger_in(&snapshot(harness, place).await)
-            .await
-            .1
-            .mark(&n3, disk)
+        ledger_in(&snapshot(harness, place).await).1.mark(&n3, disk)
     };
     let node = harness.node(0).await;
     let mut contexts = Vec::new();

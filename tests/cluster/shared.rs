@@ -54,7 +54,7 @@ impl Deref for SharedCluster {
     }
 }
 
-/// Nodes end with the thread that started them, and their links with its runtime. So that thread is not a test's.
+/// Nodes end with the thread that started them, so that thread is not a test's.
 async fn start() -> Harness {
     let (started, harness) = oneshot::channel();
     std::thread::spawn(move || {

@@ -1,18 +1,20 @@
 //! A TCP link that can be cut, slowed, stalled and made lossy: how a cluster on one machine gets its network faults.
 //!
-//! Stands between two nodes and copies bytes. Knows nothing of what they say.
+//! Stands between two nodes and copies bytes. Knows nothing of what they say. All links of a process share a thread of their
+//! own, so a test that blocks its thread does not stall them.
 //!
 //! Invariant: while a link is cut it carries no byte, and no new connection through it succeeds. While a direction is
 //! stalled no byte passes it, and none is lost: they pass when it flows again, as after a retransmission.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -26,6 +28,14 @@ const IN_FLIGHT_MAX: usize = 1024;
 const RETRANSMISSION_TIMEOUT: Duration = Duration::from_millis(200);
 /// Losses in a row after which a chunk passes all the same.
 const LOSSES_MAX: u32 = 5;
+
+static CARRIER: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
+    Builder::new_multi_thread()
+        .worker_threads(1)
+        .thread_name("links")
+        .enable_all()
+        .build()
+});
 
 /// Where a link leads; none while it is cut.
 type Target = Option<SocketAddr>;
@@ -79,7 +89,11 @@ impl Link {
     /// A link that leads nowhere yet.
     #[expect(clippy::disallowed_methods, reason = "no node runs this")]
     pub async fn open() -> std::io::Result<Self> {
-        let listener = TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0)).await?;
+        let carrier = CARRIER.as_ref().map_err(std::io::Error::other)?.handle();
+        // A socket is polled by the runtime in which it was made.
+        let listener = carrier
+            .spawn(TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0)))
+            .await??;
         let address = listener.local_addr()?;
         let (target, to) = watch::channel(None);
         let (forth, forward) = watch::channel(Flow::Free);
@@ -92,7 +106,7 @@ impl Link {
             back: backward,
         };
         let mut task = JoinSet::new();
-        task.spawn(carry(listener, watched));
+        task.spawn_on(carry(listener, watched), carrier);
         Ok(Self {
             address,
             far_end: None,
@@ -172,8 +186,10 @@ async fn connection(mut near: TcpStream, mut watched: Watched) {
     let forth = pump(from_near, to_far, watched.forth, &watched.carried);
     let back = pump(from_far, to_near, watched.back, &watched.carried);
     tokio::select! {
-        _ = async { tokio::try_join!(forth, back) } => {}
+        // A cut comes before the bytes that were sent after it.
+        biased;
         _ = watched.target.changed() => {}
+        _ = async { tokio::try_join!(forth, back) } => {}
     }
 }
 
@@ -273,6 +289,19 @@ mod tests {
         let mut byte = [0];
         let late = timeout(PATIENCE, far.read_exact(&mut byte)).await;
         late.expect("what waited arrives").expect("a byte");
+    }
+
+    #[tokio::test]
+    async fn a_link_carries_bytes_while_the_thread_of_its_test_is_blocked() {
+        use std::io::{Read as _, Write as _};
+        let (_link, near, far) = connected().await;
+        let mut far = far.into_std().unwrap();
+        far.set_nonblocking(false).unwrap();
+        far.set_read_timeout(Some(PATIENCE)).unwrap();
+        near.into_std().unwrap().write_all(b"x").unwrap();
+        let mut byte = [0];
+        far.read_exact(&mut byte).expect("the byte arrives");
+        assert_eq!(&byte, b"x");
     }
 
     #[tokio::test]
