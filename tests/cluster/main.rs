@@ -71,6 +71,7 @@ mod overload;
 mod parsed_puts;
 mod pipeline_client;
 mod pipeline_protocol;
+mod plugin_upgrades;
 mod previews;
 mod printing;
 mod private_files;

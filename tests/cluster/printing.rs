@@ -7,6 +7,7 @@ use super::command_line::exit;
 use super::harness::{Harness, Node, WAIT_MAX, getting, putting, rejoin_binary, texts, until};
 use super::metrics::ask;
 use super::terminal::Terminal;
+use super::typed_buckets::shipped_version;
 use rejoin_wire::proto::v1 as proto;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -441,7 +442,7 @@ async fn the_text_names_plugins_and_its_tables_fit_a_narrow_terminal() {
         described.expect("the bucket")[0]["usage"]["keys"] == 1
     })
     .await;
-    let plugin = "shopping-cart@1.1.1";
+    let plugin = &*format!("shopping-cart@{}", shipped_version("shopping-cart"));
     for (line, expected) in [
         ("bucket list", [plugin, "90m"]),
         ("bucket describe carts", [plugin, "64MiB"]),

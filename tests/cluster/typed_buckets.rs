@@ -9,6 +9,7 @@ use crate::written_plugins::{KEEP, resolver};
 use bytes::Bytes;
 use rejoin_core::limits::scans::SCAN_PAGE_BYTES;
 use rejoin_server::config::StorageEngine;
+use rejoin_server::plugins::shipped::SHIPPED;
 use rejoin_wire::proto::v1 as proto;
 use tonic::Status;
 
@@ -20,7 +21,12 @@ fn typed(name: &str) -> proto::Properties {
     }
 }
 
-async fn apply(node: &Node, bucket: &str, key: &str, operation: &str) -> Result<String, Status> {
+pub async fn apply(
+    node: &Node,
+    bucket: &str,
+    key: &str,
+    operation: &str,
+) -> Result<String, Status> {
     let asked = node.connection.request(proto::ApplyRequest {
         bucket: bucket.to_owned(),
         key: Bytes::copy_from_slice(key.as_bytes()),
@@ -31,7 +37,7 @@ async fn apply(node: &Node, bucket: &str, key: &str, operation: &str) -> Result<
     Ok(String::from_utf8_lossy(&reply.view.expect("a view").value).into_owned())
 }
 
-async fn add(node: &Node, bucket: &str, amount: i64) -> String {
+pub async fn add(node: &Node, bucket: &str, amount: i64) -> String {
     let operation = format!(r#"{{"increment": {amount}}}"#);
     apply(node, bucket, "k", &operation)
         .await
@@ -48,14 +54,19 @@ async fn refusal(node: &Node, bucket: &str, properties: proto::Properties) -> St
     node.try_create(asked).await.expect_err("it is refused")
 }
 
-fn reason(status: &Status) -> String {
+pub fn reason(status: &Status) -> String {
     error_info(status).0
+}
+
+pub fn shipped_version(name: &str) -> &'static str {
+    let plugin = SHIPPED.iter().find(|plugin| plugin.name == name);
+    plugin.expect("it is shipped").build().version
 }
 
 /// The shipped counter as another version.
 fn counter_version(version: &str) -> Bytes {
     let mut bytes = plugin_bytes("counter.wasm").to_vec();
-    let shipped = b"1.0.0+shipped";
+    let shipped = format!("{}+shipped", shipped_version("counter")).into_bytes();
     let start = bytes
         .windows(shipped.len())
         .position(|window| window == shipped)
@@ -426,7 +437,7 @@ async fn another_version_of_a_type_is_shadowed_activated_and_restored() {
     node.create("likes", exact).await;
     harness.all_agree().await;
     let next = node
-        .push(counter_version("1.0.1"))
+        .push(counter_version("9.0.0"))
         .await
         .plugin
         .expect("it is accepted")

@@ -80,7 +80,7 @@ async fn bucket(node: &Node) -> proto::Bucket {
 async fn rollback(node: &Node) -> proto::Bucket {
     let asked = proto::RollbackRequest {
         bucket: "carts".to_owned(),
-        to_epoch: None,
+        ..Default::default()
     };
     let reply = node.connection.plugins().rollback(asked).await;
     reply

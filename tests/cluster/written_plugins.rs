@@ -51,6 +51,35 @@ pub fn chooser(name: &str, version: &str, least: bool) -> Bytes {
     )
 }
 
+/// The data type `greatest`: the greatest of all operations, by their bytes. It refuses longer operations and states.
+pub fn greatest_type(version: &str, bytes_max: u32) -> Bytes {
+    let updater = format!(
+        r#"{EXTREME}
+  (func $accept (param $bytes i32) (param $length i32) (result i32)
+    (i64.store (i32.const 76) (i64.const 0))
+    (if (result i32) (i32.le_u (local.get $length) (i32.const {bytes_max}))
+      (then (call $answer (i32.const 0) (local.get $bytes) (local.get $length)))
+      (else (call $answer (i32.const 1) (i32.const 320) (i32.const 2)))))
+  (func (export "cm32p2|rejoin:updater/updater@1|apply")
+    (param i32 i32) (param i32 i32 i32) (param $operation i32) (param $length i32) (param i32 i32 i64 i64) (param i32 i32) (result i32)
+    (call $accept (local.get $operation) (local.get $length)))
+  (func (export "cm32p2|rejoin:updater/updater@1|view")
+    (param i32 i32) (param $state i32) (param $length i32) (param i32 i32) (result i32)
+    (call $accept (local.get $state) (local.get $length)))
+  ;; The typical operations are "h" and "e".
+  (func (export "cm32p2|rejoin:updater/updater@1|operations") (param i32 i32) (result i32) (i32.const 512))
+  (data (i32.const 512) "\08\02\00\00\02\00\00\00" "\60\01\00\00\01\00\00\00" "\61\01\00\00\01\00\00\00")"#
+    );
+    let greatest =
+        resolve("(call $extreme (local.get $siblings) (local.get $count) (i32.const 0))");
+    let text = TEXT.replace("1.2.3", version);
+    translated(
+        &text,
+        "greatest",
+        &[("resolver", &greatest), ("more", &updater)],
+    )
+}
+
 /// Whether one sibling's bytes come before another's, and the first or last of all.
 const EXTREME: &str = r#"
   (func $is-less (param $a i32) (param $b i32) (result i32)

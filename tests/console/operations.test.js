@@ -74,6 +74,21 @@ test("a_plugin_is_uploaded_with_its_counterexample_then_shadowed_activated_and_r
   assert.equal((await cluster.get("scores", "anna")).length, 2);
 });
 
+test("a_newer_shipped_version_is_offered_and_activated", async (t) => {
+  const released = await cluster.upload("../tests/golden-plugins/counter");
+  await cluster.call("Buckets/Create", { bucket: "votes", properties: { type: "counter@1.0.0" } });
+  assert.equal(await boundTo("votes"), released);
+  const page = await open(t, "overview");
+  await page.locator(".notice", { hasText: "A plugin upgrade is available" }).getByRole("link").click();
+  await see(page, "This bucket uses 1.0.0.");
+  await checkPage(page, "upgrade");
+  await press(page, "Upgrade counter");
+  await press(page.getByRole("dialog"), "Upgrade");
+  await see(page, "is active in votes, on 3 of 3 nodes.");
+  assert.notEqual(await boundTo("votes"), released);
+  await page.getByRole("button", { name: "Upgrade counter" }).waitFor({ state: "detached" });
+});
+
 test("traffic_fuel_traps_and_logs_of_all_nodes_are_shown", async (t) => {
   const [plugin, shadow] = [
     await cluster.upload("corpus/bin/trap-on-empty"),

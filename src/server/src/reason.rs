@@ -184,6 +184,7 @@ reasons! {
         NotStaged = "NOT_STAGED", [FailedPrecondition], [NotStored], "A member lacks the plugin, or members disagree on its results.", "Fix the node that the message names, or use `--without`.";
         PluginInUse = "PLUGIN_IN_USE", [FailedPrecondition], [NotStored], "A bucket binds the plugin, shadows it, or can roll back to it.", "The message names the bucket and the fix.";
         NoWayBack = "NO_WAY_BACK", [FailedPrecondition], [NotStored], "There is no such earlier binding to roll back to.", "See `rejoin plugin history`.";
+        UnreadableStates = "UNREADABLE_STATES", [FailedPrecondition], [NotStored], "The earlier version of the type cannot read the bucket's states.", "Activate a corrected version, or roll back with `--force` and unmerge.";
         NoResolver = "NO_RESOLVER", [FailedPrecondition], [NotStored], "The operation needs a resolver, and the bucket has none.", "Activate one.";
         StillBound = "STILL_BOUND", [FailedPrecondition], [NotStored], "The plugin whose merges are to be undone is still bound.", "`rejoin plugin rollback` first.";
         NobodyToBlame = "NOBODY_TO_BLAME", [FailedPrecondition], [NotStored], "No earlier binding merged anything that could be undone.", "Name a plugin or an epoch with `--from`.";

@@ -21,6 +21,7 @@ pub fn encode_bucket(name: &BucketName, properties: &Properties) -> proto::Bucke
         transition: None,
         incident: None,
         usage: None,
+        upgrades: Vec::new(),
     }
 }
 

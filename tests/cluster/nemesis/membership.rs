@@ -156,7 +156,7 @@ impl Changes {
         for (_, node) in self.founders() {
             let asked = node.connection.request(proto::RollbackRequest {
                 bucket: UNION.to_owned(),
-                to_epoch: None,
+                ..Default::default()
             });
             match node.connection.plugins().rollback(asked).await {
                 Ok(_) => return Ok(()),

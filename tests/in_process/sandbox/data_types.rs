@@ -23,8 +23,8 @@ const PATIENT_MS: u64 = 120_000;
 fn every_committed_plugin_is_in_the_binary_under_its_digest() {
     for plugin in &SHIPPED {
         assert_eq!(
-            plugin.digest(),
-            Some(digest_of(plugin.bytes)),
+            plugin.build().digest,
+            digest_of(plugin.bytes),
             "{}",
             plugin.name
         );
@@ -46,7 +46,10 @@ async fn recorded_grades_are_those_of_the_law_check() {
         let admitted = admitted.unwrap_or_else(|error| panic!("{name}: {error}"));
         let description = &admitted.description;
         assert_eq!(description.name, name);
-        assert_eq!(description.version.split('+').next(), Some(plugin.version));
+        assert_eq!(
+            description.version.split('+').next(),
+            Some(plugin.build().version)
+        );
         assert_eq!(admitted.is_updater, plugin.type_name.is_some(), "{name}");
         assert_eq!(admitted.roles.resolver, plugin.graded().is_some(), "{name}");
         if !admitted.is_updater {

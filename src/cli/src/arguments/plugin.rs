@@ -11,6 +11,12 @@ pub enum Versions {
     /// It is bound once every member has it and computes the same results on its samples.
     #[command(example = "rejoin plugin activate lists my-list@0.2.0")]
     Activate(Box<Activate>),
+    /// Activate the newer versions of shipped plugins that come with the server.
+    ///
+    /// Params and limits stay as they are. Your own plugins are not changed.
+    #[command(example = "rejoin plugin upgrade likes")]
+    #[command(example = "rejoin plugin upgrade --all --dry-run")]
+    Upgrade(UpgradeArgs),
     /// Restore an earlier binding. Use `unmerge` to undo the merges made since.
     #[command(example = "rejoin plugin rollback lists")]
     Rollback {
@@ -19,6 +25,9 @@ pub enum Versions {
         /// Epoch to go back to, as `history` shows it [default: the previous epoch].
         #[arg(long, value_name = "EPOCH")]
         to: Option<u64>,
+        /// Roll a type back even if the earlier version cannot read the stored states.
+        #[arg(long)]
+        force: bool,
     },
     /// Show the current and past plugin bindings of a bucket.
     #[command(example = "rejoin plugin history lists")]
@@ -56,6 +65,22 @@ pub enum Versions {
         #[arg(long)]
         replay: bool,
     },
+}
+
+#[derive(Debug, Args)]
+pub struct UpgradeArgs {
+    /// The bucket's name.
+    #[arg(required_unless_present = "all")]
+    pub bucket: Option<String>,
+    /// Upgrade every bucket.
+    #[arg(long, conflicts_with = "bucket")]
+    pub all: bool,
+    /// A member that need not have the new versions yet, because it is down. May be given several times.
+    #[arg(long, value_name = "NODE")]
+    pub without: Vec<String>,
+    /// Run all checks, but change no bucket.
+    #[arg(long)]
+    pub dry_run: bool,
 }
 
 #[derive(Debug, Args)]

@@ -1,6 +1,6 @@
 //! What `rejoin bucket` prints of buckets and their properties.
 
-use crate::output::{UsageView, to_json};
+use crate::output::{UsageView, each, to_json};
 use crate::plugin_names::{PluginLabel, PluginNames, short};
 use crate::readable::size;
 use crate::table::{Table, fields};
@@ -22,7 +22,16 @@ views! {
         transition: Option<TransitionView> = bucket.transition.as_ref().map(TransitionView::new),
         incident: Option<IncidentView> = bucket.incident.as_ref().map(IncidentView::new),
         usage: Option<UsageView> = bucket.usage.as_ref().map(UsageView::new),
+        upgrades: Vec<UpgradeView> = each(&bucket.upgrades, UpgradeView::new),
     }
+
+    struct UpgradeView from (upgrade: &proto::PluginUpgrade) {
+        name: String,
+        is_validator: bool,
+        active_version: String,
+        shipped_version: String,
+        digest: String,
+    } => "{name} {shipped_version} is shipped, and this bucket uses {active_version}"
 
     pub(super) struct ChangesView from (reply: &proto::UpdateBucketResponse, bucket: String, names: &PluginNames) {
         bucket: String = bucket,
@@ -143,6 +152,7 @@ impl BucketView {
                 "changing quorums, {} of {} nodes done",
                 open.nodes_complete, open.nodes_total
             ),
+            (None, None) if !self.upgrades.is_empty() => "plugin upgrade available".to_owned(),
             (None, None) => String::new(),
         };
         [
@@ -174,6 +184,13 @@ impl Display for BucketView {
         }
         if let Some(incident) = &self.incident {
             writeln!(f, "warning: {}", one_line(&incident.message))?;
+        }
+        for upgrade in &self.upgrades {
+            writeln!(
+                f,
+                "note: {upgrade}; to activate it: rejoin plugin upgrade {}",
+                self.bucket
+            )?;
         }
         if let Some(open) = &self.transition {
             writeln!(

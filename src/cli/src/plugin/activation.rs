@@ -33,15 +33,7 @@ pub async fn activate(
         without: activate.without,
         dry_run: activate.dry_run,
     };
-    let attempt = || async {
-        let request = connection.binding_request(request.clone());
-        connection.plugins().activate(request).await
-    };
-    let mut progress = ProgressLine::new(format);
-    progress.show("the members are testing the plugin");
-    let reply = when_staged(attempt, |why| progress.show(why)).await;
-    drop(progress);
-    let reply = reply?.into_inner();
+    let reply = send(&request, connection, format).await?;
     let names = connection.plugin_names(format).await;
     format.print(&ActivationView::new(&reply, &bucket, &names));
     if format == Format::Text && !reply.dry_run {
@@ -51,18 +43,41 @@ pub async fn activate(
     Ok(())
 }
 
+/// Sends an activation, and waits while the members compile the plugin.
+pub async fn send(
+    request: &proto::ActivateRequest,
+    connection: &Connection,
+    format: Format,
+) -> Result<proto::ActivateResponse, tonic::Status> {
+    let attempt = || async {
+        let request = connection.binding_request(request.clone());
+        connection.plugins().activate(request).await
+    };
+    let mut progress = ProgressLine::new(format);
+    progress.show("the members are testing the plugin");
+    let reply = when_staged(attempt, |why| progress.show(why)).await;
+    Ok(reply?.into_inner())
+}
+
 pub async fn rollback(
     bucket: String,
     to_epoch: Option<u64>,
+    force: bool,
     connection: &Connection,
     format: Format,
 ) -> anyhow::Result<()> {
     let request = proto::RollbackRequest {
         bucket: bucket.clone(),
         to_epoch,
+        force,
     };
-    let request = connection.request(request);
-    let reply = connection.plugins().rollback(request).await?.into_inner();
+    let attempt = || async {
+        let request = connection.binding_request(request.clone());
+        connection.plugins().rollback(request).await
+    };
+    let reply = when_staged(attempt, |why| format.note(why))
+        .await?
+        .into_inner();
     print_history(reply.bucket, connection, format).await;
     warn_unreached(reply.nodes_reached, reply.nodes_total);
     format.note(format_args!(

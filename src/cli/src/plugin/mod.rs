@@ -22,6 +22,7 @@ mod test;
 mod tool;
 mod unit_test;
 mod unmerge;
+mod upgrade;
 mod upload;
 
 use crate::arguments::plugin::Versions;
@@ -64,8 +65,9 @@ async fn versions(
 ) -> anyhow::Result<()> {
     match command {
         Versions::Activate(activate) => activation::activate(*activate, connection, format).await,
-        Versions::Rollback { bucket, to } => {
-            activation::rollback(bucket, to, connection, format).await
+        Versions::Upgrade(upgrade) => upgrade::run(&upgrade, connection, format).await,
+        Versions::Rollback { bucket, to, force } => {
+            activation::rollback(bucket, to, force, connection, format).await
         }
         Versions::History { bucket } => activation::history(bucket, connection, format).await,
         Versions::Pause { bucket } => activation::pause(bucket, true, connection, format).await,

@@ -54,3 +54,6 @@ const _: () = assert!(RETAINED_AGE_MS_MAX <= RETAINED_AGE_MS_SET_MAX);
 const _: () = assert!(RETAINED_BYTES_DEFAULT <= RETAINED_BYTES_SET_MAX);
 const _: () = assert!(STAGE_TIMEOUT_MS < UPLOAD_STAGE_MS_MAX);
 const _: () = assert!(UNMERGE_WINDOW <= UNMERGE_KEYS_MAX);
+
+/// How long another version of a type is tried on stored states. It leaves most of a default deadline for the edit itself.
+pub const STORED_STATES_CHECK_MS: u64 = 1_500;

@@ -5,7 +5,7 @@ import { textOfKey } from "../data/bytes.js";
 import { cluster } from "../data/cluster.js";
 import { coalesce } from "../data/schedule.js";
 import { confirm, inform } from "../views/actions.js";
-import { activate, policyText, rollBack, shadow, stopShadow, togglePause } from "../views/bindings.js";
+import { activate, policyText, rollBack, shadow, stopShadow, togglePause, upgrade } from "../views/bindings.js";
 import { LATENCY, REQUESTS, metricGaps, trafficCharts } from "../views/chart.js";
 import { h, patch } from "../views/dom.js";
 import { compact, count, duration, enumText, latency, plural, short, size } from "../views/format.js";
@@ -74,6 +74,14 @@ function warnings(described) {
         incident.is_quarantine ? "The resolver is quarantined." : "The resolver broke a law.",
         message(incident.message),
       ),
+    ...(described.upgrades ?? []).map((newer) =>
+      notice(
+        "info",
+        `${newer.name} ${newer.shipped_version} is available.`,
+        `This bucket uses ${newer.active_version}. `,
+        button(`Upgrade ${newer.name}`, () => upgrade(described, newer)),
+      ),
+    ),
     shortage &&
       notice(
         "warn",

@@ -132,6 +132,7 @@ function bucketFindings(bucket) {
   return [
     bucket.incident && notice("bad", "Resolver incident in", bucketLink(name), ": ", message(bucket.incident.message)),
     bucket.activation?.is_paused && notice("warn", "The resolver is paused in", bucketLink(name), "."),
+    bucket.upgrades?.length > 0 && notice("info", "A plugin upgrade is available in", bucketLink(name), "."),
     cluster.isPluginFailing(bucket) && notice("bad", "A plugin is failing in", bucketLink(name), "."),
     siblings > 0 &&
       notice(

@@ -1,4 +1,4 @@
-// The dialogs that change which plugins a bucket runs: activate, shadow, roll back and pause.
+// The dialogs that change which plugins a bucket runs: activate, upgrade, shadow, roll back and pause.
 //
 // Invariant: a plugin is named by its digest and a rollback by its epoch, so the request does what the dialog showed.
 
@@ -74,6 +74,21 @@ export function activate(given) {
   });
 }
 
+/** Activates one of the `upgrades` of a described bucket. */
+export function upgrade({ bucket, activation }, { name, shipped_version, digest, is_validator }) {
+  confirm({
+    title: `Upgrade ${name} to ${shipped_version} in ${bucket}?`,
+    fields: hint("Params and limits stay as they are.", activation?.is_paused && " This resumes the paused resolver."),
+    submit: "Upgrade",
+    busy: "Comparing results…",
+    async run() {
+      const role = is_validator ? "PLUGIN_ROLE_VALIDATOR" : "PLUGIN_ROLE_RESOLVER";
+      const reply = await call("Plugins/Activate", { bucket, plugin: digest, role }, { timeoutMs: PLUGIN_TIMEOUT_MS });
+      return `${name} ${shipped_version} is active in ${bucket}, ${reach(reply)}.`;
+    },
+  });
+}
+
 export function shadow(given) {
   confirm({
     title: "Run a shadow resolver?",
@@ -121,8 +136,10 @@ export function rollBack(bucket, past) {
     ],
     submit: "Roll back",
     kind: "danger",
-    run: async () =>
-      `${bucket} is rolled back, ${reach(await call("Plugins/Rollback", { bucket, to_epoch: past.epoch }))}.`,
+    async run() {
+      const reply = await call("Plugins/Rollback", { bucket, to_epoch: past.epoch }, { timeoutMs: PLUGIN_TIMEOUT_MS });
+      return `${bucket} is rolled back, ${reach(reply)}.`;
+    },
   });
 }
 

@@ -12,6 +12,7 @@ use crate::membership::handle::MembershipError;
 use crate::node::lookup::{bucket_name, known_bucket};
 use crate::node::{Node, lookup, usage};
 use crate::plugins::host::PluginHost;
+use crate::plugins::upgrades;
 use crate::reason::Reason;
 use crate::status;
 use rejoin_core::bucket::{Binding, Policy, Properties};
@@ -121,6 +122,7 @@ impl Buckets for BucketsService {
         Ok(Response::new(proto::DescribeBucketResponse {
             bucket: Some(proto::Bucket {
                 usage: Some(estimate.of_bucket(&properties.stored_name(&name))),
+                upgrades: upgrades::available(&properties),
                 ..encode_bucket_at(&self.node.snapshot(), &name, &properties)
             }),
         }))
@@ -137,6 +139,7 @@ impl Buckets for BucketsService {
         let buckets = buckets.filter(|(name, _)| permission.shows(name.as_str()));
         let buckets = buckets.map(|(name, properties)| proto::Bucket {
             usage: Some(estimate.of_bucket(&properties.stored_name(name))),
+            upgrades: upgrades::available(properties),
             ..encode_bucket_at(&snapshot, name, properties)
         });
         Ok(Response::new(proto::ListBucketsResponse {

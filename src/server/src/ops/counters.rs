@@ -3,6 +3,7 @@
 //! `Cluster.Status` and the page for Prometheus show the same numbers. Counts nothing itself.
 
 use crate::plugins::host::PluginHost;
+use crate::plugins::upgrades;
 use crate::runtime::inbox::Input;
 use crate::telemetry::metrics::definitions as metric;
 use crate::telemetry::metrics::definitions::Metric;
@@ -79,7 +80,11 @@ pub async fn counters(host: &PluginHost) -> Vec<(&'static Metric, u64)> {
     let incidents = catalog
         .buckets()
         .filter_map(|(_, bucket)| catalog.incident_of(bucket.policy.resolver()?));
+    let upgrades = catalog
+        .buckets()
+        .flat_map(|(_, bucket)| upgrades::available(bucket));
     let others = [
+        (&metric::PLUGIN_UPGRADES_AVAILABLE, upgrades.count() as u64),
         (&metric::RESOLVER_INCIDENTS, incidents.count() as u64),
         (
             &metric::MERGES_AUDITED,

@@ -116,14 +116,28 @@ fn bound(
     Ok(wanted)
 }
 
-/// Restores the previous binding.
+/// Restores an earlier binding. With `force`, or without a type, no plugin has to run for that.
 pub async fn rollback(
-    node: &Node,
+    host: &PluginHost,
     request: proto::RollbackRequest,
 ) -> Result<proto::RollbackResponse, Status> {
+    let node = &host.node;
     let (name, before) = known_bucket(node, &request.bucket)?;
     let back = before.rolled_back(request.to_epoch);
     let back = back.map_err(|error| status::not_now(Reason::NoWayBack, error))?;
+    if !request.force
+        && before.data_type.is_some()
+        && let Some((active, earlier)) = before.policy.resolver().zip(back.policy.resolver())
+        && let Some(why) = host
+            .checks()
+            .unreadable_state(&name, active, earlier)
+            .await?
+    {
+        let error = format!(
+            "the earlier version cannot read the states of the active one ({why}), so gets and operations on such keys would fail; activate a corrected version instead, or accept that with `--force`"
+        );
+        return Err(status::not_now(Reason::UnreadableStates, error));
+    }
     let (after, nodes_reached) = edit(node, &name, &before, back).await?;
     Ok(proto::RollbackResponse {
         bucket: Some(encode_bucket_at(&node.snapshot(), &name, &after)),

@@ -4,34 +4,23 @@
 
 use super::distribution::Plugins;
 use super::shipped::ShippedPlugin;
+use super::stored_sample::StoredSample;
 use crate::node::{Node, lookup};
 use crate::reason::Reason;
-use crate::runtime::store::Store;
 use crate::status;
-use bytes::Bytes;
 use rejoin_core::bucket::{Binding, Policy, Properties};
 use rejoin_core::limits::versions::STAGE_TIMEOUT_MS;
 use rejoin_core::metadata::facts::LINEAGE_SINCE;
 use rejoin_core::metadata::grade::Action;
-use rejoin_core::names::{BucketId, BucketName, Digest};
+use rejoin_core::names::{BucketName, Digest};
 use rejoin_core::reconcile::answer::GuestFailure;
-use rejoin_core::replica::layout::{ReplicaRole, keys_range};
-use rejoin_core::replica::record::Record;
-use rejoin_core::replica::storage::{Storage as _, StorageError};
-use rejoin_core::ring::partition::Partitions;
 use rejoin_sandbox::guest::ParamsError;
-use rejoin_sandbox::laws::admission::{LiveSet, Terms};
-use rejoin_sandbox::laws::bounds::LIVE_CASES_MAX;
+use rejoin_sandbox::laws::admission::Terms;
 use rejoin_sandbox::laws::report::LawReport;
 use rejoin_sandbox::upload_error::UploadError;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::Status;
-
-/// Records of one partition that are looked at: a sample of the bucket, not a listing.
-const RECORDS_PER_PARTITION: usize = 64;
-/// Bytes of siblings that are kept for the check.
-const SIBLING_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The checks of a bucket's properties on one node.
 pub struct BindingChecks<'a> {
@@ -130,7 +119,7 @@ impl BindingChecks<'_> {
         if let Some((_, incident)) = catalog.incident_of(resolver) {
             return Err(unfit(&incident.finding));
         }
-        let is_as_shipped = ShippedPlugin::by_digest(resolver.digest).is_some_and(|shipped| {
+        let is_as_shipped = ShippedPlugin::by_any_version(resolver.digest).is_some_and(|shipped| {
             shipped.type_name.is_some() && resolver.fuel >= catalog.fuel_for(resolver.digest, None)
         }) && resolver.params.is_empty()
             && properties.validator.is_none();
@@ -269,18 +258,13 @@ impl BindingChecks<'_> {
             validator: properties.validator.clone(),
             value_bytes_max: properties.value_bytes_max,
         };
-        // A bucket that does not exist yet has no siblings, even if a removed bucket of the same name had some.
-        let (store, bucket) = (self.node.store.clone(), catalog.bucket_id(bucket));
-        let partitions = self.node.snapshot().placement.partitions();
-        let wall_ms = self.node.clock.now().wall_ms;
+        let stored = StoredSample::new(self.node, bucket);
         let live = move || {
-            let Some(bucket) = bucket else {
-                return Ok(Vec::new());
-            };
-            let live = live_siblings(&store, partitions, &bucket, wall_ms);
-            live.map_err(|error| UploadError::LawsUnchecked {
-                message: error.to_string(),
-            })
+            stored
+                .conflicts()
+                .map_err(|error| UploadError::LawsUnchecked {
+                    message: error.to_string(),
+                })
         };
         let checked = self.plugins.law_checks().check_binding(terms, live).await;
         checked.map(Some)
@@ -290,38 +274,4 @@ impl BindingChecks<'_> {
 fn still_compiling() -> Status {
     let error = "this node is still compiling the plugin; try again shortly";
     status::not_now(Reason::Staging, error)
-}
-
-/// A bounded sample of sibling sets from all partitions. Reads this node's storage directly, not through the shards.
-fn live_siblings(
-    store: &Store,
-    partitions: Partitions,
-    bucket: &BucketId,
-    wall_ms: u64,
-) -> Result<Vec<LiveSet>, StorageError> {
-    let mut found: Vec<LiveSet> = Vec::new();
-    let mut bytes = 0;
-    for partition in partitions.all() {
-        let head = ReplicaRole::Home.head(partition, bucket.stored());
-        let records = store.scan(keys_range(&head, &[], &[]), RECORDS_PER_PARTITION)?;
-        for (place, record) in records {
-            let Ok(record) = Record::decode(record) else {
-                continue; // The other replicas have it.
-            };
-            let live: Vec<_> = record.object.live(wall_ms).cloned().collect();
-            if live.len() < 2 {
-                continue;
-            }
-            bytes += live
-                .iter()
-                .filter_map(|v| v.bytes())
-                .map(Bytes::len)
-                .sum::<usize>();
-            found.push((place.slice(head.len()..), live));
-            if found.len() >= LIVE_CASES_MAX || bytes >= SIBLING_BYTES_MAX {
-                return Ok(found);
-            }
-        }
-    }
-    Ok(found)
 }

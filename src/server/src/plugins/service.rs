@@ -158,7 +158,7 @@ impl Plugins for PluginsService {
         &self,
         request: Request<proto::RollbackRequest>,
     ) -> Result<Response<proto::RollbackResponse>, Status> {
-        let rolled_back = activation::rollback(&self.node, request.into_inner()).await;
+        let rolled_back = activation::rollback(&self.host, request.into_inner()).await;
         rolled_back.map(Response::new)
     }
 

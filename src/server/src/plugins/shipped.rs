@@ -12,17 +12,22 @@ use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::metadata::grade::{Grade, Graded};
 use rejoin_core::metadata::versions::FindError;
 use rejoin_core::names::Digest;
+use std::sync::LazyLock;
 use tonic::Status;
 
-/// Saves hashing every plugin to find one.
-const DIGESTS: &str = include_str!("../../shipped/SHA256SUMS");
+/// Build metadata that keeps a user's own `counter@1.0.0` from colliding with the shipped one.
+const SUFFIX: &str = "+shipped";
+
+/// Every binary that `plugins/bin` has held, oldest first.
+static BUILDS: LazyLock<Vec<ShippedBuild>> = LazyLock::new(|| {
+    let lines = include_str!("../../shipped/VERSIONS").lines();
+    lines.filter_map(ShippedBuild::parse).collect()
+});
 
 /// A plugin of `plugins/bin`.
 #[derive(Clone, Copy)]
 pub struct ShippedPlugin {
     pub name: &'static str,
-    /// Without build metadata.
-    pub version: &'static str,
     /// The name by which a bucket chooses it as its type, if it is one. Every shipped type is fit for `exact`.
     pub type_name: Option<&'static str>,
     pub bytes: &'static [u8],
@@ -30,11 +35,19 @@ pub struct ShippedPlugin {
     checked: Option<(u64, u64, u64)>,
 }
 
+/// One version of a shipped plugin, of this release or an earlier one.
+#[derive(Clone, Copy)]
+pub struct ShippedBuild {
+    pub name: &'static str,
+    /// Without build metadata.
+    pub version: &'static str,
+    pub digest: Digest,
+}
+
 macro_rules! shipped {
-    ($name:literal, $version:literal, $type_name:expr, $checked:expr) => {
+    ($name:literal, $type_name:expr, $checked:expr) => {
         ShippedPlugin {
             name: $name,
-            version: $version,
             type_name: $type_name,
             bytes: include_bytes!(concat!("../../shipped/", $name, ".wasm")),
             checked: $checked,
@@ -45,32 +58,37 @@ macro_rules! shipped {
 /// All of them. `rejoin plugin test FILE` prints the figures.
 #[rustfmt::skip]
 pub static SHIPPED: [ShippedPlugin; 19] = [
-    shipped!("counter", "1.0.0", Some("counter"), Some((9_135, 11_784, 60_666))),
-    shipped!("set", "1.0.0", Some("set"), Some((7_798, 25_187, 231_331))),
-    shipped!("map", "1.0.0", Some("map"), Some((7_225, 37_239, 309_888))),
-    shipped!("cart", "1.0.0", Some("cart"), Some((7_718, 23_615, 233_838))),
-    shipped!("max-type", "1.0.0", Some("max"), Some((10_200, 9_959, 66_286))),
-    shipped!("min", "1.0.0", Some("min"), Some((10_183, 9_748, 66_286))),
-    shipped!("yjs", "1.0.0", Some("yjs"), Some((57, 85_256, 435_743))),
-    shipped!("automerge", "1.0.0", Some("automerge"), Some((39, 746_344, 7_512_254))),
-    shipped!("loro", "1.0.0", Some("loro"), Some((57, 373_596, 2_077_757))),
-    shipped!("automerge-document", "1.0.0", None, Some((1_508, 12_565, 5_735_326))),
-    shipped!("cart-validator", "1.1.1", None, None),
-    shipped!("grow-only-set", "1.0.1", None, Some((3_278, 8_451, 37_014))),
-    shipped!("json-merge", "1.1.1", None, Some((4_322, 30_200, 165_240))),
-    shipped!("json-schema", "1.0.0", None, None),
-    shipped!("last-writer", "1.0.0", None, Some((4_386, 510, 46_383))),
-    shipped!("max", "1.1.0", None, Some((13_738, 2_265, 5_058))),
-    shipped!("observed-remove-set", "1.0.1", None, Some((4_116, 8_998, 108_895))),
-    shipped!("pn-counter", "1.0.1", None, Some((3_772, 10_321, 52_905))),
-    shipped!("shopping-cart", "1.1.1", None, Some((4_494, 13_644, 39_546))),
+    shipped!("counter", Some("counter"), Some((9_135, 11_784, 60_666))),
+    shipped!("set", Some("set"), Some((7_798, 25_187, 231_331))),
+    shipped!("map", Some("map"), Some((7_225, 37_239, 309_888))),
+    shipped!("cart", Some("cart"), Some((7_718, 23_615, 233_838))),
+    shipped!("max-type", Some("max"), Some((10_200, 9_959, 66_286))),
+    shipped!("min", Some("min"), Some((10_183, 9_748, 66_286))),
+    shipped!("yjs", Some("yjs"), Some((57, 85_256, 435_743))),
+    shipped!("automerge", Some("automerge"), Some((39, 746_344, 7_512_254))),
+    shipped!("loro", Some("loro"), Some((57, 373_596, 2_077_757))),
+    shipped!("automerge-document", None, Some((1_508, 12_565, 5_735_326))),
+    shipped!("cart-validator", None, None),
+    shipped!("grow-only-set", None, Some((3_278, 8_451, 37_014))),
+    shipped!("json-merge", None, Some((4_322, 30_200, 165_240))),
+    shipped!("json-schema", None, None),
+    shipped!("last-writer", None, Some((4_386, 510, 46_383))),
+    shipped!("max", None, Some((13_738, 2_265, 5_058))),
+    shipped!("observed-remove-set", None, Some((4_116, 8_998, 108_895))),
+    shipped!("pn-counter", None, Some((3_772, 10_321, 52_905))),
+    shipped!("shopping-cart", None, Some((4_494, 13_644, 39_546))),
 ];
 
 impl ShippedPlugin {
+    /// The plugin with exactly these bytes.
     pub fn by_digest(digest: Digest) -> Option<&'static Self> {
-        SHIPPED
-            .iter()
-            .find(|plugin| plugin.digest() == Some(digest))
+        Self::by_any_version(digest).filter(|plugin| plugin.build().digest == digest)
+    }
+
+    /// The plugin that has these bytes, or had them in an earlier release.
+    pub fn by_any_version(digest: Digest) -> Option<&'static Self> {
+        let build = ShippedBuild::by_digest(digest)?;
+        SHIPPED.iter().find(|plugin| plugin.name == build.name)
     }
 
     /// The type that a name or `name@version` means.
@@ -83,12 +101,20 @@ impl ShippedPlugin {
         SHIPPED.iter().find(is_meant)
     }
 
-    /// None only if `SHA256SUMS` lacks the file, which a test rules out.
-    pub fn digest(&self) -> Option<Digest> {
-        DIGESTS.lines().find_map(|line| {
-            let (digest, file) = line.split_once("  ")?;
-            (file.strip_suffix(".wasm") == Some(self.name)).then(|| Digest::parse(digest))?
-        })
+    /// The version inside this binary.
+    pub fn build(&self) -> ShippedBuild {
+        self.builds()
+            .next()
+            .expect("VERSIONS lists every shipped plugin")
+    }
+
+    /// The version that `wanted` pins if the cluster has it, and otherwise the one inside this binary.
+    pub(super) fn version_in(&self, catalog: &Catalog, wanted: &str) -> Digest {
+        let (_, pinned) = split_reference(wanted);
+        self.builds()
+            .find(|build| pinned == Some(build.version) && catalog.plugin(build.digest).is_some())
+            .unwrap_or(self.build())
+            .digest
     }
 
     pub fn graded(&self) -> Option<Graded> {
@@ -107,26 +133,66 @@ impl ShippedPlugin {
         (most * FUEL_TIMES_MOST).clamp(FUEL_DEFAULT, FUEL_GRANTED_MAX)
     }
 
+    /// The newest first.
+    fn builds(&self) -> impl Iterator<Item = ShippedBuild> {
+        BUILDS
+            .iter()
+            .rev()
+            .filter(|build| build.name == self.name)
+            .copied()
+    }
+
+    /// An earlier release's version counts too: a program that pins it must still work on a new cluster.
     fn is_called(&self, name: &str, wanted: &str) -> bool {
-        let wanted = wanted.strip_suffix("+shipped").unwrap_or(wanted);
-        wanted == name || wanted.split_once('@') == Some((name, self.version))
+        let (wanted, pinned) = split_reference(wanted);
+        wanted == name
+            && pinned.is_none_or(|pinned| self.builds().any(|build| build.version == pinned))
+    }
+}
+
+impl ShippedBuild {
+    pub fn by_digest(digest: Digest) -> Option<Self> {
+        BUILDS.iter().find(|build| build.digest == digest).copied()
+    }
+
+    fn parse(line: &'static str) -> Option<Self> {
+        let (digest, reference) = line.split_once("  ")?;
+        let (name, version) = split_reference(reference);
+        Some(Self {
+            name,
+            version: version?,
+            digest: Digest::parse(digest)?,
+        })
     }
 }
 
 /// The plugin that a name, `name@version` or the beginning of a digest means. The cluster may not have a shipped one yet.
 #[allow(clippy::result_large_err)] // Its callers return it as it is.
 pub fn find(catalog: &Catalog, wanted: &str) -> Result<Digest, Status> {
-    let is_meant = |plugin: &&ShippedPlugin| {
-        plugin.is_called(plugin.name, wanted) || Digest::parse(wanted) == plugin.digest()
-    };
-    let shipped = SHIPPED
+    let named = SHIPPED
         .iter()
-        .find(is_meant)
-        .and_then(ShippedPlugin::digest);
+        .find(|plugin| plugin.is_called(plugin.name, wanted));
+    let shipped = named
+        .or_else(|| ShippedPlugin::by_digest(Digest::parse(wanted)?))
+        .map(|plugin| plugin.version_in(catalog, wanted));
+    // A type that came back from a backup has the restorer as its author.
+    let is_shipped = |digest| {
+        catalog.is_shipped(digest)
+            || ShippedPlugin::by_any_version(digest)
+                .is_some_and(|plugin| plugin.type_name.is_some())
+    };
     match (catalog.find_newest(wanted), shipped) {
         // The catalog may have the version that an earlier release shipped.
-        (Ok(found), Some(shipped)) if catalog.is_shipped(found) => Ok(shipped),
+        (Ok(found), Some(shipped)) if is_shipped(found) => Ok(shipped),
         (Ok(found), _) | (Err(FindError::Nothing(_)), Some(found)) => Ok(found),
         (Err(error), _) => Err(status::missing(Reason::NoSuchPlugin, error)),
     }
+}
+
+/// The name, and the version if there is one.
+fn split_reference(reference: &str) -> (&str, Option<&str>) {
+    let reference = reference.strip_suffix(SUFFIX).unwrap_or(reference);
+    reference
+        .split_once('@')
+        .map_or((reference, None), |(name, version)| (name, Some(version)))
 }

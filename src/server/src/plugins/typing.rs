@@ -9,16 +9,10 @@ use super::binding::BindingChecks;
 use super::shipped::{SHIPPED, ShippedPlugin, find};
 use crate::reason::Reason;
 use crate::status;
-use bytes::Bytes;
 use rejoin_core::bucket::{Binding, Properties};
 use rejoin_core::limits::PLUGIN_NAME_BYTES_MAX;
 use rejoin_core::metadata::catalog::Catalog;
-use rejoin_core::names::{BucketName, Digest, Key};
-use rejoin_core::reconcile::answer::{Answer, Judgement};
-use rejoin_core::reconcile::question::{Ask, Question};
-use rejoin_core::reconcile::update::{Update, UpdateWriter};
-use rejoin_sandbox::guest::call_types::{EditKind, EditRequest};
-use rejoin_sandbox::library::Library;
+use rejoin_core::names::{BucketName, Digest};
 use rejoin_wire::bucket::PropertiesDecodeError;
 use rejoin_wire::proto::v1 as proto;
 use tonic::Status;
@@ -111,18 +105,7 @@ impl BindingChecks<'_> {
             );
             return Err(status::invalid(Reason::BadProperties, error));
         }
-        let key = Key::new(bucket.clone(), Bytes::from_static(b"sample"));
-        let key = key.map_err(|error| status::internal(error.to_string()))?;
-        let old = old.clone();
-        let new = new.clone();
-        let tried = self
-            .plugins
-            .law_checks()
-            .in_turn(move |library| unreadable(library, key, old, new));
-        match tried
-            .await
-            .map_err(|error| status::internal(error.to_string()))?
-        {
+        match self.unreadable_state(bucket, old, new).await? {
             None => Ok(()),
             Some(why) => {
                 let error = format!(
@@ -137,7 +120,9 @@ impl BindingChecks<'_> {
     async fn find_type(&self, wanted: &str) -> Result<Digest, Status> {
         let catalog = self.node.membership.catalog();
         let found = find(&catalog, wanted);
-        let Some(shipped) = ShippedPlugin::by_type(wanted).and_then(ShippedPlugin::digest) else {
+        let Some(shipped) =
+            ShippedPlugin::by_type(wanted).map(|plugin| plugin.version_in(&catalog, wanted))
+        else {
             return found.map_err(|status| {
                 let types: Vec<_> = SHIPPED
                     .iter()
@@ -158,7 +143,7 @@ impl BindingChecks<'_> {
                 Err(status)
             }
         })?;
-        if ShippedPlugin::by_digest(found).is_none() {
+        if ShippedPlugin::by_any_version(found).is_none() {
             self.stage(found).await?;
             if self.is_updater(found) {
                 return Ok(found);
@@ -176,7 +161,7 @@ impl BindingChecks<'_> {
 /// A validator sees states, so `json-schema` would refuse every write to a bucket of a shipped type.
 #[allow(clippy::result_large_err)] // Its callers return it as it is.
 fn check_validator(properties: &Properties) -> Result<(), Status> {
-    let shipped = |binding: &Binding| ShippedPlugin::by_digest(binding.digest);
+    let shipped = |binding: &Binding| ShippedPlugin::by_any_version(binding.digest);
     let resolver = properties.policy.resolver().and_then(shipped);
     let validator = properties.validator.as_ref().and_then(shipped);
     match (resolver.and_then(|plugin| plugin.type_name), validator) {
@@ -207,66 +192,4 @@ fn type_name(catalog: &Catalog, digest: Digest) -> Option<String> {
     };
     let shipped = ShippedPlugin::by_type(name).and_then(|plugin| plugin.type_name);
     Some(shipped.unwrap_or(name).to_owned())
-}
-
-/// Why `new` refuses a state that `old` makes. A fault of `old` is no reason to keep it.
-fn unreadable(library: &Library, key: Key, old: Binding, new: Binding) -> Option<String> {
-    let mut question = Question {
-        key,
-        binding: old,
-        ask: Ask::View(Bytes::new()),
-    };
-    let state =
-        operated_state(library, question.clone()).or_else(|| edited_state(library, &question))?;
-    let is_editor = library
-        .admitted(new.digest)
-        .is_ok_and(|admitted| admitted.is_editor);
-    question.binding = new;
-    let parse = is_editor.then(|| Ask::Parse(state.clone()));
-    parse.into_iter().chain([Ask::View(state)]).find_map(|ask| {
-        question.ask = ask;
-        match library.answer(&question).answer {
-            Answer::Judged {
-                judgement: Judgement::Refused { message, .. },
-                ..
-            } => Some(message),
-            Answer::Viewed { view, .. } => view.err().map(|refusal| refusal.to_string()),
-            Answer::Failed(failure) => Some(failure.to_string()),
-            _ => None,
-        }
-    })
-}
-
-/// The state after a type's typical operations; `None` if it has none.
-fn operated_state(library: &Library, mut question: Question) -> Option<Bytes> {
-    let typical = library.operations(&question).result.ok()?;
-    let operations = typical
-        .into_iter()
-        .zip(1..)
-        .map(|(operation, counter)| Update {
-            operation,
-            by: UpdateWriter {
-                actor: "sample".to_owned(),
-                counter,
-                now_ms: 0,
-            },
-        });
-    question.ask = Ask::Apply {
-        siblings: Vec::new(),
-        operations: operations.collect(),
-    };
-    match library.answer(&question).answer {
-        Answer::Applied { state, .. } => state,
-        _ => None,
-    }
-}
-
-/// What the first client of a key puts; `None` without an editor.
-fn edited_state(library: &Library, question: &Question) -> Option<Bytes> {
-    let request = EditRequest {
-        actor: 1,
-        kind: EditKind::Add,
-        seed: 1,
-    };
-    library.edit(question, None, request).result.ok()?
 }

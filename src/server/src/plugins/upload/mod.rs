@@ -174,9 +174,9 @@ impl Plugins {
             }
             return Err(taken);
         }
-        // A shipped type that comes back from a backup has its recorded grade too.
+        // A shipped type that comes back from a backup has its recorded grade too, also in an earlier release's version.
         let is_restored = uploader.origin == Origin::Stored;
-        let shipped = ShippedPlugin::by_digest(digest).filter(|shipped| {
+        let shipped = ShippedPlugin::by_any_version(digest).filter(|shipped| {
             &*uploader.author == SHIPPED_AUTHOR || (is_restored && shipped.type_name.is_some())
         });
         let graded = match shipped {

@@ -224,6 +224,9 @@ metrics! {
         RESOLVER_INCIDENTS = Gauge "resolver_incidents":
             "Buckets whose resolver has broken a law on live siblings, or is quarantined";
             alert "above 0: see `rejoin bucket list`";
+        PLUGIN_UPGRADES_AVAILABLE = Gauge "plugin_upgrades_available":
+            "Types, resolvers and validators of buckets for which this node ships a newer version";
+            alert "above 0 once all nodes are upgraded: `rejoin plugin upgrade --all`";
         MERGES_AUDITED = Counter "merges_audited":
             "Merges of this node that another node has repeated for comparison";
             alert "it stops growing while resolvers are called";

@@ -1,0 +1,112 @@
+//! Newer versions of shipped plugins reach existing buckets, and a type changes only to a version that reads its states.
+
+use crate::harness::{Harness, Node, getting, texts};
+use crate::typed_buckets::{add, apply, reason, shipped_version};
+use crate::written_plugins::{chooser, greatest_type};
+use bytes::Bytes;
+use serde_json::Value;
+
+const RELEASED_COUNTER: &[u8] = include_bytes!("../golden-plugins/counter.wasm");
+const RELEASED_VALIDATOR: &[u8] = include_bytes!("../golden-plugins/cart-validator.wasm");
+
+async fn create_typed(harness: &Harness, bucket: &str, data_type: &str) {
+    let line = format!("bucket create {bucket} --n 1 --type {data_type} --resolver-limit wall=2s");
+    harness.edit(&line).await;
+}
+
+async fn upgrades(harness: &Harness, bucket: &str) -> Vec<Value> {
+    let described = harness.run(0, &format!("bucket describe {bucket}")).await;
+    let upgrades = &described.expect("the bucket")[0]["upgrades"];
+    upgrades.as_array().expect("a list").clone()
+}
+
+async fn available(node: &Node) -> u64 {
+    node.counter("plugin_upgrades_available").await
+}
+
+#[tokio::test]
+async fn newer_shipped_version_is_reported_and_one_command_activates_it() {
+    let harness = Harness::of(1).await;
+    let node = harness.node(0).await;
+    node.push(Bytes::from_static(RELEASED_COUNTER)).await;
+    node.push(Bytes::from_static(RELEASED_VALIDATOR)).await;
+    node.push(chooser("shopping-cart", "0.0.1", false)).await;
+    create_typed(&harness, "likes", "counter@1.0.0").await;
+    create_typed(&harness, "halted", "counter@1.0.0").await;
+    create_typed(&harness, "new", "counter").await;
+    harness
+        .edit("bucket create carts --n 1 --validator cart-validator")
+        .await;
+    harness
+        .edit("bucket create own --n 1 --resolver shopping-cart")
+        .await;
+    harness.edit("plugin pause halted").await;
+    assert_eq!(add(&node, "likes", 5).await, "5");
+
+    let offered = upgrades(&harness, "likes").await;
+    assert_eq!(offered[0]["active_version"], "1.0.0");
+    assert_eq!(offered[0]["shipped_version"], shipped_version("counter"));
+    assert_eq!(upgrades(&harness, "carts").await[0]["is_validator"], true);
+    assert!(upgrades(&harness, "new").await.is_empty());
+    assert!(upgrades(&harness, "own").await.is_empty());
+    harness.edit("plugin upgrade likes --dry-run").await;
+    assert_eq!(available(&node).await, 3);
+
+    let before = node.properties("likes").await.expect("the bucket");
+    let failed = harness.run(0, "plugin upgrade --all").await;
+    let failed = failed.expect_err("one bucket is paused");
+    assert!(
+        failed.contains("could not upgrade counter in halted"),
+        "{failed}"
+    );
+    assert_eq!(available(&node).await, 1);
+    let after = node.properties("likes").await.expect("the bucket");
+    assert_eq!(
+        offered[0]["digest"],
+        after.resolver.expect("its type").plugin
+    );
+    assert_eq!(after.resolver_limits, before.resolver_limits);
+    assert_eq!(add(&node, "likes", 1).await, "6");
+    assert_eq!(harness.run(0, "plugin upgrade likes").await, Ok(Vec::new()));
+
+    harness.edit("plugin rollback likes").await;
+    assert_eq!(upgrades(&harness, "likes").await, offered);
+    assert_eq!(add(&node, "likes", 1).await, "7");
+    harness.end().await;
+}
+
+#[tokio::test]
+async fn rollback_to_a_version_that_cannot_read_a_stored_state_needs_force() {
+    let harness = Harness::of(1).await;
+    let node = harness.node(0).await;
+    node.push(greatest_type("1.0.0", 100)).await;
+    node.push(greatest_type("2.0.0", 200)).await;
+    create_typed(&harness, "words", "greatest@1.0.0").await;
+    harness.edit("plugin activate words greatest@2.0.0").await;
+    apply(&node, "words", "short", "a").await.expect("it fits");
+    harness.edit("plugin rollback words").await;
+
+    harness.edit("plugin activate words greatest@2.0.0").await;
+    let long = "z".repeat(150);
+    apply(&node, "words", "long", &long).await.expect("it fits");
+    for line in [
+        "plugin rollback words",
+        "plugin rollback words --to 0",
+        "plugin activate words greatest@1.0.0",
+        "bucket set words --resolver greatest@1.0.0",
+    ] {
+        let refused = harness.run(0, line).await.expect_err(line);
+        assert!(
+            refused.contains("cannot read") && refused.contains("key long"),
+            "{refused}"
+        );
+    }
+    assert_eq!(texts(&node.get("words", "long").await), [&*long]);
+
+    harness.edit("plugin rollback words --force").await;
+    let failed = node.try_get(getting("words", "long")).await;
+    assert_eq!(reason(&failed.expect_err("too long")), "VIEW_FAILED");
+    harness.edit("plugin rollback words").await;
+    assert_eq!(texts(&node.get("words", "long").await), [long]);
+    harness.end().await;
+}
