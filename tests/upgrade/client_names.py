@@ -47,6 +47,9 @@ def python_names(source: Path) -> Iterator[str]:
             for argument in statement.args.args + statement.args.kwonlyargs:
                 if argument.arg not in ("self", "cls"):
                     yield f"{path}({argument.arg})"
+            match statement.args.kwarg:
+                case ast.arg(annotation=ast.Subscript(value=ast.Name(id="Unpack"), slice=ast.Name(id=options))):
+                    yield from (f"{path}({name[1:]})" for name in resolve(module, options, "") if name)
         elif isinstance(statement, ast.ClassDef):
             for base in statement.bases:
                 if isinstance(base, ast.Name):
@@ -134,6 +137,10 @@ def rust_names(root: Path) -> Iterator[str]:
     yield from paths
     public = {path.rpartition("::")[2] for path in paths}
     text = "".join(file.read_text() for file in sorted(source.rglob("*.rs")))
+    # A macro that is called in an `impl` stands for the methods that it defines.
+    for macro, body in re.findall(r"^macro_rules! (\w+) \{\n(.*?)^\}", text, re.MULTILINE | re.DOTALL):
+        methods = re.findall(r"    pub (?:const |async )*fn \w+", body)
+        text = re.sub(rf"^    {macro}!\(.*\);$", "\n".join(methods), text, flags=re.MULTILINE)
     for head, member in (
         (r"impl(?:<.*?>)? (\w+)(?:<.*>)?", r"pub (?:const |async )*(?:fn )?(\w+)"),
         (r"pub struct (\w+).*", r"pub (\w+):"),

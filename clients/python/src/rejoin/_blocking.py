@@ -12,12 +12,12 @@ import functools
 import os
 import threading
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
-from datetime import timedelta
-from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
+from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack
 
 from rejoin import aio
+from rejoin._options import UpdateOptions
 from rejoin._types import Handle
-from rejoin._values import Change, Entry, Quorum, Resync, Written
+from rejoin._values import Change, Entry, Resync, Written
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -133,12 +133,8 @@ class Bucket(_Wrapper[aio.Bucket]):
         change: Callable[[bytes | None], str | bytes],
         *,
         merge: Callable[[list[bytes]], bytes] | None = None,
-        ttl: timedelta | None = None,
         strict: bool = False,
-        quorum: Quorum | None = None,
-        write_zones: int | None = None,
-        require_first_primary: bool = False,
-        timeout: float | None = None,
+        **options: Unpack[UpdateOptions],
     ) -> Written:
         """As `rejoin.aio.Bucket.update`. The functions run on another thread, and may use the client."""
         return _wait(
@@ -146,12 +142,8 @@ class Bucket(_Wrapper[aio.Bucket]):
                 key,
                 lambda value: asyncio.to_thread(change, value),
                 merge=None if merge is None else lambda values: asyncio.to_thread(merge, values),
-                ttl=ttl,
                 strict=strict,
-                quorum=quorum,
-                write_zones=write_zones,
-                require_first_primary=require_first_primary,
-                timeout=timeout,
+                **options,
             )
         )
 

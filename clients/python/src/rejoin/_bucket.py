@@ -13,8 +13,7 @@ import random
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
-from datetime import timedelta
-from typing import Any, Literal, TypeVar, Unpack
+from typing import Any, TypeVar, Unpack
 
 from rejoin import _batch, _pipeline
 from rejoin._cluster import ATTEMPTS_MAX, Cluster, Send, backoff
@@ -22,14 +21,19 @@ from rejoin._contexts import Contexts
 from rejoin._descriptions import Descriptions
 from rejoin._errors import Effect, Failure, RefusedError, RejoinError, UnknownOutcomeError, zones_failure
 from rejoin._node import Node
+from rejoin._options import (
+    ApplyOptions,
+    DeleteOptions,
+    PutOptions,
+    UpdateOptions,
+    WriteOptions,
+    item_fields,
+    request_fields,
+)
 from rejoin._routing import Route
 from rejoin._values import (
-    ACKS,
     CONDITIONS,
-    Ack,
     Applied,
-    ApplyOptions,
-    Condition,
     Entry,
     Item,
     Operation,
@@ -39,7 +43,6 @@ from rejoin._values import (
     as_bytes,
     as_document,
     as_quorum,
-    as_ttl_ms,
     kept_attributes,
 )
 from rejoin._watch import Watch
@@ -55,6 +58,7 @@ UPDATE_PAUSE_S_MAX = 0.1
 SCAN_PAGE_SIZE = 100
 
 _T = TypeVar("_T")
+_Request = TypeVar("_Request")
 
 
 class Bucket:
@@ -95,26 +99,10 @@ class Bucket:
         self._on_reply(request.key, reply)
         return reply
 
-    async def put(
-        self,
-        key: str | bytes,
-        value: str | bytes,
-        *,
-        context: bytes | None = None,
-        content_type: str = "",
-        metadata: Mapping[str, str] | None = None,
-        ttl: timedelta | None = None,
-        condition: Condition | None = None,
-        w: int | None = None,
-        pw: int | None = None,
-        ack: Ack | None = None,
-        quorum: Quorum | None = None,
-        write_zones: int | None = None,
-        require_first_primary: bool = False,
-        omit_value: bool = False,
-        timeout: float | None = None,
-    ) -> Written:
-        """Stores a value. It replaces the versions that the context covers, and is a sibling of all others.
+    async def put(self, key: str | bytes, value: str | bytes, **options: Unpack[PutOptions]) -> Written:
+        """Stores a value. It replaces the versions that `context` covers, and is a sibling of all others.
+
+        `content_type` and `metadata` are stored beside the value. `timeout` overrides the client's.
 
         In a session, the default context is the key's latest, and a bucket that has a type is refused with
         `BUCKET_IS_TYPED`. `ttl`, `w`, `pw` and `ack` override the bucket's properties. `omit_value` leaves `merged`
@@ -125,21 +113,8 @@ class Bucket:
         while the key's primaries are up; during a failure several may, as siblings. `require_first_primary` fails with
         `FIRST_PRIMARY_UNREACHABLE` instead of letting another node coordinate.
         """
-        item = Item(
-            key,
-            value,
-            context=context,
-            content_type=content_type,
-            metadata=metadata or {},
-            ttl=ttl,
-            quorum=quorum,
-            write_zones=write_zones,
-        )
-        request = self._put_request(item)
-        request.MergeFrom(kv_pb2.PutRequest(condition=CONDITIONS[condition], w=w, pw=pw, ack=ACKS[ack]))
-        request.require_first_primary = require_first_primary
-        request.omit_value = omit_value
-        deadline = self._deadline(timeout)
+        request = self._put_request(key, value, request_fields(options, PutOptions))
+        deadline = self._deadline(options.get("timeout"))
         if self._is_session and await self._descriptions.is_typed(self.name, deadline):
             raise self._typed_refusal()
         return await self._put(request, deadline)
@@ -153,36 +128,18 @@ class Bucket:
         _check_zones(request.write_zones, reply.zones)
         return Written._of(reply)
 
-    async def delete(
-        self,
-        key: str | bytes,
-        *,
-        context: bytes | None = None,
-        condition: Literal["if-context", "if-present"] | None = None,
-        w: int | None = None,
-        pw: int | None = None,
-        ack: Ack | None = None,
-        quorum: Quorum | None = None,
-        write_zones: int | None = None,
-        require_first_primary: bool = False,
-        timeout: float | None = None,
-    ) -> Written:
+    async def delete(self, key: str | bytes, **options: Unpack[DeleteOptions]) -> Written:
         """Deletes the versions that the context covers; without any context, all that the coordinator holds.
 
         The other arguments are those of `put`.
         """
-        key = as_bytes(key)
-        context = self._context(key, context)
-        request = kv_pb2.DeleteRequest(bucket=self.name, key=key, context=context, w=w, pw=pw, ack=ACKS[ack])
-        request.MergeFrom(kv_pb2.DeleteRequest(quorum=as_quorum(quorum), write_zones=write_zones))
-        request.condition = CONDITIONS[condition]
-        request.require_first_primary = require_first_primary
+        request = kv_pb2.DeleteRequest(**self._addressed(key, request_fields(options, DeleteOptions)))
 
         async def send(node: Node, timeout: float) -> kv_pb2.DeleteResponse:
             return await node.call(_pipeline.DELETE, request, timeout)
 
-        reply = await self._call(Effect.WRITE, send, key, self._deadline(timeout))
-        self._on_reply(key, reply)
+        reply = await self._call(Effect.WRITE, send, request.key, self._deadline(options.get("timeout")))
+        self._on_reply(request.key, reply)
         _check_zones(request.write_zones, reply.zones)
         return Written(reply.context, reply.siblings, reply.dot, zones=tuple(reply.zones))
 
@@ -194,28 +151,14 @@ class Bucket:
         It is never counted twice. After an unknown outcome it is sent again only if the bucket is `exact`; otherwise
         `UnknownOutcomeError` has its `request_id`.
         """
-        if unknown_names := options.keys() - ApplyOptions.__optional_keys__:
-            raise TypeError(f"an operation takes no argument {', '.join(sorted(unknown_names))}")
-        request = self._apply_request(key, operation, options)
+        request = self._apply_request(key, operation, request_fields(options, ApplyOptions))
         return self._on_applied(request, await self._apply(request, self._deadline(options.get("timeout"))))
 
     def _apply_request(
-        self, key: str | bytes, operation: Mapping[str, Any] | str | bytes, options: ApplyOptions
+        self, key: str | bytes, operation: Mapping[str, Any] | str | bytes, fields: dict[str, Any]
     ) -> kv_pb2.ApplyRequest:
-        return kv_pb2.ApplyRequest(
-            bucket=self.name,
-            key=as_bytes(key),
-            operation=as_document(operation),
-            request_id=as_bytes(options.get("request_id") or os.urandom(16)),
-            w=options.get("w"),
-            pw=options.get("pw"),
-            ack=ACKS[options.get("ack")],
-            quorum=as_quorum(options.get("quorum")),
-            write_zones=options.get("write_zones"),
-            ttl_ms=as_ttl_ms(options.get("ttl")),
-            require_first_primary=options.get("require_first_primary", False),
-            omit_value=options.get("omit_value", False),
-        )
+        fields = fields | {"request_id": as_bytes(fields.get("request_id") or os.urandom(16))}
+        return kv_pb2.ApplyRequest(bucket=self.name, key=as_bytes(key), operation=as_document(operation), **fields)
 
     def _on_applied(self, request: kv_pb2.ApplyRequest, reply: kv_pb2.ApplyResponse) -> Applied:
         self._cluster.on_ring_hash(reply.ring_hash)
@@ -258,12 +201,8 @@ class Bucket:
         change: Callable[[bytes | None], str | bytes | Awaitable[str | bytes]],
         *,
         merge: Callable[[list[bytes]], bytes | Awaitable[bytes]] | None = None,
-        ttl: timedelta | None = None,
         strict: bool = False,
-        quorum: Quorum | None = None,
-        write_zones: int | None = None,
-        require_first_primary: bool = False,
-        timeout: float | None = None,
+        **options: Unpack[UpdateOptions],
     ) -> Written:
         """Gets the key, and puts what `change` makes of its value, or of None if it has none.
 
@@ -276,13 +215,14 @@ class Bucket:
         `CONDITION_FAILED` instead. A bucket that has a type is refused with `BUCKET_IS_TYPED`: use `apply`.
 
         The new value keeps the content type and metadata of the first value read. Unless `ttl` is given, it expires
-        when the last of the values read would have.
+        when the last of the values read would have. The other options are those of `put`.
         """
         if not callable(change) or not (merge is None or callable(merge)):
             raise TypeError("`change` and `merge` must be functions")
-        ttl_ms = as_ttl_ms(ttl)
+        fields = request_fields(options, UpdateOptions)
+        timeout = options.get("timeout")
         deadline = self._deadline(timeout)
-        get = kv_pb2.GetRequest(bucket=self.name, key=as_bytes(key), quorum=as_quorum(quorum))
+        get = kv_pb2.GetRequest(bucket=self.name, key=as_bytes(key), quorum=as_quorum(options.get("quorum")))
         for conflicts in itertools.count():
             is_last = not strict and conflicts >= UPDATE_CONDITIONAL_PUTS_MIN and time.monotonic() >= deadline
             reply = await self._get(get, timeout)
@@ -294,13 +234,12 @@ class Bucket:
             else:
                 current = read.value
             new: str | bytes = await _result_of("change", change(current))
-            request = self._put_request(Item(key, new, context=read.context, quorum=quorum, write_zones=write_zones))
+            request = self._put_request(key, new, fields | {"context": read.context})
             request.MergeFrom(kept_attributes(reply.values))
-            if ttl_ms is not None:
-                request.ttl_ms = ttl_ms
+            if "ttl_ms" in fields:
+                request.ttl_ms = fields["ttl_ms"]
                 request.ClearField("expires_at_ms")
             request.condition = CONDITIONS[None if is_last else "if-context"]
-            request.require_first_primary = require_first_primary
             try:
                 written = await self._put(request, self._deadline(timeout))
                 break
@@ -387,76 +326,71 @@ class Bucket:
     ) -> list[Read | RejoinError]:
         """Many gets over one stream: a result or an error for each key, in order. `timeout` is per 256 keys."""
 
-        async def stream(
-            node: Node, requests: Sequence[kv_pb2.GetRequest], timeout: float
-        ) -> AsyncIterator[tuple[int, Read | Failure]]:
-            async for reply in node.kv.BatchGet(iter(requests), timeout=timeout, metadata=node.metadata):
-                if reply.HasField("response"):
-                    self._on_reply(requests[reply.index].key, reply.response)
-                    yield reply.index, Read._of(reply.response)
-                else:
-                    yield reply.index, Failure.of_item(reply.error)
+        def answer(request: kv_pb2.GetRequest, reply: kv_pb2.GetResponse) -> Read:
+            self._on_reply(request.key, reply)
+            return Read._of(reply)
 
         requests = [kv_pb2.GetRequest(bucket=self.name, key=as_bytes(key), quorum=as_quorum(quorum)) for key in keys]
-        return await _batch.run(self._cluster, Effect.READ, stream, requests, timeout)
+        return await self._run_batch(Effect.READ, lambda node: node.kv.BatchGet, requests, answer, timeout)
 
-    async def batch_put(self, items: Iterable[Item], *, timeout: float | None = None) -> list[Written | RejoinError]:
+    async def batch_put(self, items: Iterable[Item], **options: Unpack[WriteOptions]) -> list[Written | RejoinError]:
         """Many independent puts over one stream: a result or an error for each item, in order.
 
-        The batch is not atomic, and the puts are made in any order. `timeout` is per 256 items.
+        The batch is not atomic, and the puts are made in any order. `timeout` is per 256 items. The other options
+        apply to each item that does not set its own.
         """
 
-        async def stream(
-            node: Node, requests: Sequence[kv_pb2.PutRequest], timeout: float
-        ) -> AsyncIterator[tuple[int, Written | Failure]]:
-            async for reply in node.kv.BatchPut(iter(requests), timeout=timeout, metadata=node.metadata):
-                if reply.HasField("response"):
-                    self._on_reply(requests[reply.index].key, reply.response)
-                    failure = zones_failure(requests[reply.index].write_zones, reply.response.zones)
-                    yield reply.index, failure or Written._of(reply.response)
-                else:
-                    yield reply.index, Failure.of_item(reply.error)
+        def answer(request: kv_pb2.PutRequest, reply: kv_pb2.PutResponse) -> Written | Failure:
+            self._on_reply(request.key, reply)
+            return zones_failure(request.write_zones, reply.zones) or Written._of(reply)
 
-        requests = list(map(self._put_request, items))
+        shared = request_fields(options, WriteOptions)
+        timeout = options.get("timeout")
+        requests = [self._put_request(item.key, item.value, shared | item_fields(item)) for item in items]
         if self._is_session and await self._descriptions.is_typed(self.name, self._deadline(timeout)):
             return [self._typed_refusal() for _ in requests]
-        return await _batch.run(self._cluster, Effect.WRITE, stream, requests, timeout)
+        return await self._run_batch(Effect.WRITE, lambda node: node.kv.BatchPut, requests, answer, timeout)
 
     async def batch_apply(
-        self, operations: Iterable[Operation], *, timeout: float | None = None
+        self, operations: Iterable[Operation], **options: Unpack[WriteOptions]
     ) -> list[Applied | RejoinError]:
         """Many independent operations, made in any order, as `batch_put` makes puts.
 
         One whose outcome is unknown is not sent again, and its error has its `request_id`.
         """
 
-        async def stream(
-            node: Node, requests: Sequence[kv_pb2.ApplyRequest], timeout: float
-        ) -> AsyncIterator[tuple[int, Applied | Failure]]:
-            async for reply in node.kv.BatchApply(iter(requests), timeout=timeout, metadata=node.metadata):
-                if reply.HasField("response"):
-                    failure = zones_failure(requests[reply.index].write_zones, reply.response.zones)
-                    yield reply.index, failure or self._on_applied(requests[reply.index], reply.response)
-                else:
-                    yield reply.index, Failure.of_item(reply.error)
+        def answer(request: kv_pb2.ApplyRequest, reply: kv_pb2.ApplyResponse) -> Applied | Failure:
+            return zones_failure(request.write_zones, reply.zones) or self._on_applied(request, reply)
 
-        requests = []
-        for item in operations:
-            options = ApplyOptions(
-                request_id=item.request_id,
-                ttl=item.ttl,
-                omit_value=item.omit_value,
-                quorum=item.quorum,
-                write_zones=item.write_zones,
-            )
-            requests.append(self._apply_request(item.key, item.operation, options))
-        results = await _batch.run(self._cluster, Effect.WRITE, stream, requests, timeout)
+        shared = request_fields(options, WriteOptions)
+        timeout = options.get("timeout")
+        requests = [self._apply_request(item.key, item.operation, shared | item_fields(item)) for item in operations]
+        results = await self._run_batch(Effect.WRITE, lambda node: node.kv.BatchApply, requests, answer, timeout)
         for index, result in enumerate(results):
             if isinstance(result, UnknownOutcomeError):
                 # Several items may share the error of their stream.
                 results[index] = own = UnknownOutcomeError(result.message, result.reason)
                 own.request_id = requests[index].request_id
         return results
+
+    async def _run_batch(
+        self,
+        effect: Effect,
+        method: Callable[[Node], Any],
+        requests: Sequence[_Request],
+        answer: Callable[[_Request, Any], _T | Failure],
+        timeout: float | None,
+    ) -> list[_T | RejoinError]:
+        async def stream(
+            node: Node, part: Sequence[_Request], timeout: float
+        ) -> AsyncIterator[tuple[int, _T | Failure]]:
+            async for reply in method(node)(iter(part), timeout=timeout, metadata=node.metadata):
+                if reply.HasField("response"):
+                    yield reply.index, answer(part[reply.index], reply.response)
+                else:
+                    yield reply.index, Failure.of_item(reply.error)
+
+        return await _batch.run(self._cluster, effect, stream, requests, timeout)
 
     async def watch(self, prefix: str | bytes = b"") -> Watch:
         """The changes of the keys with this prefix at all nodes, from now on."""
@@ -477,23 +411,14 @@ class Bucket:
         message = f"the bucket {self.name} has a type, and a view cannot be put back; change its keys with `apply`"
         return RefusedError(message, "BUCKET_IS_TYPED")
 
-    def _context(self, key: bytes, explicit: bytes | None) -> bytes:
-        return self._contexts.get(self.name, key) if explicit is None else explicit
+    def _addressed(self, key: str | bytes, fields: dict[str, Any]) -> dict[str, Any]:
+        """Adds the bucket, the key and, unless the fields have a context, the session's."""
+        key = as_bytes(key)
+        context = fields["context"] if "context" in fields else self._contexts.get(self.name, key)
+        return fields | {"bucket": self.name, "key": key, "context": context}
 
-    def _put_request(self, item: Item) -> kv_pb2.PutRequest:
-        key = as_bytes(item.key)
-        return kv_pb2.PutRequest(
-            bucket=self.name,
-            key=key,
-            value=as_bytes(item.value),
-            context=self._context(key, item.context),
-            content_type=item.content_type,
-            metadata=item.metadata,
-            ttl_ms=as_ttl_ms(item.ttl),
-            omit_value=item.omit_value,
-            quorum=as_quorum(item.quorum),
-            write_zones=item.write_zones,
-        )
+    def _put_request(self, key: str | bytes, value: str | bytes, fields: dict[str, Any]) -> kv_pb2.PutRequest:
+        return kv_pb2.PutRequest(value=as_bytes(value), **self._addressed(key, fields))
 
     def _on_reply(self, key: bytes, reply: kv_pb2.GetResponse | kv_pb2.PutResponse | kv_pb2.DeleteResponse) -> None:
         self._cluster.on_ring_hash(reply.ring_hash)

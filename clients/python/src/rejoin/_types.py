@@ -14,7 +14,8 @@ from typing import Any, Generic, TypeVar, Unpack
 
 from rejoin._bucket import Bucket
 from rejoin._errors import RefusedError
-from rejoin._values import ApplyOptions, Quorum
+from rejoin._options import ApplyOptions
+from rejoin._values import Quorum
 
 View = TypeVar("View")
 

@@ -7,7 +7,7 @@ import time
 from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import UTC, datetime, timedelta
-from typing import Any, Literal, TypedDict
+from typing import Any, Literal
 
 from rejoin._errors import SiblingsError
 from rejoin.v1 import kv_pb2, plugins_pb2
@@ -135,24 +135,6 @@ class Entry:
     def value(self) -> bytes | None:
         """As `Read.value`."""
         return self.read.value
-
-
-class ApplyOptions(TypedDict, total=False):
-    """The keyword arguments of an operation. Most mean what those of `Bucket.put` do."""
-
-    request_id: str | bytes | None
-    """Up to 128 bytes in place of a random id. A node that remembers it does not apply the operation again."""
-    ttl: timedelta | None
-    """A new time to live. By default the key keeps its expiry."""
-    w: int | None
-    pw: int | None
-    ack: Ack | None
-    quorum: Quorum | None
-    write_zones: int | None
-    require_first_primary: bool
-    omit_value: bool
-    """Leave the view out of the answer. Its context then covers nothing, and a session keeps the one that it had."""
-    timeout: float | None
 
 
 @dataclass(frozen=True)

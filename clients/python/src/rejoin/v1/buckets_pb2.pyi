@@ -521,6 +521,7 @@ class Bucket(_message.Message):
     TRANSITION_FIELD_NUMBER: _builtins.int
     INCIDENT_FIELD_NUMBER: _builtins.int
     USAGE_FIELD_NUMBER: _builtins.int
+    UPGRADES_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     @_builtins.property
     def properties(self) -> Global___Properties:
@@ -542,6 +543,10 @@ class Bucket(_message.Message):
     def usage(self) -> Global___BucketUsage:
         """Set by `Describe` and `List`."""
 
+    @_builtins.property
+    def upgrades(self) -> _containers.RepeatedCompositeFieldContainer[Global___PluginUpgrade]:
+        """The bucket's plugins of which the answering node ships a newer version. Set by `Describe` and `List`."""
+
     def __init__(
         self,
         *,
@@ -551,14 +556,50 @@ class Bucket(_message.Message):
         transition: Global___QuorumTransition | None = ...,
         incident: Global___ResolverIncident | None = ...,
         usage: Global___BucketUsage | None = ...,
+        upgrades: _abc.Iterable[Global___PluginUpgrade] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["activation", b"activation", "incident", b"incident", "properties", b"properties", "transition", b"transition", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["activation", b"activation", "bucket", b"bucket", "incident", b"incident", "properties", b"properties", "transition", b"transition", "usage", b"usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["activation", b"activation", "bucket", b"bucket", "incident", b"incident", "properties", b"properties", "transition", b"transition", "upgrades", b"upgrades", "usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Bucket: _TypeAlias = Bucket  # noqa: Y015
+
+@_typing.final
+class PluginUpgrade(_message.Message):
+    """A newer version of a shipped plugin that a bucket uses."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    IS_VALIDATOR_FIELD_NUMBER: _builtins.int
+    ACTIVE_VERSION_FIELD_NUMBER: _builtins.int
+    SHIPPED_VERSION_FIELD_NUMBER: _builtins.int
+    DIGEST_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    is_validator: _builtins.bool
+    """The plugin is the bucket's validator. Otherwise it is its resolver or type."""
+    active_version: _builtins.str
+    shipped_version: _builtins.str
+    digest: _builtins.str
+    """The digest of the shipped version, for `Plugins.Activate`."""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        is_validator: _builtins.bool = ...,
+        active_version: _builtins.str = ...,
+        shipped_version: _builtins.str = ...,
+        digest: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["active_version", b"active_version", "digest", b"digest", "is_validator", b"is_validator", "name", b"name", "shipped_version", b"shipped_version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PluginUpgrade: _TypeAlias = PluginUpgrade  # noqa: Y015
 
 @_typing.final
 class BucketUsage(_message.Message):

@@ -906,18 +906,22 @@ class RollbackRequest(_message.Message):
 
     BUCKET_FIELD_NUMBER: _builtins.int
     TO_EPOCH_FIELD_NUMBER: _builtins.int
+    FORCE_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     to_epoch: _builtins.int
     """None: the previous binding."""
+    force: _builtins.bool
+    """In a bucket with a type, do not check that the earlier version can read the stored states."""
     def __init__(
         self,
         *,
         bucket: _builtins.str = ...,
         to_epoch: _builtins.int | None = ...,
+        force: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_to_epoch", b"_to_epoch", "to_epoch", b"to_epoch"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_to_epoch", b"_to_epoch", "bucket", b"bucket", "to_epoch", b"to_epoch"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_to_epoch", b"_to_epoch", "bucket", b"bucket", "force", b"force", "to_epoch", b"to_epoch"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__to_epoch: _TypeAlias = _typing.Literal["to_epoch"]  # noqa: Y015
     _WhichOneofArgType__to_epoch: _TypeAlias = _typing.Literal["_to_epoch", b"_to_epoch"]  # noqa: Y015
