@@ -258,15 +258,14 @@ export class Bucket<T> {
   }
 
   #applyRequest(item: ApplyItem & ApplyOptions): kv.ApplyRequest {
-    const { key, operation, requestId, w, pw, dw, ack, ttlMs, requireFirstPrimary, omitValue } = item;
+    const { key, operation, requestId, ttlMs, omitValue } = item;
     return create(kv.ApplyRequestSchema, {
-      ...{ bucket: this.name, w, pw, dw, requireFirstPrimary, omitValue },
+      ...encodeWriteOptions(item),
+      bucket: this.name,
       key: encodeKey(key),
       operation: encodeOperation(operation),
       requestId: encodeKey(requestId?.length ? requestId : randomRequestId()),
-      ack: choice("ack", ACKS, ack),
-      quorum: encodeQuorum(item.quorum),
-      writeZones: item.writeZones,
+      omitValue,
       ttlMs: encodeTtl(ttlMs),
     });
   }
@@ -388,7 +387,7 @@ export class Bucket<T> {
   /** Stores many values: not atomically, and in any order. Otherwise like `batchGet`. */
   async batchPut(
     items: Iterable<PutItem<T>>,
-    options: WriteQuorum & RequestOptions & OmitValueOption = {},
+    options: WriteOptions & OmitValueOption = {},
   ): Promise<BatchResult<Stored<T>>[]> {
     const requests = Array.from(items, (item) => this.#putRequest({ ...options, ...item }));
     if (this.#session && (await this.#descriptions.isTyped(this.name, this.#nodes.deadline(options)))) {
@@ -473,15 +472,15 @@ export class Bucket<T> {
     });
   }
 
-  #writeFields(name: Key, { context, w, pw, dw, ack, quorum, writeZones, onlyIf, requireFirstPrimary }: DeleteOptions) {
+  #writeFields(name: Key, options: DeleteOptions) {
     const key = encodeKey(name);
-    const seen = context ?? this.#session?.get(this.name, key) ?? "";
+    const seen = options.context ?? this.#session?.get(this.name, key) ?? "";
     return {
-      ...{ bucket: this.name, key, w, pw, dw, writeZones, requireFirstPrimary },
+      ...encodeWriteOptions(options),
+      bucket: this.name,
+      key,
       context: encodeContext(seen),
-      ack: choice("ack", ACKS, ack),
-      quorum: encodeQuorum(quorum),
-      condition: choice("onlyIf", CONDITIONS, onlyIf),
+      condition: choice("onlyIf", CONDITIONS, options.onlyIf),
     };
   }
 
@@ -489,6 +488,15 @@ export class Bucket<T> {
     this.#session?.set(this.name, key, result.context);
     return result;
   }
+}
+
+/** The fields that every write has. An option that is declared but missing here does not compile. */
+function encodeWriteOptions({ w, pw, dw, ack, quorum, writeZones, requireFirstPrimary }: WriteOptions) {
+  return {
+    ...{ w, pw, dw, writeZones, requireFirstPrimary },
+    ack: choice("ack", ACKS, ack),
+    quorum: encodeQuorum(quorum),
+  } satisfies Record<Exclude<keyof WriteOptions, keyof RequestOptions>, unknown>;
 }
 
 export function encodeQuorum(quorum: string | undefined): kv.Quorum | undefined {

@@ -66,8 +66,23 @@ export class GrpcWebChannel implements Channel {
   }
 
   async batchPut(requests: PutRequest[], attempt: Attempt) {
+    // A line of the HTTP API's batch cannot carry a condition.
+    if (requests.some(({ condition }) => condition)) return this.#putEach(requests, attempt);
     const { path, body } = encodeBatchPut(requests);
     return decodePutReplies(await this.#post(path, body, attempt));
+  }
+
+  /** A put that fails without a node's status gets no reply, which makes its outcome unknown. */
+  async *#putEach(requests: PutRequest[], attempt: Attempt) {
+    const outcomes = await Promise.allSettled(requests.map((request) => this.kv.put(request, attempt)));
+    for (const [index, outcome] of outcomes.entries()) {
+      if (outcome.status === "fulfilled") {
+        yield { index, response: outcome.value };
+        continue;
+      }
+      const error = statusOf(outcome.reason);
+      if (error) yield { index, error };
+    }
   }
 
   async batchApply(requests: ApplyRequest[], attempt: Attempt) {

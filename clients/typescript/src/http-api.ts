@@ -78,12 +78,12 @@ export function encodeBatchApply(requests: kv.ApplyRequest[]) {
     ...encodeBytes("request_id", request.requestId),
     // Parsing it to embed it would round large numbers.
     operation_base64: base64Encode(request.operation),
-    require_first_primary: request.requireFirstPrimary,
   }));
   return { path: `${bucketPath(requests)}/batch/apply`, body: encodeLines(lines) };
 }
 
-function encodeWrite({ key, ttlMs, w, pw, dw, ack, quorum, writeZones, omitValue }: kv.PutRequest | kv.ApplyRequest) {
+function encodeWrite(request: kv.PutRequest | kv.ApplyRequest) {
+  const { key, ttlMs, w, pw, dw, ack, quorum, writeZones, requireFirstPrimary, omitValue } = request;
   return {
     ...encodeBytes("key", key),
     ...{ w, pw, dw },
@@ -91,6 +91,7 @@ function encodeWrite({ key, ttlMs, w, pw, dw, ack, quorum, writeZones, omitValue
     ack: ack === kv.Ack.UNSPECIFIED ? undefined : kv.Ack[ack].toLowerCase(),
     quorum: quorumName(quorum),
     write_zones: writeZones,
+    require_first_primary: requireFirstPrimary || undefined,
     omit_value: omitValue || undefined,
   };
 }

@@ -29,6 +29,14 @@ for (const [name, connect] of Object.entries(transports)) {
   describe(name, { timeout: 300_000 }, () => {
     after(() => client.close());
 
+    test("a batch keeps the condition of options that were made for a put", async () => {
+      const ifAbsent: grpc.PutOptions = { onlyIf: "absent", w: 3 };
+      await numbers.put("taken", 1, ifAbsent);
+      const items = ["taken", "free"].map((key) => ({ key, value: 2 }));
+      const outcomes = (await numbers.batchPut(items, ifAbsent)).map((item) => item.ok || item.error.reason);
+      assert.deepEqual(outcomes, ["CONDITION_FAILED", true]);
+    });
+
     test("a resolver is bound by its name, with params, and can be downloaded", async () => {
       const plugin = await client.pushPlugin(MAX_PLUGIN);
       assert.deepEqual([plugin.name, plugin.grade], ["max", 2]);

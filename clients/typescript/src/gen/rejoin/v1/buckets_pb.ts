@@ -17,7 +17,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file rejoin/v1/buckets.proto.
  */
 export const file_rejoin_v1_buckets: GenFile = /*@__PURE__*/
-  fileDesc("ChdyZWpvaW4vdjEvYnVja2V0cy5wcm90bxIJcmVqb2luLnYxIjcKB0JpbmRpbmcSDgoGcGx1Z2luGAEgASgJEg4KBnBhcmFtcxgCIAEoDBIMCgRmdWVsGAMgASgEIt0HCgpQcm9wZXJ0aWVzEg4KAW4YASABKA1IAIgBARIOCgFyGAIgASgNSAGIAQESDgoBdxgDIAEoDUgCiAEBEhsKA2FjaxgEIAEoDjIOLnJlam9pbi52MS5BY2sSIQoGcG9saWN5GAUgASgOMhEucmVqb2luLnYxLlBvbGljeRIkCghyZXNvbHZlchgGIAEoCzISLnJlam9pbi52MS5CaW5kaW5nEiUKCXZhbGlkYXRvchgHIAEoCzISLnJlam9pbi52MS5CaW5kaW5nEhkKDG1lcmdlX29uX3B1dBgIIAEoCEgDiAEBEhwKD3ZhbHVlX2J5dGVzX21heBgJIAEoBEgEiAEBEg8KAnByGAogASgNSAWIAQESDwoCcHcYCyABKA1IBogBARIdChB2YWx1ZV9ieXRlc193YXJuGAwgASgESAeIAQESEwoGdHRsX21zGA0gASgESAiIAQESDwoCZHcYFCABKA1ICYgBARIvCg9yZXNvbHZlcl9saW1pdHMYHiABKAsyFi5yZWpvaW4udjEuR3Vlc3RMaW1pdHMSMAoQdmFsaWRhdG9yX2xpbWl0cxgfIAEoCzIWLnJlam9pbi52MS5HdWVzdExpbWl0cxIwCg52YWxpZGF0b3JfbW9kZRggIAEoDjIYLnJlam9pbi52MS5WYWxpZGF0b3JNb2RlEhoKDXJldGFpbl9tZXJnZXMYISABKA1ICogBARIWCglyZXRhaW5fbXMYIiABKARIC4gBARIZCgxyZXRhaW5fYnl0ZXMYIyABKARIDIgBARIWCglhbmNlc3RvcnMYJCABKA1IDYgBARIMCgR0eXBlGCUgASgJEhIKBWV4YWN0GCYgASgISA6IAQESHAoUY29sbGVjdGlvbl9zZXBhcmF0b3IYJyABKAkSHgoRcmVwbGljYXNfcGVyX3pvbmUYKCABKA1ID4gBARIhCgZxdW9ydW0YKSABKA4yES5yZWpvaW4udjEuUXVvcnVtEhgKC3dyaXRlX3pvbmVzGCogASgNSBCIAQFCBAoCX25CBAoCX3JCBAoCX3dCDwoNX21lcmdlX29uX3B1dEISChBfdmFsdWVfYnl0ZXNfbWF4QgUKA19wckIFCgNfcHdCEwoRX3ZhbHVlX2J5dGVzX3dhcm5CCQoHX3R0bF9tc0IFCgNfZHdCEAoOX3JldGFpbl9tZXJnZXNCDAoKX3JldGFpbl9tc0IPCg1fcmV0YWluX2J5dGVzQgwKCl9hbmNlc3RvcnNCCAoGX2V4YWN0QhQKEl9yZXBsaWNhc19wZXJfem9uZUIOCgxfd3JpdGVfem9uZXMi3wEKC0d1ZXN0TGltaXRzEhkKDG1lbW9yeV9ieXRlcxgBIAEoBEgAiAEBEhQKB3dhbGxfbXMYAiABKARIAYgBARIZCgxvdXRwdXRfYnl0ZXMYAyABKARIAogBARIWCglsb2dfbGluZXMYBCABKARIA4gBARIcCg9mdWVsX3Blcl9zZWNvbmQYBSABKARIBIgBAUIPCg1fbWVtb3J5X2J5dGVzQgoKCF93YWxsX21zQg8KDV9vdXRwdXRfYnl0ZXNCDAoKX2xvZ19saW5lc0ISChBfZnVlbF9wZXJfc2Vjb25kImUKE0NyZWF0ZUJ1Y2tldFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEikKCnByb3BlcnRpZXMYAiABKAsyFS5yZWpvaW4udjEuUHJvcGVydGllcxITCgdyZXBsYWNlGAMgASgIQgIYASJlChRDcmVhdGVCdWNrZXRSZXNwb25zZRIhCgZidWNrZXQYASABKAsyES5yZWpvaW4udjEuQnVja2V0EhUKDW5vZGVzX3JlYWNoZWQYAiABKA0SEwoLbm9kZXNfdG90YWwYAyABKA0igQEKE1VwZGF0ZUJ1Y2tldFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEikKCnByb3BlcnRpZXMYAiABKAsyFS5yZWpvaW4udjEuUHJvcGVydGllcxIvCgt1cGRhdGVfbWFzaxgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5GaWVsZE1hc2sihwEKFFVwZGF0ZUJ1Y2tldFJlc3BvbnNlEiEKBmJlZm9yZRgBIAEoCzIRLnJlam9pbi52MS5CdWNrZXQSIAoFYWZ0ZXIYAiABKAsyES5yZWpvaW4udjEuQnVja2V0EhUKDW5vZGVzX3JlYWNoZWQYAyABKA0SEwoLbm9kZXNfdG90YWwYBCABKA0i9QEKBkJ1Y2tldBIOCgZidWNrZXQYASABKAkSKQoKcHJvcGVydGllcxgCIAEoCzIVLnJlam9pbi52MS5Qcm9wZXJ0aWVzEikKCmFjdGl2YXRpb24YFCABKAsyFS5yZWpvaW4udjEuQWN0aXZhdGlvbhIvCgp0cmFuc2l0aW9uGBUgASgLMhsucmVqb2luLnYxLlF1b3J1bVRyYW5zaXRpb24SLQoIaW5jaWRlbnQYFiABKAsyGy5yZWpvaW4udjEuUmVzb2x2ZXJJbmNpZGVudBIlCgV1c2FnZRgXIAEoCzIWLnJlam9pbi52MS5CdWNrZXRVc2FnZSIqCgtCdWNrZXRVc2FnZRIMCgRrZXlzGAEgASgEEg0KBWJ5dGVzGAIgASgEImkKEFJlc29sdmVySW5jaWRlbnQSFQoNaXNfcXVhcmFudGluZRgBIAEoCBINCgVncmFkZRgCIAEoDRIMCgRub2RlGAMgASgJEhAKCGV2aWRlbmNlGAQgASgJEg8KB21lc3NhZ2UYBSABKAkieQoQUXVvcnVtVHJhbnNpdGlvbhIQCghyZXBsaWNhcxgBIAEoDRIPCgdhbnN3ZXJzGAIgASgNEhUKDW5vZGVzX2Fkb3B0ZWQYAyABKA0SFgoObm9kZXNfY29tcGxldGUYBCABKA0SEwoLbm9kZXNfdG90YWwYBSABKA0ikAEKCkFjdGl2YXRpb24SDQoFZXBvY2gYASABKAQSEQoJaXNfcGF1c2VkGAIgASgIEiIKBnNoYWRvdxgDIAEoCzISLnJlam9pbi52MS5CaW5kaW5nEhYKDnNoYWRvd19wZXJjZW50GAQgASgNEiQKBHBhc3QYBSADKAsyFi5yZWpvaW4udjEuUGFzdEJpbmRpbmciogEKC1Bhc3RCaW5kaW5nEg0KBWVwb2NoGAEgASgEEiEKBnBvbGljeRgCIAEoDjIRLnJlam9pbi52MS5Qb2xpY3kSJAoIcmVzb2x2ZXIYAyABKAsyEi5yZWpvaW4udjEuQmluZGluZxIlCgl2YWxpZGF0b3IYBCABKAsyEi5yZWpvaW4udjEuQmluZGluZxIUCgxtZXJnZV9vbl9wdXQYBSABKAgiJwoVRGVzY3JpYmVCdWNrZXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCSI7ChZEZXNjcmliZUJ1Y2tldFJlc3BvbnNlEiEKBmJ1Y2tldBgBIAEoCzIRLnJlam9pbi52MS5CdWNrZXQiFAoSTGlzdEJ1Y2tldHNSZXF1ZXN0IjkKE0xpc3RCdWNrZXRzUmVzcG9uc2USIgoHYnVja2V0cxgBIAMoCzIRLnJlam9pbi52MS5CdWNrZXQiNAoTUmVtb3ZlQnVja2V0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSDQoFZm9yY2UYAiABKAgiQgoUUmVtb3ZlQnVja2V0UmVzcG9uc2USFQoNbm9kZXNfcmVhY2hlZBgBIAEoDRITCgtub2Rlc190b3RhbBgCIAEoDSJgChRMaXN0Q29uZmxpY3RzUmVxdWVzdBIOCgZidWNrZXQYASABKAkSFgoJcGFnZV9zaXplGAIgASgNSACIAQESEgoKcGFnZV90b2tlbhgDIAEoDEIMCgpfcGFnZV9zaXplIj4KFUxpc3RDb25mbGljdHNSZXNwb25zZRIMCgRrZXlzGAEgAygMEhcKD25leHRfcGFnZV90b2tlbhgCIAEoDCKAAQoNRHJ5UnVuUmVxdWVzdBIOCgZidWNrZXQYASABKAkSJQoJdmFsaWRhdG9yGAIgASgLMhIucmVqb2luLnYxLkJpbmRpbmcSFgoJcGFnZV9zaXplGAMgASgNSACIAQESEgoKcGFnZV90b2tlbhgEIAEoDEIMCgpfcGFnZV9zaXplIpcBCg5EcnlSdW5SZXNwb25zZRITCgtrZXlzX2p1ZGdlZBgBIAEoBBIUCgxrZXlzX3JlZnVzZWQYAiABKAQSFQoNa2V5c191bmp1ZGdlZBgDIAEoBBIqCghmaW5kaW5ncxgEIAMoCzIYLnJlam9pbi52MS5EcnlSdW5GaW5kaW5nEhcKD25leHRfcGFnZV90b2tlbhgFIAEoDCI7Cg1EcnlSdW5GaW5kaW5nEgsKA2tleRgBIAEoDBIMCgRjb2RlGAIgASgJEg8KB21lc3NhZ2UYAyABKAkqZgoGUG9saWN5EhYKElBPTElDWV9VTlNQRUNJRklFRBAAEhMKD1BPTElDWV9TSUJMSU5HUxABEhoKFlBPTElDWV9MQVNUX1dSSVRFX1dJTlMQAhITCg9QT0xJQ1lfUkVTT0xWRVIQAypkCg1WYWxpZGF0b3JNb2RlEh4KGlZBTElEQVRPUl9NT0RFX1VOU1BFQ0lGSUVEEAASGgoWVkFMSURBVE9SX01PREVfRU5GT1JDRRABEhcKE1ZBTElEQVRPUl9NT0RFX1dBUk4QAjLVBAoHQnVja2V0cxJTCgZDcmVhdGUSHi5yZWpvaW4udjEuQ3JlYXRlQnVja2V0UmVxdWVzdBofLnJlam9pbi52MS5DcmVhdGVCdWNrZXRSZXNwb25zZSII6uAYBDgBKAESUwoGVXBkYXRlEh4ucmVqb2luLnYxLlVwZGF0ZUJ1Y2tldFJlcXVlc3QaHy5yZWpvaW4udjEuVXBkYXRlQnVja2V0UmVzcG9uc2UiCOrgGAQ4ASgBElcKCERlc2NyaWJlEiAucmVqb2luLnYxLkRlc2NyaWJlQnVja2V0UmVxdWVzdBohLnJlam9pbi52MS5EZXNjcmliZUJ1Y2tldFJlc3BvbnNlIgbq4BgCEAESTQoETGlzdBIdLnJlam9pbi52MS5MaXN0QnVja2V0c1JlcXVlc3QaHi5yZWpvaW4udjEuTGlzdEJ1Y2tldHNSZXNwb25zZSIG6uAYAggBElMKBlJlbW92ZRIeLnJlam9pbi52MS5SZW1vdmVCdWNrZXRSZXF1ZXN0Gh8ucmVqb2luLnYxLlJlbW92ZUJ1Y2tldFJlc3BvbnNlIgjq4BgEOAEoARJaCg1MaXN0Q29uZmxpY3RzEh8ucmVqb2luLnYxLkxpc3RDb25mbGljdHNSZXF1ZXN0GiAucmVqb2luLnYxLkxpc3RDb25mbGljdHNSZXNwb25zZSIG6uAYAhgBEkcKBkRyeVJ1bhIYLnJlam9pbi52MS5EcnlSdW5SZXF1ZXN0GhkucmVqb2luLnYxLkRyeVJ1blJlc3BvbnNlIgjq4BgEOAEYA2IGcHJvdG8z", [file_google_protobuf_field_mask, file_rejoin_v1_access, file_rejoin_v1_kv]);
+  fileDesc("ChdyZWpvaW4vdjEvYnVja2V0cy5wcm90bxIJcmVqb2luLnYxIjcKB0JpbmRpbmcSDgoGcGx1Z2luGAEgASgJEg4KBnBhcmFtcxgCIAEoDBIMCgRmdWVsGAMgASgEIt0HCgpQcm9wZXJ0aWVzEg4KAW4YASABKA1IAIgBARIOCgFyGAIgASgNSAGIAQESDgoBdxgDIAEoDUgCiAEBEhsKA2FjaxgEIAEoDjIOLnJlam9pbi52MS5BY2sSIQoGcG9saWN5GAUgASgOMhEucmVqb2luLnYxLlBvbGljeRIkCghyZXNvbHZlchgGIAEoCzISLnJlam9pbi52MS5CaW5kaW5nEiUKCXZhbGlkYXRvchgHIAEoCzISLnJlam9pbi52MS5CaW5kaW5nEhkKDG1lcmdlX29uX3B1dBgIIAEoCEgDiAEBEhwKD3ZhbHVlX2J5dGVzX21heBgJIAEoBEgEiAEBEg8KAnByGAogASgNSAWIAQESDwoCcHcYCyABKA1IBogBARIdChB2YWx1ZV9ieXRlc193YXJuGAwgASgESAeIAQESEwoGdHRsX21zGA0gASgESAiIAQESDwoCZHcYFCABKA1ICYgBARIvCg9yZXNvbHZlcl9saW1pdHMYHiABKAsyFi5yZWpvaW4udjEuR3Vlc3RMaW1pdHMSMAoQdmFsaWRhdG9yX2xpbWl0cxgfIAEoCzIWLnJlam9pbi52MS5HdWVzdExpbWl0cxIwCg52YWxpZGF0b3JfbW9kZRggIAEoDjIYLnJlam9pbi52MS5WYWxpZGF0b3JNb2RlEhoKDXJldGFpbl9tZXJnZXMYISABKA1ICogBARIWCglyZXRhaW5fbXMYIiABKARIC4gBARIZCgxyZXRhaW5fYnl0ZXMYIyABKARIDIgBARIWCglhbmNlc3RvcnMYJCABKA1IDYgBARIMCgR0eXBlGCUgASgJEhIKBWV4YWN0GCYgASgISA6IAQESHAoUY29sbGVjdGlvbl9zZXBhcmF0b3IYJyABKAkSHgoRcmVwbGljYXNfcGVyX3pvbmUYKCABKA1ID4gBARIhCgZxdW9ydW0YKSABKA4yES5yZWpvaW4udjEuUXVvcnVtEhgKC3dyaXRlX3pvbmVzGCogASgNSBCIAQFCBAoCX25CBAoCX3JCBAoCX3dCDwoNX21lcmdlX29uX3B1dEISChBfdmFsdWVfYnl0ZXNfbWF4QgUKA19wckIFCgNfcHdCEwoRX3ZhbHVlX2J5dGVzX3dhcm5CCQoHX3R0bF9tc0IFCgNfZHdCEAoOX3JldGFpbl9tZXJnZXNCDAoKX3JldGFpbl9tc0IPCg1fcmV0YWluX2J5dGVzQgwKCl9hbmNlc3RvcnNCCAoGX2V4YWN0QhQKEl9yZXBsaWNhc19wZXJfem9uZUIOCgxfd3JpdGVfem9uZXMi3wEKC0d1ZXN0TGltaXRzEhkKDG1lbW9yeV9ieXRlcxgBIAEoBEgAiAEBEhQKB3dhbGxfbXMYAiABKARIAYgBARIZCgxvdXRwdXRfYnl0ZXMYAyABKARIAogBARIWCglsb2dfbGluZXMYBCABKARIA4gBARIcCg9mdWVsX3Blcl9zZWNvbmQYBSABKARIBIgBAUIPCg1fbWVtb3J5X2J5dGVzQgoKCF93YWxsX21zQg8KDV9vdXRwdXRfYnl0ZXNCDAoKX2xvZ19saW5lc0ISChBfZnVlbF9wZXJfc2Vjb25kImUKE0NyZWF0ZUJ1Y2tldFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEikKCnByb3BlcnRpZXMYAiABKAsyFS5yZWpvaW4udjEuUHJvcGVydGllcxITCgdyZXBsYWNlGAMgASgIQgIYASJlChRDcmVhdGVCdWNrZXRSZXNwb25zZRIhCgZidWNrZXQYASABKAsyES5yZWpvaW4udjEuQnVja2V0EhUKDW5vZGVzX3JlYWNoZWQYAiABKA0SEwoLbm9kZXNfdG90YWwYAyABKA0igQEKE1VwZGF0ZUJ1Y2tldFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEikKCnByb3BlcnRpZXMYAiABKAsyFS5yZWpvaW4udjEuUHJvcGVydGllcxIvCgt1cGRhdGVfbWFzaxgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5GaWVsZE1hc2sihwEKFFVwZGF0ZUJ1Y2tldFJlc3BvbnNlEiEKBmJlZm9yZRgBIAEoCzIRLnJlam9pbi52MS5CdWNrZXQSIAoFYWZ0ZXIYAiABKAsyES5yZWpvaW4udjEuQnVja2V0EhUKDW5vZGVzX3JlYWNoZWQYAyABKA0SEwoLbm9kZXNfdG90YWwYBCABKA0ioQIKBkJ1Y2tldBIOCgZidWNrZXQYASABKAkSKQoKcHJvcGVydGllcxgCIAEoCzIVLnJlam9pbi52MS5Qcm9wZXJ0aWVzEikKCmFjdGl2YXRpb24YFCABKAsyFS5yZWpvaW4udjEuQWN0aXZhdGlvbhIvCgp0cmFuc2l0aW9uGBUgASgLMhsucmVqb2luLnYxLlF1b3J1bVRyYW5zaXRpb24SLQoIaW5jaWRlbnQYFiABKAsyGy5yZWpvaW4udjEuUmVzb2x2ZXJJbmNpZGVudBIlCgV1c2FnZRgXIAEoCzIWLnJlam9pbi52MS5CdWNrZXRVc2FnZRIqCgh1cGdyYWRlcxgYIAMoCzIYLnJlam9pbi52MS5QbHVnaW5VcGdyYWRlInQKDVBsdWdpblVwZ3JhZGUSDAoEbmFtZRgBIAEoCRIUCgxpc192YWxpZGF0b3IYAiABKAgSFgoOYWN0aXZlX3ZlcnNpb24YAyABKAkSFwoPc2hpcHBlZF92ZXJzaW9uGAQgASgJEg4KBmRpZ2VzdBgFIAEoCSIqCgtCdWNrZXRVc2FnZRIMCgRrZXlzGAEgASgEEg0KBWJ5dGVzGAIgASgEImkKEFJlc29sdmVySW5jaWRlbnQSFQoNaXNfcXVhcmFudGluZRgBIAEoCBINCgVncmFkZRgCIAEoDRIMCgRub2RlGAMgASgJEhAKCGV2aWRlbmNlGAQgASgJEg8KB21lc3NhZ2UYBSABKAkieQoQUXVvcnVtVHJhbnNpdGlvbhIQCghyZXBsaWNhcxgBIAEoDRIPCgdhbnN3ZXJzGAIgASgNEhUKDW5vZGVzX2Fkb3B0ZWQYAyABKA0SFgoObm9kZXNfY29tcGxldGUYBCABKA0SEwoLbm9kZXNfdG90YWwYBSABKA0ikAEKCkFjdGl2YXRpb24SDQoFZXBvY2gYASABKAQSEQoJaXNfcGF1c2VkGAIgASgIEiIKBnNoYWRvdxgDIAEoCzISLnJlam9pbi52MS5CaW5kaW5nEhYKDnNoYWRvd19wZXJjZW50GAQgASgNEiQKBHBhc3QYBSADKAsyFi5yZWpvaW4udjEuUGFzdEJpbmRpbmciogEKC1Bhc3RCaW5kaW5nEg0KBWVwb2NoGAEgASgEEiEKBnBvbGljeRgCIAEoDjIRLnJlam9pbi52MS5Qb2xpY3kSJAoIcmVzb2x2ZXIYAyABKAsyEi5yZWpvaW4udjEuQmluZGluZxIlCgl2YWxpZGF0b3IYBCABKAsyEi5yZWpvaW4udjEuQmluZGluZxIUCgxtZXJnZV9vbl9wdXQYBSABKAgiJwoVRGVzY3JpYmVCdWNrZXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCSI7ChZEZXNjcmliZUJ1Y2tldFJlc3BvbnNlEiEKBmJ1Y2tldBgBIAEoCzIRLnJlam9pbi52MS5CdWNrZXQiFAoSTGlzdEJ1Y2tldHNSZXF1ZXN0IjkKE0xpc3RCdWNrZXRzUmVzcG9uc2USIgoHYnVja2V0cxgBIAMoCzIRLnJlam9pbi52MS5CdWNrZXQiNAoTUmVtb3ZlQnVja2V0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSDQoFZm9yY2UYAiABKAgiQgoUUmVtb3ZlQnVja2V0UmVzcG9uc2USFQoNbm9kZXNfcmVhY2hlZBgBIAEoDRITCgtub2Rlc190b3RhbBgCIAEoDSJgChRMaXN0Q29uZmxpY3RzUmVxdWVzdBIOCgZidWNrZXQYASABKAkSFgoJcGFnZV9zaXplGAIgASgNSACIAQESEgoKcGFnZV90b2tlbhgDIAEoDEIMCgpfcGFnZV9zaXplIj4KFUxpc3RDb25mbGljdHNSZXNwb25zZRIMCgRrZXlzGAEgAygMEhcKD25leHRfcGFnZV90b2tlbhgCIAEoDCKAAQoNRHJ5UnVuUmVxdWVzdBIOCgZidWNrZXQYASABKAkSJQoJdmFsaWRhdG9yGAIgASgLMhIucmVqb2luLnYxLkJpbmRpbmcSFgoJcGFnZV9zaXplGAMgASgNSACIAQESEgoKcGFnZV90b2tlbhgEIAEoDEIMCgpfcGFnZV9zaXplIpcBCg5EcnlSdW5SZXNwb25zZRITCgtrZXlzX2p1ZGdlZBgBIAEoBBIUCgxrZXlzX3JlZnVzZWQYAiABKAQSFQoNa2V5c191bmp1ZGdlZBgDIAEoBBIqCghmaW5kaW5ncxgEIAMoCzIYLnJlam9pbi52MS5EcnlSdW5GaW5kaW5nEhcKD25leHRfcGFnZV90b2tlbhgFIAEoDCI7Cg1EcnlSdW5GaW5kaW5nEgsKA2tleRgBIAEoDBIMCgRjb2RlGAIgASgJEg8KB21lc3NhZ2UYAyABKAkqZgoGUG9saWN5EhYKElBPTElDWV9VTlNQRUNJRklFRBAAEhMKD1BPTElDWV9TSUJMSU5HUxABEhoKFlBPTElDWV9MQVNUX1dSSVRFX1dJTlMQAhITCg9QT0xJQ1lfUkVTT0xWRVIQAypkCg1WYWxpZGF0b3JNb2RlEh4KGlZBTElEQVRPUl9NT0RFX1VOU1BFQ0lGSUVEEAASGgoWVkFMSURBVE9SX01PREVfRU5GT1JDRRABEhcKE1ZBTElEQVRPUl9NT0RFX1dBUk4QAjLVBAoHQnVja2V0cxJTCgZDcmVhdGUSHi5yZWpvaW4udjEuQ3JlYXRlQnVja2V0UmVxdWVzdBofLnJlam9pbi52MS5DcmVhdGVCdWNrZXRSZXNwb25zZSII6uAYBDgBKAESUwoGVXBkYXRlEh4ucmVqb2luLnYxLlVwZGF0ZUJ1Y2tldFJlcXVlc3QaHy5yZWpvaW4udjEuVXBkYXRlQnVja2V0UmVzcG9uc2UiCOrgGAQ4ASgBElcKCERlc2NyaWJlEiAucmVqb2luLnYxLkRlc2NyaWJlQnVja2V0UmVxdWVzdBohLnJlam9pbi52MS5EZXNjcmliZUJ1Y2tldFJlc3BvbnNlIgbq4BgCEAESTQoETGlzdBIdLnJlam9pbi52MS5MaXN0QnVja2V0c1JlcXVlc3QaHi5yZWpvaW4udjEuTGlzdEJ1Y2tldHNSZXNwb25zZSIG6uAYAggBElMKBlJlbW92ZRIeLnJlam9pbi52MS5SZW1vdmVCdWNrZXRSZXF1ZXN0Gh8ucmVqb2luLnYxLlJlbW92ZUJ1Y2tldFJlc3BvbnNlIgjq4BgEOAEoARJaCg1MaXN0Q29uZmxpY3RzEh8ucmVqb2luLnYxLkxpc3RDb25mbGljdHNSZXF1ZXN0GiAucmVqb2luLnYxLkxpc3RDb25mbGljdHNSZXNwb25zZSIG6uAYAhgBEkcKBkRyeVJ1bhIYLnJlam9pbi52MS5EcnlSdW5SZXF1ZXN0GhkucmVqb2luLnYxLkRyeVJ1blJlc3BvbnNlIgjq4BgEOAEYA2IGcHJvdG8z", [file_google_protobuf_field_mask, file_rejoin_v1_access, file_rejoin_v1_kv]);
 
 /**
  * An uploaded plugin as one bucket uses it.
@@ -489,6 +489,13 @@ export type Bucket = Message<"rejoin.v1.Bucket"> & {
    * @generated from field: rejoin.v1.BucketUsage usage = 23;
    */
   usage?: BucketUsage | undefined;
+
+  /**
+   * The bucket's plugins of which the answering node ships a newer version. Set by `Describe` and `List`.
+   *
+   * @generated from field: repeated rejoin.v1.PluginUpgrade upgrades = 24;
+   */
+  upgrades: PluginUpgrade[];
 };
 
 /**
@@ -497,6 +504,49 @@ export type Bucket = Message<"rejoin.v1.Bucket"> & {
  */
 export const BucketSchema: GenMessage<Bucket> = /*@__PURE__*/
   messageDesc(file_rejoin_v1_buckets, 7);
+
+/**
+ * A newer version of a shipped plugin that a bucket uses.
+ *
+ * @generated from message rejoin.v1.PluginUpgrade
+ */
+export type PluginUpgrade = Message<"rejoin.v1.PluginUpgrade"> & {
+  /**
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * The plugin is the bucket's validator. Otherwise it is its resolver or type.
+   *
+   * @generated from field: bool is_validator = 2;
+   */
+  isValidator: boolean;
+
+  /**
+   * @generated from field: string active_version = 3;
+   */
+  activeVersion: string;
+
+  /**
+   * @generated from field: string shipped_version = 4;
+   */
+  shippedVersion: string;
+
+  /**
+   * The digest of the shipped version, for `Plugins.Activate`.
+   *
+   * @generated from field: string digest = 5;
+   */
+  digest: string;
+};
+
+/**
+ * Describes the message rejoin.v1.PluginUpgrade.
+ * Use `create(PluginUpgradeSchema)` to create a new message.
+ */
+export const PluginUpgradeSchema: GenMessage<PluginUpgrade> = /*@__PURE__*/
+  messageDesc(file_rejoin_v1_buckets, 8);
 
 /**
  * An estimate of what a bucket holds in the whole cluster, counting each key once. It costs no scan.
@@ -520,7 +570,7 @@ export type BucketUsage = Message<"rejoin.v1.BucketUsage"> & {
  * Use `create(BucketUsageSchema)` to create a new message.
  */
 export const BucketUsageSchema: GenMessage<BucketUsage> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 8);
+  messageDesc(file_rejoin_v1_buckets, 9);
 
 /**
  * A law that a resolver broke on live siblings, or a merge for which two nodes got different results.
@@ -569,7 +619,7 @@ export type ResolverIncident = Message<"rejoin.v1.ResolverIncident"> & {
  * Use `create(ResolverIncidentSchema)` to create a new message.
  */
 export const ResolverIncidentSchema: GenMessage<ResolverIncident> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 9);
+  messageDesc(file_rejoin_v1_buckets, 10);
 
 /**
  * The transition between two settings of n, r and w. Until it is over reads wait for more answers than r.
@@ -618,7 +668,7 @@ export type QuorumTransition = Message<"rejoin.v1.QuorumTransition"> & {
  * Use `create(QuorumTransitionSchema)` to create a new message.
  */
 export const QuorumTransitionSchema: GenMessage<QuorumTransition> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 10);
+  messageDesc(file_rejoin_v1_buckets, 11);
 
 /**
  * The plugins of a bucket over time.
@@ -667,7 +717,7 @@ export type Activation = Message<"rejoin.v1.Activation"> & {
  * Use `create(ActivationSchema)` to create a new message.
  */
 export const ActivationSchema: GenMessage<Activation> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 11);
+  messageDesc(file_rejoin_v1_buckets, 12);
 
 /**
  * @generated from message rejoin.v1.PastBinding
@@ -704,7 +754,7 @@ export type PastBinding = Message<"rejoin.v1.PastBinding"> & {
  * Use `create(PastBindingSchema)` to create a new message.
  */
 export const PastBindingSchema: GenMessage<PastBinding> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 12);
+  messageDesc(file_rejoin_v1_buckets, 13);
 
 /**
  * @generated from message rejoin.v1.DescribeBucketRequest
@@ -721,7 +771,7 @@ export type DescribeBucketRequest = Message<"rejoin.v1.DescribeBucketRequest"> &
  * Use `create(DescribeBucketRequestSchema)` to create a new message.
  */
 export const DescribeBucketRequestSchema: GenMessage<DescribeBucketRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 13);
+  messageDesc(file_rejoin_v1_buckets, 14);
 
 /**
  * @generated from message rejoin.v1.DescribeBucketResponse
@@ -738,7 +788,7 @@ export type DescribeBucketResponse = Message<"rejoin.v1.DescribeBucketResponse">
  * Use `create(DescribeBucketResponseSchema)` to create a new message.
  */
 export const DescribeBucketResponseSchema: GenMessage<DescribeBucketResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 14);
+  messageDesc(file_rejoin_v1_buckets, 15);
 
 /**
  * @generated from message rejoin.v1.ListBucketsRequest
@@ -751,7 +801,7 @@ export type ListBucketsRequest = Message<"rejoin.v1.ListBucketsRequest"> & {
  * Use `create(ListBucketsRequestSchema)` to create a new message.
  */
 export const ListBucketsRequestSchema: GenMessage<ListBucketsRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 15);
+  messageDesc(file_rejoin_v1_buckets, 16);
 
 /**
  * @generated from message rejoin.v1.ListBucketsResponse
@@ -768,7 +818,7 @@ export type ListBucketsResponse = Message<"rejoin.v1.ListBucketsResponse"> & {
  * Use `create(ListBucketsResponseSchema)` to create a new message.
  */
 export const ListBucketsResponseSchema: GenMessage<ListBucketsResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 16);
+  messageDesc(file_rejoin_v1_buckets, 17);
 
 /**
  * @generated from message rejoin.v1.RemoveBucketRequest
@@ -793,7 +843,7 @@ export type RemoveBucketRequest = Message<"rejoin.v1.RemoveBucketRequest"> & {
  * Use `create(RemoveBucketRequestSchema)` to create a new message.
  */
 export const RemoveBucketRequestSchema: GenMessage<RemoveBucketRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 17);
+  messageDesc(file_rejoin_v1_buckets, 18);
 
 /**
  * @generated from message rejoin.v1.RemoveBucketResponse
@@ -817,7 +867,7 @@ export type RemoveBucketResponse = Message<"rejoin.v1.RemoveBucketResponse"> & {
  * Use `create(RemoveBucketResponseSchema)` to create a new message.
  */
 export const RemoveBucketResponseSchema: GenMessage<RemoveBucketResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 18);
+  messageDesc(file_rejoin_v1_buckets, 19);
 
 /**
  * @generated from message rejoin.v1.ListConflictsRequest
@@ -848,7 +898,7 @@ export type ListConflictsRequest = Message<"rejoin.v1.ListConflictsRequest"> & {
  * Use `create(ListConflictsRequestSchema)` to create a new message.
  */
 export const ListConflictsRequestSchema: GenMessage<ListConflictsRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 19);
+  messageDesc(file_rejoin_v1_buckets, 20);
 
 /**
  * @generated from message rejoin.v1.ListConflictsResponse
@@ -872,7 +922,7 @@ export type ListConflictsResponse = Message<"rejoin.v1.ListConflictsResponse"> &
  * Use `create(ListConflictsResponseSchema)` to create a new message.
  */
 export const ListConflictsResponseSchema: GenMessage<ListConflictsResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 20);
+  messageDesc(file_rejoin_v1_buckets, 21);
 
 /**
  * @generated from message rejoin.v1.DryRunRequest
@@ -910,7 +960,7 @@ export type DryRunRequest = Message<"rejoin.v1.DryRunRequest"> & {
  * Use `create(DryRunRequestSchema)` to create a new message.
  */
 export const DryRunRequestSchema: GenMessage<DryRunRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 21);
+  messageDesc(file_rejoin_v1_buckets, 22);
 
 /**
  * @generated from message rejoin.v1.DryRunResponse
@@ -957,7 +1007,7 @@ export type DryRunResponse = Message<"rejoin.v1.DryRunResponse"> & {
  * Use `create(DryRunResponseSchema)` to create a new message.
  */
 export const DryRunResponseSchema: GenMessage<DryRunResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 22);
+  messageDesc(file_rejoin_v1_buckets, 23);
 
 /**
  * @generated from message rejoin.v1.DryRunFinding
@@ -986,7 +1036,7 @@ export type DryRunFinding = Message<"rejoin.v1.DryRunFinding"> & {
  * Use `create(DryRunFindingSchema)` to create a new message.
  */
 export const DryRunFindingSchema: GenMessage<DryRunFinding> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 23);
+  messageDesc(file_rejoin_v1_buckets, 24);
 
 /**
  * How siblings are handled.

@@ -1,0 +1,39 @@
+// A batch over HTTP is JSON that the client writes field by field, so it could leave an option out.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Bucket, type WriteOptions } from "../src/bucket.js";
+import { text } from "../src/codec.js";
+import { GrpcWebChannel } from "../src/grpc-web.js";
+import { Nodes, type RequestOptions } from "../src/nodes.js";
+
+const OPTIONS: Required<Omit<WriteOptions, keyof RequestOptions>> = {
+  w: 3,
+  pw: 2,
+  dw: 1,
+  ack: "durable",
+  quorum: "local",
+  writeZones: 1,
+  requireFirstPrimary: true,
+};
+
+test("batches over HTTP send every option of a write", async (t) => {
+  const lines: Record<string, unknown>[] = [];
+  const record: typeof fetch = async (_, init) => {
+    lines.push(JSON.parse(await new Response(init?.body).text()));
+    return Response.json({ index: 0, context: "" });
+  };
+  t.mock.method(GrpcWebChannel.prototype, "open", async () => {});
+  const cluster = { nodes: ["http://unused.invalid"], discover: false };
+  const nodes = new Nodes(cluster, (url) => new GrpcWebChannel(url, { fetch: record }));
+  t.after(() => nodes.close());
+
+  const bucket = new Bucket("b", { nodes, codec: text });
+  await bucket.batchPut([{ key: "k", value: "v" }], OPTIONS);
+  await bucket.batchApply([{ key: "k", operation: {} }], OPTIONS);
+  for (const [option, value] of Object.entries(OPTIONS)) {
+    const field = option.replace(/[A-Z]/g, "_$&").toLowerCase();
+    const sent = lines.map((line) => line[field]);
+    assert.deepEqual(sent, [value, value], field);
+  }
+});
