@@ -4,27 +4,26 @@ usage: golden.py BINARY [ARCHIVE...]     checks the binary against these archive
        golden.py --write COMMIT BINARY   makes the archives of a release with its binary; never replaces one
 
 An archive holds the files of a stopped cluster, and the release's own answers about them. A later release must give
-the same answers; it may add fields.
+the same answers; it may add fields. This file has the archives of plain buckets, and typed_archive.py the others.
 
 Invariant: each node is first read alone, so that repair hides nothing.
 """
 
 import argparse
 import json
-import re
 import shutil
 import subprocess
 import sys
-import tarfile
 import tempfile
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import typed_archive
+from archives import ENGINES, differences, hints, pack, readdress, save_addresses, stable, unpack
 from nodes import ROOT, CheckError, Cluster, Node, duration_flag, execute, require, takes_durations, until
+from typed_data import SCENARIOS
 
 GOLDEN = ROOT / "tests/golden"
-ENGINES = ("redb", "sled")
 # The fourth node has left.
 MEMBERS = 3
 DAY_MS = 86_400_000
@@ -41,8 +40,6 @@ KEYS = {
     "reused": ["before", "after"],
     "tuned": ["lasting"],
 }
-# Fields that describe a process, a moment or a text for people, and not what is stored.
-VOLATILE = {"finding", "is_ready", "usage"}
 
 
 def fill(cluster: Cluster, commit: str) -> dict[str, str]:
@@ -133,16 +130,6 @@ def roles(node: Node) -> list[dict[str, str]]:
     return [{"node": each["node"], "role": each["role"]} for each in node.ask("cluster members")["nodes"]]
 
 
-def hints(node: Node) -> int:
-    return sum(home["count"] for home in node.ask("cluster hints")["homes"])
-
-
-def stable(value: Any) -> Any:
-    if isinstance(value, dict):
-        return {name: stable(inner) for name, inner in value.items() if name not in VOLATILE}
-    return [stable(inner) for inner in value] if isinstance(value, list) else value
-
-
 def read_alone(node: Node) -> dict[str, Any]:
     lines = ["bucket list", "plugin list", "plugin history viewed", "plugin history paused"]
     lines += [f"cluster record {bucket} {key}" for bucket, keys in KEYS.items() for key in keys]
@@ -183,17 +170,8 @@ def require_values(node: Node, *, is_restored: bool) -> None:
 
 
 def reopen(archive: Path, folder: Path, binary: Path) -> Cluster:
-    """Unpacks an archive. Of its configuration files, only the addresses are changed."""
-    subprocess.run(["tar", "--extract", "--no-same-owner", "--file", archive, "--directory", folder], check=True)
-    cluster = Cluster(folder, MEMBERS + 1, binary)
-    now = [address for node in cluster.nodes for address in (node.client, node.peer, node.metrics)]
-    moved = dict(zip(json.loads((folder / "addresses.json").read_text()), now, strict=True))
-    # The catalog has the old addresses, and no node is still at one from which the others could learn the new ones.
-    routes = "".join(f'{node.name} = "{node.peer}"\n' for node in cluster.nodes)
-    for node in cluster.nodes:
-        config = re.sub(r"127[\d.]+:\d+", lambda found: moved[found[0]], node.config.read_text())
-        node.config.write_text(f"{config}\n[routes]\n{routes}")
-    return cluster
+    unpack(archive, folder)
+    return readdress(folder, binary)
 
 
 def read_each_alone(cluster: Cluster, binary: Path) -> dict[str, Any]:
@@ -204,20 +182,6 @@ def read_each_alone(cluster: Cluster, binary: Path) -> dict[str, Any]:
         answers[node.name] = read_alone(node)
         node.stop()
     return answers
-
-
-def differences(expected: Any, found: Any, path: str) -> Iterator[str]:
-    if path.endswith("plugin list"):
-        # The releases list plugins in different orders.
-        expected, found = (sorted(plugins, key=lambda plugin: plugin["digest"]) for plugins in (expected, found))
-    if isinstance(expected, dict) and isinstance(found, dict):
-        for name, inner in expected.items():
-            yield from differences(inner, found.get(name, "missing"), f"{path} / {name}")
-    elif isinstance(expected, list) and isinstance(found, list) and len(expected) == len(found):
-        for index, pair in enumerate(zip(expected, found, strict=True)):
-            yield from differences(pair[0], pair[1], f"{path} / {index}")
-    elif expected != found:
-        yield f"{path}: was {str(expected)[:200]}, is {str(found)[:200]}"
 
 
 def check(archive: Path, binary: Path) -> None:
@@ -265,27 +229,15 @@ def write(archive: Path, binary: Path) -> None:
         )
         (folder / "access.toml").chmod(0o600)
         (folder / "contexts.json").write_text(json.dumps(contexts))
-        addresses = [address for node in cluster.nodes for address in (node.client, node.peer, node.metrics)]
-        (folder / "addresses.json").write_text(json.dumps(addresses))
+        save_addresses(cluster)
+        shutil.rmtree(folder / cluster.nodes[MEMBERS].name)
         pack(folder, packed)
         # The answers come from a copy, so that the archive has the folders as the stop or the kill left them.
         copy.mkdir()
         with reopen(packed, copy, binary) as cluster:
             (folder / "answers.json").write_text(json.dumps(read_each_alone(cluster, binary), indent=1))
         pack(folder, packed)
-        archive.parent.mkdir(exist_ok=True)
         shutil.copy(packed, archive)
-
-
-def pack(folder: Path, archive: Path) -> None:
-    def wanted(file: tarfile.TarInfo) -> tarfile.TarInfo | None:
-        """Leaves out the past member's data, logs, and the native code that a node compiles again."""
-        is_left_out = re.fullmatch(r"\./(n4|n\d\.log|n\d/plugins/native|plugin\.wasm)", file.name)
-        file.uid, file.gid, file.uname, file.gname = 0, 0, "", ""
-        return None if is_left_out else file
-
-    with tarfile.open(archive, "w:xz") as tar:
-        tar.add(folder, ".", filter=wanted)
 
 
 def main() -> None:
@@ -296,16 +248,26 @@ def main() -> None:
     arguments = parser.parse_args()
     binary = arguments.binary.resolve()
 
+    typed = {f"{scenario.name}.tar.xz": scenario for scenario in SCENARIOS}
     if arguments.write:
-        for archive in (GOLDEN / arguments.write / f"{engine}.tar.xz" for engine in ENGINES):
-            if not archive.exists():
-                write(archive, binary)
-                print(f"wrote {archive}", flush=True)
+        folder = GOLDEN / arguments.write
+        folder.mkdir(exist_ok=True)
+        for name in (*(f"{engine}.tar.xz" for engine in ENGINES), *typed):
+            if (folder / name).exists():
+                continue
+            if name in typed:
+                typed_archive.write(folder / name, typed[name], binary)
+            else:
+                write(folder / name, binary)
+            print(f"wrote {folder / name}", flush=True)
         return
     archives = arguments.archives or sorted(GOLDEN.glob("*/*.tar.xz"))
     require(archives, f"{GOLDEN} has no archives")
     for archive in archives:
-        check(archive, binary)
+        if archive.name in typed:
+            typed_archive.check(archive, typed[archive.name], binary)
+        else:
+            check(archive, binary)
         print(f"{archive.parent.name}/{archive.name} opens whole", flush=True)
 
 

@@ -1,4 +1,4 @@
-"""Upgrades a cluster that is large enough for gossip among neighbours and resting links, which the releases lack.
+"""Upgrades a cluster that is large enough for gossip among neighbours and resting links, which 0.1.0 lacks.
 
 usage: large.py OLD_BINARY NEW_BINARY
 

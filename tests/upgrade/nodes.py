@@ -12,6 +12,8 @@ import random
 import socket
 import subprocess
 import time
+import urllib.error
+import urllib.request
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -19,9 +21,13 @@ from typing import Any
 ROOT = Path(__file__).resolve().parents[2]
 # Generous, for busy machines: it only keeps a failure from hanging.
 WAIT_SECONDS_MAX = 120
+# A restore, or the first start on old folders, compiles every plugin, and the libraries are large.
+COMPILE_SECONDS_MAX = 600
 # Each poll starts processes, so a long wait polls less often.
 POLL_SECONDS_MIN = 0.05
 POLL_SECONDS_MAX = 1.0
+# The exit status of a write that may or may not have been stored.
+UNKNOWN_OUTCOME = 5
 
 
 class CheckError(Exception):
@@ -33,9 +39,9 @@ def require(holds: object, claim: str) -> None:
         raise CheckError(claim)
 
 
-def until(claim: str, holds: Callable[[], object]) -> None:
+def until(claim: str, holds: Callable[[], object], seconds: int = WAIT_SECONDS_MAX) -> None:
     """Waits until `holds` returns something true. A command that fails in it is tried again."""
-    end = time.monotonic() + WAIT_SECONDS_MAX
+    end = time.monotonic() + seconds
     pause = POLL_SECONDS_MIN
     while True:
         why = ""
@@ -44,7 +50,7 @@ def until(claim: str, holds: Callable[[], object]) -> None:
                 return
         except CheckError as error:
             why = f": {error}"
-        require(time.monotonic() < end, f"after {WAIT_SECONDS_MAX} s still not: {claim}{why}")
+        require(time.monotonic() < end, f"after {seconds} s still not: {claim}{why}")
         time.sleep(pause)
         pause = min(pause * 1.3, POLL_SECONDS_MAX)
 
@@ -64,7 +70,7 @@ def execute(
         input=stdin,
         capture_output=True,
         text=True,
-        timeout=WAIT_SECONDS_MAX,
+        timeout=COMPILE_SECONDS_MAX,
         check=False,
     )
 
@@ -153,6 +159,19 @@ class Node:
         """The last line that a command prints."""
         return self.lines(line, *more, stdin=stdin)[-1]
 
+    def http(self, path: str, *, put: bytes | None = None, request_id: str = "") -> bytes:
+        """Gets or puts a path below `/v1/buckets/`, for what the command line lacks, such as page tokens."""
+        url = f"http://{self.client}/v1/buckets/{path}"
+        request = urllib.request.Request(url, put, {"Rejoin-Timeout": "30s"}, method="GET" if put is None else "PUT")
+        if request_id:
+            request.add_header("Idempotency-Key", request_id)
+        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        try:
+            with direct.open(request, timeout=WAIT_SECONDS_MAX) as response:
+                return bytes(response.read())
+        except urllib.error.HTTPError as error:
+            raise CheckError(f"{path} at {self.name} has status {error.code}: {error.read()[:500]!r}") from error
+
 
 class Cluster:
     """Nodes `n1`, `n2`, ... in one folder."""
@@ -223,4 +242,4 @@ class Cluster:
                 return False
             return all(plugin["is_ready"] for node in self.running() for plugin in node.lines("plugin list"))
 
-        until("the nodes are connected and agree", is_settled)
+        until("the nodes are connected and agree", is_settled, COMPILE_SECONDS_MAX)

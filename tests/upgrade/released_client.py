@@ -1,10 +1,12 @@
-"""Uses buckets with collections and replicas per zone through the Python client of a release that does not know them.
+"""Uses buckets with collections and replicas per zone through the Python client of a release.
 
 usage: PYTHONPATH=SOURCES_OF_THAT_CLIENT released_client.py NEW_BINARY
 
-That client places a key by all its bytes and without zones, so it often asks a node that keeps no replica.
+The client of 0.1.0 places a key by all its bytes and without zones, so it often asks a node that keeps no replica.
+Later ones also use data types and scans.
 """
 
+import os
 import sys
 import tempfile
 from pathlib import Path
@@ -32,8 +34,27 @@ def use(feed: rejoin.Bucket) -> None:
     require(listed == KEYS[1:], f"the listing has {listed}")
 
 
+def use_types(client: rejoin.Client, cluster: Cluster) -> None:
+    client.create_bucket("votes", type="counter", exact=True, replicas_per_zone=2, collection_separator="/")
+    client.create_bucket("carts", type="cart")
+    cluster.settle()
+    votes = client.counter("votes")
+    counts = [votes.increment(KEYS[0], 2, request_id="once", write_zones=2) for _ in range(2)]
+    require(counts == [2, 2], f"an increment and its retry give {counts}")
+    results = votes.bucket.batch_apply([rejoin.Operation(key, {"increment": 1}) for key in KEYS[:3]])
+    scanned = [entry.value for entry in votes.bucket.scan("anna/", reverse=True, page_size=2)]
+    require(scanned == [b"1", b"1", b"3"], f"after {results}, the scan has {scanned}")
+    client.cart("carts").add("anna", "milk", 2, require_first_primary=True)
+    cart = client.cart("carts").get("anna")
+    require(cart == {"milk": 2}, f"the cart is {cart}")
+    print("the released Python client applied operations, and scanned their views")
+
+
 def main(new: Path) -> None:
-    require(not hasattr(rejoin.Bucket, "scan"), f"{rejoin.__file__} is not the released client")
+    require(
+        Path(rejoin.__file__).is_relative_to(Path(os.environ["PYTHONPATH"]).absolute()),
+        f"{rejoin.__file__} is not the released client",
+    )
     with tempfile.TemporaryDirectory(prefix="rejoin-client-") as folder, Cluster(Path(folder), 6, new) as cluster:
         cluster.configure(new, "sled", zones=2)
         cluster.start(new)
@@ -44,6 +65,8 @@ def main(new: Path) -> None:
         with rejoin.connect(f"http://{first.client}", timeout=60) as client:
             use(client.bucket("feed"))
             use(client.bucket("zoned"))
+            if hasattr(client, "counter"):
+                use_types(client, cluster)
         # Reads one range from the collection's replicas, so it finds only what was stored in the right place.
         scanned = [item["key"] for item in first.lines("scan feed --prefix anna/") if "key" in item]
         require(scanned == KEYS[1:10], f"the collection has {scanned}")

@@ -3,7 +3,8 @@
 usage: rolling.py OLD_BINARY NEW_BINARY ENGINE
 
 The nodes keep their configuration files. While both releases are in the cluster, the pause and a change of the members
-are checked too, and afterwards that a downgrade is refused.
+are checked too. A release with data types also applies operations; for an earlier one, types and a downgrade must be
+refused.
 
 Invariant: every acknowledged write is read back, at once from another node, and at the end from all replicas.
 """
@@ -18,23 +19,25 @@ import tempfile
 import threading
 from pathlib import Path
 
-from nodes import ROOT, CheckError, Cluster, Node, execute, require, takes_durations, until
+from nodes import ROOT, UNKNOWN_OUTCOME, CheckError, Cluster, Node, execute, require, takes_durations, until
+from typed_load import TypedLoad
 
 # Each stage of the upgrade lasts until this many more keys are acknowledged.
 WRITES_PER_STAGE = 15
-# The exit status of a write that may or may not have been stored.
-UNKNOWN_OUTCOME = 5
 # From this version of the peer protocol on, a node confirms changes of the members.
 CONFIRMS_SINCE = 5
+# The protocol of the first release with data types and zones.
+TYPES_SINCE = 7
 CREATE_TYPED = "bucket create likes --type counter --collection-separator / --resolver-limit wall=2s"
 
 
 class Writer(threading.Thread):
     """Writes through each node in turn. A request may fail while its node restarts, but must never read too little."""
 
-    def __init__(self, nodes: list[Node]) -> None:
+    def __init__(self, nodes: list[Node], typed: TypedLoad | None = None) -> None:
         super().__init__(daemon=True)
         self.nodes = nodes
+        self.typed = typed
         self.keys: list[str] = []
         self.highest = 0
         self.faults: list[str] = []
@@ -46,6 +49,8 @@ class Writer(threading.Thread):
                 return
             writer, reader = (self.nodes[index % len(self.nodes)] for index in (number, number + 1))
             key = f"key-{number}"
+            if self.typed:
+                self.typed.write(writer, reader)
             # A blind put, so that nodes of both releases merge what the others stored.
             if writer.run(f"put scores highest {number}").returncode == 0:
                 self.highest = number
@@ -92,6 +97,16 @@ def check_ignored_zones(at: Node) -> None:
     ]:
         done = at.run(f"{line} --write-zones 2", stdin=stdin)
         require(done.returncode == UNKNOWN_OUTCOME and "write_zones" in done.stderr, f"`{line}` gives: {done.stderr}")
+
+
+def check_new_type(cluster: Cluster, new: Path) -> None:
+    """A bucket with today's counter, created at the only upgraded node, works at the nodes of both releases."""
+    dataclasses.replace(cluster.nodes[0], command=new).lines(CREATE_TYPED)
+    cluster.settle()
+    for count, node in enumerate(cluster.nodes, 1):
+        node.lines('apply likes anna/1 {"increment":1} --w 3')
+        read = node.run("get likes anna/1")
+        require(texts(read.stdout) == [str(count)], f"{count} increments read {read.stdout}{read.stderr}")
 
 
 def check_change(cluster: Cluster) -> None:
@@ -146,8 +161,10 @@ def upgrade(cluster: Cluster, old: Path, new: Path, engine: str) -> None:
     first.lines("bucket create unzoned")
     cluster.settle()
     version_before = first.ask("cluster members")["cluster_version"]
+    typed = TypedLoad(first) if version_before >= TYPES_SINCE else None
+    cluster.settle()
 
-    writer = Writer(cluster.nodes)
+    writer = Writer(cluster.nodes, typed)
     writer.start()
     try:
         writer.wait_for_writes()
@@ -160,9 +177,12 @@ def upgrade(cluster: Cluster, old: Path, new: Path, engine: str) -> None:
             writer.wait_for_writes()
             if node is first:
                 check_backup(cluster, new)
-                check_ignored_zones(dataclasses.replace(last, command=new))
-                early = dataclasses.replace(first, command=new).run(CREATE_TYPED)
-                require("upgrade them first" in early.stderr, f"a type in a mixed cluster gives: {early.stderr}")
+                if typed:
+                    check_new_type(cluster, new)
+                else:
+                    check_ignored_zones(dataclasses.replace(last, command=new))
+                    early = dataclasses.replace(first, command=new).run(CREATE_TYPED)
+                    require("upgrade them first" in early.stderr, f"a type in a mixed cluster gives: {early.stderr}")
                 for at, is_paused in ((first, True), (last, False), (last, True), (first, False)):
                     check_pause(cluster, at, is_paused=is_paused)
                 check_change(cluster)
@@ -180,7 +200,10 @@ def upgrade(cluster: Cluster, old: Path, new: Path, engine: str) -> None:
     require(not lost, f"acknowledged, and lost: {lost}")
     highest = texts(last.run("get scores highest --r 3").stdout)
     require(len(highest) == 1 and int(highest[0]) >= writer.highest, f"{writer.highest} was merged into {highest}")
-    check_downgrade(cluster, old, new)
+    if typed:
+        typed.check(last)
+    else:
+        check_downgrade(cluster, old, new)
     for node in cluster.nodes:
         node.stop()
     print(

@@ -22,6 +22,8 @@ plugin push: plugin push max.wasm
 bucket create: bucket create notes --n 2 --r 2 --w 2
 bucket create: bucket create scores --n 2 --r 2 --w 2 --resolver max --resolver-limit wall=2s --merge-on-put false
 bucket create: bucket create merged --n 2 --r 2 --w 2 --resolver max --resolver-limit wall=2s --merge-on-put true
+bucket create: bucket create likes --n 2 --r 2 --w 2 --type counter --collection-separator / --resolver-limit wall=2s
+bucket describe: bucket describe likes
 bucket set: bucket set notes --value-bytes-warn 1000
 bucket describe: bucket describe scores
 bucket list: bucket list
@@ -38,6 +40,11 @@ delete: delete notes gone
 get: get notes key --siblings
 get: get scores key --siblings
 keys: keys notes
+apply: apply likes anna/1 {"increment":1} --ttl 1h
+get: get likes anna/1
+scan: scan likes --values
+export: export likes --out likes.jsonl
+import: import likes likes.jsonl
 explain: explain notes key
 explain: explain merged key
 bucket conflicts: bucket conflicts notes

@@ -1,0 +1,75 @@
+"""Packs the files of a stopped cluster, opens them again, and compares two releases' answers about them."""
+
+import json
+import re
+import subprocess
+import tarfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from nodes import Cluster, Node
+
+ENGINES = ("redb", "sled")
+# Fields that describe a process, a moment or a text for people, and not what is stored.
+VOLATILE = {"finding", "is_ready", "usage"}
+# Logs, inputs of commands, and the native code that a node compiles again.
+LEFT_OUT = re.compile(r".*/(n\d\.log|n\d/plugins/native|plugin\.wasm|operation|schema\.json)")
+
+
+def pack(folder: Path, archive: Path) -> None:
+    def wanted(file: tarfile.TarInfo) -> tarfile.TarInfo | None:
+        file.uid, file.gid, file.uname, file.gname = 0, 0, "", ""
+        return None if LEFT_OUT.fullmatch(file.name) else file
+
+    # The window of this preset reaches from one node's copy of a plugin to the next.
+    with tarfile.open(archive, "w:xz", preset=9) as tar:
+        tar.add(folder, ".", filter=wanted)
+
+
+def unpack(archive: Path, folder: Path) -> None:
+    subprocess.run(["tar", "--extract", "--no-same-owner", "--file", archive, "--directory", folder], check=True)
+
+
+def addresses(cluster: Cluster) -> list[str]:
+    return [address for node in cluster.nodes for address in (node.client, node.peer, node.metrics)]
+
+
+def save_addresses(cluster: Cluster) -> None:
+    (cluster.folder / "addresses.json").write_text(json.dumps(addresses(cluster)))
+
+
+def readdress(folder: Path, binary: Path) -> Cluster:
+    """The cluster in an unpacked folder. Of its configuration files, only the addresses are changed."""
+    cluster = Cluster(folder, len(list(folder.glob("n?.toml"))), binary)
+    moved = dict(zip(json.loads((folder / "addresses.json").read_text()), addresses(cluster), strict=True))
+    # The catalog has the old addresses, and no node is still at one from which the others could learn the new ones.
+    routes = "".join(f'{node.name} = "{node.peer}"\n' for node in cluster.nodes)
+    for node in cluster.nodes:
+        config = re.sub(r"127[\d.]+:\d+", lambda found: moved[found[0]], node.config.read_text())
+        node.config.write_text(f"{config}\n[routes]\n{routes}")
+    return cluster
+
+
+def hints(node: Node) -> int:
+    return sum(home["count"] for home in node.ask("cluster hints")["homes"])
+
+
+def stable(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {name: stable(inner) for name, inner in value.items() if name not in VOLATILE}
+    return [stable(inner) for inner in value] if isinstance(value, list) else value
+
+
+def differences(expected: Any, found: Any, path: str) -> Iterator[str]:
+    if path.endswith("plugin list"):
+        # The releases list plugins in different orders.
+        expected, found = (sorted(plugins, key=lambda plugin: plugin["digest"]) for plugins in (expected, found))
+    if isinstance(expected, dict) and isinstance(found, dict):
+        for name, inner in expected.items():
+            yield from differences(inner, found.get(name, "missing"), f"{path} / {name}")
+    elif isinstance(expected, list) and isinstance(found, list) and len(expected) == len(found):
+        for index, pair in enumerate(zip(expected, found, strict=True)):
+            yield from differences(pair[0], pair[1], f"{path} / {index}")
+    elif expected != found:
+        yield f"{path}: was {str(expected)[:200]}, is {str(found)[:200]}"
