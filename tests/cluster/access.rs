@@ -220,6 +220,7 @@ async fn each_request_is_answered_according_to_the_role_of_its_caller() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn metrics_name_only_the_buckets_that_their_caller_may_read() {
     let secured = SecuredNode::open(&[]).await;
     secured.fill("mine").await;
@@ -241,6 +242,7 @@ async fn metrics_name_only_the_buckets_that_their_caller_may_read() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn bytes_that_are_no_message_and_two_tokens_are_the_callers_fault_in_every_request() {
     let secured = SecuredNode::open(&[]).await;
     let token = || secured.header(Kind::Admin).expect("a token");
@@ -369,6 +371,7 @@ async fn a_refusal_says_what_is_missing_and_what_is_not_the_callers_business_is_
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn view_of_an_operation_goes_only_to_a_caller_who_may_read() {
     let secured = SecuredNode::open(&[]).await;
     let admin = secured.node(Kind::Admin).await;
@@ -409,6 +412,7 @@ async fn view_of_an_operation_goes_only_to_a_caller_who_may_read() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn each_element_of_a_batch_is_asked_about() {
     let secured = SecuredNode::open(&[]).await;
     secured.fill("mine").await;
@@ -435,6 +439,7 @@ async fn each_element_of_a_batch_is_asked_about() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_token_is_rotated_without_a_failed_request_and_a_revoked_one_ends_what_is_open() {
     let secured = SecuredNode::open(&[]).await;
     secured.fill("mine").await;
@@ -500,6 +505,7 @@ async fn a_token_is_rotated_without_a_failed_request_and_a_revoked_one_ends_what
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_broken_access_file_changes_nothing_and_is_told() {
     let secured = SecuredNode::open(&[]).await;
     secured.fill("mine").await;
@@ -562,6 +568,7 @@ async fn a_broken_access_file_changes_nothing_and_is_told() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn the_audit_log_tells_of_changes_before_they_begin_and_holds_no_secret() {
     let secured = SecuredNode::open(&[]).await;
     secured.fill("mine").await;
@@ -709,6 +716,7 @@ async fn the_audit_log_tells_of_changes_before_they_begin_and_holds_no_secret() 
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn the_audit_log_and_the_caller_call_a_request_by_the_same_name() {
     let secured = SecuredNode::open(&[]).await;
     secured.fill("mine").await;
@@ -759,6 +767,7 @@ async fn the_audit_log_and_the_caller_call_a_request_by_the_same_name() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn what_cannot_be_written_down_is_not_done() {
     let secured = SecuredNode::open(&[]).await;
     secured.fill("mine").await;
@@ -809,6 +818,7 @@ async fn what_cannot_be_written_down_is_not_done() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_node_does_not_start_with_a_wrong_access_file_nor_without_its_audit_log() {
     let secured = SecuredNode::open(&[]).await;
     let config = secured.config_file();
@@ -852,6 +862,7 @@ async fn a_node_does_not_start_with_a_wrong_access_file_nor_without_its_audit_lo
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn the_command_line_draws_tokens_and_shows_them_to_nodes_but_to_nobody_else() {
     let secured = SecuredNode::open(&[]).await;
     secured.fill("mine").await;
@@ -928,6 +939,7 @@ async fn the_command_line_draws_tokens_and_shows_them_to_nodes_but_to_nobody_els
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn without_an_access_file_everybody_may_do_everything_and_nothing_is_written_down() {
     let harness = super::harness::Harness::of(1).await;
     let node = harness.node(0).await;

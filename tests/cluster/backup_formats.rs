@@ -201,6 +201,7 @@ async fn a_resolver_that_the_law_check_now_faults_is_restored_without_merge_on_p
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn the_records_of_a_resolver_that_the_law_check_now_refuses_are_restored() {
     let file = merged_by("trap-on-sample");
     let harness = Harness::of(1).await;
@@ -214,6 +215,7 @@ async fn the_records_of_a_resolver_that_the_law_check_now_refuses_are_restored()
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn records_of_a_removed_bucket_in_an_old_backup_are_left_out() {
     let bucket = || Fact::Bucket(Properties::default());
     let up_to_date = vec![bucket(), Fact::Removed { generation: 0 }, bucket()];

@@ -183,6 +183,7 @@ async fn verify_repeats_the_merges_of_an_increment_with_the_plugin_of_its_base()
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_missing_exchanged_or_damaged_base_is_detected_and_the_next_backup_is_a_full_one() {
     let job = Job::new().await;
     let mut made = Vec::new();
@@ -251,6 +252,7 @@ async fn retention_removes_old_backups_but_no_base_of_a_kept_one_and_no_other_fi
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_backup_goes_through_pipes_and_a_cut_one_restores_nothing() {
     let job = Job::new().await;
     job.node.put("notes", "key", "value").await;

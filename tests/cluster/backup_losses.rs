@@ -19,6 +19,7 @@ async fn put(node: &Node, bucket: &str, key: &str) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_node_that_is_cut_off_brings_no_removed_bucket_into_a_backup() {
     let harness = Harness::of(3).await;
     let node = harness.node(0).await;
@@ -108,6 +109,7 @@ fn exists(made: &Value) -> bool {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn backups_of_a_node_that_lost_its_database_do_not_displace_the_good_ones() {
     let mut harness = Harness::of(1).await;
     fill(&harness, "old", 10).await;
@@ -139,6 +141,7 @@ async fn backups_of_a_node_that_lost_its_database_do_not_displace_the_good_ones(
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn retention_judges_an_increment_by_all_that_its_chain_holds() {
     let harness = Harness::of(1).await;
     fill(&harness, "key", 10).await;

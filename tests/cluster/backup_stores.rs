@@ -89,6 +89,7 @@ async fn a_backup_of_several_parts_is_uploaded_and_read_back() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_signal_aborts_the_upload() {
     let job = Job::new().await;
     for (signal, stalled) in [
@@ -120,6 +121,7 @@ async fn a_signal_aborts_the_upload() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_refused_part_aborts_the_upload_and_a_refused_read_is_no_damage() {
     let job = Job::new().await;
     job.records(CREATE).await;
@@ -139,6 +141,7 @@ async fn a_refused_part_aborts_the_upload_and_a_refused_read_is_no_damage() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn the_authority_in_aws_ca_bundle_is_trusted() {
     let mut job = Job::new().await;
     let folder = tempfile::tempdir().expect("a temporary folder");

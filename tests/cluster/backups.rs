@@ -215,6 +215,7 @@ async fn write_on(node: Node, stop: Arc<AtomicBool>, written: Arc<AtomicU64>) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_restore_into_the_living_cluster_takes_nothing_back_that_was_written_or_deleted_since() {
     let folder = folder();
     let file = folder.path().join("all.backup");
@@ -292,6 +293,7 @@ async fn a_damaged_or_cut_backup_is_told_and_nothing_of_it_is_restored() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn what_only_a_fallback_keeps_is_in_the_backup_and_a_missing_node_has_to_be_named() {
     let folder = folder();
     let file = folder.path().join("all.backup");
@@ -347,6 +349,7 @@ async fn what_only_a_fallback_keeps_is_in_the_backup_and_a_missing_node_has_to_b
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn an_interrupted_backup_is_taken_up_behind_its_last_whole_partition() {
     let folder = folder();
     let [file, part] = ["b", "b.part"].map(|name| folder.path().join(name));
@@ -379,6 +382,7 @@ async fn an_interrupted_backup_is_taken_up_behind_its_last_whole_partition() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_restore_waits_for_all_owners_and_says_who_is_missing() {
     let mut harness = Harness::of(3).await;
     let nodes = harness.nodes().await;
@@ -406,6 +410,7 @@ async fn a_restore_waits_for_all_owners_and_says_who_is_missing() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_node_serves_so_many_restores_at_a_time_and_more_when_they_have_ended() {
     let harness = Harness::stored_in(StorageEngine::Memory, 1).await;
     let node = harness.node(0).await;
@@ -427,6 +432,7 @@ async fn a_node_serves_so_many_restores_at_a_time_and_more_when_they_have_ended(
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn bad_requests_of_a_restore_are_refused() {
     let harness = Harness::stored_in(StorageEngine::Memory, 1).await;
     let node = harness.node(0).await;
@@ -451,6 +457,7 @@ async fn bad_requests_of_a_restore_are_refused() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_bucket_that_was_removed_and_created_again_is_saved_as_what_it_is_now() {
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;

@@ -80,6 +80,7 @@ async fn every_request_of_a_batch_has_its_own_reply() {
 
 /// A small first reply lets the batch start many requests at once, whose replies then fill the connection's budget.
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_batch_whose_waiting_replies_fill_the_budget_goes_on() {
     let harness = Harness::of(1).await;
     let node = harness.node(0).await;
@@ -153,6 +154,7 @@ async fn twenty_thousand_small_puts_break_no_connection_of_a_client_or_a_peer() 
 
 /// One shard, so that more inputs wait for it than it takes in one turn.
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_shard_that_always_has_more_to_do_loses_no_request() {
     let settings = [("REJOIN_SHARDS", "1")];
     let harness = Harness::with_settings(StorageEngine::Memory, 1, 0, &settings).await;
@@ -187,6 +189,7 @@ async fn a_shard_that_always_has_more_to_do_loses_no_request() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_request_that_fails_says_why_and_ends_neither_its_batch_nor_its_neighbours() {
     let (harness, nodes) = notes().await;
     nodes[0].put("notes", "there", "value").await;
@@ -249,6 +252,7 @@ async fn a_request_that_fails_says_why_and_ends_neither_its_batch_nor_its_neighb
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_slow_request_holds_up_no_other() {
     let (harness, nodes) = notes().await;
     nodes[0].put("notes", "key", "value").await;
@@ -277,6 +281,7 @@ async fn a_slow_request_holds_up_no_other() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_batch_ends_at_its_own_deadline() {
     let (harness, nodes) = notes().await;
     let mut opened = None;
@@ -303,6 +308,7 @@ async fn a_batch_ends_at_its_own_deadline() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_node_answers_so_many_batches_at_a_time_and_says_so() {
     let (harness, _) = notes().await;
     // A batch stays open for as long as its client may still ask something. Each has a connection of its own: on one, the

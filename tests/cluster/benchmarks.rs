@@ -60,6 +60,7 @@ async fn interrupt(child: Child) -> Value {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn every_style_of_call_makes_the_operations_that_it_reports_and_no_conflict() {
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;
@@ -92,6 +93,7 @@ async fn every_style_of_call_makes_the_operations_that_it_reports_and_no_conflic
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn ycsb_d_and_e_add_keys_and_read_only_those_that_exist() {
     let harness = Harness::of(1).await;
     for (workload, calls) in [("d", "library"), ("e", "library"), ("e", "unary")] {
@@ -140,6 +142,7 @@ async fn conflicts_show_as_siblings_without_a_resolver_and_as_merges_with_one() 
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn client_driven_puts_are_never_forwarded_and_server_driven_ones_are() {
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;
@@ -156,6 +159,7 @@ async fn client_driven_puts_are_never_forwarded_and_server_driven_ones_are() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn an_open_loop_charges_a_paused_node_for_every_operation_that_had_to_wait() {
     let harness = Harness::of(1).await;
     let running = start_gets(&harness, 0, "--rate 100").await;
@@ -177,6 +181,7 @@ async fn an_open_loop_charges_a_paused_node_for_every_operation_that_had_to_wait
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn the_operations_of_a_stream_that_breaks_are_counted_as_failed() {
     let mut harness = Harness::of(3).await;
     let running = start_gets(&harness, 2, "--calls stream --depth 2").await;
@@ -219,6 +224,7 @@ async fn an_existing_bucket_is_not_touched_and_its_own_is_removed_after_an_error
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_bucket_that_is_kept_has_all_its_keys_afterwards() {
     let harness = Harness::of(3).await;
     bench(&harness, "--keep --workload get --keys 7 --operations 1").await;

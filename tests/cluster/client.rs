@@ -106,6 +106,7 @@ fn fastest(key: &str, context: &OpaqueContext) -> Option<String> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn s6_4_requests_go_straight_to_a_node_that_keeps_the_key() {
     // A get need not see a put that a fallback has taken for a slow replica.
     let settings = [("REJOIN_FALLBACK_AFTER", "5s")];
@@ -139,6 +140,7 @@ async fn s6_4_requests_go_straight_to_a_node_that_keeps_the_key() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn with_one_node_killed_gets_and_puts_go_on() {
     let (mut harness, nodes) = notes(4, proto::Properties::default()).await;
     let bucket = client(&harness).await.bucket("notes");
@@ -178,6 +180,7 @@ async fn with_one_node_killed_gets_and_puts_go_on() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_node_that_hangs_costs_a_get_some_time_and_no_answer() {
     let (harness, _) = notes(4, proto::Properties::default()).await;
     let bucket = client(&harness).await.bucket("notes");
@@ -201,6 +204,7 @@ async fn a_node_that_hangs_costs_a_get_some_time_and_no_answer() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_put_cut_off_on_its_way_is_an_unknown_outcome_and_is_not_sent_again() {
     let (harness, nodes) = notes(3, proto::Properties::default()).await;
     let link = link_to(&harness, 0).await;
@@ -239,6 +243,7 @@ async fn a_put_cut_off_on_its_way_is_an_unknown_outcome_and_is_not_sent_again() 
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_put_for_which_there_was_no_connection_is_not_stored() {
     let (mut harness, _) = notes(3, proto::Properties::default()).await;
     let alone = client_of_one(&harness, harness.cluster.url(2)).await;
@@ -332,6 +337,7 @@ fn alone() -> proto::Properties {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_session_that_cannot_be_shown_its_write_says_so() {
     let one_of_three = proto::Properties {
         r: Some(1),
@@ -363,6 +369,7 @@ async fn a_session_that_cannot_be_shown_its_write_says_so() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn s6_4_a_stale_ring_is_refreshed_when_a_reply_shows_another() {
     let (harness, nodes) = notes(4, proto::Properties::default()).await;
     let (mut links, mut known) = (Vec::new(), BTreeMap::new());
@@ -417,6 +424,7 @@ async fn s6_4_a_stale_ring_is_refreshed_when_a_reply_shows_another() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_request_at_fault_is_refused_at_once() {
     let (harness, _) = notes(3, proto::Properties::default()).await;
     let client = client(&harness).await;
@@ -566,6 +574,7 @@ fn key_of(told: Told) -> String {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_copy_tells_of_its_repair_and_not_of_being_read() {
     let (harness, nodes) = notes(3, proto::Properties::default()).await;
     nodes[0].put("notes", "settled", "value").await;
@@ -596,6 +605,7 @@ async fn a_copy_tells_of_its_repair_and_not_of_being_read() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_watcher_that_comes_back_is_told_what_it_missed_or_to_list() {
     let (mut harness, nodes) = notes(3, proto::Properties::default()).await;
     nodes[0].put("notes", "before", "value").await;
@@ -699,6 +709,7 @@ async fn until_ended(mut stream: Streaming<proto::WatchResponse>) -> (Vec<Told>,
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_watch_ends_with_its_bucket_and_does_not_go_on_in_the_next_one_of_the_name() {
     let (harness, nodes) = notes(3, proto::Properties::default()).await;
     let client = client(&harness).await;
@@ -735,6 +746,7 @@ async fn a_watch_ends_with_its_bucket_and_does_not_go_on_in_the_next_one_of_the_
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_watcher_is_told_to_list_when_keys_may_read_otherwise_without_a_write() {
     let (harness, nodes) = notes(3, proto::Properties::default()).await;
     let mut stream = watching(&nodes[1], &Bytes::new()).await;
@@ -759,6 +771,7 @@ async fn a_watcher_is_told_to_list_when_keys_may_read_otherwise_without_a_write(
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_watcher_is_told_beforehand_when_a_value_expires() {
     let (harness, nodes) = notes(3, proto::Properties::default()).await;
     let mut stream = watching(&nodes[0], &Bytes::new()).await;
@@ -796,6 +809,7 @@ impl Alone for Node {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn the_command_line_prints_what_changes() {
     let (harness, nodes) = notes(3, proto::Properties::default()).await;
     let mut child = Command::new(rejoin_binary())
@@ -829,6 +843,7 @@ async fn the_command_line_prints_what_changes() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_client_creates_a_bucket_fills_it_by_a_batch_and_lists_it_page_by_page() {
     let harness = Harness::stored_in(StorageEngine::Memory, 3).await;
     let client = client(&harness).await;
@@ -858,6 +873,7 @@ async fn a_client_creates_a_bucket_fills_it_by_a_batch_and_lists_it_page_by_page
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn an_update_that_is_always_overtaken_ends_and_loses_neither_write() {
     let (harness, _nodes) = notes(
         1,

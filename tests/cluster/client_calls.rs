@@ -96,6 +96,7 @@ async fn counter_counts_once_and_its_view_is_never_put_back() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn eight_clients_that_update_one_key_lose_nothing() {
     let cluster = shared::cluster().await;
     create(&cluster, "counts", proto::Properties::default()).await;
@@ -123,6 +124,7 @@ async fn eight_clients_that_update_one_key_lose_nothing() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn requests_for_a_collection_go_straight_to_its_replica() {
     let cluster = shared::cluster().await;
     let properties = proto::Properties {
@@ -165,6 +167,7 @@ async fn requests_for_a_collection_go_straight_to_its_replica() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn more_watches_than_a_connection_takes_block_no_request() {
     let cluster = shared::cluster().await;
     create(&cluster, "watched", proto::Properties::default()).await;

@@ -153,6 +153,7 @@ async fn requests_go_to_primaries_of_the_own_zone_and_can_ask_for_other_zones() 
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn client_fails_over_when_its_zone_is_silent() {
     let harness = two_zones().await;
     let notes = connect(&harness, Some("z2")).await.bucket("notes");

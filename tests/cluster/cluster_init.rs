@@ -154,6 +154,7 @@ async fn folders_start_a_secure_cluster_that_a_node_saved_on_windows_joins() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn folders_for_other_machines_are_private_and_pass_the_check() {
     let folder = initialized(&format!("{REMOTE} --data /var/lib/rejoin/data")).await;
     let cluster = folder.path().join("cluster");
@@ -186,6 +187,7 @@ async fn folders_for_other_machines_are_private_and_pass_the_check() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn refused_command_names_the_mistake_and_changes_nothing() {
     let folder = initialized(REMOTE).await;
     let before = contents(folder.path());
@@ -226,6 +228,7 @@ async fn refused_command_names_the_mistake_and_changes_nothing() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn second_of_two_concatenated_revocation_lists_is_not_skipped() {
     let folder = initialized(REMOTE).await;
     let cluster = folder.path().join("cluster");

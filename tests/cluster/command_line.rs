@@ -159,6 +159,7 @@ async fn put_get_and_delete_speak_json_and_their_contexts_fit_each_other() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn keys_are_listed_one_in_a_line_and_puts_can_be_conditional_and_temporary() {
     let (harness, shell) = shell().await;
     shell.line(&["bucket", "create", "notes"]).await;
@@ -211,6 +212,7 @@ async fn keys_are_listed_one_in_a_line_and_puts_can_be_conditional_and_temporary
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_value_comes_from_standard_input_and_goes_to_standard_output_alone() {
     let (harness, shell) = shell().await;
     shell.line(&["bucket", "create", "notes"]).await;
@@ -226,6 +228,7 @@ async fn a_value_comes_from_standard_input_and_goes_to_standard_output_alone() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn plugins_buckets_and_the_cluster_speak_json() {
     let (harness, shell) = shell().await;
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("plugins/bin/shopping-cart.wasm");
@@ -315,6 +318,7 @@ async fn check_cluster(shell: &Shell) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn what_fails_exits_with_its_status_and_says_what_to_do() {
     let (harness, shell) = shell().await;
     // Once another node knows the same, this one can say what there is not.
@@ -362,6 +366,7 @@ async fn what_fails_exits_with_its_status_and_says_what_to_do() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_script_tells_failures_apart_by_their_exit_status_and_their_json() {
     let (harness, shell) = shell().await;
     shell.line(&["bucket", "create", "notes"]).await;
@@ -469,6 +474,7 @@ impl Dev {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn dev_ends_well_on_ctrl_c_and_takes_its_folder_up_again() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let dev = Dev::start(folder.path()).await;
@@ -489,6 +495,7 @@ async fn dev_ends_well_on_ctrl_c_and_takes_its_folder_up_again() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn dev_with_faults_cuts_and_heals_links_and_outlives_its_input() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let mut child = Command::new(rejoin_binary())
@@ -524,6 +531,7 @@ async fn dev_with_faults_cuts_and_heals_links_and_outlives_its_input() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn dev_in_the_folder_of_a_running_cluster_touches_nothing_of_it() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let dev = Dev::start(folder.path()).await;
@@ -552,6 +560,7 @@ async fn dev_in_the_folder_of_a_running_cluster_touches_nothing_of_it() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn nodes_that_dev_starts_beside_those_of_before_join_their_cluster() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     Dev::start(folder.path()).await.interrupt().await;

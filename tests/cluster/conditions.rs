@@ -55,6 +55,7 @@ fn refused(outcome: Result<proto::PutResponse, Status>) -> (String, String) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_put_if_absent_is_made_once_and_again_after_a_delete_or_an_expiry() {
     let (harness, nodes) = notes().await;
     let first = put_if_absent(&nodes[0], "first")
@@ -88,6 +89,7 @@ async fn a_put_if_absent_is_made_once_and_again_after_a_delete_or_an_expiry() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_put_if_context_is_made_only_by_who_has_seen_all_that_stands() {
     let (harness, nodes) = notes().await;
     let if_context = proto::Condition::IfContext;
@@ -153,6 +155,7 @@ async fn exactly_one_of_two_simultaneous_puts_if_absent_wins() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn conditional_delete_and_repeated_put_take_effect_once() {
     let harness = shared::cluster().await;
     let nodes = harness.nodes().await;
@@ -207,6 +210,7 @@ async fn conditional_delete_and_repeated_put_take_effect_once() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_condition_that_cannot_be_checked_stores_nothing() {
     let (mut harness, nodes) = notes().await;
     // A write that is forwarded to a node in the moment of its death would have an unknown outcome.

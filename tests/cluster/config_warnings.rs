@@ -20,6 +20,7 @@ async fn check(lines: &[u8], variables: &[(&str, &str)], options: &str) -> (Valu
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn lossy_values_keep_their_released_meaning_and_get_a_warning() {
     let member = b"[[members]]\nnode = 'n1'\npeer = 'a:1'\nzone = 1.50";
     let cases: [(&[u8], &str, Value, &str); 8] = [
@@ -99,6 +100,7 @@ async fn unknown_variables_are_named_with_the_likely_setting_and_without_their_v
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn settings_without_effect_get_a_warning() {
     let variables = [
         ("REJOIN_PORT", "7001"),
@@ -125,6 +127,7 @@ async fn settings_without_effect_get_a_warning() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn exact_values_and_the_variables_of_kubernetes_and_of_clients_get_none() {
     let lines = b"# caf\xe9\nweight = 2.7\ncluster = 7\npartitions = 64.0\nshards = '2'\ncache_bytes = 1_000_000\nhedge_after = 0";
     let variables = [
@@ -144,6 +147,7 @@ async fn exact_values_and_the_variables_of_kubernetes_and_of_clients_get_none() 
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn file_that_is_no_text_is_refused_with_the_fix() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let unmarked_utf16: Vec<u8> = PLAIN.iter().flat_map(|byte| [*byte, 0]).collect();
@@ -156,6 +160,7 @@ async fn file_that_is_no_text_is_refused_with_the_fix() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn node_starts_and_logs_its_warnings() {
     let settings = [("REJOIN_ACESS_FILE", "access.toml")];
     let harness = Harness::with_settings(StorageEngine::Sled, 1, 0, &settings).await;

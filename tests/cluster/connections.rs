@@ -123,6 +123,7 @@ async fn twenty_thousand_small_puts_of_one_batch_end_neither_their_connection_no
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn three_hundred_puts_at_once_on_one_connection_are_all_answered() {
     let (harness, node) = harness().await;
     for round in 0..5 {
@@ -144,6 +145,7 @@ async fn three_hundred_puts_at_once_on_one_connection_are_all_answered() {
 
 /// The process stands still while the client goes on.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_client_that_gives_up_its_requests_while_the_node_stands_still_keeps_its_connection() {
     let (harness, _node) = harness().await;
     let mut raw = Raw::to(client_address(&harness, 0), 65_535).await;

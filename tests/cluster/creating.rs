@@ -21,6 +21,7 @@ async fn known(harness: &Harness, place: usize) -> usize {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_thousand_buckets_are_there_again_after_a_kill_and_after_a_stop() {
     let count = std::env::var("REJOIN_BUCKETS").ok();
     let count = count.map_or(suite::size(BUCKETS), |count| {

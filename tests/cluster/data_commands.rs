@@ -91,6 +91,7 @@ async fn apply_takes_an_argument_a_pipe_a_file_or_a_batch_and_counts_a_request_i
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn scan_prints_ranges_in_both_directions_and_watch_filters_by_prefix() {
     let harness = shared::cluster().await;
     let shell = shell_with(&harness, "feed --collection-separator /").await;
@@ -131,6 +132,7 @@ async fn scan_prints_ranges_in_both_directions_and_watch_filters_by_prefix() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn conditional_delete_takes_a_context_in_either_spelling() {
     let harness = shared::cluster().await;
     let shell = shell_with(&harness, "notes").await;
@@ -163,6 +165,7 @@ async fn conditional_delete_takes_a_context_in_either_spelling() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn get_with_json_writes_its_file_or_fails() {
     let harness = shared::cluster().await;
     let shell = shell_with(&harness, "notes").await;
@@ -179,6 +182,7 @@ async fn get_with_json_writes_its_file_or_fails() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn terminal_gets_errors_wrapped_between_words_and_no_context_that_it_does_not_need() {
     let harness = shared::cluster().await;
     let shell = shell_with(&harness, "notes").await;
@@ -199,6 +203,7 @@ async fn terminal_gets_errors_wrapped_between_words_and_no_context_that_it_does_
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn options_without_an_effect_get_a_warning() {
     let harness = shared::cluster().await;
     let shell = shell_with(&harness, "notes").await;

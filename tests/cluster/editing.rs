@@ -110,6 +110,7 @@ async fn a_pause_that_was_answered_is_in_force_whatever_is_edited_beside_it() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn two_changes_of_the_policy_at_the_same_time_are_both_in_force() {
     let harness = Harness::of(1).await;
     let node = harness.node(0).await;

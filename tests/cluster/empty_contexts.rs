@@ -49,6 +49,7 @@ async fn no_context_from_a_reply_deletes_a_value_that_its_holder_has_not_seen() 
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn an_empty_header_or_flag_is_not_taken_for_a_blind_write() {
     const GET: &str = "GET /v1/buckets/notes/keys/k?r=3";
     const PUT: &str = "PUT /v1/buckets/notes/keys/k?w=3";

@@ -81,6 +81,7 @@ async fn an_expired_value_is_hidden_by_every_node_and_nothing_is_written_for_it(
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_put_chooses_its_time_before_the_bucket_does_and_all_replicas_agree_on_it() {
     let (harness, nodes) = notes(Some(HOUR_MS)).await;
     let shown = nodes[1].properties("notes").await.expect("the bucket");
@@ -113,6 +114,7 @@ async fn a_put_chooses_its_time_before_the_bucket_does_and_all_replicas_agree_on
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn an_expiry_survives_a_restart() {
     let (mut harness, nodes) = notes(None).await;
     let (replicas, _) = replicas(&harness, &nodes, "key").await;

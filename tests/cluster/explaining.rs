@@ -115,6 +115,7 @@ async fn explain_shows_what_a_merge_on_put_replaced_and_by_whom_it_was_merged() 
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn explain_names_the_replica_that_cannot_be_reached_and_the_hint_that_waits_for_it() {
     let mut harness = Harness::of(4).await;
     let nodes = harness.nodes().await;

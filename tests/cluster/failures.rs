@@ -37,6 +37,7 @@ fn incarnation(dot: &str) -> String {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_killed_node_comes_back_with_its_durable_data_and_a_new_incarnation() {
     let (mut harness, nodes) = notes().await;
     let before = nodes[0].put("notes", "key", "old").await;
@@ -84,6 +85,7 @@ async fn a_cluster_killed_as_a_whole_comes_back_with_buckets_plugins_and_data() 
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn with_one_of_three_nodes_down_two_of_three_go_on() {
     let (mut harness, nodes) = notes().await;
     harness.kill(2).await;
@@ -109,6 +111,7 @@ async fn with_one_of_three_nodes_down_two_of_three_go_on() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_known_shortage_is_refused_before_anything_is_stored_and_no_deadline_is_blamed() {
     let (mut harness, nodes) = notes().await;
     // Each shard learns of the loss by itself.
@@ -157,6 +160,7 @@ async fn a_known_shortage_is_refused_before_anything_is_stored_and_no_deadline_i
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn no_acknowledged_key_is_not_found_while_the_nodes_of_a_cluster_start_one_by_one() {
     let mut harness = Harness::of(5).await;
     let nodes = harness.nodes().await;
@@ -271,6 +275,7 @@ async fn with_two_of_three_nodes_down_the_outcome_is_told_as_it_is() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_paused_node_holds_nobody_up_and_catches_up_when_it_goes_on() {
     let (harness, nodes) = notes().await;
     harness.pause(2).await;
@@ -374,6 +379,7 @@ async fn a_node_that_was_cut_off_during_an_upload_has_the_plugin_after_the_heal(
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn metadata_that_was_edited_on_both_sides_of_a_cut_converges() {
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;

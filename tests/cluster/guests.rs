@@ -55,6 +55,7 @@ async fn conflicts(connection: &Connection, bucket: &str) -> BTreeSet<Bytes> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_bucket_grants_a_plugin_the_fuel_that_it_was_measured_to_need() {
     let harness = Harness::of(1).await;
     let node = harness.node(0).await;
@@ -202,6 +203,7 @@ async fn the_second_read_of_the_same_siblings_runs_no_guest() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_plugin_that_keeps_failing_rests_and_its_author_reads_why() {
     let harness = Harness::of(3).await;
     let node = harness.node(0).await;
@@ -319,6 +321,7 @@ async fn with_validator(node: &Node, bucket: &str, mode: proto::ValidatorMode) -
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_validator_that_only_warns_lets_values_in_and_says_what_is_wrong() {
     let harness = Harness::of(3).await;
     let node = harness.node(0).await;

@@ -81,6 +81,7 @@ async fn check_primaries(harness: &Harness, nodes: &[Node]) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn with_one_of_five_nodes_killed_all_goes_on_and_it_gets_what_it_missed_without_traffic() {
     let (mut harness, nodes) = notes().await;
     harness.kill(4).await;

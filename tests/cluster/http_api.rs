@@ -27,6 +27,7 @@ async fn by_grpc(harness: &Harness) -> Vec<String> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_resolver_uploaded_by_http_merges_a_conflict_made_by_http() {
     let harness = shared::cluster().await;
     let [one, two, three] = [0, 1, 2].map(|place| Http::at(harness.cluster.url(place)));
@@ -115,6 +116,7 @@ async fn bytes_types_and_metadata_are_the_same_by_http_and_by_grpc() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn siblings_are_json_or_multipart_and_their_context_replaces_them() {
     let (harness, http) = one_node(&[]).await;
     let (get, put) = (
@@ -190,6 +192,7 @@ async fn siblings_are_json_or_multipart_and_their_context_replaces_them() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn every_mistake_gets_a_problem_with_its_reason_and_stores_nothing() {
     let (harness, http) = one_node(&[]).await;
     let put = "PUT /v1/buckets/notes/keys/k";
@@ -364,6 +367,7 @@ async fn every_mistake_gets_a_problem_with_its_reason_and_stores_nothing() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_shortage_of_replicas_has_the_reason_and_outcome_that_grpc_gives() {
     let (harness, http) = one_node(&[]).await;
     http.ok("PUT /v1/buckets/wide", "").await;
@@ -435,6 +439,7 @@ async fn a_batch_answers_each_line_and_ends_at_one_that_it_cannot_read() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_watch_resumes_after_its_last_event_and_does_not_hold_up_the_stop() {
     let (harness, http) = one_node(&[]).await;
     let watch = "GET /v1/buckets/notes/watch";
@@ -475,6 +480,7 @@ async fn a_watch_resumes_after_its_last_event_and_does_not_hold_up_the_stop() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn every_method_with_one_request_is_served_as_json_and_described() {
     let (harness, http) = one_node(&[]).await;
     let document = http.ok("GET /v1/openapi.json", "").await;
@@ -518,6 +524,7 @@ async fn every_method_with_one_request_is_served_as_json_and_described() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn only_listed_pages_are_answered_and_grpc_web_works_for_them() {
     let shop = "https://shop.example";
     let (harness, http) = one_node(&[("REJOIN_CORS_ORIGINS", shop)]).await;
@@ -589,6 +596,7 @@ async fn only_listed_pages_are_answered_and_grpc_web_works_for_them() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn tokens_roles_and_the_audit_log_hold_for_http_and_a_strangers_body_is_not_awaited() {
     let secured = SecuredNode::open(&[]).await;
     let http = Http::at(secured.url());
@@ -674,6 +682,7 @@ async fn connect(http: &Http) -> TcpStream {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn bodies_on_their_way_in_and_unread_answers_count_against_the_budgets() {
     let secured = SecuredNode::open(&[]).await;
     let http = Http::at(secured.url());

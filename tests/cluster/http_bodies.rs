@@ -56,6 +56,7 @@ async fn json_is_read_as_windows_saves_it() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_batch_names_the_true_line_and_has_no_success_status_without_a_success() {
     let harness = shared::cluster().await;
     let http = notes(&harness).await;
@@ -89,6 +90,7 @@ async fn a_batch_names_the_true_line_and_has_no_success_status_without_a_success
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_stalled_body_is_not_stored_and_an_oversized_one_is_not_invited() {
     let harness = shared::cluster().await;
     let http = notes(&harness).await;
@@ -131,6 +133,7 @@ async fn a_stalled_body_is_not_stored_and_an_oversized_one_is_not_invited() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn what_an_operation_does_not_use_gets_a_warning() {
     let harness = shared::cluster().await;
     let http = notes(&harness).await;
@@ -187,6 +190,7 @@ async fn what_an_operation_does_not_use_gets_a_warning() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn loopback_names_are_answered_in_any_case_and_domains_are_not() {
     let harness = shared::cluster().await;
     let api = Http::at(harness.cluster.url(0));

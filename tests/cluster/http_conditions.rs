@@ -50,6 +50,7 @@ async fn a_value_has_one_etag_at_every_node_and_it_works_as_a_context_in_every_s
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_get_is_not_modified_only_while_it_shows_the_same() {
     let harness = shared::cluster().await;
     let [http, other, _] = notes(&harness).await;
@@ -97,6 +98,7 @@ async fn a_get_is_not_modified_only_while_it_shows_the_same() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn writes_evaluate_stars_and_lists_and_a_strict_delete_changes_nothing_when_stale() {
     let harness = shared::cluster().await;
     let [http, ..] = notes(&harness).await;
@@ -136,6 +138,7 @@ async fn writes_evaluate_stars_and_lists_and_a_strict_delete_changes_nothing_whe
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn the_tag_of_an_expired_value_does_not_renew_it() {
     let harness = shared::cluster().await;
     let [http, ..] = notes(&harness).await;
@@ -156,6 +159,7 @@ async fn the_tag_of_an_expired_value_does_not_renew_it() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_put_repeated_at_another_node_with_its_idempotency_key_is_stored_once() {
     let harness = shared::cluster().await;
     let nodes = notes(&harness).await;

@@ -81,6 +81,7 @@ async fn scan(http: &Http, query: &str) -> Vec<Value> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_scan_is_ordered_and_bounded_and_carries_binary_values_and_siblings() {
     let harness = shared::cluster().await;
     let http = Http::at(harness.cluster.url(0));

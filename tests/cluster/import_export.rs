@@ -113,6 +113,7 @@ async fn export_imports_to_equal_reads_and_a_repetition_changes_nothing() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn typed_bucket_exports_state_and_view_and_no_import_counts_twice() {
     let harness = shared::cluster().await;
     shell_with(&harness, "plain").await;
@@ -141,6 +142,7 @@ async fn typed_bucket_exports_state_and_view_and_no_import_counts_twice() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn plain_records_are_stored_unchanged_however_their_file_was_saved() {
     let harness = shared::cluster().await;
     let shell = shell_with(&harness, "users").await;
@@ -184,6 +186,7 @@ async fn plain_records_are_stored_unchanged_however_their_file_was_saved() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn bad_lines_are_reported_by_number_and_stored_values_are_replaced_only_on_request() {
     let harness = shared::cluster().await;
     let shell = shell_with(&harness, "notes --value-bytes-max 64B").await;
@@ -223,6 +226,7 @@ async fn bad_lines_are_reported_by_number_and_stored_values_are_replaced_only_on
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn killed_import_is_completed_by_the_next_one() {
     let harness = shared::cluster().await;
     let shell = shell_with(&harness, "many --ack buffered").await;

@@ -94,6 +94,7 @@ async fn the_inbox_lists_exactly_the_unresolved_keys_until_a_put_or_another_reso
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn of_three_workers_at_three_nodes_one_gets_the_claim() {
     let harness = with_conflicts().await;
     let claim = async |at: usize, ms: u64| {
@@ -136,6 +137,7 @@ async fn of_three_workers_at_three_nodes_one_gets_the_claim() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_watcher_is_told_of_a_conflict_and_of_its_end() {
     let harness = with_conflicts().await;
     let mut watcher = harness

@@ -219,6 +219,7 @@ async fn a_node_that_merges_other_bytes_quarantines_the_plugin_and_a_backup_show
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn other_fuel_alone_is_a_mismatch_and_an_operator_lifts_the_quarantine() {
     let mut harness = audited().await;
     let plain = resolver("plain", written_plugins::KEEP);

@@ -320,6 +320,7 @@ async fn no_durable_write_of_a_single_node_is_lost_to_kill_9() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn no_durable_write_of_a_single_node_on_redb_is_lost_to_kill_9() {
     let mut game = Game::start(StorageEngine::Redb, 1, proto::Ack::Durable).await;
     let cycles = cycles(10);
@@ -332,6 +333,7 @@ async fn no_durable_write_of_a_single_node_on_redb_is_lost_to_kill_9() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn no_durable_write_of_three_nodes_is_lost_to_kill_9_of_one_or_all() {
     let mut game = Game::start(StorageEngine::Sled, 3, proto::Ack::Durable).await;
     let cycles = cycles(25).div_ceil(4);
@@ -429,6 +431,7 @@ fn newcomer() -> proto::Nodes {
 
 /// The control: buffered writes to memory must be missed, or the checker sees nothing.
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn the_checker_notices_what_a_store_without_a_disk_forgets() {
     let mut game = Game::start(StorageEngine::Memory, 1, proto::Ack::Buffered).await;
     game.kill_and_restart(&[0]).await;

@@ -78,6 +78,7 @@ async fn default_fuel_grows_with_the_input_and_chosen_fuel_does_not() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn beside_an_earlier_release_fuel_stays_fixed_and_only_the_large_key_fails() {
     let mut harness = Harness::of(3).await;
     let file = harness.cluster.config_file(2);

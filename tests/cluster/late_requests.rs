@@ -87,6 +87,7 @@ async fn writes_and_edits_sent_to_a_stopped_node_are_refused_on_old_and_new_conn
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_write_whose_deadline_outlasts_the_pause_is_stored() {
     let (harness, node) = one_node().await;
     harness.pause(0).await;

@@ -92,6 +92,7 @@ async fn the_command_line_says_of_the_whole_corpus_what_a_node_says() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_refused_plugin_leaves_nothing_behind() {
     let harness = Harness::of(1).await;
     let nodes = harness.nodes().await;
@@ -157,6 +158,7 @@ async fn only_a_lawful_resolver_merges_on_put_and_does_so_by_default() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_binding_is_tried_on_what_stands_in_the_bucket() {
     let harness = Harness::of(1).await;
     let nodes = harness.nodes().await;
@@ -183,6 +185,7 @@ async fn a_binding_is_tried_on_what_stands_in_the_bucket() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn the_evidence_of_a_node_replays_on_the_command_line() {
     let harness = Harness::of(1).await;
     let nodes = harness.nodes().await;
@@ -207,6 +210,7 @@ async fn the_evidence_of_a_node_replays_on_the_command_line() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn the_grade_stands_in_the_catalog_of_every_node() {
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;

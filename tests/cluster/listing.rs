@@ -139,6 +139,7 @@ async fn writes(nodes: &[Node]) -> u64 {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn listing_goes_on_without_one_node_and_says_when_too_few_are_left() {
     let (mut harness, nodes) = notes(proto::Ack::Durable, &[]).await;
     let keys = || (0..200).map(|number| format!("key-{number}"));
@@ -189,6 +190,7 @@ async fn first_error(node: &Node) -> Status {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_listing_that_is_short_of_time_gives_what_it_has_and_goes_on_from_there() {
     let (harness, nodes) = notes(proto::Ack::Buffered, &[]).await;
     let keys = || (0..300).map(|number| format!("key-{number}"));

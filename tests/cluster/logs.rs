@@ -30,6 +30,7 @@ fn lines(harness: &Harness, message: &str) -> Vec<Value> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn an_outage_of_a_member_is_one_warning_and_its_end_one_notice() {
     let mut harness = Harness::with_settings(StorageEngine::Sled, 2, 0, &[JSON]).await;
     let (down, up) = ("a member is down", "a member is up again");
@@ -53,6 +54,7 @@ async fn an_outage_of_a_member_is_one_warning_and_its_end_one_notice() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn slow_requests_are_all_counted_and_logged_without_their_keys() {
     let settings = [JSON, ("REJOIN_SLOW_REQUEST", "1ms")];
     let harness = Harness::with_settings(StorageEngine::Sled, 2, 0, &settings).await;

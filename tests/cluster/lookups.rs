@@ -71,6 +71,7 @@ async fn said(harness: &Harness, place: usize) -> Vec<(String, Code, String)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn only_a_node_that_has_heard_from_another_says_that_there_is_no_such_bucket() {
     let mut harness = Harness::with_spares(StorageEngine::Sled, 3, 1).await;
     let member = harness.node(0).await;

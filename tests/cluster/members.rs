@@ -161,6 +161,7 @@ async fn a_node_with_the_token_joins_by_itself_under_load_and_leaves_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_plan_is_looked_at_before_it_is_committed_and_changes_nothing_by_itself() {
     let harness = Harness::of(4).await;
     let node = harness.node(1).await;
@@ -206,6 +207,7 @@ async fn a_dead_member_is_removed_by_command_and_its_copies_are_made_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn the_stop_button_keeps_a_newcomer_waiting_until_it_is_released() {
     let mut harness = Harness::with_spares(StorageEngine::Sled, 3, 1).await;
     let node = harness.node(0).await;
@@ -241,6 +243,7 @@ async fn the_stop_button_keeps_a_newcomer_waiting_until_it_is_released() {
 
 /// No change of a bucket's quorums waits for such a node, so it could read with outdated ones.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_node_that_waits_to_join_serves_no_keys_of_a_bucket_that_it_knows() {
     let mut harness = Harness::with_spares(StorageEngine::Sled, 3, 1).await;
     let member = harness.node(0).await;
@@ -269,6 +272,7 @@ async fn a_node_that_waits_to_join_serves_no_keys_of_a_bucket_that_it_knows() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_node_without_a_cluster_creates_no_bucket_takes_no_plugin_and_says_what_to_do() {
     let mut harness = Harness::with_spares(StorageEngine::Sled, 1, 1).await;
     harness.cluster.isolate(1);
@@ -353,6 +357,7 @@ async fn a_leave_is_committed_by_the_number_that_members_shows_and_its_node_ends
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn members_names_the_process_of_each_node_and_says_that_it_takes_writes() {
     let mut harness = Harness::of(2).await;
     harness.all_agree().await;
@@ -420,6 +425,7 @@ async fn a_bucket_of_three_copies_is_made_on_one_node_and_grows_with_the_members
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn commands_plan_one_change_for_several_nodes_or_a_zone() {
     let mut harness = Harness::in_zones(3, 5, 1, &[]).await;
     let shell = Shell {

@@ -256,6 +256,7 @@ async fn the_histograms_count_what_was_asked_and_the_gauges_say_how_the_node_is(
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn the_rpc_has_the_samples_of_the_page() {
     let harness = Harness::of(3).await;
     let node = harness.node(0).await;
@@ -344,6 +345,7 @@ async fn health_of(harness: &Harness, place: usize, service: &str) -> ServingSta
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_node_that_says_that_it_is_ready_knows_its_buckets() {
     let mut harness = Harness::of(3).await;
     let node = harness.node(0).await;
@@ -377,6 +379,7 @@ async fn a_node_that_says_that_it_is_ready_knows_its_buckets() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_node_without_a_cluster_is_not_ready_and_serves_once_it_has_found_one() {
     let mut harness = Harness::with_spares(StorageEngine::Sled, 3, 1).await;
     let member = harness.node(0).await;
@@ -419,6 +422,7 @@ async fn a_node_without_a_cluster_is_not_ready_and_serves_once_it_has_found_one(
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn the_listener_of_the_metrics_serves_its_pages_and_nothing_else() {
     let harness = Harness::of(1).await;
     let address = harness.cluster.metrics(0).expect("it shows its metrics");

@@ -273,6 +273,7 @@ async fn a_node_without_the_plugin(workdir: &mut Workdir, harness: &mut Harness)
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn each_mistake_is_told_with_whose_fault_it_is_and_the_fix() {
     let mut harness = Harness::of(3).await;
     let mut workdir = Workdir {

@@ -90,6 +90,7 @@ async fn a_second_process_of_a_name_is_refused_and_the_first_stays() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn an_operator_gives_the_name_to_another_process() {
     let harness = Harness::of(3).await;
     let folder = TempDir::new().expect("a folder");

@@ -138,6 +138,7 @@ async fn answered(requests: &mut SendRequest<Bytes>, odd: &Odd) -> HeaderMap {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn what_is_odd_is_refused_with_a_true_code_a_reason_and_an_outcome() {
     let harness = Harness::of(3).await;
     let node = harness.node(0).await;

@@ -62,6 +62,7 @@ async fn put_omits_the_merged_value_whichever_node_coordinates() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn context_of_an_operation_without_its_view_deletes_nothing() {
     const KEY: &str = "/v1/buckets/likes/keys/post?w=3";
     let harness = with_counters(3).await;
@@ -81,6 +82,7 @@ async fn context_of_an_operation_without_its_view_deletes_nothing() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn prefer_is_read_as_rfc_7240_defines_it() {
     let harness = with_counters(1).await;
     let http = Http::at(harness.cluster.url(0));
@@ -109,6 +111,7 @@ async fn prefer_is_read_as_rfc_7240_defines_it() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn line_of_a_batch_overrides_the_preference() {
     let harness = with_counters(1).await;
     let http = Http::at(harness.cluster.url(0));
@@ -135,6 +138,7 @@ async fn line_of_a_batch_overrides_the_preference() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn command_line_omits_the_value_on_request() {
     let harness = shared::cluster().await;
     harness

@@ -155,6 +155,7 @@ async fn operations_count_once_at_any_node_and_a_refusal_fails_only_itself() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn full_exact_key_refuses_new_operations_but_not_retries() {
     let harness = shared::cluster().await;
     let node = harness.node(0).await;
@@ -311,6 +312,7 @@ async fn counter_goes_on_across_an_activation_a_rollback_and_an_unmerge() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn cluster_with_an_older_node_checks_conditions_and_stores_no_receipts() {
     let mut harness = Harness::of(3).await;
     restart_speaking(&mut harness, 2, 5, 2).await;

@@ -194,6 +194,7 @@ async fn a_traceparent_decides_whether_a_request_has_a_span_and_is_its_parent() 
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn metrics_and_sampled_spans_arrive_after_the_collector_has_failed() {
     let (collector, harness) = Collector::with_cluster(1, "1").await;
     let node = harness.node(0).await;
@@ -234,6 +235,7 @@ async fn metrics_and_sampled_spans_arrive_after_the_collector_has_failed() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn both_signals_carry_the_headers_and_count_rejected_items_as_failures() {
     let (collector, harness) = Collector::with_cluster(1, "1").await;
     let node = harness.node(0).await;
@@ -259,6 +261,7 @@ async fn both_signals_carry_the_headers_and_count_rejected_items_as_failures() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_request_by_http_has_its_span_at_a_collector_with_tls() {
     let made = found(Realm::Clients, 1).expect("an authority");
     let authority = Authority::load(Realm::Clients, made.certificate.as_bytes(), &made.key);

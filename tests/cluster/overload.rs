@@ -193,6 +193,7 @@ async fn is_as_before(harness: &Harness, nodes: &[Node]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_node_that_stands_still_does_not_hold_the_others_up() {
     let harness = Harness::of(4).await;
     let nodes = harness.nodes().await;
@@ -372,6 +373,7 @@ impl Raw {
 pub type Asked = (h2::client::ResponseFuture, h2::SendStream<Bytes>);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_flood_of_resets_costs_other_connections_nothing_and_no_memory() {
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;

@@ -140,6 +140,7 @@ async fn type_without_operations_takes_updates_and_its_next_version_must_read_th
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn library_waits_until_all_nodes_are_upgraded() {
     let harness =
         Harness::with_settings(StorageEngine::Sled, 1, 0, &[("REJOIN_PROTOCOL_MAX", "5")]).await;

@@ -113,6 +113,7 @@ async fn only_concurrent_calls_open_a_stream_and_it_carries_every_method() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn calls_stay_unary_where_the_stream_is_unknown_or_held_back() {
     let harness = start(1).await;
     for is_held_back in [false, true] {
@@ -148,6 +149,7 @@ async fn calls_stay_unary_where_the_stream_is_unknown_or_held_back() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn put_on_a_stream_that_breaks_is_unknown_and_is_not_sent_again() {
     let harness = start(3).await;
     let node = harness.node(0).await;
@@ -179,6 +181,7 @@ async fn put_on_a_stream_that_breaks_is_unknown_and_is_not_sent_again() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn node_that_stops_under_load_fails_no_put_and_doubles_none() {
     let mut harness = start(3).await;
     let notes = connect(&harness, true, |place| harness.cluster.url(place)).await;
@@ -200,6 +203,7 @@ async fn node_that_stops_under_load_fails_no_put_and_doubles_none() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn put_is_not_handed_to_a_node_that_has_been_frozen_for_a_while() {
     let harness = start(3).await;
     let notes = connect(&harness, true, |place| harness.cluster.url(place)).await;

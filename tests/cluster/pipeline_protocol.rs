@@ -195,6 +195,7 @@ async fn each_call_has_its_own_error_and_trace() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn call_that_waited_beyond_its_deadline_is_not_started() {
     let (harness, mut stream) = one_node().await;
     harness.pause(0).await;
@@ -211,6 +212,7 @@ async fn call_that_waited_beyond_its_deadline_is_not_started() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn small_reply_overtakes_a_large_one() {
     let (harness, mut stream) = one_node().await;
     let large = "x".repeat(1_000_000);
@@ -237,6 +239,7 @@ async fn small_reply_overtakes_a_large_one() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn slow_calls_hold_up_no_other_and_a_stopping_node_answers_those_not_cancelled() {
     let mut harness = Harness::without_fallbacks(3).await;
     harness.edit("bucket create notes").await;
@@ -282,6 +285,7 @@ async fn slow_calls_hold_up_no_other_and_a_stopping_node_answers_those_not_cance
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn call_beyond_the_limit_closes_the_stream_and_never_starts() {
     let (harness, mut stream) = one_node().await;
     let limit = u64::from(stream.limits.calls_max);
@@ -297,6 +301,7 @@ async fn call_beyond_the_limit_closes_the_stream_and_never_starts() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn streams_count_against_the_request_budget_and_not_as_batches() {
     let (harness, _) = one_node().await;
     let opening = (0..2 * BATCHES_MAX).map(|_| RawStream::open(harness.cluster.url(0), None));
@@ -323,6 +328,7 @@ async fn idle_stream_is_closed_at_its_age() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn each_call_is_authorized_and_audited_and_revocation_reaches_an_open_stream() {
     let secured = SecuredNode::open(&[]).await;
     secured.fill("mine").await;

@@ -76,6 +76,7 @@ async fn newer_shipped_version_is_reported_and_one_command_activates_it() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn rollback_to_a_version_that_cannot_read_a_stored_state_needs_force() {
     let harness = Harness::of(1).await;
     let node = harness.node(0).await;
@@ -89,6 +90,7 @@ async fn rollback_to_a_version_that_cannot_read_a_stored_state_needs_force() {
     harness.edit("plugin activate words greatest@2.0.0").await;
     let long = "z".repeat(150);
     apply(&node, "words", "long", &long).await.expect("it fits");
+    let get = || node.try_get(getting("words", "long"));
     for line in [
         "plugin rollback words",
         "plugin rollback words --to 0",
@@ -101,12 +103,12 @@ async fn rollback_to_a_version_that_cannot_read_a_stored_state_needs_force() {
             "{refused}"
         );
     }
-    assert_eq!(texts(&node.get("words", "long").await), [&*long]);
+    assert_eq!(texts(&get().await.expect("the view")), [&*long]);
 
     harness.edit("plugin rollback words --force").await;
-    let failed = node.try_get(getting("words", "long")).await;
+    let failed = get().await;
     assert_eq!(reason(&failed.expect_err("too long")), "VIEW_FAILED");
     harness.edit("plugin rollback words").await;
-    assert_eq!(texts(&node.get("words", "long").await), [long]);
+    assert_eq!(texts(&get().await.expect("the view")), [long]);
     harness.end().await;
 }

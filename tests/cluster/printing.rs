@@ -63,6 +63,7 @@ async fn printed(harness: &Harness, arguments: &[&str], input: &[u8]) -> Vec<u8>
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_node_whose_log_and_output_nobody_reads_reconnects_to_a_peer_that_restarts() {
     let mut harness = Harness::of(2).await;
     harness.kill(0).await;
@@ -112,6 +113,7 @@ async fn a_node_whose_log_and_output_nobody_reads_reconnects_to_a_peer_that_rest
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_node_whose_log_reader_has_stopped_serves_on() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let mut process = Command::new(rejoin_binary())
@@ -168,6 +170,7 @@ fn alone(folder: &Path) -> std::path::PathBuf {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_node_and_a_cluster_whose_ready_line_nobody_reads_run_until_they_are_told_to_stop() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let mut node = Command::new(rejoin_binary())
@@ -299,6 +302,7 @@ async fn commands_end_quietly_when_nobody_reads_what_they_print() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn any_bytes_come_out_of_a_get_as_they_went_in_and_any_key_can_be_typed() {
     let harness = Harness::of(1).await;
     let create = [

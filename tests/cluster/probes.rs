@@ -83,6 +83,7 @@ async fn a_node_is_ready_while_it_reaches_a_quorum_and_live_without_one() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_node_alone_stays_ready_if_no_bucket_needs_another() {
     let mut harness = Harness::of(2).await;
     let node = harness.node(0).await;
@@ -99,6 +100,7 @@ async fn a_node_alone_stays_ready_if_no_bucket_needs_another() {
 
 /// The marker of the data folder is a pipe that never ends, so the node opens its database for ever.
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_node_that_still_opens_its_database_is_live_and_not_started() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let marker = folder.path().join("marker");
@@ -136,6 +138,7 @@ async fn hanging(how: &str, part: &str) -> (Harness, TempDir) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_node_that_stops_is_live_and_not_ready_until_it_has_ended() {
     let (harness, _folder) = hanging("hang", "steward").await;
     let pid = Pid::from_raw(harness.process(0) as i32).expect("it runs");
@@ -150,6 +153,7 @@ async fn a_node_that_stops_is_live_and_not_ready_until_it_has_ended() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_node_whose_shard_hangs_is_neither_live_nor_ready() {
     let (harness, _folder) = hanging("hang", "shard-0").await;
     says(address(&harness), "/livez", "stuck").await;
@@ -157,6 +161,7 @@ async fn a_node_whose_shard_hangs_is_neither_live_nor_ready() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_node_whose_only_request_thread_is_blocked_still_says_that_it_is_stuck() {
     let (harness, _folder) = hanging("freeze", "shard-0").await;
     says(address(&harness), "/livez", "stuck").await;

@@ -77,6 +77,7 @@ fn check_refusal(output: &Output, hints: &[&str]) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_second_process_on_the_same_folder_is_refused_and_the_first_goes_on() {
     let harness = Harness::of(1).await;
     let file = harness.cluster.config_file(0);
@@ -102,6 +103,7 @@ fn configuration(folder: &Path) -> String {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_wrong_configuration_is_refused_with_its_fix_and_makes_no_folder() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let good = configuration(folder.path());
@@ -214,6 +216,7 @@ async fn a_wrong_configuration_is_refused_with_its_fix_and_makes_no_folder() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn an_address_in_use_and_a_missing_file_are_named() {
     let harness = Harness::of(1).await;
     let folder = tempfile::tempdir().expect("a temporary folder");
@@ -235,6 +238,7 @@ async fn an_address_in_use_and_a_missing_file_are_named() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn the_environment_is_read_for_fields_and_for_nothing_else() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let file = folder.path().join("node.toml");
@@ -289,6 +293,7 @@ async fn started(file: &str, flags: &[&str], environment: &[(&str, &str)]) -> (C
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_node_tells_the_addresses_that_it_is_told_and_a_wrong_clock_stands_in_what_it_writes() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let file = folder.path().join("node.toml");
@@ -334,6 +339,7 @@ async fn a_node_tells_the_addresses_that_it_is_told_and_a_wrong_clock_stands_in_
 
 /// The marker of its data folder is a pipe that never ends, so the node opens its database for ever.
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_signal_ends_a_node_that_still_opens_its_database() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let file = folder.path().join("node.toml");
@@ -372,6 +378,7 @@ async fn channel(harness: &Harness) -> Channel {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn health_says_serving() {
     let harness = Harness::of(1).await;
     let mut health = HealthClient::new(channel(&harness).await);
@@ -409,6 +416,7 @@ async fn reflect_in_the_old_way(
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn reflection_answers_clients_that_know_only_its_first_version() {
     use v1alpha::server_reflection_request::MessageRequest;
     use v1alpha::server_reflection_response::MessageResponse;
@@ -445,6 +453,7 @@ async fn reflect(harness: &Harness, message: MessageRequest) -> MessageResponse 
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn reflection_lists_what_is_served_and_describes_it() {
     let harness = Harness::of(1).await;
     let listed = reflect(&harness, MessageRequest::ListServices(String::new())).await;

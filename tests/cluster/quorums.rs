@@ -5,6 +5,7 @@ use crate::shared;
 use rejoin_wire::proto::v1 as proto;
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_put_is_read_back_from_every_node() {
     let harness = shared::cluster().await;
     let nodes = harness.nodes().await;
@@ -50,6 +51,7 @@ async fn r_and_w_of_a_request_replace_those_of_the_bucket() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_bucket_keeps_as_many_copies_as_its_n_on_the_first_of_the_preference_list() {
     let harness = Harness::without_fallbacks(3).await;
     let nodes = harness.nodes().await;
@@ -103,6 +105,7 @@ async fn holders(nodes: &[Node], bucket: &str) -> Vec<String> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_put_through_a_node_that_keeps_no_copy_is_forwarded_to_a_primary() {
     let harness = Harness::without_fallbacks(5).await;
     let nodes = harness.nodes().await;
@@ -148,6 +151,7 @@ async fn check_coordinator(node: &Node, bucket: &str, key: &str) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn nodes_agree_on_ring_and_metadata() {
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;

@@ -72,6 +72,7 @@ async fn a_bucket_with_keys_is_removed_only_by_force_and_then_known_nowhere() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_bucket_without_keys_is_removed_as_it_is() {
     let (harness, nodes) = notes().await;
     for number in 0..KEYS {
@@ -88,6 +89,7 @@ async fn a_bucket_without_keys_is_removed_as_it_is() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_node_that_was_down_when_a_bucket_was_removed_brings_nothing_back() {
     let (mut harness, nodes) = notes().await;
     harness.kill(2).await;

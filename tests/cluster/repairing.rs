@@ -34,6 +34,7 @@ async fn counter(node: &Node, name: &str) -> u64 {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_founder_on_an_empty_disk_that_hears_nobody_does_not_say_that_there_is_no_bucket() {
     let mut harness = Harness::of(3).await;
     let nodes = harness.nodes().await;

@@ -7,6 +7,7 @@ use rejoin_server::config::StorageEngine;
 use tokio::process::Command;
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn node_compiles_plugins_with_its_own_release_after_its_file_was_replaced() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let installed = folder.path().join("rejoin");

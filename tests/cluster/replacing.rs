@@ -150,6 +150,7 @@ async fn a_member_that_is_back_within_the_window_is_not_replaced() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn hints_are_listed_by_home_until_it_has_them() {
     let mut harness = Harness::of(4).await;
     let node = harness.node(0).await;
@@ -189,6 +190,7 @@ async fn hints_are_listed_by_home_until_it_has_them() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn transfers_are_listed_while_partitions_move() {
     let harness = Harness::of(4).await;
     let node = harness.node(0).await;
@@ -216,6 +218,7 @@ async fn transfers_are_listed_while_partitions_move() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_node_that_is_joining_takes_the_place_of_a_dead_member_that_the_join_waits_for() {
     let mut harness = Harness::with_spares(StorageEngine::Sled, 3, 1).await;
     let node = harness.node(0).await;

@@ -65,6 +65,7 @@ async fn a_resolved_get_stores_nothing_and_every_node_computes_the_same() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_put_with_the_context_of_a_resolved_get_leaves_one_version() {
     let harness = shared::cluster().await;
     let nodes = harness.nodes().await;
@@ -85,6 +86,7 @@ async fn a_put_with_the_context_of_a_resolved_get_leaves_one_version() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_merge_on_put_leaves_one_version_and_every_replica_keeps_what_it_replaced() {
     let harness = shared::cluster().await;
     let nodes = harness.nodes().await;
@@ -135,6 +137,7 @@ fn check_retained(record: &proto::LocalRecordResponse, dot: &str, plugin: &str) 
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn last_write_wins_must_be_asked_for_and_drops_all_but_the_latest() {
     let harness = shared::cluster().await;
     let nodes = harness.nodes().await;
@@ -302,6 +305,7 @@ async fn counters_and_sets_lose_nothing_when_every_node_writes_without_having_re
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_lawful_resolver_that_fails_on_a_put_keeps_the_siblings() {
     let harness = shared::cluster().await;
     let nodes = harness.nodes().await;

@@ -199,6 +199,7 @@ async fn a_replaced_node_that_comes_back_with_its_disk_resurrects_nothing() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_node_that_left_alive_joins_anew_once_it_has_handed_over_everything() {
     let mut harness = Harness::of(4).await;
     filled(&harness).await;

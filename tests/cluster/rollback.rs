@@ -250,6 +250,7 @@ async fn a_single_node_with_a_damaged_log_refuses_to_start_until_the_loss_is_acc
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_single_node_refuses_an_older_or_missing_redb_file() {
     let mut harness = with_bucket(StorageEngine::Redb, 1).await;
     fill(&harness, 0..5).await;
@@ -272,6 +273,7 @@ async fn a_single_node_refuses_an_older_or_missing_redb_file() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn neither_lost_buffered_writes_nor_a_missing_witness_are_a_rollback() {
     for storage in [StorageEngine::Sled, StorageEngine::Redb] {
         let mut harness = with_bucket(storage, 1).await;
@@ -297,6 +299,7 @@ async fn neither_lost_buffered_writes_nor_a_missing_witness_are_a_rollback() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn an_older_folder_that_missed_no_proof_keeps_its_records_and_is_repaired() {
     let mut harness = with_bucket(StorageEngine::Sled, 3).await;
     fill(&harness, 0..5).await;
@@ -362,7 +365,6 @@ async fn a_flipped_bit_before_removed_tombstones_brings_no_key_back() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn an_older_folder_brings_no_key_back_and_its_records_can_be_read() {
     let mut harness = with_bucket(StorageEngine::Sled, 3).await;
     let contexts = fill(&harness, 0..KEYS).await;
@@ -440,6 +442,7 @@ async fn one_command_accepts_snapshots_of_the_whole_cluster_that_are_seconds_apa
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_restored_node_with_the_only_copy_of_a_bucket_stops_and_names_the_way_on() {
     let mut harness = with_bucket(StorageEngine::Sled, 3).await;
     let properties = proto::Properties {

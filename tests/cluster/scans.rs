@@ -208,6 +208,7 @@ async fn an_item_is_what_a_get_returns_and_its_context_replaces_it() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn bad_scans_and_separators_are_refused() {
     let cluster = shared::cluster().await;
     let node = cluster.node(0).await;
@@ -260,6 +261,7 @@ async fn bad_scans_and_separators_are_refused() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_watch_reports_only_the_keys_with_its_prefix() {
     let cluster = shared::cluster().await;
     let node = cluster.node(0).await;
@@ -288,6 +290,7 @@ async fn a_watch_reports_only_the_keys_with_its_prefix() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn scans_and_collections_wait_for_cluster_version_6() {
     let settings = [("REJOIN_PROTOCOL_MAX", "5")];
     let harness = Harness::with_settings(StorageEngine::Memory, 1, 0, &settings).await;

@@ -78,6 +78,7 @@ async fn the_environment_alone_starts_a_node_with_its_members() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_node_that_the_members_do_not_list_joins_through_its_seeds() {
     let storage = rejoin_server::config::StorageEngine::Sled;
     let members = [("REJOIN_MEMBERS", "n1=127.0.0.1:1")];
@@ -88,6 +89,7 @@ async fn a_node_that_the_members_do_not_list_joins_through_its_seeds() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_check_binds_nothing_and_prints_a_file_that_means_the_same() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
@@ -116,6 +118,7 @@ async fn a_check_binds_nothing_and_prints_a_file_that_means_the_same() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_check_finds_wrong_variables_and_missing_files() {
     for (variable, value, hint) in [
         ("REJOIN_HEDGE_AFTER_MS", "5", "`REJOIN_HEDGE_AFTER=5ms`"),
@@ -141,6 +144,7 @@ async fn a_check_finds_wrong_variables_and_missing_files() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn plain_text_beyond_loopback_has_to_be_asked_for_by_name() {
     let far = [
         ("REJOIN_CLIENT", "10.0.0.1:7001"),
@@ -164,6 +168,7 @@ async fn plain_text_beyond_loopback_has_to_be_asked_for_by_name() {
 
 /// `0.0.0.0` is no loopback address, but a connection to it arrives there.
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_command_sends_its_token_in_plain_text_to_another_address_only_when_told() {
     let harness = Harness::of(1).await;
     let far = harness.cluster.url(0).replace("127.0.0.1", "0.0.0.0");

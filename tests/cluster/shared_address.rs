@@ -27,6 +27,7 @@ fn address_of(harness: &Harness, index: usize) -> String {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_backup_reads_each_member_or_fails() {
     let (harness, node, balancer) = balanced(4).await;
     for key in 0..KEYS {
@@ -61,6 +62,7 @@ async fn a_backup_reads_each_member_or_fails() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_watch_that_would_miss_keys_is_refused() {
     let (harness, _, _balancer) = balanced(4).await;
     let client = Client::connect([harness.cluster.url(0)]).await;
@@ -74,6 +76,7 @@ async fn a_watch_that_would_miss_keys_is_refused() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn the_watch_commands_fail_if_they_would_miss_keys() {
     let (harness, _, _balancer) = balanced(4).await;
     for command in ["watch notes --limit 0", "inbox watch notes --limit 0"] {
@@ -84,6 +87,7 @@ async fn the_watch_commands_fail_if_they_would_miss_keys() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_watch_through_one_address_works_if_that_node_has_every_key() {
     let (harness, node, _balancer) = balanced(3).await;
     let client = Client::connect([harness.cluster.url(0)]).await;
@@ -106,6 +110,7 @@ async fn a_watch_through_one_address_works_if_that_node_has_every_key() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn top_and_bench_do_not_take_one_node_for_another() {
     let (harness, _, _balancer) = balanced(3).await;
     let top = harness.run(0, "top --interval 500ms").await;

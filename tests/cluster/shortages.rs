@@ -62,6 +62,7 @@ fn open_files(process: u32) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn idle_connections_to_both_ports_keep_neither_the_disk_nor_clients_nor_a_node_that_restarts()
 {
     raise_limit(8 * IDLE);
@@ -103,6 +104,7 @@ async fn idle_connections_to_both_ports_keep_neither_the_disk_nor_clients_nor_a_
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn idle_connections_to_the_page_of_metrics_give_way_to_a_scraper() {
     let harness = Harness::stored_in(StorageEngine::Memory, 1).await;
     let address = harness.cluster.metrics(0).expect("it shows its metrics");
@@ -137,6 +139,7 @@ async fn a_node_raises_its_soft_limit_of_open_files_to_the_hard_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_node_whose_disk_finds_no_file_descriptor_waits_for_one() {
     let harness = Harness::of(1).await;
     let node = harness.node(0).await;
@@ -165,6 +168,7 @@ async fn a_node_whose_disk_finds_no_file_descriptor_waits_for_one() {
 
 /// The process stands still for longer than a sync may take, most probably in the middle of one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_pause_that_hits_a_sync_ends_no_node() {
     const SYNC_TIMEOUT_MS: u64 = 5_000;
     let timeout = format!("{SYNC_TIMEOUT_MS}ms");

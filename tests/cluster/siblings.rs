@@ -54,6 +54,7 @@ async fn two_blind_writers_make_two_siblings_and_a_contextual_put_leaves_one() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn one_client_that_passes_its_contexts_on_never_makes_siblings() {
     let (harness, nodes) = notes().await;
     let mut context = Bytes::new();
@@ -94,6 +95,7 @@ async fn two_interleaved_clients_never_make_more_than_two_siblings() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn siblings_that_weigh_more_than_most_messages_can_be_read_and_replaced() {
     let (harness, nodes) = notes().await;
     let values: Vec<String> = ('a'..='l')
@@ -114,6 +116,7 @@ async fn siblings_that_weigh_more_than_most_messages_can_be_read_and_replaced() 
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_context_of_another_key_is_refused_and_nothing_is_stored() {
     let (harness, nodes) = notes().await;
     nodes[0]
@@ -142,6 +145,7 @@ async fn a_context_of_another_key_is_refused_and_nothing_is_stored() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_deleted_key_is_not_found_but_has_a_context_and_can_be_written_again() {
     let (harness, nodes) = notes().await;
     let never = nodes[0].get("notes", "never").await;
@@ -167,6 +171,7 @@ async fn a_deleted_key_is_not_found_but_has_a_context_and_can_be_written_again()
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_blind_put_after_a_delete_is_seen() {
     let (harness, nodes) = notes().await;
     let stored = nodes[0].put("notes", "key", "old").await;
@@ -191,6 +196,7 @@ async fn a_write_that_a_delete_did_not_see_survives_it() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_delete_without_a_context_deletes_what_its_coordinator_holds() {
     let (harness, nodes) = notes().await;
     nodes[0].put("notes", "key", "apple").await;
@@ -202,6 +208,7 @@ async fn a_delete_without_a_context_deletes_what_its_coordinator_holds() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn type_and_metadata_come_back_as_they_were_put() {
     let (harness, nodes) = notes().await;
     let asked = proto::PutRequest {

@@ -51,6 +51,7 @@ async fn assert_validates(harness: &Harness, key: &str) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn validator_with_many_samples_survives_a_restart_and_a_restore_under_lower_limits() {
     let mut source = Harness::of(1).await;
     let node = source.node(0).await;
@@ -89,6 +90,7 @@ async fn validator_with_many_samples_survives_a_restart_and_a_restore_under_lowe
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn restored_resolver_that_fails_the_upload_check_is_kept_without_a_grade() {
     let harness = Harness::of(1).await;
     let node = harness.node(0).await;
@@ -109,6 +111,7 @@ async fn restored_resolver_that_fails_the_upload_check_is_kept_without_a_grade()
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn only_an_administrator_can_say_that_a_plugin_is_restored() {
     let secured = SecuredNode::open(&[("REJOIN_PLUGIN_BYTES_MAX", "100")]).await;
     let author = secured.node(Kind::Author).await;

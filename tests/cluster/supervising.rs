@@ -85,6 +85,7 @@ async fn a_shard_that_panics_ends_its_node_with_the_reason_and_the_others_are_to
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn any_thread_or_task_that_ends_unasked_ends_its_node() {
     let parts = [
         ("panic", "steward", "the task steward panicked"),
@@ -106,6 +107,7 @@ async fn any_thread_or_task_that_ends_unasked_ends_its_node() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_node_stops_though_work_on_its_disk_never_ends() {
     let cluster = Breakable::of(1, "block", "scrubber").await;
     cluster.break_at(0).await;
@@ -114,6 +116,7 @@ async fn a_node_stops_though_work_on_its_disk_never_ends() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_second_signal_ends_a_stop_that_hangs() {
     let mut cluster = Breakable::of(1, "hang", "steward").await;
     cluster.break_at(0).await;
@@ -146,6 +149,7 @@ fn check_told(status: &Status) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn streams_in_which_nothing_is_said_are_told_of_a_stop_and_hold_nothing_up() {
     let cluster = Breakable::of(1, "end", "nothing").await;
     let node: Node = cluster.harness.node(0).await;

@@ -80,6 +80,7 @@ async fn systemd_hears_that_a_node_is_ready_is_alive_and_stops() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_node_whose_shard_hangs_sends_no_keep_alive() {
     let mut systemd = NotifySocket::bind();
     let mut harness = systemd.start_node().await;

@@ -117,6 +117,7 @@ async fn a_writer_who_does_not_read_between_removing_and_adding_keeps_the_item()
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn such_a_writer_keeps_the_item_also_after_changing_to_another_coordinator() {
     let harness = shared::cluster().await;
     let nodes = harness.nodes().await;

@@ -535,6 +535,7 @@ async fn a_peer_gets_in_only_as_the_node_that_its_certificate_names() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_node_joins_with_a_certificate_of_the_clusters_authority_and_with_no_other() {
     let mut harness = Secured::of(1, 1).await;
     let registry = &harness.registry;
@@ -669,6 +670,7 @@ fn replace(file: &Path, with: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn authorities_and_certificates_are_replaced_under_load_without_a_failed_request() {
     let mut harness = Secured::of(3, 0).await;
     let load = Load::on(&harness).await;
@@ -731,6 +733,7 @@ async fn authorities_and_certificates_are_replaced_under_load_without_a_failed_r
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_broken_new_certificate_leaves_the_old_one_in_use() {
     let harness = Secured::of(1, 0).await;
     let old = shown(&harness, 0).await;
@@ -757,6 +760,7 @@ async fn a_broken_new_certificate_leaves_the_old_one_in_use() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn plain_text_on_a_port_with_certificates_is_told_at_once() {
     let harness = Secured::of(1, 0).await;
     let url = harness.cluster.url(0).replace("https://", "http://");
@@ -782,6 +786,7 @@ async fn plain_text_on_a_port_with_certificates_is_told_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn half_open_connections_and_broken_handshakes_stop_nobody() {
     let harness = Secured::of(3, 0).await;
     let load = Load::on(&harness).await;
@@ -810,6 +815,7 @@ async fn half_open_connections_and_broken_handshakes_stop_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn rejoin_cert_replaces_nothing_and_keeps_keys_to_their_owner() {
     let registry = Registry::new().await;
     registry.node("n1", "authority", "n1").await;
@@ -868,6 +874,7 @@ async fn rejoin_cert_replaces_nothing_and_keeps_keys_to_their_owner() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_wrong_tls_table_is_refused_with_its_fix_and_makes_no_folder() {
     let registry = Registry::new().await;
     let tls = registry.node("n1", "authority", "n1").await;
@@ -999,6 +1006,7 @@ async fn a_wrong_tls_table_is_refused_with_its_fix_and_makes_no_folder() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_certificate_names_a_caller_of_the_access_file_and_a_strange_peer_is_written_down() {
     let harness = Secured::asking().await;
     let operator = harness.node(0).await;

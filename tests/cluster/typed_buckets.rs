@@ -137,6 +137,7 @@ async fn get_returns_the_view_and_raw_the_state() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn type_is_fixed_and_a_bad_one_is_refused() {
     let harness = shared::cluster().await;
     let node = harness.node(0).await;
@@ -225,6 +226,7 @@ async fn type_is_fixed_and_a_bad_one_is_refused() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn view_that_fails_is_an_error_and_the_state_stays_readable() {
     let harness = shared::cluster().await;
     let node = harness.node(0).await;
@@ -269,6 +271,7 @@ async fn view_that_fails_is_an_error_and_the_state_stays_readable() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn scan_shows_the_views_that_gets_show_and_states_on_request() {
     let harness = shared::cluster().await;
     let nodes = harness.nodes().await;
@@ -350,6 +353,7 @@ async fn expensive_views_end_a_page_before_its_bytes_do() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn types_wait_until_all_nodes_are_upgraded() {
     let settings = [("REJOIN_PROTOCOL_MAX", "5")];
     let harness = Harness::with_settings(StorageEngine::Sled, 1, 0, &settings).await;

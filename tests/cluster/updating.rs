@@ -63,6 +63,7 @@ async fn an_update_keeps_expiry_content_type_and_metadata() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn an_absolute_expiry_overrides_the_time_to_live_and_is_bounded() {
     let (harness, node) = notes().await;
     let single = proto::Properties {

@@ -118,6 +118,7 @@ async fn a_rolling_upgrade_goes_through_a_mixed_cluster_that_serves_repairs_and_
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn older_node_neither_joins_nor_replaces_a_member_once_a_bucket_has_collections() {
     let mut harness = Harness::with_spares(StorageEngine::Sled, 2, 1).await;
     harness

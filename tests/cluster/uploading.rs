@@ -98,6 +98,7 @@ async fn patient(nodes: usize) -> Harness {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn an_upload_goes_on_when_its_client_leaves_and_whoever_sends_it_again_is_told() {
     use proto::UploadStage::{Compiling, Done, Staging};
     let bytes = large();

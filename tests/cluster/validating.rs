@@ -65,6 +65,7 @@ async fn a_refused_value_is_stored_nowhere_whichever_node_it_came_to() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_delete_is_not_validated() {
     let harness = shared::cluster().await;
     let node = harness.node(0).await;
@@ -77,6 +78,7 @@ async fn a_delete_is_not_validated() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_bucket_whose_validator_traps_takes_nothing_in() {
     let harness = shared::cluster().await;
     let node = harness.node(0).await;
@@ -93,6 +95,7 @@ async fn a_bucket_whose_validator_traps_takes_nothing_in() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_merged_value_that_the_validator_refuses_leaves_the_siblings() {
     let harness = shared::cluster().await;
     let nodes = harness.nodes().await;

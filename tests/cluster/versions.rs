@@ -111,6 +111,7 @@ async fn unmerge(node: &Node, dry_run: bool) -> proto::UnmergeProgress {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_taken_name_and_version_is_refused_and_nothing_of_it_is_kept() {
     let (harness, nodes) = three().await;
     let first = digest(&nodes[0].push(resolver("joining", CONCATENATE)).await);
@@ -176,6 +177,7 @@ async fn an_activation_is_staged_on_all_members_and_then_counts_an_epoch() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_member_that_is_down_has_to_be_left_out_by_name() {
     let (mut harness, nodes) = three().await;
     two_versions(&harness).await;

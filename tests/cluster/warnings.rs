@@ -40,6 +40,7 @@ async fn a_large_value_is_stored_and_its_put_warned_whoever_was_asked() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_key_with_many_siblings_is_written_and_its_put_warned() {
     let harness = shared::cluster().await;
     let node = harness.node(0).await;

@@ -282,6 +282,7 @@ async fn everything_in_the_sled_folders_of_past_releases_is_found_and_gone_on_wi
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn everything_in_the_redb_folders_of_past_releases_is_found_and_gone_on_with() {
     check_engine(StorageEngine::Redb, "redb").await;
 }

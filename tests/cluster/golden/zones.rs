@@ -47,6 +47,7 @@ async fn write() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_stored_bucket_with_replicas_per_zone_keeps_its_settings_owners_and_hints() {
     if std::env::var("REJOIN_GOLDEN").as_deref() == Ok("write") && !file(0).exists() {
         write().await;

@@ -118,6 +118,7 @@ async fn check(file: &str, variables: &[(&str, &str)]) -> Result<(Value, String)
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn old_settings_apply_as_keys_and_as_variables_with_a_warning() {
     for (old, current, milliseconds, duration) in [
         (
@@ -148,6 +149,7 @@ async fn old_settings_apply_as_keys_and_as_variables_with_a_warning() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn old_setting_has_the_precedence_of_its_source() {
     let (old, current) = (("REJOIN_PROBE_MS", "3000"), ("REJOIN_PROBE", "4s"));
     for (file, variables, expected) in [
@@ -163,6 +165,7 @@ async fn old_setting_has_the_precedence_of_its_source() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn create_with_replace_sets_all_properties_and_keeps_the_keys() {
     let harness = Harness::of(1).await;
     let node = harness.node(0).await;
@@ -252,6 +255,7 @@ fn total(samples: &BTreeMap<String, f64>, name: &str) -> f64 {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn old_probe_and_metrics_say_what_the_current_ones_say() {
     let harness = Harness::of(1).await;
     let node = harness.node(0).await;

@@ -422,6 +422,7 @@ async fn membership_decides_who_is_heard_and_not_the_certificate_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn who_is_no_member_does_not_choose_how_much_is_logged() {
     let harness = Secured::of(1, 0).await;
     harness.registry.node("n9", "authority", "n9").await;

@@ -23,6 +23,7 @@ fn connector(registry: &Registry) -> TlsConnector {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn metrics_need_the_token_probes_do_not_and_both_are_encrypted() {
     let registry = Registry::new().await;
     let (file, tls) = (registry.path("metrics-token"), registry.tls());

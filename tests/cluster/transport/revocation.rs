@@ -116,6 +116,7 @@ async fn a_revoked_client_is_cut_off_and_refused_while_another_is_served_by_the_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_client_reads_its_files_again_and_outlives_the_certificate_that_it_began_with() {
     let harness = with_notes().await;
     harness.registry.client("anna", "anna").await;
@@ -156,6 +157,7 @@ async fn a_client_reads_its_files_again_and_outlives_the_certificate_that_it_beg
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_revoked_node_is_cut_off_from_its_peers_until_it_has_another_certificate() {
     let harness = Secured::of(3, 0).await;
     let nodes = harness.nodes().await;
@@ -193,6 +195,7 @@ async fn a_revoked_node_is_cut_off_from_its_peers_until_it_has_another_certifica
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_node_with_a_revoked_certificate_does_not_join_and_with_the_list_does_not_start() {
     let mut harness = Secured::of(1, 1).await;
     harness.registry.revoke(&["--node", "n2"]).await;
@@ -211,6 +214,7 @@ async fn a_node_with_a_revoked_certificate_does_not_join_and_with_the_list_does_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_broken_list_leaves_the_one_before_in_force() {
     let harness = with_notes().await;
     harness.registry.client("anna", "anna").await;
@@ -241,6 +245,7 @@ async fn a_broken_list_leaves_the_one_before_in_force() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn rejoin_cert_revoke_finds_certificates_by_name_file_or_number_and_forgets_none() {
     let registry = Registry::new().await;
     assert!(registry.listed("authority/client-ca.crl").is_empty());

@@ -87,6 +87,7 @@ async fn a_zone_is_added_and_another_drained_in_one_change_each() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_backup_restores_into_every_zone_and_drops_zone_settings_only_if_asked() {
     let harness = Harness::in_zones(2, 5, 0, &[]).await;
     harness

@@ -60,6 +60,7 @@ async fn merges_operations_deletes_and_an_activation_converge_after_a_cut() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_cut_that_outlasts_the_hints_shows_as_lag_and_loses_nothing() {
     let harness = Harness::in_zones(2, 4, 0, &[("REJOIN_HINTS_MAX", "4"), QUICK_REPAIR]).await;
     harness.edit(&format!("bucket create b {LOCAL}")).await;
@@ -120,6 +121,7 @@ async fn writes_that_two_zones_acknowledged_survive_the_loss_of_their_own_zone()
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_put_passes_over_a_frozen_coordinator_and_makes_one_version() {
     let harness = Harness::of(4).await;
     harness.edit("bucket create b").await;

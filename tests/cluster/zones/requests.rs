@@ -71,6 +71,7 @@ async fn route_like_a_released_client(harness: &Harness, node: &Node) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn http_takes_zone_options_and_names_the_zones_that_answered() {
     let harness = Harness::in_zones(2, 6, 0, &[]).await;
     let http = Http::at(harness.cluster.url(0));
@@ -115,6 +116,7 @@ async fn http_takes_zone_options_and_names_the_zones_that_answered() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_zone_that_is_cut_off_serves_the_requests_that_ask_for_a_local_quorum() {
     let harness = Harness::in_zones(2, 4, 0, &[]).await;
     harness.edit("bucket create b --replicas-per-zone 2").await;

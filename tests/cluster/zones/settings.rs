@@ -10,6 +10,7 @@ async fn assert_refused(harness: &Harness, line: &str, hint: &str) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn settings_that_the_zones_cannot_meet_are_refused() {
     let harness = Harness::in_zones(2, 2, 0, &[]).await;
     harness.edit("bucket create plain --n 2").await;
@@ -35,6 +36,7 @@ async fn settings_that_the_zones_cannot_meet_are_refused() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn zone_settings_wait_until_all_nodes_are_upgraded() {
     let harness = Harness::in_zones(2, 2, 0, &[("REJOIN_PROTOCOL_MAX", "6")]).await;
     harness.edit("bucket create plain --n 2").await;
@@ -53,6 +55,7 @@ async fn zone_settings_wait_until_all_nodes_are_upgraded() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn the_environment_gives_zones_to_founders_and_to_nodes_that_join() {
     let settings = [
         ("REJOIN_MEMBERS", "n1=127.0.0.1:1@east"),
