@@ -14,6 +14,7 @@ use rejoin_core::names::{BucketName, Key};
 use rejoin_core::reconcile::verdict::Verdict;
 use rejoin_sandbox::library::digest_of;
 use rejoin_sandbox::local::LocalResolver;
+use rejoin_server::plugins::shipped::SHIPPED;
 use rejoin_wire::proto::v1 as proto;
 use std::time::{Duration, Instant};
 
@@ -191,7 +192,11 @@ pub async fn of_uploading(town: &Town, uploads: u32) -> anyhow::Result<()> {
 /// The cart under another version: the same code, and for a cluster another plugin.
 fn of_version(version: &str) -> anyhow::Result<Bytes> {
     let mut bytes = cart_plugin().to_vec();
-    let found = bytes.windows(5).position(|window| window == b"1.1.1");
+    let cart = SHIPPED.iter().find(|plugin| plugin.name == "shopping-cart");
+    let shipped = cart.context("the cart is not shipped")?.build().version;
+    let found = bytes
+        .windows(5)
+        .position(|window| window == shipped.as_bytes());
     let place = found.context("the plugin does not carry its version as text")?;
     bytes[place..place + 5].copy_from_slice(version.as_bytes());
     Ok(bytes.into())

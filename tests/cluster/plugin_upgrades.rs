@@ -35,10 +35,13 @@ async fn newer_shipped_version_is_reported_and_one_command_activates_it() {
     create_typed(&harness, "halted", "counter@1.0.0").await;
     create_typed(&harness, "new", "counter").await;
     harness
-        .edit("bucket create carts --n 1 --validator cart-validator")
+        .edit("bucket create carts --n 1 --validator cart-validator@1.1.1")
         .await;
     harness
         .edit("bucket create own --n 1 --resolver shopping-cart")
+        .await;
+    harness
+        .edit("bucket create checked --n 1 --validator cart-validator")
         .await;
     harness.edit("plugin pause halted").await;
     assert_eq!(add(&node, "likes", 5).await, "5");
@@ -48,6 +51,7 @@ async fn newer_shipped_version_is_reported_and_one_command_activates_it() {
     assert_eq!(offered[0]["shipped_version"], shipped_version("counter"));
     assert_eq!(upgrades(&harness, "carts").await[0]["is_validator"], true);
     assert!(upgrades(&harness, "new").await.is_empty());
+    assert!(upgrades(&harness, "checked").await.is_empty());
     assert!(upgrades(&harness, "own").await.is_empty());
     harness.edit("plugin upgrade likes --dry-run").await;
     assert_eq!(available(&node).await, 3);
@@ -72,7 +76,58 @@ async fn newer_shipped_version_is_reported_and_one_command_activates_it() {
     harness.edit("plugin rollback likes").await;
     assert_eq!(upgrades(&harness, "likes").await, offered);
     assert_eq!(add(&node, "likes", 1).await, "7");
+
+    harness.edit("plugin upgrade halted --include-paused").await;
+    assert_eq!(add(&node, "halted", 1).await, "1");
+    harness
+        .edit("bucket set carts --validator cart-validator")
+        .await;
+    assert_eq!(available(&node).await, 1, "only the rollback is behind");
     harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn own_plugin_keeps_its_name_beside_a_shipped_one_also_after_a_restore() {
+    let source = Harness::of(1).await;
+    let node = source.node(0).await;
+    node.push(Bytes::from_static(RELEASED_VALIDATOR)).await;
+    source
+        .edit("bucket create carts --n 1 --validator cart-validator@1.1.1")
+        .await;
+    let version = shipped_version("cart-validator");
+    let fork = node.push(chooser("cart-validator", version, false)).await;
+    let fork = fork.plugin.expect("it is accepted").digest;
+    source.edit("plugin upgrade carts").await;
+    source
+        .edit(&format!(
+            "bucket create own --n 1 --resolver cart-validator@{version}"
+        ))
+        .await;
+    create_typed(&source, "likes", "counter").await;
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let file = folder.path().join("backup");
+    source
+        .edit(&format!("backup create --out {}", file.display()))
+        .await;
+    source.end().await;
+
+    let target = Harness::of(1).await;
+    target
+        .edit(&format!("backup restore {}", file.display()))
+        .await;
+    let node = target.node(0).await;
+    assert_eq!(available(&node).await, 0);
+    let counter = node.push(chooser("counter", "0.0.1", false)).await;
+    let counter = counter.plugin.expect("it is accepted").digest;
+    for (name, digest) in [("cart-validator", fork), ("counter", counter)] {
+        target
+            .edit(&format!("bucket create {name} --n 1 --resolver {name}"))
+            .await;
+        let properties = node.properties(name).await.expect("the bucket");
+        assert_eq!(properties.resolver.expect("a resolver").plugin, digest);
+    }
+    target.end().await;
 }
 
 #[tokio::test]

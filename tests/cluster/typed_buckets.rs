@@ -63,15 +63,15 @@ pub fn shipped_version(name: &str) -> &'static str {
     plugin.expect("it is shipped").build().version
 }
 
-/// The shipped counter as another version.
-fn counter_version(version: &str) -> Bytes {
-    let mut bytes = plugin_bytes("counter.wasm").to_vec();
-    let shipped = format!("{}+shipped", shipped_version("counter")).into_bytes();
+/// A shipped plugin that claims to be of major version 9.
+pub fn later_version(name: &str) -> Bytes {
+    let mut bytes = plugin_bytes(&format!("{name}.wasm")).to_vec();
+    let shipped = shipped_version(name).as_bytes();
     let start = bytes
         .windows(shipped.len())
         .position(|window| window == shipped)
         .expect("its version");
-    bytes[start..start + version.len()].copy_from_slice(version.as_bytes());
+    bytes[start] = b'9';
     bytes.into()
 }
 
@@ -441,7 +441,7 @@ async fn another_version_of_a_type_is_shadowed_activated_and_restored() {
     node.create("likes", exact).await;
     harness.all_agree().await;
     let next = node
-        .push(counter_version("9.0.0"))
+        .push(later_version("counter"))
         .await
         .plugin
         .expect("it is accepted")

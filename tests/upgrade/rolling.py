@@ -109,6 +109,23 @@ def check_new_type(cluster: Cluster, new: Path) -> None:
         require(texts(read.stdout) == [str(count)], f"{count} increments read {read.stdout}{read.stderr}")
 
 
+def check_plugin_upgrade(cluster: Cluster, new: Path, *, is_dry_run: bool) -> None:
+    """A dry run in a mixed cluster passes only if both releases get the same bytes and fuel from the new versions."""
+    node = dataclasses.replace(cluster.nodes[0], command=new)
+
+    def outdated() -> set[str]:
+        return {bucket["bucket"] for bucket in node.lines("bucket list") if bucket["upgrades"]}
+
+    if is_dry_run:
+        early = dataclasses.replace(cluster.nodes[-1], command=new).run("plugin upgrade --all")
+        require("upgrade the nodes first" in early.stderr, f"a node of the old release gives: {early.stderr}")
+    before = outdated()
+    upgraded = node.lines("plugin upgrade --all" + (" --dry-run" if is_dry_run else ""))
+    require(before and {line["bucket"] for line in upgraded} == before, f"of {before}, it upgraded {upgraded}")
+    cluster.settle()
+    require(outdated() == (before if is_dry_run else set()), f"these buckets have earlier versions: {outdated()}")
+
+
 def check_change(cluster: Cluster) -> None:
     """Changes the members at the only upgraded node."""
     node = cluster.nodes[0]
@@ -179,6 +196,7 @@ def upgrade(cluster: Cluster, old: Path, new: Path, engine: str) -> None:
                 check_backup(cluster, new)
                 if typed:
                     check_new_type(cluster, new)
+                    check_plugin_upgrade(cluster, new, is_dry_run=True)
                 else:
                     check_ignored_zones(dataclasses.replace(last, command=new))
                     early = dataclasses.replace(first, command=new).run(CREATE_TYPED)
@@ -187,6 +205,9 @@ def upgrade(cluster: Cluster, old: Path, new: Path, engine: str) -> None:
                     check_pause(cluster, at, is_paused=is_paused)
                 check_change(cluster)
                 check_pause(cluster, last, is_paused=True)
+        if typed:
+            check_plugin_upgrade(cluster, new, is_dry_run=False)
+            writer.wait_for_writes()
     finally:
         writer.is_done.set()
         writer.join()

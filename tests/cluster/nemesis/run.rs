@@ -15,7 +15,8 @@ use super::history::{self, History, Record};
 use super::report;
 use super::schedule::{Fault, Kind, NODES, SMALL_DISK, Window, drawn};
 use super::workloads::{self, Crowd};
-use crate::harness::{Harness, bound, plugin_bytes, until};
+use crate::harness::{Harness, bound, until};
+use crate::typed_buckets::later_version;
 use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeSet;
@@ -211,7 +212,7 @@ pub async fn create_buckets(faults: &mut Faults, base: &proto::Properties) {
     })
     .await;
     let first = node.push_file("grow-only-set.wasm").await;
-    let next = node.push(next_version()).await;
+    let next = node.push(later_version("grow-only-set")).await;
     faults.plugin = next.plugin.expect("a description").digest;
     let properties = proto::Properties {
         resolver: Some(bound(&first)),
@@ -247,14 +248,6 @@ pub async fn create_buckets(faults: &mut Faults, base: &proto::Properties) {
         true
     })
     .await;
-}
-
-/// The same set, which says that it is the version after.
-fn next_version() -> bytes::Bytes {
-    let mut bytes = plugin_bytes("grow-only-set.wasm").to_vec();
-    let at = bytes.windows(5).position(|window| window == b"1.0.1");
-    bytes[at.expect("its version is in its data") + 4] = b'2';
-    bytes.into()
 }
 
 /// Opens one window after the other until the time is over. The error says why the cluster did not settle.

@@ -1,7 +1,7 @@
 //! Arguments of the `rejoin plugin` commands for versions: activation, rollback and shadow resolvers.
 
 use super::help::CommandHelp as _;
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use std::path::PathBuf;
 
 #[derive(Debug, Subcommand)]
@@ -68,13 +68,16 @@ pub enum Versions {
 }
 
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("buckets").args(["bucket", "all"]).required(true))]
 pub struct UpgradeArgs {
     /// The bucket's name.
-    #[arg(required_unless_present = "all")]
     pub bucket: Option<String>,
     /// Upgrade every bucket.
-    #[arg(long, conflicts_with = "bucket")]
+    #[arg(long)]
     pub all: bool,
+    /// Upgrade paused buckets too, which resumes their resolvers.
+    #[arg(long)]
+    pub include_paused: bool,
     /// A member that need not have the new versions yet, because it is down. May be given several times.
     #[arg(long, value_name = "NODE")]
     pub without: Vec<String>,

@@ -8,6 +8,8 @@ use crate::plugin_names::{PluginLabel, PluginNames, short};
 use crate::progress::ProgressLine;
 use crate::staging::when_staged;
 use crate::table::Table;
+use rejoin_core::names::Digest;
+use rejoin_server::plugins::shipped::ShippedBuild;
 use rejoin_wire::proto::v1 as proto;
 use std::fmt::{self, Display, Formatter};
 
@@ -36,6 +38,15 @@ pub async fn activate(
     let reply = send(&request, connection, format).await?;
     let names = connection.plugin_names(format).await;
     format.print(&ActivationView::new(&reply, &bucket, &names));
+    if let Some((_, pinned)) = request.plugin.split_once('@')
+        && let Some(build) = Digest::parse(&reply.digest).and_then(ShippedBuild::by_digest)
+        && pinned.split('+').next() != Some(build.version)
+    {
+        errln!(
+            "warning: the cluster does not have version {pinned}, so its successor {} was used; to get the earlier one, push its file first",
+            build.version
+        );
+    }
     if format == Format::Text && !reply.dry_run {
         warn_unreached(reply.nodes_reached, reply.nodes_total);
         errln!("to undo it: rejoin plugin rollback {bucket}");

@@ -9,7 +9,9 @@ use crate::output::{Format, each};
 use crate::plugin_names::{reference, short};
 use crate::readable::size;
 use crate::table::Table;
+use rejoin_core::names::Digest;
 use rejoin_sandbox::guest::Roles;
+use rejoin_server::plugins::shipped::ShippedBuild;
 use rejoin_wire::proto::v1 as proto;
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
@@ -45,18 +47,31 @@ pub async fn fetch_all(connection: &Connection) -> anyhow::Result<Vec<proto::Plu
 
 /// The digest of the uploaded plugin with this name, or whose digest starts with it.
 pub async fn find(wanted: &str, connection: &Connection) -> anyhow::Result<String> {
-    lookup(wanted, connection)
-        .await?
-        .ok_or_else(|| not_found(wanted))
+    lookup(wanted, fetch_all(connection).await?)?.ok_or_else(|| not_found(wanted))
 }
 
 /// Like [`find`]. Any other name is left to the node, which knows the plugins that it ships with.
 async fn find_or_shipped(wanted: &str, connection: &Connection) -> anyhow::Result<String> {
-    match lookup(wanted, connection).await? {
+    let mut plugins = fetch_all(connection).await?;
+    plugins.retain(|status| !is_superseded(status, wanted));
+    match lookup(wanted, plugins)? {
         Some(digest) => Ok(digest),
         None if wanted.is_empty() => Err(not_found(wanted)),
         None => Ok(wanted.to_owned()),
     }
+}
+
+/// Whether this is a version of the shipped plugin `name` that the name no longer means. The first release lists no references.
+fn is_superseded(status: &proto::PluginStatus, name: &str) -> bool {
+    let digest = status
+        .plugin
+        .as_ref()
+        .and_then(|plugin| Digest::parse(&plugin.digest));
+    digest
+        .and_then(ShippedBuild::by_digest)
+        .is_some_and(|build| build.name == name)
+        && !status.references.is_empty()
+        && status.references.iter().all(|reference| reference != name)
 }
 
 fn not_found(wanted: &str) -> anyhow::Error {
@@ -65,8 +80,7 @@ fn not_found(wanted: &str) -> anyhow::Error {
     ))
 }
 
-async fn lookup(wanted: &str, connection: &Connection) -> anyhow::Result<Option<String>> {
-    let mut plugins = fetch_all(connection).await?;
+fn lookup(wanted: &str, mut plugins: Vec<proto::PluginStatus>) -> anyhow::Result<Option<String>> {
     let is_meant = |status: &proto::PluginStatus| {
         status
             .references

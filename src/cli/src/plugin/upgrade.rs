@@ -20,11 +20,13 @@ pub async fn run(
     let mut failures = Vec::new();
     let mut first_kind = None;
     for bucket in &buckets {
+        let mut epoch_before = None;
         for upgrade in &bucket.upgrades {
             match activate(bucket, upgrade, arguments, connection, format).await {
                 Ok(reply) => {
                     format.print(&UpgradedView::new(upgrade, &bucket.bucket, &reply));
                     if !reply.dry_run {
+                        epoch_before.get_or_insert(reply.previous_epoch);
                         warn_unreached(reply.nodes_reached, reply.nodes_total);
                     }
                 }
@@ -34,14 +36,35 @@ pub async fn run(
                         "could not upgrade {} in {}: {why}",
                         upgrade.name, bucket.bucket
                     ));
+                    // The resolver comes first. Upgrading only the validator would resume a paused one in its old version.
+                    break;
                 }
             }
         }
+        if let Some(epoch) = epoch_before {
+            format.note(format_args!(
+                "to undo it: rejoin plugin rollback {} --to {epoch}",
+                bucket.bucket
+            ));
+        }
     }
     if buckets.iter().all(|bucket| bucket.upgrades.is_empty()) {
+        check_reports_upgrades(connection).await?;
         format.note("nothing to upgrade: this node ships no newer version");
     }
     first_kind.map_or(Ok(()), |kind| Err(kind.error(failures.join("\n"))))
+}
+
+/// A node before 0.3.0 reports no upgrades, whatever the other nodes ship. Not every caller may ask for its release.
+async fn check_reports_upgrades(connection: &Connection) -> anyhow::Result<()> {
+    let request = connection.request(proto::StatusRequest::default());
+    if let Ok(status) = connection.cluster().status(request).await
+        && let version @ ("0.1.0" | "0.2.0") = status.get_ref().version.as_str()
+    {
+        let error = format!("this node runs Rejoin {version}; upgrade the nodes first");
+        return Err(FailureKind::Refused.error(error));
+    }
+    Ok(())
 }
 
 async fn chosen_buckets(
@@ -69,16 +92,13 @@ async fn activate(
     connection: &Connection,
     format: Format,
 ) -> Result<proto::ActivateResponse, (FailureKind, String)> {
-    if bucket
+    let is_paused = bucket
         .activation
         .as_ref()
-        .is_some_and(|activation| activation.is_paused)
-    {
-        let why = format!(
-            "the bucket is paused, and an upgrade would resume it; to do both, run `rejoin plugin activate {} {}@{}`",
-            bucket.bucket, upgrade.name, upgrade.shipped_version
-        );
-        return Err((FailureKind::Refused, why));
+        .is_some_and(|activation| activation.is_paused);
+    if is_paused && !arguments.include_paused {
+        let why = "its resolver is paused, and an upgrade resumes it; if you want that, pass --include-paused";
+        return Err((FailureKind::Refused, why.to_owned()));
     }
     let role = if upgrade.is_validator {
         proto::PluginRole::Validator
@@ -111,6 +131,7 @@ views! {
         to: String = upgrade.shipped_version.clone(),
         digest: String,
         epoch: u64 = reply.epoch,
+        previous_epoch: u64 = reply.previous_epoch,
         dry_run: bool = reply.dry_run,
     }
 }

@@ -81,11 +81,14 @@ impl Catalog {
     }
 
     /// The plugin that has a name and version. Of two that were pushed at the same time, it is the one with the lower digest.
+    /// An upload keeps them when a later release ships a plugin with the same ones.
     pub fn holder_of(&self, name: &str, version: &str) -> Option<Digest> {
         let named = self
             .plugins()
             .filter(|(_, facts)| facts.name == name && facts.version == version);
-        named.map(|(digest, _)| digest).min()
+        named
+            .map(|(digest, _)| digest)
+            .min_by_key(|digest| (self.is_shipped(*digest), *digest))
     }
 }
 

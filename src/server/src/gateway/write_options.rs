@@ -24,7 +24,7 @@ pub fn ack_number(ack: Option<AckJson>) -> i32 {
     ack.into()
 }
 
-/// Declares a struct with the options of a write after its own fields, and its method `options`. Attributes that follow the
+/// Declares a struct with the options of a write beside its own fields, and its method `options`. Attributes that follow the
 /// struct go on the options that are enums.
 ///
 /// `#[serde(flatten)]` would not do: it works neither with `deny_unknown_fields` nor with numbers in a query string.
@@ -32,7 +32,6 @@ macro_rules! with_write_options {
     ($(#[$($attribute:tt)*])* $visibility:vis struct $name:ident { $($fields:tt)* } $(#[$($choice:tt)*])*) => {
         $(#[$($attribute)*])*
         $visibility struct $name {
-            $($fields)*
             /// Acknowledgements to wait for, in place of the bucket's W.
             w: Option<u32>,
             /// How many of them must come from primaries.
@@ -45,6 +44,8 @@ macro_rules! with_write_options {
             write_zones: Option<u32>,
             $(#[$($choice)*])*
             ack: Option<AckJson>,
+            // Generated clients take query parameters by position, so new options go last.
+            $($fields)*
             /// Fail with 503 unless the key's first primary coordinates the write.
             require_first_primary: Option<bool>,
         }

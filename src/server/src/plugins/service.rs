@@ -5,7 +5,7 @@ use super::host::PluginHost;
 use super::shadow::rpc as shadow;
 use super::upload::rpc as uploads;
 use super::upload::rpc::encode;
-use super::{activation, download, unmerge};
+use super::{activation, download, shipped, unmerge};
 use crate::admission::audit_hook::about_plugin;
 use crate::admission::permission::Permission;
 use crate::node::{Node, lookup};
@@ -66,7 +66,9 @@ impl Plugins for PluginsService {
                 facts.name.clone(),
                 format!("{}@{}", facts.name, facts.version),
             ];
-            references.retain(|reference| catalog.find_newest(reference) == Ok(digest));
+            references.retain(|reference| {
+                shipped::find(&catalog, reference).is_ok_and(|found| found == digest)
+            });
             proto::PluginStatus {
                 references,
                 is_quarantined: catalog

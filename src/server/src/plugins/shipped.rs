@@ -175,12 +175,9 @@ pub fn find(catalog: &Catalog, wanted: &str) -> Result<Digest, Status> {
     let shipped = named
         .or_else(|| ShippedPlugin::by_digest(Digest::parse(wanted)?))
         .map(|plugin| plugin.version_in(catalog, wanted));
-    // A type that came back from a backup has the restorer as its author.
-    let is_shipped = |digest| {
-        catalog.is_shipped(digest)
-            || ShippedPlugin::by_any_version(digest)
-                .is_some_and(|plugin| plugin.type_name.is_some())
-    };
+    // The same bytes may also have been pushed as a file.
+    let is_shipped =
+        |digest| catalog.is_shipped(digest) || ShippedBuild::by_digest(digest).is_some();
     match (catalog.find_newest(wanted), shipped) {
         // The catalog may have the version that an earlier release shipped.
         (Ok(found), Some(shipped)) if is_shipped(found) => Ok(shipped),

@@ -168,17 +168,21 @@ impl Plugins {
                 remarks: Vec::new(),
             });
         }
-        if let Err(taken) = self.check_name(admitted, known.is_some()) {
+        let is_restored = uploader.origin == Origin::Stored;
+        // A shipped plugin stays one when it comes back from a backup, whoever restores it.
+        let shipped = ShippedPlugin::by_any_version(digest).filter(|_| is_restored);
+        let author = shipped.map_or(&*uploader.author, |_| SHIPPED_AUTHOR);
+        // An operator cannot give a shipped plugin another version.
+        let is_exempt = known.is_some() || shipped.is_some();
+        if let Err(taken) = self.check_name(admitted, is_exempt, is_restored) {
             if !was_here {
                 self.forget(digest).await?;
             }
             return Err(taken);
         }
         // A shipped type that comes back from a backup has its recorded grade too, also in an earlier release's version.
-        let is_restored = uploader.origin == Origin::Stored;
-        let shipped = ShippedPlugin::by_any_version(digest).filter(|shipped| {
-            &*uploader.author == SHIPPED_AUTHOR || (is_restored && shipped.type_name.is_some())
-        });
+        let shipped = shipped
+            .filter(|shipped| &*uploader.author == SHIPPED_AUTHOR || shipped.type_name.is_some());
         let graded = match shipped {
             Some(_) => Ok(None),
             None => match self.law_checks().check_upload(admitted.clone()).await {
@@ -201,16 +205,16 @@ impl Plugins {
         {
             let _naming = self.naming.lock().await;
             // Another push may have taken the name during the check.
-            if let Err(taken) = self.check_name(admitted, known.is_some()) {
+            if let Err(taken) = self.check_name(admitted, is_exempt, is_restored) {
                 self.forget(digest).await?;
                 return Err(taken);
             }
             self.membership
-                .add_plugin(digest, facts.clone(), &uploader.author)
+                .add_plugin(digest, facts.clone(), author)
                 .await?;
         }
         // Or at another node, at the same time.
-        if let Err(taken) = self.check_name(admitted, known.is_some()) {
+        if let Err(taken) = self.check_name(admitted, is_exempt, is_restored) {
             self.membership.remove_plugin(digest).await?;
             return Err(taken);
         }
@@ -240,11 +244,18 @@ impl Plugins {
     }
 
     /// A name and version name one plugin for good.
-    fn check_name(&self, admitted: &Admitted, is_known: bool) -> Result<(), PushError> {
+    fn check_name(
+        &self,
+        admitted: &Admitted,
+        is_exempt: bool,
+        is_restored: bool,
+    ) -> Result<(), PushError> {
         let (name, version) = (&admitted.description.name, &admitted.description.version);
         let catalog = self.membership.catalog();
         match catalog.holder_of(name, version) {
-            Some(holder) if !is_known && holder != admitted.digest => Err(PushError::Taken {
+            // A backup may hold both an upload and a shipped plugin that came later.
+            Some(holder) if is_restored && catalog.is_shipped(holder) => Ok(()),
+            Some(holder) if !is_exempt && holder != admitted.digest => Err(PushError::Taken {
                 name: name.clone(),
                 version: version.clone(),
                 holder,
