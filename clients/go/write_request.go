@@ -24,7 +24,8 @@ func (b *Bucket) deleteRequest(key string, options []WriteOption) (*rejoinpb.Del
 	if err != nil {
 		return nil, err
 	}
-	put.OmitValue = false // The answer to a delete never has a value.
+	// A delete has no value to omit or to expire, and callers may pass it the options of their puts.
+	put.OmitValue, put.ExpiresAtMs = false, nil
 	request := &rejoinpb.DeleteRequest{}
 	return request, copyFields(put, request, "a delete")
 }

@@ -26,9 +26,10 @@ func TestAWriteRefusesAnOptionThatItCannotSend(t *testing.T) {
 	expiry := func(put *rejoinpb.PutRequest) { put.ExpiresAtMs = proto.Uint64(1) }
 	item := Item{"k", []byte(`{"increment":1}`), []WriteOption{expiry}}
 	_, deleted := bucket.Delete(ctx, item.Key, expiry)
+	must(t, deleted)
 	_, applied := bucket.Apply(ctx, item.Key, item.Value, expiry)
 	batched := bucket.BatchApply(ctx, []Item{item, {Key: "other", Value: item.Value}})
-	for write, err := range map[string]error{"delete": deleted, "operation": applied, "batch": batched[0].Err} {
+	for write, err := range map[string]error{"operation": applied, "batch": batched[0].Err} {
 		if !errors.Is(err, ErrRefused) {
 			t.Errorf("the %s ended with %v", write, err)
 		}
