@@ -376,10 +376,18 @@ fn the_core_has_no_async_code() {
 
 /// `cargo test-long` runs every ignored test, so `#[ignore]` can only move a test there.
 #[test]
-fn only_tests_of_the_long_suite_are_ignored() {
+fn only_tests_of_the_extended_and_long_suites_are_ignored() {
     let is_switched_off = |file: &Source| {
         let mut lines = file.text.lines().map(str::trim_start);
-        lines.any(|line| line.starts_with("#[ignore") && !line.starts_with("#[ignore = \"long"))
+        // `cargo test-extended` runs only the process tests.
+        let is_extended = |line: &str| {
+            file.path.starts_with("tests/cluster/")
+                && line == r#"#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]"#
+        };
+        lines.any(|line| {
+            (line.starts_with("#[ignore") && !line.starts_with("#[ignore = \"long"))
+                || (line.starts_with("#[cfg_attr") && line.contains("ignore") && !is_extended(line))
+        })
     };
     let found = sources(&["src", "tests"])
         .into_iter()
