@@ -63,6 +63,11 @@ type Written struct {
 	IsUnconditional bool
 	// Zones are those of the replicas that acknowledged.
 	Zones []string
+	// IsReplayed says that the request id of a put was known, so that nothing new was written.
+	IsReplayed bool
+	// Survivors is the number of live versions that a delete is known to have left. In a bucket that has a type, each
+	// has the whole state.
+	Survivors int
 }
 
 func valueOf(value *rejoinpb.Value) Value {
@@ -102,10 +107,17 @@ func readOf(reply found) Read {
 
 func writtenOf(reply *rejoinpb.PutResponse) Written {
 	written := Written{Context: reply.Context, Siblings: int(reply.Siblings), Dot: reply.Dot, Warnings: reply.Warnings, Zones: reply.Zones}
+	written.IsReplayed = reply.Replayed
 	if reply.Merged != nil {
 		merged := valueOf(reply.Merged)
 		written.Merged = &merged
 	}
+	return written
+}
+
+func deletedOf(reply *rejoinpb.DeleteResponse) Written {
+	written := Written{Context: reply.Context, Siblings: int(reply.Siblings), Dot: reply.Dot, Warnings: reply.Warnings, Zones: reply.Zones}
+	written.Survivors = int(cmp.Or(reply.Survivors, reply.Siblings)) // Nodes before 0.3.0 report only Siblings.
 	return written
 }
 
@@ -136,6 +148,7 @@ func WithRaw() GetOption {
 type WriteOption func(*rejoinpb.PutRequest)
 
 // WithCausalContext makes the write replace the versions that context covers, whatever a session remembers.
+// An operation uses it only for CONDITION_IF_CONTEXT.
 func WithCausalContext(context CausalContext) WriteOption {
 	return func(request *rejoinpb.PutRequest) { request.Context = context }
 }
@@ -229,8 +242,9 @@ func WithOmitValue() WriteOption {
 	return func(request *rejoinpb.PutRequest) { request.OmitValue = true }
 }
 
-// WithCondition refuses a put or a delete with the reason CONDITION_FAILED unless the condition holds. Of concurrent
+// WithCondition refuses a write with the reason CONDITION_FAILED unless the condition holds. Of concurrent
 // conditional writes one wins while the key's primaries are up; during a failure several may, as siblings.
+// For an operation, all nodes must run 0.3.0 or later.
 func WithCondition(condition rejoinpb.Condition) WriteOption {
 	return func(request *rejoinpb.PutRequest) { request.Condition = condition }
 }

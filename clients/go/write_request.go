@@ -31,9 +31,12 @@ func (b *Bucket) deleteRequest(key string, options []WriteOption) (*rejoinpb.Del
 }
 
 func (b *Bucket) applyRequest(item Item) (*rejoinpb.ApplyRequest, error) {
-	put := &rejoinpb.PutRequest{}
+	put := &rejoinpb.PutRequest{Context: b.session.recall(bucketKey{b.name, item.Key})}
 	if err := setOptions(put, item.Options); err != nil {
 		return nil, err
+	}
+	if put.Condition != rejoinpb.Condition_CONDITION_IF_CONTEXT {
+		put.Context = nil
 	}
 	if len(put.RequestId) == 0 {
 		put.RequestId = make([]byte, 16)

@@ -8,6 +8,7 @@
 package rejoin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -17,14 +18,20 @@ import (
 
 // Applied is the answer to an operation.
 type Applied struct {
-	// View includes the operation, and perhaps later ones. It is nil if the caller may not read, or asked for none.
+	// View is the one right after the operation. It is nil if the caller may not read, or asked for none.
 	View []byte
-	// Context is for a delete of what the view shows.
+	// Context is for a delete of what the view shows, or for a condition.
 	Context CausalContext
 	// IsReplayed says that the request id was known, so that nothing new was written.
 	IsReplayed bool
 	// Zones are those of the replicas that acknowledged.
 	Zones []string
+	// Changed says whether the operation changed the view or created the key. It is nil without a view, and with
+	// IsViewLater.
+	Changed *bool
+	// IsViewLater says that the view may include later operations: a replay's first answer is forgotten, or a node
+	// predates 0.3.0.
+	IsViewLater bool
 }
 
 // UnknownApplyError is an operation whose outcome is unknown. It wraps an [Error] of the class [ErrUnknownOutcome].
@@ -44,8 +51,8 @@ func (e *UnknownApplyError) Unwrap() error {
 	return e.cause
 }
 
-// Apply applies an operation in the format of the bucket's type, such as {"increment": 1}. It needs no context, and is
-// never counted twice. Without [WithTTL] the key keeps its expiry.
+// Apply applies an operation in the format of the bucket's type, such as {"increment": 1}. It ignores a causal context
+// unless [WithCondition] needs one. Without [WithTTL] the key keeps its expiry.
 func (b *Bucket) Apply(ctx context.Context, key string, operation []byte, options ...WriteOption) (Applied, error) {
 	request, err := b.applyRequest(Item{key, operation, options})
 	if err != nil {
@@ -69,7 +76,7 @@ func (b *Bucket) Apply(ctx context.Context, key string, operation []byte, option
 	for attempt := range attemptsMax {
 		err := b.doNear(ctx, writes, key, send)
 		if err == nil {
-			if failed := checkZones(request.GetWriteZones(), reply.Zones); failed != nil {
+			if failed := cmp.Or(checkZones(request.GetWriteZones(), reply.Zones), checkCondition(request, reply)); failed != nil {
 				return Applied{}, &UnknownApplyError{request.RequestId, failed}
 			}
 			return b.onApplied(request, reply), nil
@@ -93,6 +100,7 @@ func (b *Bucket) Apply(ctx context.Context, key string, operation []byte, option
 // BatchApply applies many operations, as [Bucket.BatchPut] stores values. The Value of an item is its operation. One
 // whose outcome is unknown is not sent again, and fails with an [UnknownApplyError].
 func (b *Bucket) BatchApply(ctx context.Context, items []Item) []Result[Applied] {
+	unchecked := map[*rejoinpb.ApplyRequest]*Error{}
 	operations := batch[*rejoinpb.ApplyRequest, *rejoinpb.BatchApplyResponse, Applied]{
 		effect: writes,
 		open: func(ctx context.Context, n *node) (stream[*rejoinpb.ApplyRequest, *rejoinpb.BatchApplyResponse], error) {
@@ -102,12 +110,17 @@ func (b *Bucket) BatchApply(ctx context.Context, items []Item) []Result[Applied]
 			if reply.GetResponse() == nil {
 				return Applied{}, false
 			}
+			if failed := checkCondition(request, reply.GetResponse()); failed != nil {
+				unchecked[request] = failed
+			}
 			return b.onApplied(request, reply.GetResponse()), true
 		},
 	}
 	requests, results := runWrites(ctx, b.cluster, operations, items, b.applyRequest)
 	for index, result := range results {
-		if errors.Is(result.Err, ErrUnknownOutcome) {
+		if failed := unchecked[requests[index]]; failed != nil {
+			results[index] = Result[Applied]{Err: &UnknownApplyError{requests[index].RequestId, failed}}
+		} else if errors.Is(result.Err, ErrUnknownOutcome) {
 			results[index].Err = &UnknownApplyError{requests[index].RequestId, result.Err}
 		}
 	}
@@ -120,5 +133,24 @@ func (b *Bucket) onApplied(request *rejoinpb.ApplyRequest, reply *rejoinpb.Apply
 	} else {
 		b.onReply(string(request.Key), reply)
 	}
-	return Applied{View: reply.GetView().GetValue(), Context: reply.Context, IsReplayed: reply.Replayed, Zones: reply.Zones}
+	return Applied{
+		View:        reply.GetView().GetValue(),
+		Context:     reply.Context,
+		IsReplayed:  reply.Replayed,
+		Zones:       reply.Zones,
+		Changed:     reply.Changed,
+		IsViewLater: reply.ViewIsLater || isFromOlderNode(reply),
+	}
+}
+
+// isFromOlderNode recognises a node before 0.3.0, which says nothing about the view that it sends.
+func isFromOlderNode(reply *rejoinpb.ApplyResponse) bool {
+	return reply.View != nil && reply.Changed == nil && !reply.ViewIsLater
+}
+
+func checkCondition(request *rejoinpb.ApplyRequest, reply *rejoinpb.ApplyResponse) *Error {
+	if request.Condition == rejoinpb.Condition_CONDITION_UNSPECIFIED || !isFromOlderNode(reply) {
+		return nil
+	}
+	return &Error{Class: ErrUnknownOutcome, Message: "the operation was applied without its condition; upgrade nodes before 0.3.0"}
 }

@@ -70,7 +70,8 @@ func (b *Bucket) Put(ctx context.Context, key string, value []byte, options ...W
 	return writtenOf(reply), nil
 }
 
-// Delete deletes the versions that its causal context covers; without any context, all that the coordinator holds.
+// Delete deletes the versions that its causal context covers; without any context, all that a majority of the
+// replicas holds. The result's Survivors counts those that remain.
 func (b *Bucket) Delete(ctx context.Context, key string, options ...WriteOption) (Written, error) {
 	request, err := b.deleteRequest(key, options)
 	if err != nil {
@@ -85,7 +86,7 @@ func (b *Bucket) Delete(ctx context.Context, key string, options ...WriteOption)
 	if failed := checkZones(request.GetWriteZones(), reply.Zones); failed != nil {
 		return Written{}, failed
 	}
-	return Written{Context: reply.Context, Siblings: int(reply.Siblings), Dot: reply.Dot, Zones: reply.Zones}, nil
+	return deletedOf(reply), nil
 }
 
 // Keys yields the keys with a prefix, in no order, and ends after an error. A listing is not a snapshot, and reads

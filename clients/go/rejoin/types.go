@@ -14,10 +14,16 @@ import (
 )
 
 // Handle is a bucket whose operations are JSON, and whose view is the JSON of a V. A number in an any is a
-// [json.Number]. A change returns the view that includes it, or the zero V if the caller may write but not read.
+// [json.Number]. A change returns the view right after it, or the zero V if the caller may write but not read.
 type Handle[V any] struct {
 	// Bucket is for deletes, scans and raw gets.
 	Bucket *Bucket
+}
+
+// AppliedView is an [Applied] with the view that a [Handle] has decoded.
+type AppliedView[V any] struct {
+	Applied
+	View V
 }
 
 // Get returns the view of a key; that of a missing key is the zero V. It is refused with NO_VIEW if the key has no
@@ -41,14 +47,20 @@ func (h Handle[V]) Get(ctx context.Context, key string, options ...GetOption) (V
 
 // Apply applies any operation of the type, such as several changes of a map at once.
 func (h Handle[V]) Apply(ctx context.Context, key string, operation any, options ...WriteOption) (V, error) {
+	applied, err := h.ApplyDetailed(ctx, key, operation, options...)
+	return applied.View, err
+}
+
+// ApplyDetailed is [Handle.Apply] with the rest of the answer: Changed, IsViewLater, and the context for a condition.
+func (h Handle[V]) ApplyDetailed(ctx context.Context, key string, operation any, options ...WriteOption) (AppliedView[V], error) {
+	// Nodes recognise a retry by these bytes. Marshal sorts the keys of a map, so every process makes the same ones.
 	encoded, err := json.Marshal(operation)
 	if err != nil {
-		var none V
-		return none, &Error{Class: ErrRefused, Message: "the operation has no form in JSON: " + err.Error()}
+		return AppliedView[V]{}, &Error{Class: ErrRefused, Message: "the operation has no form in JSON: " + err.Error()}
 	}
 	applied, err := h.Bucket.Apply(ctx, key, encoded, options...)
 	view, _ := decodeView[V](applied.View)
-	return view, err
+	return AppliedView[V]{applied, view}, err
 }
 
 func decodeView[V any](data []byte) (V, bool) {
@@ -76,6 +88,11 @@ func (c Counter) Increment(ctx context.Context, key string, by int64, options ..
 	return c.Apply(ctx, key, object{"increment": by}, options...)
 }
 
+// Reset takes back the increments that the coordinator has seen. Concurrent ones still count.
+func (c Counter) Reset(ctx context.Context, key string, options ...WriteOption) (int64, error) {
+	return c.Apply(ctx, key, object{"reset": true}, options...)
+}
+
 // Set is a bucket of the type set. Its view has the members in order.
 type Set struct{ Handle[[]any] }
 
@@ -94,10 +111,15 @@ func (s Set) Remove(ctx context.Context, key string, member any, options ...Writ
 	return s.Apply(ctx, key, object{"remove": []any{member}}, options...)
 }
 
-// Map is a bucket of the type map.
+// Clear removes the members that the coordinator has seen. Concurrent changes stay.
+func (s Set) Clear(ctx context.Context, key string, options ...WriteOption) ([]any, error) {
+	return s.Apply(ctx, key, object{"clear": true}, options...)
+}
+
+// Map is a bucket of the type map or lww-map.
 type Map struct{ Handle[map[string]any] }
 
-// Map returns a handle to a bucket of the type map.
+// Map returns a handle to a bucket of the type map or lww-map.
 func (c *Client) Map(bucket string) Map {
 	return Map{Handle[map[string]any]{c.Bucket(bucket)}}
 }
@@ -127,6 +149,11 @@ func (m Map) Discard(ctx context.Context, key, field string, member any, options
 	return m.Apply(ctx, key, object{"discard": object{field: []any{member}}}, options...)
 }
 
+// Clear removes the fields that the coordinator has seen. Concurrent changes stay.
+func (m Map) Clear(ctx context.Context, key string, options ...WriteOption) (map[string]any, error) {
+	return m.Apply(ctx, key, object{"clear": true}, options...)
+}
+
 // CartItems is the view of a cart.
 type CartItems struct {
 	// Items has the quantities by item.
@@ -154,6 +181,11 @@ func (c Cart) Set(ctx context.Context, key, item string, quantity uint64, option
 // Remove removes an item.
 func (c Cart) Remove(ctx context.Context, key, item string, options ...WriteOption) (CartItems, error) {
 	return c.Apply(ctx, key, object{"remove": []string{item}}, options...)
+}
+
+// Clear removes the items that the coordinator has seen. Concurrent changes stay.
+func (c Cart) Clear(ctx context.Context, key string, options ...WriteOption) (CartItems, error) {
+	return c.Apply(ctx, key, object{"clear": true}, options...)
 }
 
 // Extreme is a bucket of the type max or min.

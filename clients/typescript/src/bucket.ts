@@ -4,7 +4,7 @@
 
 import { create } from "@bufbuild/protobuf";
 import { createClient } from "@connectrpc/connect";
-import { randomRequestId, sendOperation } from "./apply.js";
+import { conditionError, randomRequestId, sendOperation } from "./apply.js";
 import { type BatchResult, runBatch } from "./batch.js";
 import type { Attempt, Channel } from "./channel.js";
 import type { Codec } from "./codec.js";
@@ -15,9 +15,10 @@ import { type Deadline, type Nodes, type RequestOptions, sleep } from "./nodes.j
 import { downloadResolver, type ResolverModule } from "./plugins.js";
 import type { Effect } from "./retry.js";
 import type { SessionContexts } from "./session.js";
-import type { Applied, Context, Entry, Key, Read, Stored, Written } from "./values.js";
+import type { Applied, Context, Deleted, Entry, Key, Read, Stored } from "./values.js";
 import {
   appliedOf,
+  deletedOf,
   encodeContext,
   encodeKey,
   encodeOperation,
@@ -27,7 +28,6 @@ import {
   storedOf,
   textOrBytes,
   versionsOf,
-  writtenOf,
 } from "./values.js";
 import { Watch } from "./watch.js";
 
@@ -116,13 +116,23 @@ export interface OmitValueOption {
   omitValue?: boolean;
 }
 
-export interface PutOptions extends DeleteOptions, Attributes, OmitValueOption {}
+export interface PutOptions extends DeleteOptions, Attributes, OmitValueOption {
+  /**
+   * Up to 128 bytes that let you send the put again after an unknown outcome: a node that remembers the id stores
+   * nothing, and the result has `isReplayed`.
+   */
+  requestId?: Key;
+}
 
 export interface ApplyOptions extends WriteOptions, OmitValueOption {
   /** Up to 128 bytes in place of a random id. A node that remembers it does not apply the operation again. */
   requestId?: Key;
   /** A new time to live; 0 is for ever. Default: the key keeps its expiry. */
   ttlMs?: number;
+  /** What `onlyIf` is to a put; an operation ignores `onlyIf`. All nodes must run 0.3.0 or later. */
+  applyIf?: keyof typeof CONDITIONS;
+  /** For `applyIf: "unchanged"`, and otherwise ignored. Default: the session's latest, or none. */
+  context?: Context;
 }
 
 export interface UpdateOptions<T> extends ReadQuorum, WriteOptions, Attributes {
@@ -132,13 +142,13 @@ export interface UpdateOptions<T> extends ReadQuorum, WriteOptions, Attributes {
   merge?: (siblings: T[]) => T | Promise<T>;
 }
 
-export interface PutItem<T> extends Attributes, OmitValueOption {
+export interface PutItem<T> extends Attributes, OmitValueOption, Pick<PutOptions, "requestId"> {
   key: Key;
   value: T;
   context?: Context;
 }
 
-export interface ApplyItem extends Pick<ApplyOptions, "requestId" | "ttlMs" | "omitValue"> {
+export interface ApplyItem extends Pick<ApplyOptions, "requestId" | "ttlMs" | "omitValue" | "applyIf" | "context"> {
   key: Key;
   operation: object | string | Uint8Array;
 }
@@ -230,13 +240,13 @@ export class Bucket<T> {
     return stored;
   }
 
-  /** Deletes the versions that the context covers. Without a context: all that the coordinator holds, seen or not. */
-  async delete(key: Key, options: DeleteOptions = {}): Promise<Written> {
+  /** Deletes the versions that the context covers. Without a context: all that a majority of replicas holds. */
+  async delete(key: Key, options: DeleteOptions = {}): Promise<Deleted> {
     const request = create(kv.DeleteRequestSchema, this.#writeFields(key, options));
     const response = await this.#call("write", request.key, this.#nodes.deadline(options), (channel, attempt) =>
       channel.kv.delete(request, attempt),
     );
-    const written = this.#remember(request.key, writtenOf(response));
+    const written = this.#remember(request.key, deletedOf(response));
     checkZones(request, response);
     return written;
   }
@@ -245,20 +255,20 @@ export class Bucket<T> {
    * Applies an operation in the format of the bucket's type, such as `{ increment: 1 }`. An object becomes JSON; text
    * and bytes go as they are. The codec decodes the view.
    *
-   * It is never counted twice. After an unknown outcome it is sent again only if the bucket is `exact`; otherwise
+   * After an unknown outcome it is sent again only if the bucket is `exact`; otherwise
    * `UnknownOutcomeError` has its `requestId`.
    */
   async apply(key: Key, operation: object | string | Uint8Array, options: ApplyOptions = {}): Promise<Applied<T>> {
     const request = this.#applyRequest({ ...options, key, operation });
     const deadline = this.#nodes.deadline(options);
     const response = await sendOperation(request, { nodes: this.#nodes, descriptions: this.#descriptions, deadline });
-    const error = zonesError(request, response);
+    const error = zonesError(request, response) ?? conditionError(request, response);
     if (error) throw error.withRequestId(textOrBytes(request.requestId));
     return this.#applied(request, response);
   }
 
   #applyRequest(item: ApplyItem & ApplyOptions): kv.ApplyRequest {
-    const { key, operation, requestId, ttlMs, omitValue } = item;
+    const { key, operation, requestId, ttlMs, omitValue, applyIf } = item;
     return create(kv.ApplyRequestSchema, {
       ...encodeWriteOptions(item),
       bucket: this.name,
@@ -267,6 +277,8 @@ export class Bucket<T> {
       requestId: encodeKey(requestId?.length ? requestId : randomRequestId()),
       omitValue,
       ttlMs: encodeTtl(ttlMs),
+      condition: choice("applyIf", CONDITIONS, applyIf),
+      context: applyIf === "unchanged" ? this.#context(encodeKey(key), item.context) : undefined,
     });
   }
 
@@ -316,6 +328,7 @@ export class Bucket<T> {
         context: read.context,
         onlyIf,
         omitValue: false, // The result is the merged value, if there is one.
+        requestId: undefined, // Each round puts another value.
       });
       if (versions.length > 0 && options.ttlMs === undefined) Object.assign(request, expiryOf(versions));
       try {
@@ -389,7 +402,7 @@ export class Bucket<T> {
     items: Iterable<PutItem<T>>,
     options: WriteOptions & OmitValueOption = {},
   ): Promise<BatchResult<Stored<T>>[]> {
-    const requests = Array.from(items, (item) => this.#putRequest({ ...options, ...item }));
+    const requests = Array.from(items, (item) => this.#putRequest({ ...options, ...item, requestId: item.requestId }));
     if (this.#session && (await this.#descriptions.isTyped(this.name, this.#nodes.deadline(options)))) {
       return requests.map(() => ({ ok: false, error: this.#typedRefusal() }));
     }
@@ -422,7 +435,7 @@ export class Bucket<T> {
     });
     return results.map((item, index) => {
       const request = requests[index]!;
-      const error = item.ok ? zonesError(request, item.result) : item.error;
+      const error = item.ok ? (zonesError(request, item.result) ?? conditionError(request, item.result)) : item.error;
       if (error instanceof UnknownOutcomeError) {
         return { ok: false, error: error.withRequestId(textOrBytes(request.requestId)) };
       }
@@ -469,19 +482,23 @@ export class Bucket<T> {
       metadata: put.metadata,
       ttlMs: encodeTtl(put.ttlMs),
       omitValue: put.omitValue,
+      requestId: put.requestId?.length ? encodeKey(put.requestId) : undefined,
     });
   }
 
   #writeFields(name: Key, options: DeleteOptions) {
     const key = encodeKey(name);
-    const seen = options.context ?? this.#session?.get(this.name, key) ?? "";
     return {
       ...encodeWriteOptions(options),
       bucket: this.name,
       key,
-      context: encodeContext(seen),
+      context: this.#context(key, options.context),
       condition: choice("onlyIf", CONDITIONS, options.onlyIf),
     };
+  }
+
+  #context(key: Uint8Array, explicit: Context | undefined): Uint8Array {
+    return encodeContext(explicit ?? this.#session?.get(this.name, key) ?? "");
   }
 
   #remember<Result extends { context: Context }>(key: Uint8Array, result: Result): Result {

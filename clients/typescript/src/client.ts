@@ -25,10 +25,12 @@ export interface Binding {
 
 /** The properties of a new bucket. `Client.call` reaches those that are not listed. */
 export interface BucketOptions extends ReadQuorum, WriteQuorum, RequestOptions {
-  /** A data type: `counter`, `set`, `map`, `cart`, `max`, `min`, or an uploaded plugin that defines operations. */
+  /** A data type: `counter`, `set`, `map`, `lww-map`, `cart`, `max`, `min`, or a plugin that defines operations. */
   type?: string;
   /** With a type: every retry of an operation counts once. Each operation then takes space in its key for good. */
   exact?: boolean;
+  /** Whether all callers draw on one set of request ids, or each has its own. Default: `shared`. */
+  requestIds?: "shared" | "per-caller";
   /** Places each key by its part before this separator, so that a scan of such a collection is cheap. */
   collectionSeparator?: string;
   /** Replicas of each key. Default: 3. */
@@ -104,7 +106,7 @@ export class Client {
     return new SetHandle(this.bucket(bucket, json<Json>()));
   }
 
-  /** A handle to a bucket of the type `map`. */
+  /** A handle to a bucket of the type `map` or `lww-map`. */
   map(bucket: string): MapHandle {
     return new MapHandle(this.bucket(bucket, json<Json>()));
   }
@@ -135,6 +137,7 @@ export class Client {
     const { type, exact, collectionSeparator, replicasPerZone, writeZones } = options;
     const properties = {
       ...{ type, exact, collectionSeparator, n, r, w, pr, pw, dw, mergeOnPut, ancestors, replicasPerZone, writeZones },
+      requestIds: options.requestIds,
       quorum: encodeQuorum(options.quorum),
       ack: ack && ACKS[ack],
       ttlMs: ttlMs === undefined ? undefined : BigInt(Math.ceil(ttlMs)),

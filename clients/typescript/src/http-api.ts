@@ -11,6 +11,13 @@ import * as kv from "./gen/rejoin/v1/kv_pb.js";
 import { NodeStatus } from "./retry.js";
 import { textOrBytes } from "./values.js";
 
+const CONDITION_NAMES = {
+  [kv.Condition.UNSPECIFIED]: undefined,
+  [kv.Condition.IF_ABSENT]: "if-absent",
+  [kv.Condition.IF_CONTEXT]: "if-context",
+  [kv.Condition.IF_PRESENT]: "if-present",
+};
+
 interface ProblemJson {
   code: keyof typeof Code;
   reason: string;
@@ -42,6 +49,7 @@ interface PutJson {
   siblings: number;
   merged?: ValueJson;
   warnings?: string[];
+  replayed?: boolean;
 }
 
 interface ApplyJson {
@@ -49,6 +57,8 @@ interface ApplyJson {
   context: string;
   zones?: string[];
   replayed: boolean;
+  changed?: boolean;
+  view_is_later?: boolean;
 }
 
 export function encodeBatchGet(requests: kv.GetRequest[]) {
@@ -75,7 +85,8 @@ export function encodeBatchPut(requests: kv.PutRequest[]) {
 export function encodeBatchApply(requests: kv.ApplyRequest[]) {
   const lines = requests.map((request) => ({
     ...encodeWrite(request),
-    ...encodeBytes("request_id", request.requestId),
+    condition: CONDITION_NAMES[request.condition],
+    context: base64Encode(request.context, "url") || undefined,
     // Parsing it to embed it would round large numbers.
     operation_base64: base64Encode(request.operation),
   }));
@@ -86,6 +97,7 @@ function encodeWrite(request: kv.PutRequest | kv.ApplyRequest) {
   const { key, ttlMs, w, pw, dw, ack, quorum, writeZones, requireFirstPrimary, omitValue } = request;
   return {
     ...encodeBytes("key", key),
+    ...(request.requestId.length > 0 ? encodeBytes("request_id", request.requestId) : {}),
     ...{ w, pw, dw },
     ttl_ms: ttlMs === undefined ? undefined : Number(ttlMs),
     ack: ack === kv.Ack.UNSPECIFIED ? undefined : kv.Ack[ack].toLowerCase(),
@@ -113,24 +125,27 @@ export function decodeGetReplies(body: string) {
 }
 
 export function decodePutReplies(body: string) {
-  return decodeReplies(body, ({ context, siblings, merged, warnings, zones }: PutJson) =>
+  return decodeReplies(body, ({ context, siblings, merged, warnings, zones, replayed }: PutJson) =>
     create(kv.PutResponseSchema, {
       context: base64Decode(context),
       zones,
       siblings,
       merged: merged && decodeValue(merged),
       warnings,
+      replayed,
     }),
   );
 }
 
 export function decodeApplyReplies(body: string) {
-  return decodeReplies(body, ({ view, context, replayed, zones }: ApplyJson) =>
+  return decodeReplies(body, ({ view, context, replayed, zones, changed, view_is_later }: ApplyJson) =>
     create(kv.ApplyResponseSchema, {
       view: view && decodeValue(view),
       context: base64Decode(context),
       zones,
       replayed,
+      changed,
+      viewIsLater: view_is_later,
     }),
   );
 }

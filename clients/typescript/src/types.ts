@@ -4,11 +4,11 @@
 
 import type { ApplyOptions, Bucket, GetOptions } from "./bucket.js";
 import { RefusedError } from "./errors.js";
-import type { Key } from "./values.js";
+import type { Applied, Key } from "./values.js";
 
 export type Json = null | boolean | number | string | readonly Json[] | { readonly [name: string]: Json };
 
-/** What all types share. A change resolves to the view that includes it; to nothing if the caller may not read. */
+/** What all types share. A change resolves to the view right after it; to nothing if the caller may not read. */
 export abstract class Handle<View> {
   /** @internal */
   constructor(
@@ -26,8 +26,13 @@ export abstract class Handle<View> {
 
   /** Applies any operation of the type, such as several changes of a map at once. */
   async apply(key: Key, operation: object, options: ApplyOptions = {}): Promise<View | undefined> {
-    const { view } = await this.bucket.apply(key, operation, options);
-    return view === undefined ? undefined : this.parse(view);
+    return (await this.applyDetailed(key, operation, options)).view;
+  }
+
+  /** As `apply`, with the rest of the answer: `changed`, `isViewLater`, and the context for `applyIf`. */
+  async applyDetailed(key: Key, operation: object, options: ApplyOptions = {}): Promise<Applied<View>> {
+    const applied = await this.bucket.apply(key, operation, options);
+    return { ...applied, view: applied.view === undefined ? undefined : this.parse(applied.view) };
   }
 
   /** Takes `undefined` for a missing key, and returns it for the view of another type. */
@@ -39,6 +44,11 @@ export class CounterHandle extends Handle<number> {
   /** Adds an amount, which may be negative. */
   increment(key: Key, by = 1, options?: ApplyOptions): Promise<number | undefined> {
     return this.apply(key, { increment: by }, options);
+  }
+
+  /** Takes back the increments that the coordinator has seen. Concurrent ones still count. */
+  reset(key: Key, options?: ApplyOptions): Promise<number | undefined> {
+    return this.apply(key, { reset: true }, options);
   }
 
   protected parse(view: Json = 0): number | undefined {
@@ -57,6 +67,11 @@ export class SetHandle<Member extends Json = Json> extends Handle<Member[]> {
     return this.apply(key, { remove: members }, options);
   }
 
+  /** Removes the members that the coordinator has seen. Concurrent changes stay. */
+  clear(key: Key, options?: ApplyOptions): Promise<Member[] | undefined> {
+    return this.apply(key, { clear: true }, options);
+  }
+
   protected parse(view: Json = []): Member[] | undefined {
     return Array.isArray(view) ? view : undefined;
   }
@@ -64,6 +79,7 @@ export class SetHandle<Member extends Json = Json> extends Handle<Member[]> {
 
 type Fields = Record<string, Json>;
 
+/** For the types `map` and `lww-map`. */
 export class MapHandle extends Handle<Fields> {
   set(key: Key, field: string, value: Json, options?: ApplyOptions): Promise<Fields | undefined> {
     return this.apply(key, { set: { [field]: value } }, options);
@@ -88,6 +104,11 @@ export class MapHandle extends Handle<Fields> {
     return this.apply(key, { discard: { [field]: members } }, options);
   }
 
+  /** Removes the fields that the coordinator has seen. Concurrent changes stay. */
+  clear(key: Key, options?: ApplyOptions): Promise<Fields | undefined> {
+    return this.apply(key, { clear: true }, options);
+  }
+
   protected parse(view: Json = {}): Fields | undefined {
     return fieldsOf(view);
   }
@@ -108,6 +129,11 @@ export class CartHandle extends Handle<Quantities> {
 
   remove(key: Key, item: string, options?: ApplyOptions): Promise<Quantities | undefined> {
     return this.apply(key, { remove: [item] }, options);
+  }
+
+  /** Removes the items that the coordinator has seen. Concurrent changes stay. */
+  clear(key: Key, options?: ApplyOptions): Promise<Quantities | undefined> {
+    return this.apply(key, { clear: true }, options);
   }
 
   protected parse(view: Json = { items: {} }): Quantities | undefined {

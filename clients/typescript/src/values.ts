@@ -36,12 +36,20 @@ export type Read<T> = { context: Context } & Zones &
     | { kind: "siblings"; siblings: Version<T>[]; /** Why they were not merged. */ reason: string }
   );
 
-/** The answer to a delete, and most of that to a put. */
+/** What the answers to a put and a delete share. */
 export interface Written extends Zones {
   /** Covers this write and what its context covered, never siblings that the client has not seen. */
   context: Context;
   /** The number of values that the key has now. */
   siblings: number;
+}
+
+/** The answer to a delete. */
+export interface Deleted extends Written {
+  /** The live versions that the delete is known to have left. In a bucket that has a type, each has the whole state. */
+  survivors: number;
+  /** For people: there are survivors. */
+  warnings: string[];
 }
 
 /** The answer to a put. */
@@ -50,19 +58,25 @@ export interface Stored<T> extends Written {
   merged: Version<T> | undefined;
   /** For people: the value is large, or the key has many siblings. */
   warnings: string[];
+  /** The request id was known, and nothing new was written. */
+  isReplayed?: boolean;
 }
 
 /** The answer to an operation. */
 export interface Applied<T> extends Zones {
   /**
-   * Includes the operation, and perhaps later ones. Missing if the caller may not read or asked for none, or if the codec
+   * The view right after the operation. Missing if the caller may not read or asked for none, or if the codec
    * cannot decode it.
    */
   view: T | undefined;
-  /** For a delete of what the view shows. */
+  /** For a delete of what the view shows, or for `applyIf`. */
   context: Context;
   /** The request id was known, and nothing new was written. */
   isReplayed: boolean;
+  /** The operation changed the view or created the key. Missing if no view was sent, and with `isViewLater`. */
+  changed?: boolean;
+  /** The view may include later operations: a replay's first answer is forgotten, or a node predates 0.3.0. */
+  isViewLater?: boolean;
 }
 
 /** One item of a scan: a key, and what a get would return. In a scan of keys only, `kind` is always `absent`. */
@@ -74,7 +88,7 @@ export function encodeKey(key: Key): Uint8Array {
   return key;
 }
 
-/** An object as JSON; text and bytes as they are. */
+/** An object as JSON; text and bytes as they are. Nodes recognise a retry by these bytes, so they must not change. */
 export function encodeOperation(operation: object | string | Uint8Array): Uint8Array {
   if (operation instanceof Uint8Array) return operation;
   return text.encode(typeof operation === "string" ? operation : JSON.stringify(operation, onlyJson));
@@ -137,17 +151,25 @@ export function readOf<T>(response: kv.GetResponse | kv.ScanItem, codec: Codec<T
   return { kind: "value", ...seenBy(response), isMerged: resolved?.resolution === kv.Resolution.MERGED, ...first };
 }
 
-export function writtenOf(response: kv.PutResponse | kv.DeleteResponse): Written {
+function writtenOf(response: kv.PutResponse | kv.DeleteResponse): Written {
   return { ...seenBy(response), siblings: response.siblings };
 }
 
-export function storedOf<T>(response: kv.PutResponse, codec: Codec<T>): Stored<T> {
-  const { merged, warnings } = response;
-  return { ...writtenOf(response), merged: merged && versionOf(merged, codec), warnings };
+export function deletedOf(response: kv.DeleteResponse): Deleted {
+  // Nodes before 0.3.0 report only `siblings`.
+  return { ...writtenOf(response), survivors: response.survivors || response.siblings, warnings: response.warnings };
 }
 
-export function appliedOf<T>({ view, context, zones, replayed }: kv.ApplyResponse, codec: Codec<T>): Applied<T> {
-  const applied = { view: undefined, ...seenBy({ context, zones }), isReplayed: replayed };
+export function storedOf<T>(response: kv.PutResponse, codec: Codec<T>): Stored<T> {
+  const { merged, warnings, replayed } = response;
+  return { ...writtenOf(response), merged: merged && versionOf(merged, codec), warnings, isReplayed: replayed };
+}
+
+export function appliedOf<T>(response: kv.ApplyResponse, codec: Codec<T>): Applied<T> {
+  const { view, replayed, changed } = response;
+  // Nodes before 0.3.0 set neither field.
+  const isViewLater = response.viewIsLater || (view !== undefined && changed === undefined);
+  const applied = { view: undefined, ...seenBy(response), isReplayed: replayed, changed, isViewLater };
   try {
     return { ...applied, view: view && codec.decode(view.value) };
   } catch {

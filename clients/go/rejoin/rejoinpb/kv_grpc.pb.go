@@ -54,7 +54,7 @@ type KvClient interface {
 	// What a put would do to the versions on R replicas now: its validation, its merge, its siblings. Stores nothing. Needs the
 	// roles `write` and `read`. The put itself merges with what its coordinator holds then, which may be more or less.
 	Preview(ctx context.Context, in *PutRequest, opts ...grpc.CallOption) (*PreviewResponse, error)
-	// Deletes what the context covers; without one, what the coordinating replica holds.
+	// Deletes what the context covers; without one, what a majority of the replicas holds.
 	Delete(ctx context.Context, in *DeleteRequest, opts ...grpc.CallOption) (*DeleteResponse, error)
 	// The keys of a bucket, a page at a time, by asking R replicas of each partition. A key that had a value during all of the
 	// pages, acknowledged by W replicas with R + W > N, is in exactly one of them. One that is put or deleted meanwhile, or was
@@ -308,7 +308,7 @@ type KvServer interface {
 	// What a put would do to the versions on R replicas now: its validation, its merge, its siblings. Stores nothing. Needs the
 	// roles `write` and `read`. The put itself merges with what its coordinator holds then, which may be more or less.
 	Preview(context.Context, *PutRequest) (*PreviewResponse, error)
-	// Deletes what the context covers; without one, what the coordinating replica holds.
+	// Deletes what the context covers; without one, what a majority of the replicas holds.
 	Delete(context.Context, *DeleteRequest) (*DeleteResponse, error)
 	// The keys of a bucket, a page at a time, by asking R replicas of each partition. A key that had a value during all of the
 	// pages, acknowledged by W replicas with R + W > N, is in exactly one of them. One that is put or deleted meanwhile, or was

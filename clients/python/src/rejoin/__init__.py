@@ -8,10 +8,11 @@ from rejoin import _fork  # noqa: F401 - it must come before anything imports gR
 from rejoin._blocking import Bucket, Cart, Client, Counter, Extreme, Map, Session, Set, Watch, connect
 from rejoin._connection import Tls
 from rejoin._errors import RefusedError, RejoinError, SiblingsError, UnavailableError, UnknownOutcomeError
-from rejoin._values import Applied, Change, Entry, Item, Operation, Plugin, Read, Resync, Value, Written
+from rejoin._values import Applied, AppliedView, Change, Entry, Item, Operation, Plugin, Read, Resync, Value, Written
 
 __all__ = [
     "Applied",
+    "AppliedView",
     "Bucket",
     "Cart",
     "Change",

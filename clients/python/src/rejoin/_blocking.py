@@ -21,7 +21,8 @@ from rejoin._values import Change, Entry, Resync, Written
 
 P = ParamSpec("P")
 T = TypeVar("T")
-Inner = TypeVar("Inner")
+# Covariant, so that type checkers accept the methods that a handle inherits.
+Inner = TypeVar("Inner", covariant=True)
 InnerHandle = TypeVar("InnerHandle", bound=Handle[Any])
 
 # Guards the start of the loop.
@@ -172,7 +173,9 @@ class Counter(_Handle[aio.Counter]):
 
     get = _blocking(aio.Counter.get)
     apply = _blocking(aio.Counter.apply)
+    apply_detailed = _blocking(aio.Counter.apply_detailed)
     increment = _blocking(aio.Counter.increment)
+    reset = _blocking(aio.Counter.reset)
 
 
 class Set(_Handle[aio.Set]):
@@ -180,8 +183,10 @@ class Set(_Handle[aio.Set]):
 
     get = _blocking(aio.Set.get)
     apply = _blocking(aio.Set.apply)
+    apply_detailed = _blocking(aio.Set.apply_detailed)
     add = _blocking(aio.Set.add)
     remove = _blocking(aio.Set.remove)
+    clear = _blocking(aio.Set.clear)
 
 
 class Map(_Handle[aio.Map]):
@@ -189,11 +194,13 @@ class Map(_Handle[aio.Map]):
 
     get = _blocking(aio.Map.get)
     apply = _blocking(aio.Map.apply)
+    apply_detailed = _blocking(aio.Map.apply_detailed)
     set = _blocking(aio.Map.set)
     remove = _blocking(aio.Map.remove)
     increment = _blocking(aio.Map.increment)
     add = _blocking(aio.Map.add)
     discard = _blocking(aio.Map.discard)
+    clear = _blocking(aio.Map.clear)
 
 
 class Cart(_Handle[aio.Cart]):
@@ -201,9 +208,11 @@ class Cart(_Handle[aio.Cart]):
 
     get = _blocking(aio.Cart.get)
     apply = _blocking(aio.Cart.apply)
+    apply_detailed = _blocking(aio.Cart.apply_detailed)
     add = _blocking(aio.Cart.add)
     set = _blocking(aio.Cart.set)
     remove = _blocking(aio.Cart.remove)
+    clear = _blocking(aio.Cart.clear)
 
 
 class Extreme(_Handle[aio.Extreme]):
@@ -211,6 +220,7 @@ class Extreme(_Handle[aio.Extreme]):
 
     get = _blocking(aio.Extreme.get)
     apply = _blocking(aio.Extreme.apply)
+    apply_detailed = _blocking(aio.Extreme.apply_detailed)
     offer = _blocking(aio.Extreme.offer)
 
 
@@ -248,7 +258,7 @@ class Client(_Wrapper[aio.Client]):
         return Set(self._inner.set(bucket))
 
     def map(self, bucket: str) -> Map:
-        """A handle to a bucket of the type `map`."""
+        """A handle to a bucket of the type `map` or `lww-map`."""
         return Map(self._inner.map(bucket))
 
     def cart(self, bucket: str) -> Cart:

@@ -19,7 +19,15 @@ from rejoin import _batch, _pipeline
 from rejoin._cluster import ATTEMPTS_MAX, Cluster, Send, backoff
 from rejoin._contexts import Contexts
 from rejoin._descriptions import Descriptions
-from rejoin._errors import Effect, Failure, RefusedError, RejoinError, UnknownOutcomeError, zones_failure
+from rejoin._errors import (
+    Effect,
+    Failure,
+    RefusedError,
+    RejoinError,
+    UnknownOutcomeError,
+    condition_failure,
+    zones_failure,
+)
 from rejoin._node import Node
 from rejoin._options import (
     ApplyOptions,
@@ -112,6 +120,9 @@ class Bucket:
         A `condition` that does not hold is refused with `CONDITION_FAILED`. Of concurrent conditional writes one wins
         while the key's primaries are up; during a failure several may, as siblings. `require_first_primary` fails with
         `FIRST_PRIMARY_UNREACHABLE` instead of letting another node coordinate.
+
+        A `request_id` of up to 128 bytes lets you send the put again after an unknown outcome: a node that remembers
+        the id stores nothing, and the result has `is_replayed`.
         """
         request = self._put_request(key, value, request_fields(options, PutOptions))
         deadline = self._deadline(options.get("timeout"))
@@ -129,9 +140,9 @@ class Bucket:
         return Written._of(reply)
 
     async def delete(self, key: str | bytes, **options: Unpack[DeleteOptions]) -> Written:
-        """Deletes the versions that the context covers; without any context, all that the coordinator holds.
+        """Deletes the versions that the context covers; without any context, all that a majority of replicas holds.
 
-        The other arguments are those of `put`.
+        The result's `survivors` counts the versions that remain. The other arguments are those of `put`.
         """
         request = kv_pb2.DeleteRequest(**self._addressed(key, request_fields(options, DeleteOptions)))
 
@@ -141,31 +152,37 @@ class Bucket:
         reply = await self._call(Effect.WRITE, send, request.key, self._deadline(options.get("timeout")))
         self._on_reply(request.key, reply)
         _check_zones(request.write_zones, reply.zones)
-        return Written(reply.context, reply.siblings, reply.dot, zones=tuple(reply.zones))
+        return Written._of_delete(reply)
 
     async def apply(
         self, key: str | bytes, operation: Mapping[str, Any] | str | bytes, **options: Unpack[ApplyOptions]
     ) -> Applied:
         """Applies an operation in the format of the bucket's type, such as `{"increment": 1}`. A mapping becomes JSON.
 
-        It is never counted twice. After an unknown outcome it is sent again only if the bucket is `exact`; otherwise
+        After an unknown outcome it is sent again only if the bucket is `exact`; otherwise
         `UnknownOutcomeError` has its `request_id`.
         """
         request = self._apply_request(key, operation, request_fields(options, ApplyOptions))
-        return self._on_applied(request, await self._apply(request, self._deadline(options.get("timeout"))))
+        reply = await self._apply(request, self._deadline(options.get("timeout")))
+        if failure := condition_failure(request, reply):
+            error = UnknownOutcomeError(failure.message)
+            error.request_id = request.request_id
+            raise error
+        return self._on_applied(request, reply)
 
     def _apply_request(
         self, key: str | bytes, operation: Mapping[str, Any] | str | bytes, fields: dict[str, Any]
     ) -> kv_pb2.ApplyRequest:
         fields = fields | {"request_id": as_bytes(fields.get("request_id") or os.urandom(16))}
-        return kv_pb2.ApplyRequest(bucket=self.name, key=as_bytes(key), operation=as_document(operation), **fields)
+        if fields.get("condition") != kv_pb2.CONDITION_IF_CONTEXT:
+            fields["context"] = b""
+        return kv_pb2.ApplyRequest(operation=as_document(operation), **self._addressed(key, fields))
 
     def _on_applied(self, request: kv_pb2.ApplyRequest, reply: kv_pb2.ApplyResponse) -> Applied:
         self._cluster.on_ring_hash(reply.ring_hash)
         if reply.context and not request.omit_value:
             self._contexts.put(self.name, request.key, reply.context)
-        view = reply.view.value if reply.HasField("view") else None
-        return Applied(view, reply.context, reply.replayed, tuple(reply.zones))
+        return Applied._of(reply)
 
     async def _apply(self, request: kv_pb2.ApplyRequest, deadline: float) -> kv_pb2.ApplyResponse:
         # Where a retry is safe, a node that hangs must leave time for it.
@@ -360,7 +377,8 @@ class Bucket:
         """
 
         def answer(request: kv_pb2.ApplyRequest, reply: kv_pb2.ApplyResponse) -> Applied | Failure:
-            return zones_failure(request.write_zones, reply.zones) or self._on_applied(request, reply)
+            failure = zones_failure(request.write_zones, reply.zones) or condition_failure(request, reply)
+            return failure or self._on_applied(request, reply)
 
         shared = request_fields(options, WriteOptions)
         timeout = options.get("timeout")
@@ -418,6 +436,7 @@ class Bucket:
         return fields | {"bucket": self.name, "key": key, "context": context}
 
     def _put_request(self, key: str | bytes, value: str | bytes, fields: dict[str, Any]) -> kv_pb2.PutRequest:
+        fields = fields | {"request_id": as_bytes(fields.get("request_id", b""))}
         return kv_pb2.PutRequest(value=as_bytes(value), **self._addressed(key, fields))
 
     def _on_reply(self, key: bytes, reply: kv_pb2.GetResponse | kv_pb2.PutResponse | kv_pb2.DeleteResponse) -> None:

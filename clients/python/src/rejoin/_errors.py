@@ -118,6 +118,13 @@ def zones_failure(wanted: int, zones: Sequence[str]) -> Failure | None:
     return Failure(StatusCode.UNKNOWN, f"{message}; upgrade nodes before 0.2.0, which ignore write_zones")
 
 
+def condition_failure(request: kv_pb2.ApplyRequest, reply: kv_pb2.ApplyResponse) -> Failure | None:
+    """The failure of a conditional operation whose reply is that of a node before 0.3.0."""
+    if not request.condition or not reply.HasField("view") or reply.HasField("changed") or reply.view_is_later:
+        return None
+    return Failure(StatusCode.UNKNOWN, "the operation was applied without its condition; upgrade nodes before 0.3.0")
+
+
 def call_error(code: StatusCode, message: str, details: bytes | None = None) -> AioRpcError:
     """The error that gRPC's own channel raises for a call with this status."""
     return AioRpcError(code, Metadata(), Metadata(("grpc-status-details-bin", details or b"")), message)

@@ -40,6 +40,7 @@ class PutOptions(UpdateOptions, total=False):
     condition: Condition | None
     content_type: str
     metadata: Mapping[str, str] | None
+    request_id: str | bytes | None
     omit_value: bool
 
 
@@ -48,6 +49,10 @@ class ApplyOptions(UpdateOptions, total=False):
     """Up to 128 bytes in place of a random id. A node that remembers it does not apply the operation again."""
     omit_value: bool
     """Leave the view out of the answer. Its context then covers nothing, and a session keeps the one that it had."""
+    condition: Condition | None
+    """As for a put. All nodes must run 0.3.0 or later."""
+    context: bytes | None
+    """For `condition="if-context"`, and otherwise ignored. In a session, the default is the key's latest."""
 
 
 # Any other option is the request's field of the same name.

@@ -1,6 +1,6 @@
 """Handles to buckets of the shipped data types: they write each type's operations, and read its view.
 
-A change returns the view that includes it, or None if the caller may write but not read.
+A change returns the view right after it, or None if the caller may write but not read.
 
 Invariant: a handle never computes a state. An operation that was applied never fails because of its view.
 """
@@ -10,14 +10,12 @@ from __future__ import annotations
 import contextlib
 import json
 from collections.abc import Mapping
-from typing import Any, Generic, TypeVar, Unpack
+from typing import Any, Generic, Unpack
 
 from rejoin._bucket import Bucket
 from rejoin._errors import RefusedError
 from rejoin._options import ApplyOptions
-from rejoin._values import Quorum
-
-View = TypeVar("View")
+from rejoin._values import AppliedView, Quorum, View
 
 
 class Handle(Generic[View]):
@@ -44,11 +42,20 @@ class Handle(Generic[View]):
         self, key: str | bytes, operation: Mapping[str, Any], **options: Unpack[ApplyOptions]
     ) -> View | None:
         """Applies any operation of the type, such as several changes of a map at once."""
-        view = (await self.bucket.apply(key, operation, **options)).view
+        return (await self.apply_detailed(key, operation, **options)).view
+
+    async def apply_detailed(
+        self, key: str | bytes, operation: Mapping[str, Any], **options: Unpack[ApplyOptions]
+    ) -> AppliedView[View]:
+        """As `apply`, with the rest of the answer: `changed`, `is_view_later`, and the context for a condition."""
+        applied = await self.bucket.apply(key, operation, **options)
         try:
-            return None if view is None else self._decode(view)
+            view = None if applied.view is None else self._decode(applied.view)
         except ValueError:
-            return None
+            view = None
+        return AppliedView(
+            view, applied.context, applied.is_replayed, applied.zones, applied.changed, applied.is_view_later
+        )
 
     def _missing(self) -> View:
         raise NotImplementedError
@@ -65,12 +72,20 @@ class Counter(Handle[int]):
         """Adds an amount, which may be negative."""
         return await self.apply(key, {"increment": by}, **options)
 
+    async def reset(self, key: str | bytes, **options: Unpack[ApplyOptions]) -> int | None:
+        """Takes back the increments that the coordinator has seen. Concurrent ones still count."""
+        return await self.apply(key, {"reset": True}, **options)
+
     def _missing(self) -> int:
         return 0
 
 
 class Set(Handle[list[Any]]):
-    """A bucket of the type `set`. Members are JSON values; the view has them in order."""
+    """A bucket of the type `set`. Members are JSON values; the view has them in order.
+
+    A retry with a `request_id` must list its members in the same order. That of a Python `set` differs between
+    processes, so pass `*sorted(members)`.
+    """
 
     async def add(self, key: str | bytes, *members: object, **options: Unpack[ApplyOptions]) -> list[Any] | None:
         """Adds members."""
@@ -80,12 +95,16 @@ class Set(Handle[list[Any]]):
         """Removes members. A concurrent add wins."""
         return await self.apply(key, {"remove": members}, **options)
 
+    async def clear(self, key: str | bytes, **options: Unpack[ApplyOptions]) -> list[Any] | None:
+        """Removes the members that the coordinator has seen. Concurrent changes stay."""
+        return await self.apply(key, {"clear": True}, **options)
+
     def _missing(self) -> list[Any]:
         return []
 
 
 class Map(Handle[dict[str, Any]]):
-    """A bucket of the type `map`."""
+    """A bucket of the type `map` or `lww-map`."""
 
     async def set(
         self, key: str | bytes, field: str, value: object, **options: Unpack[ApplyOptions]
@@ -115,6 +134,10 @@ class Map(Handle[dict[str, Any]]):
         """Removes members from the set in a field."""
         return await self.apply(key, {"discard": {field: members}}, **options)
 
+    async def clear(self, key: str | bytes, **options: Unpack[ApplyOptions]) -> dict[str, Any] | None:
+        """Removes the fields that the coordinator has seen. Concurrent changes stay."""
+        return await self.apply(key, {"clear": True}, **options)
+
     def _missing(self) -> dict[str, Any]:
         return {}
 
@@ -137,6 +160,10 @@ class Cart(Handle[dict[str, int]]):
     async def remove(self, key: str | bytes, item: str, **options: Unpack[ApplyOptions]) -> dict[str, int] | None:
         """Removes an item."""
         return await self.apply(key, {"remove": [item]}, **options)
+
+    async def clear(self, key: str | bytes, **options: Unpack[ApplyOptions]) -> dict[str, int] | None:
+        """Removes the items that the coordinator has seen. Concurrent changes stay."""
+        return await self.apply(key, {"clear": True}, **options)
 
     def _missing(self) -> dict[str, int]:
         return {}

@@ -7,7 +7,7 @@ import time
 from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import UTC, datetime, timedelta
-from typing import Any, Literal
+from typing import Any, Generic, Literal, TypeVar
 
 from rejoin._errors import SiblingsError
 from rejoin.v1 import kv_pb2, plugins_pb2
@@ -15,6 +15,7 @@ from rejoin.v1 import kv_pb2, plugins_pb2
 Ack = Literal["buffered", "durable"]
 Condition = Literal["if-absent", "if-context", "if-present"]
 Quorum = Literal["global", "local"]
+View = TypeVar("View")
 
 ACKS = {None: kv_pb2.ACK_UNSPECIFIED, "buffered": kv_pb2.ACK_BUFFERED, "durable": kv_pb2.ACK_DURABLE}
 _QUORUMS = {None: kv_pb2.QUORUM_UNSPECIFIED, "global": kv_pb2.QUORUM_GLOBAL, "local": kv_pb2.QUORUM_LOCAL}
@@ -37,6 +38,7 @@ def as_bytes(data: str | bytes) -> bytes:
 
 def as_document(document: Mapping[str, Any] | str | bytes) -> bytes:
     """A mapping as JSON; text and bytes as they are."""
+    # Nodes recognise a retry by its bytes, so this encoding must stay that of earlier releases.
     if isinstance(document, Mapping):
         return json.dumps(dict(document), separators=(",", ":"), ensure_ascii=False, allow_nan=False).encode()
     return as_bytes(document)
@@ -142,13 +144,37 @@ class Applied:
     """The answer to an operation."""
 
     view: bytes | None
-    """Includes the operation, and perhaps later ones. None if the caller may not read, or asked for none."""
+    """The view right after the operation. None if the caller may not read, or asked for none."""
     context: bytes
-    """For a delete of what the view shows."""
+    """For a delete of what the view shows, or for a condition."""
     is_replayed: bool
     """Whether the request id was known, so that nothing new was written."""
     zones: tuple[str, ...] = field(default=(), compare=False)
     """The zones of the replicas that acknowledged."""
+    changed: bool | None = field(default=None, compare=False)
+    """Whether the operation changed the view or created the key. None without a view, and with `is_view_later`."""
+    is_view_later: bool = field(default=False, compare=False)
+    """Whether the view may include later operations: a replay's first answer is forgotten, or a node predates 0.3.0."""
+
+    @classmethod
+    def _of(cls, reply: kv_pb2.ApplyResponse) -> Applied:
+        view = reply.view.value if reply.HasField("view") else None
+        changed = reply.changed if reply.HasField("changed") else None
+        # Nodes before 0.3.0 set neither field.
+        is_view_later = reply.view_is_later or (view is not None and changed is None)
+        return cls(view, reply.context, reply.replayed, tuple(reply.zones), changed, is_view_later)
+
+
+@dataclass(frozen=True)
+class AppliedView(Generic[View]):
+    """As `Applied`, with the view that a handle has decoded."""
+
+    view: View | None
+    context: bytes
+    is_replayed: bool
+    zones: tuple[str, ...]
+    changed: bool | None
+    is_view_later: bool
 
 
 @dataclass(frozen=True)
@@ -168,11 +194,36 @@ class Written:
     """Whether an update met conflicts until its deadline, and then put without a condition."""
     zones: tuple[str, ...] = field(default=(), compare=False)
     """The zones of the replicas that acknowledged."""
+    is_replayed: bool = field(default=False, compare=False)
+    """Whether the request id of a put was known, so that nothing new was written."""
+    survivors: int = field(default=0, compare=False)
+    """The live versions that a delete is known to have left. In a bucket that has a type, each has the whole state."""
 
     @classmethod
     def _of(cls, reply: kv_pb2.PutResponse) -> Written:
         merged = Value._of(reply.merged) if reply.HasField("merged") else None
-        return cls(reply.context, reply.siblings, reply.dot, merged, tuple(reply.warnings), zones=tuple(reply.zones))
+        return cls(
+            reply.context,
+            reply.siblings,
+            reply.dot,
+            merged,
+            tuple(reply.warnings),
+            zones=tuple(reply.zones),
+            is_replayed=reply.replayed,
+        )
+
+    @classmethod
+    def _of_delete(cls, reply: kv_pb2.DeleteResponse) -> Written:
+        # Nodes before 0.3.0 report only `siblings`.
+        survivors = reply.survivors or reply.siblings
+        return cls(
+            reply.context,
+            reply.siblings,
+            reply.dot,
+            warnings=tuple(reply.warnings),
+            zones=tuple(reply.zones),
+            survivors=survivors,
+        )
 
 
 @dataclass(frozen=True)
@@ -189,6 +240,7 @@ class Item:
     omit_value: bool = False
     quorum: Quorum | None = None
     write_zones: int | None = None
+    request_id: str | bytes | None = None
 
 
 @dataclass(frozen=True)
@@ -203,6 +255,8 @@ class Operation:
     omit_value: bool = False
     quorum: Quorum | None = None
     write_zones: int | None = None
+    condition: Condition | None = None
+    context: bytes | None = None
 
 
 @dataclass(frozen=True)

@@ -113,7 +113,7 @@ class Client:
         return Set(self.bucket(bucket))
 
     def map(self, bucket: str) -> Map:
-        """A handle to a bucket of the type `map`."""
+        """A handle to a bucket of the type `map` or `lww-map`."""
         return Map(self.bucket(bucket))
 
     def cart(self, bucket: str) -> Cart:
@@ -138,6 +138,7 @@ class Client:
         *,
         type: Plugin | str | None = None,
         exact: bool | None = None,
+        request_ids: Literal["shared", "per-caller"] | None = None,
         collection_separator: str = "",
         resolver: Plugin | str | None = None,
         resolver_params: Mapping[str, object] | str | bytes = b"",
@@ -172,6 +173,7 @@ class Client:
         named = buckets_pb2.Properties(
             type=_reference(type),
             exact=exact,
+            request_ids=request_ids or "",
             collection_separator=collection_separator,
             resolver=_binding(resolver, resolver_params),
             validator=_binding(validator, validator_params),

@@ -134,6 +134,7 @@ class Properties(_message.Message):
     TYPE_FIELD_NUMBER: _builtins.int
     EXACT_FIELD_NUMBER: _builtins.int
     COLLECTION_SEPARATOR_FIELD_NUMBER: _builtins.int
+    REQUEST_IDS_FIELD_NUMBER: _builtins.int
     REPLICAS_PER_ZONE_FIELD_NUMBER: _builtins.int
     QUORUM_FIELD_NUMBER: _builtins.int
     WRITE_ZONES_FIELD_NUMBER: _builtins.int
@@ -178,7 +179,7 @@ class Properties(_message.Message):
     ancestors: _builtins.int
     """Earlier values that each version retains for the resolver's three-way merges, 0 to 8; default 0."""
     type: _builtins.str
-    """Makes the bucket hold a data type: `counter`, `set`, `map`, `cart`, `max`, `min`, or the name or digest of an uploaded plugin
+    """Makes the bucket hold a data type: `counter`, `set`, `map`, `lww-map`, `cart`, `max`, `min`, or the name or digest of an uploaded plugin
     that defines operations. That plugin becomes the resolver; `resolver` may give its params and fuel. Fixed when the bucket is
     created, though newer versions of the plugin can be activated. Empty: values are opaque.
     """
@@ -194,6 +195,10 @@ class Properties(_message.Message):
     what precedes it, which may be empty, or the whole key if there is none. The key's token is the MD5 of the bucket's name, a
     zero byte and the placed part; its partition follows from the token as in any other bucket. With `/`, the keys `anna` and
     `anna/7` of the bucket `feed` both have the token 4078a997374d43f06a85ebacaa41145d. A request to any other node succeeds too.
+    """
+    request_ids: _builtins.str
+    """`shared`: all callers draw on one set of request ids, so one can retry what another has sent. `per-caller`: each caller's name
+    has ids of its own. Fixed when the bucket is created; default `shared`.
     """
     replicas_per_zone: _builtins.int
     """Replicas of each key in every zone, nine in all at most; 0 or none: `n` in the whole cluster. When it is set, `n` reports the
@@ -242,13 +247,14 @@ class Properties(_message.Message):
         type: _builtins.str = ...,
         exact: _builtins.bool | None = ...,
         collection_separator: _builtins.str = ...,
+        request_ids: _builtins.str = ...,
         replicas_per_zone: _builtins.int | None = ...,
         quorum: _kv_pb2.Quorum.ValueType = ...,
         write_zones: _builtins.int | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_ancestors", b"_ancestors", "_dw", b"_dw", "_exact", b"_exact", "_merge_on_put", b"_merge_on_put", "_n", b"_n", "_pr", b"_pr", "_pw", b"_pw", "_r", b"_r", "_replicas_per_zone", b"_replicas_per_zone", "_retain_bytes", b"_retain_bytes", "_retain_merges", b"_retain_merges", "_retain_ms", b"_retain_ms", "_ttl_ms", b"_ttl_ms", "_value_bytes_max", b"_value_bytes_max", "_value_bytes_warn", b"_value_bytes_warn", "_w", b"_w", "_write_zones", b"_write_zones", "ancestors", b"ancestors", "dw", b"dw", "exact", b"exact", "merge_on_put", b"merge_on_put", "n", b"n", "pr", b"pr", "pw", b"pw", "r", b"r", "replicas_per_zone", b"replicas_per_zone", "resolver", b"resolver", "resolver_limits", b"resolver_limits", "retain_bytes", b"retain_bytes", "retain_merges", b"retain_merges", "retain_ms", b"retain_ms", "ttl_ms", b"ttl_ms", "validator", b"validator", "validator_limits", b"validator_limits", "value_bytes_max", b"value_bytes_max", "value_bytes_warn", b"value_bytes_warn", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ancestors", b"_ancestors", "_dw", b"_dw", "_exact", b"_exact", "_merge_on_put", b"_merge_on_put", "_n", b"_n", "_pr", b"_pr", "_pw", b"_pw", "_r", b"_r", "_replicas_per_zone", b"_replicas_per_zone", "_retain_bytes", b"_retain_bytes", "_retain_merges", b"_retain_merges", "_retain_ms", b"_retain_ms", "_ttl_ms", b"_ttl_ms", "_value_bytes_max", b"_value_bytes_max", "_value_bytes_warn", b"_value_bytes_warn", "_w", b"_w", "_write_zones", b"_write_zones", "ack", b"ack", "ancestors", b"ancestors", "collection_separator", b"collection_separator", "dw", b"dw", "exact", b"exact", "merge_on_put", b"merge_on_put", "n", b"n", "policy", b"policy", "pr", b"pr", "pw", b"pw", "quorum", b"quorum", "r", b"r", "replicas_per_zone", b"replicas_per_zone", "resolver", b"resolver", "resolver_limits", b"resolver_limits", "retain_bytes", b"retain_bytes", "retain_merges", b"retain_merges", "retain_ms", b"retain_ms", "ttl_ms", b"ttl_ms", "type", b"type", "validator", b"validator", "validator_limits", b"validator_limits", "validator_mode", b"validator_mode", "value_bytes_max", b"value_bytes_max", "value_bytes_warn", b"value_bytes_warn", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ancestors", b"_ancestors", "_dw", b"_dw", "_exact", b"_exact", "_merge_on_put", b"_merge_on_put", "_n", b"_n", "_pr", b"_pr", "_pw", b"_pw", "_r", b"_r", "_replicas_per_zone", b"_replicas_per_zone", "_retain_bytes", b"_retain_bytes", "_retain_merges", b"_retain_merges", "_retain_ms", b"_retain_ms", "_ttl_ms", b"_ttl_ms", "_value_bytes_max", b"_value_bytes_max", "_value_bytes_warn", b"_value_bytes_warn", "_w", b"_w", "_write_zones", b"_write_zones", "ack", b"ack", "ancestors", b"ancestors", "collection_separator", b"collection_separator", "dw", b"dw", "exact", b"exact", "merge_on_put", b"merge_on_put", "n", b"n", "policy", b"policy", "pr", b"pr", "pw", b"pw", "quorum", b"quorum", "r", b"r", "replicas_per_zone", b"replicas_per_zone", "request_ids", b"request_ids", "resolver", b"resolver", "resolver_limits", b"resolver_limits", "retain_bytes", b"retain_bytes", "retain_merges", b"retain_merges", "retain_ms", b"retain_ms", "ttl_ms", b"ttl_ms", "type", b"type", "validator", b"validator", "validator_limits", b"validator_limits", "validator_mode", b"validator_mode", "value_bytes_max", b"value_bytes_max", "value_bytes_warn", b"value_bytes_warn", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__ancestors: _TypeAlias = _typing.Literal["ancestors"]  # noqa: Y015
     _WhichOneofArgType__ancestors: _TypeAlias = _typing.Literal["_ancestors", b"_ancestors"]  # noqa: Y015
@@ -577,6 +583,7 @@ class PluginUpgrade(_message.Message):
     ACTIVE_VERSION_FIELD_NUMBER: _builtins.int
     SHIPPED_VERSION_FIELD_NUMBER: _builtins.int
     DIGEST_FIELD_NUMBER: _builtins.int
+    WARNING_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     is_validator: _builtins.bool
     """The plugin is the bucket's validator. Otherwise it is its resolver or type."""
@@ -584,6 +591,8 @@ class PluginUpgrade(_message.Message):
     shipped_version: _builtins.str
     digest: _builtins.str
     """The digest of the shipped version, for `Plugins.Activate`."""
+    warning: _builtins.str
+    """For people: what the active version gets wrong in this bucket. Empty if nothing is known."""
     def __init__(
         self,
         *,
@@ -592,10 +601,11 @@ class PluginUpgrade(_message.Message):
         active_version: _builtins.str = ...,
         shipped_version: _builtins.str = ...,
         digest: _builtins.str = ...,
+        warning: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["active_version", b"active_version", "digest", b"digest", "is_validator", b"is_validator", "name", b"name", "shipped_version", b"shipped_version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["active_version", b"active_version", "digest", b"digest", "is_validator", b"is_validator", "name", b"name", "shipped_version", b"shipped_version", "warning", b"warning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -123,7 +123,7 @@ class _ConditionEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Condition.V
     """The key has a live value."""
 
 class Condition(_Condition, metaclass=_ConditionEnumTypeWrapper):
-    """The precondition of a put or delete. The key's first reachable primary reads R replicas, then compares and stores while the key's
+    """The precondition of a write. The key's first reachable primary reads R replicas, then compares and stores while the key's
     other conditional writes wait. Of simultaneous writers exactly one wins, if R + W > N, the same primaries stay up, and all
     writers of the key use conditions. This is not consensus: during a failure, a partition or a change of owners two writers may
     both win, and both values are kept as siblings. So they may in a cluster with a node before 0.2.0. See docs/conditions.md.
@@ -441,6 +441,8 @@ class PutRequest(_message.Message):
     node that is asked hides the value by its own clock, as if it had been deleted: clocks that differ show it correspondingly
     longer or shorter. Nothing is written when the time comes: siblings that were written beside it stay, and the value uses
     space on the disk until it is replaced, or until the first put or delete of its key that comes five minutes later.
+
+    In a bucket that has a type, it is the time to live of the whole key, as in ApplyRequest.
     """
     condition: Global___Condition.ValueType
     dw: _builtins.int
@@ -609,6 +611,8 @@ class ApplyRequest(_message.Message):
     TTL_MS_FIELD_NUMBER: _builtins.int
     REQUIRE_FIRST_PRIMARY_FIELD_NUMBER: _builtins.int
     OMIT_VALUE_FIELD_NUMBER: _builtins.int
+    CONDITION_FIELD_NUMBER: _builtins.int
+    CONTEXT_FIELD_NUMBER: _builtins.int
     QUORUM_FIELD_NUMBER: _builtins.int
     WRITE_ZONES_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
@@ -629,7 +633,11 @@ class ApplyRequest(_message.Message):
     require_first_primary: _builtins.bool
     """As in PutRequest."""
     omit_value: _builtins.bool
-    """Leave `view` out of the response. Its context then covers nothing, because the caller has seen nothing."""
+    """Leave `view` and `changed` out of the response. Its context then covers nothing, because the caller has seen nothing."""
+    condition: Global___Condition.ValueType
+    """As in PutRequest. Needs all nodes on 0.3.0 or later; if the queried node is older, it ignores the condition."""
+    context: _builtins.bytes
+    """For CONDITION_IF_CONTEXT, and otherwise ignored."""
     quorum: Global___Quorum.ValueType
     """These two as in PutRequest."""
     write_zones: _builtins.int
@@ -647,12 +655,14 @@ class ApplyRequest(_message.Message):
         ttl_ms: _builtins.int | None = ...,
         require_first_primary: _builtins.bool = ...,
         omit_value: _builtins.bool = ...,
+        condition: Global___Condition.ValueType = ...,
+        context: _builtins.bytes = ...,
         quorum: Global___Quorum.ValueType = ...,
         write_zones: _builtins.int | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "_write_zones", b"_write_zones", "dw", b"dw", "pw", b"pw", "ttl_ms", b"ttl_ms", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "_write_zones", b"_write_zones", "ack", b"ack", "bucket", b"bucket", "dw", b"dw", "key", b"key", "omit_value", b"omit_value", "operation", b"operation", "pw", b"pw", "quorum", b"quorum", "request_id", b"request_id", "require_first_primary", b"require_first_primary", "ttl_ms", b"ttl_ms", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "_write_zones", b"_write_zones", "ack", b"ack", "bucket", b"bucket", "condition", b"condition", "context", b"context", "dw", b"dw", "key", b"key", "omit_value", b"omit_value", "operation", b"operation", "pw", b"pw", "quorum", b"quorum", "request_id", b"request_id", "require_first_primary", b"require_first_primary", "ttl_ms", b"ttl_ms", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__dw: _TypeAlias = _typing.Literal["dw"]  # noqa: Y015
     _WhichOneofArgType__dw: _TypeAlias = _typing.Literal["_dw", b"_dw"]  # noqa: Y015
@@ -689,25 +699,31 @@ class ApplyResponse(_message.Message):
     COORDINATOR_FIELD_NUMBER: _builtins.int
     DOT_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
+    CHANGED_FIELD_NUMBER: _builtins.int
+    VIEW_IS_LATER_FIELD_NUMBER: _builtins.int
     RING_HASH_FIELD_NUMBER: _builtins.int
     DURABLE_ANSWERED_FIELD_NUMBER: _builtins.int
     ZONES_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
-    """For a delete of what the view shows. Without a view, it covers nothing."""
+    """For a delete or a condition. It never covers more than the view shows, and without a view nothing."""
     replayed: _builtins.bool
     """As in PutResponse."""
     replicas_answered: _builtins.int
     primaries_answered: _builtins.int
     coordinator: _builtins.str
     dot: _builtins.str
+    changed: _builtins.bool
+    """Whether the operation changed the view, or created the key. None without a view, and with `view_is_later`."""
+    view_is_later: _builtins.bool
+    """The view may include later operations: this is a replay whose first answer is no longer known, or the coordinator is older
+    than 0.3.0.
+    """
     ring_hash: _builtins.int
     """As in GetResponse."""
     durable_answered: _builtins.int
     @_builtins.property
     def view(self) -> Global___Value:
-        """The view of the coordinator's state, which includes the operation and may include later ones. None if the caller may not read,
-        or with `omit_value`.
-        """
+        """The view right after this operation. None if the caller may not read, or with `omit_value`."""
 
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
@@ -726,15 +742,19 @@ class ApplyResponse(_message.Message):
         coordinator: _builtins.str = ...,
         dot: _builtins.str = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
+        changed: _builtins.bool | None = ...,
+        view_is_later: _builtins.bool = ...,
         ring_hash: _builtins.int = ...,
         durable_answered: _builtins.int = ...,
         zones: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["view", b"view"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_changed", b"_changed", "changed", b"changed", "view", b"view"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["context", b"context", "coordinator", b"coordinator", "dot", b"dot", "durable_answered", b"durable_answered", "primaries_answered", b"primaries_answered", "replayed", b"replayed", "replicas_answered", b"replicas_answered", "ring_hash", b"ring_hash", "view", b"view", "warnings", b"warnings", "zones", b"zones"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_changed", b"_changed", "changed", b"changed", "context", b"context", "coordinator", b"coordinator", "dot", b"dot", "durable_answered", b"durable_answered", "primaries_answered", b"primaries_answered", "replayed", b"replayed", "replicas_answered", b"replicas_answered", "ring_hash", b"ring_hash", "view", b"view", "view_is_later", b"view_is_later", "warnings", b"warnings", "zones", b"zones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__changed: _TypeAlias = _typing.Literal["changed"]  # noqa: Y015
+    _WhichOneofArgType__changed: _TypeAlias = _typing.Literal["_changed", b"_changed"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__changed) -> _WhichOneofReturnType__changed | None: ...
 
 Global___ApplyResponse: _TypeAlias = ApplyResponse  # noqa: Y015
 
@@ -798,7 +818,7 @@ class DeleteRequest(_message.Message):
     bucket: _builtins.str
     key: _builtins.bytes
     context: _builtins.bytes
-    """The context of the previous get or put, unchanged. Empty: delete every version that the coordinating replica holds."""
+    """The context of the previous get or put, unchanged. Empty: delete every version that a majority of the replicas holds."""
     w: _builtins.int
     ack: Global___Ack.ValueType
     pw: _builtins.int
@@ -859,20 +879,30 @@ class DeleteResponse(_message.Message):
     PRIMARIES_ANSWERED_FIELD_NUMBER: _builtins.int
     COORDINATOR_FIELD_NUMBER: _builtins.int
     DOT_FIELD_NUMBER: _builtins.int
+    SURVIVORS_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     RING_HASH_FIELD_NUMBER: _builtins.int
     DURABLE_ANSWERED_FIELD_NUMBER: _builtins.int
     ZONES_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
     siblings: _builtins.int
-    """Live versions that remain: writes that the context did not cover."""
+    """The same as `survivors`, also from nodes before 0.3.0."""
     replicas_answered: _builtins.int
     primaries_answered: _builtins.int
     coordinator: _builtins.str
     dot: _builtins.str
+    survivors: _builtins.int
+    """Live versions that remain, as far as the coordinator knows: writes that the context did not cover. In a bucket that has a
+    type, a survivor holds the key's whole state, so nothing was removed.
+    """
     ring_hash: _builtins.int
     """As in GetResponse."""
     durable_answered: _builtins.int
     """As in PutResponse."""
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """For people: there are survivors."""
+
     @_builtins.property
     def zones(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """As in GetResponse."""
@@ -886,13 +916,15 @@ class DeleteResponse(_message.Message):
         primaries_answered: _builtins.int = ...,
         coordinator: _builtins.str = ...,
         dot: _builtins.str = ...,
+        survivors: _builtins.int = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
         ring_hash: _builtins.int = ...,
         durable_answered: _builtins.int = ...,
         zones: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["context", b"context", "coordinator", b"coordinator", "dot", b"dot", "durable_answered", b"durable_answered", "primaries_answered", b"primaries_answered", "replicas_answered", b"replicas_answered", "ring_hash", b"ring_hash", "siblings", b"siblings", "zones", b"zones"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["context", b"context", "coordinator", b"coordinator", "dot", b"dot", "durable_answered", b"durable_answered", "primaries_answered", b"primaries_answered", "replicas_answered", b"replicas_answered", "ring_hash", b"ring_hash", "siblings", b"siblings", "survivors", b"survivors", "warnings", b"warnings", "zones", b"zones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -105,7 +105,7 @@ class KvServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def Delete(self, request, context):
-        """Deletes what the context covers; without one, what the coordinating replica holds.
+        """Deletes what the context covers; without one, what a majority of the replicas holds.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

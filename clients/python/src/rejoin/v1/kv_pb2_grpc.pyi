@@ -51,7 +51,7 @@ class KvStub:
     roles `write` and `read`. The put itself merges with what its coordinator holds then, which may be more or less.
     """
     Delete: _grpc.UnaryUnaryMultiCallable[_kv_pb2.DeleteRequest, _kv_pb2.DeleteResponse]
-    """Deletes what the context covers; without one, what the coordinating replica holds."""
+    """Deletes what the context covers; without one, what a majority of the replicas holds."""
     ListKeys: _grpc.UnaryUnaryMultiCallable[_kv_pb2.ListKeysRequest, _kv_pb2.ListKeysResponse]
     """The keys of a bucket, a page at a time, by asking R replicas of each partition. A key that had a value during all of the
     pages, acknowledged by W replicas with R + W > N, is in exactly one of them. One that is put or deleted meanwhile, or was
@@ -103,7 +103,7 @@ class KvAsyncStub(KvStub):
     roles `write` and `read`. The put itself merges with what its coordinator holds then, which may be more or less.
     """
     Delete: _aio.UnaryUnaryMultiCallable[_kv_pb2.DeleteRequest, _kv_pb2.DeleteResponse]  # type: ignore[assignment]
-    """Deletes what the context covers; without one, what the coordinating replica holds."""
+    """Deletes what the context covers; without one, what a majority of the replicas holds."""
     ListKeys: _aio.UnaryUnaryMultiCallable[_kv_pb2.ListKeysRequest, _kv_pb2.ListKeysResponse]  # type: ignore[assignment]
     """The keys of a bucket, a page at a time, by asking R replicas of each partition. A key that had a value during all of the
     pages, acknowledged by W replicas with R + W > N, is in exactly one of them. One that is put or deleted meanwhile, or was
@@ -182,7 +182,7 @@ class KvServicer(metaclass=_abc_1.ABCMeta):
         request: _kv_pb2.DeleteRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_kv_pb2.DeleteResponse, _abc.Awaitable[_kv_pb2.DeleteResponse]]:
-        """Deletes what the context covers; without one, what the coordinating replica holds."""
+        """Deletes what the context covers; without one, what a majority of the replicas holds."""
 
     @_abc_1.abstractmethod
     def ListKeys(

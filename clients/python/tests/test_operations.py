@@ -1,0 +1,115 @@
+"""Results, conditions and request ids of writes. The blocking client runs the asynchronous one, so this tests both."""
+
+import os
+from collections.abc import Callable, Iterator
+from typing import Any
+from unittest import mock
+from uuid import uuid4
+
+import pytest
+
+import rejoin
+from rejoin._node import Node
+from rejoin.v1 import kv_pb2
+
+
+@pytest.fixture(scope="module")
+def db() -> Iterator[rejoin.Client]:
+    tls = rejoin.Tls(os.environ["REJOIN_CA"])
+    with rejoin.connect(os.environ["REJOIN_NODES"], tls=tls, token=os.environ["REJOIN_TOKEN"], timeout=20) as client:
+        yield client
+
+
+def create(db: rejoin.Client, **properties: Any) -> str:
+    name = uuid4().hex
+    db.create_bucket(name, w=3, **properties)
+    return name
+
+
+def refusal(write: Callable[[], object]) -> str:
+    with pytest.raises(rejoin.RefusedError) as caught:
+        write()
+    return caught.value.reason
+
+
+def test_an_operation_says_whether_it_changed_the_view(db: rejoin.Client) -> None:
+    likes = db.set(create(db, type="set"))
+    clicks = [likes.apply_detailed("k", {"add": ["a"]}, omit_value=omit) for omit in (False, False, True)]
+    assert [(click.view, click.changed) for click in clicks] == [(["a"], True), (["a"], False), (None, None)]
+    assert not any(click.is_view_later for click in clicks)
+
+
+def test_a_replay_gives_its_first_view_or_says_that_it_cannot(db: rejoin.Client) -> None:
+    counts = db.counter(create(db, type="counter"))
+    counts.increment("k", request_id="shown")
+    counts.increment("k", request_id="unseen", omit_value=True)
+    counts.increment("k")
+    replays = [counts.apply_detailed("k", {"increment": 1}, request_id=name) for name in ("shown", "unseen")]
+    found = [(replay.is_replayed, replay.view, replay.changed, replay.is_view_later) for replay in replays]
+    assert found == [(True, 1, True, False), (True, 3, None, True)]
+
+
+def test_an_operation_checks_a_condition_but_ignores_a_context_alone(db: rejoin.Client) -> None:
+    counts = db.counter(create(db, type="counter"))
+    assert refusal(lambda: counts.increment("k", condition="if-present")) == "CONDITION_FAILED"
+    seen = counts.apply_detailed("k", {"increment": 1}, condition="if-absent").context
+    assert refusal(lambda: counts.increment("k", condition="if-absent")) == "CONDITION_FAILED"
+    operation = rejoin.Operation("k", {"increment": 1}, condition="if-context", context=seen)
+    fresh, stale = (counts.bucket.batch_apply([operation])[0] for _ in range(2))
+    assert isinstance(fresh, rejoin.Applied) and (fresh.view, fresh.changed) == (b"2", True)
+    assert isinstance(stale, rejoin.RefusedError) and stale.reason == "CONDITION_FAILED"
+    assert counts.increment("k", context=seen) == 3
+
+    mine = db.session().bucket(counts.bucket.name)
+    mine.get("k")
+    assert mine.apply("k", {"increment": 1}, condition="if-context").view == b"4"
+    assert counts.increment("k", condition="if-present") == 5
+    assert refusal(lambda: mine.apply("k", {"reset": True}, condition="if-context")) == "CONDITION_FAILED"
+
+
+def test_a_delete_reports_its_survivors(db: rejoin.Client) -> None:
+    counts = db.counter(create(db, type="counter"))
+    seen = counts.apply_detailed("k", {"increment": 100}).context
+    counts.increment("k")
+    late = counts.bucket.delete("k", context=seen)
+    assert late.survivors == 1 and late.warnings
+    assert counts.bucket.delete("k").survivors == 0
+
+
+def test_a_put_with_an_id_is_stored_once(db: rejoin.Client) -> None:
+    notes = db.bucket(create(db, request_ids="per-caller"))
+    assert [notes.put("k", "v", request_id="one").is_replayed for _ in range(2)] == [False, True]
+    [batched] = notes.batch_put([rejoin.Item("k", "v", request_id=b"one")])
+    assert isinstance(batched, rejoin.Written) and batched.is_replayed
+    assert refusal(lambda: notes.put("k", "other", request_id="one")) == "REQUEST_ID_REUSED"
+    assert notes.get("k").value == b"v"
+
+
+def test_a_node_checks_the_scope_of_request_ids(db: rejoin.Client) -> None:
+    with pytest.raises(rejoin.RefusedError, match="per-caller"):
+        create(db, request_ids="private")
+
+
+def test_a_handle_sends_the_bytes_of_earlier_releases(db: rejoin.Client) -> None:
+    members = db.set(create(db, type="set"))
+    members.add("k", "é<", "a", {"z": 1.0, "b": None}, request_id="one")
+    assert members.bucket.apply("k", '{"add":["é<","a",{"z":1.0,"b":null}]}', request_id="one").is_replayed
+
+
+def test_reset_and_clear_empty_a_key(db: rejoin.Client) -> None:
+    counts = db.counter(create(db, type="counter"))
+    assert [counts.increment("k", 5), counts.reset("k")] == [5, 0]
+    members = db.set(create(db, type="set"))
+    assert [members.add("k", "a"), members.clear("k")] == [["a"], []]
+    for handle in db.map(create(db, type="map")), db.map(create(db, type="lww-map")), db.cart(create(db, type="cart")):
+        assert [handle.set("k", "a", 2), handle.clear("k")] == [{"a": 2}, {}]
+
+
+def test_the_replies_of_an_older_node_are_understood(db: rejoin.Client) -> None:
+    bucket = db.bucket(create(db))
+    with mock.patch.object(Node, "call", mock.AsyncMock(return_value=kv_pb2.DeleteResponse(siblings=2))) as call:
+        assert bucket.delete("k").survivors == 2
+        call.return_value = kv_pb2.ApplyResponse(view=kv_pb2.Value(value=b"1"))
+        assert bucket.apply("k", "{}").is_view_later
+        with pytest.raises(rejoin.UnknownOutcomeError, match="without its condition"):
+            bucket.apply("k", "{}", condition="if-absent")

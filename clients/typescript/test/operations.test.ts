@@ -1,0 +1,144 @@
+// Results, conditions and request ids of writes, over both transports. Runs under `cluster.py --tls`.
+
+import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import { readFileSync } from "node:fs";
+import { after, describe, test } from "node:test";
+import { create } from "@bufbuild/protobuf";
+import { conditionError } from "../src/apply.js";
+import { Buckets } from "../src/gen/rejoin/v1/buckets_pb.js";
+import * as kv from "../src/gen/rejoin/v1/kv_pb.js";
+import * as rejoin from "../src/node.js";
+import { appliedOf, deletedOf } from "../src/values.js";
+import * as web from "../src/web.js";
+import { fetchTrusting } from "./fetch.js";
+
+const ONE = { increment: 1 };
+const FAILED = { reason: "CONDITION_FAILED" };
+
+const { REJOIN_NODES = "", REJOIN_CA = "", REJOIN_TOKEN } = process.env;
+const cluster = { nodes: REJOIN_NODES.split(","), token: REJOIN_TOKEN, timeoutMs: 20_000 };
+const clients = {
+  grpc: await rejoin.connect({ ...cluster, tls: { ca: readFileSync(REJOIN_CA) } }),
+  web: await web.connect({ ...cluster, fetch: fetchTrusting(readFileSync(REJOIN_CA)) }),
+};
+
+function onlyResult<T>([item]: rejoin.BatchResult<T>[]): T {
+  if (!item?.ok) throw item?.error;
+  return item.result;
+}
+
+for (const [transport, client] of Object.entries(clients)) {
+  const newBucket = async (properties: rejoin.BucketOptions = {}): Promise<string> => {
+    const name = randomUUID();
+    await client.createBucket(name, { w: 3, ...properties });
+    return name;
+  };
+
+  describe(`operations over ${transport}`, { timeout: 300_000 }, () => {
+    after(() => client.close());
+
+    for (const way of ["handle", "batch"]) {
+      const newKey = async () => {
+        const counts = client.counter(await newBucket({ type: "counter" }));
+        return async (options: rejoin.ApplyOptions = {}, operation = ONE) =>
+          way === "handle"
+            ? counts.applyDetailed("k", operation, options)
+            : onlyResult(await counts.bucket.batchApply([{ key: "k", operation, ...options }]));
+      };
+
+      test(`a ${way} says whether the view changed, and whether it is a later one`, async () => {
+        const apply = await newKey();
+        const results = [
+          await apply({ requestId: "shown" }),
+          await apply({}, { increment: 0 }),
+          await apply({ requestId: "unseen", omitValue: true }),
+          await apply(),
+          await apply({ requestId: "shown" }),
+          await apply({ requestId: "unseen" }),
+        ];
+        assert.deepEqual(
+          results.map(({ view, changed, isViewLater }) => [view, changed, isViewLater]),
+          [
+            [1, true, false],
+            [1, false, false],
+            [undefined, undefined, false],
+            [3, true, false],
+            [1, true, false],
+            [3, undefined, true],
+          ],
+        );
+      });
+
+      test(`a ${way} checks applyIf, and ignores the options of a put`, async () => {
+        const apply = await newKey();
+        await assert.rejects(apply({ applyIf: "present" }), FAILED);
+        const { context } = await apply({ applyIf: "absent" });
+        await assert.rejects(apply({ applyIf: "absent" }), FAILED);
+        await apply({ applyIf: "unchanged", context });
+        await assert.rejects(apply({ applyIf: "unchanged", context }), FAILED);
+        const forPut: rejoin.PutOptions = { onlyIf: "absent", context: "not a context!" };
+        assert.equal((await apply(forPut)).view, 3);
+      });
+    }
+
+    test("a session supplies the context of a condition, and its late delete has a survivor", async () => {
+      const counts = client.counter(await newBucket({ type: "counter" }));
+      const mine = client.session().bucket(counts.bucket.name, rejoin.text);
+      await mine.apply("k", ONE);
+      assert.equal((await mine.apply("k", ONE, { applyIf: "unchanged" })).view, "2");
+      await counts.increment("k");
+      await assert.rejects(mine.apply("k", ONE, { applyIf: "unchanged" }), FAILED);
+      const { survivors, warnings } = await mine.delete("k");
+      assert.deepEqual([survivors, warnings.length], [1, 1]);
+      assert.equal((await counts.bucket.delete("k")).survivors, 0);
+    });
+
+    test("a put with an id is stored once", async () => {
+      const notes = client.bucket(await newBucket({ requestIds: "per-caller" }), rejoin.text);
+      const described = await client.call(Buckets, (stub, attempt) => stub.describe({ bucket: notes.name }, attempt));
+      assert.equal(described.bucket?.properties?.requestIds, "per-caller");
+      const named = { requestId: "one" };
+      assert.equal((await notes.put("k", "v", named)).isReplayed, false);
+      assert.equal((await notes.put("k", "v", named)).isReplayed, true);
+      assert.equal(onlyResult(await notes.batchPut([{ key: "k", value: "v", ...named }])).isReplayed, true);
+      await assert.rejects(notes.put("k", "other", named), { reason: "REQUEST_ID_REUSED" });
+      assert.equal((await notes.get("k")).kind, "value");
+    });
+
+    test("an update and a whole batch of puts ignore a request id", async () => {
+      const notes = client.bucket(await newBucket(), rejoin.text);
+      const shared: rejoin.ApplyOptions = { requestId: "one" };
+      for (const value of ["a", "b"]) {
+        assert.equal((await notes.update("updated", () => value, shared)).isReplayed, false);
+        assert.equal(onlyResult(await notes.batchPut([{ key: "batched", value }], shared)).isReplayed, false);
+      }
+    });
+
+    test("a handle sends the bytes of earlier releases", async () => {
+      const members = client.set(await newBucket({ type: "set" }));
+      await members.add("k", ["é<", "a", { z: 1, b: null }], { requestId: "one" });
+      const item = { key: "k", operation: '{"add":["é<","a",{"z":1,"b":null}]}', requestId: "one" };
+      assert.ok(onlyResult(await members.bucket.batchApply([item])).isReplayed);
+    });
+
+    test("reset and clear empty a key", async () => {
+      const counts = client.counter(await newBucket({ type: "counter" }));
+      assert.deepEqual([await counts.increment("k", 5), await counts.reset("k")], [5, 0]);
+      const members = client.set(await newBucket({ type: "set" }));
+      assert.deepEqual([await members.add("k", ["a"]), await members.clear("k")], [["a"], []]);
+      for (const type of ["map", "lww-map", "cart"]) {
+        const handle = client[type === "cart" ? "cart" : "map"](await newBucket({ type }));
+        assert.deepEqual([await handle.set("k", "a", 2), await handle.clear("k")], [{ a: 2 }, {}]);
+      }
+    });
+  });
+}
+
+test("the replies of an older node are understood", () => {
+  assert.equal(deletedOf(create(kv.DeleteResponseSchema, { siblings: 2 })).survivors, 2);
+  const reply = create(kv.ApplyResponseSchema, { view: {} });
+  assert.ok(appliedOf(reply, rejoin.text).isViewLater);
+  assert.ok(conditionError(create(kv.ApplyRequestSchema, { condition: kv.Condition.IF_ABSENT }), reply));
+  assert.equal(conditionError(create(kv.ApplyRequestSchema), reply), undefined);
+});
