@@ -78,7 +78,7 @@ test("a_newer_shipped_version_is_offered_and_activated", async (t) => {
   const released = await cluster.upload("../tests/golden-plugins/counter");
   await cluster.call("Buckets/Create", { bucket: "votes", properties: { type: "counter@1.0.0" } });
   assert.equal(await boundTo("votes"), released);
-  const page = await open(t, "overview");
+  const page = await open(t, "");
   await page.locator(".notice", { hasText: "A plugin upgrade is available" }).getByRole("link").click();
   await see(page, "This bucket uses 1.0.0.");
   await checkPage(page, "upgrade");

@@ -61,10 +61,20 @@ def stable(value: Any) -> Any:
     return [stable(inner) for inner in value] if isinstance(value, list) else value
 
 
+def as_listed_today(plugin: dict[str, Any]) -> dict[str, Any]:
+    """The bare name of a shipped plugin means the version inside the binary, and no earlier one."""
+    records = Path(__file__).parents[2] / "plugins/bin"
+    was_shipped, is_shipped = (plugin["digest"] in (records / name).read_text() for name in ("VERSIONS", "SHA256SUMS"))
+    if "references" not in plugin or is_shipped or not was_shipped:
+        return plugin
+    return {**plugin, "references": [name for name in plugin["references"] if "@" in name]}
+
+
 def differences(expected: Any, found: Any, path: str) -> Iterator[str]:
     if path.endswith("plugin list"):
         # The releases list plugins in different orders.
         expected, found = (sorted(plugins, key=lambda plugin: plugin["digest"]) for plugins in (expected, found))
+        expected = [as_listed_today(plugin) for plugin in expected]
     if isinstance(expected, dict) and isinstance(found, dict):
         for name, inner in expected.items():
             yield from differences(inner, found.get(name, "missing"), f"{path} / {name}")
