@@ -210,6 +210,7 @@ pub fn messages() -> Vec<Message> {
         ..PutRequest::new(key("k"), context(), version())
     };
     let reply = PutReply {
+        changed: None,
         view: None,
         is_replayed: false,
         dot: replaced().dot,

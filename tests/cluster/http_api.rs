@@ -326,8 +326,8 @@ async fn every_mistake_gets_a_problem_with_its_reason_and_stores_nothing() {
             "PATCH /v1/buckets/notes/keys/k",
             Some(("if-match", "*")),
             "{}",
-            400,
-            "BAD_CONDITION",
+            409,
+            "BUCKET_NOT_TYPED",
         ),
         (
             "PATCH /v1/buckets/notes/keys/k",

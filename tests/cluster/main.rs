@@ -16,6 +16,8 @@ mod backups;
 mod bad_input;
 mod batches;
 mod benchmarks;
+#[path = "../checker/mod.rs"]
+mod checker;
 mod client;
 mod client_calls;
 mod client_zones;
@@ -104,6 +106,7 @@ mod terminal;
 mod three_way;
 mod top;
 mod transport;
+mod typed_answers;
 mod typed_buckets;
 mod unread;
 mod updating;

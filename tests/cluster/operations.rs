@@ -93,7 +93,7 @@ async fn operations_count_once_at_any_node_and_a_refusal_fails_only_itself() {
     for node in &nodes {
         assert_eq!(
             apply(node, operation("likes", ONE, "1")).await,
-            ("3".to_owned(), true)
+            ("1".to_owned(), true)
         );
         let other = operation("likes", r#"{"increment": 2}"#, "1");
         assert_refused(try_apply(node, other).await, "REQUEST_ID_REUSED");
@@ -175,8 +175,9 @@ async fn full_exact_key_refuses_new_operations_but_not_retries() {
     assert_refused(refusal, "KEY_FULL");
     assert_eq!(
         apply(&node, operation("orders", ONE, "0")).await,
-        (count.to_string(), true)
+        ("1".to_owned(), true)
     );
+    assert_eq!(texts(&node.get("orders", "k").await), [count.to_string()]);
     harness.end().await;
 }
 

@@ -79,6 +79,14 @@ async fn newer_shipped_version_is_reported_and_one_command_activates_it() {
 
     harness.edit("plugin upgrade halted --include-paused").await;
     assert_eq!(add(&node, "halted", 1).await, "1");
+    apply(&node, "halted", "k", r#"{"reset":true}"#)
+        .await
+        .expect("the new version has it");
+    let refusal = harness
+        .run(0, "plugin rollback halted")
+        .await
+        .expect_err("a newer state");
+    assert!(refusal.contains("key k"), "{refusal}");
     harness
         .edit("bucket set carts --validator cart-validator")
         .await;
@@ -166,4 +174,49 @@ async fn rollback_to_a_version_that_cannot_read_a_stored_state_needs_force() {
     harness.edit("plugin rollback words").await;
     assert_eq!(texts(&get().await.expect("the view")), [long]);
     harness.end().await;
+}
+
+/// The released set breaks `replay`. A validator makes the bucket's plugins go through today's law check.
+#[tokio::test]
+#[ignore = "long"]
+async fn exact_bucket_of_a_faulty_version_is_warned_of_and_keeps_working_also_after_a_restore() {
+    let source = Harness::of(1).await;
+    source
+        .node(0)
+        .await
+        .push(Bytes::from_static(include_bytes!(
+            "../golden-plugins/set.wasm"
+        )))
+        .await;
+    create_typed(&source, "tags", "set@1.0.0 --exact").await;
+    create_typed(&source, "loose", "set@1.0.0").await;
+    assert!(upgrades(&source, "loose").await[0]["warning"].is_null());
+    source
+        .edit("bucket set tags --validator cart-validator --validator-mode warn")
+        .await;
+    apply(&source.node(0).await, "tags", "k", r#"{"add":[1]}"#)
+        .await
+        .expect("it works");
+    let file = source.folder().join("backup");
+    source
+        .edit(&format!("backup create --out {}", file.display()))
+        .await;
+
+    let target = Harness::of(1).await;
+    target
+        .edit(&format!("backup restore {}", file.display()))
+        .await;
+    assert_eq!(
+        apply(&target.node(0).await, "tags", "k", r#"{"add":[2]}"#)
+            .await
+            .expect("it works"),
+        "[1,2]"
+    );
+    assert!(
+        upgrades(&target, "tags").await[0]["warning"]
+            .to_string()
+            .contains("can lose operations")
+    );
+    source.end().await;
+    target.end().await;
 }

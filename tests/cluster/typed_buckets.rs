@@ -214,7 +214,7 @@ async fn type_is_fixed_and_a_bad_one_is_refused() {
         (
             "new",
             typed("countr"),
-            "the shipped types are counter, set, map, cart, max, min",
+            "the shipped types are counter, set, map, lww-map, cart, max, min",
         ),
         ("new", typed("last-writer"), "defines no operations"),
     ] {

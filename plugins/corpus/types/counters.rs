@@ -14,6 +14,7 @@ pub fn apply_counter(request: &Request) -> Applied {
             add(request, &mut delta, "", amount.parse().ok()?);
             false
         }
+        ("reset", "true") if request.variant == "counter-resets-nothing" => true,
         ("reset", "true") => {
             remove(request, &mut delta, "");
             request.variant != "counter-resets-blindly"
@@ -80,6 +81,18 @@ fn add<'a>(request: &Request<'a>, delta: &mut Table<'a>, name: &'a str, amount: 
     let value = match request.variant {
         "counter-forgets-its-total" => amount,
         "counter-stores-the-sum" => total(&request.state, name).wrapping_add(amount),
+        "counter-forgets-after-a-week" => {
+            let last_ms = request.state.get("time", name, actor).1;
+            delta.put("time", name, actor, request.counter, request.now_ms as i64);
+            let is_stale = request.now_ms as i64 - last_ms > 7 * 86_400_000;
+            amount.wrapping_add(if is_stale { 0 } else { own })
+        }
+        "counter-stops-after-255-operations" => {
+            let operations = request.state.get("operations", name, actor).1 + 1;
+            delta.put("operations", name, actor, request.counter, operations);
+            own.wrapping_add(if operations > 255 { 0 } else { amount })
+        }
+        "cart-misses-long-names" if name.len() > 255 => amount,
         "counter-saturates" => own.saturating_add(amount),
         "counter-keeps-a-global" => own
             .wrapping_add(amount)
@@ -118,6 +131,7 @@ fn total(state: &Table, name: &str) -> i64 {
 pub fn view_counter(variant: &str, state: &Table) -> Option<String> {
     let sum = match variant {
         "counter-overflows-in-view" => shares(state, "").try_fold(0, i64::checked_add)?,
+        "counter-shows-1000-actors" => shares(state, "").take(1_000).fold(0, i64::wrapping_add),
         _ => total(state, ""),
     };
     Some(sum.to_string())

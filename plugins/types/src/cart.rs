@@ -4,7 +4,7 @@
 
 use crate::entries::{Entries, Value};
 use crate::fields::{self, Edit, Path};
-use crate::{DataType, Delta, Dot, Refusal, operation};
+use crate::{DataType, Delta, Refusal, Writer, operation};
 
 const KIND: u8 = b'k';
 
@@ -12,7 +12,7 @@ pub struct Cart;
 
 impl DataType for Cart {
     const NAME: &'static str = "cart";
-    const USAGE: &'static str = r#"{"add": {"ITEM": QUANTITY}}, {"remove": ["ITEM"]}, {"set": {"ITEM": QUANTITY}}, or several in one object"#;
+    const USAGE: &'static str = r#"{"add": {"ITEM": QUANTITY}}, {"remove": ["ITEM"]}, {"set": {"ITEM": QUANTITY}}, {"clear": true}, or several in one object"#;
     const OPERATIONS: &'static [&'static str] = &[
         r#"{"add":{"milk":2}}"#,
         r#"{"add":{"eggs":6,"milk":1}}"#,
@@ -20,19 +20,24 @@ impl DataType for Cart {
         r#"{"set":{"milk":3}}"#,
         r#"{"set":{"milk":10}}"#,
         r#"{"set":{"eggs":0}}"#,
+        r#"{"clear":true}"#,
     ];
 
     fn join(one: &[u8], other: &[u8]) -> Result<Vec<u8>, Refusal> {
         Entries::join(KIND, one, other)
     }
 
-    fn apply(state: Option<&[u8]>, operation: &[u8], by: Dot) -> Result<Delta, Refusal> {
-        let [add, remove, set] = operation::read(operation, ["add", "remove", "set"])?;
+    fn apply(state: Option<&[u8]>, operation: &[u8], by: Writer) -> Result<Delta, Refusal> {
+        let [add, remove, set, clear] =
+            operation::read(operation, ["add", "remove", "set", "clear"])?;
         let add = operation::members("add", add)?;
         let set = operation::members("set", set)?;
         operation::check_distinct(&[&add, &set])?;
         let cart = Path::default();
         Edit::run(KIND, state, by, |edit| {
+            if operation::flag("clear", clear)? {
+                edit.clear(&cart);
+            }
             edit.remove_fields(&cart, remove)?;
             for (item, quantity) in &set {
                 match operation::integer(item, Some(quantity)) {
@@ -64,7 +69,7 @@ impl DataType for Cart {
         for entry in &entries {
             let is_quantity = match &entry.value {
                 Value::Plain(text) => fields::integer(text).is_some_and(|quantity| quantity > 0),
-                Value::Count(_) => true,
+                Value::Count(_) | Value::Stub => true,
                 Value::Element => false,
             };
             if fields::check(entry)? != 1 || !is_quantity {

@@ -6,17 +6,35 @@ use crate::Refusal;
 
 /// No UTF-8 text has this byte.
 const MAGIC: u8 = 0xFF;
-const FORMAT: u8 = 1;
 /// Totals stay below this, so that the sum of all totals in a state fits in 128 bits.
 const TOTAL_LIMIT: u128 = 1 << 96;
+
+/// The layout of a state. A key keeps the first until it needs the second, so that version 1.0 can read it for as long as possible.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Format {
+    #[default]
+    First = 1,
+    Second = 2,
+}
+
+impl Format {
+    /// The one to try on these bytes.
+    pub fn of(state: &[u8]) -> Self {
+        if state.get(2) == Some(&(Self::Second as u8)) {
+            Self::Second
+        } else {
+            Self::First
+        }
+    }
+}
 
 /// Writes a state.
 pub struct Encoder(Vec<u8>);
 
 impl Encoder {
     /// `kind` tells the types apart.
-    pub fn new(kind: u8) -> Self {
-        Self(vec![MAGIC, kind, FORMAT])
+    pub fn new(kind: u8, format: Format) -> Self {
+        Self(vec![MAGIC, kind, format as u8])
     }
 
     pub fn number(&mut self, mut number: u64) {
@@ -51,8 +69,8 @@ impl Encoder {
 pub struct Decoder<'a>(&'a [u8]);
 
 impl<'a> Decoder<'a> {
-    pub fn new(kind: u8, state: &'a [u8]) -> Option<Self> {
-        state.strip_prefix(&[MAGIC, kind, FORMAT]).map(Self)
+    pub fn new(kind: u8, format: Format, state: &'a [u8]) -> Option<Self> {
+        state.strip_prefix(&[MAGIC, kind, format as u8]).map(Self)
     }
 
     pub fn is_done(&self) -> bool {

@@ -4,8 +4,8 @@
 //!
 //! Invariant: the state is one offered value, in its canonical text.
 
-use crate::codec::{Decoder, Encoder};
-use crate::{DataType, Delta, Dot, Refusal, operation};
+use crate::codec::{Decoder, Encoder, Format};
+use crate::{DataType, Delta, Refusal, Writer, operation};
 use mergeable::json::Json;
 
 pub type Max = Extreme<true>;
@@ -31,13 +31,13 @@ impl<const IS_MAX: bool> DataType for Extreme<IS_MAX> {
         Ok(if is_greater == IS_MAX { one } else { other }.to_vec())
     }
 
-    fn apply(_state: Option<&[u8]>, operation: &[u8], _by: Dot) -> Result<Delta, Refusal> {
+    fn apply(_state: Option<&[u8]>, operation: &[u8], _by: Writer) -> Result<Delta, Refusal> {
         let [Some(offer @ (Json::Number(_) | Json::String(_)))] =
             operation::read(operation, ["offer"])?
         else {
             return Err(operation::needs("offer", "a number or a string"));
         };
-        let mut delta = Encoder::new(Self::KIND);
+        let mut delta = Encoder::new(Self::KIND, Format::First);
         delta.bytes(&operation::canonical(&offer)?);
         Ok(Delta {
             state: delta.finish(),
@@ -54,7 +54,8 @@ impl<const IS_MAX: bool> Extreme<IS_MAX> {
     const KIND: u8 = if IS_MAX { b'>' } else { b'<' };
 
     fn decode(state: &[u8]) -> Result<Json<'_>, Refusal> {
-        let mut decoder = Decoder::new(Self::KIND, state).ok_or(Refusal::InvalidState)?;
+        let mut decoder =
+            Decoder::new(Self::KIND, Format::First, state).ok_or(Refusal::InvalidState)?;
         match operation::stored(decoder.bytes().ok_or(Refusal::InvalidState)?)? {
             value @ (Json::Number(_) | Json::String(_)) if decoder.is_done() => Ok(value),
             _ => Err(Refusal::InvalidState),

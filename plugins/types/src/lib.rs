@@ -1,4 +1,4 @@
-//! The data types that Rejoin ships: `counter`, `set`, `map`, `cart`, `max` and `min`.
+//! The data types that Rejoin ships: `counter`, `set`, `map`, `lww-map`, `cart`, `max` and `min`.
 //!
 //! Each implements [`DataType`], which knows nothing of plugins; `plugin` answers the contract with it. Operations and views are
 //! JSON. States are binary, and begin with a byte that no JSON text has, so a view is never a state.
@@ -30,7 +30,7 @@ pub trait DataType {
     /// Must be commutative, associative and idempotent.
     fn join(one: &[u8], other: &[u8]) -> Result<Vec<u8>, Refusal>;
 
-    fn apply(state: Option<&[u8]>, operation: &[u8], by: Dot) -> Result<Delta, Refusal>;
+    fn apply(state: Option<&[u8]>, operation: &[u8], by: Writer) -> Result<Delta, Refusal>;
 
     /// The JSON that a reader sees.
     fn view(state: &[u8]) -> Result<Vec<u8>, Refusal>;
@@ -41,6 +41,21 @@ pub trait DataType {
 pub struct Dot<'a> {
     pub actor: &'a [u8],
     pub counter: u64,
+}
+
+impl Dot<'_> {
+    /// Whether a retry may apply the operation again at another replica. Each operation of an `exact` bucket is its actor's first.
+    fn is_repeatable(self) -> bool {
+        self.counter == 1
+    }
+}
+
+/// Who applies an operation, and when.
+#[derive(Debug, Clone, Copy)]
+pub struct Writer<'a> {
+    pub dot: Dot<'a>,
+    /// Only ever chooses among concurrent values.
+    pub now_ms: u64,
 }
 
 /// A state that holds at least the effect of an operation.

@@ -1,22 +1,38 @@
-//! The type `map`: a JSON object whose fields hold plain values, counters, sets and further maps.
+//! The types `map` and `lww-map`: a JSON object whose fields hold plain values, counters, sets and further maps.
+//!
+//! They differ only in which of two concurrent values wins: the longer text, or the later one.
 //!
 //! Invariant: an operation is applied whole or refused whole, and removes or replaces only what it saw.
 
 use crate::entries::Entries;
 use crate::fields::{self, Edit, Path};
-use crate::{DataType, Delta, Dot, Refusal, operation};
+use crate::{DataType, Delta, Refusal, Writer, operation};
 use mergeable::json::Json;
 
-const KIND: u8 = b'm';
-const PARTS: [&str; 6] = ["remove", "discard", "set", "increment", "add", "update"];
+const PARTS: [&str; 7] = [
+    "clear",
+    "remove",
+    "discard",
+    "set",
+    "increment",
+    "add",
+    "update",
+];
 
-pub struct Map;
+pub type Map = FieldMap<false>;
+pub type LwwMap = FieldMap<true>;
 
-impl DataType for Map {
-    const NAME: &'static str = "map";
+pub struct FieldMap<const IS_TIMED: bool>;
+
+impl<const IS_TIMED: bool> FieldMap<IS_TIMED> {
+    const KIND: u8 = if IS_TIMED { b'l' } else { b'm' };
+}
+
+impl<const IS_TIMED: bool> DataType for FieldMap<IS_TIMED> {
+    const NAME: &'static str = if IS_TIMED { "lww-map" } else { "map" };
     const USAGE: &'static str = concat!(
         r#"{"set": {"FIELD": VALUE}}, {"remove": ["FIELD"]}, {"increment": {"FIELD": INTEGER}}, {"add": {"FIELD": [VALUE, ...]}}, "#,
-        r#"{"discard": {"FIELD": [VALUE, ...]}}, {"update": {"FIELD": OPERATION}}, or several in one object"#
+        r#"{"discard": {"FIELD": [VALUE, ...]}}, {"update": {"FIELD": OPERATION}}, {"clear": true}, or several in one object"#
     );
     const OPERATIONS: &'static [&'static str] = &[
         r#"{"set":{"name":"Ann"},"increment":{"visits":1}}"#,
@@ -29,21 +45,25 @@ impl DataType for Map {
         r#"{"discard":{"tags":["b"]}}"#,
         r#"{"set":{"name":"Bob"}}"#,
         r#"{"set":{"visits":100}}"#,
+        r#"{"clear":true}"#,
     ];
 
     fn join(one: &[u8], other: &[u8]) -> Result<Vec<u8>, Refusal> {
-        Entries::join(KIND, one, other)
+        Entries::join(Self::KIND, one, other)
     }
 
-    fn apply(state: Option<&[u8]>, operation: &[u8], by: Dot) -> Result<Delta, Refusal> {
+    fn apply(state: Option<&[u8]>, operation: &[u8], by: Writer) -> Result<Delta, Refusal> {
         let parts = operation::read(operation, PARTS)?;
-        Edit::run(KIND, state, by, |edit| {
+        Edit::run(Self::KIND, state, by, |edit| {
+            if IS_TIMED {
+                edit.time_values(by.now_ms);
+            }
             update(edit, &Path::default(), parts)
         })
     }
 
     fn view(state: &[u8]) -> Result<Vec<u8>, Refusal> {
-        let entries = fields::decode(KIND, state)?.entries;
+        let entries = fields::decode(Self::KIND, state)?.entries;
         for entry in &entries {
             if fields::check(entry)? == 0 {
                 return Err(Refusal::InvalidState);
@@ -56,14 +76,17 @@ impl DataType for Map {
 }
 
 /// Applies the parts of an operation to the map at a path. Removals come first, so that one operation can replace a field.
-fn update(edit: &mut Edit, map: &Path, parts: [Option<Json>; 6]) -> Result<(), Refusal> {
-    let [remove, discard, set, increment, add, nested] = parts;
+fn update(edit: &mut Edit, map: &Path, parts: [Option<Json>; 7]) -> Result<(), Refusal> {
+    let [clear, remove, discard, set, increment, add, nested] = parts;
     let set = operation::members("set", set)?;
     let increment = operation::members("increment", increment)?;
     let add = operation::members("add", add)?;
     let nested = operation::members("update", nested)?;
     operation::check_distinct(&[&set, &increment, &add, &nested])?;
 
+    if operation::flag("clear", clear)? {
+        edit.clear(map);
+    }
     edit.remove_fields(map, remove)?;
     for (name, members) in operation::members("discard", discard)? {
         let field = map.field(&name)?;

@@ -59,6 +59,15 @@ pub fn members<'a>(name: &str, part: Option<Json<'a>>) -> Result<Members<'a>, Re
     }
 }
 
+/// Whether the operation has the part `name`, whose only value is `true`.
+pub fn flag(name: &str, part: Option<Json>) -> Result<bool, Refusal> {
+    match part {
+        None => Ok(false),
+        Some(Json::Bool(true)) => Ok(true),
+        Some(_) => Err(needs(name, "the value true")),
+    }
+}
+
 /// The value of `name` as an integer of 64 bits.
 pub fn integer(name: &str, value: Option<&Json>) -> Result<i64, Refusal> {
     let integer = match value {

@@ -1,6 +1,6 @@
 //! Answers the plugin contract and its `updater` export with a [`DataType`].
 //!
-//! Invariant: the key, the params and all clocks play no part in an answer.
+//! Invariant: the key and the params play no part in an answer.
 
 use crate::{DataType, Dot};
 use bindings::exports::rejoin::updater::updater::{Applied, Guest, Refusal, Shown, Writer};
@@ -49,8 +49,15 @@ impl<T: DataType> Merge for TypePlugin<T> {
         let mut state = None;
         for (operations, counter) in T::OPERATIONS.windows(3).zip(1..) {
             let after = |state: Option<&[u8]>, index: usize, actor: &[u8]| {
-                let delta =
-                    T::apply(state, operations[index].as_bytes(), Dot { actor, counter }).ok()?;
+                let delta = T::apply(
+                    state,
+                    operations[index].as_bytes(),
+                    crate::Writer {
+                        dot: Dot { actor, counter },
+                        now_ms: counter,
+                    },
+                )
+                .ok()?;
                 T::join(state.unwrap_or(&delta.state), &delta.state).ok()
             };
             state = after(state.as_deref(), 0, b"a");
@@ -102,9 +109,13 @@ impl<T: DataType> Guest for TypePlugin<T> {
         by: Writer,
         _params: Vec<u8>,
     ) -> Result<Applied, Refusal> {
-        let by = Dot {
+        let dot = Dot {
             actor: by.actor.as_bytes(),
             counter: by.counter,
+        };
+        let by = crate::Writer {
+            dot,
+            now_ms: by.now_ms,
         };
         let delta = T::apply(state.as_deref(), &operation, by).map_err(refusal::<T>)?;
         Ok(Applied {

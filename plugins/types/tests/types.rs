@@ -5,7 +5,7 @@ use types::counter::Counter;
 use types::extreme::{Max, Min};
 use types::map::Map;
 use types::set::Set;
-use types::{DataType, Dot, Refusal};
+use types::{DataType, Dot, Refusal, Writer};
 
 type State = Option<Vec<u8>>;
 
@@ -26,7 +26,10 @@ fn try_apply<T: DataType>(
     let delta = T::apply(
         state.as_deref(),
         operation.as_bytes(),
-        Dot { actor, counter },
+        Writer {
+            dot: Dot { actor, counter },
+            now_ms: 0,
+        },
     )?;
     Ok(join::<T>(state, &Some(delta.state)))
 }
@@ -128,13 +131,13 @@ fn removals_leave_nothing_behind() {
             &set,
             &format!(r#"{{"add":[{round}],"remove":[{gone}]}}"#),
             actor,
-            round,
+            round + 1,
         );
         map = apply::<Map>(
             &map,
             &format!(r#"{{"increment":{{"{round}":1}},"remove":["{gone}"]}}"#),
             other,
-            round,
+            round + 1,
         );
     }
     assert_eq!(view::<Map>(&map), r#"{"1999":1}"#);
@@ -357,3 +360,14 @@ macro_rules! for_each_type {
 }
 
 for_each_type!(counter: Counter, set: Set, map: Map, cart: Cart, max: Max, min: Min);
+
+#[test]
+fn simple_members_are_sorted_like_any_others() {
+    let add = r#"{"add":["a b","a","",100,9,0,1000000000000000000,"a!","b",10]}"#;
+    let sorted = r#"0,9,10,100,1000000000000000000,"","a","a b","a!","b""#;
+    assert_eq!(shown::<Set>(&[add]), format!("[{sorted}]"));
+    assert_eq!(
+        shown::<Set>(&[add, r#"{"add":[-1]}"#]),
+        format!("[-1,{sorted}]")
+    );
+}

@@ -8,12 +8,13 @@ use crate::bucket;
 use crate::connection::Connection;
 use crate::failure::{CommandEffect, FailureKind, kind_of_status};
 use crate::input;
-use crate::key_value::note_warnings;
+use crate::key_value::{condition, note_warnings};
 use crate::lines::fields::JsonFields;
 use crate::lines::{LineError, LineJob};
 use crate::output::{BytesView, Format, ValueView};
 use crate::retry::retrying;
 use bytes::Bytes;
+use rejoin_client::retry::check_condition;
 use rejoin_core::escape::{escape, one_line};
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::write_options::WriteMessage as _;
@@ -30,6 +31,13 @@ pub async fn run(apply: ApplyArgs, server: &Server) -> anyhow::Result<()> {
         bucket: apply.bucket,
         ttl_ms: apply.ttl_ms,
         omit_value: apply.omit_value,
+        condition: condition(apply.if_absent, apply.if_context, apply.if_present).into(),
+        context: apply
+            .context
+            .as_deref()
+            .map(input::context)
+            .transpose()?
+            .unwrap_or_default(),
         ..proto::ApplyRequest::default().with_options(apply.write.options())
     };
     if let Some(file) = &apply.batch {
@@ -47,9 +55,13 @@ pub async fn run(apply: ApplyArgs, server: &Server) -> anyhow::Result<()> {
     };
     let reply = send(&request, &connection).await;
     let reply = reply.map_err(|status| with_retry_advice(status, &request))?;
+    check_condition(&request, &reply, &server.server)?;
     format.print(&AppliedView::new(&reply, &request));
     if reply.replayed {
         format.note("this request id was applied before; nothing has changed");
+    }
+    if reply.view_is_later {
+        format.note("the value may include later operations");
     }
     note_warnings(&reply.warnings, format);
     Ok(())
@@ -148,6 +160,8 @@ views! {
         context: String = hex::encode(&reply.context),
         request_id: String = escape(&request.request_id),
         replayed: bool,
+        changed: Option<bool>,
+        view_is_later: bool,
         replicas_answered: u32,
         primaries_answered: u32,
         zones: Vec<String>,

@@ -1,7 +1,7 @@
-//! `rejoin get`, `put`, `delete` and `keys`.
+//! `rejoin get`, `put` and `keys`.
 
 use crate::arguments::bucket::quorum_choice;
-use crate::arguments::{DeleteArgs, GetArgs, KeysArgs, PutArgs, QuorumChoice, Server};
+use crate::arguments::{GetArgs, KeysArgs, PutArgs, QuorumChoice, Server};
 use crate::connection::Connection;
 use crate::failure::FailureKind;
 use crate::input;
@@ -56,19 +56,6 @@ views! {
         merged: Option<ValueView> = reply.merged.as_ref().map(ValueView::new),
         warnings: Vec<String>,
     }
-
-    struct DeleteView from (reply: &proto::DeleteResponse) {
-        context: String = hex::encode(&reply.context),
-        siblings: u32,
-        replicas_answered: u32,
-        primaries_answered: u32,
-        zones: Vec<String>,
-        durable_answered: u32,
-        coordinator: String,
-        dot: String,
-        #[serde(skip)]
-        replicas: String = replicas_text(reply.replicas_answered, &reply.zones),
-    } => "deleted on {replicas} by {coordinator}"
 }
 
 impl Display for GetView {
@@ -164,11 +151,7 @@ pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
         }
         (None, false) => Bytes::new(),
     };
-    let condition = if put.if_absent {
-        proto::Condition::IfAbsent
-    } else {
-        condition(put.if_context, put.if_present)
-    };
+    let condition = condition(put.if_absent, put.if_context, put.if_present);
     let request = proto::PutRequest {
         bucket: put.bucket,
         key: put.key,
@@ -209,50 +192,6 @@ pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
         ));
     }
     note_context(&view.context, false, format);
-    Ok(())
-}
-
-pub async fn delete(delete: DeleteArgs, server: &Server) -> anyhow::Result<()> {
-    let connection = Connection::open(server)
-        .await?
-        .with_trace(delete.write.trace);
-    let context = match &delete.context {
-        // Usually an unset shell variable. The node would take it for a delete of every value.
-        Some(context) if context.trim().is_empty() => anyhow::bail!(
-            "--context is empty; pass the context of a get, or omit it to delete the current values"
-        ),
-        Some(context) => input::context(context)?,
-        // The node finds the versions itself, together with the condition.
-        None if delete.if_present => Bytes::new(),
-        None => {
-            current_context(
-                &connection,
-                &delete.bucket,
-                &delete.key,
-                delete.write.quorum,
-            )
-            .await?
-        }
-    };
-    let request = proto::DeleteRequest {
-        bucket: delete.bucket,
-        key: delete.key,
-        context,
-        condition: condition(delete.if_context, delete.if_present).into(),
-        ..proto::DeleteRequest::default().with_options(delete.write.options())
-    };
-    let reply = connection.kv().delete(connection.request(request)).await;
-    let reply = connection.shown(reply)?;
-    check_zones(delete.write.write_zones, &reply.zones, &server.server)?;
-    let view = DeleteView::new(&reply);
-    let format = server.format();
-    format.print(&view);
-    if let remaining @ 1.. = view.siblings {
-        format.note(format_args!(
-            "the key still has {}, written concurrently; get it to see them",
-            count(remaining, "value")
-        ));
-    }
     Ok(())
 }
 
@@ -330,7 +269,7 @@ fn note_context(context: &str, is_needed: bool, format: Format) {
 }
 
 /// The context of what is there now.
-async fn current_context(
+pub async fn current_context(
     connection: &Connection,
     bucket: &str,
     key: &Bytes,
@@ -350,15 +289,16 @@ async fn current_context(
         .context)
 }
 
-fn condition(if_context: bool, if_present: bool) -> proto::Condition {
-    match (if_context, if_present) {
-        (true, _) => proto::Condition::IfContext,
-        (false, true) => proto::Condition::IfPresent,
-        (false, false) => proto::Condition::Unspecified,
+pub fn condition(if_absent: bool, if_context: bool, if_present: bool) -> proto::Condition {
+    match (if_absent, if_context, if_present) {
+        (true, _, _) => proto::Condition::IfAbsent,
+        (_, true, _) => proto::Condition::IfContext,
+        (_, _, true) => proto::Condition::IfPresent,
+        _ => proto::Condition::Unspecified,
     }
 }
 
-fn replicas_text(answered: u32, zones: &[String]) -> String {
+pub fn replicas_text(answered: u32, zones: &[String]) -> String {
     let replicas = count(answered, "replica");
     if zones.is_empty() {
         return replicas;

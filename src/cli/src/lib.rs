@@ -18,6 +18,7 @@ pub mod bucket;
 pub mod certificates;
 pub mod cluster;
 pub mod connection;
+mod delete;
 pub mod dev;
 pub mod explain;
 mod failure;
@@ -139,7 +140,7 @@ async fn dispatch(arguments: Arguments) -> anyhow::Result<()> {
         Command::Dev(dev) => dev::run(dev, server.format()).await,
         Command::Get(get) => key_value::get(get, &server).await,
         Command::Put(put) => key_value::put(put, &server).await,
-        Command::Delete(delete) => key_value::delete(delete, &server).await,
+        Command::Delete(delete) => delete::run(delete, &server).await,
         Command::Apply(apply) => apply::run(apply, &server).await,
         Command::Scan(scan) => scan::run(scan, &server).await,
         Command::Export(export) => records::export::run(export, &server).await,

@@ -7,7 +7,7 @@ use crate::bucket::{Bucket, ttl_ms};
 use crate::calls::{self, WriteRoute};
 use crate::error::Error;
 use crate::nodes::NodeChannel;
-use crate::retry::{backoff, check_zones};
+use crate::retry::{backoff, check_condition, check_zones};
 use crate::value::OpaqueContext;
 use crate::write_options::write_option_setters;
 use bytes::Bytes;
@@ -32,9 +32,15 @@ pub struct Apply<V = Bytes> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AppliedView<V = Bytes> {
-    /// Includes the operation, and perhaps later ones. None if the caller may not read, asked for none, or the view is no `V`.
+    /// Right after the operation. None if the caller may not read, asked for none, or the view is no `V`.
     pub view: Option<V>,
-    /// For a delete of what the view shows.
+    /// Whether the operation changed the view. None without a view, and with `is_view_later`.
+    pub changed: Option<bool>,
+    /// The view may include later operations, as in a replay whose first answer is no longer known.
+    pub is_view_later: bool,
+    /// When the key expires, in milliseconds since 1970. None if it does not, or without a view.
+    pub expires_at_ms: Option<u64>,
+    /// For a delete or a condition; it never covers more than the view shows.
     pub context: OpaqueContext,
     /// The request id was known, and nothing new was written.
     pub is_replayed: bool,
@@ -109,6 +115,18 @@ impl<V> Apply<V> {
         self
     }
 
+    /// Refuses the operation with `CONDITION_FAILED` unless the condition holds. Needs all nodes on 0.3.0 or later.
+    pub fn condition(mut self, condition: proto::Condition) -> Self {
+        self.request.condition = condition.into();
+        self
+    }
+
+    /// For `IfContext`, and otherwise ignored. In a session, the default is the key's latest.
+    pub fn context(mut self, context: OpaqueContext) -> Self {
+        self.request.context = context.0;
+        self
+    }
+
     /// Leaves the view out of the answer. Its context then covers nothing, and a session keeps the context that it had.
     pub fn omit_value(mut self) -> Self {
         self.request.omit_value = true;
@@ -129,12 +147,22 @@ impl<V: Send + 'static> IntoFuture for Apply<V> {
     fn into_future(self) -> Self::IntoFuture {
         let Self {
             bucket,
-            request,
+            mut request,
             decode,
         } = self;
         Box::pin(async move {
+            if request.condition() == proto::Condition::IfContext
+                && request.context.is_empty()
+                && let Ok(key) = bucket.key(&request.key)
+            {
+                request.context = bucket.passed(&key, None);
+            }
             match send(&bucket, &request).await {
                 Ok((reply, asked)) => Ok(AppliedView {
+                    changed: reply.changed,
+                    is_view_later: reply.view_is_later
+                        || (reply.view.is_some() && reply.changed.is_none()),
+                    expires_at_ms: reply.view.as_ref().and_then(|view| view.expires_at_ms),
                     view: reply.view.and_then(|view| decode(view.value)),
                     context: OpaqueContext(reply.context),
                     is_replayed: reply.replayed,
@@ -189,6 +217,7 @@ async fn send(
                     bucket.remember(&key, &OpaqueContext(reply.context.clone()));
                 }
                 check_zones(request.write_zones, &reply.zones, &target.url)?;
+                check_condition(request, &reply, &target.url)?;
                 return Ok((reply, target.url.to_string()));
             }
             Err(error) => error,

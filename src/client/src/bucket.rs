@@ -98,7 +98,8 @@ impl Bucket {
         }
     }
 
-    /// Deletes the versions that the context covers; without a context, all versions that the coordinator holds.
+    /// Deletes the versions that the context covers; without a context, all versions that a majority of the replicas holds.
+    /// [`Written::siblings`] counts the survivors.
     pub fn delete(&self, key: impl AsRef<[u8]>) -> Delete {
         Delete {
             bucket: self.clone(),
@@ -160,7 +161,7 @@ impl Bucket {
         }
     }
 
-    fn passed(&self, key: &Key, context: Option<OpaqueContext>) -> Bytes {
+    pub(super) fn passed(&self, key: &Key, context: Option<OpaqueContext>) -> Bytes {
         context.map_or_else(|| self.seen(key).context, |context| context.0)
     }
 
@@ -313,6 +314,12 @@ impl Put {
         self
     }
 
+    /// Names the put, in up to 128 bytes. A node that remembers the id does not store it again.
+    pub fn request_id(mut self, id: impl Into<Bytes>) -> Self {
+        self.asked.request_id = id.into();
+        self
+    }
+
     /// Leaves [`Written::merged`] out of the answer, which keeps it small when a small update is merged into a large value.
     pub fn omit_value(mut self) -> Self {
         self.asked.omit_value = true;
@@ -354,8 +361,9 @@ impl Put {
         if bucket.remembered.is_some() && bucket.is_typed(end).await {
             return Err(bucket.typed_refusal());
         }
-        let is_ordered =
-            asked.require_first_primary || asked.condition() != proto::Condition::Unspecified;
+        let is_ordered = asked.require_first_primary
+            || !asked.request_id.is_empty()
+            || asked.condition() != proto::Condition::Unspecified;
         let route = bucket.route(&key, &asked.context, is_ordered, end).await;
         let send = |line: Arc<NodeChannel>, left| line.call(&asked, left);
         let membership = &bucket.fresh.membership;

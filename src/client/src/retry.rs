@@ -7,6 +7,7 @@
 
 use crate::error::Error;
 use rejoin_core::limits::{CLIENT_BACKOFF_MS, CLIENT_BACKOFF_MS_MAX};
+use rejoin_wire::proto::v1::{ApplyRequest, ApplyResponse};
 use std::error::Error as _;
 use std::time::Duration;
 use tonic::{Code, ConnectError, Status};
@@ -196,6 +197,25 @@ pub fn check_zones(wanted: Option<u32>, zones: &[String], node: &str) -> Result<
         }),
         _ => Ok(()),
     }
+}
+
+/// Fails a conditional operation that a node before 0.3.0 has applied without its condition. Only a reply with a view shows that.
+pub fn check_condition(
+    request: &ApplyRequest,
+    reply: &ApplyResponse,
+    node: &str,
+) -> Result<(), Error> {
+    if request.condition == 0
+        || reply.view.is_none()
+        || reply.changed.is_some()
+        || reply.view_is_later
+    {
+        return Ok(());
+    }
+    Err(Error::UnknownOutcome {
+        node: node.to_owned(),
+        message: "the operation was applied without its condition; upgrade nodes before 0.3.0, which ignore it".to_owned(),
+    })
 }
 
 #[cfg(test)]

@@ -82,6 +82,11 @@ impl<V: DeserializeOwned + Default> TypedHandle<V> {
 }
 
 impl CounterHandle {
+    /// Takes out all increments that its coordinator has seen.
+    pub fn reset(&self, key: impl AsRef<[u8]>) -> Apply<i64> {
+        self.apply(key, &json!({"reset": true}))
+    }
+
     /// Adds one.
     pub fn increment(&self, key: impl AsRef<[u8]>) -> Apply<i64> {
         self.increment_by(key, 1)
@@ -94,6 +99,11 @@ impl CounterHandle {
 }
 
 impl SetHandle {
+    /// Removes all members that its coordinator has seen.
+    pub fn clear(&self, key: impl AsRef<[u8]>) -> Apply<Vec<Json>> {
+        self.apply(key, &json!({"clear": true}))
+    }
+
     /// Adds members.
     pub fn add(
         &self,
@@ -114,6 +124,11 @@ impl SetHandle {
 }
 
 impl MapHandle {
+    /// Removes all fields that its coordinator has seen.
+    pub fn clear(&self, key: impl AsRef<[u8]>) -> Apply<serde_json::Map<String, Json>> {
+        self.apply(key, &json!({"clear": true}))
+    }
+
     /// Sets a field.
     pub fn set(
         &self,
@@ -166,6 +181,11 @@ impl MapHandle {
 }
 
 impl CartHandle {
+    /// Removes all items that its coordinator has seen.
+    pub fn clear(&self, key: impl AsRef<[u8]>) -> Apply<CartItems> {
+        self.apply(key, &json!({"clear": true}))
+    }
+
     /// Adds to the quantity of an item.
     pub fn add(&self, key: impl AsRef<[u8]>, item: &str, quantity: u64) -> Apply<CartItems> {
         self.apply(key, &json!({"add": {item: quantity}}))

@@ -23,10 +23,11 @@ use crate::plugin_store::PluginStore;
 use crate::turns::Turns;
 use crate::upload_error::UploadError;
 use bytes::Bytes;
+use rejoin_core::causality::version::Version;
 use rejoin_core::limits::{DESCRIPTION_SAMPLES_MAX, GUEST_WALL_MS_MAX, PLUGINS_STORED_MAX};
 use rejoin_core::names::Digest;
 use rejoin_core::reconcile::answer::{Answer, GuestFailure};
-use rejoin_core::reconcile::question::Question;
+use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_core::reconcile::update::{TypeRefusal, Update};
 use rejoin_system::supervisor::{Supervisor, blocking};
 use sha2::{Digest as _, Sha256};
@@ -218,7 +219,48 @@ impl Library {
         self.answer_by(question, None)
     }
 
-    /// The same, and not beyond a deadline: what is left of it bounds the call like the wall limit does.
+    /// The same, with as many calls as its operations need.
+    pub fn answer_in_full(&self, question: &Question) -> Answer {
+        let mut answer = self.answer(question).answer;
+        while let (
+            Ask::Apply { operations, .. },
+            Answer::Applied {
+                state,
+                outcomes,
+                effects,
+                fuel,
+                ..
+            },
+        ) = (&question.ask, answer.clone())
+            && outcomes.len() < operations.len()
+        {
+            let siblings = Vec::from_iter(state.map(|state| Version::value(state, 0)));
+            let ask = Ask::Apply {
+                siblings,
+                operations: operations[outcomes.len()..].to_vec(),
+            };
+            answer = self
+                .answer(&Question {
+                    ask,
+                    ..question.clone()
+                })
+                .answer;
+            if let Answer::Applied {
+                outcomes: later,
+                effects: later_effects,
+                fuel: more,
+                ..
+            } = &mut answer
+            {
+                later.splice(..0, outcomes);
+                later_effects.splice(..0, effects);
+                *more += fuel;
+            }
+        }
+        answer
+    }
+
+    /// The same as `answer`, and not beyond a deadline: what is left of it bounds the call like the wall limit does.
     pub fn answer_by(&self, question: &Question, deadline: Option<Instant>) -> CallReport {
         let loaded = match self.ready(question.binding.digest) {
             Ok(loaded) => loaded,

@@ -18,6 +18,7 @@ use rejoin_core::causality::ancestry::assume_ancestor;
 use rejoin_core::causality::version::Version;
 use rejoin_core::limits::{FUEL_DEFAULT, FUEL_GRANTED_MAX, GUEST_WALL_MS_MAX};
 use rejoin_core::names::Key;
+use rejoin_core::reconcile::answer::Answer;
 use rejoin_core::reconcile::question::canonical;
 use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_core::reconcile::verdict::Verdict;
@@ -96,17 +97,22 @@ impl LocalResolver {
             binding: self.binding.clone(),
             ask: Ask::Resolve(siblings.clone()),
         };
+        believe(
+            self.answer(&question),
+            &self.binding,
+            &siblings,
+            self.value_bytes_max,
+        )
+    }
+
+    /// What a node's copy of the plugin answers. Blocks for one call.
+    pub fn answer(&self, question: &Question) -> Answer {
         let caller = Caller {
             engine: &self.engine,
             plugin: &self.plugin,
             wall_ms: GUEST_WALL_MS_MAX,
             inline: None,
         };
-        believe(
-            caller.answer(&question).answer,
-            &self.binding,
-            &siblings,
-            self.value_bytes_max,
-        )
+        caller.answer(question).answer
     }
 }

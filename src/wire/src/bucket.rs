@@ -14,6 +14,13 @@ use rejoin_core::limits::FUEL_DEFAULT;
 use rejoin_core::names::Digest;
 use rejoin_core::owned_bytes::OwnedBytes;
 
+/// The metadata of a `Buckets.Create` whose bucket comes from a backup. Its type is not held to the laws of operations, which may
+/// be stricter than when the bucket was first created.
+pub const RESTORED: &str = "rejoin-restored";
+/// The values of `request_ids`.
+pub const SHARED_IDS: &str = "shared";
+pub const CALLER_IDS: &str = "per-caller";
+
 /// Why an operator's properties were refused.
 #[derive(Debug, thiserror::Error)]
 pub enum PropertiesDecodeError {
@@ -21,6 +28,8 @@ pub enum PropertiesDecodeError {
     Properties(#[from] PropertiesError),
     #[error(transparent)]
     Separator(#[from] SeparatorError),
+    #[error("request_ids must be `{SHARED_IDS}` or `{CALLER_IDS}`")]
+    RequestIds,
     #[error("{name} is {found}; give a whole number from 1 to 255")]
     Number { name: &'static str, found: u32 },
     #[error("{name} is {found}, which this release does not know; give {fix}")]
@@ -99,6 +108,11 @@ pub fn decode(properties: proto::Properties) -> Result<Properties, PropertiesDec
         ttl_ms: properties.ttl_ms.filter(|ms| *ms > 0),
         generation: defaults.generation,
         collection_separator: Separator::optional(&properties.collection_separator)?,
+        has_caller_ids: match properties.request_ids.as_str() {
+            "" | SHARED_IDS => false,
+            CALLER_IDS => true,
+            _ => return Err(PropertiesDecodeError::RequestIds),
+        },
         data_type: decode_type(&properties)?,
         zoning: decode_zoning(&properties)?,
         retention: decode_retention(&properties),
@@ -169,6 +183,12 @@ pub fn encode(properties: &Properties) -> proto::Properties {
         retain_ms: Some(properties.retention.age_ms),
         ancestors: Some(u32::from(properties.ancestors)),
         retain_bytes: Some(properties.retention.bytes as u64),
+        request_ids: if properties.has_caller_ids {
+            CALLER_IDS
+        } else {
+            SHARED_IDS
+        }
+        .to_owned(),
         collection_separator: properties
             .collection_separator
             .map(|separator| separator.to_string())

@@ -122,6 +122,7 @@ fn take(wanted: &mut proto::Properties, given: &proto::Properties, path: &str) -
         "retain_bytes" => wanted.retain_bytes = given.retain_bytes,
         "collection_separator" => wanted.collection_separator = given.collection_separator.clone(),
         "type" => wanted.r#type.clone_from(&given.r#type),
+        "request_ids" => wanted.request_ids.clone_from(&given.request_ids),
         "exact" => wanted.exact = given.exact,
         _ => return take_part(wanted, given, path),
     }

@@ -79,6 +79,7 @@ pub fn decode_put(request: proto::PutRequest) -> Decoded<PutRequest> {
             kind: WriteKind::Version,
             condition: decode_condition(request.condition)?,
             request_id: decode_request_id(&request.request_id)?,
+            omits_view: false,
         },
     })
 }
@@ -86,7 +87,14 @@ pub fn decode_put(request: proto::PutRequest) -> Decoded<PutRequest> {
 /// An operation travels through the core as a put whose value is the operation.
 pub fn decode_apply(request: proto::ApplyRequest) -> Decoded<PutRequest> {
     let options = request.options();
+    let has_context = request.condition() == proto::Condition::IfContext;
     let put = proto::PutRequest {
+        condition: request.condition,
+        context: if has_context {
+            request.context
+        } else {
+            Bytes::new()
+        },
         bucket: request.bucket,
         key: request.key,
         value: request.operation,
@@ -96,6 +104,7 @@ pub fn decode_apply(request: proto::ApplyRequest) -> Decoded<PutRequest> {
     };
     let mut put = decode_put(put.with_options(options))?;
     put.terms.kind = WriteKind::Operation;
+    put.terms.omits_view = request.omit_value;
     Ok(put)
 }
 
@@ -204,8 +213,11 @@ pub fn encode_apply(key: &Key, mut reply: PutReply) -> proto::ApplyResponse {
     if view.is_none() {
         reply.context.note_no_value();
     }
+    let changed = reply.changed.filter(|_| view.is_some());
     let put = encode_put(key, reply);
     proto::ApplyResponse {
+        changed,
+        view_is_later: view.is_some() && changed.is_none(),
         view,
         context: put.context,
         replayed: put.replayed,
@@ -229,6 +241,8 @@ pub fn encode_delete(key: &Key, mut reply: PutReply) -> proto::DeleteResponse {
     proto::DeleteResponse {
         context: put.context,
         siblings: put.siblings,
+        survivors: put.siblings,
+        warnings: Vec::new(),
         replicas_answered: put.replicas_answered,
         primaries_answered: put.primaries_answered,
         zones: put.zones,

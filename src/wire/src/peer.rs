@@ -346,6 +346,7 @@ fn encode_forward(request: &PutRequest, timeout_ms: u64) -> proto::Forward {
         is_operation: request.terms.kind == WriteKind::Operation,
         condition: encode_condition(request.terms.condition).into(),
         request_id: request.terms.request_id.clone(),
+        omits_view: request.terms.omits_view,
         require_first_primary,
         is_local: zones.quorum.map(|scope| scope == QuorumScope::Local),
         write_zones: zones.write_zones.map(u32::from),
@@ -384,6 +385,7 @@ fn decode_forward(request_id: RequestId, forward: proto::Forward) -> Decoded<Mes
         version,
         ttl: Ttl::of(forward.ttl_ms)?,
         terms: WriteTerms {
+            omits_view: forward.omits_view,
             kind: if forward.is_operation {
                 WriteKind::Operation
             } else {
@@ -427,6 +429,7 @@ fn encode_stored(reply: &PutReply) -> proto::Stored {
             .and_then(Version::bytes)
             .cloned()
             .unwrap_or_default(),
+        changed: reply.changed,
         is_replayed: reply.is_replayed,
         zones: reply.zones.clone(),
         warnings: reply.warnings.iter().map(warning::encode).collect(),
@@ -511,6 +514,7 @@ fn decode_stored(stored: proto::Stored) -> Decoded<PutReply> {
             false => Some(decode_version(stored.merged)?),
         },
         view: decode_view(stored.view, stored.view_value)?,
+        changed: stored.changed,
         is_replayed: stored.is_replayed,
         zones: stored.zones,
         resolved: resolved::decode(stored.resolved.unwrap_or_default())?,

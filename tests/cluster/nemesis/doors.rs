@@ -17,12 +17,14 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 pub struct Doors {
     /// Held to look one up; nothing is awaited under it.
     nodes: RwLock<Vec<Vec<Node>>>,
+    urls: RwLock<Vec<String>>,
 }
 
 impl Doors {
     pub fn new(places: usize) -> Self {
         Self {
             nodes: RwLock::new(vec![Vec::new(); places]),
+            urls: RwLock::new(vec![String::new(); places]),
         }
     }
 
@@ -33,6 +35,7 @@ impl Doors {
             let connection = Connection::to(url, REQUEST_TIMEOUT).await;
             opened.extend(connection.map(|connection| Node { connection }));
         }
+        self.urls.write().unwrap_or_else(PoisonError::into_inner)[place] = url.to_owned();
         let is_open = opened.len() == CONNECTIONS;
         self.set(place, opened);
         is_open
@@ -50,6 +53,14 @@ impl Doors {
     pub fn node(&self, place: usize) -> Option<Node> {
         let nodes = self.nodes.read().unwrap_or_else(PoisonError::into_inner);
         any_of(&nodes[place])
+    }
+
+    pub fn urls(&self) -> Vec<String> {
+        let urls = self.urls.read().unwrap_or_else(PoisonError::into_inner);
+        self.all()
+            .iter()
+            .map(|(place, _)| urls[*place].clone())
+            .collect()
     }
 
     /// All that are up.

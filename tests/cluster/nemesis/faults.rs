@@ -132,6 +132,11 @@ impl Faults {
                     self.kill(*place).await;
                 }
             }
+            Kind::RollingRestart => {
+                for place in &fault.victims {
+                    self.restart_with_backlog(*place).await;
+                }
+            }
             Kind::Pause | Kind::LongPause => self.harness.cluster.pause(fault.victims[0]),
             Kind::Clock => {
                 let sign = [1, -1][(fault.rng % 2) as usize];
@@ -196,7 +201,7 @@ impl Faults {
             Kind::Clock => self.set_clock(fault.victims[0], 0).await,
             Kind::Cut => self.mend_cut(fault),
             Kind::OneWay | Kind::Slow | Kind::Lossy => self.each_way(fault, Flow::Free),
-            Kind::Wipe => {}
+            Kind::Wipe | Kind::RollingRestart => {}
             Kind::Restore => {
                 let (place, backup) = (fault.victims[0], self.backup(fault.victims[0]));
                 if fault.rng.is_multiple_of(2) {
@@ -293,6 +298,22 @@ impl Faults {
         // It may have ended by itself.
         let _ = self.harness.cluster.kill(place).await;
         self.doors.close(place);
+    }
+
+    /// Stops a node cleanly, and starts it again after a flood has left hints for it.
+    async fn restart_with_backlog(&mut self, place: usize) {
+        self.up.remove(&place);
+        self.doors.close(place);
+        self.harness
+            .cluster
+            .stop_node(place)
+            .await
+            .expect("it can be stopped");
+        let flood = Flood::over(&self.harness.cluster.url((place + 1) % NODES));
+        self.wait(Duration::from_millis(500)).await;
+        flood.end().await;
+        self.wait(Duration::from_secs(1)).await;
+        self.start(place).await;
     }
 
     /// Starts a node, unless it runs.

@@ -11,7 +11,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
-use std::time::Instant;
+use std::time::{Instant, UNIX_EPOCH};
 
 /// What a client asked for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,6 +65,11 @@ pub enum Record {
         #[serde(default, skip_serializing_if = "String::is_empty")]
         why: String,
     },
+    /// The requests to one key of `combinations`. The last is made when the cluster is at rest.
+    Combined {
+        key: String,
+        history: Box<crate::checker::history::History>,
+    },
     Strikes {
         window: usize,
         kind: Kind,
@@ -107,6 +112,8 @@ pub struct Line {
 /// The file that a run writes.
 pub struct History {
     started: Instant,
+    /// The wall clock at that moment.
+    pub origin_ms: u64,
     next_op: AtomicU64,
     path: PathBuf,
     /// Guards the order of lines; nothing is awaited under it.
@@ -117,6 +124,7 @@ impl History {
     pub fn create(path: PathBuf) -> Self {
         Self {
             started: Instant::now(),
+            origin_ms: UNIX_EPOCH.elapsed().expect("after 1970").as_millis() as u64,
             next_op: AtomicU64::new(0),
             file: Mutex::new(File::create(&path).expect("a temporary file")),
             path,
@@ -125,6 +133,10 @@ impl History {
 
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    pub fn now_ms(&self) -> u64 {
+        self.started.elapsed().as_millis() as u64
     }
 
     pub fn next_op(&self) -> u64 {

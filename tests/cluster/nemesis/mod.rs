@@ -3,6 +3,7 @@
 //! See `docs/testing.md`.
 
 mod checker;
+mod combinations;
 mod counters;
 mod disk;
 mod doors;

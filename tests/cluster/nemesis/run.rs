@@ -9,6 +9,7 @@
 use super::checker::{
     BLIND, COUNTERS, DELETES, EXACT, FLOOD, Finding, LAST_WRITE, SIBLINGS, UNION, Verdict, judge,
 };
+use super::combinations::{self, Combinations};
 use super::disk::{self, SmallDisk};
 use super::faults::Faults;
 use super::history::{self, History, Record};
@@ -160,12 +161,17 @@ pub struct Clients {
 pub async fn run(faults: &mut Faults, windows: &[Window], clients: Clients, time: Duration) {
     let (doors, history) = (Arc::clone(&faults.doors), Arc::clone(&faults.history));
     let crowd = Arc::new(Crowd::new(doors, history, clients.teams));
+    let combinations = Combinations::start(faults, &crowd, clients.seed, clients.teams).await;
     let clients = workloads::start(&crowd, clients.seed);
     let outcome = play(faults, windows, time).await;
     crowd.stopping.store(true, Ordering::Relaxed);
     clients.join_all().await;
+    let keys = combinations.join().await;
     match outcome {
-        Ok(()) => look_back(faults).await,
+        Ok(()) => {
+            look_back(faults).await;
+            combinations::look_back(keys).await;
+        }
         Err(why) => faults.history.write(Record::Unsettled { why }),
     }
 }
@@ -175,7 +181,9 @@ pub fn conclude(file: &Path) {
     let lines = history::read(file);
     let verdict: Verdict = judge(&lines);
     report::print(&lines, &verdict);
+    let wrong = combinations::verdict::wrong_keys(&lines);
     assert!(verdict.findings.is_empty(), "{:#?}", verdict.findings);
+    assert_eq!(wrong, 0, "keys with wrong answers");
     assert!(
         verdict.keys_compared > 0,
         "a run without keys proves nothing"

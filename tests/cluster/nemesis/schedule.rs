@@ -30,6 +30,7 @@ pub enum Kind {
     Kill,
     KillTwo,
     KillAll,
+    RollingRestart,
     Pause,
     LongPause,
     Clock,
@@ -60,10 +61,11 @@ enum Class {
 }
 
 impl Kind {
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 20] = [
         Self::Kill,
         Self::KillTwo,
         Self::KillAll,
+        Self::RollingRestart,
         Self::Pause,
         Self::LongPause,
         Self::Clock,
@@ -97,6 +99,7 @@ impl Kind {
             Self::Kill
             | Self::KillTwo
             | Self::KillAll
+            | Self::RollingRestart
             | Self::Pause
             | Self::LongPause
             | Self::Clock => Class::Process,
@@ -117,7 +120,7 @@ impl Kind {
         let both = |a, b| (self == a && other == b) || (self == b && other == a);
         self.class() == other.class()
             || both(Self::Replace, Self::Join) // There is one spare.
-            || (self == Self::KillAll || other == Self::KillAll)
+            || [self, other].iter().any(|kind| matches!(kind, Self::KillAll | Self::RollingRestart))
                 && (self.has_victims() && other.has_victims())
     }
 
@@ -207,7 +210,7 @@ fn fault(kind: Kind, free: &mut Vec<usize>, rng: &mut StdRng) -> Fault {
     let mut take = |count: usize| free.split_off(free.len() - count);
     let mut victims = match kind {
         Kind::Join | Kind::Plugin => Vec::new(),
-        Kind::KillAll => (0..NODES).collect(),
+        Kind::KillAll | Kind::RollingRestart => (0..NODES).collect(),
         Kind::KillTwo => take(2),
         Kind::Cut => {
             let mut all: Vec<usize> = (0..NODES).collect();

@@ -77,6 +77,11 @@ impl Corpus {
                 found[0] == "unfit",
                 "{variant}"
             );
+            let is_warned_of = report.remarks().concat().contains("never had an effect");
+            assert!(
+                grade == "unfit" || is_warned_of == (variant == "counter-resets-nothing"),
+                "{variant}"
+            );
             assert_eq!(refusal.is_empty(), found[0] == "exact", "{variant}");
         }
         assert!(wrong.is_empty(), "{wrong:#?}");
@@ -98,11 +103,16 @@ fn deciding_law(report: &LawReport) -> &'static str {
 
 #[test]
 fn golden_history_is_read_and_written_unchanged() {
-    let evidence = HistoryEvidence::from_json(GOLDEN_HISTORY)
-        .expect("its format")
-        .expect("a history");
-    let golden: serde_json::Value = serde_json::from_str(GOLDEN_HISTORY).expect("JSON");
-    assert_eq!(serde_json::to_value(&evidence).expect("JSON"), golden);
+    for text in [
+        GOLDEN_HISTORY,
+        include_str!("../../golden-evidence/history-2.json"),
+    ] {
+        let evidence = HistoryEvidence::from_json(text)
+            .expect("its format")
+            .expect("a history");
+        let golden: serde_json::Value = serde_json::from_str(text).expect("JSON");
+        assert_eq!(serde_json::to_value(&evidence).expect("JSON"), golden);
+    }
 }
 
 /// One test, so that the plugin is compiled once.
@@ -207,4 +217,22 @@ async fn upload_of_a_data_type_without_samples_is_searched_from_reached_states()
     );
     assert_eq!(report.graded().expect("a grade").finding, "");
     assert!(report.coverage.expect("a search").cases > 100);
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn set_map_and_cart_of_0_2_0_break_replay() {
+    let temp = TempLibrary::open();
+    for name in ["set", "map", "cart"] {
+        let digest = temp
+            .admit(binary(&format!("../tests/golden-plugins/{name}.wasm")).to_vec())
+            .await;
+        let admitted = temp.library.admitted(digest).expect("it is loaded");
+        let report = on_a_thread(|| examine_upload(&temp.library, &admitted)).expect("a report");
+        assert_eq!(
+            (report.type_grade(), deciding_law(&report)),
+            (Some(TypeGrade::Lawful), "replay"),
+            "{name}"
+        );
+    }
 }

@@ -123,13 +123,15 @@ fn the_committed_binaries_are_those_of_the_checksums() {
         assert_eq!(digest_of(&binary(name)).to_string(), digest, "{name}");
         checked += 1;
     }
-    assert_eq!(checked, 20);
+    assert_eq!(checked, 21);
 }
 
 /// A larger stack would push the data and the heap beyond what a node keeps resident, and every call would fault them in.
 #[test]
 fn small_types_start_with_at_most_three_pages_of_memory() {
-    for name in ["counter", "set", "map", "cart", "max-type", "min"] {
+    for name in [
+        "counter", "set", "map", "lww-map", "cart", "max-type", "min",
+    ] {
         let bytes = binary(&format!("{name}.wasm"));
         let mut pages = 0;
         for payload in wasmparser::Parser::new(0).parse_all(&bytes) {

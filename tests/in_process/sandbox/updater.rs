@@ -41,13 +41,15 @@ const UPDATER: &str = r#"
 
 /// A question that applies these operations by one actor.
 pub(super) fn applying(digest: Digest, siblings: &[&[u8]], operations: &[&str]) -> Question {
-    let update = |(operation, counter): (&&str, u64)| Update {
-        operation: Bytes::copy_from_slice(operation.as_bytes()),
-        by: UpdateWriter {
-            actor: format!("n{}", siblings.len()),
-            counter,
-            now_ms: 7,
-        },
+    let update = |(operation, counter): (&&str, u64)| {
+        Update::new(
+            Bytes::copy_from_slice(operation.as_bytes()),
+            UpdateWriter {
+                actor: format!("n{}", siblings.len()),
+                counter,
+                now_ms: 7,
+            },
+        )
     };
     let ask = Ask::Apply {
         siblings: siblings

@@ -6,10 +6,10 @@
 //! the same ones, and the two results merge to one application.
 
 use super::{Holding, MEMBER, OBJECT, Path, decode, holding};
-use crate::codec::incremented;
+use crate::codec::{Format, incremented};
 use crate::entries::{Count, Entries, Entry, Status, Tally, Value};
 use crate::operation::{self, quoted};
-use crate::{Delta, Dot, Refusal};
+use crate::{Delta, Dot, Refusal, Writer};
 use mergeable::json::Json;
 use std::ops::Range;
 
@@ -20,6 +20,9 @@ const ADDED_BYTES_MAX: usize = 2 * 1024 * 1024;
 pub struct Edit<'a> {
     state: Entries<'a>,
     by: Dot<'a>,
+    /// Of the values that it sets; 0 unless `time_values` was called.
+    set_at_ms: u64,
+    has_added: bool,
     added: Vec<Entry<'a>>,
     added_bytes: usize,
     needs_latest: bool,
@@ -31,24 +34,35 @@ impl<'a> Edit<'a> {
     pub fn run(
         kind: u8,
         state: Option<&'a [u8]>,
-        by: Dot<'a>,
+        by: Writer<'a>,
         changes: impl FnOnce(&mut Self) -> Result<(), Refusal>,
     ) -> Result<Delta, Refusal> {
         let mut edit = Self {
             state: state.map_or(Ok(Entries::default()), |state| decode(kind, state))?,
-            by,
+            by: by.dot,
+            set_at_ms: 0,
+            has_added: false,
             added: Vec::new(),
             added_bytes: 0,
             needs_latest: false,
         };
-        if !edit.state.covers(by) {
+        if !edit.state.covers(by.dot) {
             changes(&mut edit)?;
+            if edit.needs_latest && edit.has_added {
+                edit.state.record_replacement(by);
+            }
             edit.finish();
         }
         Ok(Delta {
             state: edit.state.encode(kind, &edit.added),
             needs_latest: edit.needs_latest,
         })
+    }
+
+    /// Lets the values that are set from now on win over concurrent ones with an earlier time.
+    pub fn time_values(&mut self, now_ms: u64) {
+        self.set_at_ms = now_ms;
+        self.state.format = Format::Second;
     }
 
     /// Removes the fields that the part `remove` of an operation names.
@@ -64,17 +78,12 @@ impl<'a> Edit<'a> {
 
     /// Removes everything that the state holds at a path.
     pub fn remove(&mut self, path: &Path) {
-        self.needs_latest = true;
-        let range = self.range(&path.key);
-        for entry in &mut self.state.entries[range] {
-            entry.status = match &mut entry.value {
-                Value::Count(count) if entry.dot.actor != self.by.actor => {
-                    count.removed = count.latest;
-                    Status::Hidden
-                }
-                _ => Status::Removed,
-            };
-        }
+        self.remove_range(self.range(&path.key));
+    }
+
+    /// Removes the members or fields inside a path.
+    pub fn clear(&mut self, path: &Path) {
+        self.remove_range(self.exactly(&path.key).end..self.range(&path.key).end);
     }
 
     /// Replaces a field. An object becomes a map, so that later operations can change its fields.
@@ -90,13 +99,14 @@ impl<'a> Edit<'a> {
             Holding::Integer(shown) => shown,
             _ => return Err(wrong_type(name, "an integer")),
         };
-        let range = self.range(&path.key);
         let counter = self.by.counter;
-        for entry in &mut self.state.entries[range] {
+        self.has_added = true;
+        for index in self.exactly(&path.key) {
+            let entry = &self.state.entries[index];
             let is_own = entry.dot.actor == self.by.actor
-                && entry.key.len() == path.key.len()
-                && entry.status != Status::Removed;
-            if let (true, Value::Count(count)) = (is_own, &mut entry.value) {
+                && entry.status != Status::Removed
+                && self.state.stamp(entry.dot).is_none();
+            if let (true, Value::Count(count)) = (is_own, &mut self.state.entries[index].value) {
                 let total = incremented(count.latest.total, shown, amount)?;
                 count.latest = Tally { counter, total };
                 return Ok(());
@@ -113,7 +123,15 @@ impl<'a> Edit<'a> {
     /// Adds members to the set at a path. Each gets a new entry, which a concurrent removal has not seen.
     pub fn add_members(&mut self, path: &Path, members: &[Json]) -> Result<(), Refusal> {
         for member in members {
-            let key = self.remove_member(path, member)?;
+            let key = member_key(path, member)?;
+            for index in self.exactly(&key) {
+                if self
+                    .state
+                    .supersedes(self.by, self.state.entries[index].dot)
+                {
+                    self.state.entries[index].status = Status::Removed;
+                }
+            }
             self.add(key, Value::Element)?;
         }
         Ok(())
@@ -122,8 +140,7 @@ impl<'a> Edit<'a> {
     /// Removes members from the set at a path.
     pub fn remove_members(&mut self, path: &Path, members: &[Json]) -> Result<(), Refusal> {
         for member in members {
-            self.needs_latest = true;
-            self.remove_member(path, member)?;
+            self.remove_range(self.exactly(&member_key(path, member)?));
         }
         Ok(())
     }
@@ -157,17 +174,21 @@ impl<'a> Edit<'a> {
         self.add(path.key.clone(), Value::Plain(OBJECT.into()))
     }
 
-    /// Returns the key of the member.
-    fn remove_member(&mut self, path: &Path, member: &Json) -> Result<Vec<u8>, Refusal> {
-        let key = [&path.key[..], &[MEMBER], &operation::canonical(member)?].concat();
-        let start = self.start(&key);
-        for entry in self.state.entries[start..]
-            .iter_mut()
-            .take_while(|entry| *entry.key == *key)
-        {
-            entry.status = Status::Removed;
+    fn remove_range(&mut self, range: Range<usize>) {
+        self.needs_latest = true;
+        for index in range {
+            let dot = self.state.entries[index].dot;
+            let may_grow = dot.actor != self.by.actor && self.state.stamp(dot).is_none();
+            let entry = &mut self.state.entries[index];
+            entry.status = match &mut entry.value {
+                Value::Count(count) if may_grow => {
+                    count.removed = count.latest;
+                    self.state.format = Format::Second;
+                    Status::Hidden
+                }
+                _ => Status::Removed,
+            };
         }
-        Ok(key)
     }
 
     fn add(&mut self, key: Vec<u8>, value: Value<'a>) -> Result<(), Refusal> {
@@ -177,12 +198,12 @@ impl<'a> Edit<'a> {
                 "the operation adds more than a key can hold",
             ));
         }
-        self.added.push(Entry {
-            key: key.into(),
-            dot: self.by,
-            value,
-            status: Status::Visible,
-        });
+        let mut entry = Entry::new(key.into(), self.by, value);
+        if let Value::Plain(_) = entry.value {
+            entry.set_at_ms = self.set_at_ms;
+        }
+        self.added.push(entry);
+        self.has_added = true;
         Ok(())
     }
 
@@ -211,6 +232,17 @@ impl<'a> Edit<'a> {
             .partition_point(|entry| *entry.key < *key)
     }
 
+    /// The entries with this key.
+    fn exactly(&self, key: &[u8]) -> Range<usize> {
+        let start = self.start(key);
+        start
+            ..start
+                + self.state.entries[start..]
+                    .iter()
+                    .take_while(|entry| *entry.key == *key)
+                    .count()
+    }
+
     /// The entries whose keys begin with this path.
     fn range(&self, path: &[u8]) -> Range<usize> {
         let start = self.start(path);
@@ -218,6 +250,10 @@ impl<'a> Edit<'a> {
             ..start
                 + self.state.entries[start..].partition_point(|entry| entry.key.starts_with(path))
     }
+}
+
+fn member_key(path: &Path, member: &Json) -> Result<Vec<u8>, Refusal> {
+    Ok([&path.key[..], &[MEMBER], &operation::canonical(member)?].concat())
 }
 
 fn wrong_type(name: &str, wanted: &str) -> Refusal {

@@ -28,6 +28,9 @@ const PATH_BYTES_MAX: usize = 2048;
 /// The value of a field that was set to an object. The object's members are entries with the same dot.
 const OBJECT: &[u8] = b"{}";
 
+/// Longer numbers may have an exponent in their canonical text.
+const SIMPLE_DIGITS_MAX: usize = 19;
+
 /// Where a field is. The default is the root.
 #[derive(Default)]
 pub struct Path {
@@ -45,6 +48,10 @@ enum Holding<'a> {
 }
 
 impl Path {
+    pub fn key(&self) -> &[u8] {
+        &self.key
+    }
+
     /// The field of this name in the map at this path.
     pub fn field(&self, name: &str) -> Result<Self, Refusal> {
         let quoted = Json::string(name).to_bytes();
@@ -99,11 +106,17 @@ pub fn decode(kind: u8, state: &[u8]) -> Result<Entries<'_>, Refusal> {
     Ok(state)
 }
 
-/// Of concurrent values the longer text wins, and then the greater: for quantities, the larger one.
-fn rank<'a>(entry: &'a Entry) -> (usize, &'a [u8]) {
+/// Of concurrent values the later wins if they have times, then the longer text, and then the greater: for quantities, the larger
+/// one. A retry of a value that was replaced loses to any other.
+fn rank<'a>(entry: &'a Entry) -> (bool, u64, usize, &'a [u8]) {
+    let text = text_of(entry);
+    (!entry.was_replaced(), entry.set_at_ms, text.len(), text)
+}
+
+fn text_of<'a>(entry: &'a Entry) -> &'a [u8] {
     match &entry.value {
-        Value::Plain(text) => (text.len(), text),
-        Value::Element | Value::Count(_) => (0, &[]),
+        Value::Plain(text) => text,
+        Value::Element | Value::Count(_) | Value::Stub => &[],
     }
 }
 
@@ -113,7 +126,7 @@ fn hide(entries: &mut [Entry]) {
         return;
     };
     loser.status = Status::Hidden;
-    if rank(loser).1 == OBJECT {
+    if text_of(loser) == OBJECT {
         let inside = rest
             .iter_mut()
             .take_while(|entry| entry.key.starts_with(&loser.key));
@@ -134,7 +147,7 @@ fn holding<'a>(entries: &'a [Entry], length: usize) -> Holding<'a> {
         match &entry.value {
             Value::Plain(text) => plain = Some(&text[..]),
             Value::Count(count) => sum += count.latest.total - count.removed.total,
-            Value::Element => {}
+            Value::Element | Value::Stub => {}
         }
     }
     match plain {
@@ -169,14 +182,30 @@ pub fn check(entry: &Entry) -> Result<usize, Refusal> {
     }
     match (&entry.value, rest) {
         _ if depth > DEPTH_MAX => return Err(Refusal::InvalidState),
-        (Value::Element, [MEMBER, text @ ..]) => drop(crate::operation::stored(text)?),
+        (Value::Element, [MEMBER, text @ ..]) if is_simple(text) => {}
+        (Value::Element | Value::Stub, [MEMBER, text @ ..]) => {
+            drop(crate::operation::stored(text)?)
+        }
         (Value::Plain(text), []) if !text.starts_with(b"{") || **text == *OBJECT => {
             drop(crate::operation::stored(text)?)
         }
-        (Value::Count(_), []) => {}
+        (Value::Count(_) | Value::Stub, []) => {}
         _ => return Err(Refusal::InvalidState),
     }
     Ok(depth)
+}
+
+/// Whether a text is canonical at a glance: a small natural number, or a string of ASCII without escapes.
+fn is_simple(text: &[u8]) -> bool {
+    match text {
+        [b'"', inner @ .., b'"'] => inner
+            .iter()
+            .all(|byte| matches!(byte, b' '..=b'~') && !matches!(byte, b'"' | b'\\')),
+        [b'0'] | [b'1'..=b'9', ..] => {
+            text.len() <= SIMPLE_DIGITS_MAX && text.iter().all(u8::is_ascii_digit)
+        }
+        _ => false,
+    }
 }
 
 /// The name that this part of a key begins with.

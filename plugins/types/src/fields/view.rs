@@ -2,7 +2,7 @@
 //!
 //! Invariant: hidden entries leave no trace in the text, and neither does a field that has no others.
 
-use super::{Holding, MEMBER, first_name, holding};
+use super::{Holding, MEMBER, SIMPLE_DIGITS_MAX, first_name, holding, is_simple};
 use crate::codec::write_integer;
 use crate::entries::Entry;
 use crate::{Refusal, operation};
@@ -45,14 +45,37 @@ pub fn write_map(mut entries: &[Entry], length: usize, text: &mut Vec<u8>) -> Re
 
 /// Writes the members of the set that these entries belong to, sorted by value; its path has `length` bytes.
 pub fn write_set(entries: &[Entry], length: usize, text: &mut Vec<u8>) -> Result<(), Refusal> {
-    let mut members = Vec::with_capacity(entries.len());
-    for entry in entries.iter().filter(|entry| entry.is_visible()) {
-        if let [MEMBER, member @ ..] = &entry.key[length..] {
-            members.push(operation::stored(member)?);
-        }
-    }
-    members.sort_unstable();
+    let visible = entries.iter().filter(|entry| entry.is_visible());
+    let mut members =
+        Vec::from_iter(visible.filter_map(|entry| entry.key[length..].strip_prefix(&[MEMBER])));
     members.dedup();
+    if members.iter().all(|member| is_simple(member)) {
+        write_simple(&mut members, text);
+        return Ok(());
+    }
+    let mut members = members
+        .into_iter()
+        .map(operation::stored)
+        .collect::<Result<Vec<_>, _>>()?;
+    members.sort_unstable();
     Json::Array(members).write(text);
     Ok(())
+}
+
+/// The same without parsing, for members in the order of their texts. An operation takes two views, so large sets need this.
+fn write_simple(members: &mut [&[u8]], text: &mut Vec<u8>) {
+    let (strings, numbers) =
+        members.split_at_mut(members.partition_point(|member| member[0] == b'"'));
+    strings.sort_unstable_by_key(|string| &string[..string.len() - 1]);
+    let mut by_length = [const { Vec::new() }; SIMPLE_DIGITS_MAX];
+    for number in numbers {
+        by_length[number.len() - 1].push(*number);
+    }
+    text.push(b'[');
+    for member in by_length.iter().flatten().chain(&*strings) {
+        text.extend_from_slice(member);
+        text.push(b',');
+    }
+    text.pop_if(|last| *last == b',');
+    text.push(b']');
 }

@@ -6,6 +6,7 @@ use super::quantity::{bytes, millis};
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use rejoin_core::limits::{DRY_RUN_KEYS_DEFAULT, DRY_RUN_KEYS_MAX};
+use rejoin_wire::bucket::{CALLER_IDS, SHARED_IDS};
 use rejoin_wire::proto::v1 as proto;
 use std::path::PathBuf;
 
@@ -29,7 +30,7 @@ pub enum QuorumChoice {
 pub struct CreateBucket {
     /// 1 to 64 lower-case letters, digits, `-`, `_` and `.`.
     pub bucket: String,
-    /// Data type of the values: counter, set, map, cart, max, min, yjs, automerge, loro, or an uploaded plugin that defines
+    /// Data type of the values: counter, set, map, lww-map, cart, max, min, yjs, automerge, loro, or an uploaded plugin that defines
     /// operations.
     /// Cannot be changed later.
     #[arg(long = "type", value_name = "TYPE", value_parser = NonEmptyStringValueParser::new(), conflicts_with_all = ["resolver", "last_write_wins"])]
@@ -41,6 +42,9 @@ pub struct CreateBucket {
     /// Store keys together if they are equal up to this text, so that a scan of them is fast. Cannot be changed later.
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     pub collection_separator: Option<String>,
+    /// Whether all callers share their request ids, or each has its own [default: shared]. Cannot be changed later.
+    #[arg(long, value_name = "SCOPE", value_parser = [SHARED_IDS, CALLER_IDS])]
+    pub request_ids: Option<String>,
     #[command(flatten)]
     pub properties: BucketProperties,
     /// Set by the deprecated `--replace`.

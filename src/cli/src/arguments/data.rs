@@ -76,6 +76,18 @@ pub struct ApplyArgs {
     /// A new time to live; 0: no expiry [default: the key keeps its expiry].
     #[arg(long = "ttl", value_name = "DURATION", value_parser = millis)]
     pub ttl_ms: Option<u64>,
+    /// Apply only if the key has no value.
+    #[arg(long, conflicts_with_all = ["if_present", "if_context"])]
+    pub if_absent: bool,
+    /// Apply only if the key has a value.
+    #[arg(long, conflicts_with = "if_context")]
+    pub if_present: bool,
+    /// Apply only if the key has not changed since --context was printed.
+    #[arg(long, requires = "context", conflicts_with = "batch")]
+    pub if_context: bool,
+    /// Context printed by the previous get, for --if-context.
+    #[arg(long, value_name = "CONTEXT", requires = "if_context")]
+    pub context: Option<String>,
     /// Do not fetch or print the key's new value.
     #[arg(long)]
     pub omit_value: bool,

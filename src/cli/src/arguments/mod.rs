@@ -269,7 +269,7 @@ pub struct DeleteArgs {
     /// The key; `\xHH` stands for a byte, `\\` for a backslash, as in the output of `rejoin keys`.
     #[arg(value_parser = unescape)]
     pub key: Bytes,
-    /// Context printed by the previous get or put. Without it, do a get first and delete the versions that it returns.
+    /// Context printed by the previous get or put. Without it, delete the key's current values.
     #[arg(long, value_name = "CONTEXT")]
     pub context: Option<String>,
     /// Delete only if the context covers all existing values.

@@ -229,6 +229,7 @@ impl Restore {
         };
         let mut request = Request::new(request);
         request.set_timeout(BATCH_TIMEOUT); // It may have a plugin compiled.
+        request.metadata_mut().insert(wire::RESTORED, 1.into());
         self.connection.buckets().create(request).await?;
         Ok(true)
     }

@@ -74,6 +74,7 @@ async fn create(
         data_type,
         exact,
         collection_separator,
+        request_ids,
         properties,
         replace,
     } = create;
@@ -83,6 +84,7 @@ async fn create(
     let properties = Some(proto::Properties {
         exact: exact.then_some(true),
         collection_separator: collection_separator.unwrap_or_default(),
+        request_ids: request_ids.unwrap_or_default(),
         ..new_properties(properties, data_type, connection).await?
     });
     #[allow(deprecated)]

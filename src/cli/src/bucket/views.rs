@@ -31,6 +31,7 @@ views! {
         active_version: String,
         shipped_version: String,
         digest: String,
+        warning: Option<String> = non_empty(&upgrade.warning),
     } => "{name} {shipped_version} is shipped, and this bucket uses {active_version}"
 
     pub(super) struct ChangesView from (reply: &proto::UpdateBucketResponse, bucket: String, names: &PluginNames) {
@@ -54,6 +55,7 @@ views! {
         data_type: Option<String> = non_empty(&properties.r#type),
         exact: bool = properties.exact(),
         collection_separator: Option<String> = non_empty(&properties.collection_separator),
+        request_ids: Option<String> = non_empty(&properties.request_ids),
         n: u32 = properties.n(),
         r: u32 = properties.r(),
         w: u32 = properties.w(),
@@ -152,6 +154,14 @@ impl BucketView {
                 "changing quorums, {} of {} nodes done",
                 open.nodes_complete, open.nodes_total
             ),
+            (None, None)
+                if self
+                    .upgrades
+                    .iter()
+                    .any(|upgrade| upgrade.warning.is_some()) =>
+            {
+                "faulty plugin, upgrade available".to_owned()
+            }
             (None, None) if !self.upgrades.is_empty() => "plugin upgrade available".to_owned(),
             (None, None) => String::new(),
         };
@@ -186,6 +196,9 @@ impl Display for BucketView {
             writeln!(f, "warning: {}", one_line(&incident.message))?;
         }
         for upgrade in &self.upgrades {
+            if let Some(warning) = &upgrade.warning {
+                writeln!(f, "warning: {}", one_line(warning))?;
+            }
             writeln!(
                 f,
                 "note: {upgrade}; to activate it: rejoin plugin upgrade {}",
@@ -287,6 +300,12 @@ impl PropertiesView {
             ("type", self.data_type.clone()),
             ("exact", self.data_type.as_ref().and(text(&self.exact))),
             ("collection-separator", self.collection_separator.clone()),
+            (
+                "request-ids",
+                self.request_ids
+                    .clone()
+                    .filter(|ids| ids != rejoin_wire::bucket::SHARED_IDS),
+            ),
             ("n", text(&self.n)),
             (
                 "replicas-per-zone",

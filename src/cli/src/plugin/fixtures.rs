@@ -124,7 +124,7 @@ pub fn try_file(library: &Library, plugin: &Binding, file: &Path) -> anyhow::Res
     let stem = file.file_stem().unwrap_or_default().to_string_lossy();
     let name = fixture.name.clone().unwrap_or_else(|| stem.into_owned());
     let (question, listed) = question(&fixture, plugin).with_context(context)?;
-    let answer = library.answer(&question).answer;
+    let answer = library.answer_in_full(&question);
     let fuel = answer.fuel();
     let failure = compare(&fixture.expect, &question, &listed, &answer).with_context(context)?;
     Ok(FixtureResult {
@@ -183,10 +183,7 @@ fn updates(operations: &[Document]) -> anyhow::Result<Vec<Update>> {
             counter,
             now_ms: 1_700_000_000_000 + 1_000 * counter,
         };
-        Ok(Update {
-            operation: operation.bytes()?,
-            by,
-        })
+        Ok(Update::new(operation.bytes()?, by))
     };
     operations.iter().zip(1..).map(update).collect()
 }

@@ -195,6 +195,15 @@ impl Importer<'_> {
         let mut warnings = Vec::new();
         for (index, value) in values.into_iter().enumerate() {
             let mut request = self.put_request(&record.key, value);
+            // The file and a typed key are concurrent, so the later expiry holds.
+            if let (true, RecordExpiry::AtMs(at)) = (self.is_typed(), &value.expiry)
+                && found
+                    .values
+                    .iter()
+                    .any(|stored| stored.expires_at_ms.is_none_or(|stored| stored > *at))
+            {
+                (request.expires_at_ms, request.ttl_ms) = (None, None);
+            }
             if index == 0 && condition != proto::Condition::Unspecified {
                 request.set_condition(condition);
                 if condition == proto::Condition::IfContext {

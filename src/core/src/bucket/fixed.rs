@@ -8,19 +8,26 @@
 use super::data_type::DataType;
 use super::zones::{ZONES_SINCE, Zoning};
 use super::{Properties, PropertiesError};
+use crate::causality::lifetime::with_shared_expiry;
+use crate::causality::object::Object;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::collection::{COLLECTIONS_SINCE, Separator};
 use crate::limits::{PLUGIN_NAME_BYTES_MAX, SEPARATOR_BYTES_MAX};
 use crate::names::BucketName;
+use std::borrow::Cow;
 
 /// The cluster version from which a bucket may have a type.
 pub const DATA_TYPES_SINCE: u32 = 6;
+
+/// The cluster version from which a bucket may give each caller its own request ids.
+pub const CALLER_IDS_SINCE: u32 = 8;
 
 const TYPED: u8 = 1;
 const EXACT: u8 = 2;
 const COLLECTIONS: u8 = 4;
 const ZONED: u8 = 8;
-const KNOWN: u8 = TYPED | EXACT | COLLECTIONS | ZONED;
+const CALLER_IDS: u8 = 16;
+const KNOWN: u8 = TYPED | EXACT | COLLECTIONS | ZONED | CALLER_IDS;
 
 impl Properties {
     /// Whether the bucket has a type with exact operations.
@@ -28,6 +35,14 @@ impl Properties {
         self.data_type
             .as_ref()
             .is_some_and(|data_type| data_type.is_exact)
+    }
+
+    /// An object with the expiries that hold in this bucket. Readers and writers judge it, but must not store it.
+    pub fn with_expiry<'a>(&self, object: &'a Object) -> Cow<'a, Object> {
+        match self.data_type {
+            Some(_) => with_shared_expiry(object),
+            None => Cow::Borrowed(object),
+        }
     }
 
     /// The name under which the bucket's keys are placed, stored and sent.
@@ -46,6 +61,9 @@ impl Properties {
 
     /// The lowest peer protocol version whose nodes understand the fixed properties; 0 without any.
     pub fn protocol_needed(&self) -> u32 {
+        if self.has_caller_ids {
+            return CALLER_IDS_SINCE;
+        }
         if self.uses_zones() {
             return ZONES_SINCE;
         }
@@ -85,6 +103,7 @@ impl Properties {
         if flags & ZONED != 0 {
             self.zoning = Zoning::decode(reader)?;
         }
+        self.has_caller_ids = flags & CALLER_IDS != 0;
         if flags == 0 || flags != self.fixed_flags() || self.check().is_err() {
             return Err(DecodeError::Malformed("a bucket's fixed properties"));
         }
@@ -106,5 +125,6 @@ impl Properties {
             | bit(self.is_exact(), EXACT)
             | bit(self.collection_separator.is_some(), COLLECTIONS)
             | bit(self.zoning != Zoning::default(), ZONED)
+            | bit(self.has_caller_ids, CALLER_IDS)
     }
 }

@@ -90,6 +90,8 @@ pub struct Properties {
     pub data_type: Option<DataType>,
     /// Keys are placed by their part before it; none: by all their bytes. Fixed when the bucket is created.
     pub collection_separator: Option<Separator>,
+    /// Each caller has request ids of its own. Fixed when the bucket is created.
+    pub has_caller_ids: bool,
     /// The resolver has to parse each value that a client puts. Derived from the plugin's row on each node, and never stored.
     pub parses_puts: bool,
 }
@@ -120,6 +122,7 @@ impl Default for Properties {
             ancestors: 0,
             data_type: None,
             collection_separator: None,
+            has_caller_ids: false,
             parses_puts: false,
         }
     }
@@ -368,6 +371,7 @@ impl Properties {
             ancestors: 0,
             data_type: None,
             collection_separator: None,
+            has_caller_ids: false,
             parses_puts: false,
         };
         if tag & TAG_GRANTS != 0 {

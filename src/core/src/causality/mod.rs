@@ -8,6 +8,7 @@
 pub mod ancestry;
 pub mod context;
 pub mod dot;
+pub mod lifetime;
 pub mod lineage;
 pub mod object;
 pub mod trail;

@@ -1,4 +1,4 @@
-//! The condition of a put or delete, and its comparison with what a key holds (`docs/conditions.md`).
+//! The condition of a write, and its comparison with what a key holds (`docs/conditions.md`).
 //!
 //! Not in the paper. Knows nothing of who compares, or of what keeps other writes out meanwhile.
 //!
@@ -9,6 +9,9 @@ use crate::causality::dot::Dot;
 use crate::causality::object::Object;
 use crate::causality::version::Version;
 use crate::limits::writes::CONDITION_DOTS_MAX;
+
+/// The cluster version from which an operation may have a condition.
+pub const CONDITIONAL_OPERATIONS_SINCE: u32 = 8;
 
 /// What has to be true of a key for a write to be stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -388,6 +388,12 @@ impl GetCoordinator {
         }))
     }
 
+    /// What the replicas have sent so far, how many they are, and how many of them are primaries.
+    pub fn gathered(&self) -> (&Object, usize, usize) {
+        let (replicas, primaries) = self.counted();
+        (&self.merged, replicas.max(self.sources.len()), primaries)
+    }
+
     pub fn is_answered(&self) -> bool {
         self.phase == Phase::Answered
     }

@@ -9,6 +9,7 @@ use crate::bucket::{Binding, Policy};
 use crate::causality::ancestry::lineage_of;
 use crate::causality::context::Context;
 use crate::causality::dot::Dot;
+use crate::causality::lifetime::Lifetime;
 use crate::causality::lineage::Lineage;
 use crate::causality::object::Object;
 use crate::causality::trail::Trail;
@@ -90,7 +91,8 @@ impl Merge {
 
     fn with_marks(mut self, inputs: &Object) -> Self {
         let marks = inputs.live(self.wall_ms).flat_map(Version::marks);
-        self.trail = Trail::from_marks(marks).shared();
+        let since_ms = Lifetime::of(inputs.live(self.wall_ms)).map_or(0, |life| life.since_ms);
+        self.trail = Trail::from_marks(since_ms, marks).shared();
         self
     }
 

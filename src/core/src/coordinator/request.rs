@@ -72,6 +72,8 @@ pub struct WriteTerms {
     pub condition: Option<WriteCondition>,
     /// Makes a repetition harmless. Empty: none.
     pub request_id: Bytes,
+    /// Nobody will see the view of this operation.
+    pub omits_view: bool,
 }
 
 /// What the coordinator does with a request's version.
@@ -133,20 +135,30 @@ impl PutRequest {
         })
     }
 
+    /// Whether the client has said when the value expires, or that it does not.
+    pub fn names_expiry(&self, bucket_ttl_ms: Option<u64>) -> bool {
+        self.ttl != Ttl::Bucket || self.given_expiry(bucket_ttl_ms).is_some()
+    }
+
+    fn given_expiry(&self, bucket_ttl_ms: Option<u64>) -> Option<u64> {
+        let Version {
+            written_at_ms,
+            expires_at_ms,
+            ..
+        } = self.version;
+        let is_stamped = written_at_ms != 0
+            && expires_at_ms == self.ttl.expires_at_ms(written_at_ms, bucket_ttl_ms);
+        expires_at_ms.filter(|_| !is_stamped)
+    }
+
     /// Sets the write time and the expiry, by the coordinator's clock and the bucket's time to live.
     ///
     /// An expiry that the client gave is kept. One that an earlier coordinator stamped is not: this node may remove the version
     /// once it has expired by this clock, which is safe only if this clock set the time.
     pub fn stamp(&mut self, wall_ms: u64, bucket_ttl_ms: Option<u64>) {
-        let stamped = self
-            .ttl
-            .expires_at_ms(self.version.written_at_ms, bucket_ttl_ms);
-        let is_stamped = self.version.written_at_ms != 0 && self.version.expires_at_ms == stamped;
+        let given = self.given_expiry(bucket_ttl_ms);
         self.version.written_at_ms = wall_ms;
-        self.version.expires_at_ms = self
-            .version
-            .expires_at_ms
-            .filter(|_| !is_stamped)
+        self.version.expires_at_ms = given
             .map(|at_ms| at_ms.min(wall_ms.saturating_add(TTL_MS_MAX)))
             .or(self.ttl.expires_at_ms(wall_ms, bucket_ttl_ms))
             .filter(|_| !self.version.is_tombstone());
@@ -244,8 +256,10 @@ pub struct PutReply {
     pub resolved: Resolved,
     /// The value stored in place of the client's value, if a merge on put made it.
     pub merged: Option<Version>,
-    /// Of an operation: what a reader sees of the key now. `context` then covers all that it shows.
+    /// Of an operation: what a reader sees of the key. `context` covers no more than it shows.
     pub view: Option<Version>,
+    /// Whether the operation changed the view. Set exactly if `view` is the one right after it.
+    pub changed: Option<bool>,
     /// The request id was known, and nothing new was written.
     pub is_replayed: bool,
     pub replicas_answered: usize,

@@ -34,6 +34,7 @@ impl<'a> PolicyStep<'a> {
     /// Applies the bucket's policy at this time of the coordinator's clock.
     pub fn new(object: &Object, properties: &'a Properties, wall_ms: u64) -> Self {
         let show = |versions, resolved| Self::Show(ShownValues { versions, resolved });
+        let object = &*properties.with_expiry(object);
         if !object.has_siblings(wall_ms) {
             return show(object.live(wall_ms).cloned().collect(), Resolved::Single);
         }

@@ -43,6 +43,8 @@ pub const CLAIM_MS_MAX: u64 = 3_600_000;
 pub const UPDATES_PER_CALL_MAX: usize = 64;
 /// The size of the state times the number of operations in one call, so that a batch ends long before its time limit.
 pub const UPDATE_BATCH_BYTES: usize = 256 * 1024;
+/// After so much fuel, about 20 ms, a call leaves its remaining operations to the next.
+pub const UPDATE_BATCH_FUEL: u64 = 50_000_000;
 /// Typical operations of a data type that the law check uses.
 pub const TYPICAL_OPERATIONS_MAX: usize = 32;
 /// What a data type may hand over at a time. It is above the limit of a value so that a key whose siblings are too large together

@@ -8,14 +8,21 @@ pub const REQUEST_ID_BYTES_MAX: usize = 128;
 pub const RECEIPTS_MAX: usize = 32;
 /// A write drops the receipts that are older than this, so that a quiet key does not carry them for ever.
 pub const RECEIPT_AGE_MS_MAX: u64 = 24 * 60 * 60 * 1_000;
-/// Receipts that a shard also keeps in memory, because a hot key uses up its stored ones at once. About 3 MiB.
+/// Receipts that a shard also keeps in memory, because a hot key uses up its stored ones at once. With their answers, up to 7 MiB.
 pub const RECENT_RECEIPTS_MAX: usize = 16 * 1024;
+/// The largest view that such a receipt keeps for a replay: any counter, and small sets and maps.
+pub const REMEMBERED_VIEW_BYTES_MAX: usize = 128;
 /// Marks in one stored version. An actor whose mark is dropped is replaced by a new one, which is always safe.
 pub const MARKS_MAX: usize = 8;
 /// Writes, or batches of operations, that wait for their turn at one key.
 pub const KEY_QUEUE_MAX: usize = 1024;
-/// How long operations wait for the other replicas' states before they go on without them. Their key's queue waits too.
+/// How long a write waits for the states of replicas whose acknowledgements it does not need. Its key's queue waits too.
 pub const LATEST_READ_MS: u64 = 1_000;
+/// For how long after a start or a lost connection a node with local quorums asks the other zones about the keys that it has not
+/// seen written since. It is meant to outlast the delivery of hints.
+pub const CATCH_UP_MS: u64 = 10 * 60 * 1_000;
+/// What a state of the largest size leaves free, because a removal records its writer.
+pub const REMOVAL_RESERVE_BYTES: usize = 1024;
 /// The shortest time between two checkpoints of a key, however short its bucket's retention is.
 pub const CHECKPOINT_SPACING_MS_MIN: u64 = 1_000;
 /// The share of a bucket's value limit that an exact key may fill. The rest is for the other side of a partition.

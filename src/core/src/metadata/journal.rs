@@ -22,6 +22,8 @@ const ROWS_END: &[u8] = b"m/row0";
 /// Precedes the full copy while a bucket has a type, collections or an editor. Earlier releases take it for a newer format and do not
 /// start, instead of treating that bucket's keys as damaged.
 const FORMAT_GUARDED: u8 = 3;
+/// The same for release 0.2.0, while a bucket has request ids per caller.
+const FORMAT_CALLER_IDS: u8 = 4;
 
 /// What is to be done under a key: a value to put there, or none to delete it.
 pub type StoredItem = (Bytes, Option<Bytes>);
@@ -30,8 +32,8 @@ pub type StoredItem = (Bytes, Option<Bytes>);
 #[derive(Debug, Default)]
 pub struct CatalogJournal {
     whole_bytes: usize,
-    /// The full copy begins with [`FORMAT_GUARDED`].
-    is_guarded: bool,
+    /// The byte before the full copy.
+    guard: Option<u8>,
     /// The keys of the separate rows.
     rows: BTreeSet<Bytes>,
     row_bytes: usize,
@@ -48,13 +50,16 @@ impl CatalogJournal {
         whole: Bytes,
         rows: impl IntoIterator<Item = (Bytes, Bytes)>,
     ) -> Result<(Self, Catalog), DecodeError> {
-        let is_guarded = whole.first() == Some(&FORMAT_GUARDED);
+        let guard = whole
+            .first()
+            .copied()
+            .filter(|byte| [FORMAT_GUARDED, FORMAT_CALLER_IDS].contains(byte));
         let mut journal = Self {
             whole_bytes: whole.len(),
-            is_guarded,
+            guard,
             ..Self::default()
         };
-        let mut catalog = Catalog::decode(whole.slice(usize::from(is_guarded)..))?;
+        let mut catalog = Catalog::decode(whole.slice(usize::from(guard.is_some())..))?;
         let mut beside = Catalog::default();
         for (key, row) in rows {
             journal.note(key, row.len());
@@ -70,7 +75,7 @@ impl CatalogJournal {
         let written = now.written_since(before);
         let row_bytes = self.row_bytes + written.size_bytes();
         let is_small = now.size_bytes() <= CATALOG_WHOLE_BYTES_MAX;
-        if is_small || row_bytes > self.whole_bytes || needs_guard(now) != self.is_guarded {
+        if is_small || row_bytes > self.whole_bytes || guard_for(now) != self.guard {
             return self.write_whole(now);
         }
         let rows = written.single_rows();
@@ -94,9 +99,9 @@ impl CatalogJournal {
     /// Writes a full copy without separate rows, the form that earlier releases read.
     pub fn write_whole(&mut self, now: &Catalog) -> Vec<StoredItem> {
         let mut whole = now.encode();
-        self.is_guarded = needs_guard(now);
-        if self.is_guarded {
-            whole = [&[FORMAT_GUARDED][..], &whole[..]].concat().into();
+        self.guard = guard_for(now);
+        if let Some(guard) = self.guard {
+            whole = [&[guard][..], &whole[..]].concat().into();
         }
         self.whole_bytes = whole.len();
         self.row_bytes = 0;
@@ -116,10 +121,15 @@ impl CatalogJournal {
     }
 }
 
-fn needs_guard(catalog: &Catalog) -> bool {
-    let mut buckets = catalog.buckets();
-    buckets
-        .any(|(_, properties)| properties.protocol_needed() > 0 || catalog.parses_puts(properties))
+fn guard_for(catalog: &Catalog) -> Option<u8> {
+    let guards = catalog.buckets().filter_map(|(_, properties)| {
+        if properties.has_caller_ids {
+            return Some(FORMAT_CALLER_IDS);
+        }
+        (properties.protocol_needed() > 0 || catalog.parses_puts(properties))
+            .then_some(FORMAT_GUARDED)
+    });
+    guards.max()
 }
 
 #[cfg(test)]
@@ -219,6 +229,37 @@ mod tests {
             Catalog::decode(whole),
             Ok(catalog),
             "as earlier releases do"
+        );
+    }
+
+    #[test]
+    fn request_ids_per_caller_are_stored_in_format_4() {
+        const GOLDEN: &str = "0402010362016201026e310e6603020201008080400000000010";
+        let name = BucketName::new("b").expect("a name");
+        let bucket = Properties {
+            has_caller_ids: true,
+            ..Properties::default()
+        };
+        let mut catalog = Catalog::default();
+        catalog
+            .edit(
+                Subject::Bucket(name.clone()),
+                Fact::Bucket(bucket.clone().into()),
+                NodeId::new("n1").expect("a name"),
+            )
+            .expect("in bounds");
+        let whole = CatalogJournal::default()
+            .write_whole(&catalog)
+            .remove(0)
+            .1
+            .expect("a value");
+        assert_eq!(hex::encode(&whole), GOLDEN);
+        assert_eq!(
+            CatalogJournal::read(whole, [])
+                .expect("it is read")
+                .1
+                .bucket(&name),
+            Some(&bucket)
         );
     }
 }

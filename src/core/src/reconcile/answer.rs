@@ -4,7 +4,7 @@
 
 pub use super::failure::GuestFailure;
 
-use super::update::{StateView, TypeRefusal, UpdateOutcome};
+use super::update::{StateView, TypeRefusal, UpdateEffect, UpdateOutcome};
 use crate::limits::GUEST_TEXT_BYTES_MAX;
 use bytes::Bytes;
 
@@ -40,10 +40,14 @@ pub enum Answer {
     Applied {
         /// The siblings merged with all accepted operations; none if there were neither.
         state: Option<Bytes>,
-        /// Of `state`; none exactly if that is none.
+        /// If operations have changed a `state` that is too large for a value: values that merge to it.
+        parts: Vec<Bytes>,
+        /// Of `state`, unless there are operations and none of them wants it.
         view: Option<StateView>,
-        /// One for each operation, in their order.
+        /// Of the operations in their order, as many as fit in one call, and at least one.
         outcomes: Vec<UpdateOutcome>,
+        /// One for each outcome.
+        effects: Vec<UpdateEffect>,
         fuel: u64,
     },
     /// A refusal means that the bytes are not a state of this type.

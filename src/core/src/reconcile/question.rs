@@ -16,8 +16,9 @@ use crate::limits::{
 use crate::names::{BucketName, Key};
 use bytes::Bytes;
 
-/// Stands where a merge has its scaling, and is none of its values, so that an earlier release refuses the question.
-const OPERATIONS_FOLLOW: u8 = b'o';
+/// Stands where a merge has its scaling, and is none of its values, so that an earlier release refuses the question. Release
+/// 0.2.0 has `o` here; it batches operations differently, so the two do not audit each other's.
+const OPERATIONS_FOLLOW: u8 = b'p';
 
 /// One question to one guest.
 #[derive(Debug, Clone, PartialEq, Eq)]

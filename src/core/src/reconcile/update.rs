@@ -17,14 +17,34 @@ use bytes::Bytes;
 pub struct Update {
     pub operation: Bytes,
     pub by: UpdateWriter,
+    pub view: WantedView,
+}
+
+/// The view that is computed for the sake of one operation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum WantedView {
+    None = 0,
+    /// The one after all operations of the call.
+    Last = 1,
+    /// That, and its own in an [`UpdateEffect`].
+    Own = 2,
 }
 
 impl Update {
+    pub fn new(operation: Bytes, by: UpdateWriter) -> Self {
+        Self {
+            operation,
+            by,
+            view: WantedView::Last,
+        }
+    }
+
     pub(super) fn encode(&self, writer: &mut Writer) {
         writer.bytes(&self.operation);
         writer.bytes(self.by.actor.as_bytes());
         writer.number(self.by.counter);
         writer.number(self.by.now_ms);
+        writer.byte(self.view as u8);
     }
 
     pub(super) fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
@@ -35,6 +55,12 @@ impl Update {
                 counter: reader.number()?,
                 now_ms: reader.number()?,
             },
+            view: match reader.byte()? {
+                0 => WantedView::None,
+                1 => WantedView::Last,
+                2 => WantedView::Own,
+                _ => return Err(DecodeError::Malformed("an operation's view")),
+            },
         })
     }
 }
@@ -44,7 +70,7 @@ impl Update {
 pub struct UpdateWriter {
     /// Short ASCII text. A state that holds an operation of this actor holds all its earlier ones.
     pub actor: String,
-    /// At least 1, and greater than in the actor's earlier operations.
+    /// At least 1, and greater than in the actor's earlier operations. Nodes give 1 only to those that a retry may repeat.
     pub counter: u64,
     pub now_ms: u64,
 }
@@ -56,10 +82,23 @@ pub enum UpdateOutcome {
     Accepted { needs_latest: bool },
     /// The plugin does not accept it.
     Refused(TypeRefusal),
-    /// The state would have grown beyond `limits.output_bytes` of the question's binding.
+    /// The state would have grown beyond `limits.output_bytes` of the question's binding, and the operation is no removal.
     Full { bytes: usize, limit: usize },
     /// The plugin trapped, ran out of fuel or gave an unusable answer on this operation.
     Failed(GuestFailure),
+}
+
+/// What the caller of an operation is told besides its outcome.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub enum UpdateEffect {
+    #[default]
+    NotShown,
+    Shown {
+        view: StateView,
+        is_changed: bool,
+    },
+    /// The state already held this writer's operation.
+    Repeated,
 }
 
 /// Why a data type does not accept an operation or a state.

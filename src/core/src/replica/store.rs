@@ -24,10 +24,13 @@ use crate::causality::context::Context;
 use crate::causality::dot::{Actor, ActorSource, Dot, Incarnation};
 use crate::causality::object::Object;
 use crate::causality::trail::{Receipt, RequestTag};
-use crate::causality::version::Version;
-use crate::limits::{ACTORS_MAX, CLOCK_SKEW_MS_MAX, OBJECT_BYTES_MAX, SIBLINGS_MAX, SIBLINGS_WARN};
+use crate::causality::version::{Content, Version};
+use crate::limits::{
+    ACTORS_MAX, CLOCK_SKEW_MS_MAX, OBJECT_BYTES_MAX, SIBLINGS_MAX, SIBLINGS_WARN, VALUE_BYTES_MAX,
+};
 use crate::names::{BucketName, Key, Millis, Now};
 use crate::ring::partition::PartitionId;
+use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -51,6 +54,10 @@ pub struct PendingWrite {
     pub requests: Vec<RequestTag>,
     /// From [`ReplicaStore::reserve_dot`], if the value is valid only under that dot.
     pub reserved: Option<Dot>,
+    /// The other parts of a state that is too large for one value. They become siblings under the next dots.
+    pub parts: Vec<Bytes>,
+    /// Expired siblings may still belong to the key, as in a bucket with a type.
+    pub keeps_expired: bool,
 }
 
 impl PendingWrite {
@@ -61,6 +68,8 @@ impl PendingWrite {
             merge: None,
             requests: Vec::new(),
             reserved: None,
+            parts: Vec::new(),
+            keeps_expired: false,
         }
     }
 }
@@ -322,17 +331,19 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
     ///
     /// A plugin adds to what the state has under the dot's actor. So the record's actor goes on only if a live value holds all its
     /// operations. After a delete or an expiry it would start from zero, and a surviving copy of its old total would swallow the
-    /// new operations.
+    /// new operations. Siblings that may be too large to merge are each changed alone, so all of them must hold its operations.
     pub fn reserve_dot(&mut self, own: &Record, known: &Object, wall_ms: u64) -> Dot {
         let last = own.header.map(|actor| Dot {
             actor,
             counter: own.object.count_of(actor),
         });
         let is_usable = |last: &Dot| {
+            let holds_all = |value: &Version| value.marks().contains(last);
             self.actors.owns(last.actor)
                 && known.count_of(last.actor) == last.counter
                 && last.counter < u64::from(u32::MAX) // Leaves room for a range of counters for each dot.
-                && known.live(wall_ms).any(|value| value.marks().contains(last))
+                && known.live(wall_ms).any(holds_all)
+                && (known.size_bytes() <= VALUE_BYTES_MAX || known.live(wall_ms).all(holds_all))
         };
         match last.filter(is_usable) {
             Some(last) => Dot {
@@ -361,6 +372,8 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             merge,
             requests,
             reserved,
+            parts,
+            keeps_expired,
         } = write;
         self.guard.check_open(place, partition, key)?;
         let counted = self.count(place, (partition, key), &record.object, merge.is_some())?;
@@ -373,7 +386,9 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         let size_before = record.object.size_bytes();
         let receipts = covered_receipts(&record.object, &context);
         record.object.discard(&context);
-        self.forget_own_expired(&mut record.object);
+        if !keeps_expired {
+            self.forget_own_expired(&mut record.object);
+        }
         let own = record.header.filter(|actor| self.actors.owns(*actor));
         let actor = match (reserved, own.filter(|actor| record.object.has_room(*actor))) {
             (Some(dot), own)
@@ -393,11 +408,21 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             return Err(CoordinateError::Overtaken);
         }
         let mut trail = version.trail.map(Arc::unwrap_or_clone).unwrap_or_default();
-        trail.mark(dot);
+        trail.mark(Dot {
+            actor,
+            counter: dot.counter + parts.len() as u64,
+        });
         trail.set_receipts(dot, &requests, receipts, version.written_at_ms);
         version.trail = trail.shared();
         record.header = Some(actor);
-        record.object.event(actor, version);
+        let part = |part| Version {
+            content: Content::Value(part),
+            ..version.clone()
+        };
+        let parts = Vec::from_iter(parts.into_iter().map(part));
+        for version in std::iter::once(version).chain(parts) {
+            record.object.event(actor, version);
+        }
         let found = record.object.size_bytes();
         if found > OBJECT_BYTES_MAX && found > size_before {
             let siblings = record.object.values().count();

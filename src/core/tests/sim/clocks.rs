@@ -2,20 +2,16 @@
 //!
 //! Invariant: every value lives for longer than a run, so whatever a clock says, nothing acknowledged may be gone.
 
+use super::defects::DAY_MS;
 use super::history::Check;
-use super::node::WALL_MS;
 use super::plan::{Manners, Plan};
 use super::world::World;
-use bytes::Bytes;
 use rejoin_core::bucket::Policy;
 use rejoin_core::causality::dot::Dot;
 use rejoin_core::machine::message::Message;
 use rejoin_core::repair::inquiry::{TreeAnswer, TreeQuery};
-use rejoin_core::replica::record::Record;
-use rejoin_core::replica::storage::{Batch, Mutation};
 
 const TTL_MS: u64 = 2 * 60 * 60 * 1_000;
-const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// A plan in which every value lives for two hours, and every other clock is a day ahead.
 pub fn lasting(seed: u64) -> Plan {
@@ -42,22 +38,6 @@ pub fn put_ahead(plan: &mut Plan) {
             DAY_MS as i64
         };
     }
-}
-
-/// The batch, without what has expired by a clock that is a day ahead.
-pub fn without_expired(mut batch: Batch) -> Batch {
-    let wall_ms = WALL_MS as u64 + DAY_MS;
-    for change in &mut batch.changes {
-        if let Mutation::Put { value, .. } = change
-            && let Ok(mut record) = Record::decode(value.clone())
-        {
-            let expired = record.object.expired(wall_ms, |_| true);
-            record.object.discard(&expired);
-            let bytes: Bytes = record.encode();
-            *value = bytes;
-        }
-    }
-    batch
 }
 
 /// The message, without what merges replaced, unless it is a put itself.

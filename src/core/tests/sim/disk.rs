@@ -248,9 +248,9 @@ impl Storage for Handle {
         match disk.defect {
             Defect::None => disk.take(batch),
             Defect::Swallows => Ok(()),
-            Defect::Hoards => disk.take(super::mutant::without_deletes(batch)),
-            Defect::DropsSiblings => disk.take(super::mutant::without_a_sibling(batch)),
-            Defect::ForgetsExpired => disk.take(super::clocks::without_expired(batch)),
+            Defect::Hoards => disk.take(super::defects::without_deletes(batch)),
+            Defect::DropsSiblings => disk.take(super::defects::without_a_sibling(batch)),
+            Defect::ForgetsExpired => disk.take(super::defects::without_expired(batch)),
         }
     }
 

@@ -17,6 +17,7 @@
 mod clients;
 mod clocks;
 mod converging;
+mod defects;
 mod disk;
 mod guests;
 mod history;
@@ -235,7 +236,8 @@ fn after_the_heal_anti_entropy_alone_makes_replicas_equal_and_then_writes_nothin
 #[test]
 fn merges_of_several_owners_breed_no_merges_and_leave_no_conflict() {
     let mut merges = 0;
-    for seed in survey(MUTANT_SEEDS) {
+    // Puts merge most conflicts themselves.
+    for seed in survey(3 * MUTANT_SEEDS) {
         let report = run::run_unread(converging::lawful(seed), Trace::hashed());
         report.assert_lawful(seed);
         merges += report.background_merges;

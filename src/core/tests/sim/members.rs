@@ -54,6 +54,16 @@ pub struct MemberState {
     seed: Option<NodeId>,
 }
 
+impl super::node::Gossiper for MemberState {
+    fn next_deadline(&self) -> Option<rejoin_core::names::Millis> {
+        Some(self.membership.as_ref()?.next_deadline())
+    }
+
+    fn on_crash(&mut self) {
+        self.membership = None;
+    }
+}
+
 /// The disk failed under the membership node, and with it the node.
 pub struct DiskFailed;
 

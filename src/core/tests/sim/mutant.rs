@@ -7,8 +7,6 @@
 use bytes::Bytes;
 use rejoin_core::causality::context::Context;
 use rejoin_core::reconcile::answer::{Answer, Resolution};
-use rejoin_core::replica::record::Record;
-use rejoin_core::replica::storage::{Batch, Mutation};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mutant {
@@ -75,38 +73,6 @@ pub enum Mutant {
     ScansNoTombstones,
     /// Replicas do not say that they stopped before the end of a scan's range.
     ScansClaimTheEnd,
-}
-
-/// The batch, with one version less in every object that has several.
-pub fn without_a_sibling(mut batch: Batch) -> Batch {
-    for change in &mut batch.changes {
-        if let Mutation::Put { value, .. } = change {
-            *value = thinned(value.clone());
-        }
-    }
-    batch
-}
-
-/// The batch, with what it puts and nothing else.
-pub fn without_deletes(mut batch: Batch) -> Batch {
-    let changes = &mut batch.changes;
-    changes.retain(|change| matches!(change, Mutation::Put { .. }));
-    batch
-}
-
-fn thinned(bytes: Bytes) -> Bytes {
-    let Ok(mut record) = Record::decode(bytes.clone()) else {
-        return bytes;
-    };
-    let last = record.object.versions().map(|(dot, _)| dot).last();
-    match last {
-        Some(dot) if record.object.has_siblings(0) => {
-            let covers = Context::from_clock([(dot.actor, dot.counter)].into_iter());
-            record.object.discard(&covers);
-            record.encode()
-        }
-        _ => bytes,
-    }
 }
 
 /// The same context, one write wider per actor.

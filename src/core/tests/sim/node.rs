@@ -3,8 +3,6 @@
 //! Invariant: what was asked of a process that died is never answered to the next one.
 
 use super::disk::{Defect, Disk, Handle, Image};
-use super::members::MemberState;
-use super::rollback::RollbackState;
 use rejoin_core::bucket::{Ack, BucketTable};
 use rejoin_core::causality::dot::Incarnation;
 use rejoin_core::causality::object::Object;
@@ -47,7 +45,18 @@ pub struct Held {
     pub message: Message,
 }
 
-pub struct Node {
+/// What gossips beside the machine, in a scenario that has gossip.
+pub trait Gossiper: Default {
+    fn next_deadline(&self) -> Option<Millis> {
+        None
+    }
+
+    fn on_crash(&mut self) {}
+}
+
+impl Gossiper for () {}
+
+pub struct Node<M = (), R = ()> {
     pub id: NodeId,
     pub disk: Rc<RefCell<Disk>>,
     pub machine: Option<Machine<Handle>>,
@@ -55,8 +64,8 @@ pub struct Node {
     pub life: u64,
     pub process: Process,
     pub harm: Harm,
-    pub member: MemberState,
-    pub rollback: RollbackState,
+    pub member: M,
+    pub rollback: R,
     /// What the machine is told of the room on the disk.
     pub room: DiskSpace,
     /// A copy of the disk from some earlier time.
@@ -77,7 +86,7 @@ pub struct Process {
     pub unsynced: Vec<(u64, usize, Object)>,
 }
 
-impl Node {
+impl<M: Gossiper, R: Default> Node<M, R> {
     pub fn new(id: NodeId, clocks: (i64, u64), defect: Defect) -> Self {
         Self {
             id,
@@ -86,8 +95,8 @@ impl Node {
             life: 0,
             process: Process::default(),
             harm: Harm::default(),
-            member: MemberState::default(),
-            rollback: RollbackState::default(),
+            member: M::default(),
+            rollback: R::default(),
             room: DiskSpace::Ok,
             backup: None,
             clocks,
@@ -134,7 +143,7 @@ impl Node {
         disk.crash(kept);
         self.machine = None;
         self.disturb();
-        self.member.membership = None;
+        self.member.on_crash();
         std::mem::take(&mut self.process)
     }
 
@@ -161,16 +170,14 @@ impl Node {
 
     fn next_alarm(&self) -> Option<u64> {
         let machine = self.machine.as_ref()?.next_deadline();
-        let membership = self.member.membership.as_ref();
-        let membership = membership.map(|membership| membership.next_deadline());
+        let membership = self.member.next_deadline();
         let deadline = machine.into_iter().chain(membership).min()?;
         Some(deadline.0.saturating_sub(self.clocks.1))
     }
 
     /// Whether it is the membership node who wants to be woken.
     pub fn wakes_membership(&self, world_ms: u64) -> bool {
-        let membership = self.member.membership.as_ref();
         let now = self.now(world_ms).monotonic;
-        membership.is_some_and(|membership| membership.next_deadline() <= now)
+        self.member.next_deadline().is_some_and(|at| at <= now)
     }
 }

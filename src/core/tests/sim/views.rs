@@ -4,7 +4,7 @@
 
 use super::disk::Handle;
 use super::history::Check;
-use super::node::Node;
+use super::world::Node;
 use super::world::World;
 use rejoin_core::membership::node::MembershipNode;
 use rejoin_core::membership::snapshot::Snapshot;

@@ -12,7 +12,7 @@ use super::history::{Check, History, Meant, Stored};
 use super::members;
 use super::mutant::Mutant;
 use super::network::{Network, Route};
-use super::node::{Held, Node};
+use super::node::Held;
 use super::plan::{Fault, Manners, Plan};
 use super::scanning::{Scanners, distorted};
 use super::trace::Trace;
@@ -41,6 +41,8 @@ use rejoin_core::ring::placement::Placement;
 use rejoin_core::ring::preference::Ring;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+pub type Node = super::node::Node<super::members::MemberState, super::rollback::RollbackState>;
 
 /// A client's version carries the number of its put, so that the oracle knows it again.
 const PUT_NAME: &str = "put";

@@ -49,6 +49,16 @@ pub const OPERATION_HISTORIES_MIN: u64 = 8;
 pub const OPERATION_HISTORIES_ENOUGH: u64 = 64;
 /// Histories of the cheapest type.
 pub const OPERATION_HISTORIES_MAX: u64 = 400;
+/// The stages of large histories: the rounds of each history's series, the most histories, and their fuel. Limits in plugins tend
+/// to be powers of two or ten, so the sizes lie just above those.
+pub const LARGE_STAGES: [(usize, usize, u64); 6] = [
+    (0, 400, 4_000_000_000),
+    (12, 60, 2_000_000_000),
+    (36, 30, 2_000_000_000),
+    (140, 16, 4_000_000_000),
+    (270, 8, 6_000_000_000),
+    (1_100, 6, 4_000_000_000),
+];
 /// Lists of states from histories that the resolver's laws are tried on.
 pub const REACHED_CASES_MAX: usize = 48;
 /// The last so many of them are also seeds of the search.

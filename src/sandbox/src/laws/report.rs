@@ -189,6 +189,9 @@ impl LawReport {
                 "type: {grade} (histories tried: {})",
                 operations.histories
             ));
+            remarks.extend(operations.idle.iter().map(|operation| {
+                format!("warning: the operation {operation} never had an effect on the view")
+            }));
         }
         if let Some(content) = &self.constant_result {
             let result = match content {

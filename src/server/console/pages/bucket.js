@@ -76,9 +76,9 @@ function warnings(described) {
       ),
     ...(described.upgrades ?? []).map((newer) =>
       notice(
-        "info",
+        newer.warning ? "warn" : "info",
         `${newer.name} ${newer.shipped_version} is available.`,
-        `This bucket uses ${newer.active_version}. `,
+        newer.warning ? `${newer.warning}. ` : `This bucket uses ${newer.active_version}. `,
         button(`Upgrade ${newer.name}`, () => upgrade(described, newer)),
       ),
     ),
@@ -132,6 +132,7 @@ function propertiesCard({ n, r, w, pr, pw, ...properties }) {
     "Properties",
     facts([
       properties.type && ["Type", [code(properties.type), properties.exact && ", exact"]],
+      properties.request_ids === "per-caller" && ["Request ids", "Per caller"],
       properties.collection_separator && ["Collection separator", code(properties.collection_separator)],
       ["N / R / W", `${n}${properties.replicas_per_zone > 0 ? " per zone" : ""} / ${r} / ${w}`],
       properties.replicas_per_zone > 0 && ["Quorum", enumText(properties.quorum, "QUORUM_")],

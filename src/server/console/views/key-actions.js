@@ -20,6 +20,7 @@ export const OPERATIONS = new Map([
   ["counter", ['{"increment": 1}', '{"increment": -1}']],
   ["set", ['{"add": ["a"]}', '{"remove": ["a"]}']],
   ["map", ['{"set": {"name": "Ann"}}', '{"increment": {"visits": 1}}', '{"remove": ["name"]}']],
+  ["lww-map", ['{"set": {"name": "Ann"}}', '{"increment": {"visits": 1}}', '{"remove": ["name"]}']],
   ["cart", ['{"add": {"milk": 1}}', '{"set": {"milk": 3}}', '{"remove": ["milk"]}']],
   ["max", ['{"offer": 10}']],
   ["min", ['{"offer": 10}']],

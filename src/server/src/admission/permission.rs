@@ -116,6 +116,11 @@ impl Permission {
         self.has(|rights| rights.may_somewhere(role))
     }
 
+    /// Empty if no authentication was required.
+    pub(crate) fn caller_name(&self) -> &str {
+        &self.client.caller.name
+    }
+
     pub(crate) fn is_admin(&self) -> bool {
         self.has(|rights| rights.is_admin)
     }

@@ -46,6 +46,16 @@ impl RequestScope for proto::PutRequest {
     }
 }
 
+impl RequestScope for proto::ApplyRequest {
+    fn bucket(&self) -> Option<&str> {
+        Some(&self.bucket)
+    }
+
+    fn also(&self) -> Option<Role> {
+        role_for_condition(self.condition)
+    }
+}
+
 impl RequestScope for proto::DeleteRequest {
     fn bucket(&self) -> Option<&str> {
         Some(&self.bucket)

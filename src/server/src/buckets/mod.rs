@@ -42,10 +42,11 @@ impl Buckets for BucketsService {
         request: Request<proto::CreateBucketRequest>,
     ) -> Result<Response<proto::CreateBucketResponse>, Status> {
         lookup::check_editable(&self.node)?;
+        let is_restored = request.metadata().contains_key(wire::RESTORED);
         let request = request.into_inner();
         let name = bucket_name(&request.bucket)?;
         let properties = self
-            .checked(&name, request.properties.unwrap_or_default())
+            .checked(&name, request.properties.unwrap_or_default(), is_restored)
             .await?;
         #[allow(deprecated)]
         let may_replace = request.replace;
@@ -197,6 +198,7 @@ impl BucketsService {
         &self,
         name: &BucketName,
         mut asked: proto::Properties,
+        is_restored: bool,
     ) -> Result<Properties, Status> {
         let checks = self.host.checks();
         // A restore names the type's plugin, and turns merging off if today's check faults it. The bucket then serves reads and
@@ -220,6 +222,7 @@ impl BucketsService {
         checks.check(&properties).await?;
         if !is_restored_unchecked {
             checks
+                .restoring(is_restored)
                 .check_laws(name, asked.merge_on_put, &mut properties)
                 .await?;
         }
@@ -246,7 +249,8 @@ impl BucketsService {
                     // A program that knows nothing of collections may still replace the other properties.
                     after.collection_separator =
                         after.collection_separator.or(before.collection_separator);
-                    check_separator(&before, &after)?;
+                    after.has_caller_ids |= before.has_caller_ids;
+                    check_fixed(&before, &after)?;
                     self.host
                         .checks()
                         .check_same_type(name, &before, &after)
@@ -268,7 +272,7 @@ impl BucketsService {
     /// Checks what an update changes. The rest was checked when it was set, and the cluster may have another size
     /// now.
     async fn check_change(&self, before: &Properties, wanted: &Properties) -> Result<(), Status> {
-        check_separator(before, wanted)?;
+        check_fixed(before, wanted)?;
         lookup::check_version(&self.node, wanted)?;
         let replication = |it: &Properties| (it.n, it.r, it.w, it.zoning);
         if replication(wanted) != replication(before) {
@@ -316,13 +320,19 @@ impl BucketsService {
     }
 }
 
-/// Another separator would move every key.
+/// Another separator would move every key, and with other request ids a retry would count again.
 #[allow(clippy::result_large_err)] // Its callers return it as it is.
-fn check_separator(before: &Properties, wanted: &Properties) -> Result<(), Status> {
-    if wanted.collection_separator == before.collection_separator {
+fn check_fixed(before: &Properties, wanted: &Properties) -> Result<(), Status> {
+    let what = if wanted.collection_separator != before.collection_separator {
+        "the collection separator"
+    } else if wanted.has_caller_ids != before.has_caller_ids {
+        "request_ids"
+    } else {
         return Ok(());
-    }
-    let error = "the collection separator is fixed when a bucket is created; create another bucket, and copy the keys with `rejoin export` and `rejoin import`";
+    };
+    let error = format!(
+        "{what} is fixed when a bucket is created; create another bucket, and copy the keys with `rejoin export` and `rejoin import`"
+    );
     Err(status::invalid(Reason::BadProperties, error))
 }
 

@@ -38,11 +38,15 @@ const FOREIGN_FORMATS: [&str; 2] = [
         WriteQuery,
         ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "Up to 128 bytes that name this operation, so that a repetition is not applied again"),
         ("Prefer" = Option<String>, Header, nullable = false, description = "`return=minimal` leaves the view out of the response, whose context then covers nothing"),
+        ("If-Match" = Option<String>, Header, nullable = false, description = "Fails with 412 unless the key is as this ETag says; `*`: unless it has a value"),
+        ("If-None-Match" = Option<String>, Header, nullable = false, description = "`*`: fails with 412 if the key has a value"),
     ),
     request_body(content = Object, content_type = "application/json", description = "The operation, in the format of the bucket's type"),
     responses(
-        (status = 200, description = "The view after the operation", headers(
+        (status = 200, description = "The view right after the operation", headers(
             ("Rejoin-Context" = String, description = "For a delete of what the view shows; also the `ETag`"),
+            ("Rejoin-Changed" = String, description = "`true` or `false`: whether the operation changed the view"),
+            ("Rejoin-View-Is-Later" = String, description = "`true` if a replay cannot give its first answer, and shows the current view"),
             ("Rejoin-Zones" = String, description = "The zones that answered, with commas; missing in a cluster without zones"),
             ("Idempotent-Replayed" = String, description = "`true` if the `Idempotency-Key` was known, and nothing new was applied"),
         ), content((ApplyJson = "application/vnd.rejoin+json"), ("*/*"))),
@@ -52,13 +56,18 @@ const FOREIGN_FORMATS: [&str; 2] = [
     ),
 )]
 pub async fn apply(
-    call: GrpcCall,
+    mut call: GrpcCall,
     addressed: Addressed,
     QueryString(query): QueryString<WriteQuery>,
     asked: HeaderMap,
     body: BodyReader,
 ) -> Result<Response, Problem> {
-    check_headers(&asked, &addressed)?;
+    check_content_type(&asked)?;
+    // Without the headers, so that `Rejoin-Context` stays ignored.
+    let guard = Preconditions::new(&asked, &addressed)
+        .with_quorum(query.quorum)
+        .for_put(&mut call, &HeaderMap::new(), &addressed)
+        .await?;
     let is_minimal = prefer::is_minimal(&asked);
     let request = proto::ApplyRequest {
         bucket: addressed.bucket.clone(),
@@ -66,6 +75,8 @@ pub async fn apply(
         request_id: headers::request_id(&asked)?,
         ttl_ms: query.ttl_ms()?,
         omit_value: is_minimal,
+        condition: guard.condition.into(),
+        context: guard.context,
         ..proto::ApplyRequest::default().with_options(query.options())
     };
     let request = async move {
@@ -95,6 +106,12 @@ pub async fn apply(
     }
     prefer::add_applied(&mut headers, is_minimal);
     headers::add_replayed(&mut headers, applied.replayed);
+    if let Some(changed) = applied.changed {
+        headers::add(&mut headers, "rejoin-changed", &changed.to_string());
+    }
+    if applied.view_is_later {
+        headers::add(&mut headers, "rejoin-view-is-later", "true");
+    }
     headers::add_zones(&mut headers, &applied.zones);
     headers::add_warnings(&mut headers, &applied.warnings);
     let body = if is_json_form {
@@ -107,12 +124,7 @@ pub async fn apply(
     Ok((headers, body).into_response())
 }
 
-fn check_headers(asked: &HeaderMap, addressed: &Addressed) -> Result<(), Status> {
-    if !Preconditions::new(asked, addressed).is_empty() {
-        let error =
-            "an operation takes no If-Match or If-None-Match: it applies to whatever the key holds";
-        return Err(status::invalid(Reason::BadCondition, error));
-    }
+fn check_content_type(asked: &HeaderMap) -> Result<(), Status> {
     let content_type = headers::text_of(asked, "content-type")?;
     let media_type = content_type.split(';').next().unwrap_or_default().trim();
     if FOREIGN_FORMATS

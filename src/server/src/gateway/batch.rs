@@ -95,7 +95,22 @@ with_write_options! {
         ttl_ms: Option<u64>,
         /// Leave `view` out of the reply, whose context then covers nothing. Overrides the header `Prefer`.
         omit_value: Option<bool>,
+        condition: Option<ConditionJson>,
+        /// For `if-context`.
+        #[serde(default)]
+        context: String,
     }
+}
+
+/// What has to be true of the key.
+#[derive(Clone, Copy, Deserialize, ToSchema)]
+enum ConditionJson {
+    #[serde(rename = "if-absent")]
+    Absent,
+    #[serde(rename = "if-present")]
+    Present,
+    #[serde(rename = "if-context")]
+    Context,
 }
 
 /// Get many keys
@@ -247,7 +262,15 @@ impl RequestLine for ApplyLine {
         // The text as it was sent, so that no number is rounded.
         let operation = self.operation.map(|json| json.get().to_owned());
         let request_id = decode_bytes("request_id", self.request_id, self.request_id_base64)?;
+        let condition = match self.condition {
+            None => proto::Condition::Unspecified,
+            Some(ConditionJson::Absent) => proto::Condition::IfAbsent,
+            Some(ConditionJson::Present) => proto::Condition::IfPresent,
+            Some(ConditionJson::Context) => proto::Condition::IfContext,
+        };
         Ok(proto::ApplyRequest {
+            condition: condition.into(),
+            context: decode_context(&self.context)?,
             bucket,
             key: required("key", self.key, self.key_base64)?,
             operation: required("operation", operation, self.operation_base64)?,

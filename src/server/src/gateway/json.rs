@@ -271,6 +271,12 @@ pub struct ApplyJson {
     context: String,
     /// The request id was known, and nothing new was applied.
     replayed: bool,
+    /// Whether the operation changed the view; missing without a view, and with `view_is_later`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    changed: Option<bool>,
+    /// A replay cannot give its first answer, and has the current view.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    view_is_later: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
     /// The zones that acknowledged; missing in a cluster without zones.
@@ -284,6 +290,8 @@ impl From<proto::ApplyResponse> for ApplyJson {
             view: applied.view.map(ValueJson::from),
             context: encode_token(&applied.context),
             replayed: applied.replayed,
+            changed: applied.changed,
+            view_is_later: applied.view_is_later,
             warnings: applied.warnings,
             zones: applied.zones,
         }

@@ -284,7 +284,9 @@ with_write_options! {
 #[derive(Serialize, ToSchema)]
 struct DeleteJson {
     context: String,
-    /// Live versions that remain: writes that the context did not cover.
+    /// Live versions that remain: writes that the context did not cover. In a typed bucket they hold the whole state.
+    survivors: u32,
+    /// The same as `survivors`.
     siblings: u32,
     /// The zones that acknowledged; missing in a cluster without zones.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -293,7 +295,8 @@ struct DeleteJson {
 
 /// Delete a key
 ///
-/// Deletes the versions that the context covers; a concurrent write survives. Without a context it deletes what one replica holds.
+/// Deletes the versions that the context covers; a concurrent write survives, with a `Rejoin-Warning`. Without a context it deletes
+/// what a majority of the replicas holds.
 #[utoipa::path(delete, path = "/v1/buckets/{bucket}/keys/{*key}", operation_id = "delete", tag = "keys",
     params(
         DeleteQuery,
@@ -329,8 +332,10 @@ pub async fn delete(
     let tag = Representation::NoValue.tag(deleted.context, &addressed);
     headers::add_tag(&mut headers, &tag);
     headers::add_zones(&mut headers, &deleted.zones);
+    headers::add_warnings(&mut headers, &deleted.warnings);
     let deleted = DeleteJson {
         context: encode_token(&tag),
+        survivors: deleted.survivors,
         siblings: deleted.siblings,
         zones: deleted.zones,
     };

@@ -56,10 +56,6 @@ impl Preconditions {
         Self { quorum, ..self }
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.if_match.is_none() && self.if_none_match.is_none()
-    }
-
     /// For a get that has found one value with this tag: whether to answer 304.
     pub fn is_not_modified(&self, current: &[u8]) -> Result<bool, Status> {
         let matches = |list: &TagList| match list {
@@ -73,7 +69,7 @@ impl Preconditions {
         Ok(self.if_none_match.as_ref().is_some_and(matches))
     }
 
-    /// The guard of a put.
+    /// The guard of a put or an operation.
     pub async fn for_put(
         self,
         call: &mut GrpcCall,

@@ -39,7 +39,7 @@ macro_rules! with_write_options {
             /// How many of them must be durable.
             dw: Option<u32>,
             $(#[$($choice)*])*
-            quorum: Option<QuorumJson>,
+            $visibility quorum: Option<QuorumJson>,
             /// How many zones must acknowledge, in place of the bucket's `write_zones`.
             write_zones: Option<u32>,
             $(#[$($choice)*])*

@@ -103,9 +103,10 @@ impl KvService {
         &self,
         request: proto::PutRequest,
         deadline: Deadline,
+        caller: &str,
     ) -> Result<proto::PutResponse, Status> {
         let timer = RequestTimer::new(&request.bucket, Operation::Put);
-        self.timed(timer, || write::put(&self.node, request, deadline))
+        self.timed(timer, || write::put(&self.node, request, deadline, caller))
             .await
     }
 
@@ -119,7 +120,7 @@ impl KvService {
         let may_read = permission.may(Role::Read, &request.bucket);
         request.omit_value |= !may_read;
         let timer = RequestTimer::new(&request.bucket, Operation::Apply);
-        let applied = || write::apply(&self.node, request, deadline);
+        let applied = || write::apply(&self.node, request, deadline, permission.caller_name());
         let mut reply = self.timed(timer, applied).await?;
         if !may_read {
             reply.warnings.clear(); // They tell the size of the state.

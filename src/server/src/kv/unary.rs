@@ -141,7 +141,7 @@ impl Method for proto::PutRequest {
         permission: &Permission,
     ) -> Result<Self::Response, Status> {
         let bucket = self.bucket.clone();
-        let reply = kv.put_one(self, deadline).await?;
+        let reply = kv.put_one(self, deadline, permission.caller_name()).await?;
         Ok(permission.veiled(&bucket, reply))
     }
 }

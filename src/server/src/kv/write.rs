@@ -12,7 +12,10 @@ use crate::status;
 use rejoin_core::bucket::Ack;
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::trail::ORDERED_WRITES_SINCE;
+use rejoin_core::coordinator::condition::CONDITIONAL_OPERATIONS_SINCE;
 use rejoin_core::coordinator::request::{PutReply, PutRequest, WriteKind};
+use rejoin_core::names::Key;
+use rejoin_sandbox::library::digest_of;
 use rejoin_wire::key_value as wire;
 use rejoin_wire::proto::v1 as proto;
 use tonic::Status;
@@ -21,9 +24,11 @@ pub async fn put(
     node: &Node,
     request: proto::PutRequest,
     deadline: Deadline,
+    caller: &str,
 ) -> Result<proto::PutResponse, Status> {
     let omit_value = request.omit_value;
-    let request = wire::decode_put(request).map_err(status::of_request)?;
+    let mut request = wire::decode_put(request).map_err(status::of_request)?;
+    scope_request_id(node, &mut request, caller)?;
     let key = request.key.clone();
     let mut reply = store(node, request, deadline).await?;
     if omit_value {
@@ -39,15 +44,27 @@ pub async fn apply(
     node: &Node,
     request: proto::ApplyRequest,
     deadline: Deadline,
+    caller: &str,
 ) -> Result<proto::ApplyResponse, Status> {
     let omit_value = request.omit_value;
-    let request = wire::decode_apply(request).map_err(status::of_request)?;
+    let mut request = wire::decode_apply(request).map_err(status::of_request)?;
+    scope_request_id(node, &mut request, caller)?;
     let key = request.key.clone();
+    if request.terms.condition.is_some() {
+        lookup::require_version(
+            node,
+            key.bucket(),
+            "an operation with a condition",
+            CONDITIONAL_OPERATIONS_SINCE,
+        )?;
+    }
     let mut reply = store(node, request, deadline).await?;
     if omit_value {
         omit_view(&mut reply);
     }
     Ok(proto::ApplyResponse {
+        // Also for the replay on a key that has been deleted since, which has no view.
+        view_is_later: !omit_value && reply.changed.is_none(),
         ring_hash: node.ring_hash(),
         ..wire::encode_apply(&key, reply)
     })
@@ -62,9 +79,45 @@ pub async fn delete(
     let key = request.key.clone();
     let reply = store(node, request, deadline).await?;
     Ok(proto::DeleteResponse {
+        warnings: Vec::from_iter(
+            (reply.siblings > 0).then(|| survivors_warning(node, &key).to_owned()),
+        ),
         ring_hash: node.ring_hash(),
         ..wire::encode_delete(&key, reply)
     })
+}
+
+fn survivors_warning(node: &Node, key: &Key) -> &'static str {
+    let snapshot = node.membership.peek();
+    match snapshot.catalog.bucket(key.bucket()) {
+        Some(bucket) if bucket.data_type.is_some() => {
+            "a write that the context does not cover keeps the key's whole state; delete without a context, or apply `reset` or `clear`"
+        }
+        _ => {
+            "the key still has a value that the context does not cover; get it, and delete it with the new context"
+        }
+    }
+}
+
+/// Puts the caller's name into the request id, if the bucket says so. Receipts and exact states hold the result, so it must never
+/// change.
+#[allow(clippy::result_large_err)] // Its callers return it as it is.
+fn scope_request_id(node: &Node, request: &mut PutRequest, caller: &str) -> Result<(), Status> {
+    let (bucket, id) = (request.key.bucket(), &mut request.terms.request_id);
+    if id.is_empty() {
+        return Ok(());
+    }
+    let has_caller_ids = node
+        .membership
+        .peek()
+        .catalog
+        .bucket(bucket)
+        .map(|bucket| bucket.has_caller_ids);
+    if has_caller_ids.ok_or_else(|| lookup::unknown(node, bucket))? {
+        let named = [&(caller.len() as u64).to_be_bytes(), caller.as_bytes(), id].concat();
+        *id = digest_of(&named).0.to_vec().into();
+    }
+    Ok(())
 }
 
 /// The context of an operation covers its view, so it goes with the view (invariant 9).

@@ -130,7 +130,7 @@ pub async fn rollback(
         && let Some((active, earlier)) = before.policy.resolver().zip(back.policy.resolver())
         && let Some(why) = host
             .checks()
-            .unreadable_state(&name, active, earlier)
+            .unreadable_state(&name, active, earlier, true)
             .await?
     {
         let error = format!(

@@ -139,6 +139,7 @@ fn outcome(answer: &Answer) -> Option<proto::AuditResponse> {
             view,
             outcomes,
             fuel,
+            ..
         } => {
             // Whether an operation traps can depend on the processor, as below.
             let letters = outcomes.iter().map(|outcome| match outcome {

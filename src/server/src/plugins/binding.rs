@@ -26,9 +26,18 @@ use tonic::Status;
 pub struct BindingChecks<'a> {
     pub(super) node: &'a Node,
     pub(super) plugins: &'a Arc<Plugins>,
+    pub(super) is_restored: bool,
 }
 
 impl BindingChecks<'_> {
+    /// For a bucket that may come from a backup.
+    pub fn restoring(self, is_restored: bool) -> Self {
+        Self {
+            is_restored,
+            ..self
+        }
+    }
+
     /// Checks properties against this cluster: its disks and its plugins. A bucket may ask for more replicas than there are
     /// nodes: it gets one per node, and more when nodes join.
     pub async fn check(&self, properties: &Properties) -> Result<(), Status> {
@@ -132,14 +141,37 @@ impl BindingChecks<'_> {
                 Err(error) if error.is_hosts_fault() => return Err(status::of_upload(error)),
                 Err(error) => return Err(unfit(&error.to_string())),
             };
-            if let Some(finding) =
-                report.and_then(|report| report.type_refusal(properties.is_exact()))
-            {
+            let refusal = report.and_then(|report| {
+                if self.is_in_use(bucket, resolver)
+                    && report
+                        .grade()
+                        .is_some_and(|grade| grade.allows(Action::MergeOnPut))
+                {
+                    return None;
+                }
+                report.type_refusal(properties.is_exact())
+            });
+            if let Some(finding) = refusal {
                 return Err(unfit(&finding));
             }
         }
         properties.merge_on_put = true;
         Ok(())
+    }
+
+    /// Whether a type has been accepted for this bucket before, perhaps under laws that were less strict (invariant 10).
+    fn is_in_use(&self, bucket: &BucketName, wanted: &Binding) -> bool {
+        let catalog = self.node.membership.catalog();
+        let known = catalog.bucket(bucket).filter(|known| known.merge_on_put);
+        let is_same = |bound: &Binding| {
+            bound.digest == wanted.digest
+                && bound.params == wanted.params
+                && bound.fuel <= wanted.fuel
+        };
+        self.is_restored
+            || known
+                .and_then(|known| known.policy.resolver())
+                .is_some_and(is_same)
     }
 
     /// Adds a shipped plugin to the cluster, and waits until the reachable nodes can run it. Does nothing for an uploaded one.

@@ -24,6 +24,7 @@ impl PluginHost {
     /// The checks that a bucket's properties pass before they are stored.
     pub fn checks(&self) -> BindingChecks<'_> {
         BindingChecks {
+            is_restored: false,
             node: &self.node,
             plugins: &self.plugins,
         }

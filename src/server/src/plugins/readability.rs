@@ -5,7 +5,7 @@
 //! Invariant: a fault of the active version is no reason to keep it, so a state that it cannot read itself is ignored.
 
 use super::binding::BindingChecks;
-use super::stored_sample::StoredSample;
+use super::stored_sample::{SampleEnd, StoredSample};
 use crate::status;
 use bytes::Bytes;
 use rejoin_core::bucket::Binding;
@@ -23,12 +23,14 @@ use std::time::{Duration, Instant};
 use tonic::Status;
 
 impl BindingChecks<'_> {
-    /// Describes a state that `active` can read and `wanted` cannot, if one is found.
+    /// Describes a state that `active` can read and `wanted` cannot, if one is found. A rollback is judged by the stored states
+    /// alone if all of them were tried: the newer version may have a format that no key uses yet.
     pub(super) async fn unreadable_state(
         &self,
         bucket: &BucketName,
         active: &Binding,
         wanted: &Binding,
+        is_rollback: bool,
     ) -> Result<Option<String>, Status> {
         if active.digest == wanted.digest && active.params == wanted.params {
             return Ok(None);
@@ -54,7 +56,13 @@ impl BindingChecks<'_> {
         let stored = StoredSample::new(self.node, bucket);
         let tried = self.plugins.law_checks().in_turn(move |library| {
             let found = change.try_stored(library, &stored);
-            found.map(|found| found.or_else(|| change.try_fresh(library)))
+            found.map(|end| match end {
+                SampleEnd::Stopped(Some(why)) => Some(why),
+                SampleEnd::WholeBucket if is_rollback => None,
+                _ => change
+                    .try_fresh(library)
+                    .map(|why| format!("a state made from the typical operations: {why}")),
+            })
         });
         tried
             .await
@@ -92,9 +100,9 @@ impl VersionChange {
         &self,
         library: &Library,
         stored: &StoredSample,
-    ) -> Result<Option<String>, StorageError> {
+    ) -> Result<SampleEnd<Option<String>>, StorageError> {
         let end = Instant::now() + Duration::from_millis(STORED_STATES_CHECK_MS);
-        let found = stored.visit(|(key, live)| {
+        stored.visit(|(key, live)| {
             let found = live
                 .iter()
                 .filter(|version| {
@@ -106,8 +114,7 @@ impl VersionChange {
                 return ControlFlow::Break(found);
             }
             ControlFlow::Continue(())
-        })?;
-        Ok(found.flatten())
+        })
     }
 
     fn try_state(&self, library: &Library, key: &Bytes, state: &Bytes) -> Option<String> {
@@ -139,22 +146,21 @@ fn refusal(library: &Library, key: &Key, binding: &Binding, ask: Ask) -> Option<
 /// The state after a type's typical operations; `None` if it has none.
 fn operated_state(library: &Library, mut question: Question) -> Option<Bytes> {
     let typical = library.operations(&question).result.ok()?;
-    let operations = typical
-        .into_iter()
-        .zip(1..)
-        .map(|(operation, counter)| Update {
+    let operations = typical.into_iter().zip(1..).map(|(operation, counter)| {
+        Update::new(
             operation,
-            by: UpdateWriter {
+            UpdateWriter {
                 actor: "sample".to_owned(),
                 counter,
                 now_ms: 0,
             },
-        });
+        )
+    });
     question.ask = Ask::Apply {
         siblings: Vec::new(),
         operations: operations.collect(),
     };
-    match library.answer(&question).answer {
+    match library.answer_in_full(&question) {
         Answer::Applied { state, .. } => state,
         _ => None,
     }

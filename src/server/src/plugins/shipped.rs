@@ -57,13 +57,14 @@ macro_rules! shipped {
 
 /// All of them. `rejoin plugin test FILE` prints the figures.
 #[rustfmt::skip]
-pub static SHIPPED: [ShippedPlugin; 19] = [
-    shipped!("counter", Some("counter"), Some((9_135, 11_784, 60_666))),
-    shipped!("set", Some("set"), Some((7_798, 25_187, 231_331))),
-    shipped!("map", Some("map"), Some((7_225, 37_239, 309_888))),
-    shipped!("cart", Some("cart"), Some((7_718, 23_615, 233_838))),
-    shipped!("max-type", Some("max"), Some((10_200, 9_959, 66_286))),
-    shipped!("min", Some("min"), Some((10_183, 9_748, 66_286))),
+pub static SHIPPED: [ShippedPlugin; 20] = [
+    shipped!("counter", Some("counter"), Some((8_321, 14_000, 280_000))),
+    shipped!("set", Some("set"), Some((7_630, 26_000, 447_000))),
+    shipped!("map", Some("map"), Some((6_941, 42_000, 781_000))),
+    shipped!("lww-map", Some("lww-map"), Some((6_790, 46_000, 626_000))),
+    shipped!("cart", Some("cart"), Some((8_002, 26_000, 342_000))),
+    shipped!("max-type", Some("max"), Some((10_552, 12_000, 77_000))),
+    shipped!("min", Some("min"), Some((10_356, 10_000, 87_000))),
     shipped!("yjs", Some("yjs"), Some((57, 85_256, 435_743))),
     shipped!("automerge", Some("automerge"), Some((39, 746_344, 7_512_254))),
     shipped!("loro", Some("loro"), Some((57, 373_596, 2_077_757))),

@@ -27,15 +27,33 @@ pub struct StoredSample {
     /// A bucket that does not exist yet has no keys, even if a removed bucket of the same name had some.
     bucket: Option<BucketId>,
     partitions: Partitions,
+    holds_all: bool,
     wall_ms: u64,
+}
+
+/// Why a visit has ended.
+pub enum SampleEnd<T> {
+    Stopped(T),
+    WholeSample,
+    /// The sample was all of the bucket.
+    WholeBucket,
 }
 
 impl StoredSample {
     pub fn new(node: &Node, bucket: &BucketName) -> Self {
+        let snapshot = node.snapshot();
+        let placement = &snapshot.placement;
         Self {
+            holds_all: snapshot.catalog.bucket(bucket).is_some_and(|bucket| {
+                placement.partitions().all().all(|partition| {
+                    placement
+                        .primaries(partition, bucket.replicas())
+                        .contains(node.id())
+                })
+            }),
             store: node.store.clone(),
             bucket: node.membership.catalog().bucket_id(bucket),
-            partitions: node.snapshot().placement.partitions(),
+            partitions: placement.partitions(),
             wall_ms: node.clock.now().wall_ms,
         }
     }
@@ -44,24 +62,31 @@ impl StoredSample {
     pub fn visit<T>(
         &self,
         mut visit: impl FnMut(LiveSet) -> ControlFlow<T>,
-    ) -> Result<Option<T>, StorageError> {
+    ) -> Result<SampleEnd<T>, StorageError> {
         let Some(bucket) = &self.bucket else {
-            return Ok(None);
+            return Ok(SampleEnd::WholeBucket);
         };
+        let mut is_whole = self.holds_all;
         for partition in self.partitions.all() {
             let head = ReplicaRole::Home.head(partition, bucket.stored());
             let range = keys_range(&head, &[], &[]);
-            for (stored_key, record) in self.store.scan(range, RECORDS_PER_PARTITION)? {
+            let records = self.store.scan(range, RECORDS_PER_PARTITION)?;
+            is_whole &= records.len() < RECORDS_PER_PARTITION;
+            for (stored_key, record) in records {
                 let Ok(record) = Record::decode(record) else {
                     continue; // The other replicas have it.
                 };
                 let live = record.object.live(self.wall_ms).cloned().collect();
                 if let ControlFlow::Break(found) = visit((stored_key.slice(head.len()..), live)) {
-                    return Ok(Some(found));
+                    return Ok(SampleEnd::Stopped(found));
                 }
             }
         }
-        Ok(None)
+        Ok(if is_whole {
+            SampleEnd::WholeBucket
+        } else {
+            SampleEnd::WholeSample
+        })
     }
 
     /// The keys that have siblings, as many as the law check takes.

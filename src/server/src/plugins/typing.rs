@@ -105,7 +105,7 @@ impl BindingChecks<'_> {
             );
             return Err(status::invalid(Reason::BadProperties, error));
         }
-        match self.unreadable_state(bucket, old, new).await? {
+        match self.unreadable_state(bucket, old, new, false).await? {
             None => Ok(()),
             Some(why) => {
                 let error = format!(

@@ -19,9 +19,17 @@ pub fn available(properties: &Properties) -> Vec<proto::PluginUpgrade> {
             active_version: active.version.to_owned(),
             shipped_version: shipped.version.to_owned(),
             digest: shipped.digest.to_string(),
+            warning: known_fault(active, properties).unwrap_or_default(),
         })
     };
     let resolver = upgrade(properties.policy.resolver(), false);
     let validator = upgrade(properties.validator.as_ref(), true);
     resolver.into_iter().chain(validator).collect()
+}
+
+fn known_fault(active: ShippedBuild, properties: &Properties) -> Option<String> {
+    let ShippedBuild { name, version, .. } = active;
+    (properties.is_exact() && matches!(name, "set" | "map" | "cart") && version.starts_with("1.0.")).then(|| {
+        format!("{name} {version} can lose operations in an exact bucket when they are retried across a partition")
+    })
 }

@@ -7,16 +7,18 @@
 use crate::bucket::{Binding, Properties};
 use crate::causality::context::Context;
 use crate::causality::dot::Dot;
+use crate::causality::lifetime::Lifetime;
 use crate::causality::object::Object;
 use crate::causality::trail::{StateCheckpoint, Trail};
 use crate::causality::version::Version;
 use crate::coordinator::merge::Merge;
 use crate::coordinator::request::{PutRequest, Ttl};
+use crate::limits::VALUE_BYTES_MAX;
 use crate::limits::resolving::UPDATES_PER_CALL_MAX;
-use crate::limits::writes::{CHECKPOINT_SPACING_MS_MIN, EXACT_VALUE_PARTS};
+use crate::limits::writes::{CHECKPOINT_SPACING_MS_MIN, EXACT_VALUE_PARTS, REMOVAL_RESERVE_BYTES};
 use crate::names::{Digest, Key, NodeId};
 use crate::reconcile::question::{Ask, Question, canonical_siblings};
-use crate::reconcile::update::{StateView, Update, UpdateWriter, updates_per_call};
+use crate::reconcile::update::{StateView, Update, UpdateWriter, WantedView, updates_per_call};
 use crate::reconcile::verdict::merged_version;
 use crate::replica::store::PendingWrite;
 use bytes::Bytes;
@@ -46,11 +48,6 @@ impl ApplyAttempt {
         updates_per_call(&self.siblings)
     }
 
-    /// Whether other replicas that hold `found` could add nothing.
-    pub fn has_seen(&self, found: &Object) -> bool {
-        self.base.descends(found)
-    }
-
     /// Covers the versions that were read.
     pub fn context(&self) -> Context {
         self.base.context()
@@ -59,7 +56,7 @@ impl ApplyAttempt {
     pub fn question<'a>(
         &self,
         key: &Key,
-        requests: impl Iterator<Item = &'a PutRequest>,
+        requests: impl Iterator<Item = (&'a PutRequest, WantedView)>,
         binding: &Binding,
         properties: &Properties,
     ) -> Question {
@@ -67,10 +64,15 @@ impl ApplyAttempt {
         let parts = if is_exact { EXACT_VALUE_PARTS } else { 1 };
         let mut binding = binding.clone();
         let limit = &mut binding.limits.output_bytes;
-        *limit = properties.value_bytes_max.min(*limit).div_ceil(parts);
-        let operations = requests
-            .zip(1..)
-            .map(|(request, number)| self.update(request, number, is_exact));
+        *limit = properties
+            .value_bytes_max
+            .min(*limit)
+            .div_ceil(parts)
+            .min(VALUE_BYTES_MAX - REMOVAL_RESERVE_BYTES);
+        let operations = requests.zip(1..).map(|((request, view), number)| Update {
+            view,
+            ..self.update(request, number, is_exact)
+        });
         Question {
             key: key.clone(),
             binding,
@@ -82,7 +84,7 @@ impl ApplyAttempt {
     }
 
     /// The version for a new state. It keeps the siblings' expiry unless an operation names a time to live.
-    pub fn version(&self, state: Bytes, ttl: Ttl, by: Digest, properties: &Properties) -> Version {
+    pub fn version(&self, state: Bytes, ttl: Ttl, properties: &Properties) -> Version {
         let mut version = if self.siblings.is_empty() {
             Version::value(state, self.wall_ms)
         } else {
@@ -92,8 +94,16 @@ impl ApplyAttempt {
             version.expires_at_ms = ttl.expires_at_ms(self.wall_ms, properties.ttl_ms);
         }
         version.written_at_ms = self.wall_ms;
-        version.merged_by = Some(by);
+        version.merged_by = properties.policy.resolver().map(|binding| binding.digest);
         version
+    }
+
+    /// What a reader sees of such a version.
+    pub fn shown(&self, view: StateView, ttl: Ttl, properties: &Properties) -> Version {
+        Version {
+            content_type: view.content_type,
+            ..self.version(view.value, ttl, properties)
+        }
     }
 
     /// The view of the siblings, if nothing new is stored.
@@ -121,13 +131,15 @@ impl ApplyAttempt {
         let current = self.current_checkpoint(version.merged_by, properties);
         let is_logged = current.is_none() && !self.siblings.is_empty();
         let marks = self.base.live(self.wall_ms).flat_map(Version::marks);
+        let since_ms =
+            Lifetime::of(self.base.live(self.wall_ms)).map_or(self.wall_ms, |life| life.since_ms);
         let trail = Trail {
             checkpoint: current.or(Some(StateCheckpoint {
                 entry: is_logged.then_some(self.dot),
                 at_ms: self.wall_ms,
                 epoch,
             })),
-            ..Trail::from_marks(marks)
+            ..Trail::from_marks(since_ms, marks)
         };
         version.trail = trail.shared();
         let merge = is_logged.then(|| {
@@ -143,6 +155,7 @@ impl ApplyAttempt {
         PendingWrite {
             merge,
             reserved: Some(self.dot),
+            keeps_expired: true,
             ..PendingWrite::new(self.context(), version)
         }
     }
@@ -179,20 +192,21 @@ impl ApplyAttempt {
                 now_ms: self.wall_ms,
             }
         } else {
-            // Each dot has its own range of counters.
+            // Each dot has its own range of counters. They start at 2, which tells a type that no retry has the same writer.
             let earlier = (self.dot.counter - 1) * UPDATES_PER_CALL_MAX as u64;
             UpdateWriter {
                 actor: self.dot.actor.to_string(),
-                counter: earlier + number,
+                counter: earlier + number + 1,
                 now_ms: self.wall_ms,
             }
         };
-        Update { operation, by }
+        Update::new(operation, by)
     }
 }
 
 /// 96 bits of a hash, the same at every coordinator. It includes the operation: under an id that is reused after its receipt is
-/// gone, the plugin would take another operation for a retry, and drop it.
+/// gone, the plugin would take another operation for a retry, and drop it. States hold these names, so the hash must
+/// never change.
 fn exact_actor(request_id: &[u8], operation: &[u8]) -> String {
     let mut hasher = Xxh3::new();
     hasher.update(&(request_id.len() as u64).to_be_bytes());

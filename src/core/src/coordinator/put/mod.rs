@@ -6,6 +6,7 @@
 //!
 //! Invariant: before `PutStep::Store` nothing was stored and every error says so; after it every error is `Unknown` (law 8).
 
+mod answers;
 mod attempt;
 mod operations;
 mod preparation;
@@ -24,6 +25,7 @@ use crate::reconcile::answer::Answer;
 use crate::reconcile::question::Question;
 use operations::OperationBatch;
 use preparation::Preparation;
+use receipts::RecentReceipts;
 use replication::Replication;
 use step::{ClientWrite, LocalCopy, PutConclusion, PutOrigin, PutRoute, PutStep};
 
@@ -108,7 +110,7 @@ impl PutCoordinator {
         }
         match &mut self.work {
             Work::Value(value) => value.begin(),
-            Work::Operations(_) => PutStep::ReadLocal,
+            Work::Operations(batch) => batch.begin(),
         }
     }
 
@@ -170,7 +172,8 @@ impl PutCoordinator {
                 self.request().terms.condition.is_some() && self.replication.is_in_first_round()
             }
             Work::Operations(batch) => {
-                batch.is_working() || (batch.can_grow() && self.replication.is_in_first_round())
+                let keeps_turn = batch.can_grow() || self.request().terms.condition.is_some();
+                batch.is_working() || (keeps_turn && self.replication.is_in_first_round())
             }
         }
     }
@@ -210,11 +213,26 @@ impl PutCoordinator {
         })
     }
 
-    /// R replicas were read, and the local copy has what they hold; or they could not be.
-    pub fn on_replicas(&mut self, found: Result<Object, PutError>, now: Millis) -> PutStep {
+    /// What it has to do in its turn before it reads the local copy.
+    pub fn on_turn(&mut self) -> Option<PutStep> {
         match &mut self.work {
-            Work::Value(value) => value.on_replicas(found.map(drop)),
-            Work::Operations(batch) => batch.on_replicas(found.ok(), now),
+            Work::Operations(batch) if !batch.has_read_replicas() => Some(batch.read_replicas()),
+            _ => None,
+        }
+    }
+
+    /// The replicas were read, and the local copy has what they hold.
+    pub fn on_replicas(&mut self, found: &Object) -> PutStep {
+        match &mut self.work {
+            Work::Value(value) => value.on_replicas(found),
+            Work::Operations(batch) => batch.on_replicas(),
+        }
+    }
+
+    /// It was stored under `dot`, and replays are to get the same answers.
+    pub fn keep_answers(&self, recent: &mut RecentReceipts, dot: Dot) {
+        if let Work::Operations(batch) = &self.work {
+            batch.keep_answers(recent, dot);
         }
     }
 

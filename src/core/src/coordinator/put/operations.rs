@@ -4,27 +4,26 @@
 //!
 //! Invariant: an operation that has failed before the store is not part of what is stored.
 
+use super::answers::{FirstAnswer, OwnAnswer};
 use super::attempt::ApplyAttempt;
+use super::receipts::RecentReceipts;
 use super::replication::Acknowledgements;
-use super::step::{ClientWrite, LocalCopy, PutConclusion, PutOrigin, PutStep};
-use super::validation::{type_failure, validate, weigh};
+use super::step::{ClientWrite, LocalCopy, PutConclusion, PutOrigin, PutStep, ReadPurpose};
+use super::validation::{check_outcome, type_failure, validate, weigh};
 use crate::bucket::{Binding, Properties};
 use crate::causality::context::Context;
 use crate::causality::dot::Dot;
-use crate::causality::object::Object;
 use crate::causality::trail::RequestTag;
-use crate::causality::version::{Content, Version};
+use crate::causality::version::Content;
 use crate::coordinator::guest_deadline::{judge_by, out_of_time};
 use crate::coordinator::request::{
     PutError, PutReply, PutRequest, Rejection, Resolved, Ttl, WriteKind,
 };
 use crate::coordinator::warning::Warning;
-use crate::limits::VALUE_BYTES_MAX;
 use crate::limits::resolving::{UPDATE_BATCH_BYTES, UPDATES_PER_CALL_MAX};
-use crate::limits::writes::LATEST_READ_MS;
 use crate::names::{Millis, NodeId};
-use crate::reconcile::answer::{Answer, GuestFailure, shown};
-use crate::reconcile::update::{StateView, UpdateOutcome};
+use crate::reconcile::answer::{Answer, GuestFailure};
+use crate::reconcile::update::{StateView, UpdateEffect, UpdateOutcome, WantedView};
 use crate::replica::store::{Coordinated, PendingWrite};
 use bytes::Bytes;
 
@@ -41,6 +40,7 @@ pub struct OperationBatch {
     /// The members beyond that, until the router has queued them again.
     overflow: Vec<Member>,
     failures: Vec<(PutOrigin, PutError)>,
+    /// Since the last member joined.
     has_read_replicas: bool,
     /// When a guest was asked, and until when it is waited for.
     wait: (Millis, Millis),
@@ -53,6 +53,10 @@ struct Member {
     tag: Option<RequestTag>,
     /// The dot in its receipt, if it has been stored before.
     replayed: Option<Dot>,
+    first_answer: Option<Box<FirstAnswer>>,
+    /// It has no receipt, but the state of its exact bucket holds it.
+    is_repeated: bool,
+    answer: OwnAnswer,
 }
 
 #[derive(Debug)]
@@ -61,8 +65,7 @@ enum Phase {
     InLine,
     /// With the number of members when the guest was asked.
     Applying(ApplyAttempt, usize),
-    /// The result stands unless the replicas hold more.
-    ReadingReplicas(ApplyAttempt, usize, Applied),
+    ReadingReplicas,
     Validating(Box<PendingWrite>, Shown),
     Prepared(Shown),
 }
@@ -70,27 +73,27 @@ enum Phase {
 /// The answer of the bucket's type.
 #[derive(Debug, Default)]
 struct Applied {
-    state: Option<(Bytes, StateView)>,
-    outcomes: Vec<UpdateOutcome>,
+    state: Option<Bytes>,
+    parts: Vec<Bytes>,
+    view: Option<StateView>,
+    outcomes: Vec<(UpdateOutcome, UpdateEffect)>,
     fuel: u64,
 }
 
 /// What the members' replies have in common.
 #[derive(Debug)]
 struct Shown {
-    view: Option<Version>,
-    /// Covers the versions in the view.
+    has_value: bool,
+    /// Covers the key after the last operation.
     context: Context,
     warnings: Vec<Warning>,
 }
 
 impl OperationBatch {
     pub fn new(write: ClientWrite, properties: Properties, me: NodeId) -> Self {
-        // A validator has to see the state after each operation.
-        let size_max = match properties.validator {
-            Some(_) => 1,
-            None => UPDATES_PER_CALL_MAX,
-        };
+        // A validator has to see the state after each operation, and a condition the one before.
+        let is_alone = properties.validator.is_some() || write.request.terms.condition.is_some();
+        let size_max = if is_alone { 1 } else { UPDATES_PER_CALL_MAX };
         let mut batch = Self::empty(write.request.clone(), properties, me, size_max);
         batch.join(write);
         batch
@@ -136,7 +139,7 @@ impl OperationBatch {
     pub fn is_working(&self) -> bool {
         matches!(
             self.phase,
-            Phase::Applying(..) | Phase::ReadingReplicas(..) | Phase::Validating(..)
+            Phase::Applying(..) | Phase::ReadingReplicas | Phase::Validating(..)
         )
     }
 
@@ -145,6 +148,7 @@ impl OperationBatch {
         let id = &request.terms.request_id;
         let bytes: usize = self.requests().map(|it| it.version.size_bytes()).sum();
         request.terms.kind == WriteKind::Operation
+            && request.terms.condition.is_none()
             && self.is_in_line()
             && self.members.len() < self.size_max
             && bytes + request.version.size_bytes() <= UPDATE_BATCH_BYTES
@@ -157,7 +161,11 @@ impl OperationBatch {
             tag: write.request.tag(),
             write,
             replayed: None,
+            first_answer: None,
+            is_repeated: false,
+            answer: OwnAnswer::default(),
         });
+        self.has_read_replicas = false;
     }
 
     pub fn take_overflow(&mut self) -> Option<Self> {
@@ -174,6 +182,7 @@ impl OperationBatch {
         Some(Self {
             members: std::mem::take(&mut self.overflow),
             phase: Phase::InLine,
+            has_read_replicas: self.has_read_replicas,
             ..empty
         })
     }
@@ -190,6 +199,28 @@ impl OperationBatch {
         self.phase = Phase::InLine;
     }
 
+    /// A single operation reads the replicas before its turn, so that it holds up no other. A batch first waits for its members.
+    pub fn begin(&mut self) -> PutStep {
+        if self.can_grow() {
+            PutStep::ReadLocal
+        } else {
+            self.read_replicas()
+        }
+    }
+
+    pub fn has_read_replicas(&self) -> bool {
+        self.has_read_replicas
+    }
+
+    pub fn read_replicas(&mut self) -> PutStep {
+        self.has_read_replicas = true;
+        self.phase = Phase::ReadingReplicas;
+        PutStep::ReadReplicas(match self.template.terms.condition {
+            Some(_) => ReadPurpose::Condition,
+            None => ReadPurpose::Latest,
+        })
+    }
+
     /// Starts an attempt, whose result is to be stored under `dot`.
     pub fn on_local(&mut self, local: LocalCopy<'_>, dot: Dot) -> PutStep {
         self.expire(local.now.monotonic, PutError::too_late);
@@ -201,16 +232,31 @@ impl OperationBatch {
         let binding = self.plugin().cloned();
         self.fail_where(|member| {
             member.replayed = local.recent.find(member.tag, local.object)?;
-            match (&binding, member.replayed) {
-                (Err(error), None) => Err(error.clone()),
-                _ => Ok(()),
+            if let Some((tag, dot)) = member.tag.zip(member.replayed) {
+                member.first_answer = local.recent.answer(tag, dot);
+                return Ok(());
             }
+            let request = &member.write.request;
+            if let Some(condition) = request.terms.condition {
+                condition.check(&request.context, local.object, local.now.wall_ms)?;
+            }
+            binding.as_ref().map(drop).map_err(PutError::clone)
         });
         let Some(binding) = binding.ok().filter(|_| !self.members.is_empty()) else {
             return self.settle(&attempt, Applied::default());
         };
         let fresh = self.members.iter().filter(|it| it.replayed.is_none());
-        let requests = fresh.map(|member| &member.write.request);
+        // A shadow is compared by its views.
+        let is_seen = self.properties.activation.shadow.is_some()
+            || self.requests().any(|request| !request.terms.omits_view);
+        let requests = fresh.map(|member| {
+            let view = match (member.write.request.terms.omits_view, is_seen) {
+                (false, _) => WantedView::Own,
+                (true, true) => WantedView::Last,
+                (true, false) => WantedView::None,
+            };
+            (&member.write.request, view)
+        });
         let question = attempt.question(&self.template.key, requests, &binding, &self.properties);
         self.phase = Phase::Applying(attempt, self.members.len());
         PutStep::Ask(Box::new(question))
@@ -227,16 +273,20 @@ impl OperationBatch {
             Phase::Applying(attempt, asked) => match answer {
                 Answer::Applied {
                     state,
+                    parts,
                     view,
                     outcomes,
+                    effects,
                     fuel,
                 } => {
                     let applied = Applied {
-                        state: state.zip(view),
-                        outcomes,
+                        state,
+                        parts,
+                        view,
+                        outcomes: outcomes.into_iter().zip(effects).collect(),
                         fuel,
                     };
-                    self.on_applied(attempt, asked, applied, now)
+                    self.on_applied(&attempt, asked, applied, now)
                 }
                 Answer::Failed(failure) => self.on_failed_call(&attempt, &failure),
                 _ => PutStep::Fail(
@@ -261,15 +311,20 @@ impl OperationBatch {
         }
     }
 
-    /// If the replicas could not be read, the operations go on with what this node has.
-    pub fn on_replicas(&mut self, found: Option<Object>, now: Millis) -> PutStep {
-        match std::mem::replace(&mut self.phase, Phase::ReadingLocal) {
-            Phase::ReadingReplicas(attempt, asked, applied)
-                if found.is_none_or(|found| attempt.has_seen(&found)) =>
+    pub fn on_replicas(&mut self) -> PutStep {
+        self.phase = Phase::ReadingLocal;
+        PutStep::ReadLocal
+    }
+
+    /// The batch was stored under `dot`.
+    pub fn keep_answers(&self, recent: &mut RecentReceipts, dot: Dot) {
+        for member in self.members.iter().filter(|it| it.replayed.is_none()) {
+            if let Some((tag, answer)) = member
+                .tag
+                .and_then(|tag| Some((tag, member.answer.kept()?)))
             {
-                self.on_applied(attempt, asked, applied, now)
+                recent.keep_answer(tag, dot, answer);
             }
-            _ => PutStep::ReadLocal,
         }
     }
 
@@ -314,16 +369,21 @@ impl OperationBatch {
             let Phase::Prepared(shown) = &self.phase else {
                 unreachable!("only a prepared batch is stored");
             };
-            let mut context = shown.context.clone();
+            let mut context = if member.answer.is_current {
+                shown.context.clone()
+            } else {
+                Context::default()
+            };
             context.fastest = Some(self.me.clone());
             Ok(Box::new(PutReply {
                 dot: member.replayed.unwrap_or(stored.dot),
                 context,
-                siblings: usize::from(shown.view.is_some()),
+                siblings: usize::from(shown.has_value),
                 resolved: Resolved::Single,
                 merged: None,
-                view: shown.view.clone(),
-                is_replayed: member.replayed.is_some(),
+                view: member.answer.view.clone(),
+                changed: member.answer.changed,
+                is_replayed: member.is_replay(),
                 replicas_answered: acks.replicas,
                 primaries_answered: acks.primaries,
                 durable_answered: acks.durable,
@@ -391,7 +451,7 @@ impl OperationBatch {
 
     fn on_applied(
         &mut self,
-        attempt: ApplyAttempt,
+        attempt: &ApplyAttempt,
         asked: usize,
         applied: Applied,
         now: Millis,
@@ -400,96 +460,115 @@ impl OperationBatch {
         if self.members.len() != asked {
             return PutStep::ReadLocal; // The state holds an operation whose client was told that nothing was stored.
         }
-        let needs_latest = UpdateOutcome::Accepted { needs_latest: true };
-        if self.has_read_replicas || !applied.outcomes.contains(&needs_latest) {
-            return self.settle(&attempt, applied);
+        let mut fresh = (0..asked).filter(|index| self.members[*index].replayed.is_none());
+        if let Some(first_left) = fresh.nth(applied.outcomes.len().max(1)) {
+            self.overflow = self.members.split_off(first_left);
         }
-        self.has_read_replicas = true;
-        self.phase = Phase::ReadingReplicas(attempt, asked, applied);
-        PutStep::ReadReplicas(judge_by(now, self.deadline()).min(now.after(LATEST_READ_MS)))
+        self.settle(attempt, applied)
     }
 
     /// Fails the operations that were not accepted, and stores the state for the others.
     fn settle(&mut self, attempt: &ApplyAttempt, applied: Applied) -> PutStep {
-        let state_bytes = applied.state.as_ref().map_or(0, |(state, _)| state.len());
-        let mut outcomes = applied.outcomes.into_iter();
-        self.fail_where(|member| match member.replayed {
-            Some(_) => Ok(()),
-            None => check_outcome(outcomes.next(), state_bytes),
-        });
+        let ttl = self.take_outcomes(attempt, applied.outcomes);
         let is_changed = self.members.iter().any(|it| it.replayed.is_none());
-        let by = self.properties.policy.resolver().map(|it| it.digest);
-        match (applied.state, by) {
-            (Some((state, view)), Some(by)) if is_changed => {
-                let fresh = self.members.iter().filter(|it| it.replayed.is_none());
-                let mut ttls = fresh.clone().map(|member| member.write.request.ttl);
-                let ttl = ttls.rfind(|ttl| *ttl != Ttl::Bucket).unwrap_or_default();
-                let version = attempt.version(state, ttl, by, &self.properties);
-                let mut write = attempt.write(version, applied.fuel, &self.properties, &self.me);
-                write.requests = fresh.filter_map(|member| member.tag).collect();
-                self.store(write, view)
+        let current = applied.view.and_then(|view| {
+            if is_changed {
+                Some(attempt.shown(view, ttl, &self.properties))
+            } else {
+                attempt.unchanged(view)
             }
-            _ if is_changed => PutStep::Fail(
-                Rejection::TypeFailed
-                    .error("nothing was stored: the bucket's plugin gave no state"),
-            ),
-            (state, _) => {
-                self.phase = Phase::Prepared(Shown {
-                    view: state.and_then(|(_, view)| attempt.unchanged(view)),
-                    context: attempt.context(),
-                    warnings: Vec::new(),
-                });
-                let replayed = self.members.first().and_then(|member| member.replayed);
-                replayed.map_or(PutStep::Close, PutStep::Resend)
+        });
+        for member in &mut self.members {
+            if member.is_replay() && !member.write.request.terms.omits_view {
+                member.answer = OwnAnswer::replay(member.first_answer.as_deref(), current.as_ref());
             }
         }
+        if !is_changed {
+            self.phase = Phase::Prepared(Shown {
+                has_value: current.is_some(),
+                context: attempt.context(),
+                warnings: Vec::new(),
+            });
+            let replayed = self.members.first().and_then(|member| member.replayed);
+            return replayed.map_or(PutStep::Close, PutStep::Resend);
+        }
+        let Some(state) = applied.state else {
+            return PutStep::Fail(
+                Rejection::TypeFailed
+                    .error("nothing was stored: the bucket's plugin gave no state"),
+            );
+        };
+        let version = attempt.version(state, ttl, &self.properties);
+        let mut write = attempt.write(version, applied.fuel, &self.properties, &self.me);
+        let fresh = self.members.iter().filter(|it| it.replayed.is_none());
+        write.requests = fresh.filter_map(|member| member.tag).collect();
+        write.parts = applied.parts;
+        self.store(write)
     }
 
-    fn store(&mut self, write: PendingWrite, view: StateView) -> PutStep {
-        let mut context = write.context.clone();
-        let own = write.reserved.map(|dot| (dot.actor, dot.counter));
-        context.join(&Context::from_clock(own.into_iter()));
+    /// Gives each new operation its answer or its error. Returns the last time to live that an accepted one names.
+    fn take_outcomes(
+        &mut self,
+        attempt: &ApplyAttempt,
+        outcomes: Vec<(UpdateOutcome, UpdateEffect)>,
+    ) -> Ttl {
+        let mut outcomes = outcomes.into_iter();
+        let mut effects = Vec::new();
+        self.fail_where(|member| {
+            if member.replayed.is_none() {
+                let (outcome, effect) = outcomes.next().unzip();
+                check_outcome(outcome)?;
+                effects.extend(effect);
+            }
+            Ok(())
+        });
+        let (mut ttl, accepted) = (Ttl::Bucket, effects.len());
+        let fresh = self.members.iter_mut().filter(|it| it.replayed.is_none());
+        for ((member, effect), number) in fresh.zip(effects).zip(1..) {
+            member.is_repeated = effect == UpdateEffect::Repeated;
+            if member.write.request.ttl != Ttl::Bucket && !member.is_repeated {
+                ttl = member.write.request.ttl;
+            }
+            if let UpdateEffect::Shown { view, is_changed } = effect {
+                member.answer = OwnAnswer {
+                    view: Some(attempt.shown(view, ttl, &self.properties)),
+                    changed: Some(is_changed),
+                    is_current: number == accepted,
+                };
+            }
+        }
+        ttl
+    }
+
+    fn store(&mut self, mut write: PendingWrite) -> PutStep {
         let state_bytes = write.version.bytes().map_or(0, Bytes::len);
+        let validator = self.properties.validator.as_ref();
+        let validation =
+            validator.map(|validator| validate(&self.template.key, validator, &write.version));
+        if let Some(part) = write.parts.pop() {
+            write.version.content = Content::Value(part);
+        }
+        let mut context = write.context.clone();
+        let own = write
+            .reserved
+            .map(|dot| (dot.actor, dot.counter + write.parts.len() as u64));
+        context.join(&Context::from_clock(own.into_iter()));
         let shown = Shown {
-            view: Some(Version {
-                content: Content::Value(view.value),
-                content_type: view.content_type,
-                trail: None,
-                ..write.version.clone()
-            }),
+            has_value: true,
             context,
             warnings: Warning::of(&self.properties, state_bytes, 1),
         };
-        let Some(validator) = &self.properties.validator else {
+        let Some(step) = validation else {
             self.phase = Phase::Prepared(shown);
             return PutStep::Store(Box::new(write));
         };
-        let step = validate(&self.template.key, validator, &write.version);
         self.phase = Phase::Validating(Box::new(write), shown);
         step
     }
 }
 
-fn check_outcome(outcome: Option<UpdateOutcome>, state_bytes: usize) -> Result<(), PutError> {
-    let full = |bytes: usize, limit: usize| {
-        Rejection::KeyFull.error(format!(
-            "nothing was stored: the key is full; its state would have {bytes} bytes, and the limit is {limit}; continue under another key"
-        ))
-    };
-    match outcome {
-        // Siblings from the sides of a partition can be too large together.
-        Some(UpdateOutcome::Accepted { .. }) if state_bytes > VALUE_BYTES_MAX => {
-            Err(full(state_bytes, VALUE_BYTES_MAX))
-        }
-        Some(UpdateOutcome::Accepted { .. }) => Ok(()),
-        Some(UpdateOutcome::Refused(refusal)) => Err(Rejection::OperationRefused.error(format!(
-            "the bucket's type refused the operation: {}: {}",
-            shown(&refusal.code),
-            shown(&refusal.message)
-        ))),
-        Some(UpdateOutcome::Full { bytes, limit }) => Err(full(bytes, limit)),
-        Some(UpdateOutcome::Failed(failure)) => Err(type_failure(&failure)),
-        None => Err(Rejection::TypeFailed
-            .error("nothing was stored: the bucket's plugin skipped the operation")),
+impl Member {
+    fn is_replay(&self) -> bool {
+        self.replayed.is_some() || self.is_repeated
     }
 }

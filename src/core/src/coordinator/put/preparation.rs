@@ -7,12 +7,14 @@
 //! that what is left is enough to store and replicate without it.
 
 use super::replication::Acknowledgements;
-use super::step::{ClientWrite, LocalCopy, PutOrigin, PutStep};
+use super::step::{ClientWrite, LocalCopy, PutOrigin, PutStep, ReadPurpose};
 use super::validation::{check_parsed, check_state, validate, weigh};
 use crate::bucket::{Policy, Properties};
 use crate::causality::ancestry::lineage_of;
 use crate::causality::context::Context;
+use crate::causality::lifetime::{Lifetime, with_expiries};
 use crate::causality::object::Object;
+use crate::causality::trail::Trail;
 use crate::causality::version::Version;
 use crate::coordinator::guest_deadline::{judge_by, out_of_time, resolve_by};
 use crate::coordinator::merge::Merge;
@@ -32,6 +34,9 @@ pub struct Preparation {
     me: NodeId,
     /// What the write replaces: the client's context, unless a condition or the bucket's type says otherwise.
     context: Context,
+    names_expiry: bool,
+    /// What a typed key has after this put.
+    lifetime: Option<Lifetime>,
     /// When a guest was asked or the put was queued, and until when it waits.
     wait: (Millis, Millis),
     phase: Phase,
@@ -65,8 +70,11 @@ enum Phase {
 impl Preparation {
     /// Stamps the version with the coordinator's clock.
     pub fn new(mut write: ClientWrite, properties: Properties, me: NodeId, wall_ms: u64) -> Self {
+        let names_expiry = write.request.names_expiry(properties.ttl_ms);
         write.request.stamp(wall_ms, properties.ttl_ms);
         Self {
+            names_expiry,
+            lifetime: None,
             context: write.request.context.clone(),
             wait: (write.deadline, write.deadline),
             write,
@@ -108,11 +116,20 @@ impl Preparation {
 
     /// Whether the put is ordered, or may call a resolver on the stored versions.
     pub fn needs_turn(&self) -> bool {
-        let may_merge = self.properties.merge_on_put
+        self.may_merge() || self.is_ordered()
+    }
+
+    fn may_merge(&self) -> bool {
+        self.properties.merge_on_put
             && self.properties.policy.resolver().is_some()
             && self.properties.paused().is_none()
-            && !self.version().is_tombstone();
-        may_merge || self.write.request.is_ordered()
+            && !self.version().is_tombstone()
+    }
+
+    /// The delete of a typed key waits for the write in progress, which would otherwise store the deleted state again.
+    fn is_ordered(&self) -> bool {
+        let is_delete = self.version().is_tombstone() && self.write.origin.is_client();
+        self.write.request.is_ordered() || (is_delete && self.properties.data_type.is_some())
     }
 
     pub fn begin(&mut self) -> PutStep {
@@ -144,18 +161,17 @@ impl Preparation {
         }
     }
 
-    pub fn on_replicas(&mut self, outcome: Result<(), PutError>) -> PutStep {
-        match outcome {
-            Ok(()) => self.read_local(),
-            Err(error) => self.fail(error),
-        }
+    pub fn on_replicas(&mut self, found: &Object) -> PutStep {
+        // A put that waits too long for its turn is stored without another look at the key.
+        self.lifetime = self.lifetime_after(&self.properties.with_expiry(found));
+        self.read_local()
     }
 
     /// A put that only wants to merge waits as long as for its own merge. An ordered one cannot do without its turn.
     pub fn on_line(&mut self, now: Millis) {
         let deadline = self.write.deadline;
         let until = match self.properties.policy.resolver() {
-            Some(binding) if !self.write.request.is_ordered() => {
+            Some(binding) if !self.is_ordered() => {
                 resolve_by(now, deadline, binding, std::slice::from_ref(self.version()))
             }
             _ => deadline,
@@ -192,6 +208,7 @@ impl Preparation {
             return self.store_plain(is_blind.then(|| object.context()));
         }
         let wall_ms = self.version().written_at_ms;
+        self.lifetime = self.lifetime_after(object);
         if self.properties.data_type.is_some() {
             self.context = match object.live(wall_ms).next() {
                 Some(_) => Context::default(),
@@ -204,6 +221,16 @@ impl Preparation {
         uncovered.discard(&self.context);
         if !self.properties.merge_on_put || uncovered.live(wall_ms).next().is_none() {
             return self.store_plain(None);
+        }
+        if let Some(life) = self.lifetime {
+            // A merge lasts as long as its inputs.
+            uncovered = with_expiries(&uncovered, |value| {
+                if value.is_live(wall_ms) {
+                    life.expires_at_ms
+                } else {
+                    value.expires_at_ms
+                }
+            });
         }
         self.merge(object, &uncovered)
     }
@@ -265,13 +292,15 @@ impl Preparation {
             Phase::Validating | Phase::ValidatingMerged { .. } => {
                 self.properties.validator.as_ref()
             }
-            Phase::InLine if !self.write.request.is_ordered() => {
+            Phase::InLine if !self.is_ordered() => {
                 if self.properties.data_type.is_some() {
                     self.context = Context::default();
                 }
                 return self.keep_siblings("other merges took too long");
             }
-            Phase::ReadingReplicas => return self.fail(GetError::NoAnswer.into()),
+            Phase::ReadingReplicas if self.write.request.terms.condition.is_some() => {
+                return self.fail(GetError::NoAnswer.into());
+            }
             _ => None,
         };
         match guest.map(|binding| out_of_time(binding, self.wait)) {
@@ -295,7 +324,11 @@ impl Preparation {
 
     pub fn reply(&self, stored: &Coordinated, acks: Acknowledgements) -> PutReply {
         let Coordinated { dot, object, .. } = stored;
-        let siblings = object.live(self.version().written_at_ms).count();
+        let siblings = self
+            .properties
+            .with_expiry(object)
+            .live(self.version().written_at_ms)
+            .count();
         let merged = match &self.resolved {
             Resolved::Merged { .. } => object.version(*dot).cloned(),
             Resolved::Single | Resolved::Siblings { .. } => None,
@@ -313,6 +346,7 @@ impl Preparation {
             warnings: self.warnings(merged.as_ref().unwrap_or(self.version()), siblings),
             merged,
             view: None,
+            changed: None,
             is_replayed: self.phase == Phase::Replayed,
             resolved: self.resolved.clone(),
             replicas_answered: acks.replicas,
@@ -348,6 +382,36 @@ impl Preparation {
 
     fn version(&self) -> &Version {
         &self.write.request.version
+    }
+
+    /// A typed key keeps its expiry, unless the put names one that lies ahead. None for other writes.
+    fn lifetime_after(&self, object: &Object) -> Option<Lifetime> {
+        let own = self.version();
+        if self.properties.data_type.is_none() || own.is_tombstone() {
+            return None;
+        }
+        let (wall_ms, expires_at_ms) = (own.written_at_ms, own.expires_at_ms);
+        Some(match Lifetime::of(object.live(wall_ms)) {
+            Some(life) if self.names_expiry && own.is_live(wall_ms) => Lifetime {
+                expires_at_ms,
+                ..life
+            },
+            Some(life) => life,
+            None => Lifetime {
+                since_ms: wall_ms,
+                expires_at_ms,
+            },
+        })
+    }
+
+    /// The client's version, as it is stored or merged.
+    fn own_version(&self) -> Version {
+        let mut version = self.version().clone();
+        if let Some(life) = self.lifetime {
+            version.expires_at_ms = life.expires_at_ms;
+            version.trail = Trail::since(life.since_ms).shared();
+        }
+        version
     }
 
     fn check_state(&mut self) -> PutStep {
@@ -394,11 +458,20 @@ impl Preparation {
     /// The replicas are read before the key's turn, so that a slow one holds up no other write. What the writes ahead in the
     /// queue store meanwhile is in the local copy.
     fn read(&mut self) -> PutStep {
-        if self.write.request.terms.condition.is_none() {
+        let terms = &self.write.request.terms;
+        // A merge in the background has such a request too.
+        let is_blind = self.version().is_tombstone() && self.context.is_absent();
+        let purpose = if terms.condition.is_some() {
+            ReadPurpose::Condition
+        } else if is_blind || self.properties.data_type.is_some() || !terms.request_id.is_empty() {
+            ReadPurpose::Latest
+        } else if self.may_merge() {
+            ReadPurpose::Merge
+        } else {
             return self.read_local();
-        }
+        };
         self.phase = Phase::ReadingReplicas;
-        PutStep::ReadReplicas(self.write.deadline)
+        PutStep::ReadReplicas(purpose)
     }
 
     fn read_local(&mut self) -> PutStep {
@@ -419,7 +492,7 @@ impl Preparation {
         if let Some(reason) = self.properties.paused() {
             return self.keep_siblings(reason);
         }
-        let merge = Merge::of(self.version().clone(), &self.context, local, uncovered);
+        let merge = Merge::of(self.own_version(), &self.context, local, uncovered);
         self.apply_policy(merge, local)
     }
 
@@ -480,7 +553,7 @@ impl Preparation {
     /// Stores the client's version, with its own context unless another is given.
     fn store_plain(&mut self, context: Option<Context>) -> PutStep {
         let context = context.unwrap_or_else(|| self.context.clone());
-        self.store(PendingWrite::new(context, self.version().clone()))
+        self.store(PendingWrite::new(context, self.own_version()))
     }
 
     fn store_merged(&mut self, store: PendingWrite, fuel: u64) -> PutStep {
@@ -490,6 +563,7 @@ impl Preparation {
     }
 
     fn store(&mut self, mut store: PendingWrite) -> PutStep {
+        store.keeps_expired = self.properties.data_type.is_some();
         store.requests.extend(self.write.request.tag());
         self.phase = Phase::Done;
         PutStep::Store(Box::new(store))

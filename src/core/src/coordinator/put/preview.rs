@@ -63,8 +63,8 @@ impl PutPreview {
         };
         Ok(Self {
             is_typed: properties.data_type.is_some(),
+            object: properties.with_expiry(&object).into_owned(),
             put: Preparation::new(write, properties, me.clone(), wall_ms),
-            object,
             wall_ms,
         })
     }

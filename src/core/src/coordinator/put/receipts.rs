@@ -4,6 +4,7 @@
 //!
 //! Invariant: a request counts as stored only if the local copy knows of its dot, so replicating that copy acknowledges it.
 
+use super::answers::FirstAnswer;
 use crate::causality::dot::{Actor, Dot, Incarnation};
 use crate::causality::object::Object;
 use crate::causality::trail::RequestTag;
@@ -15,7 +16,7 @@ use std::collections::{BTreeMap, VecDeque};
 #[derive(Debug, Default)]
 pub struct RecentReceipts {
     /// The dot is part of the index because an id may have been used for the same key in several buckets.
-    contents: BTreeMap<(u64, Dot), u32>,
+    contents: BTreeMap<(u64, Dot), (u32, Option<Box<FirstAnswer>>)>,
     oldest_first: VecDeque<(u64, Dot)>,
 }
 
@@ -30,7 +31,7 @@ const FIRST_DOT: Dot = Dot {
 impl RecentReceipts {
     pub fn remember(&mut self, requests: &[RequestTag], dot: Dot) {
         for tag in requests {
-            self.contents.insert((tag.id, dot), tag.content);
+            self.contents.insert((tag.id, dot), (tag.content, None));
             self.oldest_first.push_back((tag.id, dot));
             if self.oldest_first.len() > RECENT_RECEIPTS_MAX
                 && let Some(oldest) = self.oldest_first.pop_front()
@@ -38,6 +39,17 @@ impl RecentReceipts {
                 self.contents.remove(&oldest);
             }
         }
+    }
+
+    /// Adds its answer to a remembered request.
+    pub(super) fn keep_answer(&mut self, tag: RequestTag, dot: Dot, answer: FirstAnswer) {
+        if let Some((_, kept)) = self.contents.get_mut(&(tag.id, dot)) {
+            *kept = Some(Box::new(answer));
+        }
+    }
+
+    pub(super) fn answer(&self, tag: RequestTag, dot: Dot) -> Option<Box<FirstAnswer>> {
+        self.contents.get(&(tag.id, dot))?.1.clone()
     }
 
     /// The dot under which this request went into `object`, if that is remembered here or in the object.
@@ -58,7 +70,7 @@ impl RecentReceipts {
             .contents
             .range((tag.id, FIRST_DOT)..)
             .take_while(|((id, _), _)| *id == tag.id)
-            .map(|((_, dot), content)| (*dot, *content))
+            .map(|((_, dot), (content, _))| (*dot, *content))
             .filter(|(dot, _)| object.count_of(dot.actor) >= dot.counter);
         match stored.chain(recent).next() {
             None => Ok(None),

@@ -20,8 +20,8 @@ pub enum PutStep {
     Wait,
     /// Ask the guest, then call `on_answer`.
     Ask(Box<Question>),
-    /// Read R replicas until this time, sync them into the local copy, and call `on_replicas`.
-    ReadReplicas(Millis),
+    /// Read other replicas, sync them into the local copy, and call `on_replicas`.
+    ReadReplicas(ReadPurpose),
     /// Read the local record and call `on_local`.
     ReadLocal,
     /// Coordinate this version on the local copy, and replicate it.
@@ -33,6 +33,16 @@ pub enum PutStep {
     Fail(PutError),
     /// The put waits for no more replies.
     Close,
+}
+
+/// Why a write reads the other replicas. No node can tell by itself whether it has missed a write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReadPurpose {
+    Condition,
+    /// What it stores depends on the key's latest state.
+    Latest,
+    /// The same, but only if the local copy has a value to merge with.
+    Merge,
 }
 
 /// A request, with the recipient of its outcome.

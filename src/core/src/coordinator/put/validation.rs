@@ -12,6 +12,7 @@ use crate::coordinator::warning::Warning;
 use crate::names::Key;
 use crate::reconcile::answer::{Answer, GuestFailure, Judgement, shown};
 use crate::reconcile::question::{Ask, Question};
+use crate::reconcile::update::UpdateOutcome;
 
 /// Asks a validator about a version.
 pub fn validate(key: &Key, validator: &Binding, version: &Version) -> PutStep {
@@ -84,4 +85,22 @@ pub fn type_failure(failure: &GuestFailure) -> PutError {
         Rejection::TypeUnavailable
     };
     kind.error(format!("nothing was stored: {failure}"))
+}
+
+/// Whether a data type has accepted an operation.
+pub fn check_outcome(outcome: Option<UpdateOutcome>) -> Result<(), PutError> {
+    match outcome {
+        Some(UpdateOutcome::Accepted { .. }) => Ok(()),
+        Some(UpdateOutcome::Refused(refusal)) => Err(Rejection::OperationRefused.error(format!(
+            "the bucket's type refused the operation: {}: {}",
+            shown(&refusal.code),
+            shown(&refusal.message)
+        ))),
+        Some(UpdateOutcome::Full { bytes, limit }) => Err(Rejection::KeyFull.error(format!(
+            "nothing was stored: the key is full; its state would have {bytes} bytes, and the limit is {limit}; remove something, or continue under another key"
+        ))),
+        Some(UpdateOutcome::Failed(failure)) => Err(type_failure(&failure)),
+        None => Err(Rejection::TypeFailed
+            .error("nothing was stored: the bucket's plugin skipped the operation")),
+    }
 }

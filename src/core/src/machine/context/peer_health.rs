@@ -24,6 +24,8 @@ pub struct PeerHealth {
     pub detector: Detector,
     pub contacts: Contacts,
     pub load: PeerLoad,
+    /// When this process started, or a peer last came back.
+    pub in_touch_since: Millis,
 }
 
 impl PeerHealth {
@@ -32,10 +34,12 @@ impl PeerHealth {
             detector: Detector::new(settings.suspect_ms, settings.probe_ms),
             contacts: Contacts::default(),
             load: PeerLoad::default(),
+            in_touch_since: Millis(0),
         }
     }
 
     pub fn on_settings(&mut self, view: &ShardView, now: Millis) {
+        self.in_touch_since = now;
         let settings = view.settings();
         self.detector.set(settings.suspect_ms, settings.probe_ms);
         self.contacts.set(settings.first_contact_ms);
@@ -50,6 +54,7 @@ impl PeerHealth {
     }
 
     pub fn on_connected(&mut self, peer: &NodeId, now: Millis) {
+        self.in_touch_since = now;
         self.contacts.on_connected(peer);
         self.detector.on_sign(peer, now);
     }
@@ -118,7 +123,11 @@ impl PeerHealth {
             _ => {}
         }
         self.contacts.on_met(from);
-        self.detector.on_answer(from)
+        let is_back = self.detector.on_answer(from);
+        if is_back {
+            self.in_touch_since = now;
+        }
+        is_back
     }
 
     pub fn is_down(&self, peer: &NodeId) -> bool {

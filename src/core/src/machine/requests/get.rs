@@ -2,12 +2,13 @@
 //!
 //! Invariant: a get ends in one reply, and then in at most one repair of each stale replica.
 
+use super::consultation::Consultation;
 use super::read_plan::ReadPlan;
 use crate::bucket::{Ack, Policy};
 use crate::causality::object::Object;
 use crate::coordinator::get::{GetCoordinator, GetStep};
 use crate::coordinator::replica_slot::{ReplicaRequest, Standing};
-use crate::coordinator::request::{GetError, GetRequest};
+use crate::coordinator::request::{GetError, GetRequest, PutError};
 use crate::limits::{READ_REPAIR_WINDOW_MS, UNHEDGED_ONE_IN};
 use crate::machine::context::ShardContext;
 use crate::machine::context::in_flight::{InFlightKind, QueuedRequest};
@@ -24,8 +25,8 @@ pub struct Gets {
     open: BTreeMap<RequestId, Box<GetCoordinator>>,
     started: u64,
     /// The write that each unanswered get without a client reads for.
-    writes: BTreeMap<RequestId, RequestId>,
-    finished_reads: VecDeque<(RequestId, Result<Object, GetError>)>,
+    writes: BTreeMap<RequestId, Consultation>,
+    finished_reads: VecDeque<(Consultation, Result<Object, PutError>)>,
 }
 
 impl Gets {
@@ -54,14 +55,9 @@ impl Gets {
         }
     }
 
-    /// Reads R replicas for a write. It ends in one result of `take_finished_read`, and asks no guest.
-    pub fn start_for_write(
-        &mut self,
-        cx: &mut ShardContext,
-        write: RequestId,
-        request: GetRequest,
-        deadline: Millis,
-    ) {
+    /// Reads replicas for a write. It ends in one result of `take_finished_read`, and asks no guest.
+    pub fn start_for_write(&mut self, cx: &mut ShardContext, write: Consultation) {
+        let (request, deadline) = (write.request.clone(), write.until);
         self.started += 1;
         match admit(cx, None, request, deadline, self.started) {
             Ok(get) => {
@@ -70,12 +66,15 @@ impl Gets {
                 self.writes.insert(id, write);
                 self.step(cx, id, |get| get.check());
             }
-            Err(error) => self.finished_reads.push_back((write, Err(error))),
+            Err(error) => {
+                let found = write.on_failure(error, (&Object::default(), 0, 0));
+                self.finished_reads.push_back((write, found));
+            }
         }
     }
 
     /// A write, and all that its read has found.
-    pub fn take_finished_read(&mut self) -> Option<(RequestId, Result<Object, GetError>)> {
+    pub fn take_finished_read(&mut self) -> Option<(Consultation, Result<Object, PutError>)> {
         self.finished_reads.pop_front()
     }
 
@@ -161,7 +160,12 @@ impl Gets {
                 if let Some(write) = self.writes.remove(&id) {
                     let siblings = std::mem::take(&mut reply.siblings);
                     let found = Object::from_parts(&reply.context, siblings);
+                    let is_for_condition = write.enough.is_none();
                     self.finished_reads.push_back((write, Ok(found)));
+                    if !is_for_condition {
+                        self.close(cx, id); // The write repairs the replicas.
+                        return;
+                    }
                 } else {
                     let zones = cx.view.placement().zones_among(get.sources());
                     reply.zones = zones.into_iter().map(str::to_owned).collect();
@@ -172,12 +176,15 @@ impl Gets {
                 cx.in_flight.on_answered(id);
             }
             GetStep::Fail(error) => {
-                self.close(cx, id);
                 if let Some(write) = self.writes.remove(&id) {
-                    return self.finished_reads.push_back((write, Err(error)));
+                    let found = write.on_failure(error, get.gathered());
+                    self.finished_reads.push_back((write, found));
+                } else {
+                    let outcome = Err(error);
+                    cx.outbox.push(Effect::ReplyGet { client, outcome });
                 }
-                let outcome = Err(error);
-                return cx.outbox.push(Effect::ReplyGet { client, outcome });
+                self.close(cx, id);
+                return;
             }
         }
         if get.is_complete() {

@@ -4,6 +4,7 @@
 //!
 //! Invariant: a shard under load refuses or queues only new requests; one that has started is answered.
 
+mod consultation;
 mod forward;
 mod get;
 mod heavy_keys;
@@ -223,10 +224,10 @@ impl ClientRequests {
     /// Passes on a read or a report that a write needs, starts the first queued request, or frees memory by cutting an answered one short.
     /// Returns whether it did any of these.
     pub fn advance_queue(&mut self, cx: &mut ShardContext) -> bool {
-        if let Some((put, found)) = self.gets.take_finished_read() {
-            self.puts.on_replicas(cx, put, found);
-        } else if let Some((put, read, deadline)) = self.puts.take_wanted_read() {
-            self.gets.start_for_write(cx, put, read, deadline);
+        if let Some((read, found)) = self.gets.take_finished_read() {
+            self.puts.on_replicas(cx, read, found);
+        } else if let Some(read) = self.puts.take_wanted_read() {
+            self.gets.start_for_write(cx, read);
         } else if let Some((put, report)) = self.puts.relays_mut().take_report() {
             self.puts.on_relay_report(cx, put, report);
         } else if cx.in_flight.has_memory() {

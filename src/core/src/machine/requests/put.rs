@@ -5,6 +5,7 @@
 //!
 //! Invariant: an ordered write reads the local copy and stores its result in one turn of its key.
 
+use super::consultation::Consultation;
 use super::forward::{ForwardDedup, Forwards};
 use super::heavy_keys::HeavyKeys;
 use super::merge_queue::MergeQueue;
@@ -16,7 +17,7 @@ use crate::coordinator::forward::{Forward, ForwardStep, Resort};
 use crate::coordinator::put::PutCoordinator;
 use crate::coordinator::put::receipts::RecentReceipts;
 use crate::coordinator::put::step::{ClientWrite, PutOrigin, PutRoute, PutStep};
-use crate::coordinator::request::{GetError, GetRequest, PutError, PutReply, PutRequest};
+use crate::coordinator::request::{PutError, PutReply, PutRequest};
 use crate::coordinator::unmerge::Unmerged;
 use crate::limits::writes::KEY_QUEUE_MAX;
 use crate::limits::{CONVERGE_TIMEOUT_MS, PUT_STRAGGLERS_MS, SHARD_TURN_BYTES};
@@ -41,8 +42,7 @@ pub struct Puts {
     dedup: ForwardDedup,
     relays: Relays,
     receipts: RecentReceipts,
-    /// The puts that need R replicas read, with the reads and their deadlines.
-    wanted_reads: VecDeque<(RequestId, GetRequest, Millis)>,
+    wanted_reads: VecDeque<Consultation>,
 }
 
 impl Puts {
@@ -185,32 +185,38 @@ impl Puts {
         self.step(cx, id, |put| put.on_answer(answer, now));
     }
 
-    pub fn take_wanted_read(&mut self) -> Option<(RequestId, GetRequest, Millis)> {
+    pub fn take_wanted_read(&mut self) -> Option<Consultation> {
         self.wanted_reads.pop_front()
     }
 
-    /// Syncs what R replicas hold into the local copy, and lets the put go on.
+    /// Syncs what the replicas hold into the local copy, and lets the put go on.
     pub fn on_replicas(
         &mut self,
         cx: &mut ShardContext,
-        id: RequestId,
-        found: Result<Object, GetError>,
+        read: Consultation,
+        found: Result<Object, PutError>,
     ) {
+        let id = read.write;
         let Some(put) = self.open.get(&id) else {
             return;
         };
-        let found = found.map_err(PutError::from).and_then(|object| {
-            cx.write(
-                put.replication().role(),
-                &put.request().key,
-                object.clone(),
-                &[],
-            )
-            .map_err(|error| PutError::NotStored(error.to_string()))?;
-            Ok(object)
-        });
-        let now = cx.now.monotonic;
-        self.step(cx, id, |put| put.on_replicas(found, now));
+        let found = match found {
+            Ok(found) => found,
+            Err(error) => return self.step(cx, id, |_| PutStep::Fail(error)),
+        };
+        if let Err(error) = cx.write(
+            put.replication().role(),
+            &put.request().key,
+            found.clone(),
+            &[],
+        ) {
+            self.leave_to_others(cx, id, &error.to_string());
+            return self.advance_merge_queue(cx, id);
+        }
+        match read.next {
+            Some(next) => self.wanted_reads.push_back(*next),
+            None => self.step(cx, id, |put| put.on_replicas(&found)),
+        }
     }
 
     pub fn on_timer(&mut self, cx: &mut ShardContext, id: RequestId) {
@@ -368,16 +374,13 @@ impl Puts {
                     cx.ask_guest(id, *question, deadline);
                     Ok(PutStep::Wait)
                 }
-                PutStep::ReadReplicas(until) => {
-                    let read = GetRequest {
-                        key: put.request().key.clone(),
-                        r: None,
-                        pr: None,
-                        quorum: put.request().scope(),
-                    };
-                    self.wanted_reads.push_back((id, read, until));
-                    Ok(PutStep::Wait)
-                }
+                PutStep::ReadReplicas(purpose) => match Consultation::plan(cx, id, put, purpose) {
+                    Some(read) => {
+                        self.wanted_reads.push_back(read);
+                        Ok(PutStep::Wait)
+                    }
+                    None => Ok(put.on_replicas(&Object::default())),
+                },
                 // One that has the key's turn must not wait for a put that is queued behind it.
                 PutStep::ReadLocal
                     if put.is_reading_local()
@@ -392,10 +395,17 @@ impl Puts {
                     put.on_line(now);
                     Ok(PutStep::Wait)
                 }
-                PutStep::ReadLocal => {
-                    let heavy_keys = &mut self.heavy_keys;
-                    read_local(cx, id, put, &mut record, heavy_keys, &self.receipts)
-                }
+                PutStep::ReadLocal => match put.on_turn() {
+                    Some(step) => Ok(step),
+                    None => read_local(
+                        cx,
+                        id,
+                        put,
+                        &mut record,
+                        &mut self.heavy_keys,
+                        &self.receipts,
+                    ),
+                },
                 PutStep::Store(write) => store(
                     cx,
                     id,

@@ -23,6 +23,7 @@ use crate::replica::layout::ReplicaRole;
 use crate::replica::record::Record;
 use crate::replica::storage::StorageError;
 use crate::replica::store::{CoordinateError, Coordinated, PendingWrite};
+use std::borrow::Cow;
 
 /// Shows the put what this node has of its key. A primary's record is left in `record`, so that it is not read again.
 pub fn read_local(
@@ -43,6 +44,10 @@ pub fn read_local(
         }
         ReplicaRole::Hint(_) => cx.store.known(partition, &key)?,
     };
+    let object = cx
+        .view
+        .properties(&key)
+        .map_or(Cow::Borrowed(&object), |bucket| bucket.with_expiry(&object));
     let bytes = object.size_bytes();
     heavy_keys.on_read(&key, id, bytes, cx.now.monotonic);
     cx.in_flight.on_read(bytes);
@@ -86,6 +91,7 @@ pub fn store(
     match cx.store.coordinate_on(role, partition, key, record, write) {
         Ok(stored) => {
             recent.remember(&requests, stored.dot);
+            put.keep_answers(recent, stored.dot);
             cx.outbox.note_stored(role);
             if put.is_background() {
                 cx.outbox.notify(Notice::Merged);

@@ -7,6 +7,7 @@
 use super::put::Puts;
 use super::put_plan::PutPlan;
 use crate::causality::context::Context;
+use crate::causality::lifetime::{Lifetime, with_shared_expiry};
 use crate::causality::version::Version;
 use crate::coordinator::put::step::{ClientWrite, PutOrigin};
 use crate::coordinator::request::{PutError, PutRequest, Ttl};
@@ -17,6 +18,7 @@ use crate::machine::effect::Effect;
 use crate::names::{ClientId, Key};
 use crate::repair::admission::WorkKind;
 use crate::replica::layout::ReplicaRole;
+use crate::replica::record::MergeLogEntry;
 use crate::replica::storage::StorageError;
 use bytes::Bytes;
 
@@ -47,9 +49,22 @@ fn try_start(
     let partition = cx.view.partition_of(&key);
     let not_stored = |error: StorageError| PutError::NotStored(error.to_string());
     let record = cx.store.record(partition, &key).map_err(not_stored)?;
-    let retained = cx.store.retained(partition, &key).map_err(not_stored)?;
+    let mut retained = cx.store.retained(partition, &key).map_err(not_stored)?;
+    let mut object = record.object;
+    if cx
+        .view
+        .properties(&key)
+        .is_some_and(|bucket| bucket.data_type.is_some())
+    {
+        object = with_shared_expiry(&object).into_owned();
+        if let Some(life) = Lifetime::of(object.values()) {
+            retained
+                .iter_mut()
+                .for_each(|merge| follow_expiry(merge, life));
+        }
+    }
     let (merge, is_whole) =
-        match UnmergePlan::of(&record.object, &retained, &request.blame, cx.now.wall_ms) {
+        match UnmergePlan::of(&object, &retained, &request.blame, cx.now.wall_ms) {
             UnmergePlan::Unchanged => return Ok(Some(Unmerged::Unchanged)),
             UnmergePlan::Absent => return Ok(Some(Unmerged::Absent)),
             UnmergePlan::NotRetained => return Ok(Some(Unmerged::NotRetained)),
@@ -76,6 +91,15 @@ fn try_start(
     let id = puts.open(cx, write, route);
     puts.step(cx, id, |put| put.begin_unmerge(*merge));
     Ok(None)
+}
+
+/// What went into a typed key lasts as long as the key does now.
+fn follow_expiry(merge: &mut MergeLogEntry, life: Lifetime) {
+    for input in &mut merge.inputs {
+        if input.is_live(merge.merged_at_ms) {
+            input.expires_at_ms = life.expires_at_ms;
+        }
+    }
 }
 
 /// The answer if the key has to be asked for at another node, or later.

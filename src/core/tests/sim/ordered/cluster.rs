@@ -1,8 +1,9 @@
 //! Five machines with one bucket, their links and their disks, and the faults that hit them.
 //!
+//! `src/sandbox/tests/sim_types` runs it too, with real plugins and a script of faults.
+//!
 //! Invariant: at most one disk of a run loses synced data, so a write that two nodes have acknowledged survives.
 
-use super::counter::{ActorChoice, CounterType};
 use super::membership::Membership;
 use crate::disk::{Defect, Image};
 use crate::node::Node;
@@ -15,21 +16,38 @@ use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{
     GetReply, GetRequest, PutError, PutReply, PutRequest, UnknownCause, WriteKind, WriteTerms,
 };
+use rejoin_core::coordinator::scan::ScannedPage;
 use rejoin_core::coordinator::unmerge::{UnmergeRequest, Unmerged};
 use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::names::{BucketName, ClientId, Digest, Key, NodeId};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure};
+use rejoin_core::reconcile::question::Question;
 use rejoin_core::repair::settings::RepairSettings;
 use rejoin_core::replica::backup_record::hints_of;
+use rejoin_core::ring::member::Member;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub const NODES: usize = 5;
-const TIMEOUT_MS: u64 = 300;
+pub const TIMEOUT_MS: u64 = 300;
+/// How far a clock may be off.
+pub const SKEW_MS: i64 = 50;
 /// Every node learns of a placement within this time, each at its own moment.
 const GOSSIP_MS: u64 = 40;
+
+/// Answers the questions of the node with this name.
+pub type Guests = Box<dyn FnMut(&str, &Question) -> Answer>;
+
+/// What a cluster starts with.
+pub struct Layout {
+    pub buckets: BucketTable,
+    /// The key that `stored` looks at.
+    pub key: Key,
+    pub zones: [&'static str; NODES],
+    pub has_skew: bool,
+}
 
 /// What a client learns.
 pub enum Outcome {
@@ -37,6 +55,8 @@ pub enum Outcome {
     Got(Option<Box<GetReply>>),
     Put(Result<Box<PutReply>, PutError>),
     Unmerged(Unmerged),
+    #[allow(dead_code, reason = "only `sim_types` scans")]
+    Scanned(Option<Box<ScannedPage>>),
 }
 
 enum Happening {
@@ -60,16 +80,19 @@ pub struct Cluster {
     pub expiring: Vec<Version>,
     pub guest_calls: usize,
     pub membership: Membership,
-    nodes: Vec<Node>,
+    pub nodes: Vec<Node>,
+    pub key: Key,
     buckets: Arc<BucketTable>,
     settings: RepairSettings,
-    plugin: CounterType,
-    has_faults: bool,
+    guests: Guests,
+    /// Whether messages get lost, and guests fail or are late.
+    pub is_lossy: bool,
     /// Which side of a partition each node is on, and whether senders notice the cut.
-    sides: [bool; NODES],
-    is_cut_noticed: bool,
+    pub sides: [bool; NODES],
+    pub is_cut_noticed: bool,
     old_disk: Option<(usize, Image)>,
     has_lost_disk: bool,
+    keeps_changing: bool,
     agenda: BTreeMap<(u64, u64), Happening>,
     scheduled: u64,
     /// The node at which each client waits, and whether for a write.
@@ -119,21 +142,44 @@ pub fn is_unknown(error: &PutError) -> bool {
 }
 
 impl Cluster {
-    pub fn new(seed: u64, properties: Properties, choice: ActorChoice, has_faults: bool) -> Self {
+    pub fn new(
+        seed: u64,
+        properties: Properties,
+        guests: impl Into<Guests>,
+        has_faults: bool,
+    ) -> Self {
+        let layout = Layout {
+            buckets: BucketTable::from([(key().bucket().clone(), properties)]),
+            key: key(),
+            zones: [""; NODES],
+            has_skew: has_faults,
+        };
+        let mut cluster = Self::healthy(seed, layout, guests.into());
+        if has_faults {
+            cluster.is_lossy = true;
+            cluster.schedule(20, Happening::Fault);
+        }
+        cluster
+    }
+
+    pub fn healthy(seed: u64, layout: Layout, guests: Guests) -> Self {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let nodes: Vec<Node> = (0..NODES)
             .map(|index| {
                 let id = NodeId::new(&format!("n{index}")).expect("a name");
-                let skew_ms = if has_faults {
-                    rng.random_range(-50..50)
+                let skew_ms = if layout.has_skew {
+                    rng.random_range(-SKEW_MS..SKEW_MS)
                 } else {
                     0
                 };
                 Node::new(id, (skew_ms, 0), Defect::None)
             })
             .collect();
-        let ids: Vec<NodeId> = nodes.iter().map(|node| node.id.clone()).collect();
-        let buckets = BucketTable::from([(key().bucket().clone(), properties)]);
+        let member = |(node, zone): (&Node, &str)| Member {
+            zone: zone.to_owned(),
+            ..Member::new(node.id.clone())
+        };
+        let members = nodes.iter().zip(layout.zones).map(member).collect();
         let mut cluster = Self {
             settings: RepairSettings {
                 suspect_ms: 100,
@@ -151,29 +197,35 @@ impl Cluster {
             expiring: Vec::new(),
             guest_calls: 0,
             nodes,
-            membership: Membership::new(&ids),
-            buckets: Arc::new(buckets),
-            plugin: CounterType::new(choice),
-            has_faults,
+            key: layout.key,
+            membership: Membership::new(members),
+            buckets: Arc::new(layout.buckets),
+            guests,
+            is_lossy: false,
             sides: [false; NODES],
             is_cut_noticed: false,
             old_disk: None,
             has_lost_disk: false,
+            keeps_changing: false,
             agenda: BTreeMap::new(),
             scheduled: 0,
             waiting: BTreeMap::new(),
         };
         (0..NODES).for_each(|node| cluster.start(node));
-        if has_faults {
-            cluster.schedule(20, Happening::Fault);
-        }
         cluster
     }
 
     /// From now on, one node after the other leaves and joins again.
     pub fn keep_changing_members(&mut self) {
+        self.keeps_changing = true;
         let after_ms = self.rng.random_range(0..200);
         self.schedule(after_ms, Happening::ChangeMembers);
+    }
+
+    pub fn change_members(&mut self) {
+        let leaver = self.rng.random_range(0..NODES);
+        self.membership.change(self.nodes[leaver].id.clone());
+        self.gossip();
     }
 
     pub fn wake(&mut self, client: ClientId, after_ms: u64) {
@@ -264,11 +316,7 @@ impl Cluster {
                     self.step(node, Event::Placement(self.membership.placement.clone()))
                 }
                 Happening::Input(..) | Happening::Synced(..) | Happening::LearnPlacement(_) => {}
-                Happening::ChangeMembers => {
-                    let leaver = self.rng.random_range(0..NODES);
-                    self.membership.change(self.nodes[leaver].id.clone());
-                    self.gossip();
-                }
+                Happening::ChangeMembers => self.change_members(),
                 Happening::Agree(hash) => self.agree(hash),
                 Happening::Fault => self.inject_fault(),
                 Happening::Restart(node) => self.start(node),
@@ -280,14 +328,14 @@ impl Cluster {
     pub fn stored(&mut self) -> (Object, u64) {
         let mut object = Object::default();
         let homes: Vec<NodeId> = self.nodes.iter().map(|node| node.id.clone()).collect();
-        let partition = self.membership.placement.partition_of(&key());
+        let partition = self.membership.placement.partition_of(&self.key);
         for node in 0..NODES {
             if !self.nodes[node].is_up() {
                 self.start(node);
             }
             let machine = self.nodes[node].machine.as_mut().expect("it runs");
-            object.sync(machine.inspect(&key()).expect("readable").0.object);
-            for (_, hint) in hints_of(machine.storage(), homes.iter(), partition, &key()) {
+            object.sync(machine.inspect(&self.key).expect("readable").0.object);
+            for (_, hint) in hints_of(machine.storage(), homes.iter(), partition, &self.key) {
                 object.sync(hint);
             }
         }
@@ -325,7 +373,7 @@ impl Cluster {
             return;
         }
         *placement = Arc::new(placement.agreed());
-        if placement.is_settled() {
+        if placement.is_settled() && self.keeps_changing {
             self.keep_changing_members();
         }
         self.gossip();
@@ -335,7 +383,7 @@ impl Cluster {
         self.nodes[node].is_up() && self.nodes[node].life == life
     }
 
-    fn start(&mut self, node: usize) {
+    pub fn start(&mut self, node: usize) {
         let incarnation = self.rng.random();
         let view = (self.membership.placement.clone(), self.buckets.clone());
         let effects = self.nodes[node].start(incarnation, view, self.settings, self.now_ms);
@@ -347,11 +395,15 @@ impl Cluster {
         let serves = |node: &Node| node.is_up() && members.contains(&node.id);
         let up: Vec<usize> = (0..NODES).filter(|it| serves(&self.nodes[*it])).collect();
         let node = up[self.rng.random_range(0..up.len())];
+        self.submit_at(node, client, event, is_write);
+    }
+
+    pub fn submit_at(&mut self, node: usize, client: ClientId, event: Event, is_write: bool) {
         self.waiting.insert(client, (node, is_write));
         self.step(node, event);
     }
 
-    fn step(&mut self, node: usize, event: Event) {
+    pub fn step(&mut self, node: usize, event: Event) {
         let now = self.nodes[node].now(self.now_ms);
         let mut effects = Vec::new();
         let machine = self.nodes[node].machine.as_mut().expect("it runs");
@@ -383,7 +435,7 @@ impl Cluster {
                     let answer = if self.is_unlucky(30) {
                         Answer::Failed(GuestFailure::Busy)
                     } else {
-                        self.plugin.answer(self.nodes[node].id.as_str(), &question)
+                        (self.guests)(self.nodes[node].id.as_str(), &question)
                     };
                     let slowest_ms = if self.is_unlucky(20) { 250 } else { 3 };
                     let after_ms = self.rng.random_range(0..slowest_ms);
@@ -394,6 +446,9 @@ impl Cluster {
                     self.tell(client, Outcome::Got(outcome.ok()))
                 }
                 Effect::ReplyPut { client, outcome } => self.tell(client, Outcome::Put(outcome)),
+                Effect::ReplyScan { client, outcome } => {
+                    self.tell(client, Outcome::Scanned(outcome.ok()))
+                }
                 Effect::ReplyUnmerge { client, outcome } => {
                     self.tell(client, Outcome::Unmerged(outcome.expect("no faults")))
                 }
@@ -419,7 +474,7 @@ impl Cluster {
     }
 
     fn is_unlucky(&mut self, one_in: u32) -> bool {
-        self.has_faults && self.rng.random_ratio(1, one_in)
+        self.is_lossy && self.rng.random_ratio(1, one_in)
     }
 
     fn send(&mut self, from: usize, to: &NodeId, message: Message) {
@@ -478,7 +533,7 @@ impl Cluster {
         self.schedule(after_ms, Happening::Fault);
     }
 
-    fn crash(&mut self, node: usize) {
+    pub fn crash(&mut self, node: usize) {
         let unsynced = self.nodes[node].disk.borrow().unsynced();
         let kept = self.rng.random_range(0..=unsynced);
         self.nodes[node].crash(kept);

@@ -2,13 +2,14 @@
 //!
 //! Increment number `n` adds one to the `n`-th octal digit, so a sum shows how often each increment was counted.
 
+use super::cluster::Guests;
 use bytes::Bytes;
 use rejoin_core::causality::version::Version;
 use rejoin_core::codec::{Reader, Writer};
 use rejoin_core::names::Digest;
 use rejoin_core::reconcile::answer::{Answer, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question};
-use rejoin_core::reconcile::update::{StateView, TypeRefusal, Update, UpdateOutcome};
+use rejoin_core::reconcile::update::{StateView, TypeRefusal, Update, UpdateEffect, UpdateOutcome};
 use std::collections::BTreeMap;
 
 /// Octal digits in a sum.
@@ -78,6 +79,13 @@ impl Counter {
     }
 }
 
+impl From<ActorChoice> for Guests {
+    fn from(choice: ActorChoice) -> Self {
+        let mut plugin = CounterType::new(choice);
+        Box::new(move |node, question| plugin.answer(node, question))
+    }
+}
+
 impl CounterType {
     pub fn new(choice: ActorChoice) -> Self {
         Self {
@@ -99,13 +107,25 @@ impl CounterType {
             } => {
                 let is_read = question.binding.digest != FORGETFUL;
                 let mut counter = Counter::merged(siblings.iter().filter(|_| is_read));
-                let apply = |update| self.apply(node, &mut counter, update);
-                let outcomes = operations.iter().map(apply).collect();
+                let apply = |update| {
+                    let before = counter.view();
+                    let outcome = self.apply(node, &mut counter, update);
+                    (
+                        outcome,
+                        UpdateEffect::Shown {
+                            is_changed: counter.view() != before,
+                            view: counter.view(),
+                        },
+                    )
+                };
+                let (outcomes, effects) = operations.iter().map(apply).unzip();
                 let exists = !counter.0.is_empty();
                 Answer::Applied {
                     state: exists.then(|| counter.encode()),
                     view: exists.then(|| counter.view()),
                     outcomes,
+                    effects,
+                    parts: Vec::new(),
                     fuel: 1,
                 }
             }

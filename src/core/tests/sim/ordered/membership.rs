@@ -27,8 +27,8 @@ pub struct Membership {
 }
 
 impl Membership {
-    pub fn new(nodes: &[NodeId]) -> Self {
-        let members = nodes.iter().cloned().map(Member::new).collect();
+    pub fn new(members: Vec<Member>) -> Self {
+        let nodes = Vec::from_iter(members.iter().map(|member| member.id.clone()));
         let partitions = Partitions::new(8).expect("a count");
         let first = RingChange::first(partitions, members).expect("a ring");
         let placement = Placement::new(&first, BTreeMap::new()).expect("a ring");

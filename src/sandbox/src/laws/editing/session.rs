@@ -329,7 +329,7 @@ impl<'a, 'b> EditSession<'a, 'b> {
         };
         let Some(delta) =
             self.examiner
-                .delta(self.frame, before.value(), &Update { operation, by })?
+                .delta(self.frame, before.value(), &Update::new(operation, by))?
         else {
             let problem =
                 format!("The type lists no operations, and `apply` does not take {name} as one");

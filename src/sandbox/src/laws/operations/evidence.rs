@@ -9,14 +9,16 @@ use super::law::OperationLaw;
 use super::replicas::{HistoryRun, TrialEnd};
 use super::report::FailedHistory;
 use super::trial::try_law;
-use crate::laws::bounds::{OPERATION_FUEL_MAX, SHRINK_CALLS_MAX};
+use crate::laws::bounds::{CHECK_CALLS_MAX, OPERATION_FUEL_MAX};
 use crate::laws::examiner::{Candidate, CheckAbort, Examiner, Frame, GuestRunner};
 use crate::laws::written::{EvidenceFile, JsonBytes};
 use rejoin_core::limits::{FUEL_MAX, VALUE_BYTES_MAX};
 use rejoin_core::names::Digest;
 use serde::{Deserialize, Serialize};
 
-const FORMAT: &str = "rejoin-history/1";
+const FORMAT: &str = "rejoin-history/2";
+/// Has only short histories, and is otherwise the same.
+const FIRST_FORMAT: &str = "rejoin-history/1";
 
 /// The file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,7 +65,7 @@ impl HistoryEvidence {
     /// None if the text is not of this format.
     pub fn from_json(text: &str) -> Option<Result<Self, String>> {
         let value: serde_json::Value = serde_json::from_str(text).ok()?;
-        (value["format"] == FORMAT).then(|| {
+        (value["format"] == FORMAT || value["format"] == FIRST_FORMAT).then(|| {
             let evidence: Self =
                 serde_json::from_value(value).map_err(|error| error.to_string())?;
             evidence.history.check()?;
@@ -100,7 +102,7 @@ impl HistoryEvidence {
             is_typed: true,
         };
         let mut examiner = Examiner::new(guests, candidate);
-        examiner.grant(SHRINK_CALLS_MAX, OPERATION_FUEL_MAX);
+        examiner.grant(CHECK_CALLS_MAX, OPERATION_FUEL_MAX);
         let frame = self.frame()?;
         let mut run = HistoryRun::new(&mut examiner, &frame, &self.history);
         match try_law(&mut run, self.tried) {

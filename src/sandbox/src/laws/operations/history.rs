@@ -11,11 +11,17 @@ use serde::{Deserialize, Serialize};
 pub(super) const REPLICAS: usize = 3;
 /// Steps before the operations that a law is about.
 const SETUP_STEPS_MAX: usize = 8;
+/// The same in a long history.
+pub(super) const LONG_SETUP_STEPS_MAX: usize = 80;
+/// Rounds in one series.
+const SERIES_MAX: usize = 1_100;
+/// How far a clock moves from its start: 30 years.
+const ELAPSED_MS_MAX: u64 = 30 * 365 * 24 * 3_600_000;
 const START_MS: u64 = 1_700_000_000_000;
 /// Operations above this size are not taken apart: each field would make a copy.
 const SHRUNK_OPERATION_BYTES_MAX: usize = 4 * 1024;
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct History {
     /// Brings the replicas into their states.
@@ -23,6 +29,9 @@ pub(super) struct History {
     /// One to three operations, which each law applies in its own way.
     pub operations: Vec<Operation>,
     pub writers: WriterStyle,
+    /// It is so large in some respect that a correct type may meet a limit.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_large: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +49,71 @@ pub(super) enum Step {
     Renew {
         replica: usize,
     },
+    /// An operation under an actor of its own, as in an exact bucket. `replay` retries it after all other steps.
+    Request {
+        replica: usize,
+        operation: Operation,
+    },
+    /// The replica applies them one after the other.
+    Run {
+        replica: usize,
+        series: Series,
+    },
+    /// New actors apply one round each to keys without a value, and the replica merges their states.
+    Crowd {
+        replica: usize,
+        series: Series,
+    },
+    Wait {
+        ms: u64,
+    },
+}
+
+/// Many operations, in rounds that differ in a name or in their numbers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Series {
+    pub round: Vec<Operation>,
+    pub rounds: usize,
+    /// The number of the first round.
+    pub first: u16,
+    /// Each round appends its number to this name.
+    pub numbered: Option<String>,
+    /// Each round adds its number to all integers.
+    pub is_rising: bool,
+}
+
+impl Series {
+    /// An operation as this round has it.
+    pub fn varied(&self, operation: &Operation, round: usize) -> Operation {
+        let number = usize::from(self.first) + round;
+        let operation = match &self.numbered {
+            Some(name) if number > 0 => operation.renamed(name, &format!("{name}{number}")),
+            _ => operation.clone(),
+        };
+        if self.is_rising {
+            operation.with_integers(|integer| integer.saturating_add(number as i64))
+        } else {
+            operation
+        }
+    }
+
+    pub fn operations(&self) -> impl Iterator<Item = Operation> {
+        (0..self.rounds).flat_map(move |round| {
+            self.round
+                .iter()
+                .map(move |operation| self.varied(operation, round))
+        })
+    }
+}
+
+impl Step {
+    fn series_mut(&mut self) -> Option<&mut Series> {
+        match self {
+            Self::Run { series, .. } | Self::Crowd { series, .. } => Some(series),
+            _ => None,
+        }
+    }
 }
 
 /// What the writers of a history look like. The default is the easiest to read.
@@ -55,6 +129,12 @@ pub(super) struct WriterStyle {
     /// Counters that are skipped after each operation.
     pub counter_gap: u64,
     pub clock: ClockStyle,
+    /// Actors are hashes, as in an exact bucket.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_hashed_actors: bool,
+    /// The time between two operations, if it is not a second.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tick_ms: Option<u64>,
 }
 
 /// What the wall clock does from one operation to the next.
@@ -65,13 +145,25 @@ pub(super) enum ClockStyle {
     Advances,
     StandsStill,
     GoesBack,
+    /// Advances, but is often some ticks ahead, as the clocks of several nodes are.
+    Jumps,
 }
 
 impl WriterStyle {
     /// The name of the actor with this number, counted from 1.
     pub fn actor(self, number: usize) -> String {
+        if self.has_hashed_actors {
+            return format!(
+                "{:016x}{number:08x}",
+                SplitMix64::new(number as u64).number()
+            );
+        }
         let number = if self.has_descending_actors {
-            100 - number
+            if number < 100 {
+                100 - number
+            } else {
+                1_000_000 - number
+            }
         } else {
             number
         };
@@ -82,11 +174,20 @@ impl WriterStyle {
         }
     }
 
-    /// The wall clock after so many operations.
-    pub fn now_ms(self, tick: usize) -> u64 {
-        let elapsed_ms = 1_000 * tick as u64;
+    /// The wall clock after so many operations, and so long a wait.
+    pub fn now_ms(self, tick: usize, waited_ms: u64) -> u64 {
+        let ahead = if self.clock == ClockStyle::Jumps {
+            SplitMix64::new(tick as u64).below(5)
+        } else {
+            0
+        };
+        let ticked_ms = self
+            .tick_ms
+            .unwrap_or(1_000)
+            .saturating_mul((tick + ahead) as u64);
+        let elapsed_ms = ticked_ms.saturating_add(waited_ms).min(ELAPSED_MS_MAX);
         match self.clock {
-            ClockStyle::Advances => START_MS + elapsed_ms,
+            ClockStyle::Advances | ClockStyle::Jumps => START_MS + elapsed_ms,
             ClockStyle::StandsStill => START_MS,
             ClockStyle::GoesBack => START_MS - elapsed_ms,
         }
@@ -101,6 +202,7 @@ impl WriterStyle {
             counters_used: rng.pick(&[0, 0, 8, u64::from(u32::MAX) - 1]),
             counter_gap: rng.pick(&[0, 0, 2]),
             clock: rng.pick(&[Advances, Advances, StandsStill, GoesBack]),
+            ..Self::default()
         }
     }
 
@@ -108,6 +210,14 @@ impl WriterStyle {
         let plain = Self::default();
         let styles = [
             plain,
+            Self {
+                has_hashed_actors: false,
+                ..self
+            },
+            Self {
+                tick_ms: None,
+                ..self
+            },
             Self {
                 has_descending_actors: false,
                 ..self
@@ -161,30 +271,46 @@ impl History {
             setup,
             operations,
             writers: WriterStyle::generate(rng),
+            is_large: false,
         }
     }
 
     /// Checks a history that was read from a file.
     pub fn check(&self) -> Result<(), String> {
         let is_in_bounds = |step: &Step| match *step {
-            Step::Apply { replica, .. } | Step::Renew { replica } => replica < REPLICAS,
+            Step::Apply { replica, .. }
+            | Step::Request { replica, .. }
+            | Step::Renew { replica } => replica < REPLICAS,
+            Step::Run {
+                replica,
+                ref series,
+            }
+            | Step::Crowd {
+                replica,
+                ref series,
+            } => {
+                replica < REPLICAS
+                    && (1..=SERIES_MAX).contains(&series.rounds)
+                    && (1..=REPLICAS).contains(&series.round.len())
+            }
+            Step::Wait { ms } => ms <= ELAPSED_MS_MAX,
             Step::Merge { from, into } => from.max(into) < REPLICAS,
         };
         let counters = self.writers.counters_used.max(self.writers.counter_gap);
-        if self.setup.len() > SETUP_STEPS_MAX
+        if self.setup.len() > LONG_SETUP_STEPS_MAX
             || !self.setup.iter().all(is_in_bounds)
             || !(1..=REPLICAS).contains(&self.operations.len())
             || counters > u64::from(u32::MAX)
         {
             return Err(format!(
-                "a history has up to {SETUP_STEPS_MAX} steps on {REPLICAS} replicas, 1 to {REPLICAS} operations, and counters of 32 bits"
+                "a history has up to {LONG_SETUP_STEPS_MAX} steps on {REPLICAS} replicas, {SERIES_MAX} rounds in a series, 1 to {REPLICAS} operations, and counters of 32 bits"
             ));
         }
         Ok(())
     }
 
     pub fn is_extreme(&self) -> bool {
-        self.all_operations().any(|operation| operation.is_extreme)
+        self.is_large || self.all_operations().any(|operation| operation.is_extreme)
     }
 
     /// Histories that are shorter or plainer in one respect, the boldest changes first.
@@ -198,8 +324,20 @@ impl History {
             }
         };
         add(&|history| history.setup.clear());
+        let half = self.setup.len() / 2;
+        if self.setup.len() > SETUP_STEPS_MAX {
+            add(&|history| history.setup.truncate(half));
+            add(&|history| drop(history.setup.drain(..half)));
+        }
         for index in 0..self.setup.len() {
             add(&|history| drop(history.setup.remove(index)));
+            for part in [2, 8] {
+                add(&|history| {
+                    if let Some(series) = history.setup[index].series_mut() {
+                        series.rounds = (series.rounds - series.rounds.div_ceil(part)).max(1);
+                    }
+                });
+            }
         }
         if self.operations.len() > 1 {
             for index in 0..self.operations.len() {
@@ -209,7 +347,7 @@ impl History {
         for writers in self.writers.plainer() {
             add(&|history| history.writers = writers);
         }
-        for old in self.all_operations() {
+        for old in self.all_operations().take(SETUP_STEPS_MAX + REPLICAS) {
             for new in smaller_operations(old, typical) {
                 add(&|history| history.replace(old, &new));
             }
@@ -219,16 +357,16 @@ impl History {
 
     fn all_operations(&self) -> impl Iterator<Item = &Operation> {
         let setup = self.setup.iter().filter_map(|step| match step {
-            Step::Apply { operation, .. } => Some(operation),
-            Step::Merge { .. } | Step::Renew { .. } => None,
+            Step::Apply { operation, .. } | Step::Request { operation, .. } => Some(operation),
+            _ => None,
         });
         setup.chain(&self.operations)
     }
 
     fn replace(&mut self, old: &Operation, new: &Operation) {
         let setup = self.setup.iter_mut().filter_map(|step| match step {
-            Step::Apply { operation, .. } => Some(operation),
-            Step::Merge { .. } | Step::Renew { .. } => None,
+            Step::Apply { operation, .. } | Step::Request { operation, .. } => Some(operation),
+            _ => None,
         });
         for operation in setup.chain(&mut self.operations) {
             if operation == old {

@@ -18,18 +18,21 @@ pub enum OperationLaw {
     Serial,
     /// An operation that does not ask for the latest state has the same effect without it.
     NeedsLatest,
+    /// Replicas show the same in whichever order they merge, and an earlier state of their own changes nothing.
+    Convergent,
     /// An operation that is applied again by the same writer shows as applied once. Only `exact` needs it.
     Replay,
 }
 
 impl OperationLaw {
     /// In the order in which they are tried.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::Total,
         Self::Deterministic,
         Self::Anonymous,
         Self::Serial,
         Self::NeedsLatest,
+        Self::Convergent,
         Self::Replay,
     ];
 
@@ -40,6 +43,7 @@ impl OperationLaw {
             Self::Anonymous => "anonymous",
             Self::Serial => "serial",
             Self::NeedsLatest => "needs-latest",
+            Self::Convergent => "convergent",
             Self::Replay => "replay",
         }
     }
@@ -53,6 +57,9 @@ impl OperationLaw {
             Self::Serial => "two concurrent operations have a result that neither order has",
             Self::NeedsLatest => {
                 "an operation does not ask for the latest state, but has another effect without it"
+            }
+            Self::Convergent => {
+                "replicas that have merged the same operations show different values"
             }
             Self::Replay => "a retry does not count as the same operation",
         }
@@ -72,8 +79,11 @@ impl OperationLaw {
                 "record each actor's operations separately, or add the extra `not-serial` to `describe` if this result is intended"
             }
             Self::NeedsLatest => "set `needs-latest` for this operation",
+            Self::Convergent => {
+                "let `resolve` forget nothing that an older state could bring back, however large or old the state is"
+            }
             Self::Replay => {
-                "record the writer of every operation in the state, and change nothing if it is already there"
+                "record the writer of every operation in the state, and change nothing if it is already there; two operations must not be able to remove each other"
             }
         }
     }

@@ -1,29 +1,34 @@
 //! The law check of a data type's operations.
 //!
 //! Builds histories (`history`) from the type's typical operations (`variation`), runs them on three replicas (`replicas`), tries
-//! each `law` on them (`trial`), and shrinks what fails. The states that they reach become cases for the resolver's laws.
+//! each `law` on them (`trial`), and shrinks what fails. The states that they reach become cases for the resolver's laws. Then
+//! come large histories (`growth`), which affect neither those cases nor the fuel that the type is granted.
 //!
 //! Invariant: the report depends only on the plugin, its params and its fuel (invariant 15).
 
+mod effects;
 pub mod evidence;
+mod growth;
 mod history;
 pub mod law;
 mod parts;
 mod replicas;
 pub mod report;
+mod retries;
 mod trial;
 mod variation;
 mod views;
 
 use super::bounds::{
-    OPERATION_FUEL, OPERATION_FUEL_MAX, OPERATION_HISTORIES_ENOUGH, OPERATION_HISTORIES_MAX,
-    OPERATION_HISTORIES_MIN, REACHED_CASES_MAX, SHRINK_CALLS_MAX,
+    CHECK_CALLS_MAX, LARGE_STAGES, OPERATION_FUEL, OPERATION_FUEL_MAX, OPERATION_HISTORIES_ENOUGH,
+    OPERATION_HISTORIES_MAX, OPERATION_HISTORIES_MIN, REACHED_CASES_MAX, SHRINK_CALLS_MAX,
 };
 use super::case::{Case, CaseOrigin};
 use super::examiner::{Candidate, CheckAbort, Examiner, Frame, GuestRunner};
 use super::rng::SplitMix64;
 use bytes::Bytes;
 use evidence::HistoryEvidence;
+use growth::Growth;
 use history::History;
 use law::OperationLaw;
 use rejoin_core::causality::version::Version;
@@ -83,7 +88,10 @@ impl<'a> OperationCheck<'a> {
             Err(failure) => Some(format!("`operations` fails: {failure}")),
             Ok(None) => Some("`operations` is empty, so nothing could be checked; let it list typical operations".to_owned()),
             Ok(Some(variations)) => match self.explore(&variations) {
-                Ok(()) | Err(CheckAbort::Spent) => self.why_unchecked().map(str::to_owned),
+                Ok(()) | Err(CheckAbort::Spent) => match self.why_unchecked() {
+                    Some(why) => Some(why.to_owned()),
+                    None => self.explore_large(&variations).map(|()| None)?,
+                },
                 Err(abort) => return Err(abort),
             },
         };
@@ -99,18 +107,77 @@ impl<'a> OperationCheck<'a> {
         while !self.laws.is_empty() && !self.has_done_enough() {
             let pool = variations.pool(self.report.histories as usize, &mut rng);
             let history = History::generate(&pool, &mut rng);
-            if let Some((tried, failure)) = self.try_laws(&history)? {
-                let (history, failure) = self.shrink(history, tried, failure, variations)?;
-                let candidate = &self.examiner.candidate;
-                let evidence =
-                    HistoryEvidence::new(&failure, tried, history, candidate, &self.frame);
-                self.report.evidence.push(evidence.file());
-                self.laws
-                    .retain(|law| failure.law == OperationLaw::Replay && *law != failure.law);
-                self.report.failures.push(failure);
-            }
-            self.report.histories += 1;
+            self.try_history(history, variations)?;
         }
+        Ok(())
+    }
+
+    fn explore_large(&mut self, variations: &Variations) -> Result<(), CheckAbort> {
+        let kept = (self.examiner.fuels.len(), self.reached.len());
+        let keywords = self.probe(|run| effects::keywords(run, variations.typical()))?;
+        self.report.idle = self.probe(|run| effects::idle(run, variations.typical(), &keywords))?;
+        let mut growth = Growth::new(
+            variations,
+            keywords,
+            SplitMix64::of(self.examiner.candidate.digest),
+        );
+        for stage in LARGE_STAGES {
+            self.explore_stage(&mut growth, stage, variations)?;
+        }
+        self.examiner.fuels.truncate(kept.0);
+        self.reached.truncate(kept.1);
+        Ok(())
+    }
+
+    fn explore_stage(
+        &mut self,
+        growth: &mut Growth,
+        (rounds, histories_max, fuel): (usize, usize, u64),
+        variations: &Variations,
+    ) -> Result<(), CheckAbort> {
+        let mut fuel_left = fuel;
+        for index in 0..histories_max {
+            // An expensive history is given up, so that it leaves fuel for others.
+            let granted = fuel_left.min(6 * fuel / histories_max.max(8) as u64);
+            if self.laws.is_empty() || granted == 0 {
+                break;
+            }
+            self.examiner.grant(CHECK_CALLS_MAX, granted);
+            match self.try_history(growth.history(rounds, index), variations) {
+                Ok(()) | Err(CheckAbort::Spent) => fuel_left -= granted - self.examiner.left().1,
+                Err(abort) => return Err(abort),
+            }
+        }
+        Ok(())
+    }
+
+    /// Asks something that decides no law. A type that fails or is too expensive gives the default.
+    fn probe<T: Default>(
+        &mut self,
+        ask: impl FnOnce(&mut HistoryRun) -> Result<T, TrialEnd>,
+    ) -> Result<T, CheckAbort> {
+        self.examiner.grant(CHECK_CALLS_MAX, OPERATION_FUEL);
+        match ask(&mut HistoryRun::new(
+            &mut self.examiner,
+            &self.frame,
+            &History::default(),
+        )) {
+            Err(TrialEnd::Aborted(abort)) if !matches!(abort, CheckAbort::Spent) => Err(abort),
+            found => Ok(found.unwrap_or_default()),
+        }
+    }
+
+    fn try_history(&mut self, history: History, variations: &Variations) -> Result<(), CheckAbort> {
+        if let Some((tried, failure)) = self.try_laws(&history)? {
+            let (history, failure) = self.shrink(history, tried, failure, variations)?;
+            let candidate = &self.examiner.candidate;
+            let evidence = HistoryEvidence::new(&failure, tried, history, candidate, &self.frame);
+            self.report.evidence.push(evidence.file());
+            self.laws
+                .retain(|law| failure.law == OperationLaw::Replay && *law != failure.law);
+            self.report.failures.push(failure);
+        }
+        self.report.histories += 1;
         Ok(())
     }
 
@@ -180,7 +247,14 @@ impl<'a> OperationCheck<'a> {
         variations: &Variations,
     ) -> Result<(History, FailedHistory), CheckAbort> {
         let (calls, fuel) = self.examiner.left();
-        self.examiner.grant(SHRINK_CALLS_MAX, OPERATION_FUEL);
+        self.examiner.grant(
+            if history.is_large {
+                CHECK_CALLS_MAX
+            } else {
+                SHRINK_CALLS_MAX
+            },
+            OPERATION_FUEL,
+        );
         let mut candidates = history.smaller(variations.typical()).into_iter();
         while let Some(candidate) = candidates.next() {
             let mut run = HistoryRun::new(&mut self.examiner, &self.frame, &candidate);

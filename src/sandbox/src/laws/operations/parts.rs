@@ -51,7 +51,7 @@ fn fields_of(update: &Update) -> Vec<Update> {
     let fields: Map<String, Value> = serde_json::from_slice(&update.operation).unwrap_or_default();
     let alone = |field| Update {
         operation: Bytes::from(Value::Object(Map::from_iter([field])).to_string()),
-        by: update.by.clone(),
+        ..update.clone()
     };
     fields.into_iter().map(alone).collect()
 }
@@ -66,6 +66,8 @@ fn add_orders(
         if let Some(next) = applied(run, &replica, part)? {
             let rest = [&parts[..index], &parts[index + 1..]].concat();
             add_orders(run, next, &rest, results)?;
+        } else if run.history.is_extreme() {
+            return Err(TrialEnd::Undecided); // Concurrent operations can pass a limit at which this order is refused.
         }
     }
     if parts.is_empty() {

@@ -46,6 +46,8 @@ pub struct OperationReport {
     pub failures: Vec<FailedHistory>,
     /// One for each failure.
     pub evidence: Vec<EvidenceFile>,
+    /// The typical operations that never changed a view.
+    pub idle: Vec<String>,
     /// Why too little was checked for a verdict.
     pub unchecked: Option<String>,
 }

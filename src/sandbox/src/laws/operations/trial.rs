@@ -5,7 +5,8 @@
 
 use super::law::OperationLaw;
 use super::parts::interleavings;
-use super::replicas::{HistoryRun, ModelReplica, TrialEnd};
+use super::replicas::{HistoryRun, ModelReplica, TrialEnd, alternatives};
+use super::retries::replay;
 use super::views::{is_among, is_same, printed};
 use rejoin_core::causality::version::Version;
 
@@ -21,7 +22,8 @@ pub(super) fn try_law(
         OperationLaw::Anonymous => anonymous(run, a)?,
         OperationLaw::Serial => serial(run, a, b)?,
         OperationLaw::NeedsLatest => needs_latest(run, a, b)?,
-        OperationLaw::Replay => replay(run, a, b).map_err(|end| match end {
+        OperationLaw::Convergent => convergent(run, [a, b, c])?,
+        OperationLaw::Replay => replay(run, [a, b, c]).map_err(|end| match end {
             // Only a retry can give one writer two effects, so failing on that costs only `exact`.
             TrialEnd::Broken(mut failure) => {
                 failure.law = OperationLaw::Replay;
@@ -180,72 +182,47 @@ fn needs_latest(
     Err(run.broken(OperationLaw::NeedsLatest, &a, problem))
 }
 
-/// The first operation has its request id as actor, as in an exact bucket. Its retry arrives after the other operations: once
-/// at the same replica, and once at a replica that has not heard of it.
-fn replay(
+/// The resolver's laws say the same, but are tried only on small states.
+fn convergent(
     run: &mut HistoryRun<'_, '_>,
-    mut a: ModelReplica,
-    mut b: ModelReplica,
+    mut replicas: [ModelReplica; 3],
 ) -> Result<(), TrialEnd> {
-    let mut a_before = a.clone();
-    run.renew(&mut a);
-    let update = run.update(&mut a, 0);
-    let retry = run.retry(&update);
-    run.accept(&mut a, &update)?;
-
-    let mut later = a.clone();
-    for index in 1..run.history.operations.len() {
-        run.renew(&mut later);
-        let other = run.update(&mut later, index);
-        run.apply(&mut later, &other)?;
-        run.apply(&mut b, &other)?;
+    if !run.history.is_large {
+        return Err(TrialEnd::Undecided);
     }
-    let expected = later.view().cloned();
-    if run.apply(&mut later, &retry)?.is_none() {
-        let problem =
-            "The last step is a retry, and its client would be told that nothing was stored";
-        return Err(run.broken(OperationLaw::Replay, &later, problem.to_owned()));
+    let mut earlier = run.earlier.clone();
+    earlier.extend_from_slice(&replicas[..2]);
+    for (index, replica) in replicas
+        .iter_mut()
+        .enumerate()
+        .take(run.history.operations.len())
+    {
+        let update = run.update(replica, index);
+        run.apply(replica, &update)?;
     }
-    if !is_same(later.view(), expected.as_ref()) {
+    let [a, b, mut c] = replicas;
+    let mut all = a.clone();
+    run.merge(&mut all, &b)?;
+    run.merge(&mut all, &c)?;
+    run.merge(&mut c, &b)?;
+    run.merge(&mut c, &a)?;
+    if !is_same(all.view(), c.view()) {
         let problem = format!(
-            "The last step is a retry, so it should still show {}",
-            printed(expected.as_ref())
+            "If C merges the states of B and A instead, it shows {}",
+            printed(c.view())
         );
-        return Err(run.broken(OperationLaw::Replay, &later, problem));
+        return Err(run.broken(OperationLaw::Convergent, &all, problem));
     }
-
-    let b_before = b.clone();
-    if run.apply(&mut b, &retry)?.is_none() {
-        return Ok(());
+    for old in &earlier {
+        let mut again = all.clone();
+        run.merge(&mut again, old)?;
+        if !is_same(again.view(), all.view()) {
+            let problem = format!(
+                "That last state is an earlier one, which showed {}, and should have changed nothing",
+                printed(old.view())
+            );
+            return Err(run.broken(OperationLaw::Convergent, &again, problem));
+        }
     }
-    let mut only_at_a = a.clone();
-    run.merge(&mut only_at_a, &b_before)?;
-    run.merge(&mut a, &b)?;
-    if is_same(a.view(), only_at_a.view()) {
-        return Ok(());
-    }
-    let mut only_at_b = a_before.clone();
-    run.merge(&mut only_at_b, &b)?;
-    run.merge(&mut a_before, &b_before)?;
-    run.accept(&mut a_before, &retry)?;
-    let once = [&only_at_a, &only_at_b, &a_before];
-    if is_among(a.view(), &once.map(ModelReplica::view)) {
-        return Ok(());
-    }
-    let problem = format!(
-        "With the operation of {} applied once, it shows {}",
-        update.by.actor,
-        alternatives(&once)
-    );
-    Err(run.broken(OperationLaw::Replay, &a, problem))
-}
-
-fn alternatives(replicas: &[&ModelReplica]) -> String {
-    let mut views: Vec<String> = replicas
-        .iter()
-        .map(|replica| printed(replica.view()))
-        .collect();
-    views.sort();
-    views.dedup();
-    views.join(" or ")
+    Ok(())
 }

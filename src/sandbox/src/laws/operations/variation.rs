@@ -25,6 +25,68 @@ pub(super) struct Operation {
     pub is_extreme: bool,
 }
 
+impl Operation {
+    /// The strings and the inner field names.
+    pub fn names(&self) -> Vec<String> {
+        Parsed::new(&self.bytes)
+            .map(|parsed| parsed.names())
+            .unwrap_or_default()
+    }
+
+    pub fn renamed(&self, old: &str, new: &str) -> Self {
+        self.edited(|parsed| rename(&mut parsed.value, old, new, 0))
+    }
+
+    pub fn with_integers(&self, mut change: impl FnMut(i64) -> i64) -> Self {
+        self.with_parts(|part| part.as_i64().map(&mut change))
+    }
+
+    /// Replaces fractions too.
+    pub fn with_numbers(&self, number: i64) -> Self {
+        self.with_parts(|part| part.is_number().then_some(number))
+    }
+
+    fn with_parts(&self, mut change: impl FnMut(&Value) -> Option<i64>) -> Self {
+        self.edited(|parsed| {
+            let mut parts = Vec::new();
+            collect_parts(&mut parsed.value, false, &mut parts);
+            for part in parts {
+                if let Some(integer) = change(part) {
+                    *part = integer.into();
+                }
+            }
+        })
+    }
+
+    /// With so many more elements in each array of strings or numbers.
+    pub fn widened(&self, count: usize) -> Self {
+        self.edited(|parsed| {
+            let mut parts = Vec::new();
+            collect_parts(&mut parsed.value, !parsed.is_words, &mut parts);
+            for elements in parts.into_iter().filter_map(Value::as_array_mut) {
+                match elements.first().cloned() {
+                    Some(Value::String(text)) if text.len() < 100 => {
+                        elements.extend((0..count).map(|index| format!("{text}{index}").into()))
+                    }
+                    Some(Value::Number(_)) => elements.extend((0..count).map(Value::from)),
+                    _ => {}
+                }
+            }
+        })
+    }
+
+    fn edited(&self, edit: impl FnOnce(&mut Parsed)) -> Self {
+        let Some(mut parsed) = Parsed::new(&self.bytes) else {
+            return self.clone();
+        };
+        edit(&mut parsed);
+        Self {
+            bytes: parsed.into_bytes(),
+            ..*self
+        }
+    }
+}
+
 /// The source of a check's operations.
 pub(super) struct Variations {
     typical: Vec<Operation>,

@@ -6,6 +6,7 @@ use crate::laws::bounds::SHOWN_OPERATION_BYTES_MAX;
 use bytes::Bytes;
 use rejoin_core::escape::one_line;
 use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Whether two views show the same. `None` is a key without a value.
 pub(super) fn is_same(left: Option<&Bytes>, right: Option<&Bytes>) -> bool {
@@ -35,34 +36,44 @@ fn has_allowed_parts(part: Option<&Value>, allowed: &[Option<&Value>]) -> bool {
     match part {
         Some(Value::Object(fields)) => {
             let others = allowed.iter().filter_map(|other| (*other)?.as_object());
-            let mut names = fields.keys().chain(others.flat_map(|other| other.keys()));
-            names.all(|name| {
+            let names =
+                BTreeSet::from_iter(fields.keys().chain(others.flat_map(|other| other.keys())));
+            names.into_iter().all(|name| {
                 let allowed: Vec<_> = allowed.iter().map(|other| (*other)?.get(name)).collect();
                 has_allowed_parts(fields.get(name), &allowed)
             })
         }
         Some(Value::Array(elements)) => {
-            let others: Vec<&[Value]> = allowed
-                .iter()
-                .map(|other| {
-                    other
-                        .and_then(Value::as_array)
-                        .map_or(&[][..], Vec::as_slice)
-                })
-                .collect();
-            let mut all = elements.iter().chain(others.iter().copied().flatten());
+            let others = allowed.iter().map(|other| {
+                other
+                    .and_then(Value::as_array)
+                    .map(|list| counted(list))
+                    .unwrap_or_default()
+            });
+            let (own, others) = (counted(elements), Vec::from_iter(others));
+            let mut all = own.keys().chain(others.iter().flat_map(BTreeMap::keys));
             all.all(|element| {
-                let count = |list: &[Value]| list.iter().filter(|other| *other == element).count();
-                others.iter().any(|other| count(other) == count(elements))
+                others
+                    .iter()
+                    .any(|other| other.get(element) == own.get(element))
             })
         }
         _ => false,
     }
 }
 
-/// Comparing elements takes quadratic time, which no fuel pays for, so a large view stays bytes.
+fn counted(elements: &[Value]) -> BTreeMap<String, usize> {
+    let mut counts = BTreeMap::new();
+    for element in elements {
+        *counts.entry(element.to_string()).or_default() += 1;
+    }
+    counts
+}
+
+/// No fuel pays for parsing, so a larger view is compared as bytes.
+pub(super) const JSON_BYTES_MAX: usize = 256 * 1024;
+
 fn json(view: Option<&Bytes>) -> Option<Value> {
-    const JSON_BYTES_MAX: usize = 2 * 1024;
     serde_json::from_slice(view.filter(|view| view.len() <= JSON_BYTES_MAX)?).ok()
 }
 

@@ -1,9 +1,8 @@
 //! The calls of a data type: `apply`, `view` and `operations` of `wit/updater-v1`.
 //!
-//! A batch of operations shares one instance, and each step of it has its own fuel. A trap ends an instance, so the rest of the
-//! batch goes on in a new one, from the state before the operation that failed.
-//!
-//! Invariant: an operation that is refused or fails changes neither the state nor another operation's outcome.
+//! `batch` strings them together.
+
+mod batch;
 
 use super::call_types::{TypeCall, UpdateDelta};
 use super::host::{Budget, Host};
@@ -11,14 +10,14 @@ use super::plugin::UpdaterExports;
 use super::wit_types::{
     ApplyGiven, ApplyTaken, ResolutionTaken, ViewGiven, ViewTaken, WriterGiven,
 };
-use super::{CallReport, Caller, Ran, refuel};
+use super::{CallReport, Caller, Ran};
 use bytes::Bytes;
 use rejoin_core::causality::version::Version;
 use rejoin_core::limits::resolving::{TYPE_OUTPUT_BYTES_MAX, TYPICAL_OPERATIONS_MAX};
-use rejoin_core::limits::{CONTENT_TYPE_BYTES_MAX, DESCRIPTION_BYTES_MAX, GUEST_INLINE_FUEL};
+use rejoin_core::limits::{CONTENT_TYPE_BYTES_MAX, DESCRIPTION_BYTES_MAX};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure};
-use rejoin_core::reconcile::question::{Question, canonical};
-use rejoin_core::reconcile::update::{StateView, TypeRefusal, Update, UpdateOutcome};
+use rejoin_core::reconcile::question::Question;
+use rejoin_core::reconcile::update::{StateView, TypeRefusal, Update};
 use wasmtime::Store;
 use wasmtime::component::{ComponentExportIndex, Instance};
 
@@ -43,16 +42,6 @@ pub(crate) struct TypeCaller<'a> {
     budget: Budget,
 }
 
-/// How far a batch has come. It outlives the instances that work on it.
-#[derive(Default)]
-struct Batch {
-    is_resolved: bool,
-    state: Option<Version>,
-    outcomes: Vec<UpdateOutcome>,
-    /// Fuel of the finished steps in the current instance.
-    fuel: u64,
-}
-
 impl<'a> TypeCaller<'a> {
     pub(crate) fn new(
         caller: &'a Caller<'a>,
@@ -72,51 +61,6 @@ impl<'a> TypeCaller<'a> {
             exports,
             budget: caller.granted(question, TYPE_OUTPUT_BYTES_MAX),
         })
-    }
-
-    /// Answers `Ask::Apply`.
-    pub(super) fn apply_all(mut self, siblings: &[Version], updates: &[Update]) -> CallReport {
-        let limit_ms = self.budget.wall_ms;
-        let mut batch = Batch::default();
-        let mut report = CallReport::not_started();
-        loop {
-            let first = batch.outcomes.len();
-            let ran = self.caller.run(&self.budget, async |store, instance| {
-                self.advance(store, instance, &mut batch, siblings, updates)
-                    .await
-            });
-            report.fuel += std::mem::take(&mut batch.fuel);
-            let was_out_of_memory = ran.was_refused_memory;
-            let failure = match ran.add_to(&mut report, self.budget.log_lines) {
-                Ok(view) => {
-                    report.answer = Answer::Applied {
-                        state: batch.state.and_then(|state| state.bytes().cloned()),
-                        view,
-                        outcomes: batch.outcomes,
-                        fuel: report.fuel,
-                    };
-                    return report;
-                }
-                Err(failure) => failure,
-            };
-            let can_go_on =
-                batch.is_resolved && self.caller.inline.is_none() && failure.is_deterministic();
-            // Earlier operations may have used up the memory, so such a step gets a fresh instance before it counts as failed.
-            let is_retried = was_out_of_memory && batch.outcomes.len() > first;
-            if !can_go_on || (!is_retried && batch.outcomes.len() == updates.len()) {
-                report.answer = Answer::Failed(failure);
-                return report;
-            }
-            if !is_retried {
-                batch.outcomes.push(UpdateOutcome::Failed(failure));
-            }
-            self.budget.wall_ms = limit_ms.saturating_sub(report.wall_us / 1_000);
-            if self.budget.wall_ms == 0 {
-                let digest = self.caller.plugin.digest;
-                report.answer = Answer::Failed(GuestFailure::OutOfTime { digest, limit_ms });
-                return report;
-            }
-        }
     }
 
     /// Answers `Ask::View`.
@@ -158,74 +102,6 @@ impl<'a> TypeCaller<'a> {
                 .collect::<Vec<_>>())
         });
         ran.into()
-    }
-
-    /// Takes the steps of a batch that are left, and returns the view.
-    async fn advance(
-        &self,
-        store: &mut Store<Host>,
-        instance: &Instance,
-        batch: &mut Batch,
-        siblings: &[Version],
-        updates: &[Update],
-    ) -> wasmtime::Result<Option<StateView>> {
-        if !batch.is_resolved {
-            batch.state = self.resolve_in(store, instance, siblings).await?;
-            batch.is_resolved = true;
-            self.next_step(store, batch)?;
-        }
-        for update in &updates[batch.outcomes.len()..] {
-            let outcome = self
-                .apply_in(store, instance, &mut batch.state, update)
-                .await?;
-            batch.outcomes.push(outcome);
-            self.next_step(store, batch)?;
-        }
-        let Some(state) = batch.state.as_ref().and_then(Version::bytes) else {
-            return Ok(None);
-        };
-        match self.view_in(store, instance, state).await? {
-            Ok(view) => Ok(Some(view)),
-            Err(refusal) => wasmtime::bail!("`view` refuses the key's state ({refusal})"),
-        }
-    }
-
-    fn next_step(&self, store: &mut Store<Host>, batch: &mut Batch) -> wasmtime::Result<()> {
-        batch.fuel += self.budget.fuel.saturating_sub(store.get_fuel()?);
-        if self.caller.inline.is_some() && batch.fuel >= GUEST_INLINE_FUEL {
-            wasmtime::bail!("the batch is too long for an inline call");
-        }
-        refuel(store, self.budget.fuel)
-    }
-
-    /// Replaces the state only if the operation is accepted.
-    async fn apply_in(
-        &self,
-        store: &mut Store<Host>,
-        instance: &Instance,
-        state: &mut Option<Version>,
-        update: &Update,
-    ) -> wasmtime::Result<UpdateOutcome> {
-        let before = state.as_ref().and_then(Version::bytes);
-        let made = match self.delta_in(store, instance, before, update).await? {
-            Ok(made) => made,
-            Err(refusal) => return Ok(UpdateOutcome::Refused(refusal)),
-        };
-        let delta = Version::value(made.delta, update.by.now_ms);
-        let both = canonical(state.iter().cloned().chain([delta]).collect());
-        let after = self.resolve_in(store, instance, &both).await?;
-        let bytes = after
-            .as_ref()
-            .and_then(Version::bytes)
-            .map_or(0, Bytes::len);
-        let limit = self.question.binding.limits.output_bytes;
-        if bytes > limit {
-            return Ok(UpdateOutcome::Full { bytes, limit });
-        }
-        *state = after;
-        Ok(UpdateOutcome::Accepted {
-            needs_latest: made.needs_latest,
-        })
     }
 
     /// The one state that these values stand for; none if there are none.

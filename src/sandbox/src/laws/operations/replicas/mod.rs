@@ -4,11 +4,13 @@
 //!
 //! Invariant: writers keep the promises of `wit/updater-v1`: a state that holds an actor's operation holds its earlier ones.
 
-use super::history::{ClockStyle, History, REPLICAS, Step};
+mod setup;
+
+use super::history::{ClockStyle, History, REPLICAS};
 use super::law::OperationLaw;
 use super::report::FailedHistory;
 use super::variation::Operation;
-use super::views::printed;
+use super::views::{JSON_BYTES_MAX, printed};
 use crate::laws::examiner::{CheckAbort, Examiner, Frame, is_limit};
 use bytes::Bytes;
 use rejoin_core::causality::version::Version;
@@ -17,6 +19,9 @@ use rejoin_core::reconcile::question::{Ask, canonical};
 use rejoin_core::reconcile::update::{TypeRefusal, Update, UpdateOutcome, UpdateWriter};
 use std::collections::BTreeMap;
 use std::rc::Rc;
+
+/// Answers that one run remembers.
+const KNOWN_MAX: usize = 128;
 
 /// Why a trial ends before its law is seen to hold.
 pub(super) enum TrialEnd {
@@ -63,7 +68,11 @@ struct Event {
 
 enum Action {
     Apply(Update),
-    Merge { from: char },
+    Merge {
+        from: char,
+    },
+    /// In words.
+    Other(String),
 }
 
 enum EventResult {
@@ -87,6 +96,15 @@ pub(super) struct HistoryRun<'a, 'b> {
     pub history: &'a History,
     actors: usize,
     events: usize,
+    /// The clock after the steps of the setup so far.
+    tick: usize,
+    waited_ms: u64,
+    /// The replicas and the number of actors after the setup.
+    ready: Option<([ModelReplica; REPLICAS], usize)>,
+    /// Some of the states that the setup has passed through.
+    pub earlier: Vec<ModelReplica>,
+    /// Some of its accepted operations that have an actor of their own.
+    pub requests: Vec<Update>,
     /// The laws take many of the same steps.
     known: Vec<(Ask, Applied)>,
 }
@@ -99,36 +117,13 @@ impl<'a, 'b> HistoryRun<'a, 'b> {
             history,
             actors: 0,
             events: 0,
+            tick: 0,
+            waited_ms: 0,
+            ready: None,
+            earlier: Vec::new(),
+            requests: Vec::new(),
             known: Vec::new(),
         }
-    }
-
-    /// The replicas after the history's setup.
-    pub fn set_up(&mut self) -> Result<[ModelReplica; REPLICAS], TrialEnd> {
-        let history = self.history;
-        self.actors = 0;
-        let mut replicas = ['A', 'B', 'C'].map(|name| ModelReplica {
-            name,
-            state: None,
-            view: None,
-            actor: self.new_actor(),
-            counter: history.writers.counters_used + 1,
-            events: BTreeMap::new(),
-        });
-        for (tick, step) in history.setup.iter().enumerate() {
-            match step {
-                Step::Apply { replica, operation } => {
-                    let update = self.update_at(&mut replicas[*replica], operation, tick);
-                    self.apply(&mut replicas[*replica], &update)?;
-                }
-                Step::Merge { from, into } => {
-                    let from = replicas[*from].clone();
-                    self.merge(&mut replicas[*into], &from)?;
-                }
-                Step::Renew { replica } => self.renew(&mut replicas[*replica]),
-            }
-        }
-        Ok(replicas)
     }
 
     /// Gives the replica a new actor, whose counters start at 1.
@@ -139,7 +134,7 @@ impl<'a, 'b> HistoryRun<'a, 'b> {
 
     /// The history's operation of this index, with the replica's next writer.
     pub fn update(&self, replica: &mut ModelReplica, index: usize) -> Update {
-        let tick = self.history.setup.len() + index;
+        let tick = self.tick + index;
         self.update_at(replica, &self.history.operations[index], tick)
     }
 
@@ -151,14 +146,14 @@ impl<'a, 'b> HistoryRun<'a, 'b> {
             now_ms,
         };
         replica.counter += 1 + self.history.writers.counter_gap;
-        Update { operation, by }
+        Update::new(operation, by)
     }
 
-    /// The same update as it arrives again after all others.
-    pub fn retry(&self, update: &Update) -> Update {
-        let tick = self.history.setup.len() + self.history.operations.len();
+    /// The same update as it arrives again after all others, and after so many retries.
+    pub fn retry(&self, update: &Update, retries: usize) -> Update {
+        let tick = self.tick + self.history.operations.len() + retries;
         let mut retry = update.clone();
-        retry.by.now_ms = self.history.writers.now_ms(tick);
+        retry.by.now_ms = self.history.writers.now_ms(tick, self.waited_ms);
         retry
     }
 
@@ -214,7 +209,11 @@ impl<'a, 'b> HistoryRun<'a, 'b> {
         replica: &ModelReplica,
         updates: Vec<Update>,
     ) -> Result<Result<Applied, GuestFailure>, TrialEnd> {
-        Ok(self.ask(replica.state.iter().cloned().collect(), updates)?)
+        let count = updates.len();
+        match self.ask(replica.state.iter().cloned().collect(), updates)? {
+            Ok(applied) if applied.outcomes.len() < count => Err(TrialEnd::Undecided),
+            answer => Ok(answer),
+        }
     }
 
     /// The delta of an operation that the replica has just accepted in the state `before`. It has to have a view.
@@ -291,7 +290,7 @@ impl<'a, 'b> HistoryRun<'a, 'b> {
     }
 
     fn update_at(&self, replica: &mut ModelReplica, operation: &Operation, tick: usize) -> Update {
-        let now_ms = self.history.writers.now_ms(tick);
+        let now_ms = self.history.writers.now_ms(tick, self.waited_ms);
         self.next_update(replica, operation.bytes.clone(), now_ms)
     }
 
@@ -299,7 +298,7 @@ impl<'a, 'b> HistoryRun<'a, 'b> {
         &mut self,
         siblings: Vec<Version>,
         operations: Vec<Update>,
-    ) -> Result<Result<Applied, GuestFailure>, CheckAbort> {
+    ) -> Result<Result<Applied, GuestFailure>, TrialEnd> {
         let ask = Ask::Apply {
             siblings,
             operations,
@@ -324,10 +323,17 @@ impl<'a, 'b> HistoryRun<'a, 'b> {
                 return Err(CheckAbort::Host(GuestFailure::Host {
                     digest: self.examiner.candidate.digest,
                     message: "the sandbox answered another question".to_owned(),
-                }));
+                })
+                .into());
             }
         };
-        self.known.push((ask, applied.clone()));
+        let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+        if self.history.is_large && size(&applied.view).max(size(&applied.state)) > JSON_BYTES_MAX {
+            return Err(TrialEnd::Undecided);
+        }
+        if self.ready.is_some() && self.known.len() < KNOWN_MAX {
+            self.known.push((ask, applied.clone()));
+        }
         Ok(Ok(applied))
     }
 
@@ -366,11 +372,16 @@ impl<'a, 'b> HistoryRun<'a, 'b> {
 
     fn sentence(&self, event: &Event) -> String {
         let action = match &event.action {
+            Action::Other(text) => text.clone(),
             Action::Merge { from } => format!("merges the state of {from}"),
-            Action::Apply(Update { operation, by }) => {
+            Action::Apply(Update { operation, by, .. }) => {
                 let clock = match self.history.writers.clock {
-                    ClockStyle::Advances => String::new(),
-                    ClockStyle::StandsStill | ClockStyle::GoesBack => {
+                    ClockStyle::Advances
+                        if self.waited_ms == 0 && self.history.writers.tick_ms.is_none() =>
+                    {
+                        String::new()
+                    }
+                    _ => {
                         format!(", now-ms {}", by.now_ms)
                     }
                 };
@@ -388,4 +399,15 @@ impl<'a, 'b> HistoryRun<'a, 'b> {
         };
         format!("Replica {} {action}{result}", event.replica)
     }
+}
+
+/// Their views, for a message.
+pub(super) fn alternatives(replicas: &[&ModelReplica]) -> String {
+    let mut views: Vec<String> = replicas
+        .iter()
+        .map(|replica| printed(replica.view()))
+        .collect();
+    views.sort();
+    views.dedup();
+    views.join(" or ")
 }

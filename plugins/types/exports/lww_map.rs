@@ -1,0 +1,3 @@
+//! The plugin `lww-map`.
+
+types::export_type!(types::map::LwwMap);

@@ -1,0 +1,74 @@
+//! What the caller of one operation is shown, the first time and in a replay.
+//!
+//! Invariant: a reply has `changed` only with the view right after its operation.
+
+use crate::causality::version::Version;
+use crate::limits::writes::REMEMBERED_VIEW_BYTES_MAX;
+use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// The part of a reply that differs between the operations of a batch.
+#[derive(Debug, Clone, Default)]
+pub struct OwnAnswer {
+    pub view: Option<Version>,
+    pub changed: Option<bool>,
+    /// The view shows all that is stored, so the reply's context may cover it (law 9).
+    pub is_current: bool,
+}
+
+/// An answer as a receipt keeps it.
+#[derive(Debug, Clone)]
+pub struct FirstAnswer {
+    /// None if it is too large to keep. The hash then tells whether the key still shows it.
+    value: Option<Box<[u8]>>,
+    hash: u64,
+    content_type: Box<str>,
+    written_at_ms: u64,
+    expires_at_ms: Option<u64>,
+    is_changed: bool,
+}
+
+impl OwnAnswer {
+    /// The first answer if it can be had, and otherwise the key's current view.
+    pub fn replay(first: Option<&FirstAnswer>, current: Option<&Version>) -> Self {
+        let repeated = first.and_then(|first| first.repeat(current));
+        repeated.unwrap_or_else(|| Self {
+            view: current.cloned(),
+            changed: None,
+            is_current: true,
+        })
+    }
+
+    pub fn kept(&self) -> Option<FirstAnswer> {
+        let view = self.view.as_ref()?;
+        let value = view.bytes()?;
+        Some(FirstAnswer {
+            value: (value.len() <= REMEMBERED_VIEW_BYTES_MAX).then(|| value[..].into()),
+            hash: xxh3_64(value),
+            content_type: view.content_type.as_str().into(),
+            written_at_ms: view.written_at_ms,
+            expires_at_ms: view.expires_at_ms,
+            is_changed: self.changed?,
+        })
+    }
+}
+
+impl FirstAnswer {
+    fn repeat(&self, current: Option<&Version>) -> Option<OwnAnswer> {
+        let same = current
+            .and_then(Version::bytes)
+            .filter(|value| xxh3_64(value) == self.hash);
+        let value = same
+            .cloned()
+            .or_else(|| self.value.clone().map(Bytes::from))?;
+        Some(OwnAnswer {
+            view: Some(Version {
+                content_type: self.content_type.to_string(),
+                expires_at_ms: self.expires_at_ms,
+                ..Version::value(value, self.written_at_ms)
+            }),
+            changed: Some(self.is_changed),
+            is_current: same.is_some(),
+        })
+    }
+}

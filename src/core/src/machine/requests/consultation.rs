@@ -1,0 +1,157 @@
+//! Plans the read by which a write learns what its coordinator has missed (`docs/design.md#consulting-the-replicas`).
+//!
+//! Invariant: only a condition needs more answers than its write needs acknowledgements (law 2).
+
+use super::put_plan::PutPlan;
+use crate::bucket::zones::QuorumScope;
+use crate::causality::object::Object;
+use crate::coordinator::guest_deadline::judge_by;
+use crate::coordinator::put::PutCoordinator;
+use crate::coordinator::put::step::ReadPurpose;
+use crate::coordinator::quorum::Needed;
+use crate::coordinator::request::{GetError, GetRequest, PutError};
+use crate::limits::writes::{CATCH_UP_MS, LATEST_READ_MS};
+use crate::machine::context::ShardContext;
+use crate::names::{Millis, NodeId, RequestId};
+
+/// One read for one write.
+#[derive(Debug)]
+pub struct Consultation {
+    pub write: RequestId,
+    pub request: GetRequest,
+    pub until: Millis,
+    /// With so many answers the write goes on although the read has failed. None for a condition.
+    pub enough: Option<Needed>,
+    pub next: Option<Box<Self>>,
+}
+
+impl Consultation {
+    /// None if the write can do without.
+    pub fn plan(
+        cx: &mut ShardContext,
+        write: RequestId,
+        put: &PutCoordinator,
+        purpose: ReadPurpose,
+    ) -> Option<Self> {
+        let request = put.request();
+        if purpose == ReadPurpose::Merge {
+            let mut uncovered = local_copy(cx, put);
+            uncovered.discard(&request.context);
+            uncovered.live(cx.now.wall_ms).next()?;
+        }
+        let scope = PutPlan::new(cx, request).ok()?.into_scope();
+        let get = GetRequest {
+            key: request.key.clone(),
+            r: None,
+            pr: None,
+            quorum: request.scope(),
+        };
+        let mut own = Self {
+            write,
+            request: get.clone(),
+            until: put.deadline(),
+            enough: None,
+            next: None,
+        };
+        let patient = judge_by(cx.now.monotonic, put.deadline());
+        let brief = patient.min(cx.now.monotonic.after(LATEST_READ_MS));
+        let primaries = &scope.list.primaries;
+        if purpose != ReadPurpose::Condition {
+            let properties = cx.view.properties(&request.key)?;
+            let replicas = (primaries.len() as u8).min(
+                if properties.zoning.is_per_zone && scope.remote.is_empty() {
+                    u8::MAX
+                } else {
+                    properties.n
+                },
+            );
+            let majority = replicas / 2 + 1;
+            let needed = put.replication().needed();
+            let enough = Needed::new(
+                needed.answers.max(needed.primaries).min(majority),
+                needed.primaries.min(majority),
+            );
+            let up = count_up(cx, primaries.iter().chain(&scope.list.fallbacks), replicas);
+            let wanted = majority.max(properties.r).min(up).max(enough.answers);
+            (own.request.r, own.request.pr) = (Some(wanted), Some(enough.primaries));
+            own.until = if wanted > enough.answers {
+                brief
+            } else {
+                patient
+            };
+            own.enough = Some(enough);
+        }
+        if scope.remote.is_empty() || !may_have_missed_zones(cx, put) {
+            return Some(own);
+        }
+        let everywhere = count_up(
+            cx,
+            primaries.iter().chain(scope.remote.iter().flatten()),
+            u8::MAX,
+        );
+        Some(Self {
+            write,
+            request: GetRequest {
+                r: Some(everywhere),
+                pr: Some(0),
+                quorum: Some(QuorumScope::Global),
+                ..get
+            },
+            until: judge_by(cx.now.monotonic, brief),
+            enough: Some(Needed::new(0, 0)),
+            next: Some(Box::new(own)),
+        })
+    }
+
+    /// What the write makes of a failed read, in which so many replicas and primaries have answered with `found`.
+    pub fn on_failure(
+        &self,
+        error: GetError,
+        (found, replicas, primaries): (&Object, usize, usize),
+    ) -> Result<Object, PutError> {
+        match (self.enough, error) {
+            (Some(enough), _)
+                if enough.answers <= 1
+                    || (replicas >= enough.answers.into()
+                        && primaries >= enough.primaries.into()) =>
+            {
+                Ok(found.clone())
+            }
+            (None, error)
+            | (_, error @ (GetError::Overloaded { .. } | GetError::NoSuchBucket(_))) => {
+                Err(error.into())
+            }
+            (Some(enough), _) => Err(PutError::NotStored(format!(
+                "the write needs the key's state from {} replicas and {} primaries, and got it from {replicas} and {primaries}",
+                enough.answers, enough.primaries
+            ))),
+        }
+    }
+}
+
+/// A copy that cannot be read counts as empty here; the write meets that error itself.
+fn local_copy(cx: &mut ShardContext, put: &PutCoordinator) -> Object {
+    let key = &put.request().key;
+    cx.store
+        .known(cx.view.partition_of(key), key)
+        .unwrap_or_default()
+}
+
+fn count_up<'a>(cx: &ShardContext, nodes: impl Iterator<Item = &'a NodeId>, at_most: u8) -> u8 {
+    nodes
+        .filter(|node| !cx.peers.is_down(node))
+        .take(at_most.into())
+        .count() as u8
+}
+
+/// Whether this node was lately out of touch, and its copy dates from before. The clocks only decide whether to ask (law 3).
+fn may_have_missed_zones(cx: &mut ShardContext, put: &PutCoordinator) -> bool {
+    let since_ms = cx.now.monotonic.since(cx.peers.in_touch_since);
+    since_ms < CATCH_UP_MS && {
+        let written_at_ms = local_copy(cx, put)
+            .versions()
+            .map(|(_, version)| version.written_at_ms)
+            .max();
+        written_at_ms.is_some_and(|at_ms| at_ms.saturating_add(since_ms) < cx.now.wall_ms)
+    }
+}

@@ -1,0 +1,204 @@
+//! Turns the checker's requests into the core's, and its replies into what a client would see.
+
+use crate::checker::combination::Plugin;
+use crate::checker::formats::{facts, operation};
+use crate::checker::history::{Outcome, Reply, View};
+use crate::checker::request::{Action, Condition, Request};
+use crate::cluster::{self, TIMEOUT_MS, is_unknown};
+use crate::node::WALL_MS;
+use crate::plugins::Compiled;
+use bytes::Bytes;
+use rejoin_core::causality::context::Context;
+use rejoin_core::causality::version::Version;
+use rejoin_core::coordinator::condition::WriteCondition;
+use rejoin_core::coordinator::request::{
+    GetRequest, PutError, PutRequest, Rejection, Ttl, WriteKind,
+};
+use rejoin_core::coordinator::scan::ScanRequest;
+use rejoin_core::machine::event::Event;
+use rejoin_core::names::{ClientId, Key, NodeId};
+use rejoin_core::reconcile::answer::Answer;
+use rejoin_core::reconcile::question::{Ask, Question, canonical};
+use rejoin_core::reconcile::update::{Update, UpdateWriter};
+use rejoin_core::reconcile::verdict::merged_version;
+use rejoin_core::replica::key_span::ScanSpan;
+use rejoin_core::replica::storage::KeyOrder;
+use std::sync::Arc;
+
+pub struct Clients {
+    pub kind: Plugin,
+    pub plugin: Arc<Compiled>,
+    pub key: Key,
+    /// At the start.
+    pub primaries: Vec<NodeId>,
+}
+
+impl Clients {
+    pub fn event(&self, client: ClientId, request: &Request, context: Context) -> Event {
+        let (key, timeout_ms) = (self.key.clone(), TIMEOUT_MS);
+        let (r, pr, quorum) = (None, None, None);
+        let version = match request.action {
+            Action::Get => {
+                return Event::Get {
+                    client,
+                    request: GetRequest { key, r, pr, quorum },
+                    timeout_ms,
+                };
+            }
+            // An export scans the whole bucket.
+            Action::Scan | Action::Export => {
+                let prefix = Bytes::from(if request.action == Action::Scan {
+                    "c/"
+                } else {
+                    ""
+                });
+                let span =
+                    ScanSpan::new(&prefix, &Bytes::new(), &Bytes::new(), KeyOrder::Ascending);
+                let request = ScanRequest {
+                    bucket: key.bucket().clone(),
+                    span,
+                    items_max: 10,
+                    r,
+                    pr,
+                    quorum,
+                };
+                return Event::Scan {
+                    client,
+                    request: Box::new(request),
+                    timeout_ms,
+                };
+            }
+            Action::Delete | Action::BlindDelete => Version::tombstone(0),
+            Action::Put if self.kind != Plugin::Resolver => {
+                Version::value(self.state_of(request), 0)
+            }
+            Action::Put | Action::Apply => Version::value(operation(self.kind, request.change), 0),
+        };
+        let mut put = PutRequest::new(key, context, version);
+        put.ttl = Ttl::of(request.ttl_ms).expect("in bounds");
+        put.terms.request_id = request.id().into();
+        put.terms.condition = request.condition.map(|condition| match condition {
+            Condition::Absent => WriteCondition::IfAbsent,
+            Condition::Present => WriteCondition::IfPresent,
+            Condition::Unchanged => WriteCondition::IfContext,
+        });
+        if request.action == Action::Apply {
+            put.terms.kind = WriteKind::Operation;
+            put.terms.omits_view = request.omits_view;
+        }
+        Event::Put {
+            client,
+            request: Box::new(put),
+            timeout_ms,
+        }
+    }
+
+    /// The context is there if the client has seen a view.
+    pub fn outcome(
+        &self,
+        request: &Request,
+        outcome: cluster::Outcome,
+    ) -> (Outcome, Option<Context>) {
+        use cluster::Outcome::{Got, Put, Scanned};
+        let read = |versions, is_from_primary| {
+            Outcome::Done(Reply {
+                is_from_primary,
+                view: Some(self.read(versions)),
+                ..Reply::default()
+            })
+        };
+        match outcome {
+            Got(Some(reply)) => (
+                read(reply.versions, reply.primaries_answered > 0),
+                Some(reply.context),
+            ),
+            Scanned(Some(mut page)) => match page.items.pop() {
+                Some(item) => (
+                    read(item.shown.versions, false),
+                    Some(item.object.context()),
+                ),
+                None if page.resume_after.is_none() => (read(Vec::new(), false), None),
+                None => (Outcome::NotStored, None),
+            },
+            Put(Ok(reply)) => {
+                let view = reply
+                    .view
+                    .as_ref()
+                    .map(|view| self.view(std::slice::from_ref(view)));
+                let context = view.is_some().then_some(reply.context);
+                let reply = Reply {
+                    view,
+                    changed: reply.changed,
+                    is_replayed: reply.is_replayed,
+                    is_from_primary: self.primaries.contains(&reply.coordinator),
+                    leaves_others: reply.siblings > usize::from(!request.is_delete()),
+                };
+                (Outcome::Done(reply), context)
+            }
+            Put(Err(PutError::Condition(_))) => (Outcome::ConditionFailed, None),
+            Put(Err(PutError::Rejected {
+                kind:
+                    Rejection::OperationRefused
+                    | Rejection::InvalidState
+                    | Rejection::RequestIdReused
+                    | Rejection::TypeFailed,
+                message,
+            })) => panic!("{request:?} is valid: {message}"),
+            Put(Err(error)) if is_unknown(&error) => (Outcome::Unknown, None),
+            _ => (Outcome::NotStored, None),
+        }
+    }
+
+    /// A node shows the states of a typed key as one view.
+    fn read(&self, versions: Vec<Version>) -> View {
+        if self.kind == Plugin::Resolver || versions.is_empty() {
+            return self.view(&versions);
+        }
+        let (_, view) = self.apply(canonical(versions.clone()), Vec::new());
+        self.view(&[merged_version(view, &versions)])
+    }
+
+    fn view(&self, views: &[Version]) -> View {
+        let read = |view: &Version| {
+            (
+                facts(self.kind, view.bytes().expect("a value")),
+                view.expires_at_ms.map(|at_ms| at_ms - WALL_MS as u64),
+            )
+        };
+        View::of(views.iter().map(read).collect())
+    }
+
+    /// What a raw get of another key returns after this change.
+    fn state_of(&self, request: &Request) -> Bytes {
+        let by = UpdateWriter {
+            actor: format!("elsewhere.{}", request.call),
+            counter: 2,
+            now_ms: 0,
+        };
+        self.apply(
+            Vec::new(),
+            vec![Update::new(operation(self.kind, request.change).into(), by)],
+        )
+        .0
+    }
+
+    /// The state and its view.
+    fn apply(&self, siblings: Vec<Version>, operations: Vec<Update>) -> (Bytes, Bytes) {
+        let question = Question {
+            key: self.key.clone(),
+            binding: self.plugin.binding.clone(),
+            ask: Ask::Apply {
+                siblings,
+                operations,
+            },
+        };
+        match self.plugin.answer(&question) {
+            Answer::Applied {
+                state: Some(state),
+                view: Some(view),
+                ..
+            } => (state, view.value),
+            other => panic!("{question:?} gives {other:?}"),
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! The simulator with the shipped plugins, judged by `tests/checker`. It is here because the core must not depend on Wasmtime.
+//!
+//! `REJOIN_SEED`, `REJOIN_SEEDS` and `REJOIN_SEED_BASE` work as in the core's simulator.
+//!
+//! Invariant: whatever a run does follows from its seed.
+#![allow(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    clippy::print_stdout,
+    reason = "these rules are for the library"
+)]
+
+#[path = "../../../../tests/checker/mod.rs"]
+mod checker;
+mod clients;
+#[allow(dead_code, reason = "shared with the core's simulator")]
+#[path = "../../../core/tests/sim/ordered/cluster.rs"]
+mod cluster;
+#[path = "../../../core/tests/sim/defects.rs"]
+mod defects;
+#[allow(dead_code, reason = "shared with the core's simulator")]
+#[path = "../../../core/tests/sim/disk.rs"]
+mod disk;
+#[path = "../../../core/tests/sim/ordered/membership.rs"]
+mod membership;
+#[allow(dead_code, reason = "shared with the core's simulator")]
+#[path = "../../../core/tests/sim/node.rs"]
+mod node;
+mod plugins;
+mod run;
+mod script;
+#[allow(dead_code, reason = "the testkit itself would bring the whole server")]
+#[path = "../../../testkit/src/suite.rs"]
+mod suite;
+
+use checker::combination::{Feature, Plugin};
+use checker::coverage::Coverage;
+use checker::rules::{Rule, judge};
+use checker::shrinking::shrink;
+use plugins::Compiled;
+use script::Script;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+const SEEDS_DEFAULT: u64 = 3_000;
+
+fn number(variable: &str) -> Option<u64> {
+    Some(std::env::var(variable).ok()?.parse().expect("a number"))
+}
+
+fn breaks(script: &Script, plugin: &Arc<Compiled>, rule: Rule) -> bool {
+    judge(&run::play(script, plugin))
+        .iter()
+        .any(|violation| violation.rule == rule)
+}
+
+/// The shortest script found that still breaks the rule.
+fn shrunk(script: &Script, plugin: &Arc<Compiled>, rule: Rule) -> Script {
+    let with = |steps: &[_]| Script {
+        steps: steps.to_vec(),
+        ..script.clone()
+    };
+    with(&shrink(script.steps.clone(), |steps| {
+        breaks(&with(steps), plugin, rule)
+    }))
+}
+
+/// Fails after all seeds have run, with one example for each broken rule.
+fn survey(seeds: impl Iterator<Item = u64>) -> Coverage {
+    let mut coverage = Coverage::default();
+    let mut failed: BTreeMap<Rule, Vec<u64>> = BTreeMap::new();
+    for seed in seeds {
+        let script = Script::draw(seed);
+        let history = run::play(&script, &plugins::shipped(script.combination.plugin));
+        coverage.add(&history, &script.faults);
+        for violation in judge(&history) {
+            failed.entry(violation.rule).or_default().push(seed);
+        }
+    }
+    println!("{coverage}");
+    for (rule, seeds) in &mut failed {
+        seeds.dedup();
+        let script = Script::draw(seeds[0]);
+        let plugin = plugins::shipped(script.combination.plugin);
+        let script = shrunk(&script, &plugin, *rule);
+        let history = run::play(&script, &plugin);
+        println!(
+            "\n{rule:?} in {} seeds, such as {:?}",
+            seeds.len(),
+            &seeds[..seeds.len().min(8)]
+        );
+        println!("{script}\n{history}{:?}", judge(&history));
+    }
+    assert!(
+        failed.is_empty(),
+        "replay one: REJOIN_SEED=SEED cargo test --test sim_types fresh_seeds"
+    );
+    coverage
+}
+
+#[test]
+fn clients_get_right_answers_in_fresh_seeds() {
+    let base = number("REJOIN_SEED_BASE").unwrap_or_else(|| rand::random::<u32>().into());
+    let count = number("REJOIN_SEEDS").unwrap_or(suite::size(SEEDS_DEFAULT));
+    let (base, count) = number("REJOIN_SEED").map_or((base, count), |seed| (seed, 1));
+    println!("{count} seeds from {base} on");
+    let coverage = survey((0..count).map(|index| base.wrapping_add(index)));
+    assert!(
+        count < 100 || coverage.replies > 10 * coverage.histories,
+        "too few requests succeed"
+    );
+    assert!(
+        count < SEEDS_DEFAULT || coverage.counts()[0].0 > 0,
+        "a pair of features never meets"
+    );
+}
+
+#[test]
+fn the_set_of_0_2_0_is_found_to_lose_retried_members() {
+    let released = Compiled::read("tests/golden-plugins/set.wasm");
+    let mut scripts = (0..40_000).map(Script::draw).filter(|script| {
+        let combination = &script.combination;
+        combination.plugin == Plugin::Set
+            && combination.has(Feature::Exact)
+            && !combination.has(Feature::Clears)
+    });
+    let script = scripts
+        .find(|script| breaks(script, &released, Rule::Lost))
+        .expect("a loss");
+    let script = shrunk(&script, &released, Rule::Lost);
+    assert!(script.steps.len() <= 12, "{script}");
+    assert!(
+        !breaks(&script, &plugins::shipped(Plugin::Set), Rule::Lost),
+        "{script}"
+    );
+}

@@ -1,0 +1,98 @@
+//! The real plugins, and the bucket that a combination binds one to.
+
+use crate::checker::combination::{Combination, Feature, Plugin, Quorums};
+use rejoin_core::bucket::zones::QuorumScope;
+use rejoin_core::bucket::{Binding, DataType, Policy, Properties};
+use rejoin_core::collection::Separator;
+use rejoin_core::limits::GUEST_WALL_MS_MAX;
+use rejoin_core::names::Digest;
+use rejoin_core::reconcile::answer::{Answer, Judgement};
+use rejoin_core::reconcile::question::{Ask, Question};
+use rejoin_sandbox::library::digest_of;
+use rejoin_sandbox::local::LocalResolver;
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
+use xxhash_rust::xxh3::xxh3_64;
+
+pub struct Compiled {
+    resolver: LocalResolver,
+    pub binding: Binding,
+}
+
+pub fn shipped(plugin: Plugin) -> Arc<Compiled> {
+    static COMPILED: [OnceLock<Arc<Compiled>>; Plugin::ALL.len()] = [const { OnceLock::new() }; _];
+    let read = || Compiled::read(&format!("plugins/bin/{}.wasm", plugin.name()));
+    Arc::clone(COMPILED[plugin as usize].get_or_init(read))
+}
+
+impl Compiled {
+    /// The path starts at the repository's root.
+    pub fn read(path: &str) -> Arc<Self> {
+        let bytes = std::fs::read(
+            Path::new(env!("CARGO_MANIFEST_DIR"))
+                .join("../..")
+                .join(path),
+        )
+        .expect(path);
+        let mut binding = Binding::new(digest_of(&bytes));
+        binding.limits.wall_ms = GUEST_WALL_MS_MAX; // A busy machine must not change a run.
+        let bucket = Properties {
+            policy: Policy::Resolver(binding.clone()),
+            ..Properties::default()
+        };
+        Arc::new(Self {
+            resolver: LocalResolver::new(&bytes, &bucket).expect("a plugin"),
+            binding,
+        })
+    }
+
+    /// The validator refuses one state in eight.
+    pub fn answer(&self, question: &Question) -> Answer {
+        let Ask::Validate(version) = &question.ask else {
+            return self.resolver.answer(question);
+        };
+        let judgement = if version
+            .bytes()
+            .is_some_and(|state| xxh3_64(state).is_multiple_of(8))
+        {
+            Judgement::Refused {
+                code: "unlucky".to_owned(),
+                message: String::new(),
+            }
+        } else {
+            Judgement::Accepted
+        };
+        Answer::Judged { judgement, fuel: 1 }
+    }
+
+    pub fn bucket(&self, combination: &Combination, replicas_per_zone: u8) -> Properties {
+        let data_type = DataType {
+            name: combination.plugin.name().to_owned(),
+            is_exact: combination.has(Feature::Exact),
+        };
+        let mut bucket = Properties {
+            policy: Policy::Resolver(self.binding.clone()),
+            merge_on_put: true,
+            data_type: combination.is_typed().then_some(data_type),
+            ttl_ms: combination.bucket_ttl_ms(),
+            validator: combination
+                .has(Feature::Validator)
+                .then(|| Binding::new(Digest([1; 32]))),
+            collection_separator: Separator::new("/")
+                .ok()
+                .filter(|_| combination.has(Feature::Collections)),
+            ..Properties::default()
+        };
+        match combination.quorums {
+            Quorums::One => (bucket.r, bucket.w) = (1, 1),
+            Quorums::Strict => (bucket.pr, bucket.pw) = (2, 2),
+            Quorums::OwnZone => bucket.zoning.quorum = QuorumScope::Local,
+            Quorums::Sloppy | Quorums::AllZones => {}
+        }
+        if matches!(combination.quorums, Quorums::AllZones | Quorums::OwnZone) {
+            bucket.zoning.is_per_zone = true;
+            [bucket.n, bucket.r, bucket.w] = [replicas_per_zone; 3];
+        }
+        bucket
+    }
+}

@@ -1,0 +1,229 @@
+//! The requests and faults of one run, as a list from which any step can be left out.
+
+use crate::checker::combination::{Combination, Plugin, Quorums};
+use crate::checker::request::{Request, Requests};
+use crate::cluster::NODES;
+use rand::seq::{IndexedRandom as _, SliceRandom as _};
+use rand::{RngExt as _, SeedableRng as _};
+use rand_chacha::ChaCha8Rng;
+use std::collections::BTreeSet;
+use std::fmt;
+
+#[derive(Clone)]
+pub struct Script {
+    pub seed: u64,
+    pub combination: Combination,
+    pub steps: Vec<Step>,
+    pub faults: BTreeSet<String>,
+}
+
+#[derive(Debug, Clone)]
+pub enum Step {
+    /// With `waits`, the script goes on once all clients have their replies.
+    Send {
+        request: Request,
+        node: usize,
+        loses_reply: bool,
+        waits: bool,
+    },
+    Wait(u64),
+    Cut {
+        sides: [bool; NODES],
+        is_noticed: bool,
+    },
+    /// Loses messages, and makes plugins fail or answer late.
+    Lossy,
+    Heal,
+    Stop(usize),
+    Crash(usize),
+    /// Only one in a run takes effect.
+    Wipe(usize),
+    StartAll,
+    /// Writes other keys, whose hints are delivered first.
+    Backlog,
+    /// A node leaves, or the one that has left joins.
+    ChangeMembers,
+    /// Ends all other faults, and waits until the replicas agree.
+    Settle,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Episode {
+    Calm,
+    Partition,
+    RollingRestart,
+    Crash,
+    Lossy,
+    Wipe,
+    Members,
+}
+
+struct Author {
+    rng: ChaCha8Rng,
+    requests: Requests,
+    steps: Vec<Step>,
+    /// What is to be sent again, each with its number of attempts so far.
+    retries: Vec<(Request, u8)>,
+}
+
+impl Script {
+    pub fn draw(seed: u64) -> Self {
+        use Episode::{Calm, Crash, Lossy, Members, Partition, RollingRestart, Wipe};
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        let plugin = *Plugin::ALL.choose(&mut rng).expect("a choice");
+        let combination = Combination::draw(plugin, &Quorums::ALL, &mut rng);
+        let mut episodes = vec![
+            Calm,
+            Partition,
+            Partition,
+            Partition,
+            Partition,
+            RollingRestart,
+            RollingRestart,
+            Crash,
+            Lossy,
+        ];
+        if matches!(combination.quorums, Quorums::Sloppy | Quorums::Strict) {
+            episodes.push(if rng.random() { Wipe } else { Members });
+        }
+        let requests = Requests::new(&combination, &mut rng);
+        let mut author = Author {
+            rng,
+            requests,
+            steps: Vec::new(),
+            retries: Vec::new(),
+        };
+        let mut faults = BTreeSet::new();
+        author.burst(3);
+        for left in (0..author.rng.random_range(1..=3)).rev() {
+            let episode = *episodes.choose(&mut author.rng).expect("a choice");
+            faults.insert(format!("{episode:?}"));
+            author.episode(episode);
+            if left == 0 || author.rng.random() {
+                author.settle();
+            }
+        }
+        author.steps.push(Step::Wait(2_000));
+        author.read();
+        Self {
+            seed,
+            combination,
+            steps: author.steps,
+            faults,
+        }
+    }
+}
+
+impl Author {
+    fn episode(&mut self, episode: Episode) {
+        let node = self.node();
+        let fault = match episode {
+            Episode::Partition => return self.partition(),
+            Episode::RollingRestart => return self.rolling_restart(),
+            Episode::Calm => Step::Settle,
+            Episode::Crash => Step::Crash(node),
+            Episode::Lossy => Step::Lossy,
+            Episode::Wipe => Step::Wipe(node),
+            Episode::Members => Step::ChangeMembers,
+        };
+        self.burst(4);
+        self.steps
+            .extend([Step::Wait(self.rng.random_range(0..12)), fault]);
+        self.burst(8);
+        self.steps.push(Step::StartAll);
+        self.burst(4);
+    }
+
+    /// One node's replies are often all lost, and its clients go to another.
+    fn partition(&mut self) {
+        for _ in 0..self.rng.random_range(1..=2) {
+            self.steps.push(Step::Cut {
+                sides: self.rng.random(),
+                is_noticed: self.rng.random_ratio(3, 4),
+            });
+            let (node, loses_replies) = (self.node(), self.rng.random());
+            for _ in 0..self.rng.random_range(1..=3) {
+                let request = self.requests.any(&mut self.rng);
+                self.send((request, 0), node, loses_replies, true);
+            }
+            self.burst(4);
+            self.burst(2);
+        }
+        self.steps.push(Step::Heal);
+        self.burst(2);
+    }
+
+    fn rolling_restart(&mut self) {
+        for node in 0..NODES {
+            self.steps.extend([Step::Stop(node), Step::Backlog]);
+            self.burst(2);
+            self.steps.push(Step::StartAll);
+            let request = self.requests.any(&mut self.rng);
+            self.send((request, 0), node, false, true);
+        }
+    }
+
+    /// The retries in any order, then new requests; all at once, or one after the other.
+    fn burst(&mut self, requests_max: usize) {
+        let (node, waits) = (self.node(), self.rng.random_ratio(2, 3));
+        let mut retries =
+            Vec::from_iter(self.retries.extract_if(.., |_| self.rng.random_ratio(3, 4)));
+        retries.shuffle(&mut self.rng);
+        for retry in retries {
+            let loses_reply = self.rng.random_ratio(1, 8);
+            self.send(retry, node, loses_reply, waits);
+        }
+        for _ in 0..self.rng.random_range(0..=requests_max) {
+            let request = self.requests.any(&mut self.rng);
+            let (node, loses_reply) = (self.node(), self.rng.random_ratio(1, 10));
+            self.send((request, 0), node, loses_reply, waits);
+        }
+        if self.rng.random_ratio(1, 6) {
+            self.steps.push(Step::Wait(self.rng.random_range(0..1_000)));
+        }
+    }
+
+    /// A digit of a count has room for three attempts.
+    fn send(
+        &mut self,
+        (request, attempts): (Request, u8),
+        node: usize,
+        loses_reply: bool,
+        waits: bool,
+    ) {
+        if request.has_id && attempts < 2 && (loses_reply || self.rng.random_ratio(1, 6)) {
+            self.retries.push((request.clone(), attempts + 1));
+        }
+        self.steps.push(Step::Send {
+            request,
+            node,
+            loses_reply,
+            waits,
+        });
+    }
+
+    fn settle(&mut self) {
+        self.steps.push(Step::Settle);
+        self.read();
+    }
+
+    fn read(&mut self) {
+        let (request, node) = (self.requests.read(&mut self.rng), self.node());
+        self.send((request, 0), node, false, true);
+    }
+
+    fn node(&mut self) -> usize {
+        self.rng.random_range(0..NODES)
+    }
+}
+
+/// Names each request by its index in the history.
+impl fmt::Display for Script {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut attempts = 0..;
+        self.steps.iter().try_for_each(|step| match step {
+            Step::Send { .. } => write!(f, "#{}; ", attempts.next().unwrap_or(0)),
+            other => write!(f, "{other:?}; "),
+        })
+    }
+}

@@ -1,0 +1,96 @@
+//! A right history, and for each rule one change to it that breaks the rule.
+
+use super::combination::{Combination, Plugin, Quorums};
+use super::history::{Attempt, History, Outcome, Reply, View};
+use super::request::{Action, Condition, Effect, Fact, Request, Slot};
+use super::rules::{Rule, judge};
+
+fn fact(number: u32) -> Fact {
+    Fact(Slot::Count(0), number)
+}
+
+/// Two increments, a get, a delete and a third increment, one after the other.
+fn right() -> History {
+    let combination = Combination {
+        plugin: Plugin::Counter,
+        quorums: Quorums::Strict,
+        features: [].into(),
+    };
+    let mut history = History::new(combination, 0);
+    let steps: [(Action, &[u32]); 5] = [
+        (Action::Apply, &[0]),
+        (Action::Apply, &[0, 1]),
+        (Action::Get, &[0, 1]),
+        (Action::BlindDelete, &[]),
+        (Action::Apply, &[4]),
+    ];
+    for (call, (action, shown)) in steps.into_iter().enumerate() {
+        let mut request = Request::new(call, action);
+        request.change.adds = request
+            .is_update()
+            .then_some((Effect::Increment, fact(call as u32)));
+        let view = View {
+            is_found: true,
+            facts: shown.iter().copied().map(fact).collect(),
+            expires_at_ms: None,
+        };
+        let reply = Reply {
+            view: (!request.is_delete()).then_some(view),
+            changed: Some(true),
+            ..Reply::default()
+        };
+        let start = 10 * call as u64;
+        history.attempts.push(Attempt {
+            request,
+            node: None,
+            context: None,
+            time: start..start + 5,
+            outcome: Outcome::Done(reply),
+        });
+    }
+    history
+}
+
+fn reply(attempt: &mut Attempt) -> &mut Reply {
+    let Outcome::Done(reply) = &mut attempt.outcome else {
+        panic!("it has no reply")
+    };
+    reply
+}
+
+fn facts(attempt: &mut Attempt) -> &mut Vec<Fact> {
+    &mut reply(attempt).view.as_mut().expect("a view").facts
+}
+
+#[track_caller]
+fn assert_breaks(rule: Rule, change: impl FnOnce(&mut [Attempt])) {
+    let mut history = right();
+    change(&mut history.attempts);
+    let mut broken = Vec::from_iter(judge(&history).iter().map(|violation| violation.rule));
+    broken.dedup();
+    assert_eq!(broken, [rule], "{history}");
+}
+
+#[test]
+fn each_rule_is_broken_by_a_history_made_for_it() {
+    assert_eq!(judge(&right()), []);
+    assert_breaks(Rule::Lost, |all| facts(&mut all[2]).truncate(1));
+    assert_breaks(Rule::Invented, |all| all[1].outcome = Outcome::NotStored);
+    assert_breaks(Rule::CountedTwice, |all| facts(&mut all[2]).push(fact(1)));
+    assert_breaks(Rule::Returned, |all| facts(&mut all[4]).push(fact(0)));
+    assert_breaks(Rule::SilentSurvivor, |all| {
+        (all[3].request.action, all[3].context) = (Action::Delete, Some(0));
+        facts(&mut all[4]).extend([fact(0), fact(1)]);
+    });
+    assert_breaks(Rule::WrongExpiry, |all| all[1].request.ttl_ms = Some(1_000));
+    assert_breaks(Rule::SharedReply, |all| {
+        all[0].time = all[1].time.clone();
+        facts(&mut all[0]).push(fact(1));
+    });
+    assert_breaks(Rule::WrongChanged, |all| {
+        reply(&mut all[1]).changed = Some(false)
+    });
+    assert_breaks(Rule::WrongCondition, |all| {
+        all[1].request.condition = Some(Condition::Absent)
+    });
+}

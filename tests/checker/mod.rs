@@ -1,0 +1,18 @@
+//! Judges what clients see of one key, by the rules of `docs/data-types.md` and `docs/conditions.md`.
+//!
+//! The simulator (`src/sandbox/tests/sim_types`) and the nemesis both draw their requests here, and bring back a `History`. A new
+//! feature needs a `Feature`, its requests, and a rule with a history in `controls` that breaks it.
+//!
+//! Invariant: nothing here imports Rejoin or its plugins.
+
+pub mod combination;
+mod controls;
+pub mod coverage;
+mod expiry;
+pub mod formats;
+pub mod history;
+mod order;
+pub mod request;
+pub mod rules;
+pub mod shrinking;
+mod values;

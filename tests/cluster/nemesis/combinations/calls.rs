@@ -1,0 +1,295 @@
+//! Sends the checker's requests: operations and deletes through the Rust client, exports through the command line, and the rest
+//! to any node, since the client does not show all of their replies.
+
+use crate::checker::combination::Plugin;
+use crate::checker::formats::{facts, operation};
+use crate::checker::history::{Attempt, Outcome, Reply, View};
+use crate::checker::request::{Action, Condition, Request};
+use crate::harness::{Node, getting, putting, rejoin_binary};
+use crate::nemesis::workloads::Crowd;
+use bytes::Bytes;
+use rand::seq::IndexedRandom as _;
+use rejoin_client::{Bucket, Client, Error, OpaqueContext};
+use rejoin_wire::proto::v1 as proto;
+use std::collections::BTreeMap;
+use std::process::Stdio;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::io::AsyncWriteExt as _;
+use tonic_types::StatusExt as _;
+
+/// The reply with the context of its view.
+type Answer = Result<(Reply, Option<Bytes>), Outcome>;
+
+pub struct KeyClient {
+    pub crowd: Arc<Crowd>,
+    pub plugin: Plugin,
+    pub bucket: String,
+    pub key: String,
+    /// What the puts have sent, by call.
+    pub states: Mutex<BTreeMap<usize, Bytes>>,
+}
+
+impl KeyClient {
+    pub async fn attempt(
+        &self,
+        client: Option<&Client>,
+        mut request: Request,
+        context: Option<(usize, Bytes)>,
+    ) -> (Attempt, Option<Bytes>) {
+        let (read, context) = request.choose_context(context);
+        let (context, start) = (context.unwrap_or_default(), self.crowd.history.now_ms());
+        let bucket = || client.expect("a write has a client").bucket(&self.bucket);
+        let answer = match request.action {
+            Action::Apply => self.apply(bucket(), &request, context).await,
+            Action::Put => self.put(bucket(), &request, context).await,
+            Action::Delete | Action::BlindDelete => {
+                let delete = bucket()
+                    .delete(&self.key)
+                    .context(OpaqueContext(context))
+                    .condition(condition(&request));
+                let reply = delete.await.map(|deleted| Reply {
+                    leaves_others: deleted.siblings > 0,
+                    ..Reply::default()
+                });
+                reply.map(|reply| (reply, None)).map_err(outcome)
+            }
+            Action::Get => self.get().await.ok_or(Outcome::NotStored),
+            Action::Scan => self.scan().await.ok_or(Outcome::NotStored),
+            Action::Export => self
+                .export(request.call)
+                .await
+                .map(|reply| (reply, None))
+                .ok_or(Outcome::NotStored),
+        };
+        let (outcome, seen) = answer.map_or_else(
+            |outcome| (outcome, None),
+            |(reply, seen)| (Outcome::Done(reply), seen),
+        );
+        (
+            Attempt {
+                request,
+                node: None,
+                context: read,
+                time: start..self.crowd.history.now_ms(),
+                outcome,
+            },
+            seen,
+        )
+    }
+
+    async fn apply(&self, bucket: Bucket, request: &Request, context: Bytes) -> Answer {
+        let mut apply = bucket.apply(&self.key, operation(self.plugin, request.change));
+        apply = apply
+            .request_id(request.id())
+            .condition(condition(request))
+            .context(OpaqueContext(context));
+        if let Some(ttl_ms) = request.ttl_ms {
+            apply = apply.ttl(Duration::from_millis(ttl_ms));
+        }
+        if request.omits_view {
+            apply = apply.omit_value();
+        }
+        let applied = apply.await.map_err(|failed| outcome(failed.error))?;
+        let value = applied.view.map(|value| proto::Value {
+            value,
+            expires_at_ms: applied.expires_at_ms,
+            ..proto::Value::default()
+        });
+        let seen = value.is_some().then_some(applied.context.0);
+        let shown = value.map(|value| self.shown(&[value])).unwrap_or_default();
+        Ok((
+            Reply {
+                changed: applied.changed,
+                is_replayed: applied.is_replayed,
+                ..shown
+            },
+            seen,
+        ))
+    }
+
+    async fn put(&self, bucket: Bucket, request: &Request, context: Bytes) -> Answer {
+        let (node, value) = self
+            .node()
+            .zip(self.value_for(bucket, request).await)
+            .ok_or(Outcome::NotStored)?;
+        let put = proto::PutRequest {
+            value,
+            context,
+            condition: condition(request).into(),
+            request_id: request.id().into(),
+            ttl_ms: request.ttl_ms,
+            ..putting(&self.bucket, &self.key, "")
+        };
+        let stored =
+            node.try_put(put)
+                .await
+                .map_err(|status| match status.get_details_error_info() {
+                    Some(info) if info.reason == "CONDITION_FAILED" => Outcome::ConditionFailed,
+                    Some(info)
+                        if info
+                            .metadata
+                            .get("outcome")
+                            .is_some_and(|outcome| outcome == "not-stored") =>
+                    {
+                        Outcome::NotStored
+                    }
+                    _ => Outcome::Unknown,
+                })?;
+        Ok((
+            Reply {
+                is_replayed: stored.replayed,
+                leaves_others: stored.siblings > 1,
+                ..Reply::default()
+            },
+            None,
+        ))
+    }
+
+    /// In a typed bucket, the state of another key after the change. A retry puts the same bytes.
+    async fn value_for(&self, bucket: Bucket, request: &Request) -> Option<Bytes> {
+        let operation = operation(self.plugin, request.change);
+        if self.plugin == Plugin::Resolver {
+            return Some(operation.into());
+        }
+        if let Some(state) = self.states.lock().expect("no panic").get(&request.call) {
+            return Some(state.clone());
+        }
+        let donor = format!("donor-{}", rand::random::<u64>());
+        bucket.apply(&donor, operation).await.ok()?;
+        let state = bucket
+            .get(&donor)
+            .raw()
+            .await
+            .ok()?
+            .found
+            .one()?
+            .bytes
+            .clone();
+        self.states
+            .lock()
+            .expect("no panic")
+            .insert(request.call, state.clone());
+        Some(state)
+    }
+
+    async fn get(&self) -> Option<(Reply, Option<Bytes>)> {
+        let got = self
+            .node()?
+            .try_get(getting(&self.bucket, &self.key))
+            .await
+            .ok()?;
+        Some((
+            Reply {
+                is_from_primary: got.primaries_answered > 0,
+                ..self.shown(&got.values)
+            },
+            Some(got.context),
+        ))
+    }
+
+    async fn scan(&self) -> Option<(Reply, Option<Bytes>)> {
+        let connection = self.node()?.connection;
+        let scan = proto::ScanRequest {
+            bucket: self.bucket.clone(),
+            prefix: self.key.clone().into(),
+            ..proto::ScanRequest::default()
+        };
+        let mut page = connection
+            .kv()
+            .scan(connection.request(scan))
+            .await
+            .ok()?
+            .into_inner();
+        match page.items.pop() {
+            Some(item) => Some((self.shown(&item.values), Some(item.context))),
+            None => page
+                .next_page_token
+                .is_empty()
+                .then(|| (self.shown(&[]), None)),
+        }
+    }
+
+    /// What the key shows after its export has been imported under another name.
+    async fn export(&self, call: usize) -> Option<Reply> {
+        let line = self
+            .run(&["export", &self.bucket, "--prefix", &self.key], "")
+            .await?;
+        if line.is_empty() {
+            return Some(self.shown(&[]));
+        }
+        let copy = format!("copy-{call}-{}", self.key);
+        let line: serde_json::Value =
+            serde_json::from_str(&line.replacen(&self.key, &copy, 1)).expect("one line");
+        // Siblings are imported one by one, and a get could come between them.
+        line.get("siblings").is_none().then_some(())?;
+        self.run(&["import", &self.bucket], &line.to_string())
+            .await?;
+        let got = self
+            .node()?
+            .try_get(getting(&self.bucket, &copy))
+            .await
+            .ok()?;
+        (!got.values.is_empty()).then(|| self.shown(&got.values))
+    }
+
+    async fn run(&self, arguments: &[&str], input: &str) -> Option<String> {
+        let url = self.crowd.doors.urls().choose(&mut rand::rng())?.clone();
+        let mut command = tokio::process::Command::new(rejoin_binary());
+        command
+            .args(arguments)
+            .args(["--server", &url])
+            .kill_on_drop(true);
+        let mut child = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()
+            .expect("the binary");
+        child.stdin.take()?.write_all(input.as_bytes()).await.ok()?;
+        let output = tokio::time::timeout(Duration::from_secs(5), child.wait_with_output())
+            .await
+            .ok()?
+            .ok()?;
+        output
+            .status
+            .success()
+            .then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+
+    fn node(&self) -> Option<Node> {
+        Some(self.crowd.doors.all().choose(&mut rand::rng())?.1.clone())
+    }
+
+    fn shown(&self, values: &[proto::Value]) -> Reply {
+        let values = values.iter().map(|value| {
+            (
+                facts(self.plugin, &value.value),
+                value
+                    .expires_at_ms
+                    .map(|at_ms| at_ms.saturating_sub(self.crowd.history.origin_ms)),
+            )
+        });
+        Reply {
+            view: Some(View::of(values.collect())),
+            ..Reply::default()
+        }
+    }
+}
+
+fn condition(request: &Request) -> proto::Condition {
+    match request.condition {
+        None => proto::Condition::Unspecified,
+        Some(Condition::Absent) => proto::Condition::IfAbsent,
+        Some(Condition::Present) => proto::Condition::IfPresent,
+        Some(Condition::Unchanged) => proto::Condition::IfContext,
+    }
+}
+
+fn outcome(error: Error) -> Outcome {
+    match error {
+        Error::Refused { reason, .. } if reason == "CONDITION_FAILED" => Outcome::ConditionFailed,
+        error if error.may_be_stored() => Outcome::Unknown,
+        _ => Outcome::NotStored,
+    }
+}
