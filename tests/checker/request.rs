@@ -88,6 +88,9 @@ pub struct Requests {
     /// Few, so that requests meet.
     slots: Vec<Slot>,
     removals_percent: u32,
+    /// The first update names a short time to live, and others only long ones.
+    renews: bool,
+    updates: usize,
 }
 
 impl Request {
@@ -182,6 +185,8 @@ impl Requests {
             calls: 0,
             slots,
             removals_percent,
+            renews: rng.random(),
+            updates: 0,
         }
     }
 
@@ -207,7 +212,7 @@ impl Requests {
                 .choose(rng)
                 .copied();
         }
-        if self.uses(Feature::Deletes, 20, rng) {
+        if self.uses(Feature::Deletes, 25, rng) {
             request.action = *[Action::Delete, Action::BlindDelete]
                 .choose(rng)
                 .expect("a choice");
@@ -216,8 +221,14 @@ impl Requests {
                 .take_if(|condition| *condition == Condition::Absent);
             return request;
         }
-        if self.uses(Feature::Ttl, 30, rng) {
-            request.ttl_ms = [0, 400, 1_500, 1_500, 20_000].choose(rng).copied();
+        let (percent, times_ms): (_, &[u64]) = match (self.renews, self.updates) {
+            (true, 0) => (100, &[1_500]),
+            (true, _) => (40, &[0, 20_000]),
+            (false, _) => (30, &[0, 400, 1_500, 1_500, 20_000]),
+        };
+        self.updates += 1;
+        if self.uses(Feature::Ttl, percent, rng) {
+            request.ttl_ms = times_ms.choose(rng).copied();
         }
         request.has_id = self.uses(Feature::RequestIds, 90, rng);
         request.change = self.change(number, rng);

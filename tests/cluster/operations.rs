@@ -177,7 +177,7 @@ async fn full_exact_key_refuses_new_operations_but_not_retries() {
         apply(&node, operation("orders", ONE, "0")).await,
         ("1".to_owned(), true)
     );
-    assert_eq!(texts(&node.get("orders", "k").await), [count.to_string()]);
+    assert_eq!(texts(&node.get("orders", "key").await), [count.to_string()]);
     harness.end().await;
 }
 

@@ -299,6 +299,17 @@ async fn each_operation_of_a_burst_has_its_own_answer() {
             );
         }
     }
+    hits.send("DELETE", "", &[], "").await;
+    for reply in &replies {
+        hits.send(
+            "PATCH",
+            "",
+            &[("if-match", reply.header("etag"))],
+            r#"{"increment":1}"#,
+        )
+        .await
+        .is_problem(412, "CONDITION_FAILED");
+    }
     let clicks = join_all(
         ids.iter()
             .map(|id| likes.apply("", id, json!({"add": ["ann"]}))),
@@ -448,6 +459,12 @@ async fn full_key_accepts_removals() {
         json!([])
     );
 
+    for id in 0..8 {
+        exact
+            .apply("", &format!("again-{id}"), json!({"clear": true}))
+            .await;
+    }
+
     let big = [0, 1].map(|place| Key::at(&harness, place, "big"));
     let members = |range: std::ops::Range<usize>| {
         Vec::from_iter(range.map(|number| format!("{number:0400}")))
@@ -460,6 +477,18 @@ async fn full_key_accepts_removals() {
         .apply("w=1", "", json!({"add": members(1_700..3_400)}))
         .await;
     heal(&harness, &["big"]).await;
+    // Each of these fails to merge the siblings, which must not shut the key to operations.
+    for key in big.iter().cycle().take(12) {
+        key.send("GET", "raw=true", &[], "").await;
+    }
+    let probe = big[0]
+        .http
+        .send(&format!("PATCH {}", big[0].path), &[PATIENT], "{}")
+        .await;
+    assert!(
+        !String::from_utf8_lossy(&probe.body).contains("R010"),
+        "{probe:?}"
+    );
     assert_eq!(
         big[0].send("PATCH", "", &[], r#"{"add":[1]}"#).await.json()["reason"],
         "KEY_FULL"
@@ -544,5 +573,38 @@ async fn what_an_older_node_would_ignore_waits_for_the_cluster_version() {
         let refusal = harness.run(0, line).await.expect_err(line);
         assert!(refusal.contains("version 8"), "{refusal}");
     }
+    harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn exact_retry_does_not_fail_on_its_own_condition() {
+    let mut harness = cluster(1, &["hits --type counter --exact"]).await;
+    let create = async |harness: &Harness, id| {
+        Key::at(harness, 0, "hits")
+            .send(
+                "PATCH",
+                "",
+                &[("if-none-match", "*"), ("idempotency-key", id)],
+                r#"{"increment":1}"#,
+            )
+            .await
+    };
+    create(&harness, "first").await;
+    for id in 0..40 {
+        Key::at(&harness, 0, "hits")
+            .add("", &id.to_string(), 1)
+            .await;
+    }
+    harness.kill(0).await;
+    harness.restart(0).await;
+    create(&harness, "other")
+        .await
+        .is_problem(412, "CONDITION_FAILED");
+    let again = create(&harness, "first").await;
+    assert_eq!(
+        (again.json(), again.header("idempotent-replayed")),
+        (json!(41), "true")
+    );
     harness.end().await;
 }

@@ -52,6 +52,9 @@ pub struct Context {
     pub fastest: Option<NodeId>,
     /// Its holder has made a write since, which a clock cannot cover without covering a sibling. The holder's next value may build
     /// on that write, so the clock does not name its ancestor. Set only in buckets that retain ancestors.
+    ///
+    /// In a typed bucket it likewise says that the holder has not seen the value that the clock names: the view was that of an
+    /// earlier operation of the same batch. The clock still lets a session read its own writes, but deletes nothing (law 9).
     pub omits_own_write: bool,
     /// All that it covers had been deleted or had expired when it was made. The clock alone does not tell a lease that its holder
     /// saw alive from one that had already run out. Never set in an empty context.

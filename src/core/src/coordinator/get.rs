@@ -108,6 +108,14 @@ impl GetCoordinator {
         }
     }
 
+    /// Asks these nodes again in `on_met` if they could not be reached.
+    pub fn awaiting(self, is_awaited: impl Fn(&NodeId) -> bool) -> Self {
+        Self {
+            tracker: self.tracker.awaiting(is_awaited),
+            ..self
+        }
+    }
+
     /// Holds back the reads beyond the quorum, at most `until` then. `me` is asked, and the others take turns by `turn`.
     pub fn hedge(&mut self, until: Millis, me: &NodeId, turn: usize) {
         let needed = self.tracker.needed();

@@ -17,10 +17,12 @@ pub const MARKS_MAX: usize = 8;
 /// Writes, or batches of operations, that wait for their turn at one key.
 pub const KEY_QUEUE_MAX: usize = 1024;
 /// How long a write waits for the states of replicas whose acknowledgements it does not need. Its key's queue waits too.
-pub const LATEST_READ_MS: u64 = 1_000;
+pub const LATEST_READ_MS: u64 = 500;
 /// For how long after a start or a lost connection a node with local quorums asks the other zones about the keys that it has not
 /// seen written since. It is meant to outlast the delivery of hints.
 pub const CATCH_UP_MS: u64 = 10 * 60 * 1_000;
+/// The same for keys of which it has no copy. It is shorter, because every new key pays for it.
+pub const CATCH_UP_NEW_KEYS_MS: u64 = 2 * 60 * 1_000;
 /// What a state of the largest size leaves free, because a removal records its writer.
 pub const REMOVAL_RESERVE_BYTES: usize = 1024;
 /// The shortest time between two checkpoints of a key, however short its bucket's retention is.

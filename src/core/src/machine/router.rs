@@ -273,7 +273,7 @@ impl Router {
             | Event::Room(_) => self.background.on_event(cx, &mut self.requests, event),
             Event::Message { from, message } => self.on_message(cx, from, message),
             Event::Peer { node, is_connected } if is_connected => {
-                cx.peers.on_connected(&node, now);
+                cx.peers.on_connected(&cx.view, &node, now);
                 self.background.hints.on_peer_up(&node, now);
             }
             Event::Peer { node, .. } => cx.peers.on_disconnected(&cx.view, &node, now),

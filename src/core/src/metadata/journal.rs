@@ -244,7 +244,7 @@ mod tests {
         catalog
             .edit(
                 Subject::Bucket(name.clone()),
-                Fact::Bucket(bucket.clone().into()),
+                Fact::Bucket(bucket.clone()),
                 NodeId::new("n1").expect("a name"),
             )
             .expect("in bounds");

@@ -22,7 +22,7 @@ pub struct Contacts {
     unconnected: BTreeSet<NodeId>,
     /// All connected peers, participating or not: a joining node connects before it is listed. Bounded by the shell's links.
     connected: BTreeSet<NodeId>,
-    /// Peers first contacted since this list was last taken.
+    /// Peers contacted first or again since this list was last taken.
     newly_met: Vec<NodeId>,
 }
 
@@ -54,8 +54,8 @@ impl Contacts {
 
     /// A peer answered.
     pub fn on_met(&mut self, peer: &NodeId) {
-        self.unconnected.remove(peer);
-        if self.awaited.remove(peer).is_some() {
+        let was_lost = self.unconnected.remove(peer);
+        if self.awaited.remove(peer).is_some() || was_lost {
             self.newly_met.push(peer.clone());
         }
     }
@@ -68,7 +68,7 @@ impl Contacts {
         }
     }
 
-    /// The peers that were awaited and have been met since the last call.
+    /// The peers that were awaited or lost, and have been met since the last call.
     pub fn take_newly_met(&mut self) -> Vec<NodeId> {
         std::mem::take(&mut self.newly_met)
     }

@@ -51,7 +51,8 @@ impl Lane {
 struct Known {
     /// Of the whole bucket: for a plugin that fails on whatever it is given.
     breaker: Breaker,
-    keys: KeyBreakers,
+    /// Of merges, and of all other calls: a key that is too large to merge must still be shown and shrunk.
+    keys: [KeyBreakers; 2],
     /// The plugin works in this bucket, so its failures are caused by the data of single keys.
     has_answered: bool,
     budget: Budget,
@@ -81,7 +82,7 @@ impl Tenants {
         }
         let known = self.known.entry(tenant).or_insert_with(|| Known {
             breaker: Breaker::default(),
-            keys: KeyBreakers::default(),
+            keys: Default::default(),
             has_answered: false,
             budget: Budget::full(rate, now_ms),
             streaks: Default::default(),
@@ -104,12 +105,11 @@ impl Tenants {
             });
         }
         let rests = |left_ms| GuestFailure::Resting { digest, left_ms };
-        known
-            .keys
+        known.keys[kind_of(question)]
             .admit(&question.key, now_ms, number)
             .map_err(rests)?;
         if let Err(left_ms) = known.breaker.admit(now_ms, number) {
-            known.keys.on_nothing(&question.key, now_ms, number);
+            known.keys[kind_of(question)].on_nothing(&question.key, now_ms, number);
             return Err(rests(left_ms));
         }
         Ok(number)
@@ -132,7 +132,7 @@ impl Tenants {
         let key = &question.key;
         match &report.answer {
             Answer::Failed(failure) if is_plugins_fault(failure, question) => {
-                let is_new_key = known.keys.on_failure(key, now_ms, number);
+                let is_new_key = known.keys[kind_of(question)].on_failure(key, now_ms, number);
                 if is_new_key && !is_large && !known.has_answered {
                     known.breaker.on_failure(now_ms, number);
                 } else {
@@ -140,7 +140,7 @@ impl Tenants {
                 }
             }
             Answer::Failed(_) => {
-                known.keys.on_nothing(key, now_ms, number);
+                known.keys[kind_of(question)].on_nothing(key, now_ms, number);
                 known.breaker.on_nothing(now_ms, number);
             }
             Answer::Resolved { .. }
@@ -148,7 +148,7 @@ impl Tenants {
             | Answer::Applied { .. }
             | Answer::Viewed { .. } => {
                 known.has_answered = true;
-                known.keys.on_success(key);
+                known.keys[kind_of(question)].on_success(key);
                 known.breaker.on_success(number);
             }
         }
@@ -193,6 +193,10 @@ fn charge(question: &Question, report: &CallReport) -> u64 {
     } else {
         report.fuel
     }
+}
+
+fn kind_of(question: &Question) -> usize {
+    usize::from(!matches!(question.ask, Ask::Resolve(_)))
 }
 
 /// Whether asking the plugin again is likely to fail again, on whatever node.

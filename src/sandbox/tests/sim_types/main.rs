@@ -33,7 +33,7 @@ mod script;
 #[path = "../../../testkit/src/suite.rs"]
 mod suite;
 
-use checker::combination::{Feature, Plugin};
+use checker::combination::{Combination, Feature, Plugin, Quorums};
 use checker::coverage::Coverage;
 use checker::rules::{Rule, judge};
 use checker::shrinking::shrink;
@@ -118,16 +118,17 @@ fn clients_get_right_answers_in_fresh_seeds() {
 #[test]
 fn the_set_of_0_2_0_is_found_to_lose_retried_members() {
     let released = Compiled::read("tests/golden-plugins/set.wasm");
-    let mut scripts = (0..40_000).map(Script::draw).filter(|script| {
-        let combination = &script.combination;
-        combination.plugin == Plugin::Set
-            && combination.has(Feature::Exact)
-            && !combination.has(Feature::Clears)
-    });
-    let script = scripts
+    let combination = Combination {
+        plugin: Plugin::Set,
+        quorums: Quorums::One,
+        features: [Feature::Exact, Feature::RequestIds].into(),
+    };
+    let script = (0..10_000)
+        .map(|seed| Script::draw_for(combination.clone(), seed))
         .find(|script| breaks(script, &released, Rule::Lost))
         .expect("a loss");
     let script = shrunk(&script, &released, Rule::Lost);
+    println!("seed {}: {script}", script.seed);
     assert!(script.steps.len() <= 12, "{script}");
     assert!(
         !breaks(&script, &plugins::shipped(Plugin::Set), Rule::Lost),

@@ -61,6 +61,8 @@ enum Episode {
 struct Author {
     rng: ChaCha8Rng,
     requests: Requests,
+    /// It sends few requests, because later ones tend to hide a loss.
+    is_terse: bool,
     steps: Vec<Step>,
     /// What is to be sent again, each with its number of attempts so far.
     retries: Vec<(Request, u8)>,
@@ -68,10 +70,19 @@ struct Author {
 
 impl Script {
     pub fn draw(seed: u64) -> Self {
-        use Episode::{Calm, Crash, Lossy, Members, Partition, RollingRestart, Wipe};
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let plugin = *Plugin::ALL.choose(&mut rng).expect("a choice");
-        let combination = Combination::draw(plugin, &Quorums::ALL, &mut rng);
+        let combination = Combination::draw(
+            plugin,
+            &[&Quorums::ALL[..], &[Quorums::Strict]].concat(),
+            &mut rng,
+        );
+        Self::draw_for(combination, seed)
+    }
+
+    pub fn draw_for(combination: Combination, seed: u64) -> Self {
+        use Episode::{Calm, Crash, Lossy, Members, Partition, RollingRestart, Wipe};
+        let mut rng = ChaCha8Rng::seed_from_u64(!seed);
         let mut episodes = vec![
             Calm,
             Partition,
@@ -88,14 +99,18 @@ impl Script {
         }
         let requests = Requests::new(&combination, &mut rng);
         let mut author = Author {
+            is_terse: rng.random(),
             rng,
             requests,
             steps: Vec::new(),
             retries: Vec::new(),
         };
         let mut faults = BTreeSet::new();
-        author.burst(3);
-        for left in (0..author.rng.random_range(1..=3)).rev() {
+        let node = author.node();
+        author.one_at(node, false);
+        author.burst(2);
+        let episodes_max = if author.is_terse { 1 } else { 3 };
+        for left in (0..author.rng.random_range(1..=episodes_max)).rev() {
             let episode = *episodes.choose(&mut author.rng).expect("a choice");
             faults.insert(format!("{episode:?}"));
             author.episode(episode);
@@ -103,7 +118,7 @@ impl Script {
                 author.settle();
             }
         }
-        author.steps.push(Step::Wait(2_000));
+        author.steps.push(Step::Wait(3_000));
         author.read();
         Self {
             seed,
@@ -136,18 +151,23 @@ impl Author {
 
     /// One node's replies are often all lost, and its clients go to another.
     fn partition(&mut self) {
-        for _ in 0..self.rng.random_range(1..=2) {
+        for _ in 0..self.rng.random_range(1..=2 - u8::from(self.is_terse)) {
+            let (near, mut sides, loses_replies): (_, [bool; NODES], _) =
+                (self.node(), self.rng.random(), self.rng.random());
+            let far = (near + self.rng.random_range(1..NODES)) % NODES;
+            sides[far] = !sides[near];
             self.steps.push(Step::Cut {
-                sides: self.rng.random(),
+                sides,
                 is_noticed: self.rng.random_ratio(3, 4),
             });
-            let (node, loses_replies) = (self.node(), self.rng.random());
-            for _ in 0..self.rng.random_range(1..=3) {
-                let request = self.requests.any(&mut self.rng);
-                self.send((request, 0), node, loses_replies, true);
+            for _ in 0..self.rng.random_range(1 + u8::from(loses_replies)..=3) {
+                self.one_at(near, loses_replies);
             }
-            self.burst(4);
-            self.burst(2);
+            self.retry_at(far, true);
+            if !loses_replies {
+                self.one_at(far, false);
+            }
+            self.burst(5);
         }
         self.steps.push(Step::Heal);
         self.burst(2);
@@ -156,23 +176,27 @@ impl Author {
     fn rolling_restart(&mut self) {
         for node in 0..NODES {
             self.steps.extend([Step::Stop(node), Step::Backlog]);
-            self.burst(2);
+            self.one_at((node + 1) % NODES, false);
+            self.burst(1);
             self.steps.push(Step::StartAll);
-            let request = self.requests.any(&mut self.rng);
-            self.send((request, 0), node, false, true);
+            self.one_at(node, false);
         }
+    }
+
+    fn one_at(&mut self, node: usize, loses_reply: bool) {
+        let request = self.requests.any(&mut self.rng);
+        self.send((request, 0), node, loses_reply, true);
     }
 
     /// The retries in any order, then new requests; all at once, or one after the other.
     fn burst(&mut self, requests_max: usize) {
         let (node, waits) = (self.node(), self.rng.random_ratio(2, 3));
-        let mut retries =
-            Vec::from_iter(self.retries.extract_if(.., |_| self.rng.random_ratio(3, 4)));
-        retries.shuffle(&mut self.rng);
-        for retry in retries {
-            let loses_reply = self.rng.random_ratio(1, 8);
-            self.send(retry, node, loses_reply, waits);
-        }
+        self.retry_at(node, waits);
+        let requests_max = if self.is_terse {
+            requests_max / 3
+        } else {
+            requests_max
+        };
         for _ in 0..self.rng.random_range(0..=requests_max) {
             let request = self.requests.any(&mut self.rng);
             let (node, loses_reply) = (self.node(), self.rng.random_ratio(1, 10));
@@ -180,6 +204,16 @@ impl Author {
         }
         if self.rng.random_ratio(1, 6) {
             self.steps.push(Step::Wait(self.rng.random_range(0..1_000)));
+        }
+    }
+
+    fn retry_at(&mut self, node: usize, waits: bool) {
+        let mut retries =
+            Vec::from_iter(self.retries.extract_if(.., |_| self.rng.random_ratio(7, 8)));
+        retries.shuffle(&mut self.rng);
+        for retry in retries {
+            let loses_reply = self.rng.random_ratio(1, 8);
+            self.send(retry, node, loses_reply, waits);
         }
     }
 

@@ -7,13 +7,14 @@
 use super::condition;
 use crate::admission::deadline::Deadline;
 use crate::node::{Node, lookup};
+use crate::plugins::upgrades;
 use crate::reason::Reason;
 use crate::status;
 use rejoin_core::bucket::Ack;
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::trail::ORDERED_WRITES_SINCE;
 use rejoin_core::coordinator::condition::CONDITIONAL_OPERATIONS_SINCE;
-use rejoin_core::coordinator::request::{PutReply, PutRequest, WriteKind};
+use rejoin_core::coordinator::request::{PutError, PutReply, PutRequest, Rejection, WriteKind};
 use rejoin_core::names::Key;
 use rejoin_sandbox::library::digest_of;
 use rejoin_wire::key_value as wire;
@@ -144,7 +145,23 @@ async fn store(
         // Boxed, so that other writes have no room for it in their futures.
         request = Box::pin(without_order(node, request, deadline)).await?;
     }
-    let reply = node.shards.put(request, deadline.instant()).await;
+    let operated =
+        (request.terms.kind == WriteKind::Operation).then(|| request.key.bucket().clone());
+    let mut reply = node.shards.put(request, deadline.instant()).await;
+    if let (
+        Err(PutError::Rejected {
+            kind: Rejection::OperationRefused,
+            message,
+        }),
+        Some(bucket),
+    ) = (&mut reply, operated)
+        && let Some(properties) = node.membership.peek().catalog.bucket(&bucket)
+        && upgrades::available(properties)
+            .iter()
+            .any(|upgrade| !upgrade.is_validator)
+    {
+        message.push_str("; `rejoin plugin upgrade` activates a newer version of this type");
+    }
     Ok(*reply.map_err(|error| lookup::of_put(node, error))?)
 }
 

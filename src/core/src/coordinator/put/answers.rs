@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_64;
 pub struct OwnAnswer {
     pub view: Option<Version>,
     pub changed: Option<bool>,
-    /// The view shows all that is stored, so the reply's context may cover it (law 9).
+    /// The view shows all that is stored, so a delete with the reply's context may remove it (law 9).
     pub is_current: bool,
 }
 

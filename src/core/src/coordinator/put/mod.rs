@@ -37,6 +37,10 @@ pub struct PutCoordinator {
 }
 
 #[derive(Debug)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "a box would cost every plain put an allocation"
+)]
 enum Work {
     Value(Preparation),
     Operations(OperationBatch),

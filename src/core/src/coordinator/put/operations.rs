@@ -56,6 +56,8 @@ struct Member {
     first_answer: Option<Box<FirstAnswer>>,
     /// It has no receipt, but the state of its exact bucket holds it.
     is_repeated: bool,
+    /// Its condition does not hold. In an exact bucket the cause may be its own first attempt, which only the type can tell.
+    unmet: Option<PutError>,
     answer: OwnAnswer,
 }
 
@@ -163,6 +165,7 @@ impl OperationBatch {
             replayed: None,
             first_answer: None,
             is_repeated: false,
+            unmet: None,
             answer: OwnAnswer::default(),
         });
         self.has_read_replicas = false;
@@ -229,7 +232,7 @@ impl OperationBatch {
         if self.members.len() > size {
             self.overflow = self.members.split_off(size);
         }
-        let binding = self.plugin().cloned();
+        let (binding, is_exact) = (self.plugin().cloned(), self.properties.is_exact());
         self.fail_where(|member| {
             member.replayed = local.recent.find(member.tag, local.object)?;
             if let Some((tag, dot)) = member.tag.zip(member.replayed) {
@@ -238,7 +241,13 @@ impl OperationBatch {
             }
             let request = &member.write.request;
             if let Some(condition) = request.terms.condition {
-                condition.check(&request.context, local.object, local.now.wall_ms)?;
+                member.unmet = condition
+                    .check_typed(&request.context, local.object, local.now.wall_ms)
+                    .err()
+                    .map(PutError::from);
+                if let Some(error) = member.unmet.take_if(|_| !is_exact || member.tag.is_none()) {
+                    return Err(error);
+                }
             }
             binding.as_ref().map(drop).map_err(PutError::clone)
         });
@@ -369,11 +378,8 @@ impl OperationBatch {
             let Phase::Prepared(shown) = &self.phase else {
                 unreachable!("only a prepared batch is stored");
             };
-            let mut context = if member.answer.is_current {
-                shown.context.clone()
-            } else {
-                Context::default()
-            };
+            let mut context = shown.context.clone();
+            context.omits_own_write = !member.answer.is_current;
             context.fastest = Some(self.me.clone());
             Ok(Box::new(PutReply {
                 dot: member.replayed.unwrap_or(stored.dot),
@@ -517,6 +523,12 @@ impl OperationBatch {
         self.fail_where(|member| {
             if member.replayed.is_none() {
                 let (outcome, effect) = outcomes.next().unzip();
+                if let Some(error) = member
+                    .unmet
+                    .take_if(|_| effect != Some(UpdateEffect::Repeated))
+                {
+                    return Err(error);
+                }
                 check_outcome(outcome)?;
                 effects.extend(effect);
             }

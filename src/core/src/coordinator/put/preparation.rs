@@ -16,6 +16,7 @@ use crate::causality::lifetime::{Lifetime, with_expiries};
 use crate::causality::object::Object;
 use crate::causality::trail::Trail;
 use crate::causality::version::Version;
+use crate::coordinator::condition::WriteCondition;
 use crate::coordinator::guest_deadline::{judge_by, out_of_time, resolve_by};
 use crate::coordinator::merge::Merge;
 use crate::coordinator::request::{GetError, PutError, PutReply, Resolved};
@@ -72,10 +73,15 @@ impl Preparation {
     pub fn new(mut write: ClientWrite, properties: Properties, me: NodeId, wall_ms: u64) -> Self {
         let names_expiry = write.request.names_expiry(properties.ttl_ms);
         write.request.stamp(wall_ms, properties.ttl_ms);
+        let mut context = write.request.context.clone();
+        if properties.data_type.is_some() && context.omits_own_write {
+            context = Context::default();
+            context.fastest = Some(me.clone()); // It covers nothing, and is not blind.
+        }
         Self {
             names_expiry,
             lifetime: None,
-            context: write.request.context.clone(),
+            context,
             wait: (write.deadline, write.deadline),
             write,
             properties,
@@ -197,7 +203,12 @@ impl Preparation {
             Err(error) => return self.fail(error),
         }
         if let Some(condition) = request.terms.condition {
-            match condition.check(&request.context, object, local.now.wall_ms) {
+            let check = if self.properties.data_type.is_some() {
+                WriteCondition::check_typed
+            } else {
+                WriteCondition::check
+            };
+            match check(condition, &request.context, object, local.now.wall_ms) {
                 Ok(context) => self.context = context,
                 Err(failure) => return self.fail(failure.into()),
             }

@@ -16,9 +16,11 @@ use std::collections::{BTreeMap, VecDeque};
 #[derive(Debug, Default)]
 pub struct RecentReceipts {
     /// The dot is part of the index because an id may have been used for the same key in several buckets.
-    contents: BTreeMap<(u64, Dot), (u32, Option<Box<FirstAnswer>>)>,
+    contents: BTreeMap<(u64, Dot), ContentAndAnswer>,
     oldest_first: VecDeque<(u64, Dot)>,
 }
+
+type ContentAndAnswer = (u32, Option<Box<FirstAnswer>>);
 
 const FIRST_DOT: Dot = Dot {
     actor: Actor {

@@ -5,7 +5,7 @@
 //! Invariant: only a reply proves that a peer can be reached; a request from it proves one direction.
 
 use super::view::ShardView;
-use crate::bucket::Properties;
+use crate::bucket::{BucketTable, Properties};
 use crate::coordinator::peer_load::PeerLoad;
 use crate::coordinator::quorum::Needed;
 use crate::coordinator::quorum_tracker::QuorumTracker;
@@ -17,6 +17,7 @@ use crate::repair::detector::Detector;
 use crate::repair::inquiry::{TreeAnswer, TreeRefusal};
 use crate::repair::settings::RepairSettings;
 use crate::ring::placement::PreferenceList;
+use std::sync::Arc;
 
 /// What one shard has learned of the other nodes.
 #[derive(Debug)]
@@ -26,6 +27,8 @@ pub struct PeerHealth {
     pub load: PeerLoad,
     /// When this process started, or a peer last came back.
     pub in_touch_since: Millis,
+    /// The buckets of that time. A later one has no writes that this node could have missed.
+    pub buckets_then: Arc<BucketTable>,
 }
 
 impl PeerHealth {
@@ -35,11 +38,12 @@ impl PeerHealth {
             contacts: Contacts::default(),
             load: PeerLoad::default(),
             in_touch_since: Millis(0),
+            buckets_then: Arc::default(),
         }
     }
 
     pub fn on_settings(&mut self, view: &ShardView, now: Millis) {
-        self.in_touch_since = now;
+        self.on_in_touch(view, now);
         let settings = view.settings();
         self.detector.set(settings.suspect_ms, settings.probe_ms);
         self.contacts.set(settings.first_contact_ms);
@@ -53,8 +57,8 @@ impl PeerHealth {
             .on_nodes(view.me(), view.placement().nodes(), now);
     }
 
-    pub fn on_connected(&mut self, peer: &NodeId, now: Millis) {
-        self.in_touch_since = now;
+    pub fn on_connected(&mut self, view: &ShardView, peer: &NodeId, now: Millis) {
+        self.on_in_touch(view, now);
         self.contacts.on_connected(peer);
         self.detector.on_sign(peer, now);
     }
@@ -125,9 +129,14 @@ impl PeerHealth {
         self.contacts.on_met(from);
         let is_back = self.detector.on_answer(from);
         if is_back {
-            self.in_touch_since = now;
+            self.on_in_touch(view, now);
         }
         is_back
+    }
+
+    fn on_in_touch(&mut self, view: &ShardView, now: Millis) {
+        self.in_touch_since = now;
+        self.buckets_then = view.shared_buckets();
     }
 
     pub fn is_down(&self, peer: &NodeId) -> bool {

@@ -91,6 +91,10 @@ impl ShardView {
         &self.buckets
     }
 
+    pub fn shared_buckets(&self) -> Arc<BucketTable> {
+        Arc::clone(&self.buckets)
+    }
+
     /// Whether the shard has been told its buckets. Until then it cannot know that a partition was moved completely.
     pub fn knows_buckets(&self) -> bool {
         self.knows_buckets

@@ -10,7 +10,7 @@ use crate::coordinator::put::PutCoordinator;
 use crate::coordinator::put::step::ReadPurpose;
 use crate::coordinator::quorum::Needed;
 use crate::coordinator::request::{GetError, GetRequest, PutError};
-use crate::limits::writes::{CATCH_UP_MS, LATEST_READ_MS};
+use crate::limits::writes::{CATCH_UP_MS, CATCH_UP_NEW_KEYS_MS, LATEST_READ_MS};
 use crate::machine::context::ShardContext;
 use crate::names::{Millis, NodeId, RequestId};
 
@@ -81,7 +81,7 @@ impl Consultation {
             };
             own.enough = Some(enough);
         }
-        if scope.remote.is_empty() || !may_have_missed_zones(cx, put) {
+        if scope.remote.is_empty() || !may_have_missed_zones(cx, put, &scope.remote) {
             return Some(own);
         }
         let everywhere = count_up(
@@ -97,10 +97,16 @@ impl Consultation {
                 quorum: Some(QuorumScope::Global),
                 ..get
             },
-            until: judge_by(cx.now.monotonic, brief),
+            until: brief,
             enough: Some(Needed::new(0, 0)),
             next: Some(Box::new(own)),
         })
+    }
+
+    /// Whether the write would go on alone. Its read then waits for a broken connection to a peer that is not down: that is
+    /// what a node finds when it wakes from a pause.
+    pub fn awaits_reconnection(&self) -> bool {
+        self.enough.is_some_and(|enough| enough.answers <= 1)
     }
 
     /// What the write makes of a failed read, in which so many replicas and primaries have answered with `found`.
@@ -144,14 +150,35 @@ fn count_up<'a>(cx: &ShardContext, nodes: impl Iterator<Item = &'a NodeId>, at_m
         .count() as u8
 }
 
-/// Whether this node was lately out of touch, and its copy dates from before. The clocks only decide whether to ask (law 3).
-fn may_have_missed_zones(cx: &mut ShardContext, put: &PutCoordinator) -> bool {
+/// Whether this node is or was lately out of touch, and has no copy from after that. The clocks only decide whether to ask (law 3).
+fn may_have_missed_zones(
+    cx: &mut ShardContext,
+    put: &PutCoordinator,
+    remote: &[Vec<NodeId>],
+) -> bool {
+    if remote
+        .iter()
+        .flatten()
+        .any(|node| cx.peers.contacts.is_unconnected(node) && !cx.peers.is_down(node))
+    {
+        return true;
+    }
     let since_ms = cx.now.monotonic.since(cx.peers.in_touch_since);
-    since_ms < CATCH_UP_MS && {
-        let written_at_ms = local_copy(cx, put)
-            .versions()
-            .map(|(_, version)| version.written_at_ms)
-            .max();
-        written_at_ms.is_some_and(|at_ms| at_ms.saturating_add(since_ms) < cx.now.wall_ms)
+    if since_ms >= CATCH_UP_MS {
+        return false;
+    }
+    match local_copy(cx, put)
+        .versions()
+        .map(|(_, version)| version.written_at_ms)
+        .max()
+    {
+        Some(at_ms) => at_ms.saturating_add(since_ms) < cx.now.wall_ms,
+        None => {
+            since_ms < CATCH_UP_NEW_KEYS_MS
+                && cx
+                    .peers
+                    .buckets_then
+                    .contains_key(put.request().key.bucket())
+        }
     }
 }

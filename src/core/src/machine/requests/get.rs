@@ -60,7 +60,10 @@ impl Gets {
         let (request, deadline) = (write.request.clone(), write.until);
         self.started += 1;
         match admit(cx, None, request, deadline, self.started) {
-            Ok(get) => {
+            Ok(mut get) => {
+                if write.awaits_reconnection() {
+                    get = get.awaiting(|node| node != cx.view.me() && !cx.peers.is_down(node));
+                }
                 let id = cx.in_flight.open(InFlightKind::Get, deadline);
                 self.open.insert(id, Box::new(get));
                 self.writes.insert(id, write);

@@ -20,8 +20,8 @@ use rejoin_core::reconcile::update::{
 use wasmtime::Store;
 use wasmtime::component::Instance;
 
-/// A removal that leaves the view's length as it is, such as the reset of a count of 7, may exceed the limit by this part of it.
-const LEEWAY_PARTS: usize = 8;
+/// Removals that do not shorten the view may grow a state to so many times its limit.
+const OVERFILL_TIMES_MAX: usize = 4;
 
 /// How far a batch has come. It outlives the instances that work on it.
 #[derive(Default)]
@@ -165,12 +165,9 @@ impl Steps<'_> {
                 _ => self.view(&after).await?,
             };
             if overflows
-                && !is_removal(
-                    earlier.as_ref(),
-                    &later,
-                    self.batch.state.as_ref().map_or(0, size),
-                    limit,
-                )
+                && !self
+                    .is_removal(update, earlier.as_ref(), &later, bytes)
+                    .await?
             {
                 return Ok(full);
             }
@@ -190,14 +187,41 @@ impl Steps<'_> {
         Ok((UpdateOutcome::Accepted { needs_latest }, effect))
     }
 
+    /// Whether an operation that needs the latest state only takes something out, although it grows the state to `bytes`.
+    ///
+    /// The length of the view does not show that for the reset of a count of 7. But such an operation changes nothing when it is
+    /// applied to a key without a value, and merged in.
+    async fn is_removal(
+        &mut self,
+        update: &Update,
+        earlier: Option<&StateView>,
+        later: &StateView,
+        bytes: usize,
+    ) -> wasmtime::Result<bool> {
+        let Some((earlier, state)) = earlier.zip(self.batch.state.clone()) else {
+            return Ok(false);
+        };
+        if later.value.len() != earlier.value.len()
+            || bytes > OVERFILL_TIMES_MAX * self.guest.question.binding.limits.output_bytes
+        {
+            return Ok(later.value.len() < earlier.value.len());
+        }
+        let Ok((alone, _)) = self.state_after(None, &by_another(update)).await? else {
+            return Ok(true); // It needs something to remove.
+        };
+        let merged = self
+            .resolve(&canonical(vec![state, alone]))
+            .await?
+            .expect("there are states");
+        Ok(self.view(&merged).await? == *earlier)
+    }
+
     /// For an operation that has changed nothing: whether that is because the state knows its writer.
     async fn is_repeated(&mut self, state: &Version, update: &Update) -> wasmtime::Result<bool> {
         if update.by.counter != 1 {
             return Ok(false);
         }
-        let mut anew = update.clone();
-        anew.by.actor = anew.by.actor.chars().rev().collect();
-        let after = self.state_after(Some(state), &anew).await?;
+        let after = self.state_after(Some(state), &by_another(update)).await?;
         Ok(!after.is_ok_and(|(after, _)| after.content == state.content))
     }
 
@@ -292,16 +316,11 @@ impl Steps<'_> {
     }
 }
 
-/// Whether an operation that needs the latest state takes something out of it. The state may grow all the same, since it records
-/// the removal.
-fn is_removal(
-    earlier: Option<&StateView>,
-    later: &StateView,
-    state_bytes: usize,
-    limit: usize,
-) -> bool {
-    let has_leeway = state_bytes <= limit + limit / LEEWAY_PARTS;
-    earlier.is_some_and(|earlier| later.value.len() < earlier.value.len() + usize::from(has_leeway))
+/// The same operation under an actor that no state knows, for a trial whose result is dropped.
+fn by_another(update: &Update) -> Update {
+    let mut other = update.clone();
+    other.by.actor = other.by.actor.chars().rev().collect();
+    other
 }
 
 fn size(state: &Version) -> usize {
