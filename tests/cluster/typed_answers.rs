@@ -608,3 +608,24 @@ async fn exact_retry_does_not_fail_on_its_own_condition() {
     );
     harness.end().await;
 }
+
+#[tokio::test]
+#[ignore = "long"]
+async fn restarted_zone_learns_of_a_key_that_it_never_had() {
+    let mut harness = Harness::in_zones(3, 3, 0, &QUIET).await;
+    harness
+        .edit("bucket create hits --type counter --replicas-per-zone 1 --quorum local")
+        .await;
+    assert!(harness.cluster.stop_node(0).await.expect("it stops"));
+    Key::at(&harness, 1, "hits").add("", "", 100).await;
+    converged(&[harness.node(1).await, harness.node(2).await], "hits", "k").await;
+    // It has the hint.
+    harness.kill(1).await;
+    harness.restart(0).await;
+    harness.node(0).await.reaches(1).await;
+    assert_eq!(
+        Key::at(&harness, 0, "hits").add("", "", 1).await.json(),
+        101
+    );
+    harness.end().await;
+}

@@ -174,7 +174,7 @@ async fn data_type_may_disclaim_the_law_serial_and_no_other() {
     let mut corpus = Corpus::open().await;
     corpus.admitted.description.is_serial = false;
     let expected = [
-        ["register-averages", "exact", ""],
+        ["register-averages", "lawful", "replay"],
         ["counter-stores-the-sum", "unfit", "anonymous"],
     ];
     corpus.grades_as_listed(expected.into_iter());
