@@ -192,7 +192,7 @@ async fn exact_bucket_of_a_faulty_version_is_warned_of_and_keeps_working_also_af
     create_typed(&source, "loose", "set@1.0.0").await;
     assert!(upgrades(&source, "loose").await[0]["warning"].is_null());
     source
-        .edit("bucket set tags --validator cart-validator --validator-mode warn")
+        .edit("bucket set tags --validator cart-validator --validator-warns")
         .await;
     apply(&source.node(0).await, "tags", "k", r#"{"add":[1]}"#)
         .await
