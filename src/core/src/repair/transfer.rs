@@ -59,6 +59,8 @@ pub struct Transfers {
     is_paused: bool,
     keys_moved: u64,
     moving: BTreeMap<PartitionId, Transfer>,
+    /// Stages that an earlier process reached. This one reports them too, because another row of that process may replace theirs.
+    inherited: Vec<(PartitionId, TransferStage)>,
 }
 
 /// What the machine knows of the cluster.
@@ -116,6 +118,7 @@ impl Transfers {
         let is_other = self.change != Some(placement.change());
         if is_other {
             self.moving.clear();
+            self.inherited.clear();
             self.change = Some(placement.change());
         }
         self.moving
@@ -132,6 +135,14 @@ impl Transfers {
                 (false, true) => TransferStage::Copied,
                 (false, false) => TransferStage::Copying,
             };
+            if !self.moving.contains_key(&partition) {
+                let stages = [TransferStage::Copied, TransferStage::Released].into_iter();
+                self.inherited.extend(
+                    stages
+                        .filter(|stage| *stage <= known)
+                        .map(|stage| (partition, stage)),
+                );
+            }
             let transfer = self.moving.entry(partition).or_insert_with(|| Transfer {
                 partition,
                 stage: known,
@@ -234,7 +245,7 @@ impl Transfers {
             };
             (transfer.partition, transfer.stage)
         });
-        reached.collect()
+        self.inherited.drain(..).chain(reached).collect()
     }
 
     /// The buckets of which this node takes no writes any more, by partition.
@@ -293,5 +304,37 @@ impl Transfer {
         self.jobs = jobs;
         self.done = 0;
         self.retry_at = Millis(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ring::change::{ChangeProgress, RingChange};
+    use crate::ring::member::Member;
+    use crate::ring::partition::Partitions;
+
+    #[test]
+    fn stage_of_an_earlier_process_is_reported_again() {
+        let [me, heir] = ["a", "b"].map(|name| NodeId::new(name).expect("a good name"));
+        let partitions = Partitions::new(1).expect("in bounds");
+        let mut change =
+            RingChange::first(partitions, vec![Member::new(me.clone())]).expect("a ring");
+        change.members = vec![Member::new(heir)];
+        let mut progress = ChangeProgress::none(change.id(), partitions);
+        progress.copied.insert(PartitionId(0));
+        let placement = Placement::new(&change, [(me.clone(), progress)].into()).expect("a ring");
+        let mut transfers = Transfers::default();
+        transfers.on_placement(TransferView {
+            me: &me,
+            placement: &placement,
+            counts: &[Replicas::spread(1)].into(),
+            share: ShardShare::ALL,
+        });
+        assert_eq!(
+            transfers.take_reached(),
+            [(PartitionId(0), TransferStage::Copied)]
+        );
+        assert_eq!(transfers.take_reached(), []);
     }
 }

@@ -8,6 +8,7 @@ use super::world::Node;
 use super::world::World;
 use rejoin_core::membership::node::MembershipNode;
 use rejoin_core::membership::snapshot::Snapshot;
+use rejoin_core::metadata::row::{Fact, Subject};
 use rejoin_core::names::NodeId;
 use rejoin_core::replica::storage::Storage as _;
 use rejoin_core::ring::change::{Holders, RingChange};
@@ -90,6 +91,9 @@ impl World {
         while self.now_ms < end_ms {
             self.name_seeds();
             self.wipe_the_departed();
+            if self.now_ms + REUNION_MS / 2 > end_ms {
+                self.recreate_lost_buckets();
+            }
             if self.has_dead_members() {
                 self.remove_the_gone(true);
             }
@@ -112,6 +116,26 @@ impl World {
         if !down.is_empty() {
             let what = format!("{down:?} are down and take part");
             self.history.accuse(Check::Unsettled, what);
+        }
+    }
+
+    /// Records and hints of a bucket that no catalog knows hold a change back, until the operator creates the bucket again.
+    fn recreate_lost_buckets(&mut self) {
+        for key in 0..self.setup.plan.keys.len() {
+            let member =
+                (0..self.nodes.len()).find(|node| self.serves(*node) && !self.is_outsider(*node));
+            if let Some(node) = member.filter(|_| self.is_bucket_lost(key)) {
+                let plan = &self.setup.plan;
+                let row = (
+                    Subject::Bucket(plan.keys[key].bucket().of(0)),
+                    Fact::Bucket(plan.properties(key).clone()),
+                );
+                self.with_membership(node, |membership, now, effects| {
+                    membership
+                        .edit(now, vec![row], effects)
+                        .expect("a small catalog")
+                });
+            }
         }
     }
 
