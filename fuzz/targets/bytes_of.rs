@@ -315,6 +315,7 @@ pub fn messages() -> Vec<Message> {
         ask: Box::new(ask),
     }));
     messages.extend(answers().into_iter().map(|answer| Message::Repaired {
+        holding: Default::default(),
         request_id,
         answer: Box::new(answer),
     }));

@@ -34,7 +34,8 @@ const STANDARD_METHODS: [(&str, &str); 4] = [
 ];
 
 /// Requests whose scope is more than their fields `bucket` and `plugin`; `request_scope.rs` implements it for them.
-const SCOPES_BY_HAND: [&str; 10] = [
+const SCOPES_BY_HAND: [&str; 11] = [
+    "AcceptLossRequest",
     "ApplyRequest",
     "ChangeRequest",
     "CreateBucketRequest",

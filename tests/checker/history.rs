@@ -54,7 +54,7 @@ pub struct Reply {
     pub is_replayed: bool,
     /// A delete has reported survivors, or a put siblings.
     pub leaves_others: bool,
-    /// A primary has answered the get, or coordinated the write.
+    /// A primary has answered the read, or coordinated the write. Every scan claims that, as does an unmarked "not found".
     pub is_from_primary: bool,
 }
 

@@ -94,6 +94,7 @@ const WRITTEN: &[(&str, &[Kind])] = &[
     ("/rejoin.v1.Buckets/Remove", &[Kind::Admin]),
     ("/rejoin.v1.Buckets/Update", &[Kind::Admin]),
     ("/rejoin.v1.Cluster/Change", &[Kind::Admin]),
+    ("/rejoin.v1.Cluster/AcceptLoss", &[Kind::Admin]),
     ("/rejoin.v1.Cluster/SetPolicy", &[Kind::Admin]),
     ("/rejoin.v1.Cluster/Scrub", &[Kind::Admin]),
     ("/rejoin.v1.Backups/Read", &[Kind::Admin]),

@@ -692,3 +692,34 @@ impl Node {
         .await;
     }
 }
+
+impl Harness {
+    /// Kills a node, and deletes its data folder.
+    pub async fn wipe(&mut self, place: usize) {
+        self.kill(place).await;
+        std::fs::remove_dir_all(self.cluster.folder(place)).expect("it can be deleted");
+    }
+
+    /// Edits the configuration for a node's next start.
+    pub fn configure(&self, place: usize, edit: impl FnOnce(&mut toml::Table)) {
+        let file = self.cluster.config_file(place);
+        let mut config = std::fs::read_to_string(&file)
+            .expect("the cluster wrote it")
+            .parse()
+            .expect("TOML");
+        edit(&mut config);
+        std::fs::write(file, config.to_string()).expect("it can be written");
+    }
+
+    /// Leaves a founder with a `members` list of itself alone. Returns the list that it had.
+    pub fn list_alone(&self, place: usize) -> toml::Value {
+        let mut before = None;
+        self.configure(place, |config| {
+            before = config.insert(
+                "members".to_owned(),
+                vec![config["members"][place].clone()].into(),
+            )
+        });
+        before.expect("a founder")
+    }
+}

@@ -42,6 +42,7 @@ async fn put_all(nodes: &[Node], keys: impl Iterator<Item = String>, ttl_ms: Opt
 
 fn asking(prefix: &str, page_size: u32, page_token: Bytes) -> proto::ListKeysRequest {
     proto::ListKeysRequest {
+        allow_partial: false,
         bucket: "notes".to_owned(),
         prefix: prefix.to_owned().into(),
         page_size: Some(page_size),

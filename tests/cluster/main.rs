@@ -5,6 +5,7 @@
 //!
 //! Invariant: a test waits for conditions, never for time; its deadlines are generous and only end a failure.
 
+mod absence;
 mod access;
 mod as_root;
 mod authors;
@@ -99,6 +100,7 @@ mod shared;
 mod shared_address;
 mod shortages;
 mod siblings;
+mod slips;
 mod stored_plugins;
 mod supervising;
 mod systemd;

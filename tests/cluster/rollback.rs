@@ -453,6 +453,7 @@ async fn a_restored_node_with_the_only_copy_of_a_bucket_stops_and_names_the_way_
     };
     harness.node(0).await.create("single", properties).await;
     harness.all_agree().await;
+    fill_single(&harness).await;
     let older = snapshot(&harness, 2).await;
     let mut next = 0;
     outdate(
@@ -466,14 +467,7 @@ async fn a_restored_node_with_the_only_copy_of_a_bucket_stops_and_names_the_way_
     )
     .await;
     put_back(&mut harness, 2, &older).await;
-    // It may hear of it before or after it is ready.
-    if harness.cluster.start_node(2).await.is_ok() {
-        let ended = timeout(WAIT_MAX, harness.cluster.ended())
-            .await
-            .expect("it stops");
-        assert!(!ended.expect("it can be awaited").status.success());
-    }
-    harness.logs(2, "rejoin storage accept-rollback").await;
+    stops_with_advice(&mut harness).await;
     accept(&harness, 2).await;
     harness.restart(2).await;
     harness.all_connected().await;
@@ -526,4 +520,79 @@ async fn a_large_cluster_notices_lost_writes_and_a_forgotten_proof() {
     harness.restart(2).await;
     harness.logs(2, "remembers a tombstone proof").await;
     harness.logs(2, "starting with an empty one").await;
+}
+
+async fn fill_single(harness: &Harness) {
+    let node = harness.node(0).await;
+    for number in 0..KEYS {
+        put(&node, "single", number).await;
+    }
+}
+
+async fn stops_with_advice(harness: &mut Harness) {
+    // It may hear of it before or after it is ready.
+    if harness.cluster.start_node(2).await.is_ok() {
+        let ended = timeout(WAIT_MAX, harness.cluster.ended())
+            .await
+            .expect("it stops");
+        assert!(!ended.expect("it can be awaited").status.success());
+    }
+    harness.logs(2, "rejoin storage accept-rollback").await;
+}
+
+/// Puts back a folder of n3 that holds keys whose tombstones are gone, beside a bucket with one copy.
+async fn restored_beside_single(is_used: bool) -> Harness {
+    let mut harness = with_bucket(StorageEngine::Sled, 3).await;
+    let contexts = fill(&harness, 0..KEYS).await;
+    fill(&harness, KEYS..KEYS + 1).await;
+    harness.edit("bucket create single --n 1 --r 1 --w 1").await;
+    if is_used {
+        fill_single(&harness).await;
+    }
+    let older = snapshot(&harness, 2).await;
+    delete_for_good(&harness, &contexts).await;
+    put_back(&mut harness, 2, &older).await;
+    harness
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn unused_bucket_with_one_copy_does_not_stop_a_restored_node() {
+    let mut harness = restored_beside_single(false).await;
+    is_set_aside(&mut harness, KEYS).await;
+    harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn accepted_rollback_keeps_the_only_copies_and_brings_no_other_key_back() {
+    let mut harness = restored_beside_single(true).await;
+    stops_with_advice(&mut harness).await;
+    assert_eq!(accept(&harness, 2).await["scope"], "only-copies");
+
+    // As if the command had been interrupted before its last step, and then run once too often.
+    let folder = harness.cluster.folder(2);
+    fs::create_dir(folder.join("accepting")).expect("creates");
+    fs::copy(folder.join("marker"), folder.join("accepting/marker")).expect("copies");
+    fs::rename(folder.join("sled"), folder.join("accepting/sled")).expect("moves");
+    assert_eq!(accept(&harness, 2).await["scope"], "only-copies");
+    assert_eq!(accept(&harness, 2).await["scope"], "node");
+
+    harness.restart(2).await;
+    harness.logs(2, "this node has been refilled").await;
+    harness.all_connected().await;
+    assert_eq!(
+        harness.run(2, "scan single").await.expect("the scan").len(),
+        KEYS
+    );
+    assert_eq!(records(&harness.node(2).await, 0..KEYS + 1).await, 1);
+    assert_eq!(
+        harness
+            .run(2, "scan notes --r 3")
+            .await
+            .expect("the scan")
+            .len(),
+        1
+    );
+    harness.end().await;
 }

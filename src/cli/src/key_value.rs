@@ -23,6 +23,7 @@ use std::fmt::{self, Display, Formatter};
 views! {
     struct GetView from (reply: &proto::GetResponse, names: &PluginNames) {
         found: bool = !reply.values.is_empty(),
+        is_unconfirmed: bool,
         values: Vec<ValueView> = each(&reply.values, ValueView::new),
         context: String = hex::encode(&reply.context),
         resolved: ResolvedView = ResolvedView::of(&reply.resolved, names),
@@ -120,7 +121,12 @@ pub async fn get(get: GetArgs, server: &Server) -> anyhow::Result<()> {
         note_context(&view.context, get.siblings || view.values.len() > 1, format);
     }
     if !view.found {
-        return Err(FailureKind::NotFound.error(format!("{name} is not found")));
+        let doubt = if view.is_unconfirmed {
+            ", but no owner confirmed that, so it may exist"
+        } else {
+            ""
+        };
+        return Err(FailureKind::NotFound.error(format!("{name} is not found{doubt}")));
     }
     Ok(())
 }
@@ -197,17 +203,30 @@ pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
 
 pub async fn keys(keys: KeysArgs, server: &Server) -> anyhow::Result<()> {
     let connection = Connection::open(server).await?;
+    let is_partial = std::cell::Cell::new(false);
     let page = async |wanted: u64, page_token| {
         let request = connection.request(proto::ListKeysRequest {
             bucket: keys.bucket.clone(),
             prefix: keys.prefix.clone(),
+            allow_partial: keys.allow_partial,
             page_size: Some(wanted.min(PAGE_KEYS_MAX as u64) as u32),
             page_token,
         });
         let page = connection.kv().list_keys(request).await?.into_inner();
+        is_partial.set(is_partial.get() || page.is_partial);
         Ok((page.keys, page.next_page_token))
     };
-    print_keys(page, keys.limit, server.format()).await
+    print_keys(page, keys.limit, server.format()).await?;
+    warn_if_partial(is_partial.get());
+    Ok(())
+}
+
+pub fn warn_if_partial(is_partial: bool) {
+    if is_partial {
+        errln!(
+            "warning: the result is partial: too few replicas answered, so keys may be missing or stale"
+        );
+    }
 }
 
 /// Prints each page when it has come, so a listing that fails half-way has shown the rest.

@@ -4,6 +4,7 @@ use crate::arguments::Server;
 use crate::arguments::bucket::quorum_choice;
 use crate::arguments::data::{RangeArgs, ScanArgs};
 use crate::connection::Connection;
+use crate::key_value::warn_if_partial;
 use crate::output::{BytesView, ResolvedView, ValueView, each};
 use crate::plugin_names::PluginNames;
 use crate::streams;
@@ -17,6 +18,7 @@ pub struct PageCursor<'a> {
     connection: &'a Connection,
     request: proto::ScanRequest,
     is_finished: bool,
+    is_partial: bool,
 }
 
 impl<'a> PageCursor<'a> {
@@ -25,7 +27,12 @@ impl<'a> PageCursor<'a> {
             connection,
             request,
             is_finished: false,
+            is_partial: false,
         }
+    }
+
+    pub fn is_partial(&self) -> bool {
+        self.is_partial
     }
 
     /// Up to `wanted` items, possibly none; `None` after the last page. After an error, the next call asks for the same page.
@@ -36,6 +43,7 @@ impl<'a> PageCursor<'a> {
         self.request.page_size = Some(wanted.min(PAGE_KEYS_MAX as u64) as u32);
         let request = self.connection.request(self.request.clone());
         let page = self.connection.kv().scan(request).await?.into_inner();
+        self.is_partial |= page.is_partial;
         self.is_finished = page.next_page_token.is_empty();
         self.request.page_token = page.next_page_token;
         Ok(Some(page.items))
@@ -57,6 +65,7 @@ pub fn range_request(bucket: String, range: RangeArgs) -> anyhow::Result<proto::
         end,
         r: range.r,
         pr: range.pr,
+        allow_partial: range.allow_partial,
         quorum: quorum_choice(range.quorum).into(),
         ..proto::ScanRequest::default()
     })
@@ -86,6 +95,7 @@ pub async fn run(scan: ScanArgs, server: &Server) -> anyhow::Result<()> {
             }
         }
     }
+    warn_if_partial(cursor.is_partial());
     Ok(())
 }
 

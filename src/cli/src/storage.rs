@@ -6,7 +6,7 @@ use crate::arguments::storage::{EngineChoice, StorageCommand};
 use crate::output::Format;
 use crate::progress::ProgressLine;
 use crate::readable;
-use rejoin_storage::accept::accept_rollback;
+use rejoin_storage::accept::{Acceptance, accept_rollback};
 use rejoin_storage::convert::{ConversionProgress, ItemCount, convert};
 use rejoin_storage::marker::EngineName;
 use rejoin_storage::open::{EngineOptions, History};
@@ -20,15 +20,18 @@ const REPORT_ITEMS: u64 = 1024;
 pub fn run(command: StorageCommand, format: Format) -> anyhow::Result<()> {
     match command {
         StorageCommand::Convert { data, to } => run_convert(&data, to, format),
-        StorageCommand::AcceptRollback { data } => run_accept(&data, format),
+        StorageCommand::AcceptRollback {
+            data,
+            whole_cluster,
+        } => run_accept(&data, whole_cluster, format),
     }
 }
 
-fn run_accept(data: &Path, format: Format) -> anyhow::Result<()> {
+fn run_accept(data: &Path, is_whole_cluster: bool, format: Format) -> anyhow::Result<()> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let now_ms = now.map_or(0, |since| since.as_millis() as u64);
-    let history = accept_rollback(data, &EngineOptions::default(), now_ms)?;
-    format.print(&AcceptanceView::new(history));
+    let acceptance = accept_rollback(data, &EngineOptions::default(), now_ms, is_whole_cluster)?;
+    format.print(&AcceptanceView::new(acceptance));
     Ok(())
 }
 
@@ -58,10 +61,26 @@ struct AcceptanceView {
     /// What is wrong with the database, as far as the folder itself shows it.
     damage: Option<String>,
     moved_to: Option<String>,
+    /// `node`, `only-copies` or `cluster`.
+    scope: &'static str,
 }
 
 impl AcceptanceView {
-    fn new(history: History) -> Self {
+    fn new(acceptance: Acceptance) -> Self {
+        let (scope, history) = match acceptance {
+            Acceptance::Node(history) => ("node", history),
+            Acceptance::Cluster(history) => ("cluster", history),
+            Acceptance::OnlyCopies(quarantined_to) => {
+                let reason = "it is older than a tombstone proof".to_owned();
+                (
+                    "only-copies",
+                    History::Lost {
+                        reason,
+                        quarantined_to,
+                    },
+                )
+            }
+        };
         let (kept, damage, moved_to) = match history {
             History::Fresh | History::Continued => (true, None, None),
             History::RolledBack { reason } => (true, Some(reason), None),
@@ -73,6 +92,7 @@ impl AcceptanceView {
         Self {
             kept,
             damage,
+            scope,
             moved_to: moved_to.map(|path| path.display().to_string()),
         }
     }
@@ -86,14 +106,12 @@ impl Display for AcceptanceView {
         if let Some(path) = &self.moved_to {
             writeln!(f, "it was moved to {path}")?;
         }
-        if self.kept {
-            write!(
-                f,
-                "accepted the folder as it is; start this node before any other restored node"
-            )
-        } else {
-            write!(f, "the node starts with an empty database")
-        }
+        f.write_str(match (self.scope, self.kept) {
+ ("cluster", _) => "accepted the folder as it is; start this node before any other restored node\nwarning: this is for the restore of a whole cluster. If the other nodes were not restored, starting this folder can bring deleted keys back; move it aside instead, and let them refill the node",
+ ("only-copies", _) => "the node keeps what it has of the buckets with one copy, and will be refilled with the others",
+ (_, true) => "accepted the folder as it is; start the node",
+ (_, false) => "the node starts with an empty database",
+})
     }
 }
 

@@ -13,7 +13,7 @@ use crate::nodes::NodeChannel;
 use crate::resolver::{ResolverModule, download};
 use crate::retry::check_zones;
 use crate::session_contexts::{Seen, SessionContexts, covers};
-use crate::value::{Fetched, OpaqueContext, Read, Written, Zoned};
+use crate::value::{DetailedRead, Fetched, OpaqueContext, Read, Written, Zoned};
 use crate::write_options::write_option_setters;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
@@ -244,6 +244,23 @@ impl Get {
         Box::pin(async move {
             let Fetched { read, zones, .. } = self.fetch().await?;
             Ok(Zoned { reply: read, zones })
+        })
+    }
+
+    /// Ends the options, and adds to the result whether an owner has confirmed that the key is absent.
+    pub fn with_details(self) -> RequestFuture<DetailedRead> {
+        Box::pin(async move {
+            let Fetched {
+                read,
+                zones,
+                is_unconfirmed,
+                ..
+            } = self.fetch().await?;
+            Ok(DetailedRead {
+                read,
+                zones,
+                is_unconfirmed,
+            })
         })
     }
 

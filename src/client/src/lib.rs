@@ -80,7 +80,7 @@ pub use types::{
     CartHandle, CartItems, CounterHandle, ExtremeHandle, MapHandle, SetHandle, TypedHandle,
 };
 pub use update::{UpdateOptions, UpdateResult};
-pub use value::{Found, OpaqueContext, Read, Value, Written, Zoned};
+pub use value::{DetailedRead, Found, OpaqueContext, Read, Value, Written, Zoned};
 pub use watch::{Watch, WatchEvent};
 
 /// Has the example of the README compiled with the other tests.

@@ -23,6 +23,7 @@ pub struct KeyListing {
     asked: Option<proto::ListKeysRequest>,
     deadline: Duration,
     fetched: VecDeque<Bytes>,
+    is_partial: bool,
 }
 
 impl KeyListing {
@@ -36,6 +37,7 @@ impl KeyListing {
             asked: Some(asked),
             deadline: deadline.min(Duration::from_millis(DEADLINE_MAX_MS)),
             fetched: VecDeque::new(),
+            is_partial: false,
         }
     }
 
@@ -47,12 +49,26 @@ impl KeyListing {
         self
     }
 
+    /// Goes on although a partition has no whole replica or no quorum. Check [`Self::is_partial`] at the end.
+    pub fn allow_partial(mut self) -> Self {
+        if let Some(asked) = &mut self.asked {
+            asked.allow_partial = true;
+        }
+        self
+    }
+
+    /// Whether keys may be missing from the pages so far, or be stale.
+    pub fn is_partial(&self) -> bool {
+        self.is_partial
+    }
+
     /// The next key; none after the last.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         while self.fetched.is_empty()
             && let Some(asked) = &mut self.asked
         {
             let page = fetch(&self.fresh, asked, Instant::now() + self.deadline).await?;
+            self.is_partial |= page.is_partial;
             self.fetched = page.keys.into();
             asked.page_token = page.next_page_token;
             if asked.page_token.is_empty() {

@@ -26,6 +26,7 @@ pub struct KeyScan {
     /// Items that may still be returned.
     left: u64,
     fetched: VecDeque<proto::ScanItem>,
+    is_partial: bool,
 }
 
 /// One item of a scan.
@@ -62,6 +63,7 @@ impl Bucket {
             has_more_pages: true,
             left: u64::MAX,
             fetched: VecDeque::new(),
+            is_partial: false,
         }
     }
 }
@@ -127,6 +129,17 @@ impl KeyScan {
         self
     }
 
+    /// Goes on although a partition has no whole replica or no quorum. Check [`Self::is_partial`] at the end.
+    pub fn allow_partial(mut self) -> Self {
+        self.request.allow_partial = true;
+        self
+    }
+
+    /// Whether keys may be missing from the pages so far, or be stale.
+    pub fn is_partial(&self) -> bool {
+        self.is_partial
+    }
+
     /// The next item; none after the last.
     pub async fn next(&mut self) -> Result<Option<KeyEntry>, Error> {
         if self.left == 0 {
@@ -137,6 +150,7 @@ impl KeyScan {
             let left = u32::try_from(self.left).unwrap_or(u32::MAX);
             self.request.page_size = Some(page_size.min(left));
             let page = self.fetch().await?;
+            self.is_partial |= page.is_partial;
             self.fetched = page.items.into();
             self.has_more_pages = !page.next_page_token.is_empty();
             self.request.page_token = page.next_page_token;

@@ -55,10 +55,22 @@ pub struct Zoned<T> {
     pub zones: Vec<String>,
 }
 
+/// A [`Read`], with all that is known of who answered.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DetailedRead {
+    pub read: Read,
+    /// Empty in a cluster without zones.
+    pub zones: Vec<String>,
+    /// Nothing was found, but no owner with the whole partition answered, so the key may exist.
+    pub is_unconfirmed: bool,
+}
+
 /// A `Read`, and the parts of the reply that it has no field for.
 #[derive(Debug)]
 pub(crate) struct Fetched {
     pub read: Read,
+    pub is_unconfirmed: bool,
     pub zones: Vec<String>,
     /// The value is the view of a data type, which cannot be put back.
     pub is_view: bool,
@@ -132,6 +144,7 @@ impl Fetched {
         Self {
             expires_at_ms: times.and_then(|times| times.into_iter().max()),
             is_view: reply.is_view,
+            is_unconfirmed: reply.is_unconfirmed,
             zones: std::mem::take(&mut reply.zones),
             read: Read::of(reply, asked),
         }

@@ -83,6 +83,7 @@ reasons! {
         NotStored = "NOT_STORED", [Unavailable], [NotStored], "The write could not begin, usually because too few replicas are reachable, or because its deadline passed while it waited at the node.", "Retry, or lower `w` or `pw`.";
         TooFewReplicas = "TOO_FEW_REPLICAS", [Unavailable], [NotStored], "Fewer than R replicas answered a read.", "Retry, or lower `r`.";
         TooFewPrimaries = "TOO_FEW_PRIMARIES", [Unavailable], [NotStored], "Fewer than PR primaries answered a read.", "Retry, or lower `pr`.";
+        NoWholeReplica = "NO_WHOLE_REPLICA", [Unavailable], [NotStored], "No owner with the whole partition answered, so keys may exist that cannot be seen.", "Start the nodes that are down, or wait for their refill. A scan or listing can set `allow_partial`.";
         FirstPrimaryUnreachable = "FIRST_PRIMARY_UNREACHABLE", [Unavailable], [NotStored], "The write requires the key's first primary, which is unreachable.", "Retry when it is back, or let another node coordinate.";
         Deadline = "DEADLINE", [DeadlineExceeded], [NotStored, Unknown], "The deadline passed.", "Allow more time. Retry according to the outcome.";
         Overloaded = "OVERLOADED", [ResourceExhausted], [NotStored], "The node, the connection or the replicas have too many requests.", "Retry after a pause, or at another node.";
@@ -205,6 +206,7 @@ reasons! {
     }
     "Members and backups" {
         NoSuchChange = "NO_SUCH_CHANGE", [FailedPrecondition], [NotStored], "The membership change is not possible now.", "The message says why; see `rejoin cluster members`.";
+        Refilling = "REFILLING", [FailedPrecondition], [NotStored], "The replicas of a bucket cannot change while a node lacks some of it.", "Wait for the refill; see `rejoin cluster members`.";
         NoWish = "NO_WISH", [InvalidArgument], [NotStored], "The request names no membership change.", "Name one.";
         NotAMember = "NOT_A_MEMBER", [FailedPrecondition], [NotStored], "A node that is not a member was asked to change the members.", "Use a member.";
         Minority = "MINORITY", [FailedPrecondition], [NotStored], "No majority of the members confirmed the change.", "Bring them back. `--force` works without them, but deleted keys can return.";

@@ -113,6 +113,7 @@ pub fn of_get(error: GetError) -> Status {
             (Code::DeadlineExceeded, Reason::Deadline)
         }
         GetError::Overloaded { .. } => (Code::ResourceExhausted, Reason::Overloaded),
+        GetError::NoWholeReplica => (Code::Unavailable, Reason::NoWholeReplica),
         GetError::Stopping => (Code::Unavailable, Reason::Stopping),
     };
     new(code, reason, None, error)

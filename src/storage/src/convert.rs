@@ -24,7 +24,7 @@ const SCRATCH: &str = "converting";
 /// Items read at a time. Few, because one can have the size of all siblings of a key.
 const PAGE_ITEMS: usize = 8;
 /// Bytes copied between two syncs, which bounds what the engine holds in memory.
-const SYNC_BYTES: u64 = 8 * 1024 * 1024;
+pub(crate) const SYNC_BYTES: u64 = 8 * 1024 * 1024;
 
 /// An amount of items.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -179,13 +179,13 @@ fn replace(data: &Path) -> Result<(), FolderError> {
     Ok(())
 }
 
-fn move_durably(from: &Path, to: &Path) -> Result<(), FolderError> {
+pub(crate) fn move_durably(from: &Path, to: &Path) -> Result<(), FolderError> {
     fs::rename(from, to).map_err(folder::at("move", from))?;
     let mut folders = [to, from].into_iter().filter_map(Path::parent);
     folders.try_for_each(folder::sync)
 }
 
-fn remove(scratch: &Path) -> Result<(), FolderError> {
+pub(crate) fn remove(scratch: &Path) -> Result<(), FolderError> {
     match scratch.exists() {
         true => fs::remove_dir_all(scratch).map_err(folder::at("remove", scratch)),
         false => Ok(()),
@@ -213,7 +213,11 @@ pub(crate) enum AnyEngine {
 }
 
 impl AnyEngine {
-    fn open(folder: &Path, name: EngineName, options: &EngineOptions) -> Result<Self, OpenError> {
+    pub(crate) fn open(
+        folder: &Path,
+        name: EngineName,
+        options: &EngineOptions,
+    ) -> Result<Self, OpenError> {
         Ok(Self::open_with_history(folder, name, options)?.0)
     }
 
@@ -250,12 +254,20 @@ impl AnyEngine {
 
     /// All items, in the order of their keys.
     fn items(&self) -> impl Iterator<Item = Result<Item, StorageError>> {
-        let (mut page, mut start) = (Vec::new().into_iter(), Bytes::new());
+        self.items_in(from(Bytes::new()))
+    }
+
+    pub(crate) fn items_in(
+        &self,
+        range: Range<Bytes>,
+    ) -> impl Iterator<Item = Result<Item, StorageError>> {
+        let Range { mut start, end } = range;
+        let mut page = Vec::new().into_iter();
         std::iter::from_fn(move || {
             if page.len() == 0 {
                 let scanned = match self {
-                    Self::Sled(sled) => sled.scan(from(start.clone()), PAGE_ITEMS),
-                    Self::Redb(redb) => redb.scan(from(start.clone()), PAGE_ITEMS),
+                    Self::Sled(sled) => sled.scan(start.clone()..end.clone(), PAGE_ITEMS),
+                    Self::Redb(redb) => redb.scan(start.clone()..end.clone(), PAGE_ITEMS),
                 };
                 page = match scanned {
                     Ok(items) => items.into_iter(),

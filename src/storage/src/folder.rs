@@ -34,7 +34,7 @@ pub enum FolderError {
     /// A newer release wrote here; nothing was changed.
     #[error(
         "the folder {} has storage format {found}, this release reads up to {known}; run the newer \
-         release again, or start with another data folder", folder.display()
+         release again", folder.display()
     )]
     NewerFormat {
         folder: PathBuf,
@@ -44,7 +44,7 @@ pub enum FolderError {
     /// Another engine keeps its database here; nothing was changed.
     #[error(
         "the folder {} holds a database of {found}, and this node is configured for {asked}; set \
-         `storage = \"{found}\"`, or give the node another data folder, which its peers will fill",
+         `storage = \"{found}\"`, or change the engine with `rejoin storage convert`",
         folder.display(), found = found.as_str(), asked = asked.as_str()
     )]
     OtherEngine {

@@ -169,6 +169,7 @@ pub fn encode_get(key: &Key, reply: GetReply, with_siblings: bool) -> proto::Get
         .filter(|version| !version.is_tombstone());
     let values: Vec<Version> = values.cloned().collect();
     proto::GetResponse {
+        is_unconfirmed: reply.is_unconfirmed,
         ancestor: common_ancestor(&values)
             .filter(|_| values.len() > 1)
             .cloned(),

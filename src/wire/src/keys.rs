@@ -52,6 +52,7 @@ pub struct PageRequest {
     pub keys_max: usize,
     pub from: Cursor,
     pub wanted: KeyFilter,
+    pub allows_partial: bool,
 }
 
 impl Cursor {
@@ -138,6 +139,7 @@ pub fn decode_page(
     }
     let keys_max = decode_page_size(request.page_size)?;
     Ok(PageRequest {
+        allows_partial: request.allow_partial,
         from: Cursor::decode(request.page_token, &bucket, &prefix, partitions)?,
         bucket,
         prefix,
@@ -210,6 +212,7 @@ pub fn encode_listed(listed: &Listed) -> peer::ListReply {
         is_live: listed.is_live,
     });
     peer::ListReply {
+        is_unfilled: false,
         keys: keys.collect(),
         more: listed.more,
         failure: None,

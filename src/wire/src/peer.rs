@@ -17,6 +17,7 @@ use rejoin_core::causality::dot::{Actor, Dot, Incarnation};
 use rejoin_core::causality::object::{ClockHash, Object};
 use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::codec::{DecodeError, Reader, Writer};
+use rejoin_core::coordinator::replica_slot::Standing;
 use rejoin_core::coordinator::request::{
     PutReply, PutRequest, Ttl, TtlError, WriteKind, WriteOptions, WriteTerms, ZoneTerms,
 };
@@ -89,7 +90,7 @@ pub fn decode(envelope: proto::Envelope) -> Decoded<Message> {
                 Some(failure) => Err(decode_failure(failure)),
                 None => Ok(decode_object(reply.object)?),
             },
-            standing: decode_standing(reply.standing),
+            standing: decode_standing(reply.standing, reply.is_unfilled),
         }),
         Body::Write(write) => decode_write(request_id, write),
         Body::WriteReply(reply) => Ok(Message::WriteReply {
@@ -145,6 +146,7 @@ fn encode_body(message: &Message) -> Body {
             object: outcome.as_ref().map(Object::encode).unwrap_or_default(),
             failure: outcome.as_ref().err().map(encode_failure),
             standing: encode_standing(*standing),
+            is_unfilled: *standing == Standing::Unfilled,
         }),
         Message::Write {
             key,
@@ -192,6 +194,7 @@ fn encode_body(message: &Message) -> Body {
             outcome, standing, ..
         } => Body::ListReply(proto::ListReply {
             standing: encode_standing(*standing),
+            is_unfilled: *standing == Standing::Unfilled,
             ..encode_list_reply(outcome)
         }),
         Message::Scan { query, .. } => Body::Scan(scan_query::encode_query(query)),
@@ -205,7 +208,9 @@ fn encode_body(message: &Message) -> Body {
         Message::Repair {
             partition, n, ask, ..
         } => Body::Repair(repair::encode_ask(*partition, *n, ask)),
-        Message::Repaired { answer, .. } => Body::Repaired(repair::encode_answer(answer)),
+        Message::Repaired {
+            answer, holding, ..
+        } => Body::Repaired(repair::encode_answer(answer, *holding)),
         Message::ForwardReply { outcome, .. } => Body::ForwardReply(proto::ForwardReply {
             outcome: Some(match outcome {
                 Ok(reply) => proto::forward_reply::Outcome::Stored(encode_stored(reply)),
@@ -233,7 +238,7 @@ fn encode_list_reply(outcome: &Result<Listed, ReplicaFailure>) -> proto::ListRep
 }
 
 fn decode_list_reply(request_id: RequestId, mut reply: proto::ListReply) -> Decoded<Message> {
-    let standing = decode_standing(reply.standing);
+    let standing = decode_standing(reply.standing, reply.is_unfilled);
     let outcome = match reply.failure.take() {
         Some(failure) => Err(decode_failure(failure)),
         None => Ok(keys::decode_listed(reply)?),

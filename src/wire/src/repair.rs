@@ -23,6 +23,7 @@ use rejoin_core::repair::key_ranges::KeySpan;
 use rejoin_core::replica::record::MergeLogEntry;
 use rejoin_core::ring::change::ChangeId;
 use rejoin_core::ring::partition::PartitionId;
+use rejoin_core::ring::refill::Holding;
 use rejoin_core::ring::replicas::Replicas;
 
 pub fn encode_ask(partition: PartitionId, n: Replicas, ask: &TreeQuery) -> proto::Repair {
@@ -127,7 +128,7 @@ pub fn decode_ask(request_id: RequestId, repair: proto::Repair) -> Decoded<Messa
     })
 }
 
-pub fn encode_answer(answer: &TreeAnswer) -> proto::Repaired {
+pub fn encode_answer(answer: &TreeAnswer, holding: Holding) -> proto::Repaired {
     use proto::repaired::Answer as Body;
     let body = match answer {
         TreeAnswer::Root(root) => Body::Root(encode_hash(*root)),
@@ -150,6 +151,11 @@ pub fn encode_answer(answer: &TreeAnswer) -> proto::Repaired {
     };
     proto::Repaired {
         answer: Some(body),
+        holding: match holding {
+            Holding::Whole => 0,
+            Holding::Behind => 1,
+            Holding::Emptied => 2,
+        },
         has_sums: matches!(answer, TreeAnswer::Leaves { has_sums: true, .. }),
     }
 }
@@ -200,7 +206,16 @@ pub fn decode_answer(request_id: RequestId, repaired: proto::Repaired) -> Decode
         Body::Refused(refusal) => TreeAnswer::Refused(decode_refusal(refusal)?),
     };
     let answer = Box::new(answer);
-    Ok(Message::Repaired { request_id, answer })
+    let holding = match repaired.holding {
+        0 => Holding::Whole,
+        1 => Holding::Behind,
+        _ => Holding::Emptied,
+    };
+    Ok(Message::Repaired {
+        request_id,
+        answer,
+        holding,
+    })
 }
 
 fn encode_hash(hash: u128) -> Bytes {
@@ -386,10 +401,14 @@ mod tests {
             TreeAnswer::Refused(TreeRefusal::Storage("it is full".to_owned())),
         ];
         for answer in answers {
-            let sent = encode_answer(&answer);
+            let sent = encode_answer(&answer, Holding::Behind);
             let answer = Box::new(answer);
             let request_id = REQUEST_ID;
-            let meant = Message::Repaired { request_id, answer };
+            let meant = Message::Repaired {
+                request_id,
+                answer,
+                holding: Holding::Behind,
+            };
             assert_eq!(decode_answer(REQUEST_ID, sent).expect("it is good"), meant);
         }
     }
@@ -397,6 +416,7 @@ mod tests {
     #[test]
     fn more_keys_than_a_slice_has_and_keys_without_fingerprints_are_refused() {
         let reply = |keys: usize, fingerprints: usize| proto::Repaired {
+            holding: 0,
             has_sums: false,
             answer: Some(proto::repaired::Answer::Keys(proto::KeysReply {
                 keys: vec![encode_key(&key("a")); keys],

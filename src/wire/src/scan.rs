@@ -103,6 +103,7 @@ pub fn decode_scan(
         r: number("r", request.r)?,
         pr: number("pr", request.pr)?,
         quorum: decode_quorum(request.quorum)?,
+        allows_partial: request.allow_partial,
     };
     Ok((request, tokens))
 }

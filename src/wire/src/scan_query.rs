@@ -76,6 +76,7 @@ pub fn encode_answer(answer: &ScanAnswer) -> proto::ScanReply {
     let parts = answer.parts.iter().map(|part| proto::ScannedPart {
         partition: u32::from(part.partition.0),
         standing: encode_standing(part.standing),
+        is_unfilled: part.standing == Standing::Unfilled,
         is_read: part.is_read,
     });
     let items = answer.found.items.iter().map(|(key, copy)| {
@@ -101,7 +102,7 @@ pub fn decode_answer(reply: proto::ScanReply) -> Result<ScanAnswer, DecodeError>
     let parts = reply.parts.into_iter().map(|part| {
         Ok(PartAnswer {
             partition: decode_partition(part.partition)?,
-            standing: decode_standing(part.standing),
+            standing: decode_standing(part.standing, part.is_unfilled),
             is_read: part.is_read,
         })
     });
@@ -117,15 +118,16 @@ pub fn decode_answer(reply: proto::ScanReply) -> Result<ScanAnswer, DecodeError>
 
 pub fn encode_standing(standing: Standing) -> u32 {
     match standing {
-        Standing::Asked => 0,
+        Standing::Asked | Standing::Unfilled => 0,
         Standing::GaveAway => 1,
         Standing::Outsider => 2,
     }
 }
 
 /// What a later release may add says no more than that the sender is no replica.
-pub fn decode_standing(standing: u32) -> Standing {
+pub fn decode_standing(standing: u32, is_unfilled: bool) -> Standing {
     match standing {
+        0 if is_unfilled => Standing::Unfilled,
         0 => Standing::Asked,
         1 => Standing::GaveAway,
         _ => Standing::Outsider,

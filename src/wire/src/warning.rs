@@ -8,7 +8,7 @@ use rejoin_core::coordinator::warning::Warning;
 use rejoin_core::reconcile::answer::shown;
 
 /// Kinds of warnings that there are.
-const KINDS: usize = 3;
+const KINDS: usize = 4;
 
 pub fn encode(warning: &Warning) -> proto::Warning {
     let kind = match warning.clone() {
@@ -19,6 +19,7 @@ pub fn encode(warning: &Warning) -> proto::Warning {
         Warning::Refused { code, message } => {
             Kind::Refused(proto::ValidatorRefusal { code, message })
         }
+        Warning::Unconfirmed => Kind::Unconfirmed(true),
         Warning::Unjudged { reason } => Kind::Unjudged(reason),
     };
     proto::Warning { kind: Some(kind) }
@@ -36,6 +37,7 @@ pub fn decode(warnings: Vec<proto::Warning>) -> Vec<Warning> {
                 code: shown(&code),
                 message: shown(&message),
             },
+            Kind::Unconfirmed(_) => Warning::Unconfirmed,
             Kind::Unjudged(reason) => Warning::Unjudged {
                 reason: shown(&reason),
             },

@@ -181,6 +181,8 @@ impl Faults {
             }
             Kind::ReadOnly => self.make_read_only(fault.victims[0]).await,
             Kind::Replace => self.replace(fault.victims[0]).await,
+            Kind::Outage => self.begin_outage(&fault.victims).await,
+            Kind::WrongMembers => self.start_alone(fault.victims[0]).await,
             Kind::Join => self.join().await,
             Kind::Plugin => self.activate().await,
             Kind::Flood => {
@@ -201,7 +203,8 @@ impl Faults {
             Kind::Clock => self.set_clock(fault.victims[0], 0).await,
             Kind::Cut => self.mend_cut(fault),
             Kind::OneWay | Kind::Slow | Kind::Lossy => self.each_way(fault, Flow::Free),
-            Kind::Wipe | Kind::RollingRestart => {}
+            Kind::Wipe | Kind::RollingRestart | Kind::WrongMembers => {}
+            Kind::Outage => self.end_outage(&fault.victims).await?,
             Kind::Restore => {
                 let (place, backup) = (fault.victims[0], self.backup(fault.victims[0]));
                 if fault.rng.is_multiple_of(2) {

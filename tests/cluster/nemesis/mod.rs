@@ -16,5 +16,6 @@ mod report;
 mod run;
 mod schedule;
 mod settling;
+mod slips;
 mod workloads;
 mod zones;

@@ -47,6 +47,8 @@ pub enum Kind {
     Join,
     Plugin,
     Flood,
+    Outage,
+    WrongMembers,
 }
 
 /// Faults of one class exclude each other in a window.
@@ -61,7 +63,7 @@ enum Class {
 }
 
 impl Kind {
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 22] = [
         Self::Kill,
         Self::KillTwo,
         Self::KillAll,
@@ -82,6 +84,8 @@ impl Kind {
         Self::Join,
         Self::Plugin,
         Self::Flood,
+        Self::Outage,
+        Self::WrongMembers,
     ];
 
     /// As it is written in `REJOIN_NEMESIS_FAULTS` and in histories.
@@ -102,9 +106,12 @@ impl Kind {
             | Self::RollingRestart
             | Self::Pause
             | Self::LongPause
-            | Self::Clock => Class::Process,
+            | Self::Clock
+            | Self::Outage => Class::Process,
             Self::Cut | Self::OneWay | Self::Slow | Self::Lossy => Class::Network,
-            Self::Wipe | Self::Restore | Self::Flip | Self::Replace => Class::Loss,
+            Self::Wipe | Self::Restore | Self::Flip | Self::Replace | Self::WrongMembers => {
+                Class::Loss
+            }
             Self::Full | Self::ReadOnly => Class::Space,
             Self::Join | Self::Plugin => Class::Change,
             Self::Flood => Class::Load,
@@ -119,6 +126,7 @@ impl Kind {
     fn excludes(self, other: Self) -> bool {
         let both = |a, b| (self == a && other == b) || (self == b && other == a);
         self.class() == other.class()
+            || [self, other].iter().any(|kind| matches!(kind, Self::Outage | Self::WrongMembers)) // They need answers.
             || both(Self::Replace, Self::Join) // There is one spare.
             || [self, other].iter().any(|kind| matches!(kind, Self::KillAll | Self::RollingRestart))
                 && (self.has_victims() && other.has_victims())
@@ -211,7 +219,7 @@ fn fault(kind: Kind, free: &mut Vec<usize>, rng: &mut StdRng) -> Fault {
     let mut victims = match kind {
         Kind::Join | Kind::Plugin => Vec::new(),
         Kind::KillAll | Kind::RollingRestart => (0..NODES).collect(),
-        Kind::KillTwo => take(2),
+        Kind::KillTwo | Kind::Outage => take(2),
         Kind::Cut => {
             let mut all: Vec<usize> = (0..NODES).collect();
             all.shuffle(rng);

@@ -53,6 +53,13 @@ pub async fn unrest(doors: &Doors, names: &[String], places: &[usize]) -> Option
             let moving = members.partitions_moving;
             return Some(format!("{moving} partitions are moving, says {name}"));
         }
+        if members
+            .nodes
+            .iter()
+            .any(|node| node.partitions_refilling > 0)
+        {
+            return Some(format!("a node is being refilled, says {name}"));
+        }
         hashes.insert((status.ring_hash, status.metadata_hash));
         hints += status.counters.get("hints_pending").copied().unwrap_or(0);
     }

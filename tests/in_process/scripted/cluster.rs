@@ -296,6 +296,7 @@ impl<S: Storage> ScriptedCluster<S> {
         };
         let timeout_ms = command.number("timeout_ms").unwrap_or(TIMEOUT_MS);
         let event = Event::List {
+            allows_partial: false,
             client: self.client(command),
             key_range,
             timeout_ms,
@@ -496,7 +497,7 @@ impl<S: Storage> ScriptedCluster<S> {
                 self.told.push(self.names.put(&outcome));
             }
             Effect::ReplyRestore { .. } => unreachable!("no client of a transcript restores"),
-            Effect::Reported { .. } | Effect::Changed(_) => {} // Nobody watches.
+            Effect::Reported { .. } | Effect::Refilled(_) | Effect::Changed(_) => {} // Nobody watches.
         }
     }
 

@@ -62,6 +62,9 @@ pub struct Create {
     /// Skip this unreachable node; may be given several times. Data that only this node holds is not backed up.
     #[arg(long = "without", value_name = "NODE")]
     pub without: Vec<String>,
+    /// Continue although some partitions have no whole copy on the nodes that are read. The backup names the nodes that it lacks.
+    #[arg(long, conflicts_with_all = ["keep", "incremental"])]
+    pub allow_partial: bool,
     /// Continue even while partitions move. Keys that move during the backup may be missing.
     #[arg(long)]
     pub while_members_change: bool,

@@ -66,7 +66,7 @@ pub enum ClusterCommand {
     /// Show the members, the nodes waiting to join, and the progress of changes.
     #[command(example = "rejoin cluster members --wait")]
     Members {
-        /// Wait until the change in progress has finished.
+        /// Wait until the change in progress and all refills have finished.
         #[arg(long)]
         wait: bool,
     },
@@ -143,6 +143,16 @@ pub enum ClusterCommand {
         #[command(flatten)]
         commit: Commit,
     },
+    /// Show the partitions that no member has whole, and accept that their missing keys are gone.
+    ///
+    /// Until then, scans and backups of them fail, and they do not move to other owners. Restore a backup first, if there is one.
+    #[command(example = "rejoin cluster accept-loss")]
+    #[command(example = "rejoin cluster accept-loss --force")]
+    AcceptLoss {
+        /// Accept the loss. Without it, nothing is changed.
+        #[arg(long)]
+        force: bool,
+    },
     /// Show or set the policy for automatic membership changes.
     #[command(example = "rejoin cluster policy --replace-after 30m")]
     Policy(PolicyArgs),
@@ -168,7 +178,7 @@ pub struct Commit {
     /// Wait until the change has finished, and show its progress.
     #[arg(long, requires = "commit")]
     pub wait: bool,
-    /// Proceed even if fewer members remain than a bucket has replicas, or if no majority of the members responds.
+    /// Proceed even if a last copy is given up, fewer members remain than a bucket has replicas, or no majority responds.
     ///
     /// Without a majority, the other members may be alive across a network partition. If they also change the
     /// membership, your change may be undone. If you remove a node that is alive, keys deleted in the meantime may come

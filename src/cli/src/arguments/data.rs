@@ -136,6 +136,9 @@ pub struct RangeArgs {
     /// Which replicas count towards R; overrides the bucket's setting.
     #[arg(long)]
     pub quorum: Option<QuorumChoice>,
+    /// Go on although a partition has no whole replica or no quorum, and warn that keys may be missing.
+    #[arg(long)]
+    pub allow_partial: bool,
 }
 
 #[derive(Debug, Args)]

@@ -304,6 +304,9 @@ pub struct KeysArgs {
     /// Maximum number of keys to print [default: all].
     #[arg(long, value_name = "COUNT")]
     pub limit: Option<u64>,
+    /// Go on although a partition has no whole replica or no quorum, and warn that keys may be missing.
+    #[arg(long)]
+    pub allow_partial: bool,
 }
 
 #[derive(Debug, Subcommand)]

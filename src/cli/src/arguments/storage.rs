@@ -20,14 +20,18 @@ pub enum StorageCommand {
     },
     /// Accept a stopped node's rolled-back data folder, or the restore of a whole cluster.
     ///
-    /// After restoring all nodes from snapshots, run it on one of them, and start that node first: all nodes then reset their
-    /// records of each other's disks. Writes that no disk has are lost, and keys that were deleted after a snapshot may return.
+    /// If the node has refused to run, it keeps what it has of the buckets with one copy, and is refilled with the others.
+    /// Otherwise the command acts as with --whole-cluster.
     /// A database that does not open is moved aside, and the node starts empty.
     #[command(example = "rejoin storage accept-rollback --data /var/lib/rejoin")]
     AcceptRollback {
         /// The node's data folder.
         #[arg(long, value_name = "FOLDER")]
         data: PathBuf,
+        /// All nodes were restored from snapshots; start this one first. All nodes then reset their records of each other's disks.
+        /// Writes that no disk has are lost, and keys that were deleted after a snapshot may return.
+        #[arg(long)]
+        whole_cluster: bool,
     },
 }
 

@@ -17,7 +17,7 @@ use super::part_file::{Checkpoint, PartFile};
 use super::retention;
 use super::sink::{BackupSink, PipeSink};
 use super::sources::{BackupSource, unite_partition};
-use super::survey::{MemberSurvey, outline};
+use super::survey::{MemberSurvey, check_whole, outline};
 use super::verify::ContentsView;
 use crate::arguments::Server;
 use crate::arguments::backup::Create;
@@ -54,7 +54,7 @@ async fn back_up(location: BackupLocation, create: Create, server: &Server) -> a
     if create.wait {
         settle(None, &connection, server.format()).await?;
     }
-    let outline = outline(&connection).await?;
+    let outline = outline(&connection, &create).await?;
     if outline.partitions_moving > 0 && !create.while_members_change {
         anyhow::bail!(
             "{} partitions are moving to other owners, so keys might be missed; pass --wait to start when they have finished, or --while-members-change",
@@ -66,13 +66,26 @@ async fn back_up(location: BackupLocation, create: Create, server: &Server) -> a
         catalog,
         disks,
     } = MemberSurvey::take(&outline, &connection, &create, server).await?;
+    let mut without = create.without.clone();
+    if !check_whole(&outline, &create)? {
+        errln!(
+            "warning: the backup is partial: some partitions have no whole copy on the nodes that are read"
+        );
+        without.extend(
+            outline
+                .nodes_refilling
+                .iter()
+                .filter(|node| !create.without.contains(node))
+                .cloned(),
+        );
+    }
     let mut header = Header {
         cluster: outline.cluster.clone(),
         version: outline.version.clone(),
         created_at_ms: outline.now_ms,
         partitions: u64::from(outline.partition_count),
         nodes: sources.iter().map(|source| source.node.clone()).collect(),
-        without: create.without.clone(),
+        without,
         buckets: create.buckets.clone(),
         ring_hash: (!create.while_members_change).then_some(outline.ring_hash),
     };
@@ -85,13 +98,7 @@ async fn back_up(location: BackupLocation, create: Create, server: &Server) -> a
     run.hints(&sources).await?;
     run.copies(&mut sources, outline.partition_count, server.format())
         .await?;
-    check_still(
-        &connection,
-        &outline,
-        &run.catalog,
-        create.while_members_change,
-    )
-    .await?;
+    check_still(&connection, &outline, &run.catalog, &create).await?;
     let census = run.census(disks);
     let mut view = run.end(census.clone())?;
     if let BackupLocation::Folder(folder) = &location {
@@ -124,12 +131,13 @@ async fn check_still(
     connection: &Connection,
     before: &proto::OutlineResponse,
     catalog: &Catalog,
-    may_change: bool,
+    create: &Create,
 ) -> anyhow::Result<()> {
-    let after = outline(connection).await?;
+    let after = outline(connection, create).await?;
+    check_whole(&after, create)?;
     let is_still = after.ring_hash == before.ring_hash && after.partitions_moving == 0;
     anyhow::ensure!(
-        is_still || may_change,
+        is_still || create.while_members_change,
         "the members changed while the backup was made, and a key that moved may be missing; remove what it has written and make another"
     );
     let mut now = catalog.clone();

@@ -192,6 +192,12 @@ impl Restore {
                 continue;
             }
             self.buckets_created += 1;
+            if properties.n < saved.n || properties.zoning != saved.zoning {
+                errln!(
+                    "warning: the bucket {name} is restored with N = {}, and is less protected than it was",
+                    properties.n
+                );
+            }
             if let Some(finding) = finding {
                 let bucket = name.to_string();
                 let off = MergeOnPutOff { bucket, finding };

@@ -59,6 +59,9 @@ impl MemberSurvey {
             sources.push(BackupSource::new(node, connection, create.buckets.clone()));
         }
         anyhow::ensure!(!sources.is_empty(), "--without leaves no node to read");
+        for outline in &outlines {
+            check_whole(outline, create)?;
+        }
         let mut disks: Vec<u64> = outlines.iter().map(|outline| outline.disk).collect();
         disks.retain(|disk| *disk >= DISK_ID_MIN);
         disks.sort_unstable();
@@ -70,9 +73,28 @@ impl MemberSurvey {
     }
 }
 
-pub async fn outline(connection: &Connection) -> anyhow::Result<proto::OutlineResponse> {
-    let request = connection.request(proto::OutlineRequest {});
+pub async fn outline(
+    connection: &Connection,
+    create: &Create,
+) -> anyhow::Result<proto::OutlineResponse> {
+    let request = connection.request(proto::OutlineRequest {
+        without: create.without.clone(),
+    });
     Ok(connection.backups().outline(request).await?.into_inner())
+}
+
+/// Whether the nodes that are read have all of each bucket between them. An error if not, unless the operator allows that.
+pub fn check_whole(outline: &proto::OutlineResponse, create: &Create) -> anyhow::Result<bool> {
+    let wanted = outline
+        .partitions_incomplete
+        .iter()
+        .filter(|(bucket, _)| create.buckets.is_empty() || create.buckets.contains(bucket));
+    match wanted.min() {
+        Some((bucket, partitions)) if !create.allow_partial => anyhow::bail!(
+            "{partitions} partitions of the bucket {bucket} have no whole copy on the nodes that are read; start the skipped nodes and let refills finish, or pass --allow-partial"
+        ),
+        incomplete => Ok(incomplete.is_none()),
+    }
 }
 
 /// The members that are read, each with its URL. The URL is `None` if the only member is the entry node.
@@ -123,7 +145,7 @@ async fn outline_of(
     create: &Create,
 ) -> anyhow::Result<proto::OutlineResponse> {
     for _ in 0..RING_POLLS_MAX {
-        let outline = outline(connection).await?;
+        let outline = outline(connection, create).await?;
         anyhow::ensure!(
             outline.cluster == entry.cluster,
             "its address leads to a node of the cluster {:?}; pass --address {node}=HOST:PORT",

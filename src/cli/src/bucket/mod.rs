@@ -118,6 +118,9 @@ async fn create(
     let bucket = reply.bucket.unwrap_or_default();
     let names = connection.plugin_names(format).await;
     format.print(&CreationView(BucketView::new(&bucket, &names)));
+    for warning in &reply.warnings {
+        errln!("warning: {warning}");
+    }
     warn_unreached(reply.nodes_reached, reply.nodes_total);
     warn_too_few_nodes(&bucket, reply.nodes_total);
     Ok(())
@@ -164,6 +167,9 @@ async fn set(set: SetBucket, connection: &Connection, format: Format) -> anyhow:
     let reply = reply.await?.into_inner();
     let names = connection.plugin_names(format).await;
     format.print(&ChangesView::new(&reply, set.bucket, &names));
+    for warning in &reply.warnings {
+        errln!("warning: {warning}");
+    }
     warn_unreached(reply.nodes_reached, reply.nodes_total);
     Ok(())
 }

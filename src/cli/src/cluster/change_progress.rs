@@ -16,6 +16,8 @@ use tonic::Status;
 const MISSED_TIMEOUT: Duration = Duration::from_secs(60);
 /// The same while all are there: one large partition takes its time.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+/// The same while partitions are lost, which only an operator can end.
+const LOST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the asked node may be away.
 const AWAY_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -42,13 +44,22 @@ pub async fn settle(
             Err(error) => return Err(error.into()),
         };
         heard_at = Instant::now();
-        if is_settled(&reply) {
+        let refilling: u32 = reply
+            .nodes
+            .iter()
+            .map(|node| node.partitions_refilling)
+            .sum();
+        if is_settled(&reply) && (plan.is_some() || refilling == 0) {
             return check_last(plan, &reply);
         }
         if last.as_ref().map(left) != Some(left(&reply)) {
             moved_at = Instant::now();
         }
         let awaited = awaited(&reply).unwrap_or_default();
+        anyhow::ensure!(
+            reply.partitions_lost == 0 || moved_at.elapsed() < LOST_TIMEOUT,
+            "{awaited}"
+        );
         let timeout = match missed(&reply).next() {
             Some(_) => MISSED_TIMEOUT,
             None => STALL_TIMEOUT,
@@ -60,6 +71,9 @@ pub async fn settle(
         );
         let moving = reply.partitions_moving;
         let how_far = match moving {
+            0 if refilling > 0 => {
+                format!("{refilling} copies of partitions are still being refilled")
+            }
             0 => "the leaving nodes are handing over their remaining data".to_owned(),
             _ => format!(
                 "{moving} of {} partitions are still moving; {awaited}",
@@ -107,19 +121,30 @@ fn check_last(plan: Option<u64>, reply: &proto::MembersResponse) -> anyhow::Resu
 /// What is left to do, by node.
 fn left(reply: &proto::MembersResponse) -> (u64, u32, Vec<u32>) {
     let nodes = reply.nodes.iter();
-    let awaited = nodes.map(|node| node.partitions_awaited).collect();
+    let awaited = nodes
+        .map(|node| node.partitions_awaited + node.partitions_refilling)
+        .collect();
     (reply.version, reply.partitions_moving, awaited)
 }
 
 /// Nodes that a change waits for and that are not reached.
 fn missed(reply: &proto::MembersResponse) -> impl Iterator<Item = &proto::NodeInfo> {
-    let awaited = reply.nodes.iter();
-    let awaited = awaited.filter(|node| node.partitions_awaited > 0);
+    let is_refilling = reply.nodes.iter().any(|node| node.partitions_refilling > 0);
+    let awaited = reply.nodes.iter().filter(move |node| {
+        node.partitions_awaited > 0
+            || (is_refilling && node.partitions_held > 0 && node.role() == proto::Role::Member)
+    });
     awaited.filter(|node| !node.is_connected || !node.suspected_by.is_empty())
 }
 
 /// Whom the change under way waits for, and what can be done about it; none if it waits for nobody.
 pub fn awaited(reply: &proto::MembersResponse) -> Option<String> {
+    if reply.partitions_lost > 0 {
+        return Some(format!(
+            "{} PARTITIONS ARE LOST: no member has a whole copy; restore a backup if there is one, and see `rejoin cluster accept-loss`",
+            reply.partitions_lost
+        ));
+    }
     let policy = reply.policy.unwrap_or_default();
     if policy.paused && reply.partitions_moving > 0 {
         return Some(

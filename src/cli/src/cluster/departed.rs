@@ -29,7 +29,9 @@ pub async fn run(
 ) -> anyhow::Result<()> {
     let request = connection.request(proto::StatusRequest {});
     let status = connection.cluster().status(request).await?.into_inner();
-    let request = connection.request(proto::OutlineRequest {});
+    let request = connection.request(proto::OutlineRequest {
+        without: Vec::new(),
+    });
     let outline = connection.backups().outline(request).await?.into_inner();
     let member = match member {
         Some(url) => Some(Connection::open_at(url, server).await?),

@@ -132,6 +132,7 @@ views! {
         is_committed: bool,
         copies_moved: u32,
         copies_total: u32,
+        warnings: Vec<String>,
         shares: Vec<ShareView> = each(&plan.shares, ShareView::new),
         #[serde(skip)]
         is_awaited: bool = commit.wait,
@@ -152,6 +153,8 @@ views! {
         nodes_draining: Vec<String>,
         cluster_version: u32,
         unknown_rows: u32,
+        partitions_lost: u32,
+        policy_holds: Vec<String>,
         nodes: Vec<NodeView> = each(&reply.nodes, |node| NodeView::new(node, &reply.node)),
         log: Vec<LogEntryView> = each(&reply.log, LogEntryView::new),
         policy: PolicyView = PolicyView::new(&reply.policy.unwrap_or_default()),
@@ -173,6 +176,7 @@ views! {
         protocol: [u32; 2] = [node.protocol_min, node.protocol_max],
         departed: String,
         partitions_awaited: u32,
+        partitions_refilling: u32,
         is_read_only: bool,
         process: Option<String> = (node.process != 0).then(|| hex64(node.process)),
         #[serde(skip)]
@@ -214,6 +218,9 @@ impl Display for PlanView {
         };
         let headings = ["NODE", "COPIES NOW", "AFTERWARDS", "TO RECEIVE"];
         Table::new(headings, self.shares.iter().map(row)).fmt(f)?;
+        for warning in &self.warnings {
+            writeln!(f, "warning: {}", one_line(warning))?;
+        }
         match self.is_committed {
             true if self.is_awaited => write!(f, "committed"),
             true => write!(
@@ -266,6 +273,9 @@ impl Display for MembersView {
                 self.nodes_draining.join(", ")
             )?;
         }
+        for hold in &self.policy_holds {
+            writeln!(f, "{}", one_line(hold))?;
+        }
         for entry in &self.log {
             let (when, what) = (ago(entry.issued_at_ms), one_line(&entry.what));
             writeln!(f, "change {}, {when} by {}: {what}", entry.plan, entry.by)?;
@@ -307,6 +317,14 @@ impl NodeView {
             writeln!(
                 f,
                 "{node} TAKES NO NEW VALUES: its disk is nearly full, and other nodes keep them"
+            )?;
+        }
+        if self.partitions_refilling > 0 {
+            writeln!(
+                f,
+                "{node} is being refilled: {} of {} partitions are left",
+                self.partitions_refilling,
+                self.partitions_held.max(self.partitions_refilling)
             )?;
         }
         if !self.departed.is_empty() {

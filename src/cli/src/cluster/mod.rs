@@ -4,6 +4,7 @@ pub(crate) mod change_progress;
 mod departed;
 mod init;
 mod inspection;
+mod loss;
 mod members;
 mod rounds;
 
@@ -29,6 +30,7 @@ pub async fn run(command: ClusterCommand, server: &Server) -> anyhow::Result<()>
         ClusterCommand::Repair(round) => rounds::repair(round, connection, format).await,
         ClusterCommand::Reap(round) => rounds::reap(round, connection, format).await,
         ClusterCommand::Scrub(round) => rounds::scrub(round, connection, format).await,
+        ClusterCommand::AcceptLoss { force } => loss::accept(force, connection, format).await,
         other => members::run(other, connection, format).await,
     }
 }

@@ -8,6 +8,7 @@ use crate::arguments::data::ExportArgs;
 use crate::bucket;
 use crate::connection::Connection;
 use crate::failure::CommandEffect;
+use crate::key_value::warn_if_partial;
 use crate::output::Format;
 use crate::progress::ProgressLine;
 use crate::readable::count;
@@ -136,7 +137,12 @@ impl ExportJob<'_> {
             records += items.len() as u64;
             progress.show(&format!("exported {}", count(records, "record")));
         }
-        Ok(ExportView::new(records, &self.request.bucket))
+        warn_if_partial(cursor.is_partial());
+        Ok(ExportView::new(
+            records,
+            &self.request.bucket,
+            cursor.is_partial(),
+        ))
     }
 }
 
@@ -175,9 +181,11 @@ impl ViewCursor<'_> {
 }
 
 views! {
-    struct ExportView from (exported: u64, bucket: &str) {
+    struct ExportView from (exported: u64, bucket: &str, is_partial: bool) {
         exported: u64 = exported,
         bucket: String = bucket.to_owned(),
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        is_partial: bool = is_partial,
         #[serde(skip)]
         records: String = count(exported, "record"),
     } => "exported {records} from {bucket}"

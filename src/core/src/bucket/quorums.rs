@@ -32,7 +32,8 @@ impl Properties {
         if after.n < replicas {
             written = written.min(after.w); // Until the end, any of the replicas acknowledges.
         }
-        let mut transition = Transition::new(id, replicas, written, after.n);
+        let mut transition =
+            Transition::new(id, replicas, written, after.n).begun_with(self.settled_replicas());
         let earlier = self.replicas();
         let all = earlier.union(after.chosen_replicas());
         transition.zoned = (all.per_zone > 0).then(|| ZonedTransition {

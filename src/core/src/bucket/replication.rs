@@ -18,6 +18,26 @@ impl Properties {
         }
     }
 
+    /// The replicas that have all of the bucket: during a transition, not those that it adds.
+    pub fn settled_replicas(&self) -> Replicas {
+        self.open_transition()
+            .map_or(self.chosen_replicas(), |open| open.settled())
+    }
+
+    /// The fewest nodes that acknowledge a write with the bucket's settings, in a cluster with so many zones.
+    pub fn least_acknowledging(&self, zones: usize) -> usize {
+        let is_global = self.zoning.is_per_zone && self.zoning.quorum == QuorumScope::Global;
+        let majority = if is_global {
+            zones * usize::from(self.n) / 2 + 1
+        } else {
+            0
+        };
+        let w = self
+            .open_transition()
+            .map_or(self.w, |open| open.written.min(self.w));
+        usize::from(w.max(self.zoning.write_zones)).max(majority)
+    }
+
     /// The replicas that `n` stands for.
     pub fn chosen_replicas(&self) -> Replicas {
         if self.zoning.is_per_zone {

@@ -26,7 +26,7 @@ pub enum TransitionReport {
 /// The transition from one setting of N, R and W to the next.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transition {
-    /// Names the edit that began it.
+    /// Names the edit that began it. Its low bits record `Self::settled`, for which release 0.2.0 would refuse another field.
     pub id: u64,
     /// The most replicas that the bucket has had since the last transition that came to its end.
     pub replicas: u8,
@@ -59,6 +59,10 @@ const WAS_SPREAD: u8 = 4;
 const WAS_PER_ZONE: u8 = 8;
 const MOVING: u8 = 16;
 
+/// Marks an id whose lowest byte holds the settled replicas.
+const SETTLED_TAG: u64 = 0x5e77_1e00;
+const SETTLED_TAG_MASK: u64 = 0xffff_ff00;
+
 impl ZonedTransition {
     /// Each earlier write is on `written` or more nodes of one part of these.
     pub fn earlier(self) -> Replicas {
@@ -83,6 +87,27 @@ impl Transition {
             zoned: None,
             reports: BTreeMap::new(),
             is_over: false,
+        }
+    }
+
+    /// The same transition, begun when these replicas had all of the bucket.
+    pub fn begun_with(self, settled: Replicas) -> Self {
+        let id = self.id << 32 | SETTLED_TAG | u64::from(settled.spread << 4 | settled.per_zone);
+        Self { id, ..self }
+    }
+
+    /// The replicas that had all of the bucket when it began. If an earlier release began it, only a lower bound is known.
+    pub fn settled(&self) -> Replicas {
+        let recorded = Replicas {
+            spread: self.id as u8 >> 4,
+            per_zone: self.id as u8 & 0xf,
+        };
+        if self.id & SETTLED_TAG_MASK == SETTLED_TAG && recorded.is_valid() {
+            recorded
+        } else if self.zoned.is_some_and(|zoned| !zoned.was_spread) {
+            Replicas::per_zone(self.written)
+        } else {
+            Replicas::spread(self.written)
         }
     }
 

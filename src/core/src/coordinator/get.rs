@@ -75,6 +75,10 @@ pub struct GetCoordinator {
     fastest: Option<NodeId>,
     /// Bytes of the largest of the replies.
     largest: usize,
+    /// A replica with the whole partition is among the sources.
+    is_confirmed: bool,
+    /// From then on, an unconfirmed answer is better than waiting for another zone.
+    distant_until: Millis,
     phase: Phase,
 }
 
@@ -104,6 +108,8 @@ impl GetCoordinator {
             sources: Vec::new(),
             fastest: None,
             largest: 0,
+            is_confirmed: false,
+            distant_until: round.ends_at().after(deadline.since(round.ends_at()) / 2),
             phase: Phase::Gathering,
         }
     }
@@ -144,6 +150,8 @@ impl GetCoordinator {
     /// The replicas that the router must send requests to, without duplicates. If `first` is among them, it comes alone, and
     /// the others with the next call.
     pub fn take_replica_requests(&mut self, first: &NodeId) -> Vec<ReplicaRequest> {
+        self.replica_requests
+            .extend(self.tracker.take_distant_requests());
         let requests = &mut self.replica_requests;
         match requests.iter().position(|request| request.to == *first) {
             Some(place) => vec![requests.remove(place)],
@@ -171,7 +179,7 @@ impl GetCoordinator {
         self.on_verdict(self.tracker.verdict())
     }
 
-    pub fn on_reply(&mut self, from: NodeId, object: Object) -> GetStep {
+    pub fn on_reply(&mut self, from: NodeId, object: Object, standing: Standing) -> GetStep {
         if self.replies.contains_key(&from) || !self.tracker.asks(&from) {
             return GetStep::Wait; // The network delivered it twice.
         }
@@ -186,7 +194,7 @@ impl GetCoordinator {
             self.merged.sync(object.clone());
             self.sources.push(from.clone());
         }
-        let verdict = self.tracker.on_answer(&from, !object.is_empty());
+        let verdict = self.tracker.on_read(&from, standing, !object.is_empty());
         self.replies.insert(from, object);
         self.advance(verdict)
     }
@@ -230,7 +238,10 @@ impl GetCoordinator {
             return GetStep::Wait; // Decided; the reply only counts for repair.
         }
         match verdict {
-            QuorumState::Reached => self.reconcile(),
+            QuorumState::Reached => {
+                self.is_confirmed = self.tracker.is_confirmed();
+                self.reconcile()
+            }
             // Wait one round for silent replicas, because the error tells the client how many have answered.
             QuorumState::Impossible if !self.tracker.is_complete() => GetStep::Wait,
             other => self.on_verdict(other),
@@ -319,6 +330,9 @@ impl GetCoordinator {
         if now >= self.deadline || self.phase != Phase::Gathering {
             return self.on_deadline();
         }
+        if now >= self.distant_until && self.tracker.give_up_distant() != QuorumState::Pending {
+            return self.advance(self.tracker.verdict());
+        }
         self.round.restart(now);
         if !self.ask_all() {
             self.replica_requests.extend(self.tracker.on_late());
@@ -384,6 +398,7 @@ impl GetCoordinator {
         context.fastest = self.fastest.clone();
         let siblings = self.merged.versions();
         GetStep::Answer(Box::new(GetReply {
+            is_unconfirmed: versions.is_empty() && !self.is_confirmed,
             versions,
             resolved,
             context,
@@ -400,6 +415,10 @@ impl GetCoordinator {
     pub fn gathered(&self) -> (&Object, usize, usize) {
         let (replicas, primaries) = self.counted();
         (&self.merged, replicas.max(self.sources.len()), primaries)
+    }
+
+    pub fn is_confirmed(&self) -> bool {
+        self.tracker.is_confirmed()
     }
 
     pub fn is_answered(&self) -> bool {

@@ -2,7 +2,7 @@
 //!
 //! Not in the paper, except for the choice of nodes (4.6). A key is listed if one of the R shows a value under it, so with
 //! R + W > N no acknowledged key is missing; a key that was deleted moments ago may still show, which a get reveals. A fallback
-//! has only the writes made while its primary was away, so it counts only when no better-informed node can answer. Repairs
+//! has only the writes made while its primary was away, so at least one answer must come from a whole replica. Repairs
 //! nothing and asks no resolver.
 //!
 //! Invariant: each of the R replicas reached the end that a step reports, so no earlier key is left out.
@@ -24,6 +24,8 @@ pub struct LiveKeys {
     pub live: Vec<Bytes>,
     /// Where the next step goes on; none: the partition has no more.
     pub next: Option<Bytes>,
+    /// Too few replicas answered, so keys may be missing.
+    pub is_partial: bool,
 }
 
 /// What the router has to do next.
@@ -44,6 +46,8 @@ pub struct Listing {
     replica_requests: Vec<ReplicaRequest>,
     round: WaitRound,
     found: BTreeMap<NodeId, Listed>,
+    /// Without a quorum, answer with the keys that were found.
+    pub allows_partial: bool,
 }
 
 impl Listing {
@@ -63,17 +67,20 @@ impl Listing {
             tracker,
             round,
             found: BTreeMap::new(),
+            allows_partial: false,
         }
     }
 
     /// The replicas that the router must send requests to, without duplicates.
     pub fn take_replica_requests(&mut self) -> Vec<ReplicaRequest> {
+        self.replica_requests
+            .extend(self.tracker.take_distant_requests());
         std::mem::take(&mut self.replica_requests)
     }
 
     /// Fails at once where the cluster is too small for R.
     pub fn check(&mut self) -> ListStep {
-        match self.is_short() {
+        match self.is_short() && !self.allows_partial {
             true => self.end_short(),
             false => ListStep::Wait,
         }
@@ -84,11 +91,14 @@ impl Listing {
         self.tracker.verdict() == QuorumState::Impossible
     }
 
-    fn end_short(&self) -> ListStep {
+    fn end_short(&mut self) -> ListStep {
+        if self.allows_partial && !self.tracker.was_turned_away() {
+            return ListStep::Answer(Box::new(self.unite()));
+        }
         ListStep::Fail(GetError::too_few(&self.tracker))
     }
 
-    pub fn on_reply(&mut self, from: &NodeId, listed: Listed) -> ListStep {
+    pub fn on_reply(&mut self, from: &NodeId, standing: Standing, listed: Listed) -> ListStep {
         if !self.is_sound(&listed) {
             return self.on_failure(from);
         }
@@ -97,7 +107,7 @@ impl Listing {
         }
         self.found.insert(from.clone(), listed);
         // Only a primary can know all keys.
-        let verdict = self.tracker.on_answer(from, false);
+        let verdict = self.tracker.on_read(from, standing, false);
         self.advance(verdict)
     }
 
@@ -212,6 +222,7 @@ impl Listing {
         LiveKeys {
             live: live.into_iter().collect(),
             next: end,
+            is_partial: self.is_short(),
         }
     }
 }
@@ -277,10 +288,10 @@ mod tests {
     fn united(replies: [&'static str; 2]) -> (Vec<Bytes>, Option<Bytes>) {
         let mut listing = listing(2, &[]);
         assert_eq!(
-            listing.on_reply(&node("x"), listed(replies[0])),
+            listing.on_reply(&node("x"), Standing::Asked, listed(replies[0])),
             ListStep::Wait
         );
-        match listing.on_reply(&node("y"), listed(replies[1])) {
+        match listing.on_reply(&node("y"), Standing::Asked, listed(replies[1])) {
             ListStep::Answer(keys) => (keys.live, keys.next),
             other => panic!("{other:?}"),
         }
@@ -309,7 +320,7 @@ mod tests {
         for unsound in ["...", "c b", "b b", "a"] {
             let mut listing = listing(3, &["s", "t"]);
             listing.take_replica_requests();
-            listing.on_reply(&node("x"), listed(unsound));
+            listing.on_reply(&node("x"), Standing::Asked, listed(unsound));
             let asked = listing.take_replica_requests();
             assert_eq!(asked[0].hint_for, Some(node("x")), "{unsound}: {asked:?}");
         }
@@ -318,8 +329,14 @@ mod tests {
     #[test]
     fn a_reply_that_comes_twice_counts_once() {
         let mut listing = listing(2, &[]);
-        assert_eq!(listing.on_reply(&node("x"), listed("b")), ListStep::Wait);
-        assert_eq!(listing.on_reply(&node("x"), listed("b")), ListStep::Wait);
+        assert_eq!(
+            listing.on_reply(&node("x"), Standing::Asked, listed("b")),
+            ListStep::Wait
+        );
+        assert_eq!(
+            listing.on_reply(&node("x"), Standing::Asked, listed("b")),
+            ListStep::Wait
+        );
     }
 
     #[test]
@@ -329,9 +346,15 @@ mod tests {
             .map(|replica_request| replica_request.to.to_string())
             .collect();
         assert_eq!(asked, ["s", "y", "z"]);
-        assert_eq!(listing.on_reply(&node("s"), listed("d")), ListStep::Wait);
-        assert_eq!(listing.on_reply(&node("y"), listed("b")), ListStep::Wait);
-        match listing.on_reply(&node("z"), listed("c")) {
+        assert_eq!(
+            listing.on_reply(&node("s"), Standing::Asked, listed("d")),
+            ListStep::Wait
+        );
+        assert_eq!(
+            listing.on_reply(&node("y"), Standing::Asked, listed("b")),
+            ListStep::Wait
+        );
+        match listing.on_reply(&node("z"), Standing::Asked, listed("c")) {
             ListStep::Answer(found) => assert_eq!(found.live, keys("b c d")),
             other => panic!("{other:?}"),
         }
@@ -341,7 +364,10 @@ mod tests {
     fn who_is_silent_gets_somebody_beside() {
         let mut listing = listing(2, &[]);
         listing.take_replica_requests();
-        assert_eq!(listing.on_reply(&node("y"), listed("b")), ListStep::Wait);
+        assert_eq!(
+            listing.on_reply(&node("y"), Standing::Asked, listed("b")),
+            ListStep::Wait
+        );
         assert_eq!(listing.wakes_at(), Millis(10));
         assert_eq!(listing.on_timer(Millis(10)), ListStep::Wait);
         let beside: Vec<_> = listing.take_replica_requests();

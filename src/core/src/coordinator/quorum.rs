@@ -12,6 +12,18 @@ pub enum QuorumState {
     Impossible,
 }
 
+/// What a read is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum ReadKind {
+    /// A client's get, which may end unconfirmed.
+    #[default]
+    Key,
+    /// The same for a write. Other zones do not make up its numbers, because they would not acknowledge it either.
+    ForWrite,
+    /// A listing or a scan, which needs a replica with the whole partition.
+    Range,
+}
+
 /// How many answers are needed, and how many of them from primaries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Needed {

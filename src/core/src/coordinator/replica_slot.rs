@@ -17,10 +17,18 @@ pub enum Standing {
     /// The one in which it was asked.
     #[default]
     Asked,
+    /// The same, but its disk may lack the partition: its values count, and its silence about a key does not.
+    Unfilled,
     /// The node has handed off the partition under the change that the request named: its heirs hold all its data.
     GaveAway,
     /// It keeps no copy as far as it knows, and cannot say which node does.
     Outsider,
+}
+
+impl Standing {
+    pub fn is_as_asked(self) -> bool {
+        matches!(self, Self::Asked | Self::Unfilled)
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,7 +37,7 @@ pub(super) enum State {
     Answered,
     /// The node no longer owns the key. Its remaining data was merged, and may be older than that of its heirs.
     Former,
-    /// The node is a fallback and has no data for the key.
+    /// The node is a fallback or unfilled, and has no data for the key.
     Empty,
     Failed,
 }
@@ -40,6 +48,7 @@ pub(super) struct Asked {
     pub(super) state: State,
     /// Asked before the present wait round began.
     pub(super) is_waited_for: bool,
+    pub(super) is_unfilled: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,6 +66,17 @@ pub(super) struct ReplicaSlot {
 }
 
 impl ReplicaSlot {
+    pub(super) fn new(home: NodeId, first: Asked, heirs: Vec<NodeId>) -> Self {
+        Self {
+            home,
+            asked: vec![first],
+            heirs,
+            is_given_away: false,
+            is_inherited: false,
+            is_awaited: false,
+        }
+    }
+
     pub(super) fn has(&self, state: State) -> bool {
         self.asked.iter().any(|asked| asked.state == state)
     }
@@ -72,6 +92,7 @@ pub(super) fn asked(node: NodeId, is_waited_for: bool) -> Asked {
         node,
         state: State::Silent,
         is_waited_for,
+        is_unfilled: false,
     }
 }
 

@@ -241,6 +241,8 @@ pub struct GetReply {
     pub primaries_answered: usize,
     /// The zones that answered, in ascending order.
     pub zones: Vec<String>,
+    /// There is no value, and no replica with the whole partition has confirmed that.
+    pub is_unconfirmed: bool,
 }
 
 /// The result of a put.
@@ -298,6 +300,10 @@ pub enum GetError {
         "{answered} of {needed} needed replicas answered before the deadline; retry, or lower r"
     )]
     Deadline { answered: usize, needed: usize },
+    #[error(
+        "no replica with the whole partition answered, so keys may exist that cannot be seen; `rejoin cluster members` shows which nodes are down or being refilled"
+    )]
+    NoWholeReplica,
     /// The deadline passed, and the answers were not counted.
     #[error("the node did not answer before the deadline; retry, or allow more time")]
     NoAnswer,
@@ -316,6 +322,11 @@ impl GetError {
         if tracker.was_turned_away() {
             let limit = SHARD_WAITING_MAX;
             return Self::Overloaded { limit };
+        }
+        if tracker.lacks_confirmation()
+            && tracker.answered() >= usize::from(tracker.needed().answers)
+        {
+            return Self::NoWholeReplica;
         }
         if let Some((group, answered)) = tracker.unmet_group() {
             return Self::TooFewReplicas {

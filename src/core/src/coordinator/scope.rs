@@ -22,6 +22,8 @@ pub struct ReplicaScope {
     pub list: Arc<PreferenceList>,
     /// For each other zone, its primaries by rank.
     pub remote: Vec<Vec<NodeId>>,
+    /// The primaries that an open transition adds.
+    pub added: Vec<NodeId>,
     /// How many primaries, from the top of the list, the bucket's present settings choose.
     chosen: u8,
     /// The least default quorum: a majority if the request is global and the replicas are per zone, or else 0.
@@ -35,6 +37,7 @@ pub struct ReplicaScope {
 pub struct ScopeKind {
     pub all: Replicas,
     chosen: Replicas,
+    settled: Replicas,
     /// For a local request, the replicas that the zone needs to serve it.
     local: Option<u8>,
     transition: Option<ZonedTransition>,
@@ -47,6 +50,7 @@ impl ScopeKind {
         Self {
             all: properties.replicas(),
             chosen: properties.chosen_replicas(),
+            settled: properties.settled_replicas(),
             local: is_local.then(|| r.max(w).max(pr).max(pw)),
             transition: properties.open_transition().and_then(|open| open.zoned),
         }
@@ -62,11 +66,19 @@ impl ReplicaScope {
         kind: ScopeKind,
         whole: Arc<PreferenceList>,
     ) -> Self {
+        let settled = placement.primaries(partition, kind.settled);
+        let added = whole
+            .primaries
+            .iter()
+            .filter(|node| !settled.contains(node))
+            .cloned()
+            .collect();
         if kind.all.per_zone == 0 {
             return Self {
                 chosen: whole.primaries.len() as u8,
                 list: whole,
                 remote: Vec::new(),
+                added,
                 floor: 0,
                 earlier: Vec::new(),
             };
@@ -118,6 +130,7 @@ impl ReplicaScope {
         Self {
             list: Arc::new(list),
             remote: remote.into_values().collect(),
+            added,
             chosen,
             floor: if is_local || kind.chosen.per_zone == 0 {
                 0

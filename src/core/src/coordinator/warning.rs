@@ -19,6 +19,8 @@ pub enum Warning {
     Refused { code: String, message: String },
     /// The bucket's validator, which only warns, gave no usable verdict.
     Unjudged { reason: String },
+    /// The write went on although no whole replica had shown it the key.
+    Unconfirmed,
 }
 
 impl Warning {
@@ -64,6 +66,7 @@ impl fmt::Display for Warning {
                 "the bucket's validator would refuse the value: {code}: {message}; fix it before \
                  the validator is enforced"
             ),
+Self::Unconfirmed => f.write_str("no owner with the whole partition answered, so the key may have a value that this write has not seen, and does not remove"),
             Self::Unjudged { reason } => {
                 write!(f, "{reason}; it is stored, since the bucket only warns")
             }

@@ -77,14 +77,16 @@ pub const STANDARD_MEMBERS_MAX: usize = 1000;
 pub const WEIGHT_MAX: u16 = 1000;
 /// A zone is a name: of a rack, a room, a data centre.
 pub const ZONE_BYTES_MAX: usize = 64;
-/// Nodes that a cluster remembers, those that have left included: the history of 4.8.1 is bounded.
+/// Nodes that a cluster remembers, those that have left included: eleven years of ten new hosts a day.
+pub const NODE_NAMES_MAX: usize = 40_000;
+/// Nodes that take part at one time: the members before a change, and those after it.
 pub const NODES_KNOWN_MAX: usize = 2 * MEMBERS_MAX;
 /// `host:port`; host names have 253 bytes at most.
 pub const ADDRESS_BYTES_MAX: usize = 264;
 /// A member is not replaced sooner than this, whatever the policy says: a restart is not a permanent failure.
 pub const REPLACE_AFTER_MS_MIN: u64 = 5_000;
-/// Disks of nodes that have left, which a cluster never takes back: a few per node that it may know.
-pub const DEPARTURES_MAX: usize = 4 * MEMBERS_MAX;
+/// Disks of nodes that have left, which a cluster never takes back: two for each name.
+pub const DEPARTURES_MAX: usize = 2 * NODE_NAMES_MAX;
 /// Departed disks that a non-participating node may report as its own: the most times that it can have started over.
 pub const DEPARTURES_OF_OUTSIDER_MAX: usize = 8;
 /// A node that has left and hands over the rest is given up when most members have not heard of it for this long.
@@ -124,6 +126,8 @@ pub const POLICY_INTERVAL_MS: u64 = 1_000;
 pub const JOIN_DELAY_MS: u64 = 2_000;
 /// Buckets of a cluster: each is a row of the metadata that every node holds.
 pub const BUCKETS_MAX: usize = 4096;
+/// Bucket names that a cluster remembers, each with its generation, those of removed buckets included.
+pub const BUCKET_NAMES_MAX: usize = 40_000;
 /// Plugins of a cluster: each holds compiled code on every node.
 pub const PLUGINS_MAX: usize = 256;
 /// How far a counter in a row of another node may be ahead of the same one here: edits of a row, generations of a bucket's name,
@@ -142,6 +146,9 @@ pub const CATALOG_WHOLE_BYTES_MAX: usize = 32 * 1024;
 /// The factor by which a merged catalog may exceed the bounds of edits: two sides that were cut off from each other may both have
 /// reached them.
 pub const CATALOG_MERGED_TIMES: usize = 2;
+/// A catalog that is read. Beside buckets and plugins, it has room for all names and departed disks at their greatest lengths.
+pub const CATALOG_READ_BYTES_MAX: usize =
+    CATALOG_MERGED_TIMES * CATALOG_BYTES_MAX + 96 * 1024 * 1024;
 /// Params of a bound plugin.
 pub const PARAMS_BYTES_MAX: usize = 64 * 1024;
 
@@ -439,7 +446,7 @@ const _: () = assert!(PAGE_KEYS_DEFAULT <= PAGE_KEYS_MAX);
 const _: () = assert!(OBJECT_BYTES_MAX / VERSION_OVERHEAD_BYTES < SIBLINGS_MAX);
 const _: () = assert!(PEER_MESSAGE_BYTES_MAX <= PEER_QUEUE_BYTES_MAX);
 const _: () = assert!(IN_FLIGHT_BYTES_MAX + OBJECT_BYTES_MAX < PEER_QUEUE_BYTES_MAX);
-const _: () = assert!(CATALOG_MERGED_TIMES * CATALOG_BYTES_MAX < PEER_MESSAGE_BYTES_MAX);
+const _: () = assert!(CATALOG_READ_BYTES_MAX + CATALOG_BYTES_MAX < PEER_MESSAGE_BYTES_MAX);
 const _: () = assert!(
     OBJECT_BYTES_MAX + EXCHANGE_RETAINED_BYTES_MAX + 16 * VALUE_BYTES_MAX < PEER_MESSAGE_BYTES_MAX
 );

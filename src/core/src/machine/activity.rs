@@ -26,6 +26,8 @@ pub struct Activity {
     pub anti_entropy_repairs: u64,
     /// Keys whose transfer to a new owner changed the receiving replica.
     pub keys_transferred: u64,
+    /// Keys that a refill fetched.
+    pub keys_refilled: u64,
     /// Misplaced replicas that were handed off to their owners and dropped here.
     pub strays_handed_over: u64,
     /// Background items that are admitted in a second, as of now.

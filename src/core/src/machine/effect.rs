@@ -14,6 +14,7 @@ use crate::repair::transfer::TransferStage;
 use crate::replica::change::KeyChange;
 use crate::ring::change::ChangeId;
 use crate::ring::partition::PartitionId;
+use crate::ring::refill::Refilled;
 
 /// One action that the shell performs for a shard, in the order given.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,6 +66,8 @@ pub enum Effect {
         reported: Reported,
         share: ShardShare,
     },
+    /// This shard's progress with the refill of its node.
+    Refilled(Refilled),
     /// Notify the watchers; nothing waits for it.
     Changed(KeyChange),
 }

@@ -31,6 +31,7 @@ pub enum Event {
     List {
         client: ClientId,
         key_range: KeyRange,
+        allows_partial: bool,
         timeout_ms: u64,
     },
     /// One page of a scan; any shard takes it.

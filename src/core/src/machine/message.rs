@@ -15,6 +15,7 @@ use crate::repair::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
 use crate::replica::key_range::{KeyRange, Listed};
 use crate::replica::record::MergeLogEntry;
 use crate::ring::partition::PartitionId;
+use crate::ring::refill::Holding;
 use crate::ring::replicas::Replicas;
 
 /// One message between two nodes.
@@ -113,6 +114,8 @@ pub enum Message {
     Repaired {
         request_id: RequestId,
         answer: Box<TreeAnswer>,
+        /// How much the sender has of the partition.
+        holding: Holding,
     },
 }
 
@@ -233,6 +236,7 @@ impl Message {
             }),
             Self::Repair { .. } => Some(Self::Repaired {
                 request_id,
+                holding: Holding::default(),
                 answer: Box::new(TreeAnswer::Refused(TreeRefusal::Unreachable)),
             }),
             Self::ReadReply { .. } | Self::WriteReply { .. } | Self::ForwardReply { .. } => None,
@@ -262,6 +266,7 @@ impl Message {
             }),
             Self::Repaired { .. } => Some(Self::Repaired {
                 request_id,
+                holding: Holding::default(),
                 answer: Box::new(TreeAnswer::Refused(TreeRefusal::Storage(
                     overloaded.to_string(),
                 ))),

@@ -2,7 +2,7 @@
 //!
 //! Keeps no state between requests.
 //!
-//! Invariant: only a node that would have the key answers that there is none.
+//! Invariant: only a node that would have the key answers that there is none, unless it says that it is unfilled.
 
 use super::context::ShardContext;
 use super::context::view::ShardView;
@@ -17,6 +17,7 @@ use crate::replica::key_range::{KeyRange, Listed};
 use crate::replica::layout::ReplicaRole;
 use crate::replica::record::MergeLogEntry;
 use crate::ring::partition::PartitionId;
+use crate::ring::refill::Holding;
 
 /// Answers a `Read`, `Write`, `List` or `Scan`; ignores other messages. Returns a stored write that is to be passed on.
 pub fn serve(cx: &mut ShardContext, from: NodeId, message: Message) -> Option<ReplicaWrite> {
@@ -114,7 +115,7 @@ pub fn serve(cx: &mut ShardContext, from: NodeId, message: Message) -> Option<Re
     None
 }
 
-/// Reads those partitions of a query of which this shard has all keys.
+/// Reads those partitions of a query that this shard has not given away.
 fn scan(cx: &ShardContext, from: &NodeId, query: ScanQuery) -> Result<ScanAnswer, ReplicaFailure> {
     let limit = query.limit();
     let mut answers = Vec::new();
@@ -130,7 +131,7 @@ fn scan(cx: &ShardContext, from: &NodeId, query: ScanQuery) -> Result<ScanAnswer
         let standing = call.standing(cx, partition, &query.bucket);
         // What a stale fallback has of some keys says nothing of the others.
         let is_read =
-            has_whole_partition(&cx.view, partition, standing) && !call.is_stale_fallback();
+            may_list(&cx.view, partition, &query.bucket, standing) && !call.is_stale_fallback();
         answers.push(PartAnswer {
             partition,
             standing,
@@ -148,9 +149,25 @@ fn scan(cx: &ShardContext, from: &NodeId, query: ScanQuery) -> Result<ScanAnswer
 }
 
 /// An owner that has released a partition drops nothing of it until the partition has switched.
-fn has_whole_partition(view: &ShardView, partition: PartitionId, standing: Standing) -> bool {
-    standing == Standing::Asked
-        || (standing == Standing::GaveAway && !view.placement().is_switched(partition))
+fn may_list(
+    view: &ShardView,
+    partition: PartitionId,
+    bucket: &BucketName,
+    standing: Standing,
+) -> bool {
+    standing.is_as_asked()
+        || (standing == Standing::GaveAway
+            && !view.placement().is_switched(partition)
+            && is_filled(view, partition, view.buckets().get(bucket)))
+}
+
+/// A node that does not know the bucket may have lost its disk, and not have found out yet.
+fn is_filled(view: &ShardView, partition: PartitionId, bucket: Option<&Properties>) -> bool {
+    bucket.is_some_and(|bucket| {
+        view.placement()
+            .holding(partition, bucket.replicas(), view.me())
+            == Holding::Whole
+    })
 }
 
 /// The circumstances of one request.
@@ -195,7 +212,7 @@ impl ReplicaCall {
                     .object
             }
         };
-        if object.is_empty() && (standing != Standing::Asked || self.is_stale_fallback()) {
+        if object.is_empty() && (!standing.is_as_asked() || self.is_stale_fallback()) {
             return Err(ReplicaFailure::NotKept);
         }
         Ok(object)
@@ -208,7 +225,7 @@ impl ReplicaCall {
         standing: Standing,
     ) -> Result<Listed, ReplicaFailure> {
         self.check_readable(cx, &range.bucket)?;
-        let is_complete = has_whole_partition(&cx.view, range.partition, standing);
+        let is_complete = may_list(&cx.view, range.partition, &range.bucket, standing);
         let listed = match self.role {
             _ if !is_complete => return Err(ReplicaFailure::NotKept),
             ReplicaRole::Hint(_) => cx.store.list_known(range, cx.now.wall_ms),
@@ -265,7 +282,8 @@ impl ReplicaCall {
         {
             return match is_home && self.is_former_owner(view, partition, bucket) {
                 true => Standing::Outsider,
-                false => Standing::Asked,
+                false if is_filled(view, partition, properties) => Standing::Asked,
+                false => Standing::Unfilled,
             };
         }
         if self.their_view.is_ne() {

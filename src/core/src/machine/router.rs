@@ -138,7 +138,8 @@ impl<S: Storage> Machine<S> {
             let starts = oldest
                 .map(|(_, since)| since)
                 .into_iter()
-                .chain(self.cx.zone_gaps.since(zone));
+                .chain(self.cx.zone_gaps.since(zone))
+                .chain(self.router.background.refills.zone_since(zone));
             let waits = hints.clone().map(|hints| hints.waiting_ms + idle_ms);
             ZoneLag {
                 zone: zone.to_owned(),

@@ -26,6 +26,11 @@ pub fn commit(
     effects.push(MembershipEffect::Tell(format!(
         "change {version} of the members: {wish}"
     )));
+    effects.extend(
+        plan.warnings
+            .iter()
+            .map(|warning| MembershipEffect::Warn(format!("change {version}: {warning}"))),
+    );
     Ok(plan)
 }
 

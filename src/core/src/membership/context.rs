@@ -2,13 +2,14 @@
 //!
 //! Invariant: a catalog is stored before it is published, and published before the others hear of it.
 
+use super::copies::Outages;
 use super::gossip::{Gossip, Reply};
 use super::heard::Heard;
 use super::memo::MembershipMemo;
 use super::node_set::NodeSet;
 use super::open_departures;
 use super::overlay::{OVERLAY_SINCE, Overlay, Shape};
-use super::plan::{ChangePlan, PlanError, Requester, Wish, plan};
+use super::plan::{ChangePlan, PlanError, Requester, Wish, check_survivors, plan};
 use super::snapshot::{CommitError, MembershipEffect, NodeIdentity, Snapshot, placement_of};
 use crate::limits::PROGRESS_INTERVAL_MS;
 use crate::limits::gossip::{
@@ -43,6 +44,7 @@ pub struct MembershipContext {
     member_under: Option<u64>,
     /// When this node next writes its progress into the catalog.
     progress_due: Option<Millis>,
+    pub outages: Outages,
 }
 
 impl MembershipContext {
@@ -71,6 +73,7 @@ impl MembershipContext {
             now,
             heard,
             rng: seed,
+            outages: Outages::default(),
             member_under,
             progress_due: Some(now.monotonic.after(PROGRESS_INTERVAL_MS)), // Earlier progress may be unreported.
         }
@@ -204,7 +207,12 @@ impl MembershipContext {
         let Snapshot {
             catalog, placement, ..
         } = &*self.snapshot;
-        plan(catalog, placement, wish, asked)
+        let force = asked.force;
+        let plan = plan(catalog, placement, wish, asked)?;
+        if !force {
+            check_survivors(catalog, placement, wish, &self.outages)?;
+        }
+        Ok(plan)
     }
 
     /// Edits rows locally, and lets the other nodes know.
@@ -264,7 +272,7 @@ impl MembershipContext {
     }
 
     /// The next of a fixed sequence of numbers that look random (splitmix64).
-    fn roll(&mut self) -> u64 {
+    pub fn roll(&mut self) -> u64 {
         self.rng = self.rng.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.rng;
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -330,6 +338,7 @@ impl MembershipContext {
             self.overlay = Overlay::new(&self.snapshot, self.me());
         }
         self.holders = known_holders(&self.snapshot, self.me(), &self.heard);
+        self.outages.note_refills(&self.snapshot.placement);
         self.earlier.push_front((last.hash, self.now.monotonic));
         self.earlier.truncate(EARLIER_HASHES_MAX);
         effects.push(MembershipEffect::Publish(Arc::clone(&self.snapshot)));

@@ -10,7 +10,7 @@ use super::memo::MembershipMemo;
 use super::snapshot::Snapshot;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::gossip::LISTED_ROWS_MAX;
-use crate::limits::{CATALOG_BYTES_MAX, CATALOG_MERGED_TIMES, MEMBERS_MAX};
+use crate::limits::{CATALOG_READ_BYTES_MAX, MEMBERS_MAX};
 use crate::metadata::catalog::Catalog;
 use crate::metadata::catalog::groups::{CHANGE_GROUP, GROUPS, PROGRESS_GROUP};
 use crate::metadata::row::Subject;
@@ -19,7 +19,7 @@ use bytes::Bytes;
 use std::collections::BTreeSet;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-const BYTES_MAX: usize = CATALOG_MERGED_TIMES * CATALOG_BYTES_MAX;
+const BYTES_MAX: usize = CATALOG_READ_BYTES_MAX;
 /// The members after a change, and those before it.
 const REPORTERS_MAX: usize = 2 * MEMBERS_MAX;
 

@@ -10,7 +10,7 @@ use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::gossip::REPORT_SUSPECTS_MAX;
 use crate::limits::operations::UNKNOWN_ROW_BYTES_MAX;
 use crate::limits::{
-    CATALOG_BYTES_MAX, CATALOG_MERGED_TIMES, NODES_KNOWN_MAX, SUSPECTS_MAX, TEXT_BYTES_MAX,
+    CATALOG_BYTES_MAX, CATALOG_READ_BYTES_MAX, NODES_KNOWN_MAX, SUSPECTS_MAX, TEXT_BYTES_MAX,
     TOKEN_BYTES_MAX,
 };
 use crate::metadata::facts::NodeFacts;
@@ -20,7 +20,7 @@ use bytes::Bytes;
 use std::sync::Arc;
 
 const FORMAT: u8 = 1;
-const ROWS_BYTES_MAX: usize = CATALOG_MERGED_TIMES * CATALOG_BYTES_MAX;
+const ROWS_BYTES_MAX: usize = CATALOG_READ_BYTES_MAX;
 
 /// One message between two membership nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]

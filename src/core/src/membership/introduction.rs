@@ -37,6 +37,13 @@ pub fn introduce(
     let catalog = &cx.snapshot().catalog;
     let replaced = catalog.replaced_disk(me, catalog.disk(me), mine.disk);
     let mut rows: Vec<(Subject, Fact)> = replaced.into_iter().collect();
+    // A newcomer that is restarted with a corrected zone or address goes on waiting.
+    let wants_to_join = known.is_some_and(|known| known.wants_to_join)
+        && !cx.snapshot().placement.nodes().contains(me);
+    let mine = NodeFacts {
+        wants_to_join,
+        ..mine
+    };
     rows.push((Subject::Node(me.clone()), Fact::Node(mine)));
     cx.edit(rows, effects)
 }

@@ -4,6 +4,7 @@
 
 use super::context::MembershipContext;
 use super::gossip::{Gossip, Reply};
+use super::policy::doubt_about_zone;
 use super::snapshot::MembershipEffect;
 use crate::limits::JOIN_DELAY_MS;
 use crate::limits::gossip::{JOIN_GATHERING_MS_MAX, JOIN_QUIET_MS_MAX, JOIN_QUIET_MS_PER_NODE};
@@ -92,6 +93,7 @@ impl Joining {
         let wanting = waiting.filter(|(node, facts)| {
             catalog.departure(node, facts.disk).is_none()
                 && catalog.check_protocol(node, facts.speaks.max).is_ok()
+                && doubt_about_zone(catalog, &facts.zone).is_none()
         });
         let wanting: BTreeSet<NodeId> = wanting.map(|(node, _)| node.clone()).collect();
         self.knocked.retain(|node, _| wanting.contains(node));

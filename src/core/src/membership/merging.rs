@@ -4,6 +4,7 @@
 
 use super::context::MembershipContext;
 use super::introduction::settle_rival_disks;
+use super::refill;
 use super::snapshot::{MembershipEffect, Snapshot, placement_of};
 use crate::limits::OPINION_LIFE_MS;
 use crate::metadata::catalog::Catalog;
@@ -19,13 +20,14 @@ pub fn merge(
     theirs: u64,
     effects: &mut Vec<MembershipEffect>,
 ) -> bool {
-    let (incoming, beyond) = incoming.within_reach_of(&cx.snapshot().catalog);
+    let (mut incoming, beyond) = incoming.within_reach_of(&cx.snapshot().catalog);
     if let Some(subject) = beyond.first() {
         effects.push(MembershipEffect::Stranger(format!(
             "an update of {subject} from {from} was rejected: its edit count is implausibly \
                  high"
         )));
     }
+    note_rival_disks(cx, &mut incoming);
     settle_rival_disks(cx, &incoming, effects);
     let catalog = Arc::clone(&cx.snapshot().catalog);
     let overruled = catalog.overruled_edits(&incoming, cx.me());
@@ -41,7 +43,7 @@ pub fn merge(
         let what = format!("metadata rows from {from} were not merged: {error}");
         effects.push(MembershipEffect::Stranger(what));
     }
-    let Ok(Some(catalog)) = merged else {
+    let Ok(Some(mut catalog)) = merged else {
         return false;
     };
     for (subject, by) in overruled {
@@ -51,8 +53,24 @@ pub fn merge(
         );
         effects.push(MembershipEffect::Overruled(what));
     }
+    refill::on_merge(cx, &incoming, &mut catalog, effects);
     cx.adopt(catalog, effects);
     true
+}
+
+/// Of two rows of a node that were edited equally often, the merge may drop that of its earlier disk, and with it the only sign that
+/// the node has lost data.
+fn note_rival_disks(cx: &MembershipContext, incoming: &mut Catalog) {
+    let snapshot = cx.snapshot();
+    let known = &snapshot.catalog;
+    for node in [known.rival_disks(incoming), incoming.rival_disks(known)].concat() {
+        if known.refill(&node).is_none()
+            && snapshot.is_heard(cx.me())
+            && snapshot.placement.nodes().contains(&node)
+        {
+            incoming.note_rival_disks(node);
+        }
+    }
 }
 
 /// The rows accepted from a non-participating node: normally only its rows about itself.

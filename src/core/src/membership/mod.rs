@@ -7,9 +7,11 @@
 
 mod commit;
 mod context;
+pub mod copies;
 mod departures;
 pub mod difference;
 mod failures;
+pub mod founding;
 pub mod gossip;
 mod heard;
 mod introduction;
@@ -27,6 +29,7 @@ pub mod policy;
 mod progress;
 mod proposals;
 mod pulls;
+mod refill;
 pub mod rollback;
 mod rounds;
 pub mod snapshot;

@@ -14,7 +14,7 @@ use super::joining::Joining;
 use super::memo::{MembershipMemo, NoMemo};
 use super::opinions::Suspicion;
 use super::plan::{ChangePlan, PlanError, Requester, Wish};
-use super::policy::{PolicyView, decide};
+use super::policy::{PolicyHold, PolicyView, decide};
 use super::progress::{BucketReport, Progress};
 use super::proposals::Proposals;
 use super::pulls::Pulls;
@@ -23,6 +23,7 @@ use super::snapshot::{
     CommitError, MembershipEffect, NodeIdentity, PartitionStage, ProposalId, Snapshot,
 };
 use super::{commit, departures, introduction, joining, merging};
+use super::{founding, refill};
 use crate::codec::DecodeError;
 use crate::limits::{POLICY_INTERVAL_MS, STANDSTILL_MS};
 use crate::metadata::catalog::{Catalog, EditError};
@@ -32,6 +33,7 @@ use crate::metadata::row::{Fact, Subject};
 use crate::names::{Millis, NodeId, Now};
 use crate::ring::change::ChangeId;
 use crate::ring::partition::PartitionId;
+use crate::ring::refill::{RefillCause, Refilled};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,6 +50,8 @@ pub struct MembershipNode {
     progress: Progress,
     departures: Departures,
     policy_due: Millis,
+    several_away_at: Option<Millis>,
+    hold: Option<PolicyHold>,
 }
 
 impl MembershipNode {
@@ -83,6 +87,8 @@ impl MembershipNode {
             proposals: Proposals::new(seed),
             progress: Progress::default(),
             departures: Departures::default(),
+            several_away_at: None,
+            hold: None,
             policy_due: now.monotonic.after(POLICY_INTERVAL_MS),
         }
     }
@@ -237,10 +243,47 @@ impl MembershipNode {
             .on_reported(&mut self.cx, report, (shard, shards));
     }
 
+    /// Records a shard's progress with this node's refill.
+    pub fn on_refilled(&mut self, now: Now, report: Refilled) {
+        self.cx.set_time(now);
+        self.progress.on_refilled(&mut self.cx, report);
+    }
+
+    /// This node's disk went backwards, and has to be refilled.
+    pub fn on_lost_writes(
+        &mut self,
+        now: Now,
+        cause: RefillCause,
+        effects: &mut Vec<MembershipEffect>,
+    ) {
+        self.cx.set_time(now);
+        refill::begin(&mut self.cx, cause, effects);
+    }
+
+    /// Lets the owners of lost partitions go on with what they have between them.
+    pub fn accept_loss(
+        &mut self,
+        now: Now,
+        effects: &mut Vec<MembershipEffect>,
+    ) -> Result<(), CommitError> {
+        self.cx.set_time(now);
+        self.cx.check_heard()?;
+        refill::accept_loss(&mut self.cx, effects);
+        Ok(())
+    }
+
+    /// Why the policy does not replace a member that is overdue.
+    pub fn policy_hold(&self) -> Option<&PolicyHold> {
+        self.hold.as_ref()
+    }
+
     /// Replaces the list of peers that this node's shards cannot reach.
     pub fn on_suspects(&mut self, now: Now, suspects: Vec<Suspicion>) {
         self.cx.set_time(now);
         self.failures.on_suspects(&self.cx, suspects);
+        self.cx.outages.unreachable = self.failures.suspects();
+        let placement = Arc::clone(&self.snapshot().placement);
+        self.cx.outages.note_refills(&placement);
     }
 
     /// A node that the configuration names as a seed is reachable (4.8.2).
@@ -516,6 +559,9 @@ impl MembershipNode {
         theirs: u64,
         effects: &mut Vec<MembershipEffect>,
     ) {
+        if founding::is_foreign(&self.snapshot().catalog, &incoming) {
+            return founding::on_foreign(&mut self.cx, from, &incoming, theirs, effects);
+        }
         if !self.knows(from) {
             incoming = merging::rows_of_outsider(&self.cx, from, incoming);
         }
@@ -533,6 +579,7 @@ impl MembershipNode {
                 "this node cannot announce itself: {error}"
             )));
         }
+        refill::advance(&mut self.cx, &[], effects);
         self.joining.on_round(&self.cx, effects);
         self.rounds.run(&mut self.cx, &mut self.failures, effects);
         self.proposals.ask_electorates(&self.cx, None, effects);
@@ -541,7 +588,9 @@ impl MembershipNode {
     fn follow_policy(&mut self, effects: &mut Vec<MembershipEffect>) {
         departures::give_up_silent_leavers(&mut self.cx, &mut self.failures, effects);
         let ready = self.joining.ready(&self.cx);
-        let suspects = self.failures.suspects();
+        if self.cx.outages.unreachable.len() > 1 {
+            self.several_away_at = Some(self.cx.now().monotonic);
+        }
         let Snapshot {
             catalog, placement, ..
         } = &**self.cx.snapshot();
@@ -550,7 +599,8 @@ impl MembershipNode {
             catalog,
             placement,
             opinions: self.failures.opinions(),
-            suspects: &suspects,
+            outages: &self.cx.outages,
+            several_away_at: self.several_away_at,
             ready: &ready,
             is_gathering: self.joining.is_gathering(self.cx.now().monotonic),
             now: self.cx.now().monotonic,
@@ -558,15 +608,41 @@ impl MembershipNode {
         if self.cx.is_sparse() && view.is_first() {
             self.rounds.poll(&self.cx, &self.failures, effects);
         }
-        let Some(wish) = decide(&view) else { return };
-        if self.proposals.is_proposed(&wish) {
-            return;
+        let hold = match decide(&view) {
+            Ok(Some(wish)) if !self.proposals.is_proposed(&wish) => {
+                self.propose_by_policy(&wish, effects)
+            }
+            Ok(_) => None,
+            Err(hold) => Some(hold),
+        };
+        if hold != self.hold {
+            effects.extend(
+                hold.iter()
+                    .map(|hold| MembershipEffect::Warn(hold.to_string())),
+            );
+            self.hold = hold;
         }
-        if let Err(error) = self.propose(self.cx.now(), &wish, None, false, effects) {
+    }
+
+    fn propose_by_policy(
+        &mut self,
+        wish: &Wish,
+        effects: &mut Vec<MembershipEffect>,
+    ) -> Option<PolicyHold> {
+        let error = self
+            .proposals
+            .propose_by_policy(&self.cx, wish, effects)
+            .err()?;
+        let Some(node) = wish.given_up().pop().cloned() else {
             effects.push(MembershipEffect::Tell(format!(
                 "the policy asks to {wish}, but {error}"
             )));
-        }
+            return None;
+        };
+        Some(PolicyHold {
+            node,
+            reason: error.to_string(),
+        })
     }
 }
 

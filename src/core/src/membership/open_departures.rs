@@ -3,6 +3,7 @@
 //! Invariant: a departure is only ever completed, never reopened.
 
 use crate::metadata::catalog::Catalog;
+use crate::metadata::catalog::lifetime::Remembered;
 use crate::metadata::departure::{Departure, DiskId};
 use crate::metadata::row::Subject;
 use crate::names::NodeId;
@@ -13,7 +14,8 @@ pub fn inherited(catalog: &Catalog, me: &NodeId) -> Option<Departure> {
     let (_, open) = catalog
         .departures_of(me)
         .find(|(_, departure)| !departure.is_complete)?;
-    (!catalog.policy().paused && catalog.has_room_for_departures(1)).then(|| open.clone())
+    (!catalog.policy().paused && catalog.has_room(Remembered::DepartedDisks, 1))
+        .then(|| open.clone())
 }
 
 /// Completes the departures of a member's earlier disks. Tombstones are removed again once it has joined, so those disks must not

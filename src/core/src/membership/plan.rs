@@ -7,12 +7,13 @@
 //! Invariant: one change at a time. While partitions move, only a change that helps them to end is planned:
 //! to cancel, or to give up a node that will not come back.
 
+use super::copies::{self, Outages};
 use super::zone_rules::{self, ZonePlanError};
 use crate::limits::{
-    CHANGE_TEXT_BYTES_MAX, CHANGES_INTERRUPTED_MAX, CHANGES_REMEMBERED_MAX, DEPARTURES_MAX,
-    STANDARD_MEMBERS_MAX,
+    CHANGE_TEXT_BYTES_MAX, CHANGES_INTERRUPTED_MAX, CHANGES_REMEMBERED_MAX, STANDARD_MEMBERS_MAX,
 };
 use crate::metadata::catalog::Catalog;
+use crate::metadata::catalog::lifetime::Remembered;
 use crate::metadata::catalog::protocol::NodeTooOld;
 use crate::names::NodeId;
 use crate::ring::change::{ChangeId, ChangeLogEntry, Interrupted, RingChange};
@@ -93,10 +94,10 @@ pub enum PlanError {
     #[error("{0} has left and still hands over what it holds; wait until it has")]
     Draining(NodeId),
     #[error(
-        "the cluster already remembers the disks of {DEPARTURES_MAX} departed nodes, which is the \
+        "the cluster already remembers the disks of {0} departed nodes, which is the \
          limit"
     )]
-    Departures,
+    Departures(usize),
     #[error(
         "the cluster has not heard of {0}; start it with `seeds` and the cluster's `join_token` first"
     )]
@@ -120,9 +121,13 @@ pub enum PlanError {
     #[error("no member would be left; name fewer nodes, or join others first")]
     Everybody,
     #[error(
-        "these nodes hold every copy of {partitions} partitions of the bucket {bucket}; bring some of them back, or give that data up with `force`"
+        "every copy of {partitions} partitions of the bucket {bucket} is on a node that is given up, unreachable or still being refilled; bring some of them back and let refills finish, use `leave` for a node that runs, or give that data up with `force`"
     )]
     AllCopies { bucket: String, partitions: usize },
+    #[error(
+        "the nodes that are given up, unreachable or lately emptied ({nodes}) are enough to acknowledge a write to the bucket {bucket}, so they may hold its only copies; bring them back and use `leave`, or ask with `force` if their disks are gone for good"
+    )]
+    RecentWrites { bucket: String, nodes: usize },
     #[error(transparent)]
     Members(#[from] MembersError),
     #[error(transparent)]
@@ -141,6 +146,8 @@ pub struct ChangePlan {
     pub copies_moved: usize,
     /// All copies of partitions, after the change.
     pub copies_total: usize,
+    /// The protections that the change weakens.
+    pub warnings: Vec<String>,
 }
 
 /// Copies of partitions on one node.
@@ -194,20 +201,21 @@ pub fn plan(
     }
     check_members(&members)?;
     check_count(placement.partitions(), members.len())?;
-    if let Wish::Remove(nodes) = wish
-        && nodes.len() > 1
-        && !asked.force
+    if members.len() < last.members.len()
+        && !catalog.has_room(Remembered::DepartedDisks, departing.len())
     {
-        check_survivors(catalog, placement, nodes)?;
-    }
-    if members.len() < last.members.len() && !catalog.has_room_for_departures(departing.len()) {
-        return Err(PlanError::Departures);
+        return Err(PlanError::Departures(
+            catalog.lifetime_limit(Remembered::DepartedDisks),
+        ));
     }
     if !asked.force && members.len() < last.members.len() {
         check_copies(catalog, members.len())?;
     }
     if !asked.force && *wish != Wish::Cancel {
         zone_rules::check(catalog, &last.members, &members)?;
+    }
+    if !asked.force {
+        check_survivors(catalog, placement, wish, &Outages::default())?;
     }
     let mut dead: BTreeSet<NodeId> = match placement.is_settled() {
         true => BTreeSet::new(),
@@ -239,7 +247,8 @@ pub fn plan(
         mandates,
         unproven,
     };
-    Ok(ChangePlan::of(change, placement, copies(catalog)))
+    let warnings = copies::warnings(catalog, placement, &change, &wish.given_up());
+    Ok(ChangePlan::of(change, placement, copies(catalog), warnings))
 }
 
 fn check_time(placement: &Placement, wish: &Wish) -> Result<(), PlanError> {
@@ -346,37 +355,29 @@ fn newcomer(catalog: &Catalog, node: &NodeId) -> Result<Member, PlanError> {
     })
 }
 
-/// Removing many nodes at once must not take the last copy of anything by accident.
-fn check_survivors(
+/// Giving nodes up, at once or one by one, must not take the last copy of anything by accident.
+pub(super) fn check_survivors(
     catalog: &Catalog,
     placement: &Placement,
-    gone: &BTreeSet<NodeId>,
+    wish: &Wish,
+    outages: &Outages,
 ) -> Result<(), PlanError> {
-    let mut checked = Vec::new();
-    for (bucket, properties) in catalog.buckets() {
-        let replicas = properties.chosen_replicas();
-        if checked.contains(&replicas) {
-            continue;
-        }
-        checked.push(replicas);
-        let partitions = placement
-            .partitions()
-            .all()
-            .filter(|partition| {
-                placement
-                    .primaries(*partition, replicas)
-                    .iter()
-                    .all(|node| gone.contains(node))
-            })
-            .count();
-        if partitions > 0 {
-            return Err(PlanError::AllCopies {
-                bucket: bucket.to_string(),
-                partitions,
-            });
-        }
+    let gone = wish.given_up();
+    if let Some((bucket, partitions)) =
+        copies::last_copies(catalog, placement, &gone, &outages.unreachable)
+    {
+        return Err(PlanError::AllCopies {
+            bucket: bucket.to_string(),
+            partitions,
+        });
     }
-    Ok(())
+    match copies::sole_witnesses(catalog, placement, &gone, outages) {
+        Some((bucket, nodes)) => Err(PlanError::RecentWrites {
+            bucket: bucket.to_string(),
+            nodes,
+        }),
+        None => Ok(()),
+    }
 }
 
 fn check_copies(catalog: &Catalog, left: usize) -> Result<(), PlanError> {
@@ -478,7 +479,7 @@ impl std::fmt::Display for Wish {
 }
 
 impl ChangePlan {
-    fn of(change: RingChange, now: &Placement, n: Replicas) -> Self {
+    fn of(change: RingChange, now: &Placement, n: Replicas, warnings: Vec<String>) -> Self {
         let goal = Placement::new(&change, BTreeMap::new()).expect("the members were checked");
         let mut shares: BTreeMap<NodeId, NodeShare> = BTreeMap::new();
         let (mut copies_moved, mut copies_total) = (0, 0);
@@ -502,6 +503,7 @@ impl ChangePlan {
             shares,
             copies_moved,
             copies_total,
+            warnings,
         }
     }
 }

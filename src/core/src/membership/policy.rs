@@ -3,16 +3,20 @@
 //! One node acts at a time: the first member by name that the others do not suspect. Should two act at once, their catalogs merge
 //! and one change wins. Commits nothing itself.
 //!
-//! Invariant: nothing happens while the policy is paused; no node is given up by fewer than two observers, nor by a minority.
+//! Invariant: nothing happens while the policy is paused; no node is given up by fewer than two observers, nor by a minority, nor
+//! while that could lose an acknowledged write.
 
+use super::copies::{self, Outages};
 use super::opinions::Opinions;
 use super::plan::Wish;
+use super::zone_rules;
+use crate::bucket::zones::Zoning;
 use crate::limits::REPLACE_AFTER_MS_MIN;
 use crate::metadata::catalog::Catalog;
 use crate::metadata::facts::MembershipPolicy;
 use crate::names::{Millis, NodeId};
 use crate::ring::change::RingChange;
-use crate::ring::member;
+use crate::ring::member::{self, Member};
 use crate::ring::placement::Placement;
 use std::collections::BTreeSet;
 
@@ -25,25 +29,83 @@ pub struct PolicyView<'a> {
     pub catalog: &'a Catalog,
     pub placement: &'a Placement,
     pub opinions: &'a Opinions,
-    /// The peers that this node cannot reach.
-    pub suspects: &'a BTreeSet<NodeId>,
+    pub outages: &'a Outages,
     /// Nodes that want to join, have been known for long enough, and were in contact recently.
     pub ready: &'a BTreeSet<NodeId>,
     /// More newcomers are likely to follow.
     pub is_gathering: bool,
+    /// When this node last missed more than one member.
+    pub several_away_at: Option<Millis>,
     pub now: Millis,
 }
 
-/// What this node has to commit now, if anything.
-pub fn decide(view: &PolicyView<'_>) -> Option<Wish> {
+/// Why the policy leaves a member that is overdue to the operator.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the policy does not replace {node}, because {reason}. Bring the nodes back, or remove those whose disks are gone for good"
+)]
+pub struct PolicyHold {
+    pub node: NodeId,
+    pub reason: String,
+}
+
+/// What this node has to commit now, if anything. Every node reports a hold, whether or not it is the one that acts.
+pub fn decide(view: &PolicyView<'_>) -> Result<Option<Wish>, PolicyHold> {
     let policy = view.catalog.policy();
-    let change = view.catalog.change()?;
-    if policy.paused || !view.is_first() {
+    let Some(change) = view.catalog.change().filter(|_| !policy.paused) else {
+        return Ok(None);
+    };
+    // A row may hold a value below the minimum that an operator may set.
+    if let Some(window_ms) = policy
+        .replace_after_ms
+        .map(|ms| ms.max(REPLACE_AFTER_MS_MIN))
+        && let Some((gone, is_confirmed)) = view.overdue(change, window_ms)
+    {
+        let wish = view
+            .replacement(change, gone, window_ms)
+            .map_err(|reason| PolicyHold {
+                node: gone.clone(),
+                reason,
+            })?;
+        if is_confirmed {
+            return Ok(view.is_first().then_some(wish));
+        }
+    }
+    Ok(if view.is_first() {
+        admission(view, change, &policy)
+    } else {
+        None
+    })
+}
+
+/// Why the policy does not admit a newcomer with this zone, if it does not.
+pub fn doubt_about_zone(catalog: &Catalog, zone: &str) -> Option<String> {
+    let members = &catalog.change()?.members;
+    if members.iter().any(|member| member.zone == zone) {
         return None;
     }
-    if let Some(gone) = view.given_up(change, &policy) {
-        return view.without(change, gone);
+    if let Err(error) = zone_rules::check_spelling(zone, members) {
+        return Some(error.to_string());
     }
+    let (bucket, _) = catalog
+        .buckets()
+        .find(|(_, bucket)| bucket.zoning != Zoning::default())?;
+    Some(if zone.is_empty() {
+        format!(
+            "it has no zone, and the bucket {bucket} relies on zones; set its `zone`, and restart it"
+        )
+    } else {
+        format!(
+            "no member is in its zone {zone:?}, and the bucket {bucket} relies on zones; correct its `zone` and restart it, or add the zone with `rejoin cluster join --zone`"
+        )
+    })
+}
+
+fn admission(
+    view: &PolicyView<'_>,
+    change: &RingChange,
+    policy: &MembershipPolicy,
+) -> Option<Wish> {
     let may_join = policy.auto_join && !view.is_gathering && view.placement.is_settled();
     // In a full ring the plan for one more says why it is refused.
     let space = view
@@ -60,45 +122,86 @@ impl PolicyView<'_> {
     /// Whether this node is the one that acts.
     pub fn is_first(&self) -> bool {
         let present = self.placement.members().iter().map(|member| &member.id);
-        let mut present = present.filter(|id| !self.suspects.contains(*id));
+        let mut present = present.filter(|id| !self.outages.unreachable.contains(*id));
         present.next() == Some(self.me)
     }
 
-    fn given_up(&self, change: &RingChange, policy: &MembershipPolicy) -> Option<NodeId> {
-        // A row may hold a value below the minimum that an operator may set.
-        let window_ms = policy.replace_after_ms?.max(REPLACE_AFTER_MS_MIN);
+    /// A member that this node has missed for the whole window, and whether enough others have too.
+    fn overdue<'a>(&self, change: &'a RingChange, window_ms: u64) -> Option<(&'a NodeId, bool)> {
         let members = &change.members;
-        let is_member = |id: &NodeId| member::position(members, id).is_some();
-        let gone = members.iter().map(|member| &member.id).find(|suspect| {
-            let observers = self.opinions.observers(suspect, window_ms, self.now);
-            let observers = observers.into_iter();
-            let count = observers
-                .filter(|id| is_member(id) && id != suspect)
-                .count();
-            let others = members.len() - 1;
-            count >= OBSERVERS_MIN && 2 * count > others
-        });
-        gone.cloned()
+        let mut missed = members
+            .iter()
+            .map(|member| &member.id)
+            .filter(|id| self.outages.unreachable.contains(*id));
+        missed.find_map(|suspect| {
+            let mut observers = self.opinions.observers(suspect, window_ms, self.now);
+            observers.retain(|id| *id != suspect && member::position(members, id).is_some());
+            let is_confirmed =
+                observers.len() >= OBSERVERS_MIN && 2 * observers.len() > members.len() - 1;
+            observers
+                .contains(&self.me)
+                .then_some((suspect, is_confirmed))
+        })
     }
 
-    /// A newcomer takes the place of a dead member, preferably one of its zone. Without one its copies go to the others, if enough
-    /// are left.
-    fn without(&self, change: &RingChange, gone: NodeId) -> Option<Wish> {
-        let zone =
-            member::position(&change.members, &gone).map(|index| &change.members[index].zone);
-        let is_in_zone = |node: &&NodeId| self.catalog.node(node).map(|facts| &facts.zone) == zone;
-        if let Some(new) = self
+    /// A newcomer takes the place of a dead member, preferably one of its zone. Without one its copies go to the others. The error
+    /// says why neither is safe.
+    fn replacement(
+        &self,
+        change: &RingChange,
+        gone: &NodeId,
+        window_ms: u64,
+    ) -> Result<Wish, String> {
+        if self
+            .several_away_at
+            .is_some_and(|at| self.now.since(at) < window_ms)
+        {
+            return Err(
+                "several members have failed together, and may hold the only copies of some writes"
+                    .to_owned(),
+            );
+        }
+        let is_recovering = !change.dead.is_empty() && !self.placement.is_settled();
+        if is_recovering || self.placement.refills().keys().any(|node| node != gone) {
+            return Err("the copies of another node are still being restored".to_owned());
+        }
+        if let Some((name, _)) =
+            copies::sole_witnesses(self.catalog, self.placement, &[gone], self.outages)
+        {
+            return Err(format!(
+                "it may hold the only copy of some writes to the bucket {name}: W is 1, or another node has been emptied meanwhile"
+            ));
+        }
+        let zone_of = |node| {
+            self.catalog
+                .node(node)
+                .map_or("", |facts| facts.zone.as_str())
+        };
+        let new = self
             .ready
             .iter()
-            .find(is_in_zone)
-            .or(self.ready.first())
-            .cloned()
+            .find(|node| zone_of(node) == self.placement.zone_of(gone))
+            .or(self.ready.first());
+        let mut members = change.members.clone();
+        members.retain(|member| member.id != *gone);
+        members.extend(new.map(|node| Member {
+            zone: zone_of(node).to_owned(),
+            ..Member::new(node.clone())
+        }));
+        let loses_copies = |n| copies::count(n, &members) < copies::count(n, &change.members);
+        if let Some((name, _)) = self
+            .catalog
+            .buckets()
+            .find(|(_, bucket)| loses_copies(bucket.chosen_replicas()))
         {
-            return Some(Wish::Replace { gone, new });
+            return Err(format!(
+                "the bucket {name} would have fewer copies, and no suitable node waits to join"
+            ));
         }
-        let left = change.members.len() - 1;
-        let mut buckets = self.catalog.buckets();
-        let is_enough = buckets.all(|(_, properties)| usize::from(properties.n) <= left);
-        is_enough.then_some(Wish::Remove([gone].into()))
+        let gone = gone.clone();
+        Ok(match new.cloned() {
+            Some(new) => Wish::Replace { gone, new },
+            None => Wish::Remove([gone].into()),
+        })
     }
 }

@@ -3,6 +3,7 @@
 //! Invariant: a report is kept until its change or transition is over, because merged rows may replace the row that carried it.
 
 use super::context::MembershipContext;
+use super::refill;
 use super::snapshot::{MembershipEffect, PartitionStage};
 use crate::bucket::Properties;
 use crate::bucket::transition::TransitionReport;
@@ -12,6 +13,7 @@ use crate::names::BucketName;
 use crate::ring::change::{ChangeId, ChangeProgress};
 use crate::ring::partition::PartitionId;
 use crate::ring::partition_set::PartitionSet;
+use crate::ring::refill::Refilled;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How far a node is with a transition of a bucket.
@@ -26,6 +28,8 @@ pub struct Progress {
     reported: BTreeMap<BucketReport, BTreeSet<u16>>,
     /// Reports on open transitions that all shards have sent.
     reports: Vec<BucketReport>,
+    /// Not yet written. The shards repeat what does not reach the catalog.
+    refilled: Vec<Refilled>,
 }
 
 impl Progress {
@@ -63,6 +67,11 @@ impl Progress {
         }
     }
 
+    pub fn on_refilled(&mut self, cx: &mut MembershipContext, report: Refilled) {
+        self.refilled.push(report);
+        cx.schedule_progress();
+    }
+
     /// A row from an earlier process of this node may have replaced the progress reported since.
     pub fn on_merged(&self, cx: &mut MembershipContext) {
         if !self.moved.is_empty() || !self.reports.is_empty() {
@@ -75,6 +84,7 @@ impl Progress {
             return;
         }
         self.forget_closed_reports(cx);
+        refill::advance(cx, &std::mem::take(&mut self.refilled), effects);
         // Edits of a non-participating node are not accepted; its admission sets the timer again.
         if cx.check_heard().is_ok() {
             self.tell_progress(cx, effects);

@@ -31,6 +31,8 @@ struct Proposal {
     expected: Option<u64>,
     force: bool,
     until: Millis,
+    /// The policy gives a member up, which needs all the others.
+    is_replacement: bool,
     /// The nodes that confirmed that they know nothing that this node does not.
     agreeing: BTreeSet<NodeId>,
 }
@@ -71,6 +73,7 @@ impl Proposals {
         self.proposals.push(Proposal {
             id,
             wish: wish.clone(),
+            is_replacement: false,
             expected,
             force,
             until: cx
@@ -81,6 +84,19 @@ impl Proposals {
         });
         self.ask_electorates(cx, None, effects);
         Ok(id)
+    }
+
+    /// Proposes a change that no operator has asked for.
+    pub fn propose_by_policy(
+        &mut self,
+        cx: &MembershipContext,
+        wish: &Wish,
+        effects: &mut Vec<MembershipEffect>,
+    ) -> Result<(), CommitError> {
+        self.propose(cx, wish, None, false, effects)?;
+        let proposal = self.proposals.last_mut().expect("it was just proposed");
+        proposal.is_replacement = !wish.given_up().is_empty();
+        Ok(())
     }
 
     /// Whether it waits for a majority already.
@@ -137,24 +153,51 @@ impl Proposals {
             let all = electorate(last, &proposal.wish);
             let agreeing = all.intersection(&proposal.agreeing).count();
             let has_majority = 2 * agreeing > all.len();
-            if !has_majority && proposal.until > cx.now().monotonic {
+            let objection = proposal.objection(cx);
+            if (!has_majority || objection.is_some()) && proposal.until > cx.now().monotonic {
                 place += 1;
                 continue;
             }
             let proposal = self.proposals.remove(place);
-            let outcome = match has_majority || proposal.force {
-                true => {
+            let outcome = match (has_majority || proposal.force, objection) {
+                (true, Some(objection)) => Err(objection),
+                (true, None) => {
                     let asked = requester(cx, proposal.force, has_majority);
                     let (wish, expected) = (&proposal.wish, proposal.expected);
                     commit(cx, progress, wish, expected, asked, effects)
                 }
-                false => Err(why_no_majority(cx, &all, &proposal.agreeing)),
+                (false, _) => Err(why_no_majority(cx, &all, &proposal.agreeing)),
             };
             effects.push(MembershipEffect::Decided {
                 id: proposal.id,
                 outcome: outcome.map(Box::new),
             });
         }
+    }
+}
+
+impl Proposal {
+    /// Failure detectors notice the nodes of one outage at different times, so the policy relies on answers instead.
+    fn objection(&self, cx: &MembershipContext) -> Option<CommitError> {
+        let gone = *self
+            .wish
+            .given_up()
+            .first()
+            .filter(|_| self.is_replacement)?;
+        if self.agreeing.contains(gone) || !cx.outages.unreachable.contains(gone) {
+            return Some(CommitError::Returned(gone.clone()));
+        }
+        let members = cx
+            .snapshot()
+            .placement
+            .members()
+            .iter()
+            .map(|member| &member.id);
+        let silent: Vec<NodeId> = members
+            .filter(|node| *node != gone && !self.agreeing.contains(*node))
+            .cloned()
+            .collect();
+        (!silent.is_empty()).then_some(CommitError::SeveralAway(silent))
     }
 }
 

@@ -48,7 +48,7 @@ pub enum RollbackEffect {
     /// Move the database aside for this reason, and start again with an empty one.
     SetAside(String),
     /// Stop with this error: the disk has the only copy of some data.
-    Refuse(String),
+    Refuse(Setback, String),
 }
 
 /// What the data folder was when the process started.
@@ -60,6 +60,15 @@ pub enum DiskAtStart {
     Unmarked,
     /// It is lost with the process, so it cannot go backwards.
     Volatile,
+}
+
+/// Whether the disk had records of a bucket with one copy when the process started.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OnlyCopies {
+    None,
+    Held,
+    /// It had, and an operator has accepted that they lack the latest writes.
+    Accepted,
 }
 
 /// The sums of the shards' counters.
@@ -74,6 +83,7 @@ pub struct DiskActivity {
 pub struct RollbackGuard {
     me: NodeId,
     is_volatile: bool,
+    only_copies: OnlyCopies,
     ledger: Ledger,
     /// The ledger on the disk; the only one that other nodes see.
     stored: Arc<Ledger>,
@@ -121,6 +131,7 @@ impl RollbackGuard {
         Self {
             me,
             is_volatile,
+            only_copies: OnlyCopies::None,
             stored: Arc::new(ledger.clone()),
             ledger,
             state: State::Sound,
@@ -133,6 +144,13 @@ impl RollbackGuard {
             proofs_marked_at: Millis(0),
             witnessed: None,
             turn: 0,
+        }
+    }
+
+    pub fn holding(self, only_copies: OnlyCopies) -> Self {
+        Self {
+            only_copies,
+            ..self
         }
     }
 
@@ -157,13 +175,8 @@ impl RollbackGuard {
         let setback = self.ledger.setback(&peer.ledger, &self.me, snapshot.disk);
         match (&self.state, setback) {
             (State::Ended, _) => return,
-            (State::Sound, Some(_)) if has_only_copy(snapshot, &self.me) => {
-                self.state = State::Ended;
-                let reason = format!(
-                    "this node's disk went backwards: {} remembers a later state of it. It holds the only copy of some data, so the node does not go on. Restore a newer copy of the folder, or accept the loss with `rejoin storage accept-rollback`",
-                    peer.node
-                );
-                return effects.push(RollbackEffect::Refuse(reason));
+            (State::Sound, Some(Setback::Writes)) if self.only_copies == OnlyCopies::Held => {
+                return self.refuse(Setback::Writes, effects);
             }
             (_, Some(Setback::Proof)) => return self.on_stale(now, snapshot, peer, effects),
             (State::Stale { era, .. }, _) if peer.ledger.era() <= *era => return,
@@ -324,6 +337,12 @@ impl RollbackGuard {
         }
     }
 
+    fn refuse(&mut self, setback: Setback, effects: &mut Vec<RollbackEffect>) {
+        self.state = State::Ended;
+        let reason = "this node's disk went backwards: other nodes remember a later state of it. It holds the only copy of some data, so the node does not go on. Restore a newer copy of the folder, or run `rejoin storage accept-rollback` on it: buckets with one copy then go back to this older state, and all others are refilled from their replicas";
+        effects.push(RollbackEffect::Refuse(setback, reason.to_owned()));
+    }
+
     fn set_witnessed(&mut self, time: Millis, effects: &mut Vec<RollbackEffect>) {
         if self.witnessed.replace(time) != Some(time) {
             effects.push(RollbackEffect::Witnessed(time));
@@ -377,9 +396,13 @@ impl RollbackGuard {
         else {
             return;
         };
-        let is_covered = replica_sets(snapshot, &self.me)
-            .all(|replicas| replicas.iter().any(|node| newer.contains(node)));
+        let is_covered = replica_sets(snapshot, &self.me).all(|replicas| {
+            replicas.len() == 1 || replicas.iter().any(|node| newer.contains(node))
+        });
         if is_covered && now.since(*since) >= SET_ASIDE_DELAY_MS {
+            if self.only_copies != OnlyCopies::None {
+                return self.refuse(Setback::Proof, effects);
+            }
             self.state = State::Ended;
             let reason =
                 "it went backwards, and is older than a tombstone proof that it took part in";
@@ -387,7 +410,7 @@ impl RollbackGuard {
         } else if now.since(*reminded_at) >= STALE_REMINDER_MS {
             *reminded_at = now;
             effects.push(RollbackEffect::Hold(
-                "this node's disk went backwards, and some of its partitions have no reachable replica that is known to be newer, so it waits. Start the other nodes. If the whole cluster was restored, stop one node, run `rejoin storage accept-rollback` on its folder, and start it again. To refill this node from the others anyway, move its data folder away".to_owned(),
+                "this node's disk went backwards, and some of its partitions have no reachable replica that is known to be newer, so it waits. Start the other nodes. If the whole cluster was restored, stop one node, run `rejoin storage accept-rollback --whole-cluster` on its folder, and start it again; in any other case that would bring deleted keys back. To refill this node from the others anyway, move its data folder aside, and keep it".to_owned(),
             ));
         }
     }

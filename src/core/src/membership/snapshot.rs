@@ -239,6 +239,12 @@ pub enum CommitError {
         needed: usize,
         of: usize,
     },
+    #[error(
+        "{0:?} did not answer either, and the policy replaces no member while several are away"
+    )]
+    SeveralAway(Vec<NodeId>),
+    #[error("{0} answers again, and is not replaced")]
+    Returned(NodeId),
     /// The nodes that are missing for a majority cannot confirm a change.
     #[error(transparent)]
     TooEarly(TooEarly),
@@ -285,7 +291,10 @@ pub(super) fn placement_of(
         departed.retain(|node| !placement.nodes().contains(node));
     }
     let draining = catalog.draining_nodes();
-    placement.with_leavers(Leavers { departed, draining })
+    let refills = catalog.refills_among(placement.nodes());
+    placement
+        .with_leavers(Leavers { departed, draining })
+        .with_refills(refills)
 }
 
 /// The nodes whose messages all nodes drop, including this node if its disk has departed.

@@ -12,6 +12,10 @@ use crate::ring::zone_holders::ZonedBefore;
 /// Why a bucket could not be kept after a change.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ZonePlanError {
+    #[error(
+        "the zone {zone:?} looks like a misspelling of {known:?}; correct it, or ask with `force` if they are two zones"
+    )]
+    Misspelt { zone: String, known: String },
     #[error("the bucket {bucket} would not fit the new members: {error}")]
     Settings {
         bucket: BucketName,
@@ -34,6 +38,12 @@ pub(super) fn check(
     after: &[Member],
 ) -> Result<(), ZonePlanError> {
     let sizes = zone_sizes(before);
+    for zone in zone_sizes(after)
+        .into_keys()
+        .filter(|zone| !sizes.contains_key(zone))
+    {
+        check_spelling(zone, after)?;
+    }
     let shrunk = zone_sizes(after)
         .into_iter()
         .filter(|(zone, left)| sizes.get(zone).is_some_and(|size| left < size));
@@ -59,6 +69,24 @@ pub(super) fn check(
         }
     }
     Ok(())
+}
+
+/// Refuses a new zone that differs from a member's only in case or punctuation.
+pub(super) fn check_spelling(zone: &str, members: &[Member]) -> Result<(), ZonePlanError> {
+    let letters = |zone: &str| {
+        zone.to_lowercase()
+            .replace(|letter: char| !letter.is_alphanumeric(), "")
+    };
+    match zone_sizes(members)
+        .into_keys()
+        .find(|known| *known != zone && letters(known) == letters(zone))
+    {
+        Some(known) => Err(ZonePlanError::Misspelt {
+            zone: zone.to_owned(),
+            known: known.to_owned(),
+        }),
+        None => Ok(()),
+    }
 }
 
 /// A change moves replicas per zone if a bucket has them, or could get them meanwhile. Nodes of earlier releases would not wait for

@@ -19,6 +19,7 @@ use crate::metadata::incident::{Incident, IncidentScope};
 use crate::names::{BucketName, Digest, NodeId};
 use crate::owned_bytes::OwnedBytes;
 use crate::ring::change::{ChangeProgress, RingChange};
+use crate::ring::refill::Refill;
 use bytes::Bytes;
 
 /// What a row is about.
@@ -42,6 +43,8 @@ pub enum Subject {
     Incident(Digest, IncidentScope),
     /// Who uploaded a plugin. Earlier releases did not record it.
     Author(Digest),
+    /// What a node's disk still lacks.
+    Refill(NodeId),
     /// Raw bytes from a later release.
     Unknown(OwnedBytes),
 }
@@ -71,6 +74,7 @@ pub enum Fact {
     Incident(Incident),
     /// The hash of the caller's name.
     Author(u64),
+    Refill(Refill),
     /// Raw bytes from a later release.
     Unknown(OwnedBytes),
 }
@@ -255,6 +259,7 @@ impl std::fmt::Display for Subject {
             Self::Departure(node, disk) => write!(f, "the departure of {node} with disk {disk}"),
             Self::Incident(digest, _) => write!(f, "an incident of the plugin {digest}"),
             Self::Author(digest) => write!(f, "the author of the plugin {digest}"),
+            Self::Refill(node) => write!(f, "the refill of {node}"),
             Self::Unknown(_) => f.write_str("something that a later release knows"),
         }
     }
@@ -273,6 +278,10 @@ impl Subject {
             }
             Self::Node(node) => {
                 writer.byte(b'n');
+                writer.node(node);
+            }
+            Self::Refill(node) => {
+                writer.byte(b'w');
                 writer.node(node);
             }
             Self::Change => writer.byte(b'c'),
@@ -329,6 +338,7 @@ impl Subject {
             }
             b'p' => Ok(Self::Plugin(reader.digest()?)),
             b'n' => Ok(Self::Node(reader.node()?)),
+            b'w' => Ok(Self::Refill(reader.node()?)),
             b'c' => Ok(Self::Change),
             b'g' => Ok(Self::Progress(reader.node()?)),
             b'y' => Ok(Self::Policy),
@@ -374,6 +384,7 @@ impl Fact {
                 | (Self::Departure(_), Subject::Departure(..))
                 | (Self::Incident(_), Subject::Incident(..))
                 | (Self::Author(_), Subject::Author(_))
+                | (Self::Refill(_), Subject::Refill(_))
                 | (Self::Unknown(_), _)
         )
     }
@@ -438,6 +449,10 @@ impl Fact {
             Self::Incident(incident) => {
                 writer.byte(b'i');
                 incident.encode(writer);
+            }
+            Self::Refill(refill) => {
+                writer.byte(b'w');
+                refill.encode(writer);
             }
             Self::Author(hash) => {
                 writer.byte(b'a');
@@ -513,6 +528,7 @@ impl Fact {
             b'd' => Ok(Self::Departure(Departure::decode(reader)?)),
             b'i' => Ok(Self::Incident(Incident::decode(reader)?)),
             b'a' => Ok(Self::Author(reader.fixed()?)),
+            b'w' => Ok(Self::Refill(Refill::decode(reader)?)),
             _ => Err(DecodeError::Unknown("fact")),
         }
     }

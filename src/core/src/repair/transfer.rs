@@ -17,6 +17,7 @@ use crate::ring::change::ChangeId;
 use crate::ring::duties::Duty;
 use crate::ring::partition::PartitionId;
 use crate::ring::placement::Placement;
+use crate::ring::refill::Holding;
 use crate::ring::replicas::Replicas;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -155,7 +156,16 @@ impl Transfers {
                 running: 0,
                 retry_at: Millis(0),
             });
-            if transfer.stage == TransferStage::Copied && placement.is_copied(partition) {
+            // Releasing freezes the partition, which would stop its refill.
+            let is_whole = view.counts.iter().all(|n| {
+                !placement.keeps(partition, *n, me)
+                    || placement.holding(partition, *n, me) == Holding::Whole
+            });
+            if !is_whole && transfer.stage == TransferStage::Releasing {
+                transfer.stage = TransferStage::Copied;
+            }
+            if is_whole && transfer.stage == TransferStage::Copied && placement.is_copied(partition)
+            {
                 transfer.enter(TransferStage::Releasing, view.jobs(partition));
             }
         }

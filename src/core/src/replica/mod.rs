@@ -20,6 +20,7 @@ pub mod key_table;
 pub mod layout;
 pub mod listing;
 pub mod merge_log;
+pub mod only_copies;
 pub mod record;
 mod refusal;
 pub mod span_read;

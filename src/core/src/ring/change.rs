@@ -220,6 +220,12 @@ impl RingChange {
         })
     }
 
+    /// The first change of the cluster, as long as it is remembered.
+    pub fn founding(&self) -> Option<ChangeId> {
+        (self.ancestors.len() as u64 + 1 == self.version)
+            .then(|| self.ancestors.first().copied().unwrap_or_else(|| self.id()))
+    }
+
     /// The interrupted changes that this one goes on from, latest first.
     pub fn chain(&self) -> impl Iterator<Item = &Interrupted> {
         let first = self.interrupted.as_deref();

@@ -13,6 +13,7 @@ pub mod partition;
 pub mod partition_set;
 pub mod placement;
 pub mod preference;
+pub mod refill;
 pub mod replicas;
 mod switchover;
 pub mod zone_holders;

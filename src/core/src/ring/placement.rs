@@ -13,6 +13,7 @@ use super::member::Member;
 use super::partition::{PartitionId, Partitions};
 use super::partition_set::PartitionSet;
 use super::preference::Ring;
+use super::refill::{Holding, Refill};
 use super::replicas::{ALL_PER_ZONE, ALL_SPREAD, Replicas};
 use super::switchover::Switchover;
 use crate::codec::Writer;
@@ -64,6 +65,7 @@ pub struct Placement {
     nodes: Vec<NodeId>,
     hash: u64,
     leavers: Arc<Leavers>,
+    refills: Arc<BTreeMap<NodeId, Refill>>,
 }
 
 impl Placement {
@@ -83,6 +85,7 @@ impl Placement {
             nodes: Vec::new(),
             hash: 0,
             leavers: Arc::default(),
+            refills: Arc::default(),
         };
         Ok(placement.advanced(progress))
     }
@@ -93,6 +96,45 @@ impl Placement {
             leavers: Arc::new(leavers),
             ..self
         }
+    }
+
+    /// The same placement while these nodes are being refilled.
+    pub fn with_refills(self, refills: BTreeMap<NodeId, Refill>) -> Self {
+        Self {
+            refills: Arc::new(refills),
+            ..self
+        }
+    }
+
+    /// The refills that are under way.
+    pub fn refills(&self) -> &BTreeMap<NodeId, Refill> {
+        &self.refills
+    }
+
+    /// How much an owner has of a partition. Only the owner's own placement is sure to be up to date.
+    pub fn holding(&self, partition: PartitionId, n: Replicas, node: &NodeId) -> Holding {
+        match self
+            .refills
+            .get(node)
+            .map_or(Holding::Whole, |refill| refill.holding(partition, n))
+        {
+            // Its earlier disk had handed everything over.
+            Holding::Emptied if !self.keeps(partition, n, node) => Holding::Behind,
+            holding => holding,
+        }
+    }
+
+    /// Whether a node is a primary of a partition, or is becoming one.
+    pub fn is_owner(&self, partition: PartitionId, n: Replicas, node: &NodeId) -> bool {
+        self.switchover
+            .owners(partition)
+            .contains(partition, n, node)
+            || self.switchover.goal().contains(partition, n, node)
+    }
+
+    /// Whether the change under way has given a node up.
+    pub fn is_dead(&self, node: &NodeId) -> bool {
+        self.switchover.dead().contains(node)
     }
 
     /// Whether a node has left permanently, and neither brings nor takes anything any more.

@@ -121,6 +121,7 @@ impl OneNode {
             let mut page = self.run(Event::Scan {
                 client: ClientId(0),
                 request: Box::new(ScanRequest {
+                    allows_partial: false,
                     bucket: self.bucket.clone(),
                     span: span.clone(),
                     items_max: 100,

@@ -36,6 +36,7 @@ mod returning;
 mod rollback;
 mod run;
 mod scanning;
+mod slips;
 #[allow(dead_code, reason = "the testkit itself would bring the whole server")]
 #[path = "../../../testkit/src/suite.rs"]
 mod suite;

@@ -50,6 +50,8 @@ pub struct MemberState {
     pub is_awaited: bool,
     /// It was killed for good.
     pub is_gone: bool,
+    /// Its configuration names no other member.
+    pub founds_alone: bool,
     /// Whom a newcomer asks to be let in.
     seed: Option<NodeId>,
 }
@@ -161,8 +163,11 @@ impl World {
         if node >= plan.founders {
             return catalog;
         }
-        let by = plan.nodes[0].clone();
-        let members = founders(plan);
+        let mut members = founders(plan);
+        members.retain(|member| {
+            !self.nodes[node].member.founds_alone || member.id == plan.nodes[node]
+        });
+        let by = members[0].id.clone();
         let change = RingChange::first(self.setup.placement.partitions(), members);
         let change = Fact::Change(Box::new(change.expect("good members")));
         let mut rows = vec![(Subject::Change, change)];
@@ -644,6 +649,9 @@ impl World {
         match (self.mutant, change) {
             (Mutant::CountsPending, Some(change)) => Arc::new(super::views::switched(change)),
             (Mutant::ForgetsPrimaries, Some(change)) => Arc::new(super::views::forgetful(change)),
+            (Mutant::TrustsEmptyDisks, _) => {
+                Arc::new(Placement::clone(&snapshot.placement).with_refills(Default::default()))
+            }
             (Mutant::HearsDeparted, Some(_)) => {
                 let placement = Placement::clone(&snapshot.placement);
                 Arc::new(placement.with_leavers(Leavers::default()))

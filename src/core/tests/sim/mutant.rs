@@ -51,6 +51,10 @@ pub enum Mutant {
     LeaversDrop,
     /// membership nodes are not told what has moved.
     HidesProgress,
+    /// Shards are not told which disks are being refilled.
+    TrustsEmptyDisks,
+    /// Every change that an operator asks for is forced.
+    ForcesChanges,
     /// membership nodes send each other hashes, and no rows.
     KeepsRowsBack,
     /// Disks keep the records that they are told to delete.

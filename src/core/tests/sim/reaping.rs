@@ -81,6 +81,7 @@ impl World {
             from: self.setup.place(to),
             to: node,
             message: Message::Repaired {
+                holding: Default::default(),
                 request_id: *request_id,
                 answer: Box::new(granted),
             },

@@ -28,6 +28,9 @@ impl World {
             if self.mutant == Mutant::WidensContexts {
                 reply.context = widened(&reply.context);
             }
+            if self.slips.is_judging && reply.versions.is_empty() {
+                self.check_not_denied(pending.key, reply.is_unconfirmed);
+            }
             self.check_view((pending.node, pending.key), &reply);
             let key = pending.key;
             let seen = self.history.on_shown(key, &reply.siblings, &reply.context);

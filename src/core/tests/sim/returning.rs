@@ -169,7 +169,18 @@ fn run_beside_a_cut(plan: Plan, mutant: Mutant) -> Report {
         world.network.cut(*other, beyond);
     }
     let id = world.nodes[beyond].id.clone();
-    assert!(world.commit_at(others[0], &Change::Remove([id.clone()].into()), false));
+    // With a majority, and forced because some buckets have W = 1.
+    world.with_membership(others[0], |membership, now, effects| {
+        membership
+            .propose(
+                now,
+                &Change::Remove([id.clone()].into()),
+                None,
+                true,
+                effects,
+            )
+            .expect("it is planned");
+    });
     for weight in [2, 3, 4] {
         let heavier = Change::Resize {
             node: id.clone(),

@@ -23,6 +23,7 @@ use rejoin_core::metadata::departure::DiskId;
 use rejoin_core::metadata::ledger::Ledger;
 use rejoin_core::replica::storage::Batch;
 use rejoin_core::replica::stored_ledger::{LEDGER_KEY, load_ledger};
+use rejoin_core::ring::refill::RefillCause;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -187,13 +188,18 @@ impl World {
                 }
                 RollbackEffect::Send { to, gossip } => self.post(node, &to, &gossip),
                 RollbackEffect::Witnessed(time) => self.step(node, Event::Witnessed(time), None),
-                RollbackEffect::Repair(_) => self.nodes[node].rollback.repaired += 1,
+                RollbackEffect::Repair(_) => {
+                    self.nodes[node].rollback.repaired += 1;
+                    self.with_membership(node, |membership, now, effects| {
+                        membership.on_lost_writes(now, RefillCause::Loss, effects)
+                    });
+                }
                 RollbackEffect::Hold(_) | RollbackEffect::Release => {}
                 RollbackEffect::SetAside(_) => {
                     self.nodes[node].rollback.set_aside += 1;
                     return self.wipe(node);
                 }
-                RollbackEffect::Refuse(why) => self.history.accuse(Check::Rollback, why),
+                RollbackEffect::Refuse(_, why) => self.history.accuse(Check::Rollback, why),
             }
         }
     }
@@ -338,7 +344,7 @@ fn run(seed: u64, mutant: Mutant, trace: Trace) -> World {
 }
 
 impl World {
-    fn sync_all(&mut self) {
+    pub fn sync_all(&mut self) {
         for node in 0..self.nodes.len() {
             assert!(self.store(node, Vec::new()).is_ok(), "the disks are good");
         }

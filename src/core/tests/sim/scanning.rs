@@ -260,6 +260,7 @@ impl World {
             replicas_answered: 0,
             primaries_answered: 0,
             zones: Default::default(),
+            is_unconfirmed: false,
         };
         self.check_view((node, key), &reply);
         let seen = self.history.on_shown(key, &reply.siblings, &reply.context);
@@ -293,6 +294,7 @@ fn first_page(plan: &Plan, rng: &mut ChaCha8Rng) -> ScanRequest {
     let (prefix, start, end) = *RANGES.choose(rng).expect("not empty");
     let order = [KeyOrder::Ascending, KeyOrder::Descending][rng.random_range(0..2)];
     ScanRequest {
+        allows_partial: false,
         bucket: plan.keys[0].bucket().of(0),
         span: ScanSpan::new(&prefix.into(), &start.into(), &end.into(), order),
         items_max: *[1, 2, 3, 20].choose(rng).expect("not empty"),

@@ -91,6 +91,7 @@ impl World {
         while self.now_ms < end_ms {
             self.name_seeds();
             self.wipe_the_departed();
+            self.accept_losses();
             if self.now_ms + REUNION_MS / 2 > end_ms {
                 self.recreate_lost_buckets();
             }
@@ -117,6 +118,36 @@ impl World {
             let what = format!("{down:?} are down and take part");
             self.history.accuse(Check::Unsettled, what);
         }
+    }
+
+    /// The operator accepts that partitions are lost, which only the loss of a disk can cause.
+    fn accept_losses(&mut self) {
+        let has_lost = |node: &Node| {
+            node.member.membership.as_ref().is_some_and(|membership| {
+                let snapshot = membership.snapshot();
+                membership.check_heard().is_ok()
+                    && !snapshot
+                        .catalog
+                        .lost_partitions(&snapshot.placement)
+                        .is_empty()
+            })
+        };
+        let Some(node) = self.nodes.iter().position(has_lost) else {
+            return;
+        };
+        if !self
+            .nodes
+            .iter()
+            .any(|node| node.harm.wiped || node.rollback.was_restored)
+        {
+            self.history.accuse(
+                Check::Dishonest,
+                "partitions count as lost although no disk is",
+            );
+        }
+        self.with_membership(node, |membership, now, effects| {
+            membership.accept_loss(now, effects).expect("it is heard")
+        });
     }
 
     /// Records and hints of a bucket that no catalog knows hold a change back, until the operator creates the bucket again.
@@ -192,6 +223,12 @@ impl World {
             if let Some((bucket, known)) = open.next().filter(|_| placement.may_reap()) {
                 let what = format!("{bucket} is on its way by {:?}", known.transition);
                 return Some((Check::Unsettled, what));
+            }
+            if !placement.refills().is_empty() {
+                return Some((
+                    Check::Unsettled,
+                    format!("refills are left: {:?}", placement.refills()),
+                ));
             }
             let transfers = machine.transfers();
             if !placement.is_settled() || !transfers.is_empty() {

@@ -143,6 +143,7 @@ pub struct World {
     pub network: Network,
     pub clients: Clients,
     pub scanners: Scanners,
+    pub slips: super::slips::Slips,
     pub history: History,
     pub trace: Trace,
 }
@@ -246,6 +247,7 @@ impl World {
             ),
             clients: Clients::new(plan),
             scanners: Scanners::default(),
+            slips: Default::default(),
             history: History::new(
                 plan.nodes.len(),
                 (0..plan.keys.len())
@@ -674,6 +676,9 @@ impl World {
             Effect::ReplyPut { client, outcome } => self.on_put_reply(client, outcome),
             Effect::ReplyRestore { .. } => unreachable!("no client of this world restores"),
             Effect::ReplyList { .. } => unreachable!("no client of this world lists keys"),
+            Effect::ReplyScan { outcome, .. } if self.slips.is_judging => {
+                self.check_whole_page(outcome)
+            }
             Effect::ReplyScan { client, outcome } => self.on_scan_reply(client, outcome),
             Effect::ReplyUnmerge { .. } => unreachable!("nobody undoes merges here"),
             Effect::Progress {
@@ -681,6 +686,9 @@ impl World {
                 partition,
                 stage,
             } => self.on_progress(node, change, partition, stage),
+            Effect::Refilled(report) => self.with_membership(node, |membership, now, _| {
+                membership.on_refilled(now, report)
+            }),
             Effect::Reported { reported, share } => self.on_reported(node, reported, share),
             Effect::Changed(_) => {} // Nobody watches.
         }
@@ -891,7 +899,8 @@ impl World {
                         key,
                         r,
                         pr,
-                        quorum: client.is_none().then_some(QuorumScope::Global),
+                        quorum: (client.is_none() && !self.slips.is_judging)
+                            .then_some(QuorumScope::Global),
                     },
                     timeout_ms,
                 };
@@ -974,7 +983,7 @@ fn version(attempt: usize, delete: bool) -> Version {
     version
 }
 
-fn named(version: &Version) -> Option<usize> {
+pub fn named(version: &Version) -> Option<usize> {
     version.metadata.get(PUT_NAME)?.parse().ok()
 }
 

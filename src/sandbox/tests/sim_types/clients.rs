@@ -55,6 +55,7 @@ impl Clients {
                 let span =
                     ScanSpan::new(&prefix, &Bytes::new(), &Bytes::new(), KeyOrder::Ascending);
                 let request = ScanRequest {
+                    allows_partial: false,
                     bucket: key.bucket().clone(),
                     span,
                     items_max: 10,
@@ -108,16 +109,16 @@ impl Clients {
             })
         };
         match outcome {
-            Got(Some(reply)) => (
-                read(reply.versions, reply.primaries_answered > 0),
-                Some(reply.context),
-            ),
+            Got(Some(reply)) => {
+                let is_denied = reply.versions.is_empty() && !reply.is_unconfirmed;
+                (
+                    read(reply.versions, reply.primaries_answered > 0 || is_denied),
+                    Some(reply.context),
+                )
+            }
             Scanned(Some(mut page)) => match page.items.pop() {
-                Some(item) => (
-                    read(item.shown.versions, false),
-                    Some(item.object.context()),
-                ),
-                None if page.resume_after.is_none() => (read(Vec::new(), false), None),
+                Some(item) => (read(item.shown.versions, true), Some(item.object.context())),
+                None if page.resume_after.is_none() => (read(Vec::new(), true), None),
                 None => (Outcome::NotStored, None),
             },
             Put(Ok(reply)) => {

@@ -186,3 +186,9 @@ impl RequestScope for proto::SetPolicyRequest {
         Some(said.trim_end().to_owned())
     }
 }
+
+impl RequestScope for proto::AcceptLossRequest {
+    fn detail(&self) -> Option<String> {
+        Some(format!("force={}", self.force))
+    }
+}

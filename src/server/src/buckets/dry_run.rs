@@ -67,6 +67,7 @@ pub async fn page(
     }
     let partitions = node.snapshot().placement.partitions();
     let listed = proto::ListKeysRequest {
+        allow_partial: false,
         bucket: asked.bucket,
         prefix: Bytes::new(),
         page_size: asked.page_size,

@@ -3,6 +3,7 @@
 //! `plugins::binding` checks the plugins that the properties name.
 
 mod dry_run;
+mod protection;
 pub mod rivals;
 
 use crate::admission::deadline::timeout_ms;
@@ -50,6 +51,7 @@ impl Buckets for BucketsService {
             .await?;
         #[allow(deprecated)]
         let may_replace = request.replace;
+        let replaced = self.node.membership.catalog().bucket(&name).cloned();
         let (properties, nodes_reached) = if may_replace {
             self.create_or_replace(&name, properties).await?
         } else {
@@ -58,6 +60,14 @@ impl Buckets for BucketsService {
         };
         let nodes_reached = nodes_reached as u32;
         Ok(Response::new(proto::CreateBucketResponse {
+            warnings: replaced.map_or_else(Vec::new, |before| {
+                protection::report(
+                    &name,
+                    self.node.snapshot().placement.members(),
+                    &before,
+                    &properties,
+                )
+            }),
             bucket: Some(encode_bucket_at(&self.node.snapshot(), &name, &properties)),
             nodes_reached,
             nodes_total: self.node.nodes_total() as u32,
@@ -107,6 +117,12 @@ impl Buckets for BucketsService {
             .await;
         let (after, nodes_reached) = edited?;
         Ok(Response::new(proto::UpdateBucketResponse {
+            warnings: protection::report(
+                &name,
+                self.node.snapshot().placement.members(),
+                &before,
+                &after,
+            ),
             before: Some(encode_bucket_at(&self.node.snapshot(), &name, &before)),
             after: Some(encode_bucket_at(&self.node.snapshot(), &name, &after)),
             nodes_reached: nodes_reached as u32,
@@ -251,6 +267,7 @@ impl BucketsService {
                         after.collection_separator.or(before.collection_separator);
                     after.has_caller_ids |= before.has_caller_ids;
                     check_fixed(&before, &after)?;
+                    protection::check_refills(&self.node.snapshot().placement, &before, &after)?;
                     self.host
                         .checks()
                         .check_same_type(name, &before, &after)
@@ -273,6 +290,7 @@ impl BucketsService {
     /// now.
     async fn check_change(&self, before: &Properties, wanted: &Properties) -> Result<(), Status> {
         check_fixed(before, wanted)?;
+        protection::check_refills(&self.node.snapshot().placement, before, wanted)?;
         lookup::check_version(&self.node, wanted)?;
         let replication = |it: &Properties| (it.n, it.r, it.w, it.zoning);
         if replication(wanted) != replication(before) {

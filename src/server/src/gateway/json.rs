@@ -208,6 +208,9 @@ pub struct GetJson {
     /// Present if the value is the view of a data type.
     #[serde(skip_serializing_if = "Option::is_none")]
     is_view: Option<bool>,
+    /// In a batch: present if no value was found, and no owner with the whole partition confirmed that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    is_unconfirmed: Option<bool>,
     /// In a batch: the zones that answered.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     zones: Vec<String>,
@@ -220,6 +223,7 @@ impl From<proto::GetResponse> for GetJson {
             context: encode_token(&got.context),
             resolved: got.resolved.into(),
             zones: got.zones,
+            is_unconfirmed: got.is_unconfirmed.then_some(true),
             is_view: got.is_view.then_some(true),
         }
     }

@@ -50,7 +50,7 @@ pub struct ReadQuery {
 /// Get the value of a key
 ///
 /// One value, or the view of a data type, is the raw body, with its content type. Siblings that the bucket's policy does not merge
-/// have status 300.
+/// have status 300. A 404 has `Rejoin-Unconfirmed: true` if no owner with the whole partition answered.
 #[utoipa::path(get, path = "/v1/buckets/{bucket}/keys/{*key}", operation_id = "get", tag = "keys",
     params(
         ReadQuery,
@@ -100,7 +100,11 @@ pub async fn get(
     // Only in a header: one ETag stands for one body, whichever zones answer.
     headers::add_zones(&mut headers, &std::mem::take(&mut got.zones));
     if got.values.is_empty() {
-        let error = format!("the key `{}` has no value", escape(&addressed.key));
+        let mut error = format!("the key `{}` has no value", escape(&addressed.key));
+        if got.is_unconfirmed {
+            error += " on the nodes that answered, but no owner confirmed that, so it may exist";
+            headers::add(&mut headers, "rejoin-unconfirmed", "true");
+        }
         return Err(Problem::from(status::missing(Reason::NoSuchKey, error)).with(headers));
     }
     let resolved = ResolvedJson::from(got.resolved.clone());

@@ -29,6 +29,8 @@ pub struct ListQuery {
     page_size: Option<u32>,
     /// `next_page_token` of the previous page.
     page_token: Option<String>,
+    /// Return what can be found even if a partition has no whole replica or no quorum, instead of failing.
+    allow_partial: Option<bool>,
     /// By the bytes of the keys. This option and each of the following make the request a scan, which is ascending by default.
     #[param(inline)]
     order: Option<OrderJson>,
@@ -65,6 +67,9 @@ struct PageJson {
     /// Missing on the last page.
     #[serde(skip_serializing_if = "String::is_empty")]
     next_page_token: String,
+    /// Present if keys may be missing or stale; only with `allow_partial`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    is_partial: Option<bool>,
 }
 
 /// A key, alone or with what a get would return.
@@ -126,6 +131,7 @@ async fn scan(call: &GrpcCall, request: proto::ScanRequest) -> Result<Answered<P
     Ok(answered.map(|page| PageJson {
         keys: page.items.into_iter().map(PageItemJson::from).collect(),
         next_page_token: encode_token(&page.next_page_token),
+        is_partial: page.is_partial.then_some(true),
     }))
 }
 
@@ -138,6 +144,7 @@ async fn list_keys(
         prefix: range.prefix,
         page_size: range.page_size,
         page_token: range.page_token,
+        allow_partial: range.allow_partial,
     };
     let answered: Answered<proto::ListKeysResponse> = call.ask("Kv/ListKeys", request).await?;
     Ok(answered.map(|page| PageJson {
@@ -147,6 +154,7 @@ async fn list_keys(
             .map(|key| PageItemJson::Key(KeyJson::of(key)))
             .collect(),
         next_page_token: encode_token(&page.next_page_token),
+        is_partial: page.is_partial.then_some(true),
     }))
 }
 
@@ -181,6 +189,7 @@ impl ListQuery {
             raw,
             r: self.r,
             pr: self.pr,
+            allow_partial: self.allow_partial.unwrap_or_default(),
             quorum: quorum_number(self.quorum),
         })
     }

@@ -13,6 +13,7 @@ use crate::reason::Reason;
 use crate::status;
 use bytes::Bytes;
 use http::header::{self, HeaderMap, HeaderName};
+use rejoin_core::coordinator::request::GetError;
 use rejoin_wire::proto::v1::{self as proto, Condition};
 use tonic::Status;
 
@@ -225,6 +226,9 @@ impl CurrentVersions {
             ..Default::default()
         };
         let got: proto::GetResponse = call.read_before_write("Kv/Get", request).await?;
+        if got.is_unconfirmed {
+            return Err(status::of_put(GetError::NoWholeReplica.into()));
+        }
         let tag = EntityTag::decode(got.context, addressed);
         Ok(Self {
             tag: tag.ok_or_else(|| status::internal("a get returned no context".to_owned()))?,

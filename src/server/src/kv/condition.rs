@@ -11,6 +11,7 @@ use crate::status;
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::object::Object;
 use rejoin_core::coordinator::condition::WriteCondition;
+use rejoin_core::coordinator::request::GetError;
 use rejoin_core::coordinator::request::{GetRequest, PutRequest};
 use tonic::Status;
 
@@ -29,6 +30,9 @@ pub async fn check(
     };
     let found = node.shards.get(get, deadline.left_ms()).await;
     let found = found.map_err(|error| lookup::of_put(node, error.into()))?;
+    if found.is_unconfirmed {
+        return Err(status::of_put(GetError::NoWholeReplica.into()));
+    }
     let wall_ms = match condition {
         // The contexts of earlier releases do not say whether the value had expired, so expiry must not count.
         WriteCondition::IfContext => 0,

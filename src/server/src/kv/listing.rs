@@ -34,6 +34,7 @@ struct PageWalk<'a> {
     reached: Cursor,
     /// The deadline of the last request.
     until: Instant,
+    is_partial: bool,
 }
 
 /// What a walk does next.
@@ -53,6 +54,7 @@ pub async fn page(
         node,
         asked,
         keys: Vec::new(),
+        is_partial: false,
         reached: asked.from.clone(),
         until: begun + Duration::from_millis(timeout_ms),
     };
@@ -87,6 +89,7 @@ pub async fn first(
         bucket: bucket.clone(),
         prefix: Bytes::new(),
         keys_max: 1,
+        allows_partial: false,
         wanted: KeyFilter::Live,
         from: from.clone(),
     };
@@ -94,6 +97,7 @@ pub async fn first(
         node,
         asked: &asked,
         keys: Vec::new(),
+        is_partial: false,
         reached: from,
         until,
     };
@@ -154,6 +158,7 @@ impl PageWalk<'_> {
 
     /// Adds the keys that still fit; the next page begins at the first key that does not.
     fn take(&mut self, step: LiveKeys) -> WalkStep {
+        self.is_partial |= step.is_partial;
         let room = self.asked.keys_max - self.keys.len();
         if step.live.len() > room {
             self.keys.extend(step.live.into_iter().take(room));
@@ -182,6 +187,7 @@ impl PageWalk<'_> {
         let PageRequest { bucket, prefix, .. } = self.asked;
         proto::ListKeysResponse {
             keys: self.keys,
+            is_partial: self.is_partial,
             next_page_token: match is_over {
                 true => Bytes::new(),
                 false => self.reached.encode(bucket, prefix),
@@ -201,7 +207,11 @@ async fn ask(node: &Node, asked: &PageRequest, from: Cursor, until: Instant) -> 
         wanted: asked.wanted,
     };
     node.shards
-        .list(key_range, left.as_millis().max(1) as u64)
+        .list(
+            key_range,
+            asked.allows_partial,
+            left.as_millis().max(1) as u64,
+        )
         .await
 }
 
@@ -219,6 +229,7 @@ pub async fn conflicts(
         prefix: Bytes::new(),
         page_size: asked.page_size,
         page_token: asked.page_token,
+        allow_partial: false,
     };
     let mut asked = decode_page(asked, partitions).map_err(status::of_page)?;
     asked.wanted = KeyFilter::InConflict;

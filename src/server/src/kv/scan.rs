@@ -83,6 +83,7 @@ pub async fn page(
     }
     let next_page_token = resume_after.map(|key| tokens.encode(&key));
     Ok(proto::ScanResponse {
+        is_partial: page.is_partial,
         items,
         next_page_token: next_page_token.unwrap_or_default(),
         ring_hash: node.snapshot().placement.hash(),

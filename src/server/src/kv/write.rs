@@ -15,6 +15,7 @@ use rejoin_core::causality::context::Context;
 use rejoin_core::causality::trail::ORDERED_WRITES_SINCE;
 use rejoin_core::coordinator::condition::CONDITIONAL_OPERATIONS_SINCE;
 use rejoin_core::coordinator::request::{PutError, PutReply, PutRequest, Rejection, WriteKind};
+use rejoin_core::coordinator::warning::Warning;
 use rejoin_core::names::Key;
 use rejoin_sandbox::library::digest_of;
 use rejoin_wire::key_value as wire;
@@ -79,10 +80,16 @@ pub async fn delete(
     let request = wire::decode_delete(request).map_err(status::of_request)?;
     let key = request.key.clone();
     let reply = store(node, request, deadline).await?;
+    let survivors = (reply.siblings > 0).then(|| survivors_warning(node, &key).to_owned());
+    let unconfirmed = reply
+        .warnings
+        .iter()
+        .filter(|warning| **warning == Warning::Unconfirmed);
     Ok(proto::DeleteResponse {
-        warnings: Vec::from_iter(
-            (reply.siblings > 0).then(|| survivors_warning(node, &key).to_owned()),
-        ),
+        warnings: survivors
+            .into_iter()
+            .chain(unconfirmed.map(Warning::to_string))
+            .collect(),
         ring_hash: node.ring_hash(),
         ..wire::encode_delete(&key, reply)
     })

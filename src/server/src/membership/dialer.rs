@@ -5,7 +5,7 @@
 //! Invariant: a peer counts as connected only after both sides have identified themselves (`handshake`).
 
 use super::handle::Hearing;
-use super::streams::{PeerContext, PeerFilter, check_protocol, until_too_old};
+use super::streams::{PeerContext, PeerFilter, check_founding, check_protocol, until_too_old};
 use crate::peers::certificates::{connect, peer_url};
 use crate::peers::client::{client, frames, messages};
 use crate::peers::handshake::{PeerProcess, check_named};
@@ -225,6 +225,7 @@ impl PeerContext {
         if let Hearing::Departed = self.membership.hearing(&peer.node, peer.disk) {
             anyhow::bail!("{} has left the cluster with disk {}", peer.node, peer.disk);
         }
+        check_founding(&self.membership, peer)?;
         check_protocol(&self.membership, peer)?;
         Ok(self.rollback.check(peer)?)
     }

@@ -14,6 +14,7 @@ use rejoin_core::limits::PLUGINS_MAX;
 use rejoin_core::membership::gossip::Gossip;
 use rejoin_core::membership::opinions::Suspicion;
 use rejoin_core::membership::plan::{ChangePlan, PlanError, Requester, Wish};
+use rejoin_core::membership::policy::PolicyHold;
 use rejoin_core::membership::snapshot::{CommitError, Snapshot};
 use rejoin_core::metadata::catalog::{Catalog, EditError};
 use rejoin_core::metadata::departure::DiskId;
@@ -22,6 +23,7 @@ use rejoin_core::metadata::incident::{Incident, IncidentScope};
 use rejoin_core::metadata::row::{Fact, PluginFacts, RemovedPlugin, Subject};
 use rejoin_core::names::{BucketName, Digest, NodeId};
 use rejoin_core::replica::storage::StorageError;
+use rejoin_core::ring::refill::RefillCause;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -96,6 +98,7 @@ pub struct MembershipHandle {
     agreeing: watch::Receiver<Agreement>,
     suspected: watch::Receiver<Suspected>,
     overruled: watch::Receiver<u64>,
+    hold: watch::Receiver<Option<PolicyHold>>,
     left: watch::Receiver<bool>,
 }
 
@@ -145,6 +148,9 @@ pub(crate) enum Order {
     Departed(NodeId, DiskId),
     /// This node holds neither replicas nor hints.
     Empty,
+    /// This node's disk went backwards.
+    Refill(RefillCause, OrderReply<()>),
+    AcceptLoss(OrderReply<()>),
     Edit {
         subject: Subject,
         fact: Box<Fact>,
@@ -188,6 +194,7 @@ pub(crate) struct TaskChannels {
     pub(crate) agreeing: watch::Sender<Agreement>,
     pub(crate) suspected: watch::Sender<Suspected>,
     pub(crate) overruled: watch::Sender<u64>,
+    pub(crate) hold: watch::Sender<Option<PolicyHold>>,
     /// Whether this node has left the cluster and has nothing left to do.
     pub(crate) left: watch::Sender<bool>,
 }
@@ -210,6 +217,7 @@ pub(crate) fn connected(
     let (agreeing, agreed) = watch::channel(Agreement { now: 1, most: 1 });
     let (suspecting, suspected) = watch::channel(Suspected::new());
     let (overruling, overruled) = watch::channel(0);
+    let (holding, hold) = watch::channel(None);
     let (leaving, left) = watch::channel(false);
     let membership = MembershipHandle {
         peers,
@@ -219,6 +227,7 @@ pub(crate) fn connected(
         agreeing: agreed,
         suspected,
         overruled,
+        hold,
         left,
     };
     let channels = TaskChannels {
@@ -228,6 +237,7 @@ pub(crate) fn connected(
         agreeing,
         suspected: suspecting,
         overruled: overruling,
+        hold: holding,
         left: leaving,
     };
     (membership, channels)
@@ -474,6 +484,34 @@ impl MembershipHandle {
         .await
     }
 
+    /// Why the policy does not replace a member that is overdue.
+    pub fn policy_hold(&self) -> Option<PolicyHold> {
+        self.hold.borrow().clone()
+    }
+
+    /// Begins a refill of this node. Returns once that is on the disk.
+    pub async fn refill(&self, cause: RefillCause) -> Result<(), MembershipError> {
+        self.ask(|answer| Order::Refill(cause, answer)).await
+    }
+
+    /// Lets the owners of lost partitions go on, and tells all nodes.
+    pub async fn accept_loss(&self) -> Result<(), MembershipError> {
+        self.ask(Order::AcceptLoss).await?;
+        self.spread().await;
+        let snapshot = self.snapshot();
+        if snapshot
+            .catalog
+            .lost_partitions(&snapshot.placement)
+            .is_empty()
+        {
+            Ok(())
+        } else {
+            Err(MembershipError::Superseded(
+                "the state of a refill".to_owned(),
+            ))
+        }
+    }
+
     /// Plans a membership change and its cost.
     pub async fn plan(
         &self,
@@ -570,7 +608,11 @@ impl From<MembershipError> for Status {
                 Reason::NotAMember,
                 Outcome::NotStored,
             ),
-            MembershipError::Commit(CommitError::Minority { .. }) => (
+            MembershipError::Commit(
+                CommitError::Minority { .. }
+                | CommitError::SeveralAway(_)
+                | CommitError::Returned(_),
+            ) => (
                 Code::FailedPrecondition,
                 Reason::Minority,
                 Outcome::NotStored,

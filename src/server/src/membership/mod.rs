@@ -3,6 +3,7 @@
 //!
 //! The core's membership node decides; this module stores its state and carries its messages.
 
+pub mod attention;
 pub mod connector;
 pub mod dialer;
 pub mod handle;

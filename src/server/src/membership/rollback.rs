@@ -15,13 +15,15 @@ use crate::runtime::shard_router::ShardRouter;
 use crate::runtime::store::Store;
 use bytes::Bytes;
 use rejoin_core::membership::rollback::{
-    DiskActivity, DiskAtStart, LEDGER_SINCE, PeerLedger, RollbackEffect, RollbackGuard,
+    DiskActivity, DiskAtStart, LEDGER_SINCE, OnlyCopies, PeerLedger, RollbackEffect, RollbackGuard,
     has_only_copy, is_trusted,
 };
 use rejoin_core::metadata::ledger::{Ledger, Setback};
 use rejoin_core::names::NodeId;
+use rejoin_core::replica::only_copies::{RollbackNote, store_note};
 use rejoin_core::replica::storage::StorageError;
 use rejoin_core::replica::stored_ledger::store_ledger;
+use rejoin_core::ring::refill::RefillCause;
 use rejoin_storage::space::Watermark;
 use rejoin_storage::witness::Redundancy;
 use rejoin_system::supervisor::blocking;
@@ -59,6 +61,15 @@ pub struct RollbackIo {
     pub watermark: watch::Receiver<Watermark>,
 }
 
+/// What the database showed when it was opened.
+#[derive(Debug, Clone, Copy)]
+pub struct DiskFindings {
+    pub is_rolled_back: bool,
+    /// An operator has accepted that it went backwards.
+    pub is_accepted: bool,
+    pub has_only_copies: bool,
+}
+
 pub struct RollbackTask {
     guard: RollbackGuard,
     io: RollbackIo,
@@ -68,6 +79,7 @@ pub struct RollbackTask {
     /// What the witness was last told.
     redundancy: Option<Redundancy>,
     needs_repair: bool,
+    findings: DiskFindings,
     /// Whether the disk was full at the last tick.
     was_full: bool,
 }
@@ -134,10 +146,19 @@ impl RollbackHandle {
 }
 
 impl RollbackTask {
-    /// `needs_repair`: the storage has found that it lost writes.
-    pub fn open(disk: DiskAtStart, needs_repair: bool, io: RollbackIo) -> (Self, RollbackHandle) {
+    pub fn open(
+        disk: DiskAtStart,
+        findings: DiskFindings,
+        io: RollbackIo,
+    ) -> (Self, RollbackHandle) {
         let me = io.peers.me().clone();
-        let guard = RollbackGuard::new(me.clone(), disk);
+        let guard = RollbackGuard::new(me.clone(), disk).holding(
+            match (findings.has_only_copies, findings.is_accepted) {
+                (false, _) => OnlyCopies::None,
+                (true, false) => OnlyCopies::Held,
+                (true, true) => OnlyCopies::Accepted,
+            },
+        );
         let (sender, ledgers) = mpsc::channel(LEDGERS_MAX);
         let stored = watch::Sender::new(Arc::clone(guard.stored()));
         let held = watch::Sender::new(false);
@@ -155,7 +176,8 @@ impl RollbackTask {
             stored,
             held,
             redundancy: None,
-            needs_repair,
+            needs_repair: findings.is_rolled_back || findings.is_accepted,
+            findings,
             was_full: false,
         };
         (task, handle)
@@ -178,6 +200,9 @@ impl RollbackTask {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut published = self.io.membership.watch();
         published.mark_changed();
+        if self.findings.is_rolled_back {
+            self.refill().await;
+        }
         loop {
             let mut effects = Vec::new();
             tokio::select! {
@@ -214,9 +239,37 @@ impl RollbackTask {
         self.guard
             .tick(now, &self.io.membership.snapshot(), activity, effects);
         // An empty node first has to learn the buckets.
-        if self.needs_repair && self.io.membership.has_agreed() {
+        let membership = &self.io.membership;
+        if self.needs_repair
+            && membership.has_heard()
+            && membership.catalog().has_had_buckets()
+            && !self.guard.is_held()
+        {
             self.needs_repair = false;
+            if self.findings.is_accepted {
+                self.refill().await;
+                self.note(None).await;
+            }
             self.io.shards.tell_all(|| Input::ExchangeNow).await;
+        }
+    }
+
+    async fn refill(&self) {
+        let cause = if self.findings.is_accepted {
+            RefillCause::AcceptedLoss
+        } else {
+            RefillCause::Loss
+        };
+        if let Err(error) = self.io.membership.refill(cause).await {
+            tracing::error!(%error, "cannot begin the refill");
+        }
+    }
+
+    async fn note(&self, note: Option<RollbackNote>) {
+        let mut store = self.io.store.clone();
+        let noted = blocking("noting a rollback", move || store_note(&mut store, note)).await;
+        if !matches!(noted, Ok(Ok(()))) {
+            tracing::error!(?noted, "cannot record the rollback in the database");
         }
     }
 
@@ -254,6 +307,7 @@ impl RollbackTask {
             }
             RollbackEffect::Repair(what) => {
                 tracing::error!("{what}");
+                self.refill().await;
                 self.needs_repair = true;
             }
             RollbackEffect::Hold(what) => {
@@ -266,8 +320,9 @@ impl RollbackTask {
                 self.needs_repair = true;
             }
             RollbackEffect::SetAside(reason) => return Err(self.set_aside(reason).await),
-            RollbackEffect::Refuse(reason) => {
+            RollbackEffect::Refuse(setback, reason) => {
                 self.held.send_replace(true);
+                self.note(Some(RollbackNote::Refused(setback))).await;
                 return Err(NodeFailure::Disk(reason));
             }
         }
@@ -287,6 +342,8 @@ impl RollbackTask {
     async fn set_aside(&mut self, reason: String) -> NodeFailure {
         let store = self.io.store.clone();
         let condemning = blocking("marking the database", move || {
+            // The buckets with one copy have no records here.
+            store.set_redundancy(Redundancy::CheckedByPeers);
             store.condemn(&reason).map(|()| reason)
         });
         match condemning.await {

@@ -1,5 +1,6 @@
 //! The part of `rejoin.v1.Cluster` that shows and changes the members.
 
+use super::attention;
 use super::handle::{MembershipHandle, Suspected};
 use crate::peers::link::PeerLink;
 use crate::peers::links::Peers;
@@ -7,6 +8,7 @@ use crate::reason::Reason;
 use crate::runtime::clock::Clock;
 use crate::status;
 use proto::change_request::Wish as Asks;
+use rejoin_core::limits::NODES_KNOWN_MAX;
 use rejoin_core::limits::ZONE_BYTES_MAX;
 use rejoin_core::membership::plan::{ChangePlan, Requester, Wish};
 use rejoin_core::membership::snapshot::Snapshot;
@@ -14,6 +16,7 @@ use rejoin_core::metadata::facts::{MembershipPolicy, NodeFacts, PolicyChange};
 use rejoin_core::names::NodeId;
 use rejoin_core::ring::replicas::Replicas;
 use rejoin_wire::proto::v1 as proto;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use tonic::Status;
 
@@ -25,14 +28,23 @@ pub struct Observer<'a> {
     pub is_disk_full: bool,
 }
 
-/// All nodes that the cluster knows of.
+/// All nodes that take part or want to, and those that have left most recently.
 pub fn members(node: &Observer<'_>) -> proto::MembersResponse {
     let snapshot = node.membership.snapshot();
     let suspected = node.membership.suspected();
     let awaited = snapshot.awaited();
     let held = partitions_held(&snapshot);
     let placement = &snapshot.placement;
-    let known = snapshot.catalog.nodes().map(|(id, _)| id);
+    let mut known: Vec<_> = snapshot.catalog.nodes().collect();
+    known.sort_by_cached_key(|(id, facts)| {
+        let left_by = snapshot
+            .catalog
+            .departures_of(id)
+            .map(|(_, departure)| departure.version)
+            .max();
+        (!facts.wants_to_join, Reverse(left_by))
+    });
+    let known = known.into_iter().map(|(id, _)| id).take(NODES_KNOWN_MAX);
     let all: BTreeSet<&NodeId> = known.chain(placement.nodes()).collect();
     let change = snapshot.catalog.change();
     let log = change.map_or(&[][..], |change| &change.log);
@@ -58,6 +70,8 @@ pub fn members(node: &Observer<'_>) -> proto::MembersResponse {
         cluster_version: snapshot.cluster_version(),
         unknown_rows: snapshot.catalog.unknown_rows() as u32,
         node: node.peers.me().to_string(),
+        partitions_lost: attention::partitions_lost(&snapshot) as u32,
+        policy_holds: attention::policy_holds(node.membership),
     }
 }
 
@@ -128,6 +142,7 @@ fn info(
             false => link.is_some_and(PeerLink::is_full),
         },
         process: process.unwrap_or(0),
+        partitions_refilling: attention::partitions_refilling(snapshot, id) as u32,
     }
 }
 
@@ -161,7 +176,7 @@ fn role(snapshot: &Snapshot, id: &NodeId, facts: &NodeFacts) -> proto::Role {
         (true, _) if !was_member && !placement.is_settled() => proto::Role::Joining,
         (true, _) => proto::Role::Member,
         (false, true) => proto::Role::Leaving,
-        (false, false) if snapshot.catalog.draining_nodes().contains(id) => proto::Role::Leaving,
+        (false, false) if placement.is_draining(id) => proto::Role::Leaving,
         (false, false) if facts.wants_to_join => proto::Role::WantsToJoin,
         (false, false) => proto::Role::Past,
     }
@@ -174,6 +189,10 @@ pub async fn change(
 ) -> Result<proto::ChangeResponse, Status> {
     let wish = decode_wish(request.wish, &node.membership.snapshot())?;
     let what = wish.to_string();
+    let running: Vec<String> = wish.given_up().into_iter()
+        .filter(|id| *id == node.peers.me() || node.peers.link(id).is_some_and(|link| link.is_connected()))
+        .map(|id| format!("{id} is running; `rejoin cluster leave {id}` would hand its data over instead of giving it up"))
+        .collect();
     let plan = match request.commit {
         true => {
             let expected = Some(request.expected_version).filter(|version| *version > 0);
@@ -189,7 +208,8 @@ pub async fn change(
             node.membership.plan(wish, asked).await
         }
     };
-    let plan = plan?;
+    let mut plan = plan?;
+    plan.warnings.extend(running);
     Ok(encode_plan(&plan, what, request.commit))
 }
 
@@ -302,6 +322,7 @@ fn encode_plan(plan: &ChangePlan, what: String, is_committed: bool) -> proto::Ch
             .collect(),
         copies_moved: plan.copies_moved as u32,
         copies_total: plan.copies_total as u32,
+        warnings: plan.warnings.clone(),
         is_committed,
     }
 }

@@ -20,6 +20,7 @@ use crate::status;
 use futures_util::{FutureExt as _, StreamExt as _};
 use rejoin_core::limits::transport::PEER_STREAM_WINDOW_BYTES;
 use rejoin_core::machine::message::Message;
+use rejoin_core::membership::founding;
 use rejoin_core::membership::gossip::Gossip;
 use rejoin_core::metadata::catalog::protocol::NodeTooOld;
 use rejoin_core::metadata::departure::DiskId;
@@ -52,8 +53,12 @@ pub struct PeerContext {
 impl PeerContext {
     /// This node's handshake. `resumed` is the peer, if the stream ends the rest of a link.
     pub(super) fn hello(&self, disk: DiskId, resumed: Option<&NodeId>) -> proto::Frame {
-        self.identity
-            .hello(disk, self.rollback.ledger(resumed), resumed.is_some())
+        self.identity.hello(
+            disk,
+            self.rollback.ledger(resumed),
+            resumed.is_some(),
+            founding::in_use(&self.membership.catalog()),
+        )
     }
 }
 
@@ -66,6 +71,21 @@ pub(super) fn check_protocol(
     snapshot
         .catalog
         .check_protocol(&peer.node, peer.protocol_max)
+}
+
+/// Checks that a peer does not keep its buckets in another ring of the same name.
+pub(super) fn check_founding(
+    membership: &MembershipHandle,
+    peer: &PeerProcess,
+) -> anyhow::Result<()> {
+    let rings = peer.founding.zip(founding::in_use(&membership.catalog()));
+    anyhow::ensure!(
+        rings.is_none_or(|(theirs, own)| theirs == own),
+        "{} and its peer were founded with different `members`, and both have buckets; {}",
+        peer.node,
+        founding::ADVICE
+    );
+    Ok(())
 }
 
 /// Resolves when a bucket appears that a connected peer does not understand.
@@ -103,8 +123,10 @@ pub async fn accept(
                 .refused_peer(connection.remote, refusal.message());
         })?;
     }
-    if let Err(too_old) = check_protocol(&context.membership, &peer) {
-        let why = too_old.to_string();
+    let fits = check_founding(&context.membership, &peer)
+        .and_then(|()| Ok(check_protocol(&context.membership, &peer)?));
+    if let Err(misfit) = fits {
+        let why = misfit.to_string();
         context.access.refused_peer(connection.remote, &why);
         return Err(Status::failed_precondition(why));
     }

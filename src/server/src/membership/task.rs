@@ -107,7 +107,7 @@ pub fn stored_disk(store: &mut Store, has_catalog: bool) -> anyhow::Result<DiskI
         return Ok(DiskId::default());
     }
     if matches!(store, Store::Memory(_)) {
-        return Ok(DiskId(1)); // Empty after each start, so no distinct id is needed.
+        return Ok(DiskId::VOLATILE); // Empty after each start, so no distinct id is needed.
     }
     let disk = DiskId(rand::random::<u64>().max(2));
     let mut batch = Batch::default();
@@ -204,6 +204,9 @@ impl MembershipTask {
                 partition,
                 stage,
             } => (change, partition, stage),
+            ShardProgress::Refilled(report) => {
+                return self.membership_node.on_refilled(now, report);
+            }
             ShardProgress::Bucket { reported, share } => {
                 let Reported {
                     bucket,
@@ -239,6 +242,17 @@ impl MembershipTask {
                 self.membership_node.on_departed(now, node, disk, effects)
             }
             Order::Empty => self.membership_node.on_empty(now, effects),
+            Order::Refill(cause, answer) => {
+                self.membership_node.on_lost_writes(now, cause, effects);
+                drop(answer.send(self.after_effects(Ok(()), effects).await));
+            }
+            Order::AcceptLoss(answer) => {
+                let accepted = self
+                    .membership_node
+                    .accept_loss(now, effects)
+                    .map_err(MembershipError::from);
+                drop(answer.send(self.after_effects(accepted, effects).await));
+            }
             Order::Edit {
                 subject,
                 fact,
@@ -421,6 +435,9 @@ impl MembershipTask {
         self.channels.agreeing.send_modify(note);
         let suspected = self.membership_node.suspected(self.clock.now());
         self.channels.suspected.send_replace(suspected);
+        self.channels
+            .hold
+            .send_replace(self.membership_node.policy_hold().cloned());
         Ok(())
     }
 

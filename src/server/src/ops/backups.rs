@@ -5,6 +5,7 @@
 //! Invariant: at most one record of each stream is held whole, and a few streams are served at a time.
 
 use crate::admission::authorization::ResponseStream;
+use crate::membership::attention;
 use crate::node::{Node, lookup};
 use crate::plugins::host::PluginHost;
 use crate::reason::{Outcome, Reason};
@@ -74,7 +75,7 @@ impl Backups for BackupsService {
 
     async fn outline(
         &self,
-        _: Request<proto::OutlineRequest>,
+        request: Request<proto::OutlineRequest>,
     ) -> Result<Response<proto::OutlineResponse>, Status> {
         let node = &self.node;
         let snapshot = node.snapshot();
@@ -92,7 +93,19 @@ impl Backups for BackupsService {
                 None => String::new(),
             },
         });
+        let skipped = std::collections::HashSet::<String>::from_iter(request.into_inner().without);
+        let incomplete = snapshot.catalog.without_whole_copy(
+            placement,
+            |id| !skipped.contains(id.as_str()),
+            |_, _| !has_departed,
+        );
         Ok(Response::new(proto::OutlineResponse {
+            partitions_incomplete: attention::counted(incomplete),
+            nodes_refilling: placement
+                .refills()
+                .keys()
+                .map(ToString::to_string)
+                .collect(),
             node: node.id().as_str().to_owned(),
             cluster: node.config.cluster.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),

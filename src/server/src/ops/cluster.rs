@@ -10,6 +10,7 @@ use super::repairs::{reaping, together};
 use super::scrub::Scrubber;
 use crate::admission::deadline::timeout_ms;
 use crate::admission::permission::Permission;
+use crate::membership::attention;
 use crate::membership::rpc as membership;
 use crate::membership::rpc::Observer;
 use crate::node::lookup::properties_of;
@@ -23,6 +24,7 @@ use rejoin_core::machine::activity::Activity;
 use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::names::NodeId;
 use rejoin_core::ring::member::Member;
+use rejoin_core::ring::refill::Holding;
 use rejoin_core::ring::replicas::Replicas;
 use rejoin_security::roles::Role;
 use rejoin_system::opaque::Opaque;
@@ -200,6 +202,15 @@ impl Cluster for ClusterService {
         Ok(Response::new(reply))
     }
 
+    async fn accept_loss(
+        &self,
+        request: Request<proto::AcceptLossRequest>,
+    ) -> Result<Response<proto::AcceptLossResponse>, Status> {
+        attention::accept_loss(&self.node.membership, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
     async fn anti_entropy(
         &self,
         request: Request<proto::AntiEntropyRequest>,
@@ -364,7 +375,12 @@ fn missing_of(
     let placement = &snapshot.placement;
     let owners = placement.partitions().all().map(|partition| {
         let primaries = placement.primaries(partition, replicas).into_iter();
-        primaries.filter(|node| reached.contains(node)).count() as u32
+        primaries
+            .filter(|node| {
+                reached.contains(node)
+                    && placement.holding(partition, replicas, node) == Holding::Whole
+            })
+            .count() as u32
     });
     let few: Vec<u32> = owners.filter(|count| *count < n).collect();
     Some(Missing {

@@ -15,7 +15,7 @@ use std::sync::atomic::Ordering::Relaxed;
 type Count = fn(&Activity) -> u64;
 
 /// Per-shard counters; the node reports their sums.
-static SUMS: [(&Metric, Count); 30] = [
+static SUMS: [(&Metric, Count); 31] = [
     (&metric::GETS, |shard| shard.gets),
     (&metric::PUTS, |shard| shard.puts),
     (&metric::LISTS, |shard| shard.lists),
@@ -56,6 +56,7 @@ static SUMS: [(&Metric, Count); 30] = [
     (&metric::RECORDS_CLEARED, |shard| {
         shard.copies.records_cleared
     }),
+    (&metric::KEYS_REFILLED, |shard| shard.keys_refilled),
     (&metric::KEYS_TRANSFERRED, |shard| shard.keys_transferred),
     (&metric::STRAYS_HANDED_OVER, |shard| {
         shard.strays_handed_over

@@ -8,6 +8,7 @@ use super::counters::counters;
 use super::files;
 use super::repairs;
 use crate::admission::budget::{ListenerBudget, ListenerBudgets};
+use crate::membership::attention;
 use crate::node::{Node, Readiness, usage};
 use crate::peers::link::LinkCounts;
 use crate::plugins::guests::meter;
@@ -22,6 +23,7 @@ use crate::telemetry::metrics::process;
 #[cfg(feature = "otlp")]
 use crate::telemetry::otlp::{METRIC_EXPORTS, TRACE_EXPORTS};
 use rejoin_core::limits::METRIC_TENANTS_MAX;
+use rejoin_core::metadata::catalog::lifetime::Remembered;
 use rejoin_core::names::{BucketId, BucketName};
 use rejoin_security::access::Access;
 use rejoin_security::authority::Realm;
@@ -175,6 +177,32 @@ fn write_cluster(node: &Node, page: &mut Page) {
     page.single(&metric::MEMBERS_SUSPECTED, suspected.len() as u64);
     let moving = placement.unsettled().count();
     page.single(&metric::PARTITIONS_MOVING, moving as u64);
+    page.single(
+        &metric::PARTITIONS_REFILLING,
+        attention::partitions_refilling(&snapshot, node.id()) as u64,
+    );
+    page.single(
+        &metric::PARTITIONS_LOST,
+        attention::partitions_lost(&snapshot) as u64,
+    );
+    page.single(
+        &metric::POLICY_HOLDS,
+        attention::policy_holds(&node.membership).len() as u64,
+    );
+    let catalog = &snapshot.catalog;
+    page.samples(
+        &metric::REMEMBERED,
+        Remembered::ALL.map(|kind| ([Label::remembered(kind)], catalog.remembered(kind) as u64)),
+    );
+    page.samples(
+        &metric::REMEMBERED_LIMIT,
+        Remembered::ALL.map(|kind| {
+            (
+                [Label::remembered(kind)],
+                catalog.lifetime_limit(kind) as u64,
+            )
+        }),
+    );
 }
 
 /// Writes the metrics of the links to members; a node that has left takes its series with it.

@@ -9,6 +9,7 @@ use rejoin_core::metadata::departure::DiskId;
 use rejoin_core::metadata::facts::Speaks;
 use rejoin_core::metadata::ledger::Ledger;
 use rejoin_core::names::NodeId;
+use rejoin_core::ring::change::ChangeId;
 use rejoin_core::ring::partition::Partitions;
 use rejoin_wire::proto::peer::{Frame, Hello};
 use std::sync::Arc;
@@ -44,11 +45,19 @@ pub struct PeerProcess {
     pub ledger: Arc<Ledger>,
     /// The stream ends the rest of a link.
     pub is_resumed: bool,
+    /// The first change of its ring, if it has named it.
+    pub founding: Option<ChangeId>,
 }
 
 impl PeerIdentity {
     /// `disk` is the current id of the data folder.
-    pub fn hello(&self, disk: DiskId, ledger: Bytes, is_resumed: bool) -> Frame {
+    pub fn hello(
+        &self,
+        disk: DiskId,
+        ledger: Bytes,
+        is_resumed: bool,
+        founding: Option<ChangeId>,
+    ) -> Frame {
         Frame {
             hello: Some(Hello {
                 cluster: self.cluster.clone(),
@@ -59,6 +68,7 @@ impl PeerIdentity {
                 version_max: self.speaks.max,
                 capabilities: Vec::new(),
                 disk: disk.0,
+                founding: founding.map_or(0, |id| id.0),
                 process: self.process,
                 takes_over_ms: self.takes_over_ms,
                 ledger,
@@ -104,6 +114,7 @@ impl PeerIdentity {
             takes_over_ms: hello.takes_over_ms,
             ledger: Arc::new(ledger),
             is_resumed: hello.is_resumed,
+            founding: (hello.founding != 0).then_some(ChangeId(hello.founding)),
         })
     }
 
@@ -166,7 +177,7 @@ mod tests {
     }
 
     fn hello(min: u32, max: u32) -> Hello {
-        let frame = identity(Speaks { min, max }).hello(DiskId(1), Bytes::new(), false);
+        let frame = identity(Speaks { min, max }).hello(DiskId(1), Bytes::new(), false, None);
         frame.hello.expect("a hello")
     }
 

@@ -9,6 +9,7 @@ use super::link::PeerLink;
 use super::queue::Load;
 use arc_swap::ArcSwap;
 use futures_util::future::join_all;
+use rejoin_core::limits::NODE_NAMES_MAX;
 use rejoin_core::limits::NODES_KNOWN_MAX;
 use rejoin_core::machine::message::Message;
 use rejoin_core::membership::gossip::Gossip;
@@ -111,7 +112,7 @@ impl Peers {
         }
         self.links.rcu(|links| {
             let mut links = BTreeMap::clone(links);
-            if links.len() < 2 * NODES_KNOWN_MAX {
+            if links.len() < NODE_NAMES_MAX + NODES_KNOWN_MAX {
                 links
                     .entry(node.clone())
                     .or_insert_with(|| Arc::new(PeerLink::new(Load::beside(&self.waiting))));

@@ -108,6 +108,7 @@ pub fn broken(request_id: RequestId, kind: Asked) -> Message {
             outcome: Err(unreachable),
         },
         Asked::Repair => Message::Repaired {
+            holding: Default::default(),
             request_id,
             answer: Box::new(TreeAnswer::Refused(TreeRefusal::Unreachable)),
         },

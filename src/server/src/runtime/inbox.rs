@@ -35,6 +35,7 @@ use rejoin_core::replica::usage::UsageTable;
 use rejoin_core::ring::change::ChangeId;
 use rejoin_core::ring::partition::PartitionId;
 use rejoin_core::ring::placement::Placement;
+use rejoin_core::ring::refill::Refilled;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
@@ -65,6 +66,7 @@ pub struct Repairs {
 /// The progress of one of this node's shards on a cluster-wide change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ShardProgress {
+    Refilled(Refilled),
     /// Progress on a partition whose owners change.
     Partition {
         change: ChangeId,
@@ -98,6 +100,7 @@ pub enum Input {
     },
     List {
         key_range: KeyRange,
+        allows_partial: bool,
         timeout_ms: u64,
         reply: oneshot::Sender<ListOutcome>,
     },

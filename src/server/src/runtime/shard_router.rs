@@ -149,11 +149,17 @@ impl ShardRouter {
     }
 
     /// One step of a listing, coordinated by the shard of its partition.
-    pub async fn list(&self, key_range: KeyRange, timeout_ms: u64) -> ListOutcome {
+    pub async fn list(
+        &self,
+        key_range: KeyRange,
+        allows_partial: bool,
+        timeout_ms: u64,
+    ) -> ListOutcome {
         let (reply, outcome) = oneshot::channel();
         let inbox = self.of_partition(key_range.partition);
         let input = Input::List {
             key_range,
+            allows_partial,
             timeout_ms,
             reply,
         };

@@ -6,6 +6,7 @@
 
 use super::secrets::NodeSecrets;
 use crate::config::Config;
+use crate::membership::rollback::DiskFindings;
 use crate::membership::task::{stored_catalog, stored_disk};
 use crate::peers::links::Peers;
 use crate::plugins::guests::Guests;
@@ -20,6 +21,7 @@ use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::metadata::facts::{NodeFacts, Speaks};
 use rejoin_core::metadata::journal::CatalogJournal;
 use rejoin_core::metadata::row::{Fact, Subject};
+use rejoin_core::replica::only_copies::{self, RollbackNote};
 use rejoin_core::replica::stored_ledger::load_ledger;
 use rejoin_core::ring::change::RingChange;
 use rejoin_core::ring::partition::Partitions;
@@ -48,8 +50,7 @@ pub(super) struct Bootstrap {
     pub(super) catalog: (CatalogJournal, Catalog),
     pub(super) store: Store,
     pub(super) disk_at_start: DiskAtStart,
-    /// The database was lost, or went backwards.
-    pub(super) has_lost_writes: bool,
+    pub(super) findings: DiskFindings,
     pub(super) peers: Arc<Peers>,
     pub(super) guests: Arc<Guests>,
     pub(super) library: Arc<Library>,
@@ -80,6 +81,11 @@ impl Bootstrap {
         let catalog = match stored {
             Some(catalog) => catalog,
             None => (CatalogJournal::default(), founding_catalog(config)?),
+        };
+        let findings = DiskFindings {
+            is_rolled_back: matches!(history, History::RolledBack { .. }),
+            is_accepted: only_copies::load_note(&store)? == Some(RollbackNote::Accepted),
+            has_only_copies: only_copies::has_any(&store, &catalog.1)?,
         };
         let understood = catalog.1.check_protocol(&me, config.protocol_max);
         understood.context("`protocol_max` is too low")?;
@@ -113,7 +119,7 @@ impl Bootstrap {
             catalog,
             store,
             disk_at_start,
-            has_lost_writes: matches!(history, History::Lost { .. } | History::RolledBack { .. }),
+            findings,
             peers: Arc::new(Peers::new(me)),
             guests: Arc::new(Guests::new(
                 Arc::new(workers),

@@ -161,11 +161,8 @@ impl Services {
             membership: Arc::clone(&membership),
             watermark: watermark.subscribe(),
         };
-        let (rollback_task, rollback) = RollbackTask::open(
-            bootstrap.disk_at_start,
-            bootstrap.has_lost_writes,
-            rollback_io,
-        );
+        let (rollback_task, rollback) =
+            RollbackTask::open(bootstrap.disk_at_start, bootstrap.findings, rollback_io);
         let plugins = Arc::new(Plugins::new(
             Arc::clone(&bootstrap.library),
             Arc::clone(&bootstrap.peers),

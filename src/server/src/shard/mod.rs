@@ -253,6 +253,7 @@ impl Shard {
             }
             Input::List {
                 key_range,
+                allows_partial,
                 timeout_ms,
                 reply,
             } => {
@@ -260,6 +261,7 @@ impl Shard {
                 self.step(Event::List {
                     client,
                     key_range,
+                    allows_partial,
                     timeout_ms,
                 });
             }
@@ -418,6 +420,7 @@ impl Shard {
                     stage,
                 });
             }
+            Effect::Refilled(report) => self.tell(ShardProgress::Refilled(report)),
             Effect::Reported { reported, share } => {
                 self.tell(ShardProgress::Bucket { reported, share });
             }

@@ -181,7 +181,8 @@ impl KeyClient {
             .ok()?;
         Some((
             Reply {
-                is_from_primary: got.primaries_answered > 0,
+                is_from_primary: got.primaries_answered > 0
+                    || (got.values.is_empty() && !got.is_unconfirmed),
                 ..self.shown(&got.values)
             },
             Some(got.context),
@@ -203,10 +204,15 @@ impl KeyClient {
             .into_inner();
         match page.items.pop() {
             Some(item) => Some((self.shown(&item.values), Some(item.context))),
-            None => page
-                .next_page_token
-                .is_empty()
-                .then(|| (self.shown(&[]), None)),
+            None => page.next_page_token.is_empty().then(|| {
+                (
+                    Reply {
+                        is_from_primary: true,
+                        ..self.shown(&[])
+                    },
+                    None,
+                )
+            }),
         }
     }
 

@@ -34,6 +34,8 @@ use step::{ClientWrite, LocalCopy, PutConclusion, PutOrigin, PutRoute, PutStep};
 pub struct PutCoordinator {
     work: Work,
     replication: Replication,
+    /// It had to read the key, and no whole replica answered.
+    pub is_unconfirmed: bool,
 }
 
 #[derive(Debug)]
@@ -59,6 +61,7 @@ impl PutCoordinator {
         };
         Self {
             work,
+            is_unconfirmed: false,
             replication: Replication::new(
                 route.tracker,
                 route.owners,
@@ -146,6 +149,7 @@ impl PutCoordinator {
         Some(Self {
             work: Work::Operations(batch.take_overflow()?),
             replication: self.replication.clone(),
+            is_unconfirmed: self.is_unconfirmed,
         })
     }
 

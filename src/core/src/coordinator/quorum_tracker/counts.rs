@@ -25,7 +25,7 @@ impl QuorumTracker {
 
     /// Whether the end of a wait round matters: a node may be late, or a fallback could be asked.
     pub fn is_worth_waking(&self) -> bool {
-        self.rounds == 0 || !self.fallbacks.is_empty()
+        self.rounds == 0 || !self.fallbacks.is_empty() || self.near_slots().len() < self.slots.len()
     }
 
     /// Slots in which a node has answered.
@@ -42,7 +42,7 @@ impl QuorumTracker {
                 .map(|(_, slot)| slot);
             let primaries = slots
                 .clone()
-                .filter(|slot| slot.home_is(State::Answered))
+                .filter(|slot| self.has_primary_answered(slot))
                 .count();
             let answers = self.answered_among(slots);
             if primaries < usize::from(group.primaries) {
@@ -81,7 +81,7 @@ impl QuorumTracker {
     }
 
     /// Whether a primary not yet contacted may still answer in an unanswered slot.
-    fn is_awaiting(&self) -> bool {
+    pub(super) fn is_awaiting(&self) -> bool {
         let awaited = |slot: &ReplicaSlot| {
             slot.is_awaited && !slot.has(State::Answered) && !slot.has(State::Former)
         };
@@ -114,18 +114,23 @@ impl QuorumTracker {
 
     /// The slots whose primaries count for PR or PW.
     fn primary_slots(&self) -> impl Iterator<Item = &ReplicaSlot> {
-        self.slots.iter().take(usize::from(self.needed.among))
+        self.near_slots()
+            .iter()
+            .take(usize::from(self.needed.among))
     }
 
     pub fn primaries_answered(&self) -> usize {
-        let answered = |slot: &&ReplicaSlot| slot.home_is(State::Answered);
+        let answered = |slot: &&ReplicaSlot| self.has_primary_answered(slot);
         self.primary_slots().filter(answered).count()
     }
 
     /// Primaries that have answered or still may.
     pub fn primaries_possible(&self) -> usize {
         let may = |slot: &&ReplicaSlot| {
-            slot.is_awaited || slot.home_is(State::Answered) || slot.home_is(State::Silent)
+            slot.is_awaited
+                || self.has_primary_answered(slot)
+                || slot.home_is(State::Silent)
+                || (slot.home_is(State::Empty) && (!self.is_complete() || self.is_awaiting()))
         };
         self.primary_slots().filter(may).count()
     }

@@ -67,7 +67,7 @@ impl QuorumTracker {
             .partition(|asked| asked.node == heir);
         self.slots[there].asked = stay;
         for asked in &mut moved {
-            if asked.state == State::Empty {
+            if asked.state == State::Empty && !asked.is_unfilled {
                 asked.state = State::Answered;
             }
         }

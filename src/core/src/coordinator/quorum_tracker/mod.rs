@@ -10,6 +10,7 @@
 //! better-informed node can still answer, and never beside a node that has handed off the key and whose heirs have not answered:
 //! its silence must not hide an acknowledged write.
 
+mod absence;
 mod counts;
 mod heirs;
 
@@ -25,6 +26,7 @@ use std::collections::VecDeque;
 pub struct QuorumTracker {
     needed: Needed,
     groups: Vec<SlotGroup>,
+    read: absence::ReadTerms,
     durable: Durable,
     slots: Vec<ReplicaSlot>,
     /// The unused fallbacks, best first.
@@ -57,6 +59,7 @@ impl QuorumTracker {
         let mut tracker = Self {
             needed,
             groups: Vec::new(),
+            read: absence::ReadTerms::default(),
             durable: Durable::nothing(),
             slots: Vec::new(),
             fallbacks,
@@ -70,18 +73,14 @@ impl QuorumTracker {
                 false => None,
             };
             let node = fallback.unwrap_or_else(|| home.clone());
-            tracker.slots.push(ReplicaSlot {
-                asked: vec![asked(node, true)],
-                heirs: preference_list
-                    .heirs
-                    .get(&home)
-                    .cloned()
-                    .unwrap_or_default(),
-                is_given_away: false,
-                is_inherited: false,
-                home,
-                is_awaited: false,
-            });
+            let heirs = preference_list
+                .heirs
+                .get(&home)
+                .cloned()
+                .unwrap_or_default();
+            tracker
+                .slots
+                .push(ReplicaSlot::new(home, asked(node, true), heirs));
         }
         tracker.fallbacks.extend(unlikely);
         tracker.decide();
@@ -173,7 +172,7 @@ impl QuorumTracker {
         if let Some((counts, asked)) = self.find(from)
             && asked.state == State::Silent
         {
-            asked.state = match knows || counts {
+            asked.state = match knows || (counts && !asked.is_unfilled) {
                 true => State::Answered,
                 false => State::Empty,
             };
@@ -234,6 +233,9 @@ impl QuorumTracker {
     }
 
     fn fill(&mut self, slot: usize) -> Option<ReplicaRequest> {
+        if slot >= self.near_slots().len() {
+            return None;
+        }
         let slot = &mut self.slots[slot];
         // Nodes that are considered down are asked only if no other node is left.
         let last =
@@ -275,7 +277,7 @@ impl QuorumTracker {
                 && self.primaries_answered() >= needed.1
                 && self.durable_answered() >= durable
                 && self.unmet_group().is_none();
-            self.verdict = if is_reached {
+            let counted = if is_reached {
                 QuorumState::Reached
             } else if answers < needed.0
                 || primaries < needed.1
@@ -286,6 +288,7 @@ impl QuorumTracker {
             } else {
                 QuorumState::Pending
             };
+            self.verdict = self.weigh(counted);
         }
         self.verdict
     }

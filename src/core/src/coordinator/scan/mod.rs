@@ -44,6 +44,8 @@ pub struct ScanRequest {
     pub r: Option<u8>,
     pub pr: Option<u8>,
     pub quorum: Option<QuorumScope>,
+    /// Go on without the partitions that lack their quorum.
+    pub allows_partial: bool,
 }
 
 impl ScanRequest {
@@ -61,6 +63,8 @@ pub struct ScannedPage {
     pub items: Vec<ScannedKey>,
     /// The next page goes on after this key; none: this is the last page.
     pub resume_after: Option<Bytes>,
+    /// A partition lacked its quorum, so keys may be missing or stale.
+    pub is_partial: bool,
 }
 
 /// One item of a page.
@@ -211,6 +215,7 @@ impl ScanCoordinator {
                 Some(Err(error)) => return self.fail(error),
                 Some(Ok(found)) => {
                     self.plan.needs_objects |= found.needs_objects;
+                    self.page.is_partial |= found.is_partial;
                     self.found = found;
                     self.phase = ScanPhase::Showing;
                 }

@@ -34,6 +34,8 @@ pub struct ScanRound {
     wait: WaitRound,
     /// When the replicas beyond the quorum are asked; none: they have been.
     hedge_until: Option<Millis>,
+    allows_partial: bool,
+    is_partial: bool,
 }
 
 /// What a round has found.
@@ -45,6 +47,8 @@ pub struct RoundKeys {
     pub is_last: bool,
     /// The replicas differ in the next key, so hashes will not do for it.
     pub needs_objects: bool,
+    /// A partition was closed without its quorum.
+    pub is_partial: bool,
 }
 
 /// The quorum of one partition.
@@ -63,7 +67,7 @@ struct GatheredKey {
 }
 
 impl ScanRound {
-    pub fn new(span: ScanSpan, wait: WaitRound, hedge_until: Millis) -> Self {
+    pub fn new(span: ScanSpan, wait: WaitRound, hedge_until: Millis, allows_partial: bool) -> Self {
         Self {
             span,
             open: BTreeMap::new(),
@@ -73,6 +77,8 @@ impl ScanRound {
             received_bytes: 0,
             wait,
             hedge_until: Some(hedge_until),
+            allows_partial,
+            is_partial: false,
         }
     }
 
@@ -158,7 +164,10 @@ impl ScanRound {
             if part.is_read && part.standing == Standing::Asked {
                 // Only a primary can know all keys.
                 quorum.tracker.on_answer(from, false);
-                self.close_if_reached(part.partition);
+                self.review(part.partition);
+            } else if part.is_read && part.standing == Standing::Unfilled {
+                quorum.tracker.on_read(from, part.standing, false);
+                self.widen(part.partition, None);
             } else {
                 let tracker = &mut quorum.tracker;
                 let (_, request) = tracker.on_released(from, part.standing, part.is_read);
@@ -220,6 +229,9 @@ impl ScanRound {
         if now < self.wait.ends_at() {
             return Ok(Vec::new());
         }
+        for partition in self.partitions(PartQuorum::is_short) {
+            self.close_if_partial(partition);
+        }
         if let Some(quorum) = self.open.values().find(|quorum| quorum.is_short()) {
             return Err(GetError::too_few(&quorum.tracker));
         }
@@ -267,7 +279,7 @@ impl ScanRound {
         for partition in self.partitions(|_| true) {
             if let Some(quorum) = self.open.get_mut(&partition) {
                 let requests = update(&mut quorum.tracker);
-                self.close_if_reached(partition);
+                self.review(partition);
                 self.ask(partition, requests, true);
             }
         }
@@ -275,17 +287,34 @@ impl ScanRound {
 
     /// After a setback in a partition, asks the replicas that were held back, and perhaps a fallback.
     fn widen(&mut self, partition: PartitionId, fallback: Option<ReplicaRequest>) {
-        self.close_if_reached(partition);
+        self.review(partition);
         if let Some(quorum) = self.open.get_mut(&partition) {
             let held_back = std::mem::take(&mut quorum.held_back);
             self.ask(partition, held_back.into_iter().chain(fallback), true);
         }
     }
 
-    fn close_if_reached(&mut self, partition: PartitionId) {
-        let is_reached = |quorum: &PartQuorum| quorum.tracker.verdict() == QuorumState::Reached;
-        if self.open.get(&partition).is_some_and(is_reached) {
+    /// Acts on the verdict of a partition.
+    fn review(&mut self, partition: PartitionId) {
+        let Some(PartQuorum { tracker, .. }) = self.open.get_mut(&partition) else {
+            return;
+        };
+        match tracker.verdict() {
+            QuorumState::Reached => drop(self.open.remove(&partition)),
+            QuorumState::Pending => {
+                let requests = tracker.take_distant_requests();
+                self.ask(partition, requests, true);
+            }
+            QuorumState::Impossible if tracker.is_complete() => self.close_if_partial(partition),
+            QuorumState::Impossible => {}
+        }
+    }
+
+    /// An overloaded replica has its keys, so that is an error to retry.
+    fn close_if_partial(&mut self, partition: PartitionId) {
+        if self.allows_partial && !self.open[&partition].tracker.was_turned_away() {
             self.open.remove(&partition);
+            self.is_partial = true;
         }
     }
 
@@ -336,6 +365,7 @@ impl ScanRound {
             };
             found.objects.push_back((key, object));
         }
+        found.is_partial = self.is_partial;
         found.is_last = self.frontier.is_none() && !found.needs_objects;
         found
     }

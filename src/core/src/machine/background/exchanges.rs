@@ -1,6 +1,6 @@
 //! Compares partitions with peers and moves the keys that differ: executes the steps of `repair::exchange` (Dynamo 4.7, 4.9).
 //!
-//! Anti-entropy, handoff and backfill all move data this way. They decide which exchanges run.
+//! Anti-entropy, handoff, backfill and refill all move data this way. They decide which exchanges run.
 //!
 //! Invariant: what arrives is merged with `sync`, and what is sent is acknowledged from the disk (laws 5, 8).
 
@@ -19,6 +19,7 @@ use crate::repair::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
 use crate::replica::record::MergeLogEntry;
 use crate::replica::storage::StorageError;
 use crate::ring::partition::PartitionId;
+use crate::ring::refill::Holding;
 use std::collections::BTreeMap;
 
 /// The work that an exchange is part of.
@@ -28,6 +29,7 @@ pub enum ExchangePurpose {
     Transfer,
     Misplaced,
     Backfill,
+    Refill,
 }
 
 /// The state of an exchange after one step.
@@ -43,6 +45,8 @@ pub struct EndedExchange {
     pub job: Job,
     pub purpose: ExchangePurpose,
     pub keys_repaired: u64,
+    /// The least that the peer had of the partition during the exchange.
+    pub peer_holding: Holding,
     pub outcome: Result<(), ExchangeError>,
 }
 
@@ -59,6 +63,7 @@ struct RunningExchange {
     purpose: ExchangePurpose,
     queries: BTreeMap<RequestId, OpenQuery>,
     is_throttled: bool,
+    peer_holding: Holding,
 }
 
 /// What an awaited answer is about.
@@ -84,6 +89,7 @@ impl Exchanges {
             purpose,
             queries: BTreeMap::new(),
             is_throttled: false,
+            peer_holding: Holding::Whole,
         };
         self.running.insert(self.started, running);
     }
@@ -109,7 +115,7 @@ impl Exchanges {
             .filter(|running| running.purpose == purpose);
         match purpose {
             ExchangePurpose::Round | ExchangePurpose::Misplaced => running.count() == 0,
-            ExchangePurpose::Transfer | ExchangePurpose::Backfill => {
+            ExchangePurpose::Transfer | ExchangePurpose::Backfill | ExchangePurpose::Refill => {
                 running.count() < TRANSFERS_MAX
             }
         }
@@ -165,10 +171,12 @@ impl Exchanges {
         from: &NodeId,
         id: RequestId,
         answer: TreeAnswer,
+        holding: Holding,
     ) {
         cx.update_trees();
         for running in self.running.values_mut() {
             if let Some(query) = running.queries.remove(&id) {
+                running.peer_holding = running.peer_holding.max(holding);
                 return running.on_answer(cx, from, query, answer);
             }
         }
@@ -200,7 +208,11 @@ impl RunningExchange {
             ExchangeStep::SyncSelf => {
                 let request_id = self.open(cx, OpenQuery::Sync);
                 let answer = Box::new(TreeAnswer::Done { is_changed: false });
-                let message = Message::Repaired { request_id, answer };
+                let message = Message::Repaired {
+                    request_id,
+                    answer,
+                    holding: Holding::default(),
+                };
                 cx.outbox
                     .acknowledge(cx.view.me().clone(), message, Ack::Durable);
             }
@@ -233,6 +245,7 @@ impl RunningExchange {
                 return ExchangeProgress::Ended(EndedExchange {
                     job: self.exchange.job.clone(),
                     purpose: self.purpose,
+                    peer_holding: self.peer_holding,
                     keys_repaired: self.exchange.repaired(),
                     outcome,
                 });

@@ -17,6 +17,7 @@ use crate::repair::schedule::Rounds;
 use crate::repair::transfer::{TransferStage, Transfers};
 use crate::ring::change::ChangeId;
 use crate::ring::partition::PartitionId;
+use crate::ring::refill::Holding;
 use crate::ring::replicas::Replicas;
 
 /// Partitions without misplaced replicas that one turn passes.
@@ -109,8 +110,23 @@ impl Handoff {
         self.transfers.pause(false);
     }
 
-    pub fn start_transfers(&mut self, exchanges: &mut Exchanges, now: Millis) {
-        exchanges.fill(ExchangePurpose::Transfer, now, || self.transfers.next(now));
+    /// A new owner counts as whole, so a partition that is being refilled does not move.
+    pub fn start_transfers(&mut self, cx: &ShardContext, exchanges: &mut Exchanges) {
+        let now = cx.now.monotonic;
+        let placement = cx.view.placement();
+        while exchanges.has_capacity(ExchangePurpose::Transfer)
+            && let Some(job) = self.transfers.next(now)
+        {
+            if placement.holding(job.partition, job.n, cx.view.me()) == Holding::Whole {
+                exchanges.start(ExchangePurpose::Transfer, job, now);
+            } else {
+                self.transfers.on_end(
+                    job,
+                    now,
+                    Err("this node has not been refilled yet".to_owned()),
+                );
+            }
+        }
     }
 
     pub fn on_exchange_ended(&mut self, cx: &ShardContext, ended: EndedExchange) {
@@ -120,6 +136,9 @@ impl Handoff {
         }
         self.transfers.on_moved(partition, ended.keys_repaired);
         let outcome = match ended.outcome {
+            Ok(()) if ended.peer_holding == Holding::Emptied => {
+                Err(format!("{} has not been refilled yet", ended.job.peer))
+            }
             Ok(()) if cx.hash_trees.has_unknown_buckets(partition) => {
                 Err("records of an unknown bucket would stay behind".to_owned())
             }

@@ -9,6 +9,7 @@ mod exchanges;
 mod handoff;
 mod hints;
 mod merges;
+mod refill;
 mod tombstone_gc;
 mod transitions;
 mod tree_queries;
@@ -30,6 +31,7 @@ use exchanges::{EndedExchange, ExchangeProgress, ExchangePurpose, Exchanges};
 use handoff::Handoff;
 use hints::HintDelivery;
 use merges::BackgroundMerges;
+use refill::Refills;
 use tombstone_gc::TombstoneGc;
 use transitions::QuorumTransitions;
 use turn::TurnOutcome;
@@ -41,6 +43,7 @@ pub struct Background {
     pub rounds: Rounds,
     pub exchanges: Exchanges,
     pub handoff: Handoff,
+    pub refills: Refills,
     pub merges: BackgroundMerges,
     pub tombstones: TombstoneGc,
     transitions: QuorumTransitions,
@@ -56,6 +59,7 @@ impl Background {
             rounds: Rounds::new(seed),
             exchanges: Exchanges::default(),
             handoff: Handoff::default(),
+            refills: Refills::default(),
             merges: BackgroundMerges::default(),
             tombstones: TombstoneGc::new(seed),
             transitions: QuorumTransitions::default(),
@@ -138,15 +142,29 @@ impl Background {
                     n,
                     *ask,
                 ));
-                cx.outbox
-                    .acknowledge(from, Message::Repaired { request_id, answer }, ack);
+                let holding = cx.view.holding(partition, n);
+                cx.outbox.acknowledge(
+                    from,
+                    Message::Repaired {
+                        request_id,
+                        answer,
+                        holding,
+                    },
+                    ack,
+                );
             }
-            Message::Repaired { request_id, answer } if self.tombstones.awaits(request_id) => {
+            Message::Repaired {
+                request_id, answer, ..
+            } if self.tombstones.awaits(request_id) => {
                 self.tombstones.on_answer(cx, &from, request_id, &answer)
             }
-            Message::Repaired { request_id, answer } if self.exchanges.awaits(request_id) => {
-                self.exchanges.on_answer(cx, &from, request_id, *answer)
-            }
+            Message::Repaired {
+                request_id,
+                answer,
+                holding,
+            } if self.exchanges.awaits(request_id) => self
+                .exchanges
+                .on_answer(cx, &from, request_id, *answer, holding),
             _ => return,
         }
         self.turn(cx, requests);
@@ -191,6 +209,7 @@ impl Background {
         self.handoff
             .on_view(cx, &mut self.exchanges, &mut self.rounds);
         self.transitions.on_view(cx, &mut self.exchanges);
+        self.refills.on_view(cx, &mut self.exchanges);
     }
 
     fn turn_due_at(&self) -> Option<Millis> {
@@ -241,6 +260,7 @@ impl Background {
             self.tombstones.next_deadline(now),
             self.handoff.next_deadline(cx, &self.exchanges),
             self.transitions.next_deadline(&self.exchanges, now),
+            self.refills.next_deadline(&self.exchanges),
             drain_retry,
         ];
         self.next_turn = times.into_iter().flatten().min();
@@ -275,7 +295,8 @@ impl Background {
         if !self.rounds.is_in_progress() {
             cx.zone_gaps.on_round_ended();
         }
-        self.handoff.start_transfers(&mut self.exchanges, now);
+        self.refills.start(cx, &mut self.exchanges);
+        self.handoff.start_transfers(cx, &mut self.exchanges);
         self.transitions.start_backfills(cx, &mut self.exchanges);
         let running = self.exchanges.ids();
         for id in &running {
@@ -324,6 +345,7 @@ impl Background {
             ExchangePurpose::Transfer | ExchangePurpose::Misplaced => {
                 self.handoff.on_exchange_ended(cx, ended)
             }
+            ExchangePurpose::Refill => self.refills.on_exchange_ended(cx, ended),
             ExchangePurpose::Backfill => {
                 self.transitions.on_exchange_ended(ended, cx.now.monotonic)
             }

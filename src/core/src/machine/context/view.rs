@@ -12,6 +12,7 @@ use crate::repair::settings::RepairSettings;
 use crate::repair::transfer::TransferView;
 use crate::ring::partition::PartitionId;
 use crate::ring::placement::{Placement, PreferenceList};
+use crate::ring::refill::Holding;
 use crate::ring::replicas::Replicas;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -166,6 +167,16 @@ impl ShardView {
         self.preference_list(partition, n)
             .primaries
             .contains(&self.me)
+    }
+
+    /// What this node tells a peer that compares a partition with it. One that does not know itself to be an owner may have
+    /// dropped the partition, or have lost its disk.
+    pub fn holding(&self, partition: PartitionId, n: Replicas) -> Holding {
+        if self.replica_counts.contains(&n) && self.placement.is_owner(partition, n, &self.me) {
+            self.placement.holding(partition, n, &self.me)
+        } else {
+            Holding::Emptied
+        }
     }
 
     /// The stored name of a bucket, which clients do not know. An unknown name stays as it is.

@@ -23,6 +23,8 @@ pub struct Consultation {
     /// With so many answers the write goes on although the read has failed. None for a condition.
     pub enough: Option<Needed>,
     pub next: Option<Box<Self>>,
+    /// The read has ended without an answer from a whole replica.
+    pub is_unconfirmed: bool,
 }
 
 impl Consultation {
@@ -52,6 +54,7 @@ impl Consultation {
             until: put.deadline(),
             enough: None,
             next: None,
+            is_unconfirmed: false,
         };
         let patient = judge_by(cx.now.monotonic, put.deadline());
         let brief = patient.min(cx.now.monotonic.after(LATEST_READ_MS));
@@ -100,6 +103,7 @@ impl Consultation {
             until: brief,
             enough: Some(Needed::new(0, 0)),
             next: Some(Box::new(own)),
+            is_unconfirmed: false,
         })
     }
 

@@ -7,6 +7,7 @@ use super::read_plan::ReadPlan;
 use crate::bucket::{Ack, Policy};
 use crate::causality::object::Object;
 use crate::coordinator::get::{GetCoordinator, GetStep};
+use crate::coordinator::quorum::ReadKind;
 use crate::coordinator::replica_slot::{ReplicaRequest, Standing};
 use crate::coordinator::request::{GetError, GetRequest, PutError};
 use crate::limits::{READ_REPAIR_WINDOW_MS, UNHEDGED_ONE_IN};
@@ -90,7 +91,9 @@ impl Gets {
         standing: Standing,
     ) {
         self.step(cx, id, |get| match (outcome, standing) {
-            (Ok(object), Standing::Asked) => get.on_reply(from, object),
+            (Ok(object), Standing::Asked | Standing::Unfilled) => {
+                get.on_reply(from, object, standing)
+            }
             (Ok(object), _) => get.on_released(&from, standing, Some(object)),
             (Err(ReplicaFailure::NotKept), _) => get.on_released(&from, standing, None),
             (Err(ReplicaFailure::Overloaded), _) => get.on_overloaded(&from),
@@ -102,7 +105,7 @@ impl Gets {
     pub fn on_match(&mut self, cx: &mut ShardContext, id: RequestId, from: NodeId) {
         let me = cx.view.me().clone();
         self.step(cx, id, |get| match get.reply_of(&me).cloned() {
-            Some(object) => get.on_reply(from, object),
+            Some(object) => get.on_reply(from, object, Standing::Asked),
             None => get.on_failure(&from), // Nothing was named that it could match.
         });
     }
@@ -160,11 +163,19 @@ impl Gets {
                 if reply.versions.is_empty() {
                     reply.context.note_no_value();
                 }
-                if let Some(write) = self.writes.remove(&id) {
+                if let Some(mut write) = self.writes.remove(&id) {
+                    write.is_unconfirmed = !get.is_confirmed();
                     let siblings = std::mem::take(&mut reply.siblings);
                     let found = Object::from_parts(&reply.context, siblings);
                     let is_for_condition = write.enough.is_none();
-                    self.finished_reads.push_back((write, Ok(found)));
+                    // Nothing is known of the key, so no condition on it can be judged.
+                    let is_unknown = is_for_condition && reply.is_unconfirmed && found.is_empty();
+                    let found = if is_unknown {
+                        Err(GetError::NoWholeReplica.into())
+                    } else {
+                        Ok(found)
+                    };
+                    self.finished_reads.push_back((write, found));
                     if !is_for_condition {
                         self.close(cx, id); // The write repairs the replicas.
                         return;
@@ -179,7 +190,8 @@ impl Gets {
                 cx.in_flight.on_answered(id);
             }
             GetStep::Fail(error) => {
-                if let Some(write) = self.writes.remove(&id) {
+                if let Some(mut write) = self.writes.remove(&id) {
+                    write.is_unconfirmed = !get.is_confirmed();
                     let found = write.on_failure(error, get.gathered());
                     self.finished_reads.push_back((write, found));
                 } else {
@@ -263,7 +275,12 @@ fn admit(
     };
     let plan = ReadPlan::new(properties, request.quorum, request.r, request.pr)?;
     let partition = cx.view.partition_of(&request.key);
-    let tracker = plan.tracker(cx, partition);
+    let kind = if client.is_some() {
+        ReadKind::Key
+    } else {
+        ReadKind::ForWrite
+    };
+    let tracker = plan.tracker(cx, partition, kind);
     let mut properties = properties.clone();
     if client.is_none() {
         properties.policy = Policy::Siblings;

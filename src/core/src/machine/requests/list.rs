@@ -4,6 +4,7 @@
 
 use super::read_plan::ReadPlan;
 use crate::coordinator::listing::{ListStep, Listing};
+use crate::coordinator::quorum::ReadKind;
 use crate::coordinator::quorum_tracker::QuorumTracker;
 use crate::coordinator::replica_slot::{ReplicaRequest, Standing};
 use crate::coordinator::request::GetError;
@@ -27,6 +28,7 @@ impl Listings {
         cx: &mut ShardContext,
         client: ClientId,
         mut range: KeyRange,
+        allows_partial: bool,
         timeout_ms: u64,
     ) {
         cx.activity.lists += 1;
@@ -35,7 +37,8 @@ impl Listings {
             Ok(tracker) => {
                 let deadline = cx.deadline(timeout_ms);
                 let id = cx.in_flight.open(InFlightKind::List, deadline);
-                let listing = Listing::start(client, range, tracker, cx.wait_round(), deadline);
+                let mut listing = Listing::start(client, range, tracker, cx.wait_round(), deadline);
+                listing.allows_partial = allows_partial;
                 self.open.insert(id, listing);
                 self.step(cx, id, |listing| listing.check());
             }
@@ -55,7 +58,9 @@ impl Listings {
         standing: Standing,
     ) {
         self.step(cx, id, |listing| match (outcome, standing) {
-            (Ok(listed), Standing::Asked) => listing.on_reply(from, listed),
+            (Ok(listed), Standing::Asked | Standing::Unfilled) => {
+                listing.on_reply(from, standing, listed)
+            }
             (Ok(listed), _) => listing.on_released(from, standing, Some(listed)),
             (Err(ReplicaFailure::NotKept), _) => listing.on_released(from, standing, None),
             (Err(ReplicaFailure::Overloaded), _) => listing.on_overloaded(from),
@@ -110,7 +115,7 @@ fn admit(cx: &ShardContext, range: &KeyRange) -> Result<QuorumTracker, GetError>
     let Some(properties) = cx.view.buckets().get(&range.bucket) else {
         return Err(GetError::NoSuchBucket(range.bucket.clone()));
     };
-    Ok(ReadPlan::new(properties, None, None, None)?.tracker(cx, range.partition))
+    Ok(ReadPlan::new(properties, None, None, None)?.tracker(cx, range.partition, ReadKind::Range))
 }
 
 fn send_lists(cx: &mut ShardContext, request_id: RequestId, listing: &mut Listing) {

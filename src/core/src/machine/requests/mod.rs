@@ -81,8 +81,11 @@ impl ClientRequests {
             Event::List {
                 client,
                 key_range,
+                allows_partial,
                 timeout_ms,
-            } => self.listings.start(cx, client, key_range, timeout_ms),
+            } => self
+                .listings
+                .start(cx, client, key_range, allows_partial, timeout_ms),
             Event::Scan {
                 client,
                 mut request,

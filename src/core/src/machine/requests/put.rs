@@ -19,6 +19,7 @@ use crate::coordinator::put::receipts::RecentReceipts;
 use crate::coordinator::put::step::{ClientWrite, PutOrigin, PutRoute, PutStep};
 use crate::coordinator::request::{PutError, PutReply, PutRequest};
 use crate::coordinator::unmerge::Unmerged;
+use crate::coordinator::warning::Warning;
 use crate::limits::writes::KEY_QUEUE_MAX;
 use crate::limits::{CONVERGE_TIMEOUT_MS, PUT_STRAGGLERS_MS, SHARD_TURN_BYTES};
 use crate::machine::context::ShardContext;
@@ -215,7 +216,10 @@ impl Puts {
         }
         match read.next {
             Some(next) => self.wanted_reads.push_back(*next),
-            None => self.step(cx, id, |put| put.on_replicas(&found)),
+            None => self.step(cx, id, |put| {
+                put.is_unconfirmed = read.is_unconfirmed;
+                put.on_replicas(&found)
+            }),
         }
     }
 
@@ -497,7 +501,12 @@ fn answer(
     put: &mut PutCoordinator,
     error: Option<PutError>,
 ) -> PutStep {
-    for (origin, outcome) in put.conclude(error) {
+    for (origin, mut outcome) in put.conclude(error) {
+        if let Ok(reply) = &mut outcome {
+            reply
+                .warnings
+                .extend(put.is_unconfirmed.then_some(Warning::Unconfirmed));
+        }
         cx.activity.put_warnings += outcome
             .as_ref()
             .map_or(0, |reply| reply.warnings.len() as u64);

@@ -4,6 +4,7 @@
 
 use crate::bucket::zones::QuorumScope;
 use crate::bucket::{Properties, PropertiesError};
+use crate::coordinator::quorum::ReadKind;
 use crate::coordinator::quorum_tracker::QuorumTracker;
 use crate::machine::context::ShardContext;
 use crate::ring::partition::PartitionId;
@@ -34,12 +35,25 @@ impl<'a> ReadPlan<'a> {
         })
     }
 
-    pub fn tracker(&self, cx: &ShardContext, partition: PartitionId) -> QuorumTracker {
+    pub fn tracker(
+        &self,
+        cx: &ShardContext,
+        partition: PartitionId,
+        kind: ReadKind,
+    ) -> QuorumTracker {
         let scope = cx.view.scope(partition, self.properties, self.scope);
         let needed = scope.read_quorum(self.properties, self.r, self.pr);
+        let distant = scope
+            .remote
+            .iter()
+            .flatten()
+            .filter(|node| !cx.peers.is_down(node))
+            .cloned()
+            .collect();
         cx.peers
             .read_tracker(&scope.list, self.properties, needed)
             .with_groups(scope.read_groups(self.properties, needed))
+            .for_read(kind, scope.added.clone(), distant)
     }
 
     /// Whether any R primaries will do, and each can be expected to answer at once.

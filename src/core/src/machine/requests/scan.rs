@@ -7,6 +7,7 @@
 
 use super::read_plan::ReadPlan;
 use crate::bucket::Properties;
+use crate::coordinator::quorum::ReadKind;
 use crate::coordinator::request::GetError;
 use crate::coordinator::scan::query::{ScanAnswer, ScanQuery};
 use crate::coordinator::scan::round::ScanRound;
@@ -217,7 +218,12 @@ fn open_round(
     let now = cx.now.monotonic;
     // The replicas that are held back need time to answer too.
     let hedge_until = now.after(SCAN_HEDGE_MS.min(page.deadline().since(now) / 4));
-    let mut round = ScanRound::new(page.rest(), cx.wait_round(), hedge_until);
+    let mut round = ScanRound::new(
+        page.rest(),
+        cx.wait_round(),
+        hedge_until,
+        request.allows_partial,
+    );
     let partitions = cx.view.placement().partitions();
     let asked = match request.partition(&request.bucket, partitions) {
         Some(partition) => vec![partition],
@@ -226,7 +232,7 @@ fn open_round(
     // Hashed, so that no pattern of requests keeps a range from one of its replicas.
     let turn = xxh3_64(&id.count.to_le_bytes()) as usize;
     for partition in asked {
-        let tracker = read.tracker(cx, partition);
+        let tracker = read.tracker(cx, partition, ReadKind::Range);
         if plan.needs_objects || !read.may_hedge(cx, partition) {
             round.ask_all(partition, tracker);
         } else {

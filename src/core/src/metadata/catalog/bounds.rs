@@ -4,11 +4,12 @@
 //!
 //! Invariant: every catalog that an edit or a merge produces can be decoded again.
 
+use super::lifetime::Remembered;
 use super::rows::Rows;
 use super::{Catalog, EditError, ROWS_READ_MAX};
 use crate::limits::operations::UNKNOWN_ROWS_MAX;
 use crate::limits::{
-    BUCKETS_MAX, CATALOG_BYTES_MAX, CATALOG_MERGED_TIMES, NODES_KNOWN_MAX, PLUGINS_MAX,
+    BUCKETS_MAX, CATALOG_BYTES_MAX, CATALOG_MERGED_TIMES, CATALOG_READ_BYTES_MAX, PLUGINS_MAX,
 };
 use crate::metadata::row::{Fact, Row, Subject};
 use crate::ring::change::ChangeId;
@@ -29,33 +30,47 @@ impl Catalog {
     /// An edit that adds nothing is accepted even if two sides that were merged exceed the bounds: otherwise nothing could be
     /// removed, and no membership change would ever end.
     pub(super) fn check(&self, subject: &Subject, row: &Row) -> Result<(), EditError> {
-        let (limit, error) = match subject {
-            Subject::Bucket(_) => (BUCKETS_MAX, EditError::Buckets),
-            Subject::Plugin(_) => (PLUGINS_MAX, EditError::Plugins),
-            Subject::Node(_) => (NODES_KNOWN_MAX, EditError::Nodes),
+        let known = self.fact(subject);
+        let exceeded =
+            |kind| (known.is_none() && !self.has_room(kind, 1)).then(|| self.lifetime_limit(kind));
+        match subject {
+            Subject::Node(_) => {
+                return exceeded(Remembered::NodeNames)
+                    .map_or(Ok(()), |limit| Err(EditError::Nodes(limit)));
+            }
+            Subject::Bucket(_) => {
+                let is_new =
+                    matches!(row.fact, Fact::Bucket(_)) && !matches!(known, Some(Fact::Bucket(_)));
+                if is_new && self.buckets().count() >= BUCKETS_MAX {
+                    return Err(EditError::Buckets);
+                }
+                if let Some(limit) = exceeded(Remembered::BucketNames) {
+                    return Err(EditError::BucketNames(limit));
+                }
+            }
+            Subject::Plugin(_) => {
+                // A removed plugin does not count towards the limit; a restored one does.
+                let counts = |fact: &Fact| !matches!(fact, Fact::RemovedPlugin(_));
+                let plugins = self.rows.iter().filter(|(subject, row)| {
+                    matches!(subject, Subject::Plugin(_)) && counts(&row.fact)
+                });
+                if counts(&row.fact) && !known.is_some_and(counts) && plugins.count() >= PLUGINS_MAX
+                {
+                    return Err(EditError::Plugins);
+                }
+            }
             _ => return Ok(()),
-        };
-        // A removed plugin does not count towards the limit; a restored one does.
-        let counts = |row: &Row| !matches!(row.fact, Fact::RemovedPlugin(_));
-        if counts(row) && !self.rows.get(subject).is_some_and(counts) {
-            let kind = std::mem::discriminant(subject);
-            let known = self
-                .rows
-                .iter()
-                .filter(|(subject, row)| std::mem::discriminant(*subject) == kind && counts(row));
-            if known.count() >= limit {
-                return Err(error);
-            }
         }
-        if matches!(subject, Subject::Node(_)) {
-            return Ok(());
+        let size = self.rows.size_with(subject, row);
+        let found = size.saturating_sub(if self.allows_long_history() {
+            self.rows.history_bytes()
+        } else {
+            0
+        });
+        if found > CATALOG_BYTES_MAX && size > self.rows.size_bytes() {
+            return Err(EditError::Bytes { found });
         }
-        match self.rows.size_with(subject, row) {
-            found if found > CATALOG_BYTES_MAX && found > self.rows.size_bytes() => {
-                Err(EditError::Bytes { found })
-            }
-            _ => Ok(()),
-        }
+        Ok(())
     }
 
     /// Adopts the winning rows of another node, and unites the progress of both. Returns whether anything changed.
@@ -109,7 +124,10 @@ impl Catalog {
             return Ok(None);
         }
         let (rows, bytes) = (merged.rows.len(), merged.size_bytes());
-        if rows > ROWS_READ_MAX || bytes > BYTES_READ_MAX {
+        if rows > ROWS_READ_MAX
+            || bytes - merged.rows.history_bytes() > BYTES_READ_MAX
+            || bytes > CATALOG_READ_BYTES_MAX
+        {
             return Err(MergeError { rows, bytes });
         }
         Ok(Some(merged))

@@ -6,7 +6,8 @@
 //! Invariant: once a disk has departed, no merge makes it a disk of the cluster again.
 
 use super::Catalog;
-use crate::limits::{DEPARTURES_MAX, DEPARTURES_OF_OUTSIDER_MAX};
+use super::lifetime::Remembered;
+use crate::limits::DEPARTURES_OF_OUTSIDER_MAX;
 use crate::metadata::departure::{Departure, DiskId};
 use crate::metadata::row::{Edit, Fact, Row, Subject};
 use crate::names::NodeId;
@@ -40,9 +41,15 @@ impl Catalog {
         &'a self,
         node: &'a NodeId,
     ) -> impl Iterator<Item = (DiskId, &'a Departure)> {
-        let all = self.departures();
-        let of_node = all.filter(move |(found, ..)| *found == node);
-        of_node.map(|(_, disk, departure)| (disk, departure))
+        let subject = |disk| Subject::Departure(node.clone(), DiskId(disk));
+        self.rows
+            .within(subject(0)..=subject(u64::MAX))
+            .filter_map(|(subject, row)| match (subject, &row.fact) {
+                (Subject::Departure(_, disk), Fact::Departure(departure)) => {
+                    Some((*disk, departure))
+                }
+                _ => None,
+            })
     }
 
     /// The departure that bars a disk from bringing data into the cluster; none if it is not barred.
@@ -118,11 +125,6 @@ impl Catalog {
         draining.map(|(node, ..)| node.clone()).collect()
     }
 
-    /// Whether this many more nodes can leave.
-    pub fn has_room_for_departures(&self, more: usize) -> bool {
-        self.departures().count() + more <= DEPARTURES_MAX
-    }
-
     /// Records the nodes that left by a completed change. All nodes write the same rows.
     pub fn note_departures(&mut self, placement: &Placement) -> bool {
         let Some(change) = self.change().filter(|_| placement.is_settled()) else {
@@ -167,7 +169,7 @@ impl Catalog {
         let is_named = known != DiskId::default() && now != DiskId::default();
         let is_news = is_named && known != now && self.departure(node, known).is_none();
         // The remaining capacity is reserved for nodes that leave.
-        if !is_news || !self.has_room_for_departures(1) {
+        if !is_news || !self.has_room(Remembered::DepartedDisks, 1) {
             return None;
         }
         let departure = Departure {
@@ -199,6 +201,19 @@ impl Catalog {
                 })
         });
         rivals.map(|(node, _)| node.clone()).collect()
+    }
+
+    /// Whether the rows of another catalog show, for the first time, that a node has had another disk than this one.
+    pub fn learns_of_other_disk(&self, incoming: &Self, node: &NodeId, disk: DiskId) -> bool {
+        let edits = |catalog: &Self| {
+            catalog
+                .row(&Subject::Node(node.clone()))
+                .map(|row| row.edit.count)
+        };
+        incoming
+            .node(node)
+            .is_some_and(|facts| facts.disk != disk && self.departure(node, facts.disk).is_none())
+            && edits(incoming) >= edits(self)
     }
 
     /// Every node writes an identical row, so that no two nodes overrule each other.

@@ -13,8 +13,8 @@ use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::operations::UNKNOWN_ROWS_MAX;
 use crate::limits::resolving::PLUGIN_ROWS_MAX;
 use crate::limits::{
-    BUCKETS_MAX, CATALOG_BYTES_MAX, CATALOG_MERGED_TIMES, DEPARTURES_MAX, NODES_KNOWN_MAX,
-    PLUGINS_MAX, PLUGINS_REMOVED_MAX,
+    BUCKET_NAMES_MAX, BUCKETS_MAX, CATALOG_BYTES_MAX, CATALOG_MERGED_TIMES, DEPARTURES_MAX,
+    NODE_NAMES_MAX, PLUGINS_MAX, PLUGINS_REMOVED_MAX,
 };
 use crate::names::{BucketId, BucketName, Key, NodeId};
 use crate::ring::change::{ChangeId, ChangeProgress, RingChange};
@@ -28,9 +28,11 @@ mod bounds;
 mod departures;
 pub mod groups;
 mod incidents;
+pub mod lifetime;
 pub mod plugins;
 pub mod protocol;
 mod reach;
+pub mod refills;
 mod rows;
 pub mod short_forms;
 mod transitions;
@@ -45,9 +47,9 @@ const FORMAT_BARE: u8 = 1;
 const SUBJECT_BYTES_MAX: usize = 512;
 /// Rows of a catalog that is read.
 const ROWS_READ_MAX: usize = CATALOG_MERGED_TIMES
-    * (BUCKETS_MAX
+    * (BUCKET_NAMES_MAX
         + PLUGIN_ROWS_MAX * (PLUGINS_MAX + PLUGINS_REMOVED_MAX)
-        + 2 * NODES_KNOWN_MAX
+        + 3 * NODE_NAMES_MAX
         + DEPARTURES_MAX
         + 4)
     + UNKNOWN_ROWS_MAX;
@@ -55,21 +57,21 @@ const ROWS_READ_MAX: usize = CATALOG_MERGED_TIMES
 /// Why an edit was refused. Nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EditError {
-    #[error(
-        "the cluster has had {BUCKETS_MAX} bucket names, including removed ones, which is the \
-         limit; reuse one of them"
-    )]
+    #[error("the cluster has {BUCKETS_MAX} buckets already, which is the limit")]
     Buckets,
+    #[error(
+        "the cluster has had {0} bucket names, including removed ones, which is the limit; reuse one of them"
+    )]
+    BucketNames(usize),
     #[error(
         "the cluster has {PLUGINS_MAX} plugins already, which is the limit; remove one that no \
          bucket uses, see `rejoin plugin list` and `rejoin plugin remove`"
     )]
     Plugins,
     #[error(
-        "the cluster knows {NODES_KNOWN_MAX} nodes already, including former ones, which is the \
-         limit"
+        "the cluster knows {0} nodes already, including former ones, which is the limit; reuse the name of one that has left"
     )]
-    Nodes,
+    Nodes(usize),
     #[error(
         "buckets and plugins would take {found} bytes of metadata, the limit is {CATALOG_BYTES_MAX}; use smaller params"
     )]

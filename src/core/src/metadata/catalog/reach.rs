@@ -29,6 +29,7 @@ impl Catalog {
             // A ring has one number of partitions for life.
             let is_of_another_ring = match &row.fact {
                 Fact::Change(change) => change.partitions() != partitions,
+                Fact::Refill(refill) => partitions.as_ref().is_ok_and(|ring| !refill.fits(*ring)),
                 Fact::Progress(progress) => {
                     partitions.as_ref().is_ok_and(|ring| !progress.fits(*ring))
                 }
@@ -56,7 +57,7 @@ fn counters(row: &Row) -> [u64; 3] {
         Fact::Overruled(overruled) => (0, overruled.latest()),
         Fact::RemovedPlugin(removed) => (0, removed.number),
         Fact::Plugin(_) | Fact::Node(_) | Fact::Progress(_) => (0, 0),
-        Fact::Incident(_) | Fact::Author(_) => (0, 0),
+        Fact::Incident(_) | Fact::Author(_) | Fact::Refill(_) => (0, 0),
         Fact::Policy(_) | Fact::Pause(_) | Fact::Unknown(_) => (0, 0),
     };
     [row.edit.count, life, other]

@@ -5,6 +5,7 @@
 //!
 //! Invariant: the bytes of a row are those of its subject and its content.
 
+use super::lifetime::Remembered;
 use crate::codec::Writer;
 use crate::metadata::row::{Fact, Row, Subject};
 use bytes::Bytes;
@@ -30,6 +31,9 @@ pub(super) struct Rows {
     group_hashes: [u64; GROUPS],
     /// Rows that only a later release understands.
     unknown: usize,
+    remembered: [usize; Remembered::ALL.len()],
+    /// The part of `bytes` that is about nodes, disks and removed buckets.
+    history_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -42,6 +46,7 @@ struct EncodedRow {
     /// The hash of the bytes.
     fingerprint: u64,
     short_form: Option<Bytes>,
+    kind: Option<Remembered>,
 }
 
 impl EncodedRow {
@@ -62,9 +67,26 @@ impl EncodedRow {
             },
             fingerprint: xxh3_64(&bytes),
             short_form: short_form(subject, &row),
+            kind: match subject {
+                Subject::Node(_) => Some(Remembered::NodeNames),
+                Subject::Bucket(_) => Some(Remembered::BucketNames),
+                Subject::Departure(..) => Some(Remembered::DepartedDisks),
+                _ => None,
+            },
             row,
             bytes,
             subject: start..start + name.len(),
+        }
+    }
+
+    fn history_bytes(&self) -> usize {
+        match self.row.fact {
+            Fact::Node(_)
+            | Fact::Departure(_)
+            | Fact::Removed { .. }
+            | Fact::Refill(_)
+            | Fact::Progress(_) => self.bytes.len(),
+            _ => 0,
         }
     }
 
@@ -146,6 +168,23 @@ impl Rows {
             .map(|(subject, encoded)| (subject, &encoded.row, encoded.short_form.as_ref()))
     }
 
+    pub(super) fn remembered(&self, kind: Remembered) -> usize {
+        self.remembered[kind as usize]
+    }
+
+    pub(super) fn history_bytes(&self) -> usize {
+        self.history_bytes
+    }
+
+    pub(super) fn within(
+        &self,
+        subjects: std::ops::RangeInclusive<Subject>,
+    ) -> impl Iterator<Item = (&Subject, &Row)> {
+        self.rows
+            .range(subjects)
+            .map(|(subject, encoded)| (subject, &encoded.row))
+    }
+
     pub(super) fn unknown(&self) -> usize {
         self.unknown
     }
@@ -187,6 +226,10 @@ impl Rows {
 
     fn put(&mut self, subject: Subject, encoded: Arc<EncodedRow>) {
         self.bytes += encoded.bytes.len();
+        self.history_bytes += encoded.history_bytes();
+        if let Some(kind) = encoded.kind {
+            self.remembered[kind as usize] += 1;
+        }
         self.group_hashes[encoded.group] ^= encoded.fingerprint;
         self.unknown += usize::from(matches!(encoded.row.fact, Fact::Unknown(_)));
         if let Some(before) = self.rows.insert(subject, encoded) {
@@ -196,6 +239,10 @@ impl Rows {
 
     fn subtract(&mut self, encoded: &EncodedRow) {
         self.bytes -= encoded.bytes.len();
+        self.history_bytes -= encoded.history_bytes();
+        if let Some(kind) = encoded.kind {
+            self.remembered[kind as usize] -= 1;
+        }
         self.group_hashes[encoded.group] ^= encoded.fingerprint;
         self.unknown -= usize::from(matches!(encoded.row.fact, Fact::Unknown(_)));
     }

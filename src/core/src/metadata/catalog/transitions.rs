@@ -54,8 +54,9 @@ impl Catalog {
 
     /// Ends the transitions that all participating nodes have reported as complete.
     pub fn end_transitions(&mut self, placement: &Placement) {
-        // A node that was given up without a majority may hold data that no other node has copied.
-        if self.change().is_none() || !placement.may_reap() {
+        // A node that was given up without a majority may hold data that no other node has copied. A refill may need the
+        // replicas that the end would drop.
+        if self.change().is_none() || !placement.may_reap() || !placement.refills().is_empty() {
             return;
         }
         let nodes = placement.nodes();

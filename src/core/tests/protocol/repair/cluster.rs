@@ -519,6 +519,7 @@ impl Cluster {
                     }
                     self.asked.push((id.clone(), request_id, question));
                 }
+                Effect::Refilled(_) => unreachable!("no placement here has a refill"),
                 Effect::Reported { reported, .. } => self.on_reported(id, &reported),
                 Effect::Changed(_) => {}
             }
@@ -664,6 +665,7 @@ impl Cluster {
         self.clients += 1;
         self.listed = None;
         let event = Event::List {
+            allows_partial: false,
             client: ClientId(self.clients),
             key_range: KeyRange {
                 bucket: key.bucket().clone(),

@@ -123,6 +123,7 @@ fn list(cluster: &mut Cluster, via: &str, key: &Key) {
         wanted: Default::default(),
     };
     let event = Event::List {
+        allows_partial: false,
         client: ClientId(9_000),
         key_range,
         timeout_ms: 5_000,

@@ -52,7 +52,11 @@ fn removal_of_all_copies_needs_force_and_of_all_members_is_refused() {
         Err(PlanError::AllCopies { .. })
     ));
     assert!(plan_for(catalog, &most, true).is_ok());
-    assert!(plan_for(catalog, &Wish::Remove([2, 5, 8].map(name).into()), false).is_ok());
+    assert!(matches!(
+        plan_for(catalog, &Wish::Remove([2, 5, 8].map(name).into()), false),
+        Err(PlanError::RecentWrites { nodes: 3, .. })
+    ));
+    assert!(plan_for(catalog, &Wish::Remove([name(2)].into()), false).is_ok());
     let all = Wish::Leave((0..9).map(name).collect());
     assert_eq!(plan_for(catalog, &all, true), Err(PlanError::Everybody));
 }

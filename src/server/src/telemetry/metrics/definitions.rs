@@ -299,7 +299,7 @@ metrics! {
             "Hints dropped because there were too many; anti-entropy repairs those keys";
             alert "it grows: a node is away for too long; replace it or bring it back";
         ZONE_LAG = Gauge "zone_lag" in Seconds by "zone":
-            "How long this node has been holding writes that the zone has not confirmed; absent in a cluster without zones";
+            "How long this node has been holding writes that the zone has not confirmed, or has known of a refill there; absent in a cluster without zones";
             alert "above five minutes: local reads in that zone may be stale";
         ZONE_HINTS_PENDING = Gauge "zone_hints_pending" by "zone":
             "Writes that this node keeps for nodes of the zone; absent in a cluster without zones";
@@ -327,6 +327,24 @@ metrics! {
         PARTITIONS_MOVING = Gauge "partitions_moving":
             "Partitions of the cluster whose owners are changing";
             alert "it does not fall for an hour: see `rejoin cluster members`";
+        PARTITIONS_REFILLING = Gauge "partitions_refilling":
+            "Partitions that this node owns, and that its new or restored disk still lacks";
+            alert "it does not fall for an hour: see `rejoin cluster members`";
+        KEYS_REFILLED = Counter "keys_refilled":
+            "Keys that refills have fetched to this node";
+            alert "it stops growing while `rejoin_partitions_refilling` is above 0";
+        PARTITIONS_LOST = Gauge "partitions_lost":
+            "Partitions of the cluster that no member has whole, for at least one bucket";
+            alert "above 0: restore a backup, and run `rejoin cluster accept-loss`";
+        POLICY_HOLDS = Gauge "policy_holds":
+            "Replacements and admissions that the membership policy leaves to an operator";
+            alert "above 0: `rejoin cluster members` says why";
+        REMEMBERED = Gauge "remembered" by "kind":
+            "Node names, bucket names and departed disks, which a cluster never forgets";
+            alert "above 80 % of `rejoin_remembered_limit`: reuse names, or move to a new cluster";
+        REMEMBERED_LIMIT = Gauge "remembered_limit" by "kind":
+            "The most that the cluster can remember of each kind";
+            alert "see `rejoin_remembered`";
         TRANSFERS_PENDING = Gauge "transfers_pending":
             "Partitions that this node still has to send or receive";
             alert "it does not fall for an hour";

@@ -4,6 +4,7 @@
 //! bound their number.
 
 use prometheus_client::encoding::{EncodeLabel, LabelEncoder};
+use rejoin_core::metadata::catalog::lifetime::Remembered;
 use rejoin_core::names::{BucketName, Digest, NodeId};
 use rejoin_security::authority::Realm;
 use std::fmt;
@@ -123,6 +124,10 @@ impl Label {
     /// The reason of a refusal as sent to clients, in lower case.
     pub fn reason(reason: &str) -> Self {
         Self::new("reason", &reason.to_lowercase())
+    }
+
+    pub fn remembered(kind: Remembered) -> Self {
+        Self::new("kind", kind.name())
     }
 
     pub fn peer(node: &NodeId) -> Self {

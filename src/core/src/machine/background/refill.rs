@@ -1,0 +1,182 @@
+//! Fetches the partitions that this node's disk lacks from their other owners (invariant 17).
+//!
+//! The placement says what is missing. A pass over a partition takes from every owner that is up, nearest first, because each may
+//! have acknowledged a write together with the lost disk.
+//!
+//! Invariant: a partition is reported only after a pass that took from a whole replica, or from all owners if none has lost anything.
+
+use super::exchanges::{EndedExchange, ExchangePurpose, Exchanges};
+use crate::limits::TRANSFER_RETRY_MS;
+use crate::machine::context::ShardContext;
+use crate::machine::effect::Effect;
+use crate::names::{Millis, NodeId};
+use crate::repair::difference::Mode;
+use crate::repair::exchange::{ExchangeError, Job};
+use crate::ring::partition::PartitionId;
+use crate::ring::refill::{Holding, Refilled};
+use crate::ring::replicas::Replicas;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// A partition, for the buckets with these replicas.
+type Part = (PartitionId, Replicas);
+
+/// One shard's part of the refill.
+#[derive(Debug, Default)]
+pub struct Refills {
+    id: Option<u64>,
+    /// The missing parts that no exchange works on, in the order in which they are due.
+    queue: VecDeque<(Millis, Part)>,
+    /// For each missing part, the owners that this pass has taken from, and what they held.
+    taken: BTreeMap<Part, BTreeMap<NodeId, Holding>>,
+    /// The replicas of each bucket, and those of them that have all of it.
+    kinds: BTreeSet<(Replicas, Replicas)>,
+    /// Since when each zone has had a node that is being refilled.
+    zones: BTreeMap<String, Millis>,
+}
+
+impl Refills {
+    pub fn on_view(&mut self, cx: &ShardContext, exchanges: &mut Exchanges) {
+        let placement = cx.view.placement();
+        let now = cx.now.monotonic;
+        let zones = placement
+            .zones_among(placement.refills().keys())
+            .into_iter();
+        self.zones = zones
+            .map(|zone| (zone.to_owned(), self.zone_since(zone).unwrap_or(now)))
+            .collect();
+        let id = placement
+            .refills()
+            .get(cx.view.me())
+            .map(|refill| refill.id);
+        if std::mem::replace(&mut self.id, id) != id {
+            exchanges.cancel(ExchangePurpose::Refill);
+            self.queue.clear();
+            self.taken.clear();
+        }
+        if id.is_none() {
+            return;
+        }
+        self.kinds = cx
+            .view
+            .buckets()
+            .values()
+            .map(|bucket| (bucket.replicas(), bucket.settled_replicas()))
+            .collect();
+        for partition in cx.view.partitions() {
+            for part in self.kinds.iter().map(|(n, _)| (partition, *n)) {
+                if is_missing(cx, part) && !self.taken.contains_key(&part) {
+                    self.taken.insert(part, BTreeMap::new());
+                    self.queue.push_front((now, part));
+                }
+            }
+        }
+    }
+
+    pub fn zone_since(&self, zone: &str) -> Option<Millis> {
+        self.zones.get(zone).copied()
+    }
+
+    pub fn start(&mut self, cx: &mut ShardContext, exchanges: &mut Exchanges) {
+        let now = cx.now.monotonic;
+        while exchanges.has_capacity(ExchangePurpose::Refill)
+            && let Some((_, part)) = self.queue.pop_front_if(|(due, _)| *due <= now)
+        {
+            if !is_missing(cx, part) {
+                self.taken.remove(&part);
+            } else if let Some(peer) = self.advance(cx, part) {
+                let (partition, n) = part;
+                exchanges.start(
+                    ExchangePurpose::Refill,
+                    Job {
+                        partition,
+                        n,
+                        peer,
+                        mode: Mode::Take,
+                    },
+                    now,
+                );
+            } else {
+                // Also after a report, in case it does not reach the catalog.
+                self.queue.push_back((now.after(TRANSFER_RETRY_MS), part));
+            }
+        }
+    }
+
+    /// The next owner to take from. At the end of a pass, reports the part or starts over.
+    fn advance(&mut self, cx: &mut ShardContext, (partition, n): Part) -> Option<NodeId> {
+        let placement = cx.view.placement();
+        let taken = self.taken.get_mut(&(partition, n))?;
+        let mut owners = placement.primaries(partition, n);
+        owners.retain(|node| node != cx.view.me() && !placement.is_dead(node));
+        // What an owner has said counts for more than what the catalog says of it.
+        let holding = |node: &NodeId| {
+            taken.get(node).copied().or_else(|| {
+                (!cx.peers.is_down(node)).then(|| placement.holding(partition, n, node))
+            })
+        };
+        let has_source = self
+            .kinds
+            .iter()
+            .filter(|(all, _)| *all == n)
+            .all(|(_, settled)| {
+                placement
+                    .primaries(partition, *settled)
+                    .iter()
+                    .any(|node| owners.contains(node) && holding(node) == Some(Holding::Whole))
+            });
+        let has_no_loss = placement.holding(partition, n, cx.view.me()) < Holding::Emptied
+            && owners
+                .iter()
+                .all(|node| holding(node).is_some_and(|holding| holding < Holding::Emptied));
+        if !has_source && !has_no_loss {
+            taken.clear();
+            return None;
+        }
+        owners.retain(|node| !taken.contains_key(node) && !cx.peers.is_down(node));
+        let next = owners
+            .into_iter()
+            .min_by_key(|node| cx.view.is_remote(partition, node));
+        if next.is_none() {
+            cx.outbox.push(Effect::Refilled(Refilled {
+                id: self.id?,
+                partition,
+                n,
+            }));
+        }
+        next
+    }
+
+    pub fn on_exchange_ended(&mut self, cx: &mut ShardContext, ended: EndedExchange) {
+        let now = cx.now.monotonic;
+        let Job {
+            partition, n, peer, ..
+        } = ended.job;
+        cx.activity.keys_refilled += ended.keys_repaired;
+        if ended.outcome.is_ok() {
+            self.taken
+                .entry((partition, n))
+                .or_default()
+                .insert(peer, ended.peer_holding);
+            return self.queue.push_front((now, (partition, n)));
+        }
+        if ended.outcome == Err(ExchangeError::Stalled) {
+            cx.on_silence([&peer]);
+        }
+        self.queue
+            .push_back((now.after(TRANSFER_RETRY_MS), (partition, n)));
+    }
+
+    pub fn next_deadline(&self, exchanges: &Exchanges) -> Option<Millis> {
+        self.queue
+            .front()
+            .map(|(due, _)| *due)
+            .filter(|_| exchanges.has_capacity(ExchangePurpose::Refill))
+    }
+}
+
+fn is_missing(cx: &ShardContext, (partition, n): Part) -> bool {
+    let view = cx.view.for_transfers();
+    view.counts.contains(&n)
+        && view.placement.keeps(partition, n, view.me)
+        && view.placement.holding(partition, n, view.me) != Holding::Whole
+}
