@@ -131,7 +131,8 @@ func (c *cluster) do(ctx context.Context, call call, send func(context.Context, 
 			return nil
 		case !failed.allowsAnotherNode():
 			return failed
-		case last.Class != ErrRefused: // The word of a node that answered says more than the silence of another.
+		// The word of a node that answered says more than the silence of another.
+		case last.Class != ErrRefused && last.Reason != "NO_WHOLE_REPLICA":
 			last = failed
 		}
 		sleep(ctx, doubled(backoffFirst, attempt, backoffMax))

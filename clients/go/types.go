@@ -18,6 +18,12 @@ type Handle[V any] struct {
 	Bucket *Bucket
 }
 
+// ReadView is a [Read] with the view that a [Handle] has decoded.
+type ReadView[V any] struct {
+	Read
+	View V
+}
+
 // AppliedView is an [Applied] with the view that a [Handle] has decoded.
 type AppliedView[V any] struct {
 	Applied
@@ -27,15 +33,24 @@ type AppliedView[V any] struct {
 // Get returns the view of a key; that of a missing key is the zero V. It is refused with NO_VIEW if the key has no
 // such view.
 func (h Handle[V]) Get(ctx context.Context, key string, options ...GetOption) (V, error) {
-	var none V
+	read, err := h.GetDetailed(ctx, key, options...)
+	return read.View, err
+}
+
+// GetDetailed is [Handle.Get] with the rest of the answer: IsUnconfirmed, and the context for a condition.
+func (h Handle[V]) GetDetailed(ctx context.Context, key string, options ...GetOption) (ReadView[V], error) {
+	var none ReadView[V]
 	reply, err := h.Bucket.get(ctx, key, options)
-	if err != nil || len(reply.Values) == 0 {
+	if err != nil {
 		return none, err
+	}
+	if len(reply.Values) == 0 {
+		return ReadView[V]{Read: readOf(reply)}, nil
 	}
 	cause := "it has no type, or its plugin is not running"
 	if reply.IsView {
 		if view, ok := decodeView[V](reply.Values[0].Value); ok {
-			return view, nil
+			return ReadView[V]{readOf(reply), view}, nil
 		}
 		cause = "it has another type"
 	}

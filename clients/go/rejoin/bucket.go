@@ -91,9 +91,16 @@ func (b *Bucket) Delete(ctx context.Context, key string, options ...WriteOption)
 
 // Keys yields the keys with a prefix, in no order, and ends after an error. A listing is not a snapshot, and reads
 // every record with the prefix. The client's timeout applies to each page.
+//
+// It fails with NO_WHOLE_REPLICA if no owner with the whole of some partition answers; see [Bucket.KeysPartial].
 func (b *Bucket) Keys(ctx context.Context, prefix string, options ...KeysOption) iter.Seq2[string, error] {
+	return b.keys(ctx, prefix, options, nil)
+}
+
+// keys allows partial pages only if it can report them in isPartial.
+func (b *Bucket) keys(ctx context.Context, prefix string, options []KeysOption, isPartial *bool) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		request := &rejoinpb.ListKeysRequest{Bucket: b.name, Prefix: []byte(prefix)}
+		request := &rejoinpb.ListKeysRequest{Bucket: b.name, Prefix: []byte(prefix), AllowPartial: isPartial != nil}
 		for _, option := range options {
 			option(request)
 		}
@@ -106,6 +113,9 @@ func (b *Bucket) Keys(ctx context.Context, prefix string, options ...KeysOption)
 			if err != nil {
 				yield("", err)
 				return
+			}
+			if page.IsPartial && isPartial != nil {
+				*isPartial = true
 			}
 			for _, key := range page.Keys {
 				if !yield(string(key), nil) {

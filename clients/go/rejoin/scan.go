@@ -39,12 +39,20 @@ type Entry struct {
 
 // Scan yields the keys of a range in byte order, and ends after an error. It is not a snapshot. A scan inside one
 // collection reads only its replicas. The client's timeout applies to each page.
+//
+// It fails with NO_WHOLE_REPLICA if no owner with the whole of some partition answers; see [Bucket.ScanPartial].
 func (b *Bucket) Scan(ctx context.Context, within Range, options ...GetOption) iter.Seq2[Entry, error] {
+	return b.scan(ctx, within, options, nil)
+}
+
+// scan allows partial pages only if it can report them in isPartial.
+func (b *Bucket) scan(ctx context.Context, within Range, options []GetOption, isPartial *bool) iter.Seq2[Entry, error] {
 	return func(yield func(Entry, error) bool) {
 		get := b.getRequest("", options)
 		request := &rejoinpb.ScanRequest{
 			Bucket: b.name, Prefix: []byte(within.Prefix), Start: []byte(within.Start), End: []byte(within.End),
 			Descending: within.Reverse, KeysOnly: within.KeysOnly, Raw: get.Raw, R: get.R, Pr: get.Pr, Quorum: get.Quorum,
+			AllowPartial: isPartial != nil,
 		}
 		left := cmp.Or(uint64(within.Limit), math.MaxUint64)
 		for {
@@ -60,6 +68,9 @@ func (b *Bucket) Scan(ctx context.Context, within Range, options ...GetOption) i
 				return
 			}
 			b.cluster.onRingHash(page.RingHash)
+			if page.IsPartial && isPartial != nil {
+				*isPartial = true
+			}
 			for _, item := range page.Items {
 				if left--; !yield(Entry{string(item.Key), readOf(item)}, nil) || left == 0 {
 					return

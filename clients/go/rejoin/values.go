@@ -37,6 +37,8 @@ type Read struct {
 	Reason string
 	// Zones are those of the replicas that answered. It is empty in a scan.
 	Zones []string
+	// IsUnconfirmed says that the key may exist although it was not found: no owner with the whole partition answered.
+	IsUnconfirmed bool
 }
 
 // Value returns the bytes of the only value, nil if the key was not found, or an [ErrSiblings] if it has several.
@@ -103,6 +105,7 @@ func readOf(reply found) Read {
 	}
 	if get, ok := reply.(*rejoinpb.GetResponse); ok {
 		read.Zones = get.GetZones()
+		read.IsUnconfirmed = get.GetIsUnconfirmed()
 	}
 	return read
 }

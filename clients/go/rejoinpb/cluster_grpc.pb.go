@@ -28,6 +28,7 @@ const (
 	Cluster_Members_FullMethodName        = "/rejoin.v1.Cluster/Members"
 	Cluster_Change_FullMethodName         = "/rejoin.v1.Cluster/Change"
 	Cluster_SetPolicy_FullMethodName      = "/rejoin.v1.Cluster/SetPolicy"
+	Cluster_AcceptLoss_FullMethodName     = "/rejoin.v1.Cluster/AcceptLoss"
 	Cluster_LocalRecord_FullMethodName    = "/rejoin.v1.Cluster/LocalRecord"
 	Cluster_AntiEntropy_FullMethodName    = "/rejoin.v1.Cluster/AntiEntropy"
 	Cluster_Hints_FullMethodName          = "/rejoin.v1.Cluster/Hints"
@@ -58,6 +59,8 @@ type ClusterClient interface {
 	Change(ctx context.Context, in *ChangeRequest, opts ...grpc.CallOption) (*ChangeResponse, error)
 	// Sets the policy for automatic membership changes. Unset fields stay unchanged.
 	SetPolicy(ctx context.Context, in *SetPolicyRequest, opts ...grpc.CallOption) (*SetPolicyResponse, error)
+	// Shows the partitions that no member has whole, and with `force` lets their owners go on with what is left of them.
+	AcceptLoss(ctx context.Context, in *AcceptLossRequest, opts ...grpc.CallOption) (*AcceptLossResponse, error)
 	// The queried node's own record of a key, without asking any other.
 	LocalRecord(ctx context.Context, in *LocalRecordRequest, opts ...grpc.CallOption) (*LocalRecordResponse, error)
 	// Reports the queried node's anti-entropy progress, and optionally starts a round.
@@ -147,6 +150,16 @@ func (c *clusterClient) SetPolicy(ctx context.Context, in *SetPolicyRequest, opt
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SetPolicyResponse)
 	err := c.cc.Invoke(ctx, Cluster_SetPolicy_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) AcceptLoss(ctx context.Context, in *AcceptLossRequest, opts ...grpc.CallOption) (*AcceptLossResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AcceptLossResponse)
+	err := c.cc.Invoke(ctx, Cluster_AcceptLoss_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -244,6 +257,8 @@ type ClusterServer interface {
 	Change(context.Context, *ChangeRequest) (*ChangeResponse, error)
 	// Sets the policy for automatic membership changes. Unset fields stay unchanged.
 	SetPolicy(context.Context, *SetPolicyRequest) (*SetPolicyResponse, error)
+	// Shows the partitions that no member has whole, and with `force` lets their owners go on with what is left of them.
+	AcceptLoss(context.Context, *AcceptLossRequest) (*AcceptLossResponse, error)
 	// The queried node's own record of a key, without asking any other.
 	LocalRecord(context.Context, *LocalRecordRequest) (*LocalRecordResponse, error)
 	// Reports the queried node's anti-entropy progress, and optionally starts a round.
@@ -286,6 +301,9 @@ func (UnimplementedClusterServer) Change(context.Context, *ChangeRequest) (*Chan
 }
 func (UnimplementedClusterServer) SetPolicy(context.Context, *SetPolicyRequest) (*SetPolicyResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method SetPolicy not implemented")
+}
+func (UnimplementedClusterServer) AcceptLoss(context.Context, *AcceptLossRequest) (*AcceptLossResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method AcceptLoss not implemented")
 }
 func (UnimplementedClusterServer) LocalRecord(context.Context, *LocalRecordRequest) (*LocalRecordResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method LocalRecord not implemented")
@@ -443,6 +461,24 @@ func _Cluster_SetPolicy_Handler(srv interface{}, ctx context.Context, dec func(i
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ClusterServer).SetPolicy(ctx, req.(*SetPolicyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_AcceptLoss_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AcceptLossRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).AcceptLoss(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_AcceptLoss_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).AcceptLoss(ctx, req.(*AcceptLossRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -607,6 +643,10 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetPolicy",
 			Handler:    _Cluster_SetPolicy_Handler,
+		},
+		{
+			MethodName: "AcceptLoss",
+			Handler:    _Cluster_AcceptLoss_Handler,
 		},
 		{
 			MethodName: "LocalRecord",

@@ -12,5 +12,17 @@ export type { ClusterOptions, RequestOptions } from "./nodes.js";
 export type { Plugin, ResolverModule } from "./plugins.js";
 export type { Effect } from "./retry.js";
 export type { CartHandle, CounterHandle, ExtremeHandle, Handle, Json, MapHandle, SetHandle } from "./types.js";
-export type { Applied, Context, Deleted, Entry, Key, Read, Stored, Version, Written } from "./values.js";
+export type {
+  Applied,
+  Context,
+  Deleted,
+  Entry,
+  Key,
+  Listing,
+  Read,
+  ReadView,
+  Stored,
+  Version,
+  Written,
+} from "./values.js";
 export type { Watch, WatchEvent } from "./watch.js";

@@ -15,7 +15,7 @@ import { type Deadline, type Nodes, type RequestOptions, sleep } from "./nodes.j
 import { downloadResolver, type ResolverModule } from "./plugins.js";
 import type { Effect } from "./retry.js";
 import type { SessionContexts } from "./session.js";
-import type { Applied, Context, Deleted, Entry, Key, Read, Stored } from "./values.js";
+import type { Applied, Context, Deleted, Entry, Key, Listing, Read, ReadView, Stored } from "./values.js";
 import {
   appliedOf,
   deletedOf,
@@ -24,7 +24,9 @@ import {
   encodeOperation,
   encodeTtl,
   expiryOf,
+  listingOf,
   readOf,
+  readViewOf,
   storedOf,
   textOrBytes,
   versionsOf,
@@ -157,6 +159,11 @@ export interface KeysOptions extends RequestOptions {
   prefix?: Key;
   /** Keys per request, 1 to 1000. Default: 100. */
   pageSize?: number;
+  /**
+   * Return what can be found if a partition has no whole replica or no quorum, instead of failing. Check the result's
+   * `isPartial` after the loop.
+   */
+  allowPartial?: boolean;
 }
 
 export interface ScanOptions extends KeysOptions, ReadQuorum, RawOption {
@@ -203,10 +210,9 @@ export class Bucket<T> {
   }
 
   /** @internal The view of a key, if it has a value. */
-  async view(key: Key, options: GetOptions): Promise<T | undefined> {
-    const { values, isView } = await this.#get(key, options);
-    if (!values[0]) return undefined;
-    if (isView) return this.#codec.decode(values[0].value);
+  async view(key: Key, options: GetOptions): Promise<ReadView<T | undefined>> {
+    const response = await this.#get(key, options);
+    if (response.isView || response.values.length === 0) return readViewOf(response, this.#codec);
     const message = `the bucket ${this.name} returned no view: it has no type, or its plugin is not running`;
     throw new RefusedError({ reason: "NO_VIEW", message });
   }
@@ -347,7 +353,11 @@ export class Bucket<T> {
    * The keys in byte order, each with what a get would return. Not a snapshot. A scan inside one collection reads only
    * its replicas. `timeoutMs` is for each page. A session does not remember the contexts.
    */
-  async *scan(options: ScanOptions = {}): AsyncGenerator<Entry<T>, void> {
+  scan(options: ScanOptions = {}): Listing<Entry<T>> {
+    return listingOf((onPartial) => this.#scan(options, onPartial));
+  }
+
+  async *#scan(options: ScanOptions, onPartial: () => void): AsyncGenerator<Entry<T>, void> {
     const { prefix = "", start = "", end = "", reverse, keysOnly, raw, r, pr, pageSize = SCAN_PAGE_SIZE } = options;
     let left = options.limit ?? Infinity;
     if (!(left >= 0) || Math.floor(left) !== left) throw new RangeError(`limit must be a whole number, not ${left}`);
@@ -357,6 +367,7 @@ export class Bucket<T> {
       start: encodeKey(start),
       end: encodeKey(end),
       quorum: encodeQuorum(options.quorum),
+      allowPartial: options.allowPartial,
     });
     const near = request.prefix.length > 0 ? request.prefix : request.start;
     while (left > 0) {
@@ -364,6 +375,7 @@ export class Bucket<T> {
       const page = await this.#call("idempotent", near, this.#nodes.deadline(options), (channel, attempt) =>
         channel.kv.scan(request, attempt),
       );
+      if (page.isPartial) onPartial();
       for (const item of page.items.slice(0, left)) yield { key: textOrBytes(item.key), ...readOf(item, this.#codec) };
       if (page.nextPageToken.length === 0) return;
       left -= page.items.length;
@@ -372,13 +384,21 @@ export class Bucket<T> {
   }
 
   /** Lists the keys, in no order, a page at a time. A key that is not UTF-8 comes as bytes. Reads all under the prefix. */
-  async *keys({ prefix = "", pageSize, ...options }: KeysOptions = {}): AsyncGenerator<Key, void> {
+  keys(options: KeysOptions = {}): Listing<Key> {
+    return listingOf((onPartial) => this.#keys(options, onPartial));
+  }
+
+  async *#keys(
+    { prefix = "", pageSize, allowPartial, ...options }: KeysOptions,
+    onPartial: () => void,
+  ): AsyncGenerator<Key, void> {
     let pageToken: Uint8Array | undefined;
     do {
-      const request = { bucket: this.name, prefix: encodeKey(prefix), pageSize, pageToken };
+      const request = { bucket: this.name, prefix: encodeKey(prefix), pageSize, pageToken, allowPartial };
       const list = (channel: Channel, attempt: Attempt) =>
         createClient(kv.Kv, channel.transport).listKeys(request, attempt);
       const page = await this.#nodes.call({ ...options, effect: "idempotent" }, list);
+      if (page.isPartial) onPartial();
       yield* page.keys.map(textOrBytes);
       pageToken = page.nextPageToken;
     } while (pageToken.length > 0);

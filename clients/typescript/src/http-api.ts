@@ -41,6 +41,7 @@ interface GetJson {
   zones?: string[];
   resolution: "single" | "merged" | "siblings";
   reason?: string;
+  is_unconfirmed?: boolean;
 }
 
 interface PutJson {
@@ -113,13 +114,14 @@ function quorumName(quorum: kv.Quorum): string | undefined {
 }
 
 export function decodeGetReplies(body: string) {
-  return decodeReplies(body, ({ values, context, resolution, reason, zones }: GetJson) => {
+  return decodeReplies(body, ({ values, context, resolution, reason, zones, is_unconfirmed }: GetJson) => {
     const resolved = { resolution: kv.Resolution[resolution.toUpperCase() as Uppercase<typeof resolution>], reason };
     return create(kv.GetResponseSchema, {
       values: values.map(decodeValue),
       context: base64Decode(context),
       zones,
       resolved,
+      isUnconfirmed: is_unconfirmed,
     });
   });
 }

@@ -4,7 +4,7 @@
 
 import type { ApplyOptions, Bucket, GetOptions } from "./bucket.js";
 import { RefusedError } from "./errors.js";
-import type { Applied, Key } from "./values.js";
+import type { Applied, Key, ReadView } from "./values.js";
 
 export type Json = null | boolean | number | string | readonly Json[] | { readonly [name: string]: Json };
 
@@ -18,9 +18,14 @@ export abstract class Handle<View> {
 
   /** The view of a key. A missing key reads as zero, empty or `undefined`. Fails with `NO_VIEW` if there is no such view. */
   async get(key: Key, options: GetOptions = {}): Promise<View> {
-    const shown = await this.bucket.view(key, options);
-    const view = this.parse(shown);
-    if (view !== undefined || shown === undefined) return view as View;
+    return (await this.getDetailed(key, options)).view;
+  }
+
+  /** As `get`, with the rest of the answer: `isUnconfirmed`, and the context for `applyIf`. */
+  async getDetailed(key: Key, options: GetOptions = {}): Promise<ReadView<View>> {
+    const read = await this.bucket.view(key, options);
+    const view = this.parse(read.view);
+    if (view !== undefined || read.view === undefined) return { ...read, view: view as View };
     throw new RefusedError({ reason: "NO_VIEW", message: `the bucket ${this.bucket.name} has another type` });
   }
 

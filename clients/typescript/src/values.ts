@@ -28,13 +28,26 @@ interface Zones {
   zones?: string[];
 }
 
+interface Unconfirmed {
+  /** Present if the key may exist although it was not found: no owner with the whole partition answered. */
+  isUnconfirmed?: boolean;
+}
+
 /** The answer to a get. `context` covers all versions that were found, deletes included. */
 export type Read<T> = { context: Context } & Zones &
+  Unconfirmed &
   (
     | { kind: "absent" }
     | ({ kind: "value"; /** The bucket's policy made it of siblings, for this get. */ isMerged: boolean } & Version<T>)
     | { kind: "siblings"; siblings: Version<T>[]; /** Why they were not merged. */ reason: string }
   );
+
+/** The answer to a get of a data type. */
+export interface ReadView<View> extends Zones, Unconfirmed {
+  view: View;
+  /** For a delete of what the view shows, or for `applyIf`. */
+  context: Context;
+}
 
 /** What the answers to a put and a delete share. */
 export interface Written extends Zones {
@@ -81,6 +94,20 @@ export interface Applied<T> extends Zones {
 
 /** One item of a scan: a key, and what a get would return. In a scan of keys only, `kind` is always `absent`. */
 export type Entry<T> = { key: Key } & Read<T>;
+
+/** The items of a scan or a key listing. */
+export interface Listing<Item> extends AsyncGenerator<Item, void> {
+  /** Keys may be missing from the pages so far, or be stale. Only with `allowPartial`. */
+  readonly isPartial: boolean;
+}
+
+export function listingOf<Item>(items: (onPartial: () => void) => AsyncGenerator<Item, void>): Listing<Item> {
+  const generator = items(() => {
+    listing.isPartial = true;
+  });
+  const listing = Object.assign(generator, { isPartial: false as boolean });
+  return listing;
+}
 
 export function encodeKey(key: Key): Uint8Array {
   if (typeof key === "string") return text.encode(key);
@@ -151,6 +178,11 @@ export function readOf<T>(response: kv.GetResponse | kv.ScanItem, codec: Codec<T
   return { kind: "value", ...seenBy(response), isMerged: resolved?.resolution === kv.Resolution.MERGED, ...first };
 }
 
+export function readViewOf<T>(response: kv.GetResponse, codec: Codec<T>): ReadView<T | undefined> {
+  const [first] = response.values;
+  return { view: first && codec.decode(first.value), ...seenBy(response) };
+}
+
 function writtenOf(response: kv.PutResponse | kv.DeleteResponse): Written {
   return { ...seenBy(response), siblings: response.siblings };
 }
@@ -178,8 +210,13 @@ export function appliedOf<T>(response: kv.ApplyResponse, codec: Codec<T>): Appli
   }
 }
 
-function seenBy({ context, zones }: { context: Uint8Array; zones?: string[] }): { context: Context } & Zones {
-  return { context: base64Encode(context, "url"), ...(zones?.length ? { zones } : {}) };
+function seenBy(response: { context: Uint8Array } & Zones & Unconfirmed): { context: Context } & Zones & Unconfirmed {
+  const { context, zones, isUnconfirmed } = response;
+  return {
+    context: base64Encode(context, "url"),
+    ...(zones?.length ? { zones } : {}),
+    ...(isUnconfirmed ? { isUnconfirmed } : {}),
+  };
 }
 
 function versionOf<T>({ value, contentType, metadata, writtenAtMs, expiresAtMs }: kv.Value, codec: Codec<T>) {

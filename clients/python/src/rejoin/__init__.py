@@ -5,10 +5,23 @@ and stubs are in `rejoin.v1`.
 """
 
 from rejoin import _fork  # noqa: F401 - it must come before anything imports gRPC
-from rejoin._blocking import Bucket, Cart, Client, Counter, Extreme, Map, Session, Set, Watch, connect
+from rejoin._blocking import Bucket, Cart, Client, Counter, Extreme, Listing, Map, Session, Set, Watch, connect
 from rejoin._connection import Tls
 from rejoin._errors import RefusedError, RejoinError, SiblingsError, UnavailableError, UnknownOutcomeError
-from rejoin._values import Applied, AppliedView, Change, Entry, Item, Operation, Plugin, Read, Resync, Value, Written
+from rejoin._values import (
+    Applied,
+    AppliedView,
+    Change,
+    Entry,
+    Item,
+    Operation,
+    Plugin,
+    Read,
+    ReadView,
+    Resync,
+    Value,
+    Written,
+)
 
 __all__ = [
     "Applied",
@@ -21,10 +34,12 @@ __all__ = [
     "Entry",
     "Extreme",
     "Item",
+    "Listing",
     "Map",
     "Operation",
     "Plugin",
     "Read",
+    "ReadView",
     "RefusedError",
     "RejoinError",
     "Resync",

@@ -11,13 +11,13 @@ import asyncio
 import functools
 import os
 import threading
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from collections.abc import AsyncIterator, Callable, Coroutine, Generator
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack
 
 from rejoin import aio
 from rejoin._options import UpdateOptions
 from rejoin._types import Handle
-from rejoin._values import Change, Entry, Resync, Written
+from rejoin._values import Change, Resync, Written
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -79,14 +79,36 @@ def _blocking(
     return call
 
 
+class Listing(Generator[T, None, None]):
+    """A generator of entries or keys."""
+
+    def __init__(self, inner: aio.Listing[T]) -> None:
+        self._inner = inner
+        self._items = _items_of(inner)
+
+    @property
+    def is_partial(self) -> bool:
+        """As `rejoin.aio.Listing.is_partial`."""
+        return self._inner.is_partial
+
+    def send(self, value: None) -> T:
+        return self._items.send(value)
+
+    def throw(self, *exception: Any) -> T:
+        return self._items.throw(*exception)
+
+
+def _items_of(iterator: AsyncIterator[T]) -> Generator[T, None, None]:
+    while (item := _next(iterator)) is not None:
+        yield item
+
+
 def _iterating(
-    method: Callable[Concatenate[Inner, P], AsyncIterator[Entry]],
-) -> Callable[Concatenate[_Wrapper[Inner], P], Iterator[Entry]]:
+    method: Callable[Concatenate[Inner, P], aio.Listing[T]],
+) -> Callable[Concatenate[_Wrapper[Inner], P], Listing[T]]:
     @functools.wraps(method)
-    def call(self: _Wrapper[Inner], /, *args: P.args, **kwargs: P.kwargs) -> Iterator[Entry]:
-        entries = method(self._inner, *args, **kwargs)
-        while (entry := _next(entries)) is not None:
-            yield entry
+    def call(self: _Wrapper[Inner], /, *args: P.args, **kwargs: P.kwargs) -> Listing[T]:
+        return Listing(method(self._inner, *args, **kwargs))
 
     return call
 
@@ -120,6 +142,7 @@ class Bucket(_Wrapper[aio.Bucket]):
     delete = _blocking(aio.Bucket.delete)
     apply = _blocking(aio.Bucket.apply)
     scan = _iterating(aio.Bucket.scan)
+    keys = _iterating(aio.Bucket.keys)
     batch_get = _blocking(aio.Bucket.batch_get)
     batch_put = _blocking(aio.Bucket.batch_put)
     batch_apply = _blocking(aio.Bucket.batch_apply)
@@ -148,14 +171,6 @@ class Bucket(_Wrapper[aio.Bucket]):
             )
         )
 
-    def keys(
-        self, prefix: str | bytes = b"", *, page_size: int | None = None, timeout: float | None = None
-    ) -> Iterator[bytes]:
-        """As `rejoin.aio.Bucket.keys`."""
-        keys = self._inner.keys(prefix, page_size=page_size, timeout=timeout)
-        while (key := _next(keys)) is not None:
-            yield key
-
     def watch(self, prefix: str | bytes = b"") -> Watch:
         """The changes of the keys with this prefix at all nodes, from now on."""
         return Watch(_wait(self._inner.watch(prefix)))
@@ -172,6 +187,7 @@ class Counter(_Handle[aio.Counter]):
     """As `rejoin.aio.Counter`."""
 
     get = _blocking(aio.Counter.get)
+    get_detailed = _blocking(aio.Counter.get_detailed)
     apply = _blocking(aio.Counter.apply)
     apply_detailed = _blocking(aio.Counter.apply_detailed)
     increment = _blocking(aio.Counter.increment)
@@ -182,6 +198,7 @@ class Set(_Handle[aio.Set]):
     """As `rejoin.aio.Set`."""
 
     get = _blocking(aio.Set.get)
+    get_detailed = _blocking(aio.Set.get_detailed)
     apply = _blocking(aio.Set.apply)
     apply_detailed = _blocking(aio.Set.apply_detailed)
     add = _blocking(aio.Set.add)
@@ -193,6 +210,7 @@ class Map(_Handle[aio.Map]):
     """As `rejoin.aio.Map`."""
 
     get = _blocking(aio.Map.get)
+    get_detailed = _blocking(aio.Map.get_detailed)
     apply = _blocking(aio.Map.apply)
     apply_detailed = _blocking(aio.Map.apply_detailed)
     set = _blocking(aio.Map.set)
@@ -207,6 +225,7 @@ class Cart(_Handle[aio.Cart]):
     """As `rejoin.aio.Cart`."""
 
     get = _blocking(aio.Cart.get)
+    get_detailed = _blocking(aio.Cart.get_detailed)
     apply = _blocking(aio.Cart.apply)
     apply_detailed = _blocking(aio.Cart.apply_detailed)
     add = _blocking(aio.Cart.add)
@@ -219,6 +238,7 @@ class Extreme(_Handle[aio.Extreme]):
     """As `rejoin.aio.Extreme`."""
 
     get = _blocking(aio.Extreme.get)
+    get_detailed = _blocking(aio.Extreme.get_detailed)
     apply = _blocking(aio.Extreme.apply)
     apply_detailed = _blocking(aio.Extreme.apply_detailed)
     offer = _blocking(aio.Extreme.offer)

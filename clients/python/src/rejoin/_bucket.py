@@ -28,6 +28,7 @@ from rejoin._errors import (
     condition_failure,
     zones_failure,
 )
+from rejoin._listing import Listing, Page
 from rejoin._node import Node
 from rejoin._options import (
     ApplyOptions,
@@ -267,7 +268,7 @@ class Bucket:
             await asyncio.sleep(min(pause, deadline - time.monotonic()))
         return replace(written, is_unconditional=is_last)
 
-    async def scan(
+    def scan(
         self,
         prefix: str | bytes = b"",
         *,
@@ -282,61 +283,82 @@ class Bucket:
         pr: int | None = None,
         quorum: Quorum | None = None,
         timeout: float | None = None,
-    ) -> AsyncIterator[Entry]:
+        allow_partial: bool = False,
+    ) -> Listing[Entry]:
         """The keys with this prefix in byte order, each with what a get would return. Not a snapshot.
 
         `start` is the lower bound, inclusive, and `end` the upper one, exclusive, in either direction. A scan inside
         one collection reads only its replicas. `timeout` is per page. A session does not remember the contexts.
+
+        It fails with `NO_WHOLE_REPLICA` if no owner with the whole of some partition answers. With `allow_partial` it
+        returns what can be found instead; check the result's `is_partial` after the loop.
         """
-        if limit is not None and limit < 0:
-            raise ValueError(f"the limit is negative: {limit}")
-        request = kv_pb2.ScanRequest(
-            bucket=self.name,
-            prefix=as_bytes(prefix),
-            start=as_bytes(start),
-            end=as_bytes(end),
-            descending=reverse,
-            keys_only=keys_only,
-            raw=raw,
-            page_size=SCAN_PAGE_SIZE if page_size is None else page_size,
-            r=r,
-            pr=pr,
-            quorum=as_quorum(quorum),
-        )
 
-        async def send(node: Node, timeout: float) -> kv_pb2.ScanResponse:
-            return await node.call(_pipeline.SCAN, request, timeout)
+        async def pages(limit: int | None) -> AsyncIterator[Page[Entry]]:
+            if limit is not None and limit < 0:
+                raise ValueError(f"the limit is negative: {limit}")
+            request = kv_pb2.ScanRequest(
+                bucket=self.name,
+                prefix=as_bytes(prefix),
+                start=as_bytes(start),
+                end=as_bytes(end),
+                descending=reverse,
+                keys_only=keys_only,
+                raw=raw,
+                page_size=SCAN_PAGE_SIZE if page_size is None else page_size,
+                r=r,
+                pr=pr,
+                quorum=as_quorum(quorum),
+                allow_partial=allow_partial,
+            )
 
-        while limit != 0:
-            if limit is not None:
-                request.page_size = min(request.page_size, limit)
-            page = await self._call(Effect.READ, send, request.prefix or request.start, self._deadline(timeout))
-            self._cluster.on_ring_hash(page.ring_hash)
-            items = page.items[:limit]
-            for item in items:
-                yield Entry(item.key, Read._of(item))
-            if not page.next_page_token:
-                return
-            request.page_token = page.next_page_token
-            if limit is not None:
-                limit -= len(items)
+            async def send(node: Node, timeout: float) -> kv_pb2.ScanResponse:
+                return await node.call(_pipeline.SCAN, request, timeout)
 
-    async def keys(
-        self, prefix: str | bytes = b"", *, page_size: int | None = None, timeout: float | None = None
-    ) -> AsyncIterator[bytes]:
-        """The keys with this prefix, in no order. Not a snapshot; reads all their records. `timeout` is per page."""
-        request = kv_pb2.ListKeysRequest(bucket=self.name, prefix=as_bytes(prefix), page_size=page_size)
+            while limit != 0:
+                if limit is not None:
+                    request.page_size = min(request.page_size, limit)
+                page = await self._call(Effect.READ, send, request.prefix or request.start, self._deadline(timeout))
+                self._cluster.on_ring_hash(page.ring_hash)
+                items = page.items[:limit]
+                yield (Entry(item.key, Read._of(item)) for item in items), page.is_partial
+                if not page.next_page_token:
+                    return
+                request.page_token = page.next_page_token
+                if limit is not None:
+                    limit -= len(items)
 
-        async def send(node: Node, timeout: float) -> kv_pb2.ListKeysResponse:
-            return await node.kv.ListKeys(request, timeout=timeout, metadata=node.metadata)
+        return Listing(pages(limit))
 
-        while True:
-            page = await self._cluster.call(Effect.READ, send, timeout)
-            for key in page.keys:
-                yield key
-            if not page.next_page_token:
-                return
-            request.page_token = page.next_page_token
+    def keys(
+        self,
+        prefix: str | bytes = b"",
+        *,
+        page_size: int | None = None,
+        timeout: float | None = None,
+        allow_partial: bool = False,
+    ) -> Listing[bytes]:
+        """The keys with this prefix, in no order. Not a snapshot; reads all their records. `timeout` is per page.
+
+        `allow_partial` is as in `scan`.
+        """
+
+        async def pages() -> AsyncIterator[Page[bytes]]:
+            request = kv_pb2.ListKeysRequest(
+                bucket=self.name, prefix=as_bytes(prefix), page_size=page_size, allow_partial=allow_partial
+            )
+
+            async def send(node: Node, timeout: float) -> kv_pb2.ListKeysResponse:
+                return await node.kv.ListKeys(request, timeout=timeout, metadata=node.metadata)
+
+            while True:
+                page = await self._cluster.call(Effect.READ, send, timeout)
+                yield page.keys, page.is_partial
+                if not page.next_page_token:
+                    return
+                request.page_token = page.next_page_token
+
+        return Listing(pages())
 
     async def batch_get(
         self, keys: Iterable[str | bytes], *, quorum: Quorum | None = None, timeout: float | None = None

@@ -139,7 +139,8 @@ class Cluster:
                 if not may_try_another_node(failed):
                     raise
                 # The word of a node that answered says more than the silence of another.
-                error = error if isinstance(error, RefusedError) else failed
+                if not isinstance(error, RefusedError) and error.reason != "NO_WHOLE_REPLICA":
+                    error = failed
             await asyncio.sleep(min(backoff(attempt), deadline - time.monotonic()))
         raise error
 

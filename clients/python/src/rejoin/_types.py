@@ -15,7 +15,7 @@ from typing import Any, Generic, Unpack
 from rejoin._bucket import Bucket
 from rejoin._errors import RefusedError
 from rejoin._options import ApplyOptions
-from rejoin._values import AppliedView, Quorum, View
+from rejoin._values import AppliedView, Quorum, Read, ReadView, View
 
 
 class Handle(Generic[View]):
@@ -28,7 +28,16 @@ class Handle(Generic[View]):
         self, key: str | bytes, *, r: int | None = None, quorum: Quorum | None = None, timeout: float | None = None
     ) -> View:
         """The view of a key. A missing key reads as zero, empty or None."""
+        return (await self.get_detailed(key, r=r, quorum=quorum, timeout=timeout)).view
+
+    async def get_detailed(
+        self, key: str | bytes, *, r: int | None = None, quorum: Quorum | None = None, timeout: float | None = None
+    ) -> ReadView[View]:
+        """As `get`, with the rest of the answer: `is_unconfirmed`, and the context for a condition."""
         read = await self.bucket.get(key, r=r, quorum=quorum, timeout=timeout)
+        return ReadView(self._view_of(read), read.context, read.zones, read.is_unconfirmed)
+
+    def _view_of(self, read: Read) -> View:
         if not read.values:
             return self._missing()
         cause = "it has no type, or its plugin is not running"

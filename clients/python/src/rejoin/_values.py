@@ -109,6 +109,8 @@ class Read:
     """Whether the value is the view of a data type, which cannot be put back."""
     zones: tuple[str, ...] = field(default=(), compare=False)
     """The zones of the replicas that answered. Empty in a scan."""
+    is_unconfirmed: bool = field(default=False, compare=False)
+    """Whether the key may exist although it was not found: no owner with the whole partition answered."""
 
     @property
     def value(self) -> bytes | None:
@@ -121,8 +123,19 @@ class Read:
     def _of(cls, reply: kv_pb2.GetResponse | kv_pb2.ScanItem) -> Read:
         is_merged = reply.resolved.resolution == kv_pb2.RESOLUTION_MERGED
         zones = tuple(reply.zones) if isinstance(reply, kv_pb2.GetResponse) else ()
+        is_unconfirmed = isinstance(reply, kv_pb2.GetResponse) and reply.is_unconfirmed
         values = tuple(map(Value._of, reply.values))
-        return cls(values, reply.context, is_merged, reply.resolved.reason, reply.is_view, zones)
+        return cls(values, reply.context, is_merged, reply.resolved.reason, reply.is_view, zones, is_unconfirmed)
+
+
+@dataclass(frozen=True)
+class ReadView(Generic[View]):
+    """As `Read`, with the view that a handle has decoded."""
+
+    view: View
+    context: bytes
+    zones: tuple[str, ...]
+    is_unconfirmed: bool
 
 
 @dataclass(frozen=True)

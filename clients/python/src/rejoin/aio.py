@@ -22,13 +22,14 @@ from rejoin._connection import Security, Tls
 from rejoin._contexts import CONTEXTS_MAX, Contexts
 from rejoin._descriptions import Descriptions
 from rejoin._errors import Effect, RefusedError, UnavailableError
+from rejoin._listing import Listing
 from rejoin._node import Node
 from rejoin._types import Cart, Counter, Extreme, Map, Set
 from rejoin._values import ACKS, Ack, Plugin, Quorum, as_document, as_quorum, as_ttl_ms
 from rejoin._watch import Watch
 from rejoin.v1 import buckets_pb2, plugins_pb2
 
-__all__ = ["Bucket", "Cart", "Client", "Counter", "Extreme", "Map", "Session", "Set", "Watch", "connect"]
+__all__ = ["Bucket", "Cart", "Client", "Counter", "Extreme", "Listing", "Map", "Session", "Set", "Watch", "connect"]
 
 _UPLOAD_CHUNK_BYTES = 256 * 1024
 # Nodes compile and check a plugin when it is uploaded or first bound, which takes far longer than a request.

@@ -431,21 +431,27 @@ class CreateBucketResponse(_message.Message):
     BUCKET_FIELD_NUMBER: _builtins.int
     NODES_REACHED_FIELD_NUMBER: _builtins.int
     NODES_TOTAL_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     nodes_reached: _builtins.int
     """Nodes that have the properties now, this one included; the others learn them as soon as they can be reached."""
     nodes_total: _builtins.int
     @_builtins.property
     def bucket(self) -> Global___Bucket: ...
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The protections that replacing an existing bucket has weakened."""
+
     def __init__(
         self,
         *,
         bucket: Global___Bucket | None = ...,
         nodes_reached: _builtins.int = ...,
         nodes_total: _builtins.int = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "nodes_reached", b"nodes_reached", "nodes_total", b"nodes_total"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "nodes_reached", b"nodes_reached", "nodes_total", b"nodes_total", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -494,6 +500,7 @@ class UpdateBucketResponse(_message.Message):
     AFTER_FIELD_NUMBER: _builtins.int
     NODES_REACHED_FIELD_NUMBER: _builtins.int
     NODES_TOTAL_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     nodes_reached: _builtins.int
     """As in CreateBucketResponse."""
     nodes_total: _builtins.int
@@ -501,6 +508,10 @@ class UpdateBucketResponse(_message.Message):
     def before(self) -> Global___Bucket: ...
     @_builtins.property
     def after(self) -> Global___Bucket: ...
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The protections that the change has weakened."""
+
     def __init__(
         self,
         *,
@@ -508,10 +519,11 @@ class UpdateBucketResponse(_message.Message):
         after: Global___Bucket | None = ...,
         nodes_reached: _builtins.int = ...,
         nodes_total: _builtins.int = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "before", b"before"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "before", b"before", "nodes_reached", b"nodes_reached", "nodes_total", b"nodes_total"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "before", b"before", "nodes_reached", b"nodes_reached", "nodes_total", b"nodes_total", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -725,6 +725,8 @@ class MembersResponse(_message.Message):
     UNKNOWN_ROWS_FIELD_NUMBER: _builtins.int
     NODES_DRAINING_FIELD_NUMBER: _builtins.int
     NODE_FIELD_NUMBER: _builtins.int
+    PARTITIONS_LOST_FIELD_NUMBER: _builtins.int
+    POLICY_HOLDS_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     """Counts the membership changes. The next plan has the number after it."""
     partitions_moving: _builtins.int
@@ -736,6 +738,8 @@ class MembersResponse(_message.Message):
     """Rows of a later release, which the queried node keeps and passes on."""
     node: _builtins.str
     """The node that answered."""
+    partitions_lost: _builtins.int
+    """Partitions that no member has whole for some bucket, so that they cannot be refilled; see `AcceptLoss`."""
     @_builtins.property
     def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeInfo]:
         """In the order of their names."""
@@ -752,6 +756,10 @@ class MembersResponse(_message.Message):
         side, so nothing is settled until they have handed those off.
         """
 
+    @_builtins.property
+    def policy_holds(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """What the policy leaves to an operator, and why: members that it does not replace, and newcomers that it does not admit."""
+
     def __init__(
         self,
         *,
@@ -765,10 +773,12 @@ class MembersResponse(_message.Message):
         unknown_rows: _builtins.int = ...,
         nodes_draining: _abc.Iterable[_builtins.str] | None = ...,
         node: _builtins.str = ...,
+        partitions_lost: _builtins.int = ...,
+        policy_holds: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["policy", b"policy"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_version", b"cluster_version", "log", b"log", "node", b"node", "nodes", b"nodes", "nodes_draining", b"nodes_draining", "partitions_moving", b"partitions_moving", "partitions_total", b"partitions_total", "policy", b"policy", "unknown_rows", b"unknown_rows", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_version", b"cluster_version", "log", b"log", "node", b"node", "nodes", b"nodes", "nodes_draining", b"nodes_draining", "partitions_lost", b"partitions_lost", "partitions_moving", b"partitions_moving", "partitions_total", b"partitions_total", "policy", b"policy", "policy_holds", b"policy_holds", "unknown_rows", b"unknown_rows", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -794,6 +804,7 @@ class NodeInfo(_message.Message):
     PARTITIONS_AWAITED_FIELD_NUMBER: _builtins.int
     IS_READ_ONLY_FIELD_NUMBER: _builtins.int
     PROCESS_FIELD_NUMBER: _builtins.int
+    PARTITIONS_REFILLING_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     role: Global___Role.ValueType
     weight: _builtins.int
@@ -818,6 +829,8 @@ class NodeInfo(_message.Message):
     """Names the process that runs the node, as its log does: another one after each start. 0: the queried node is not connected to
     it.
     """
+    partitions_refilling: _builtins.int
+    """Partitions that the node owns, and that its new or restored disk still lacks."""
     @_builtins.property
     def suspected_by(self) -> _containers.RepeatedCompositeFieldContainer[Global___Suspicion]:
         """The nodes that recently reported to the queried node that they cannot reach it."""
@@ -841,10 +854,11 @@ class NodeInfo(_message.Message):
         partitions_awaited: _builtins.int = ...,
         is_read_only: _builtins.bool = ...,
         process: _builtins.int = ...,
+        partitions_refilling: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["client_address", b"client_address", "departed", b"departed", "is_connected", b"is_connected", "is_read_only", b"is_read_only", "node", b"node", "partitions_awaited", b"partitions_awaited", "partitions_first", b"partitions_first", "partitions_held", b"partitions_held", "peer_address", b"peer_address", "process", b"process", "protocol_max", b"protocol_max", "protocol_min", b"protocol_min", "role", b"role", "suspected_by", b"suspected_by", "weight", b"weight", "zone", b"zone"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["client_address", b"client_address", "departed", b"departed", "is_connected", b"is_connected", "is_read_only", b"is_read_only", "node", b"node", "partitions_awaited", b"partitions_awaited", "partitions_first", b"partitions_first", "partitions_held", b"partitions_held", "partitions_refilling", b"partitions_refilling", "peer_address", b"peer_address", "process", b"process", "protocol_max", b"protocol_max", "protocol_min", b"protocol_min", "role", b"role", "suspected_by", b"suspected_by", "weight", b"weight", "zone", b"zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1202,6 +1216,7 @@ class ChangeResponse(_message.Message):
     COPIES_MOVED_FIELD_NUMBER: _builtins.int
     COPIES_TOTAL_FIELD_NUMBER: _builtins.int
     IS_COMMITTED_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     what: _builtins.str
     """A description of the change."""
@@ -1211,6 +1226,10 @@ class ChangeResponse(_message.Message):
     is_committed: _builtins.bool
     @_builtins.property
     def shares(self) -> _containers.RepeatedCompositeFieldContainer[Global___Share]: ...
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The protections that the change weakens."""
+
     def __init__(
         self,
         *,
@@ -1220,10 +1239,11 @@ class ChangeResponse(_message.Message):
         copies_moved: _builtins.int = ...,
         copies_total: _builtins.int = ...,
         is_committed: _builtins.bool = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["copies_moved", b"copies_moved", "copies_total", b"copies_total", "is_committed", b"is_committed", "shares", b"shares", "version", b"version", "what", b"what"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copies_moved", b"copies_moved", "copies_total", b"copies_total", "is_committed", b"is_committed", "shares", b"shares", "version", b"version", "warnings", b"warnings", "what", b"what"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1739,3 +1759,68 @@ class ScrubResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ScrubResponse: _TypeAlias = ScrubResponse  # noqa: Y015
+
+@_typing.final
+class AcceptLossRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FORCE_FIELD_NUMBER: _builtins.int
+    force: _builtins.bool
+    """Without it, nothing is changed."""
+    def __init__(
+        self,
+        *,
+        force: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AcceptLossRequest: _TypeAlias = AcceptLossRequest  # noqa: Y015
+
+@_typing.final
+class AcceptLossResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class PartitionsLostEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    PARTITIONS_LOST_FIELD_NUMBER: _builtins.int
+    IS_ACCEPTED_FIELD_NUMBER: _builtins.int
+    is_accepted: _builtins.bool
+    @_builtins.property
+    def partitions_lost(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """By bucket, the number of partitions that were lost when the request arrived."""
+
+    def __init__(
+        self,
+        *,
+        partitions_lost: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        is_accepted: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_accepted", b"is_accepted", "partitions_lost", b"partitions_lost"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AcceptLossResponse: _TypeAlias = AcceptLossResponse  # noqa: Y015

@@ -49,6 +49,11 @@ class ClusterStub(object):
                 request_serializer=rejoin_dot_v1_dot_cluster__pb2.SetPolicyRequest.SerializeToString,
                 response_deserializer=rejoin_dot_v1_dot_cluster__pb2.SetPolicyResponse.FromString,
                 )
+        self.AcceptLoss = channel.unary_unary(
+                '/rejoin.v1.Cluster/AcceptLoss',
+                request_serializer=rejoin_dot_v1_dot_cluster__pb2.AcceptLossRequest.SerializeToString,
+                response_deserializer=rejoin_dot_v1_dot_cluster__pb2.AcceptLossResponse.FromString,
+                )
         self.LocalRecord = channel.unary_unary(
                 '/rejoin.v1.Cluster/LocalRecord',
                 request_serializer=rejoin_dot_v1_dot_cluster__pb2.LocalRecordRequest.SerializeToString,
@@ -141,6 +146,13 @@ class ClusterServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def AcceptLoss(self, request, context):
+        """Shows the partitions that no member has whole, and with `force` lets their owners go on with what is left of them.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def LocalRecord(self, request, context):
         """The queried node's own record of a key, without asking any other.
         """
@@ -228,6 +240,11 @@ def add_ClusterServicer_to_server(servicer, server):
                     servicer.SetPolicy,
                     request_deserializer=rejoin_dot_v1_dot_cluster__pb2.SetPolicyRequest.FromString,
                     response_serializer=rejoin_dot_v1_dot_cluster__pb2.SetPolicyResponse.SerializeToString,
+            ),
+            'AcceptLoss': grpc.unary_unary_rpc_method_handler(
+                    servicer.AcceptLoss,
+                    request_deserializer=rejoin_dot_v1_dot_cluster__pb2.AcceptLossRequest.FromString,
+                    response_serializer=rejoin_dot_v1_dot_cluster__pb2.AcceptLossResponse.SerializeToString,
             ),
             'LocalRecord': grpc.unary_unary_rpc_method_handler(
                     servicer.LocalRecord,
@@ -390,6 +407,23 @@ class Cluster(object):
         return grpc.experimental.unary_unary(request, target, '/rejoin.v1.Cluster/SetPolicy',
             rejoin_dot_v1_dot_cluster__pb2.SetPolicyRequest.SerializeToString,
             rejoin_dot_v1_dot_cluster__pb2.SetPolicyResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def AcceptLoss(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/rejoin.v1.Cluster/AcceptLoss',
+            rejoin_dot_v1_dot_cluster__pb2.AcceptLossRequest.SerializeToString,
+            rejoin_dot_v1_dot_cluster__pb2.AcceptLossResponse.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
 

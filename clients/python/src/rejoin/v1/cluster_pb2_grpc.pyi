@@ -50,6 +50,8 @@ class ClusterStub:
     """Plans a membership change, and commits it if asked to: plan, review, commit."""
     SetPolicy: _grpc.UnaryUnaryMultiCallable[_cluster_pb2.SetPolicyRequest, _cluster_pb2.SetPolicyResponse]
     """Sets the policy for automatic membership changes. Unset fields stay unchanged."""
+    AcceptLoss: _grpc.UnaryUnaryMultiCallable[_cluster_pb2.AcceptLossRequest, _cluster_pb2.AcceptLossResponse]
+    """Shows the partitions that no member has whole, and with `force` lets their owners go on with what is left of them."""
     LocalRecord: _grpc.UnaryUnaryMultiCallable[_cluster_pb2.LocalRecordRequest, _cluster_pb2.LocalRecordResponse]
     """The queried node's own record of a key, without asking any other."""
     AntiEntropy: _grpc.UnaryUnaryMultiCallable[_cluster_pb2.AntiEntropyRequest, _cluster_pb2.AntiEntropyResponse]
@@ -89,6 +91,8 @@ class ClusterAsyncStub(ClusterStub):
     """Plans a membership change, and commits it if asked to: plan, review, commit."""
     SetPolicy: _aio.UnaryUnaryMultiCallable[_cluster_pb2.SetPolicyRequest, _cluster_pb2.SetPolicyResponse]  # type: ignore[assignment]
     """Sets the policy for automatic membership changes. Unset fields stay unchanged."""
+    AcceptLoss: _aio.UnaryUnaryMultiCallable[_cluster_pb2.AcceptLossRequest, _cluster_pb2.AcceptLossResponse]  # type: ignore[assignment]
+    """Shows the partitions that no member has whole, and with `force` lets their owners go on with what is left of them."""
     LocalRecord: _aio.UnaryUnaryMultiCallable[_cluster_pb2.LocalRecordRequest, _cluster_pb2.LocalRecordResponse]  # type: ignore[assignment]
     """The queried node's own record of a key, without asking any other."""
     AntiEntropy: _aio.UnaryUnaryMultiCallable[_cluster_pb2.AntiEntropyRequest, _cluster_pb2.AntiEntropyResponse]  # type: ignore[assignment]
@@ -167,6 +171,14 @@ class ClusterServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_cluster_pb2.SetPolicyResponse, _abc.Awaitable[_cluster_pb2.SetPolicyResponse]]:
         """Sets the policy for automatic membership changes. Unset fields stay unchanged."""
+
+    @_abc_1.abstractmethod
+    def AcceptLoss(
+        self,
+        request: _cluster_pb2.AcceptLossRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_cluster_pb2.AcceptLossResponse, _abc.Awaitable[_cluster_pb2.AcceptLossResponse]]:
+        """Shows the partitions that no member has whole, and with `force` lets their owners go on with what is left of them."""
 
     @_abc_1.abstractmethod
     def LocalRecord(

@@ -333,6 +333,7 @@ class GetResponse(_message.Message):
     ANCESTOR_FIELD_NUMBER: _builtins.int
     IS_VIEW_FIELD_NUMBER: _builtins.int
     ZONES_FIELD_NUMBER: _builtins.int
+    IS_UNCONFIRMED_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
     """For the put or delete that follows. Opaque. Never empty, even if nothing was found."""
     replicas_answered: _builtins.int
@@ -344,6 +345,8 @@ class GetResponse(_message.Message):
     """With `siblings`: the value that all the live ones were made from, if the bucket has retained it."""
     is_view: _builtins.bool
     """`values` has the view of a data type, not its state. A view cannot be put back."""
+    is_unconfirmed: _builtins.bool
+    """No value was found, but no owner with the whole partition answered, so the key may exist. Never set before 0.3.0."""
     @_builtins.property
     def values(self) -> _containers.RepeatedCompositeFieldContainer[Global___Value]:
         """None: not found. Several: unresolved siblings."""
@@ -371,10 +374,11 @@ class GetResponse(_message.Message):
         ancestor: _builtins.bytes | None = ...,
         is_view: _builtins.bool = ...,
         zones: _abc.Iterable[_builtins.str] | None = ...,
+        is_unconfirmed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_ancestor", b"_ancestor", "ancestor", b"ancestor", "resolved", b"resolved"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ancestor", b"_ancestor", "ancestor", b"ancestor", "context", b"context", "is_view", b"is_view", "primaries_answered", b"primaries_answered", "replicas_answered", b"replicas_answered", "resolved", b"resolved", "ring_hash", b"ring_hash", "siblings", b"siblings", "values", b"values", "zones", b"zones"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ancestor", b"_ancestor", "ancestor", b"ancestor", "context", b"context", "is_unconfirmed", b"is_unconfirmed", "is_view", b"is_view", "primaries_answered", b"primaries_answered", "replicas_answered", b"replicas_answered", "resolved", b"resolved", "ring_hash", b"ring_hash", "siblings", b"siblings", "values", b"values", "zones", b"zones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__ancestor: _TypeAlias = _typing.Literal["ancestor"]  # noqa: Y015
     _WhichOneofArgType__ancestor: _TypeAlias = _typing.Literal["_ancestor", b"_ancestor"]  # noqa: Y015
@@ -938,6 +942,7 @@ class ListKeysRequest(_message.Message):
     PREFIX_FIELD_NUMBER: _builtins.int
     PAGE_SIZE_FIELD_NUMBER: _builtins.int
     PAGE_TOKEN_FIELD_NUMBER: _builtins.int
+    ALLOW_PARTIAL_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     prefix: _builtins.bytes
     """Only keys that begin with it; at most 4096 bytes."""
@@ -945,6 +950,8 @@ class ListKeysRequest(_message.Message):
     """The most keys of the page, 1 to 1000; none: 100."""
     page_token: _builtins.bytes
     """The token from the previous page, with the same bucket and prefix. Opaque. Empty: the first page."""
+    allow_partial: _builtins.bool
+    """Return what can be found even if a partition has no whole replica or no quorum, instead of failing."""
     def __init__(
         self,
         *,
@@ -952,10 +959,11 @@ class ListKeysRequest(_message.Message):
         prefix: _builtins.bytes = ...,
         page_size: _builtins.int | None = ...,
         page_token: _builtins.bytes = ...,
+        allow_partial: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_page_size", b"_page_size", "page_size", b"page_size"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_page_size", b"_page_size", "bucket", b"bucket", "page_size", b"page_size", "page_token", b"page_token", "prefix", b"prefix"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_page_size", b"_page_size", "allow_partial", b"allow_partial", "bucket", b"bucket", "page_size", b"page_size", "page_token", b"page_token", "prefix", b"prefix"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__page_size: _TypeAlias = _typing.Literal["page_size"]  # noqa: Y015
     _WhichOneofArgType__page_size: _TypeAlias = _typing.Literal["_page_size", b"_page_size"]  # noqa: Y015
@@ -969,8 +977,11 @@ class ListKeysResponse(_message.Message):
 
     KEYS_FIELD_NUMBER: _builtins.int
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _builtins.int
+    IS_PARTIAL_FIELD_NUMBER: _builtins.int
     next_page_token: _builtins.bytes
     """For the next page; empty: this was the last."""
+    is_partial: _builtins.bool
+    """Keys may be missing from this page, or be stale. Only with `allow_partial`."""
     @_builtins.property
     def keys(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
         """In unspecified order. May be fewer than asked for, even none, while there are more pages: a page ends early rather than late."""
@@ -980,10 +991,11 @@ class ListKeysResponse(_message.Message):
         *,
         keys: _abc.Iterable[_builtins.bytes] | None = ...,
         next_page_token: _builtins.bytes = ...,
+        is_partial: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["keys", b"keys", "next_page_token", b"next_page_token"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_partial", b"is_partial", "keys", b"keys", "next_page_token", b"next_page_token"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1005,6 +1017,7 @@ class ScanRequest(_message.Message):
     R_FIELD_NUMBER: _builtins.int
     PR_FIELD_NUMBER: _builtins.int
     QUORUM_FIELD_NUMBER: _builtins.int
+    ALLOW_PARTIAL_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     prefix: _builtins.bytes
     """Only keys that begin with it. It may be combined with the bounds."""
@@ -1026,6 +1039,8 @@ class ScanRequest(_message.Message):
     pr: _builtins.int
     quorum: Global___Quorum.ValueType
     """As in GetRequest."""
+    allow_partial: _builtins.bool
+    """Return what can be found even if a partition has no whole replica or no quorum, instead of failing."""
     def __init__(
         self,
         *,
@@ -1041,10 +1056,11 @@ class ScanRequest(_message.Message):
         r: _builtins.int | None = ...,
         pr: _builtins.int | None = ...,
         quorum: Global___Quorum.ValueType = ...,
+        allow_partial: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_page_size", b"_page_size", "_pr", b"_pr", "_r", b"_r", "page_size", b"page_size", "pr", b"pr", "r", b"r"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_page_size", b"_page_size", "_pr", b"_pr", "_r", b"_r", "bucket", b"bucket", "descending", b"descending", "end", b"end", "keys_only", b"keys_only", "page_size", b"page_size", "page_token", b"page_token", "pr", b"pr", "prefix", b"prefix", "quorum", b"quorum", "r", b"r", "raw", b"raw", "start", b"start"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_page_size", b"_page_size", "_pr", b"_pr", "_r", b"_r", "allow_partial", b"allow_partial", "bucket", b"bucket", "descending", b"descending", "end", b"end", "keys_only", b"keys_only", "page_size", b"page_size", "page_token", b"page_token", "pr", b"pr", "prefix", b"prefix", "quorum", b"quorum", "r", b"r", "raw", b"raw", "start", b"start"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__page_size: _TypeAlias = _typing.Literal["page_size"]  # noqa: Y015
     _WhichOneofArgType__page_size: _TypeAlias = _typing.Literal["_page_size", b"_page_size"]  # noqa: Y015
@@ -1068,10 +1084,13 @@ class ScanResponse(_message.Message):
     ITEMS_FIELD_NUMBER: _builtins.int
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _builtins.int
     RING_HASH_FIELD_NUMBER: _builtins.int
+    IS_PARTIAL_FIELD_NUMBER: _builtins.int
     next_page_token: _builtins.bytes
     """For the next page; empty: this was the last."""
     ring_hash: _builtins.int
     """As in GetResponse."""
+    is_partial: _builtins.bool
+    """Keys may be missing from this page, or be stale. Only with `allow_partial`."""
     @_builtins.property
     def items(self) -> _containers.RepeatedCompositeFieldContainer[Global___ScanItem]:
         """May be fewer than asked for, even none, while there are more pages: a page is bounded in bytes, fuel and time."""
@@ -1082,10 +1101,11 @@ class ScanResponse(_message.Message):
         items: _abc.Iterable[Global___ScanItem] | None = ...,
         next_page_token: _builtins.bytes = ...,
         ring_hash: _builtins.int = ...,
+        is_partial: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["items", b"items", "next_page_token", b"next_page_token", "ring_hash", b"ring_hash"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_partial", b"is_partial", "items", b"items", "next_page_token", b"next_page_token", "ring_hash", b"ring_hash"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
