@@ -13,6 +13,7 @@ import {
   facts,
   heading,
   hint,
+  membershipFindings,
   message,
   nodeColor,
   nodeHealth,
@@ -29,7 +30,7 @@ export function nodesPage(_params, signal) {
   let details = { hints: [], transfers: [] };
   const render = () =>
     patch(region, [
-      h("div", { class: "stack" }, changeCard()),
+      h("div", { class: "stack" }, membershipFindings(), changeCard()),
       h(
         "div",
         { class: "cards" },
@@ -50,10 +51,7 @@ export function nodesPage(_params, signal) {
   cluster.subscribe(signal, loadDetails);
   return {
     title: "Nodes",
-    content: [
-      heading("Nodes", `Health as seen by ${cluster.status.node}. Each node reports its own metrics.`),
-      region,
-    ],
+    content: [heading("Nodes", `Health as seen by ${cluster.status.node}. Each node reports its own metrics.`), region],
   };
 }
 
@@ -100,12 +98,14 @@ function nodeCard(info, details) {
       nodeName(node),
       nodeHealth(node),
       info.role !== "ROLE_MEMBER" && badge("info", enumText(info.role, "ROLE_")),
+      info.partitions_refilling > 0 && badge("warn", "refilling"),
       info.is_read_only && badge("bad", "disk nearly full"),
     ],
     hasMetrics ? load(node) : withoutMetrics(node),
     facts([
       ["Address", code(info.client_address || "unknown")],
       ["Partitions", `${count(info.partitions_held)}, first owner of ${count(info.partitions_first)}`],
+      info.partitions_refilling > 0 && ["Refill", `${plural(info.partitions_refilling, "partition")} left`],
       ["Weight", info.zone ? [`${info.weight} in zone `, code(info.zone)] : info.weight],
       info.suspected_by.length > 0 && [
         "Unreachable from",

@@ -17,6 +17,7 @@ import {
   link,
   live,
   markedBucketLink,
+  membershipFindings,
   message,
   nodeHealth,
   nodeName,
@@ -101,12 +102,17 @@ function nodeFindings() {
     const meant = nodes.filter(isMeant).map(({ node }) => node);
     return meant.length > 0 && notice(tone, title, link(names(meant), "nodes"));
   };
+  const refills = nodes
+    .filter((node) => node.partitions_refilling > 0)
+    .map((node) => `${node.node} (${plural(node.partitions_refilling, "partition")} left)`);
   const lacking = status.shortages.map(({ bucket }) => bucket);
   return [
     status.departed && notice("bad", `${status.node} has left the cluster.`, "Open the console on a current member."),
+    ...membershipFindings(),
     about("bad", "Down:", ({ node }) => cluster.healthOf(node) === "down"),
     about("warn", "Suspected:", ({ node }) => cluster.healthOf(node) === "suspected"),
     about("bad", "Disk nearly full:", (node) => node.is_read_only),
+    refills.length > 0 && notice("warn", "Refilling:", link(names(refills), "nodes")),
     ...zoneFindings(),
     about("info", "Waiting to join:", (node) => node.role === "ROLE_WANTS_TO_JOIN"),
     lacking.length > 0 &&
@@ -118,11 +124,7 @@ function nodeFindings() {
         ".",
       ),
     members.partitions_moving > 0 &&
-      notice(
-        "info",
-        `${plural(members.partitions_moving, "partition")} still to move.`,
-        link("See progress", "nodes"),
-      ),
+      notice("info", `${plural(members.partitions_moving, "partition")} still to move.`, link("See progress", "nodes")),
   ];
 }
 

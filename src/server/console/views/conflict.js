@@ -25,6 +25,7 @@ import {
   pluginName,
   problemNotice,
   row,
+  unconfirmedNotice,
 } from "./widgets.js";
 
 const RECHECK_PAUSE_MS = 1_000;
@@ -45,7 +46,8 @@ export function conflictView(params, signal) {
 
   function show(found) {
     staleness.replaceChildren();
-    body.replaceChildren(found.values.length > 1 ? unresolved(target, found, onResolved) : settled(params));
+    if (found.is_unconfirmed) body.replaceChildren(unconfirmedNotice());
+    else body.replaceChildren(found.values.length > 1 ? unresolved(target, found, onResolved) : settled(params));
     return found;
   }
 

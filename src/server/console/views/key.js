@@ -10,10 +10,11 @@ import { h, patch } from "./dom.js";
 import { historyView, replicasView } from "./explanation.js";
 import { applyOperation, deleteKey, editValue, editableText } from "./key-actions.js";
 import { inResolverOrder, siblingsView, valueView } from "./siblings.js";
-import { button, hint, link, message, notice, problemNotice, row } from "./widgets.js";
+import { button, hint, link, message, notice, problemNotice, row, unconfirmedNotice } from "./widgets.js";
 
 /** @typedef {import("./key-actions.js").Address} Address */
-/** @typedef {import("./key-actions.js").Found & { siblings: object[], resolved?: { reason: string } }} Found */
+/** @typedef {{ siblings: object[], resolved?: { reason: string }, is_unconfirmed?: boolean }} Details */
+/** @typedef {import("./key-actions.js").Found & Details} Found */
 
 const READ_PAUSE_MS = 1_000;
 
@@ -47,6 +48,7 @@ function currentView(address, found, onWritten) {
   const type = cluster.bucket(address.bucket)?.properties.type;
   const apply = type && button("Apply an operation", () => applyOperation(address, type, onWritten), "primary");
   const remove = button("Delete", () => deleteKey(address, found, onWritten));
+  if (found.is_unconfirmed) return [unconfirmedNotice(), row(apply)];
   if (found.values.length === 0) {
     const why = found.siblings.length > 0 ? "The key was deleted, or has expired." : "This key has no value.";
     return [notice("plain", "Not found.", why), row(apply)];

@@ -5,7 +5,7 @@
 import { visible } from "../data/bytes.js";
 import { cluster } from "../data/cluster.js";
 import { h, patch } from "./dom.js";
-import { short, size } from "./format.js";
+import { plural, short, size } from "./format.js";
 
 /** The number of classes `color-N` in style.css. */
 const COLORS = 8;
@@ -176,6 +176,20 @@ export function message(text) {
 
 export function notice(tone, title, ...content) {
   return h("div", { class: `notice ${tone}` }, h("strong", {}, title), " ", content);
+}
+
+export function unconfirmedNotice() {
+  return notice("warn", "Not found, but the key may exist.", "No owner with the whole partition answered.");
+}
+
+/** What the cluster leaves to an operator: lost partitions, and changes that the membership policy holds back. */
+export function membershipFindings() {
+  const { partitions_lost: lost, policy_holds: holds = [] } = cluster.members;
+  const remedy = ["No member has a whole copy. ", code("rejoin cluster accept-loss"), " lists the affected buckets."];
+  return [
+    lost > 0 && notice("bad", `${plural(lost, "partition")} lost.`, remedy),
+    ...holds.map((hold) => notice("warn", "Waiting for an operator:", message(hold))),
+  ];
 }
 
 export function problemNotice(problem) {
