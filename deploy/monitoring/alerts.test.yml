@@ -184,6 +184,59 @@ tests:
         exp_samples:
           - {labels: '{alertname="RejoinZoneBehind"}', value: 1}
 
+  - name: partitions are lost and the policy holds back, as two nodes see it
+    interval: 1m
+    input_series:
+      - {series: 'rejoin_partitions_lost{job="rejoin",instance="n1"}', values: 0x9 4x20}
+      - {series: 'rejoin_partitions_lost{job="rejoin",instance="n2"}', values: 0x9 4x20}
+      - {series: 'rejoin_policy_holds{job="rejoin",instance="n1"}', values: 0x9 1x20}
+      - {series: 'rejoin_policy_holds{job="rejoin",instance="n2"}', values: 0x9 1x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 9m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="RejoinPartitionsLost"}', value: 1}
+          - {labels: '{alertname="RejoinPolicyHeld"}', value: 1}
+
+  - name: one refill stalls, one fetches keys, one finishes empty partitions, and one is done
+    interval: 1m
+    input_series:
+      - {series: 'rejoin_partitions_refilling{job="rejoin",instance="n1"}', values: 8x40}
+      - {series: 'rejoin_keys_refilled_total{job="rejoin",instance="n1"}', values: 0+10x9 90x30}
+      - {series: 'rejoin_partitions_refilling{job="rejoin",instance="n2"}', values: 8x40}
+      - {series: 'rejoin_keys_refilled_total{job="rejoin",instance="n2"}', values: 0+10x40}
+      - {series: 'rejoin_partitions_refilling{job="rejoin",instance="n3"}', values: 60-1x40}
+      - {series: 'rejoin_keys_refilled_total{job="rejoin",instance="n3"}', values: 0x40}
+      - {series: 'rejoin_partitions_refilling{job="rejoin",instance="n4"}', values: 0x40}
+      - {series: 'rejoin_keys_refilled_total{job="rejoin",instance="n4"}', values: 90x40}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 25m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{alertname="RejoinRefillStalled"}', value: 1}
+
+  - name: one kind of name passes 80 % of its lifetime limit
+    interval: 1m
+    input_series:
+      - {series: 'rejoin_remembered{job="rejoin",instance="n1",kind="node_names"}', values: 32000x9 32001x20}
+      - {series: 'rejoin_remembered_limit{job="rejoin",instance="n1",kind="node_names"}', values: 40000x30}
+      - {series: 'rejoin_remembered{job="rejoin",instance="n1",kind="bucket_names"}', values: 10x30}
+      - {series: 'rejoin_remembered_limit{job="rejoin",instance="n1",kind="bucket_names"}', values: 40000x30}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 9m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{alertname="RejoinLifetimeLimitNear"}', value: 1}
+
   - name: a certificate has two weeks left after ten minutes
     interval: 1m
     input_series:

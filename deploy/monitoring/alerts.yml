@@ -44,6 +44,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has restarted {{ $value }} times in 30 minutes"
           description: "The last line that each process logged says why it ended."
+      - alert: RejoinPolicyHeld
+        expr: max by (job) (rejoin_policy_holds) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The membership policy of {{ $labels.job }} is waiting for an operator"
+          description: "It is holding back a replacement or an admission; `rejoin cluster members` says why."
+      - alert: RejoinLifetimeLimitNear
+        expr: max by (job, kind) (rejoin_remembered / rejoin_remembered_limit) > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has used {{ $value | humanizePercentage }} of its lifetime limit for {{ $labels.kind }}"
+          description: "A cluster never forgets these. Reuse names, or move to a new cluster."
 
   - name: rejoin-requests
     rules:
@@ -121,6 +135,24 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot transfer {{ $value }} partitions"
           description: "A change of the members waits for them; see `rejoin cluster members`."
+      - alert: RejoinPartitionsLost
+        expr: max by (job) (rejoin_partitions_lost) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} have no whole copy"
+          description: "`rejoin cluster accept-loss` lists the buckets. Restore a backup; only `--force` gives up the missing keys."
+      # A large partition shows progress only in keys, and an empty one only in partitions.
+      - alert: RejoinRefillStalled
+        expr: >-
+          rejoin_partitions_refilling > 0
+          unless delta(rejoin_partitions_refilling[5m]) < 0
+          unless increase(rejoin_keys_refilled_total[5m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The refill of {{ $labels.instance }} has stalled with {{ $value }} partitions left"
+          description: "It needs a reachable member with a whole copy of each; see `rejoin cluster members`."
 
   - name: rejoin-security
     rules:
