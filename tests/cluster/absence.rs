@@ -91,7 +91,7 @@ async fn without_any_owner_reads_fail_or_are_marked_and_writes_go_on() {
     assert_refused(
         &harness,
         up,
-        &format!("backup create --out {file}{without}"),
+        &format!("backup create --out {file}s/ --keep 1{without}"),
         "no whole copy",
     )
     .await;

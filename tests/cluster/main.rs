@@ -118,4 +118,5 @@ mod validating;
 mod versions;
 mod warnings;
 mod written_plugins;
+mod wrong_folders;
 mod zones;

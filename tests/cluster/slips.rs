@@ -202,6 +202,77 @@ async fn weaker_settings_are_named_and_an_only_copy_needs_force() {
     harness.end().await;
 }
 
+/// Five nodes, of which n4 and n5 are down with the only copies of a write to `notes`.
+async fn with_hidden_write() -> Harness {
+    let mut harness = Harness::of(5).await;
+    harness.edit("bucket create notes").await;
+    for place in 0..3 {
+        harness.kill(place).await;
+    }
+    let node = harness.node(3).await;
+    until("two nodes accept it", async || {
+        node.try_put(putting("notes", "key", "value")).await.is_ok()
+    })
+    .await;
+    for place in 3..5 {
+        harness.kill(place).await;
+    }
+    for place in 0..3 {
+        harness.restart(place).await;
+    }
+    harness.node(0).await.reaches(2).await;
+    harness
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn writes_on_absent_nodes_outlast_a_bucket_removal_and_a_higher_w() {
+    let mut harness = with_hidden_write().await;
+    until("the listing finds nothing", async || {
+        harness
+            .run(0, "keys notes")
+            .await
+            .is_ok_and(|keys| keys.is_empty())
+    })
+    .await;
+    assert_refused(&harness, 0, "bucket remove notes", "may hold keys").await;
+    harness
+        .run(0, "bucket set notes --w 3")
+        .await
+        .expect("the edit");
+    assert_refused(&harness, 0, "cluster remove n4 n5", "only copies").await;
+    harness.restart(3).await;
+    harness.restart(4).await;
+    until("W = 3 counts", async || {
+        harness.run(0, "cluster remove n4 n5").await.is_ok()
+    })
+    .await;
+    harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn node_that_was_emptied_during_an_outage_is_remembered_after_a_restart() {
+    let mut harness = with_hidden_write().await;
+    std::fs::remove_dir_all(harness.cluster.folder(4)).expect("it can be deleted");
+    harness.restart(4).await;
+    harness.logs(4, "this node has been refilled").await;
+    harness
+        .run(0, "cluster members --wait")
+        .await
+        .expect("the refill is over");
+    harness.kill(0).await;
+    harness.restart(0).await;
+    harness.node(0).await.reaches(3).await;
+    assert_refused(&harness, 0, "cluster remove n4", "only copies").await;
+    harness.restart(3).await;
+    until("n5 counts again", async || {
+        harness.run(0, "cluster remove n4").await.is_ok()
+    })
+    .await;
+    harness.end().await;
+}
+
 /// Gives a stopped node the memory of all the hosts and disks that a cluster can have had, but one of each.
 fn age(harness: &Harness, place: usize) {
     let options = EngineOptions {

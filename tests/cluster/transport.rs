@@ -411,7 +411,7 @@ async fn introduced(
 ) -> Result<peer_proto::Frame, Status> {
     let mut client = dialled(address, tls).await?;
     let hello = peer_proto::Hello {
-        founding: 0,
+        origin: Default::default(),
         is_resumed: false,
         cluster: "dev".to_owned(),
         node: name.to_owned(),

@@ -79,7 +79,9 @@ test("a_newer_shipped_version_is_offered_and_activated", async (t) => {
   await cluster.call("Buckets/Create", { bucket: "votes", properties: { type: "counter@1.0.0" } });
   assert.equal(await boundTo("votes"), released);
   const page = await open(t, "");
-  await page.locator(".notice", { hasText: "A plugin upgrade is available" }).getByRole("link").click();
+  // Not a click: notices that arrive with the first metrics can move another link under the pointer.
+  const offer = page.locator(".notice", { hasText: "A plugin upgrade is available" }).getByRole("link");
+  await page.goto(new URL(await offer.getAttribute("href"), page.url()).href);
   await see(page, "This bucket uses 1.0.0.");
   await checkPage(page, "upgrade");
   await press(page, "Upgrade counter");

@@ -216,6 +216,7 @@ async fn try_each<T, Sent: Future<Output = Result<T, Status>>>(
     let mut last = Error::Unanswered {
         message: "the time was up before a node was asked".to_owned(),
     };
+    let mut is_answered = false;
     // A bucket that is missing after every node was asked does not exist.
     while call.may_try() && !matches!(last, Error::Refused { .. }) {
         let mut candidates = call.candidates();
@@ -225,15 +226,18 @@ async fn try_each<T, Sent: Future<Output = Result<T, Status>>>(
                 Err(NoTurn::Skip) => continue,
                 Err(NoTurn::Over) => return Err(last),
             };
-            let error = match send(Arc::clone(&turn.line), turn.left).await {
+            let judged = match send(Arc::clone(&turn.line), turn.left).await {
                 Ok(reply) => {
                     turn.line.on_answer();
                     return Ok(reply);
                 }
-                Err(status) => call.judge(&turn.line, judge(&target.url, &status))?,
+                Err(status) => judge(&target.url, &status),
             };
+            let is_answer = !judged.is_node_unwell;
+            let error = call.judge(&turn.line, judged)?;
             // The word of a node that answered says more than the silence of another.
-            if !matches!(last, Error::Refused { .. }) {
+            if !matches!(last, Error::Refused { .. }) && (is_answer || !is_answered) {
+                is_answered = is_answer;
                 last = error;
             }
             drop(turn);

@@ -13,6 +13,7 @@ use rejoin_core::limits::transport::{REQUESTS_PER_CONNECTION_MAX, STATUS_MESSAGE
 use rejoin_core::limits::{BATCH_IDLE_MS, BATCHES_MAX};
 use rejoin_core::membership::snapshot::TooEarly;
 use rejoin_core::names::BucketName;
+use rejoin_core::names::NodeId;
 use rejoin_core::replica::storage::StorageError;
 use rejoin_sandbox::upload_error::UploadError;
 use rejoin_security::audit::AuditError;
@@ -445,8 +446,10 @@ pub fn no_metrics(error: impl ToString) -> Status {
 }
 
 /// A bucket that the cluster does not have.
-pub fn no_such_bucket(name: &BucketName) -> Status {
-    let error = format!("there is no bucket {name}; create it with `rejoin bucket create {name}`");
+pub fn no_such_bucket(name: &BucketName, unheard: Option<&NodeId>) -> Status {
+    let advice = unheard.map(|node| format!("the founder {node} has never been heard from, so start it if the bucket should exist, or else ")).unwrap_or_default();
+    let error =
+        format!("there is no bucket {name}; {advice}create it with `rejoin bucket create {name}`");
     missing(Reason::NoSuchBucket, error)
 }
 

@@ -126,7 +126,8 @@ impl Kind {
     fn excludes(self, other: Self) -> bool {
         let both = |a, b| (self == a && other == b) || (self == b && other == a);
         self.class() == other.class()
-            || [self, other].iter().any(|kind| matches!(kind, Self::Outage | Self::WrongMembers)) // They need answers.
+            || [self, other].iter().any(|kind| matches!(kind, Self::Outage | Self::WrongMembers))
+                && ![self, other].contains(&Self::Plugin) // They need the other nodes to answer.
             || both(Self::Replace, Self::Join) // There is one spare.
             || [self, other].iter().any(|kind| matches!(kind, Self::KillAll | Self::RollingRestart))
                 && (self.has_victims() && other.has_victims())

@@ -89,9 +89,25 @@ pub fn check_whole(outline: &proto::OutlineResponse, create: &Create) -> anyhow:
         .partitions_incomplete
         .iter()
         .filter(|(bucket, _)| create.buckets.is_empty() || create.buckets.contains(bucket));
+    // Skipping nodes asks for a partial backup, but one must not displace whole backups.
+    let is_allowed = create.allow_partial
+        || (!create.without.is_empty() && create.keep.is_none() && !create.incremental);
+    // A founder that was never heard from has no address. The others may have lost their disks, and with them every bucket.
+    if let Some(unheard) = outline
+        .nodes
+        .iter()
+        .find(|it| it.address.is_empty() && create.without.contains(&it.node))
+    {
+        anyhow::ensure!(
+            is_allowed,
+            "{} has never been heard from, and may have buckets that no other node knows; start it, or make a full backup without --keep",
+            unheard.node
+        );
+        return Ok(false);
+    }
     match wanted.min() {
-        Some((bucket, partitions)) if !create.allow_partial => anyhow::bail!(
-            "{partitions} partitions of the bucket {bucket} have no whole copy on the nodes that are read; start the skipped nodes and let refills finish, or pass --allow-partial"
+        Some((bucket, partitions)) if !is_allowed => anyhow::bail!(
+            "{partitions} partitions of the bucket {bucket} have no whole copy on the nodes that are read; start the skipped nodes and let refills finish, or make a full backup with --allow-partial and without --keep"
         ),
         incomplete => Ok(incomplete.is_none()),
     }

@@ -134,7 +134,9 @@ fn missed(reply: &proto::MembersResponse) -> impl Iterator<Item = &proto::NodeIn
         node.partitions_awaited > 0
             || (is_refilling && node.partitions_held > 0 && node.role() == proto::Role::Member)
     });
-    awaited.filter(|node| !node.is_connected || !node.suspected_by.is_empty())
+    awaited.filter(|node| {
+        node.node != reply.node && (!node.is_connected || !node.suspected_by.is_empty())
+    })
 }
 
 /// Whom the change under way waits for, and what can be done about it; none if it waits for nobody.

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a catalog is stored before it is published, and published before the others hear of it.
 
-use super::copies::Outages;
+use super::copies;
 use super::gossip::{Gossip, Reply};
 use super::heard::Heard;
 use super::memo::MembershipMemo;
@@ -22,7 +22,7 @@ use crate::metadata::row::{Fact, Subject};
 use crate::names::{Millis, NodeId, Now};
 use crate::ring::placement::Placement;
 use bytes::Bytes;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 /// Given to a component with each input.
@@ -44,7 +44,8 @@ pub struct MembershipContext {
     member_under: Option<u64>,
     /// When this node next writes its progress into the catalog.
     progress_due: Option<Millis>,
-    pub outages: Outages,
+    /// The peers that this node suspects.
+    pub unreachable: BTreeSet<NodeId>,
 }
 
 impl MembershipContext {
@@ -73,7 +74,7 @@ impl MembershipContext {
             now,
             heard,
             rng: seed,
-            outages: Outages::default(),
+            unreachable: BTreeSet::new(),
             member_under,
             progress_due: Some(now.monotonic.after(PROGRESS_INTERVAL_MS)), // Earlier progress may be unreported.
         }
@@ -210,7 +211,7 @@ impl MembershipContext {
         let force = asked.force;
         let plan = plan(catalog, placement, wish, asked)?;
         if !force {
-            check_survivors(catalog, placement, wish, &self.outages)?;
+            check_survivors(catalog, placement, wish, &self.unreachable)?;
         }
         Ok(plan)
     }
@@ -227,6 +228,15 @@ impl MembershipContext {
             catalog.edit(subject.clone(), fact, self.identity.me.clone())?;
             if subject == Subject::Policy {
                 subjects.push(Subject::Pause); // The edit may affect both rows.
+            }
+            if let Some(earlier) = copies::raised_quorum(
+                &self.snapshot.catalog,
+                &catalog,
+                &self.snapshot.placement,
+                &subject,
+            ) {
+                catalog.edit(Subject::EarlierQuorum, earlier, self.identity.me.clone())?;
+                subjects.push(Subject::EarlierQuorum);
             }
             subjects.push(subject);
         }
@@ -338,7 +348,6 @@ impl MembershipContext {
             self.overlay = Overlay::new(&self.snapshot, self.me());
         }
         self.holders = known_holders(&self.snapshot, self.me(), &self.heard);
-        self.outages.note_refills(&self.snapshot.placement);
         self.earlier.push_front((last.hash, self.now.monotonic));
         self.earlier.truncate(EARLIER_HASHES_MAX);
         effects.push(MembershipEffect::Publish(Arc::clone(&self.snapshot)));
@@ -370,19 +379,8 @@ impl MembershipContext {
 
     /// Publishes the agreement once all participating nodes use this node's placement. No node goes back to an earlier one.
     pub fn note_agreement(&mut self, effects: &mut Vec<MembershipEffect>) {
-        let Snapshot {
-            placement, hash, ..
-        } = &*self.snapshot;
-        if placement.is_agreed() || !self.has_cluster() {
-            return;
-        }
-        let agrees = |node: &NodeId| *node == self.identity.me || self.heard.has(node, *hash);
-        let is_agreed = if self.is_sparse() {
-            self.holders.is_full()
-        } else {
-            placement.nodes().iter().all(agrees)
-        };
-        if is_agreed {
+        let placement = &self.snapshot.placement;
+        if !placement.is_agreed() && self.has_cluster() && self.is_held_by_all() {
             let placement = Arc::new(placement.agreed());
             let snapshot = Snapshot::clone(&self.snapshot);
             self.snapshot = Arc::new(Snapshot {
@@ -390,6 +388,30 @@ impl MembershipContext {
                 ..snapshot
             });
             effects.push(MembershipEffect::Publish(Arc::clone(&self.snapshot)));
+        }
+    }
+
+    /// Whether all participating nodes have had this catalog.
+    fn is_held_by_all(&self) -> bool {
+        let agrees = |node: &NodeId| node == self.me() || self.heard.has(node, self.snapshot.hash);
+        if self.is_sparse() {
+            self.holders.is_full()
+        } else {
+            self.snapshot.placement.nodes().iter().all(agrees)
+        }
+    }
+
+    /// Once no node is away with writes of a lower quorum, that quorum no longer restricts removals.
+    pub fn forget_earlier_quorum(&mut self, effects: &mut Vec<MembershipEffect>) {
+        if copies::earlier_quorum(&self.snapshot.catalog).is_some()
+            && self.takes_part()
+            && self.is_held_by_all()
+        {
+            self.edit(
+                vec![(Subject::EarlierQuorum, Fact::EarlierQuorum(None))],
+                effects,
+            )
+            .expect("no limit applies to this row");
         }
     }
 

@@ -4,6 +4,7 @@
 
 use crate::bucket::zones::zone_sizes;
 use crate::metadata::catalog::Catalog;
+use crate::metadata::row::{Fact, Subject};
 use crate::names::{BucketName, NodeId};
 use crate::ring::change::RingChange;
 use crate::ring::member::Member;
@@ -11,55 +12,87 @@ use crate::ring::placement::Placement;
 use crate::ring::replicas::Replicas;
 use std::collections::BTreeSet;
 
-/// What one node has seen of the others' failures.
-#[derive(Debug, Default)]
-pub struct Outages {
-    pub unreachable: BTreeSet<NodeId>,
-    /// The nodes that have had to be refilled since all were last reachable. What they lost may be only on a node that is away.
-    pub emptied: BTreeSet<NodeId>,
-}
-
-impl Outages {
-    pub fn note_refills(&mut self, placement: &Placement) {
-        if self.unreachable.is_empty() {
-            self.emptied.clear();
-        }
-        self.emptied.extend(placement.refills().keys().cloned());
-    }
-}
-
 /// A bucket whose writes can be acknowledged by the nodes that are given up, away or emptied, and the number of those nodes.
 pub fn sole_witnesses(
     catalog: &Catalog,
     placement: &Placement,
     gone: &[&NodeId],
-    outages: &Outages,
+    unreachable: &BTreeSet<NodeId>,
 ) -> Option<(BucketName, usize)> {
-    let mut nodes: BTreeSet<&NodeId> = gone
+    let gone = gone
         .iter()
         .copied()
-        .filter(|node| placement.nodes().contains(node))
-        .collect();
-    nodes.first()?;
+        .filter(|node| placement.nodes().contains(node));
+    gone.clone().next()?;
+    let missing = count_missing(catalog, placement, gone.chain(unreachable).collect());
+    let (name, _) = quorums(catalog, placement).find(|(_, nodes)| *nodes <= missing)?;
+    Some((name.clone(), missing))
+}
+
+/// Whether the nodes that are away may hold the only copies of a write to this bucket.
+pub fn may_hide_writes(
+    catalog: &Catalog,
+    placement: &Placement,
+    bucket: &BucketName,
+    away: &BTreeSet<NodeId>,
+) -> bool {
+    let missing = count_missing(catalog, placement, away.iter().collect());
+    !away.is_empty()
+        && quorums(catalog, placement).any(|(name, nodes)| name == bucket && nodes <= missing)
+}
+
+/// These nodes, with the others whose part in earlier writes cannot be counted on.
+fn count_missing<'a>(
+    catalog: &'a Catalog,
+    placement: &'a Placement,
+    mut nodes: BTreeSet<&'a NodeId>,
+) -> usize {
+    if let Some(change) = catalog.change().filter(|_| !placement.is_settled()) {
+        nodes.extend(&change.dead);
+    }
     nodes.extend(
-        catalog
-            .change()?
-            .dead
+        placement
+            .nodes()
             .iter()
-            .filter(|_| !placement.is_settled()),
+            .filter(|node| catalog.refill(node).is_some_and(|refill| !refill.is_closed)),
     );
-    nodes.extend(
-        outages
-            .unreachable
-            .iter()
-            .chain(&outages.emptied)
-            .chain(placement.refills().keys()),
-    );
+    nodes.len()
+}
+
+/// The fewest nodes that may have acknowledged a recent write, by bucket.
+fn quorums<'a>(
+    catalog: &'a Catalog,
+    placement: &Placement,
+) -> impl Iterator<Item = (&'a BucketName, usize)> {
     let zones = placement.zones().len();
-    let (name, _) = catalog
+    catalog
         .buckets()
-        .find(|(_, bucket)| bucket.least_acknowledging(zones) <= nodes.len())?;
-    Some((name.clone(), nodes.len()))
+        .map(move |(name, bucket)| (name, bucket.least_acknowledging(zones)))
+        .chain(earlier_quorum(catalog))
+}
+
+/// The lowest write quorum that has been raised since all nodes last had the same catalog.
+pub fn earlier_quorum(catalog: &Catalog) -> Option<(&BucketName, usize)> {
+    match catalog.fact(&Subject::EarlierQuorum)? {
+        Fact::EarlierQuorum(Some((bucket, nodes))) => Some((bucket, *nodes)),
+        _ => None,
+    }
+}
+
+/// The new [`earlier_quorum`], if the edit of a row calls for one.
+pub fn raised_quorum(
+    before: &Catalog,
+    after: &Catalog,
+    placement: &Placement,
+    edited: &Subject,
+) -> Option<Fact> {
+    let Subject::Bucket(name) = edited else {
+        return None;
+    };
+    let [old, new] = [before.bucket(name)?, after.bucket(name)?]
+        .map(|bucket| bucket.least_acknowledging(placement.zones().len()));
+    let is_lowest = earlier_quorum(after).is_none_or(|(_, nodes)| old < nodes);
+    (old < new && is_lowest).then(|| Fact::EarlierQuorum(Some((name.clone(), old))))
 }
 
 /// A bucket, and the number of its partitions that would have no whole copy within reach once these nodes are given up.
@@ -107,9 +140,14 @@ pub fn warnings(
             "this gives up the last whole copy of {partitions} partitions of the bucket {bucket}"
         ));
     }
-    if let Some((bucket, _)) = sole_witnesses(catalog, placement, gone, &Outages::default()) {
+    if let Some((bucket, _)) = sole_witnesses(catalog, placement, gone, &BTreeSet::new()) {
         warnings.push(format!(
             "the nodes that are given up may hold the only copies of recent writes to the bucket {bucket}; keep their data folders"
+        ));
+    }
+    for node in catalog.unheard_members().filter(|node| gone.contains(node)) {
+        warnings.push(format!(
+            "{node} has never been heard from; if it has a data folder, keep it"
         ));
     }
     let mut reported = BTreeSet::new();

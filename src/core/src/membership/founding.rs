@@ -10,19 +10,9 @@ use super::snapshot::MembershipEffect;
 use crate::metadata::catalog::Catalog;
 use crate::metadata::row::Subject;
 use crate::names::NodeId;
-use crate::ring::change::ChangeId;
 use crate::ring::member;
 
-/// What the operator of two such nodes has to do.
-pub const ADVICE: &str = "stop the node with the wrong list, move its data folder aside, and start it with the cluster's `members` or `seeds`";
-
-/// The first change of a ring that has buckets. Two nodes with different ones must not talk at all.
-pub fn in_use(catalog: &Catalog) -> Option<ChangeId> {
-    catalog
-        .change()
-        .filter(|_| catalog.has_had_buckets())?
-        .founding()
-}
+const ADVICE: &str = "stop the node with the wrong list, move its data folder aside, and start it with the cluster's `members` or `seeds`";
 
 pub(super) fn is_foreign(own: &Catalog, incoming: &Catalog) -> bool {
     own.change()

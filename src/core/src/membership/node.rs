@@ -281,9 +281,7 @@ impl MembershipNode {
     pub fn on_suspects(&mut self, now: Now, suspects: Vec<Suspicion>) {
         self.cx.set_time(now);
         self.failures.on_suspects(&self.cx, suspects);
-        self.cx.outages.unreachable = self.failures.suspects();
-        let placement = Arc::clone(&self.snapshot().placement);
-        self.cx.outages.note_refills(&placement);
+        self.cx.unreachable = self.failures.suspects();
     }
 
     /// A node that the configuration names as a seed is reachable (4.8.2).
@@ -580,6 +578,7 @@ impl MembershipNode {
             )));
         }
         refill::advance(&mut self.cx, &[], effects);
+        self.cx.forget_earlier_quorum(effects);
         self.joining.on_round(&self.cx, effects);
         self.rounds.run(&mut self.cx, &mut self.failures, effects);
         self.proposals.ask_electorates(&self.cx, None, effects);
@@ -588,7 +587,7 @@ impl MembershipNode {
     fn follow_policy(&mut self, effects: &mut Vec<MembershipEffect>) {
         departures::give_up_silent_leavers(&mut self.cx, &mut self.failures, effects);
         let ready = self.joining.ready(&self.cx);
-        if self.cx.outages.unreachable.len() > 1 {
+        if self.cx.unreachable.len() > 1 {
             self.several_away_at = Some(self.cx.now().monotonic);
         }
         let Snapshot {
@@ -599,7 +598,7 @@ impl MembershipNode {
             catalog,
             placement,
             opinions: self.failures.opinions(),
-            outages: &self.cx.outages,
+            unreachable: &self.cx.unreachable,
             several_away_at: self.several_away_at,
             ready: &ready,
             is_gathering: self.joining.is_gathering(self.cx.now().monotonic),

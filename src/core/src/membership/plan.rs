@@ -7,7 +7,7 @@
 //! Invariant: one change at a time. While partitions move, only a change that helps them to end is planned:
 //! to cancel, or to give up a node that will not come back.
 
-use super::copies::{self, Outages};
+use super::copies;
 use super::zone_rules::{self, ZonePlanError};
 use crate::limits::{
     CHANGE_TEXT_BYTES_MAX, CHANGES_INTERRUPTED_MAX, CHANGES_REMEMBERED_MAX, STANDARD_MEMBERS_MAX,
@@ -128,6 +128,10 @@ pub enum PlanError {
         "the nodes that are given up, unreachable or lately emptied ({nodes}) are enough to acknowledge a write to the bucket {bucket}, so they may hold its only copies; bring them back and use `leave`, or ask with `force` if their disks are gone for good"
     )]
     RecentWrites { bucket: String, nodes: usize },
+    #[error(
+        "{0} has never been heard from, so if the other founders have lost their disks, it has all that is left of the cluster; start it, or ask with `force` if it has never run"
+    )]
+    NeverHeard(NodeId),
     #[error(transparent)]
     Members(#[from] MembersError),
     #[error(transparent)]
@@ -215,7 +219,7 @@ pub fn plan(
         zone_rules::check(catalog, &last.members, &members)?;
     }
     if !asked.force {
-        check_survivors(catalog, placement, wish, &Outages::default())?;
+        check_survivors(catalog, placement, wish, &BTreeSet::new())?;
     }
     let mut dead: BTreeSet<NodeId> = match placement.is_settled() {
         true => BTreeSet::new(),
@@ -360,23 +364,25 @@ pub(super) fn check_survivors(
     catalog: &Catalog,
     placement: &Placement,
     wish: &Wish,
-    outages: &Outages,
+    unreachable: &BTreeSet<NodeId>,
 ) -> Result<(), PlanError> {
     let gone = wish.given_up();
-    if let Some((bucket, partitions)) =
-        copies::last_copies(catalog, placement, &gone, &outages.unreachable)
+    if let Some((bucket, partitions)) = copies::last_copies(catalog, placement, &gone, unreachable)
     {
         return Err(PlanError::AllCopies {
             bucket: bucket.to_string(),
             partitions,
         });
     }
-    match copies::sole_witnesses(catalog, placement, &gone, outages) {
+    match copies::sole_witnesses(catalog, placement, &gone, unreachable) {
         Some((bucket, nodes)) => Err(PlanError::RecentWrites {
             bucket: bucket.to_string(),
             nodes,
         }),
-        None => Ok(()),
+        None => catalog
+            .unheard_members()
+            .find(|node| gone.contains(node))
+            .map_or(Ok(()), |node| Err(PlanError::NeverHeard(node.clone()))),
     }
 }
 

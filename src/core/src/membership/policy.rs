@@ -6,7 +6,7 @@
 //! Invariant: nothing happens while the policy is paused; no node is given up by fewer than two observers, nor by a minority, nor
 //! while that could lose an acknowledged write.
 
-use super::copies::{self, Outages};
+use super::copies;
 use super::opinions::Opinions;
 use super::plan::Wish;
 use super::zone_rules;
@@ -29,7 +29,7 @@ pub struct PolicyView<'a> {
     pub catalog: &'a Catalog,
     pub placement: &'a Placement,
     pub opinions: &'a Opinions,
-    pub outages: &'a Outages,
+    pub unreachable: &'a BTreeSet<NodeId>,
     /// Nodes that want to join, have been known for long enough, and were in contact recently.
     pub ready: &'a BTreeSet<NodeId>,
     /// More newcomers are likely to follow.
@@ -122,7 +122,7 @@ impl PolicyView<'_> {
     /// Whether this node is the one that acts.
     pub fn is_first(&self) -> bool {
         let present = self.placement.members().iter().map(|member| &member.id);
-        let mut present = present.filter(|id| !self.outages.unreachable.contains(*id));
+        let mut present = present.filter(|id| !self.unreachable.contains(*id));
         present.next() == Some(self.me)
     }
 
@@ -132,7 +132,7 @@ impl PolicyView<'_> {
         let mut missed = members
             .iter()
             .map(|member| &member.id)
-            .filter(|id| self.outages.unreachable.contains(*id));
+            .filter(|id| self.unreachable.contains(*id));
         missed.find_map(|suspect| {
             let mut observers = self.opinions.observers(suspect, window_ms, self.now);
             observers.retain(|id| *id != suspect && member::position(members, id).is_some());
@@ -166,7 +166,7 @@ impl PolicyView<'_> {
             return Err("the copies of another node are still being restored".to_owned());
         }
         if let Some((name, _)) =
-            copies::sole_witnesses(self.catalog, self.placement, &[gone], self.outages)
+            copies::sole_witnesses(self.catalog, self.placement, &[gone], self.unreachable)
         {
             return Err(format!(
                 "it may hold the only copy of some writes to the bucket {name}: W is 1, or another node has been emptied meanwhile"

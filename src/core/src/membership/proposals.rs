@@ -5,7 +5,7 @@
 use super::commit::{check, commit, requester};
 use super::context::MembershipContext;
 use super::gossip::Gossip;
-use super::plan::{Wish, electorate};
+use super::plan::{Wish, check_survivors, electorate};
 use super::progress::Progress;
 use super::snapshot::{CommitError, MembershipEffect, ProposalId, TooEarly};
 use crate::limits::gossip::MAJORITY_TIMEOUT_MS_PER_MEMBER;
@@ -30,6 +30,7 @@ struct Proposal {
     wish: Wish,
     expected: Option<u64>,
     force: bool,
+    since: Millis,
     until: Millis,
     /// The policy gives a member up, which needs all the others.
     is_replacement: bool,
@@ -74,6 +75,7 @@ impl Proposals {
             id,
             wish: wish.clone(),
             is_replacement: false,
+            since: cx.now().monotonic,
             expected,
             force,
             until: cx
@@ -153,13 +155,15 @@ impl Proposals {
             let all = electorate(last, &proposal.wish);
             let agreeing = all.intersection(&proposal.agreeing).count();
             let has_majority = 2 * agreeing > all.len();
-            let objection = proposal.objection(cx);
-            if (!has_majority || objection.is_some()) && proposal.until > cx.now().monotonic {
+
+            if (!has_majority || proposal.unconfirmed(cx).next().is_some())
+                && proposal.until > cx.now().monotonic
+            {
                 place += 1;
                 continue;
             }
             let proposal = self.proposals.remove(place);
-            let outcome = match (has_majority || proposal.force, objection) {
+            let outcome = match (has_majority || proposal.force, proposal.objection(cx)) {
                 (true, Some(objection)) => Err(objection),
                 (true, None) => {
                     let asked = requester(cx, proposal.force, has_majority);
@@ -177,27 +181,45 @@ impl Proposals {
 }
 
 impl Proposal {
-    /// Failure detectors notice the nodes of one outage at different times, so the policy relies on answers instead.
-    fn objection(&self, cx: &MembershipContext) -> Option<CommitError> {
-        let gone = *self
-            .wish
-            .given_up()
-            .first()
-            .filter(|_| self.is_replacement)?;
-        if self.agreeing.contains(gone) || !cx.outages.unreachable.contains(gone) {
-            return Some(CommitError::Returned(gone.clone()));
-        }
-        let members = cx
-            .snapshot()
-            .placement
-            .members()
+    /// If members are given up without force, the others that have not agreed yet. Failure detectors notice the nodes of one outage
+    /// at different times, so such a change waits for answers.
+    fn unconfirmed<'a>(&'a self, cx: &'a MembershipContext) -> impl Iterator<Item = &'a NodeId> {
+        let gone = self.wish.given_up();
+        let members = if self.force || gone.is_empty() {
+            &[]
+        } else {
+            cx.snapshot().placement.members()
+        };
+        members
             .iter()
-            .map(|member| &member.id);
-        let silent: Vec<NodeId> = members
-            .filter(|node| *node != gone && !self.agreeing.contains(*node))
+            .map(|member| &member.id)
+            .filter(move |node| !self.agreeing.contains(*node) && !gone.contains(node))
+    }
+
+    fn objection(&self, cx: &MembershipContext) -> Option<CommitError> {
+        let gone = *self.wish.given_up().first().filter(|_| !self.force)?;
+        let now = cx.now().monotonic;
+        let silent: Vec<NodeId> = self
+            .unconfirmed(cx)
+            .filter(|node| cx.heard().silent_ms(node, now) >= now.since(self.since) / 2)
             .cloned()
             .collect();
-        (!silent.is_empty()).then_some(CommitError::SeveralAway(silent))
+        if self.is_replacement && (self.agreeing.contains(gone) || !cx.unreachable.contains(gone)) {
+            return Some(CommitError::Returned(gone.clone()));
+        }
+        if self.is_replacement && !silent.is_empty() {
+            return Some(CommitError::SeveralAway(silent));
+        }
+        let mut unreachable = cx.unreachable.clone();
+        unreachable.extend(silent);
+        check_survivors(
+            &cx.snapshot().catalog,
+            &cx.snapshot().placement,
+            &self.wish,
+            &unreachable,
+        )
+        .err()
+        .map(CommitError::from)
     }
 }
 
@@ -221,6 +243,7 @@ fn why_no_majority(
         return CommitError::TooEarly(TooEarly {
             what: "a change of the members",
             needed: CONFIRMS_SINCE,
+            are_unheard: false,
             lacking,
         });
     }

@@ -51,12 +51,11 @@ fn cause(cx: &MembershipContext, incoming: &Catalog, merged: &Catalog) -> Option
     let known = &cx.snapshot().catalog;
     let own = known.refill(me).filter(|own| own.disk == disk.0);
     let row = merged.refill(me);
-    let is_replacement = !cx.has_cluster()
-        || known.learns_of_other_disk(incoming, me, disk)
-        || row.is_some_and(|row| row.disk != disk.0);
-    if is_replacement
+    let had_other_disk =
+        known.learns_of_other_disk(incoming, me, disk) || row.is_some_and(|row| row.disk != disk.0);
+    let is_replacement = had_other_disk || !cx.has_cluster();
+    if (had_other_disk || is_replacement && disk != DiskId::VOLATILE)
         && own.is_none_or(|own| own.cause == RefillCause::Late)
-        && disk != DiskId::VOLATILE
     {
         return Some(RefillCause::Loss);
     }
@@ -113,7 +112,19 @@ pub fn advance(
     effects: &mut Vec<MembershipEffect>,
 ) {
     let snapshot = cx.snapshot();
+    let has_met_all = snapshot.placement.is_agreed() && cx.unreachable.is_empty();
     let Some(before) = snapshot.placement.refills().get(cx.me()) else {
+        if let Some(over) = snapshot
+            .catalog
+            .refill(cx.me())
+            .filter(|row| row.is_over() && !row.is_closed && row.disk == snapshot.disk.0)
+            && has_met_all
+            && cx.takes_part()
+        {
+            let mut closed = over.clone();
+            closed.is_closed = true;
+            write(cx, closed, effects);
+        }
         return;
     };
     let partitions = snapshot.placement.partitions();
@@ -132,6 +143,7 @@ pub fn advance(
         refill.retain(partitions, |partition| missing.contains(&partition));
     }
     if refill.is_over() {
+        refill.is_closed = has_met_all;
         effects.push(MembershipEffect::Tell(
             "this node has been refilled".to_owned(),
         ));

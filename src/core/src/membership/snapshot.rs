@@ -80,12 +80,15 @@ impl Snapshot {
 /// A feature that nodes of an earlier release would not understand.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{what} needs version {needed} of the protocol between nodes, and {lacking:?} speak an earlier one; upgrade them first"
+    "{what} needs version {needed} of the protocol between nodes, and {lacking:?} {}",
+    if *.are_unheard { "have never been heard from; start them first" } else { "speak an earlier one; upgrade them first" }
 )]
 pub struct TooEarly {
     pub what: &'static str,
     pub needed: u32,
     pub lacking: Vec<NodeId>,
+    /// None of them has reported its version.
+    pub are_unheard: bool,
 }
 
 impl Snapshot {
@@ -188,6 +191,7 @@ impl Snapshot {
             false => Err(TooEarly {
                 what,
                 needed,
+                are_unheard: lacking.iter().all(|node| self.catalog.node(node).is_none()),
                 lacking,
             }),
         }

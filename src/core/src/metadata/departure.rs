@@ -17,6 +17,11 @@ pub struct DiskId(pub u64);
 impl DiskId {
     /// Of every node that keeps its data in memory.
     pub const VOLATILE: Self = Self(1);
+
+    /// Whether it identifies a folder. Those of the earliest nodes have no id.
+    pub fn is_unique(self) -> bool {
+        self > Self::VOLATILE
+    }
 }
 
 impl fmt::Display for DiskId {

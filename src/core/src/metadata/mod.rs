@@ -12,6 +12,7 @@ pub mod grade;
 pub mod incident;
 pub mod journal;
 pub mod ledger;
+pub mod origin;
 pub mod overruled;
 pub mod row;
 pub mod versions;

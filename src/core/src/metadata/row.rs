@@ -45,6 +45,8 @@ pub enum Subject {
     Author(Digest),
     /// What a node's disk still lacks.
     Refill(NodeId),
+    /// A write quorum that was raised, until every node has heard of that.
+    EarlierQuorum,
     /// Raw bytes from a later release.
     Unknown(OwnedBytes),
 }
@@ -75,6 +77,8 @@ pub enum Fact {
     /// The hash of the caller's name.
     Author(u64),
     Refill(Refill),
+    /// A bucket, and the nodes that acknowledged its writes.
+    EarlierQuorum(Option<(BucketName, usize)>),
     /// Raw bytes from a later release.
     Unknown(OwnedBytes),
 }
@@ -147,7 +151,9 @@ impl Row {
             // Of two concurrent edits, the cautious one wins.
             let holds = matches!(
                 row.fact,
-                Fact::Pause(true) | Fact::Incident(Incident { is_open: true, .. })
+                Fact::Pause(true)
+                    | Fact::EarlierQuorum(Some(_))
+                    | Fact::Incident(Incident { is_open: true, .. })
             );
             // Two nodes may create one bucket with different separators. No later edit changes which of them wins.
             let separator = match &row.fact {
@@ -259,6 +265,7 @@ impl std::fmt::Display for Subject {
             Self::Departure(node, disk) => write!(f, "the departure of {node} with disk {disk}"),
             Self::Incident(digest, _) => write!(f, "an incident of the plugin {digest}"),
             Self::Author(digest) => write!(f, "the author of the plugin {digest}"),
+            Self::EarlierQuorum => f.write_str("an earlier write quorum"),
             Self::Refill(node) => write!(f, "the refill of {node}"),
             Self::Unknown(_) => f.write_str("something that a later release knows"),
         }
@@ -284,6 +291,7 @@ impl Subject {
                 writer.byte(b'w');
                 writer.node(node);
             }
+            Self::EarlierQuorum => writer.byte(b'q'),
             Self::Change => writer.byte(b'c'),
             Self::Progress(node) => {
                 writer.byte(b'g');
@@ -329,16 +337,11 @@ impl Subject {
 
     pub fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
         match reader.byte()? {
-            b'b' => {
-                let name = reader.text("a bucket name", BUCKET_BYTES_MAX)?;
-                let name = BucketName::new(&name);
-                Ok(Self::Bucket(
-                    name.map_err(|_| DecodeError::Malformed("a bucket name"))?,
-                ))
-            }
+            b'b' => Ok(Self::Bucket(decode_bucket_name(reader)?)),
             b'p' => Ok(Self::Plugin(reader.digest()?)),
             b'n' => Ok(Self::Node(reader.node()?)),
             b'w' => Ok(Self::Refill(reader.node()?)),
+            b'q' => Ok(Self::EarlierQuorum),
             b'c' => Ok(Self::Change),
             b'g' => Ok(Self::Progress(reader.node()?)),
             b'y' => Ok(Self::Policy),
@@ -353,6 +356,11 @@ impl Subject {
             _ => Err(DecodeError::Unknown("row")),
         }
     }
+}
+
+pub(super) fn decode_bucket_name(reader: &mut Reader) -> Result<BucketName, DecodeError> {
+    let name = reader.text("a bucket name", BUCKET_BYTES_MAX)?;
+    BucketName::new(&name).map_err(|_| DecodeError::Malformed("a bucket name"))
 }
 
 impl Fact {
@@ -385,6 +393,7 @@ impl Fact {
                 | (Self::Incident(_), Subject::Incident(..))
                 | (Self::Author(_), Subject::Author(_))
                 | (Self::Refill(_), Subject::Refill(_))
+                | (Self::EarlierQuorum(_), Subject::EarlierQuorum)
                 | (Self::Unknown(_), _)
         )
     }
@@ -453,6 +462,13 @@ impl Fact {
             Self::Refill(refill) => {
                 writer.byte(b'w');
                 refill.encode(writer);
+            }
+            Self::EarlierQuorum(earlier) => {
+                writer.raw(&[b'q', u8::from(earlier.is_some())]);
+                if let Some((bucket, nodes)) = earlier {
+                    writer.bytes(bucket.as_str().as_bytes());
+                    writer.number(*nodes as u64);
+                }
             }
             Self::Author(hash) => {
                 writer.byte(b'a');
@@ -528,6 +544,15 @@ impl Fact {
             b'd' => Ok(Self::Departure(Departure::decode(reader)?)),
             b'i' => Ok(Self::Incident(Incident::decode(reader)?)),
             b'a' => Ok(Self::Author(reader.fixed()?)),
+            b'q' => Ok(Self::EarlierQuorum(
+                match reader.number_max("a flag", 1)? {
+                    0 => None,
+                    _ => Some((
+                        decode_bucket_name(reader)?,
+                        reader.number_max("a quorum", u16::MAX.into())?,
+                    )),
+                },
+            )),
             b'w' => Ok(Self::Refill(Refill::decode(reader)?)),
             _ => Err(DecodeError::Unknown("fact")),
         }

@@ -118,6 +118,8 @@ impl Placement {
             .get(node)
             .map_or(Holding::Whole, |refill| refill.holding(partition, n))
         {
+            // It may still answer, but no refill of it is followed any more.
+            _ if self.is_dead(node) => Holding::Behind,
             // Its earlier disk had handed everything over.
             Holding::Emptied if !self.keeps(partition, n, node) => Holding::Behind,
             holding => holding,

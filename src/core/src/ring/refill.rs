@@ -41,6 +41,8 @@ pub struct Refill {
     /// The id of the data folder.
     pub disk: u64,
     pub cause: RefillCause,
+    /// It is over, and the node has been in touch with all others. Until then, what it lost may be only on one that is away.
+    pub is_closed: bool,
     /// None once the refill is over.
     pending: Option<PartitionSet>,
     /// Pending partitions that are whole for the buckets with these replicas.
@@ -62,6 +64,7 @@ impl Refill {
             id,
             disk,
             cause,
+            is_closed: true,
             pending: None,
             filled: BTreeMap::new(),
         }
@@ -70,6 +73,7 @@ impl Refill {
     /// The same disk with every partition missing.
     pub fn begun(self, partitions: Partitions) -> Self {
         Self {
+            is_closed: false,
             pending: set_of(partitions, |_| true),
             filled: BTreeMap::new(),
             ..self
@@ -131,6 +135,7 @@ impl Refill {
             RefillCause::Loss => 1,
             RefillCause::AcceptedLoss => 2,
         });
+        writer.byte(u8::from(self.is_closed));
         writer.byte(u8::from(self.pending.is_some()));
         if let Some(pending) = &self.pending {
             pending.encode(writer);
@@ -152,6 +157,7 @@ impl Refill {
             _ => return Err(DecodeError::Unknown("cause of a refill")),
         };
         let mut refill = Self::finished(id, disk, cause);
+        refill.is_closed = reader.number_max("a flag", 1)? == 1;
         if reader.number_max("a flag", 1)? == 1 {
             refill.pending = Some(PartitionSet::decode(reader)?);
             for _ in 0..reader.number_max("kinds of replicas", usize::from(N_MAX + 1).pow(2))? {
@@ -176,4 +182,27 @@ fn set_of(partitions: Partitions, is_in: impl Fn(PartitionId) -> bool) -> Option
         set.insert(partition);
     }
     (!set.is_empty()).then_some(set)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_form_stays_as_it_is() {
+        let partitions = Partitions::new(8).expect("in bounds");
+        let mut refill = Refill::finished(1, 2, RefillCause::Loss).begun(partitions);
+        refill.fill(partitions, PartitionId(1), Replicas::spread(3));
+        refill.retain(partitions, |partition| partition.0 < 3);
+        let golden = [
+            &1u64.to_be_bytes()[..],
+            &2u64.to_be_bytes(),
+            &[1, 0, 1, 1, 0b111, 1, 3, 0, 1, 0b10],
+        ]
+        .concat();
+        let mut writer = Writer::default();
+        refill.encode(&mut writer);
+        assert_eq!(writer.finish(), golden);
+        assert_eq!(Refill::decode(&mut Reader::new(golden.into())), Ok(refill));
+    }
 }

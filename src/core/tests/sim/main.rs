@@ -526,3 +526,8 @@ fn a_node_that_writes_on_a_disk_without_room_is_caught() {
     };
     assert_caught(Mutant::OverlooksDisks, with_full_disks, &[Check::Overfull]);
 }
+
+#[test]
+fn leaver_that_is_wiped_between_its_two_passes_is_refilled() {
+    check(9_223_372_036_854_776_610, ORDINARY);
+}

@@ -155,7 +155,7 @@ impl World {
     }
 
     /// What is kept for others by those who hand it over. A disk that has departed keeps what it holds for its operator.
-    fn hints(&self) -> Vec<HintBacklog> {
+    pub fn hints(&self) -> Vec<HintBacklog> {
         let has_departed = |node: &Node| {
             let membership = node.member.membership.as_ref();
             membership

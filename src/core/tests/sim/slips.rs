@@ -20,6 +20,7 @@ use rand_chacha::ChaCha8Rng;
 use rejoin_core::bucket::{Ack, Properties};
 use rejoin_core::coordinator::request::GetError;
 use rejoin_core::coordinator::scan::{ScanRequest, ScannedPage};
+use rejoin_core::limits::MAJORITY_TIMEOUT_MS;
 use rejoin_core::machine::event::Event;
 use rejoin_core::membership::plan::Wish;
 use rejoin_core::metadata::facts::MembershipPolicy;
@@ -41,8 +42,10 @@ pub struct Slips {
     /// Every key exists, so replies are judged.
     pub is_judging: bool,
     scans: u64,
-    /// A disk was lost while a member was being given up, which no decision before it could foresee.
-    is_unlucky: bool,
+    /// The puts that a member still had after another was given up, and then lost with its disk. The removal did not lose these.
+    wiped_later: BTreeSet<usize>,
+    /// Until when an operator's removal may be waiting for answers.
+    deciding_until_ms: u64,
     seen: BTreeMap<&'static str, u64>,
 }
 
@@ -200,20 +203,41 @@ impl World {
 
     /// Some come back with a `members` list of themselves alone.
     fn lose_disk(&mut self, node: usize) {
-        self.slips.is_unlucky |= self.has_given_up_any();
+        if self.has_given_up_any() && !self.is_outsider(node) {
+            let held = self.puts_on(node);
+            self.slips.wiped_later.extend(held);
+        }
         self.wipe(node);
         self.nodes[node].member.founds_alone = self.rng.random_bool(0.3);
     }
 
     fn has_given_up_any(&self) -> bool {
-        let mut snapshots = self.memberships().map(|membership| membership.snapshot());
-        snapshots.any(|snapshot| {
-            !snapshot.placement.is_settled()
-                && snapshot
-                    .catalog
-                    .change()
-                    .is_some_and(|change| !change.dead.is_empty())
-        })
+        let mut log = self
+            .memberships()
+            .filter_map(|it| it.snapshot().catalog.change())
+            .flat_map(|change| &change.log);
+        self.now_ms < self.slips.deciding_until_ms
+            || log
+                .any(|entry| entry.what.starts_with("remove") || entry.what.starts_with("replace"))
+    }
+
+    fn puts_on(&self, node: usize) -> BTreeSet<usize> {
+        let mut held = BTreeSet::new();
+        for (place, bytes) in Handle(Rc::clone(&self.nodes[node].disk))
+            .scan("h".into().."p".into(), usize::MAX)
+            .expect("scans work")
+        {
+            if self.setup.stored_at.contains_key(&place) || self.hinted_key(&place).is_some() {
+                held.extend(
+                    Record::decode(bytes)
+                        .expect("a record")
+                        .object
+                        .values()
+                        .filter_map(named),
+                );
+            }
+        }
+        held
     }
 
     fn work_on(&mut self, steps: usize, failed: &[usize]) {
@@ -282,6 +306,9 @@ impl World {
                 .propose(now, &wish, None, force, effects)
                 .is_err()
         });
+        if !is_refused && !wish.given_up().is_empty() {
+            self.slips.deciding_until_ms = self.now_ms + MAJORITY_TIMEOUT_MS;
+        }
         self.slips.note(if is_refused {
             "changes refused"
         } else {
@@ -368,23 +395,9 @@ impl World {
 
     /// Lets the cluster come to rest, and then looks in it for every acknowledged write that some disk had.
     fn judge_slips(&mut self) {
-        let mut held = BTreeSet::new();
-        for node in &self.nodes {
-            for (place, bytes) in Handle(Rc::clone(&node.disk))
-                .scan("h".into().."p".into(), usize::MAX)
-                .expect("scans work")
-            {
-                if self.setup.stored_at.contains_key(&place) || self.hinted_key(&place).is_some() {
-                    held.extend(
-                        Record::decode(bytes)
-                            .expect("a record")
-                            .object
-                            .values()
-                            .filter_map(named),
-                    );
-                }
-            }
-        }
+        let held: BTreeSet<usize> = (0..self.nodes.len())
+            .flat_map(|node| self.puts_on(node))
+            .collect();
         let founding = Some(self.setup.placement.change());
         let catalogs: Vec<_> = self
             .memberships()
@@ -400,11 +413,7 @@ impl World {
                 "a node with data has taken the ring of another's configuration",
             );
         }
-        if catalogs
-            .iter()
-            .filter_map(|catalog| catalog.change())
-            .any(|change| !change.dead.is_empty())
-        {
+        if self.has_given_up_any() {
             self.slips.note("runs that gave a member up");
         }
         for node in 0..self.nodes.len() {
@@ -414,17 +423,20 @@ impl World {
                 .as_ref()
                 .and_then(|it| it.snapshot().catalog.change())
                 .is_some_and(|it| it.founding() != founding);
-            if std::mem::take(&mut self.nodes[node].member.founds_alone) && is_apart {
+            self.nodes[node].member.founds_alone = false;
+            if is_apart {
                 self.wipe(node); // No member dials it, so the operator corrects its list.
             }
         }
         self.reunite();
-        self.run_to(self.now_ms + 4_000);
-        let finals: Vec<_> = (0..KEYS).map(|key| self.copies(key)).collect();
-        if self.slips.is_unlucky || catalogs.is_empty() {
-            return self.slips.note("runs whose writes were not judged");
+        if !self.hints().is_empty() {
+            self.settle();
         }
-        for attempt in held {
+        let finals: Vec<_> = (0..KEYS).map(|key| self.copies(key)).collect();
+        if catalogs.is_empty() {
+            return self.slips.note("runs that lost every catalog");
+        }
+        for attempt in &held - &self.slips.wiped_later {
             let put = &self.history.attempts[attempt];
             if matches!(put.fate, Fate::Acknowledged { .. }) {
                 self.slips.note("writes judged");

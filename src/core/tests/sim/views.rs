@@ -7,6 +7,7 @@ use super::history::Check;
 use super::world::Node;
 use super::world::World;
 use rejoin_core::membership::node::MembershipNode;
+use rejoin_core::membership::policy::doubt_about_zone;
 use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::metadata::row::{Fact, Subject};
 use rejoin_core::names::NodeId;
@@ -283,7 +284,9 @@ fn waits(node: &Node) -> bool {
     let members = membership.snapshot().placement.members();
     let is_member = members.iter().any(|member| member.id == node.id);
     let facts = catalog.node(&node.id);
-    let wants = facts.is_some_and(|facts| facts.wants_to_join);
+    let wants = facts.is_some_and(|facts| {
+        facts.wants_to_join && doubt_about_zone(catalog, &facts.zone).is_none()
+    });
     !membership.has_cluster() || (wants && !is_member && catalog.policy().auto_join)
 }
 

@@ -177,6 +177,7 @@ impl Buckets for BucketsService {
             if let Some(key) = first {
                 return Err(status::not_empty(&name, &key));
             }
+            protection::check_no_hidden_keys(&self.node, &name)?;
         }
         let removed = self
             .node

@@ -2,6 +2,7 @@
 //!
 //! Invariant: a change that weakens a protection says so, in its reply and in the log.
 
+use crate::node::Node;
 use crate::reason::{Outcome, Reason};
 use crate::status;
 use rejoin_core::bucket::zones::zone_sizes;
@@ -11,7 +12,39 @@ use rejoin_core::names::BucketName;
 use rejoin_core::ring::member::Member;
 use rejoin_core::ring::placement::Placement;
 use rejoin_core::ring::refill::Holding;
+use std::collections::BTreeSet;
 use tonic::{Code, Status};
+
+/// A listing that finds no key proves nothing about writes that only absent nodes have acknowledged.
+pub fn check_no_hidden_keys(node: &Node, bucket: &BucketName) -> Result<(), Status> {
+    let snapshot = node.snapshot();
+    let away: BTreeSet<_> = snapshot
+        .placement
+        .nodes()
+        .iter()
+        .filter(|peer| *peer != node.id() && !node.reachability.reaches(peer))
+        .cloned()
+        .collect();
+    let misses_a_founder = snapshot
+        .catalog
+        .unheard_members()
+        .any(|peer| away.contains(peer));
+    if !misses_a_founder
+        && !copies::may_hide_writes(&snapshot.catalog, &snapshot.placement, bucket, &away)
+    {
+        return Ok(());
+    }
+    let error = format!(
+        "{:?} cannot be reached, and may hold keys of the bucket {bucket} that no other node has; start them, or force the removal",
+        Vec::from_iter(away)
+    );
+    Err(status::new(
+        Code::Unavailable,
+        Reason::NoWholeReplica,
+        Some(Outcome::NotStored),
+        error,
+    ))
+}
 
 /// Added replicas count as whole once they have copied the others, so those must be whole first.
 pub fn check_refills(

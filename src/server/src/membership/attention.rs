@@ -1,6 +1,7 @@
 //! What needs an operator: refills, lost partitions, and the changes that the policy holds back.
 
 use super::handle::MembershipHandle;
+use crate::peers::links::Peers;
 use rejoin_core::membership::policy::doubt_about_zone;
 use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::metadata::catalog::refills::PartitionsByBucket;
@@ -21,7 +22,7 @@ pub fn partitions_lost(snapshot: &Snapshot) -> usize {
     BTreeSet::from_iter(lost.into_values().flatten()).len()
 }
 
-pub fn policy_holds(membership: &MembershipHandle) -> Vec<String> {
+pub fn policy_holds(membership: &MembershipHandle, peers: &Peers) -> Vec<String> {
     let snapshot = membership.snapshot();
     let catalog = &snapshot.catalog;
     let admits = catalog.policy().auto_join;
@@ -30,6 +31,7 @@ pub fn policy_holds(membership: &MembershipHandle) -> Vec<String> {
         .filter(|(node, facts)| {
             admits && facts.wants_to_join && !snapshot.placement.nodes().contains(node)
         })
+        .filter(|(node, _)| peers.link(node).is_some_and(|link| link.is_connected()))
         .filter_map(|(node, facts)| {
             Some(format!(
                 "the policy does not admit {node}, because {}",

@@ -5,7 +5,7 @@
 //! Invariant: a peer counts as connected only after both sides have identified themselves (`handshake`).
 
 use super::handle::Hearing;
-use super::streams::{PeerContext, PeerFilter, check_founding, check_protocol, until_too_old};
+use super::streams::{PeerContext, PeerFilter, check_origin, check_protocol, until_too_old};
 use crate::peers::certificates::{connect, peer_url};
 use crate::peers::client::{client, frames, messages};
 use crate::peers::handshake::{PeerProcess, check_named};
@@ -96,6 +96,12 @@ pub async fn keep_connected(
                     && link.on_not_reached()
                 {
                     exchange.shard_router.tell_of(peer, false).await;
+                }
+                if let Some(refusal) = error
+                    .downcast_ref::<Status>()
+                    .filter(|status| status.code() == Code::FailedPrecondition)
+                {
+                    complaint.say(&target, &address, refusal.message().to_owned());
                 }
                 let is_refused = complaint.about(&target, &address, format!("{error:#}"));
                 if target == DialTarget::Seed {
@@ -225,7 +231,7 @@ impl PeerContext {
         if let Hearing::Departed = self.membership.hearing(&peer.node, peer.disk) {
             anyhow::bail!("{} has left the cluster with disk {}", peer.node, peer.disk);
         }
-        check_founding(&self.membership, peer)?;
+        check_origin(self, peer)?;
         check_protocol(&self.membership, peer)?;
         Ok(self.rollback.check(peer)?)
     }
@@ -300,7 +306,8 @@ impl PeerContext {
         let connected = connect(&self.transport, endpoint, expected).await?;
         let (first, rest) = mpsc::channel(1);
         let disk = self.membership.snapshot().disk;
-        let outgoing = outgoing(self.hello(disk, expected.filter(|_| is_resumed)), rest);
+        let known = expected.map(|node| (node.clone(), self.membership.catalog().disk(node)));
+        let outgoing = outgoing(self.hello(disk, known, is_resumed), rest);
         let mut client = client(connected.channel.clone());
         let mut incoming = client.link(Request::new(outgoing)).await?.into_inner();
         let hello = incoming.message().await?;

@@ -71,7 +71,7 @@ pub fn members(node: &Observer<'_>) -> proto::MembersResponse {
         unknown_rows: snapshot.catalog.unknown_rows() as u32,
         node: node.peers.me().to_string(),
         partitions_lost: attention::partitions_lost(&snapshot) as u32,
-        policy_holds: attention::policy_holds(node.membership),
+        policy_holds: attention::policy_holds(node.membership, node.peers),
     }
 }
 

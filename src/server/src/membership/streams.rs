@@ -20,10 +20,10 @@ use crate::status;
 use futures_util::{FutureExt as _, StreamExt as _};
 use rejoin_core::limits::transport::PEER_STREAM_WINDOW_BYTES;
 use rejoin_core::machine::message::Message;
-use rejoin_core::membership::founding;
 use rejoin_core::membership::gossip::Gossip;
 use rejoin_core::metadata::catalog::protocol::NodeTooOld;
 use rejoin_core::metadata::departure::DiskId;
+use rejoin_core::metadata::origin::Origin;
 use rejoin_core::names::NodeId;
 use rejoin_security::access::Access;
 use rejoin_security::connection::ConnectionInfo;
@@ -51,14 +51,19 @@ pub struct PeerContext {
 }
 
 impl PeerContext {
-    /// This node's handshake. `resumed` is the peer, if the stream ends the rest of a link.
-    pub(super) fn hello(&self, disk: DiskId, resumed: Option<&NodeId>) -> proto::Frame {
-        self.identity.hello(
-            disk,
-            self.rollback.ledger(resumed),
-            resumed.is_some(),
-            founding::in_use(&self.membership.catalog()),
-        )
+    /// This node's handshake, for a peer and its disk if they are known. `is_resumed`: the stream ends the rest of a link.
+    pub(super) fn hello(
+        &self,
+        disk: DiskId,
+        peer: Option<(NodeId, DiskId)>,
+        is_resumed: bool,
+    ) -> proto::Frame {
+        let resumed = peer.as_ref().filter(|_| is_resumed).map(|(node, _)| node);
+        let ledger = self.rollback.ledger(resumed);
+        let mut meeting = vec![(self.identity.node.clone(), disk)];
+        meeting.extend(peer);
+        let origin = Origin::of(&self.membership.catalog(), &meeting);
+        self.identity.hello(disk, ledger, is_resumed, origin)
     }
 }
 
@@ -73,19 +78,15 @@ pub(super) fn check_protocol(
         .check_protocol(&peer.node, peer.protocol_max)
 }
 
-/// Checks that a peer does not keep its buckets in another ring of the same name.
-pub(super) fn check_founding(
-    membership: &MembershipHandle,
-    peer: &PeerProcess,
-) -> anyhow::Result<()> {
-    let rings = peer.founding.zip(founding::in_use(&membership.catalog()));
-    anyhow::ensure!(
-        rings.is_none_or(|(theirs, own)| theirs == own),
-        "{} and its peer were founded with different `members`, and both have buckets; {}",
-        peer.node,
-        founding::ADVICE
-    );
-    Ok(())
+/// Checks that a peer is not of another cluster with the same name.
+pub(super) fn check_origin(context: &PeerContext, peer: &PeerProcess) -> anyhow::Result<()> {
+    let Some(origin) = &peer.origin else {
+        return Ok(());
+    };
+    origin.check(&context.membership.catalog()).map_err(|why| anyhow::anyhow!(
+        "{} and {} {why}; check `data` and `members` on both, and start the wrong one on its own folder or an empty one. Keep the folder that it has now",
+        peer.node, context.identity.node
+    ))
 }
 
 /// Resolves when a bucket appears that a connected peer does not understand.
@@ -123,8 +124,8 @@ pub async fn accept(
                 .refused_peer(connection.remote, refusal.message());
         })?;
     }
-    let fits = check_founding(&context.membership, &peer)
-        .and_then(|()| Ok(check_protocol(&context.membership, &peer)?));
+    let fits =
+        check_origin(context, &peer).and_then(|()| Ok(check_protocol(&context.membership, &peer)?));
     if let Err(misfit) = fits {
         let why = misfit.to_string();
         context.access.refused_peer(connection.remote, &why);
@@ -141,7 +142,7 @@ pub async fn accept(
         // Only a dial shows whether the process that has the name still runs.
         link.reach().await;
     }
-    let resumed = peer.is_resumed.then(|| peer.node.clone());
+    let (dialler, is_resumed) = ((peer.node.clone(), peer.disk), peer.is_resumed);
     let claim = claim_name(context, &link, &peer)?;
     let hearing = context.membership.hearing(&peer.node, peer.disk);
     if let (Some(used), Hearing::Known) = (used, hearing) {
@@ -184,7 +185,7 @@ pub async fn accept(
         link.abandon(&replies);
     }));
     let disk = context.membership.snapshot().disk;
-    let hello = tokio_stream::once(context.hello(disk, resumed.as_ref()));
+    let hello = tokio_stream::once(context.hello(disk, Some(dialler), is_resumed));
     let frames = hello.chain(frames(queue)).map(Ok);
     let (me, peers) = (context.identity.node.clone(), Arc::clone(&context.peers));
     let closed = peers.closed();

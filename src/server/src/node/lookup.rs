@@ -42,7 +42,7 @@ pub fn unknown(node: &Node, name: &BucketName) -> Status {
     }
     match check_heard(node, name) {
         Err(cannot_know) => cannot_know,
-        Ok(()) => status::no_such_bucket(name),
+        Ok(()) => status::no_such_bucket(name, node.membership.catalog().unheard_members().next()),
     }
 }
 

@@ -187,7 +187,7 @@ fn write_cluster(node: &Node, page: &mut Page) {
     );
     page.single(
         &metric::POLICY_HOLDS,
-        attention::policy_holds(&node.membership).len() as u64,
+        attention::policy_holds(&node.membership, &node.peers).len() as u64,
     );
     let catalog = &snapshot.catalog;
     page.samples(

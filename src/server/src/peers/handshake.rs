@@ -8,8 +8,8 @@ use bytes::Bytes;
 use rejoin_core::metadata::departure::DiskId;
 use rejoin_core::metadata::facts::Speaks;
 use rejoin_core::metadata::ledger::Ledger;
+use rejoin_core::metadata::origin::Origin;
 use rejoin_core::names::NodeId;
-use rejoin_core::ring::change::ChangeId;
 use rejoin_core::ring::partition::Partitions;
 use rejoin_wire::proto::peer::{Frame, Hello};
 use std::sync::Arc;
@@ -45,8 +45,7 @@ pub struct PeerProcess {
     pub ledger: Arc<Ledger>,
     /// The stream ends the rest of a link.
     pub is_resumed: bool,
-    /// The first change of its ring, if it has named it.
-    pub founding: Option<ChangeId>,
+    pub origin: Option<Origin>,
 }
 
 impl PeerIdentity {
@@ -56,7 +55,7 @@ impl PeerIdentity {
         disk: DiskId,
         ledger: Bytes,
         is_resumed: bool,
-        founding: Option<ChangeId>,
+        origin: Option<Origin>,
     ) -> Frame {
         Frame {
             hello: Some(Hello {
@@ -68,7 +67,7 @@ impl PeerIdentity {
                 version_max: self.speaks.max,
                 capabilities: Vec::new(),
                 disk: disk.0,
-                founding: founding.map_or(0, |id| id.0),
+                origin: origin.map(|origin| origin.encode()).unwrap_or_default(),
                 process: self.process,
                 takes_over_ms: self.takes_over_ms,
                 ledger,
@@ -105,6 +104,9 @@ impl PeerIdentity {
                 Status::invalid_argument(format!("the ledger in the hello {error}"))
             })?
         };
+        let origin = (!hello.origin.is_empty())
+            .then(|| Origin::decode(hello.origin))
+            .transpose();
         let node = NodeId::new(&hello.node);
         Ok(PeerProcess {
             node: node.map_err(|error| Status::invalid_argument(error.to_string()))?,
@@ -114,7 +116,9 @@ impl PeerIdentity {
             takes_over_ms: hello.takes_over_ms,
             ledger: Arc::new(ledger),
             is_resumed: hello.is_resumed,
-            founding: (hello.founding != 0).then_some(ChangeId(hello.founding)),
+            origin: origin.map_err(|error| {
+                Status::invalid_argument(format!("the origin in the hello {error}"))
+            })?,
         })
     }
 

@@ -153,7 +153,7 @@ mod tests {
 
     fn process(process: u64, takes_over_ms: u64) -> PeerProcess {
         PeerProcess {
-            founding: None,
+            origin: None,
             protocol_max: rejoin_core::metadata::facts::PROTOCOL_MAX,
             node: NodeId::new("n2").expect("a good name"),
             disk: DiskId(process),

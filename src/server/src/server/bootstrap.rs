@@ -2,10 +2,10 @@
 //!
 //! Starts nothing but the threads of guests and of the audit log.
 //!
-//! Invariant: a catalog on the disk takes precedence over the members in the configuration.
+//! Invariant: a catalog on the disk takes precedence over the members in the configuration, once it has been used.
 
 use super::secrets::NodeSecrets;
-use crate::config::Config;
+use crate::config::{Config, StorageEngine};
 use crate::membership::rollback::DiskFindings;
 use crate::membership::task::{stored_catalog, stored_disk};
 use crate::peers::links::Peers;
@@ -18,9 +18,11 @@ use anyhow::Context as _;
 use rejoin_core::membership::rollback::DiskAtStart;
 use rejoin_core::membership::snapshot::NodeIdentity;
 use rejoin_core::metadata::catalog::Catalog;
+use rejoin_core::metadata::departure::DiskId;
 use rejoin_core::metadata::facts::{NodeFacts, Speaks};
 use rejoin_core::metadata::journal::CatalogJournal;
 use rejoin_core::metadata::row::{Fact, Subject};
+use rejoin_core::names::NodeId;
 use rejoin_core::replica::only_copies::{self, RollbackNote};
 use rejoin_core::replica::stored_ledger::load_ledger;
 use rejoin_core::ring::change::RingChange;
@@ -29,6 +31,7 @@ use rejoin_sandbox::library::{Library, LibrarySettings};
 use rejoin_sandbox::workers::Workers;
 use rejoin_security::access::Access;
 use rejoin_security::transport::Transport;
+use rejoin_storage::marker::EngineName;
 use rejoin_storage::open::History;
 use rejoin_system::platform;
 use rejoin_system::supervisor::Supervisor;
@@ -68,6 +71,7 @@ impl Bootstrap {
         supervisor: &Supervisor,
     ) -> anyhow::Result<Self> {
         let me = config.node_id()?;
+        check_engine(config)?;
         let (mut store, history) = Store::open(config)
             .with_context(|| format!("opening the data folder {}", config.data.display()))?;
         let stored = stored_catalog(&store)?;
@@ -79,9 +83,15 @@ impl Bootstrap {
             None => DiskAtStart::New,
         };
         let catalog = match stored {
+            Some((mut journal, catalog)) if is_outdated(&catalog, config)? => {
+                journal.start_over();
+                (journal, founding_catalog(config)?)
+            }
             Some(catalog) => catalog,
             None => (CatalogJournal::default(), founding_catalog(config)?),
         };
+        check_owner(&catalog.1, &me, disk)
+            .with_context(|| format!("opening the data folder {}", config.data.display()))?;
         let findings = DiskFindings {
             is_rolled_back: matches!(history, History::RolledBack { .. }),
             is_accepted: only_copies::load_note(&store)? == Some(RollbackNote::Accepted),
@@ -101,7 +111,7 @@ impl Bootstrap {
                 disk,
             },
             token: secrets.join_token,
-            partitions: Partitions::new(config.partitions)?,
+            partitions: partitions(&catalog.1, config)?,
         };
         let threads = config.guest_threads();
         let compiler = platform::running_program().context("finding the compiler of plugins")?;
@@ -132,6 +142,65 @@ impl Bootstrap {
             access: Arc::new(access),
         })
     }
+}
+
+/// A node in memory would make the cluster give up the database beside it.
+fn check_engine(config: &Config) -> anyhow::Result<()> {
+    for engine in EngineName::ALL.map(EngineName::as_str) {
+        anyhow::ensure!(
+            config.storage != StorageEngine::Memory || !config.data.join(engine).exists(),
+            "the folder {} holds a database of {engine}, and this node is configured for memory; set `storage = \"{engine}\"`, or choose another folder",
+            config.data.display()
+        );
+    }
+    Ok(())
+}
+
+/// A node on the folder of another would make the cluster give up its own, and would pass for whole with other partitions.
+fn check_owner(catalog: &Catalog, me: &NodeId, disk: DiskId) -> anyhow::Result<()> {
+    if !disk.is_unique() || catalog.disk(me) == disk {
+        return Ok(());
+    }
+    let members = catalog
+        .change()
+        .into_iter()
+        .flat_map(|change| &change.members)
+        .map(|member| (&member.id, catalog.disk(&member.id)));
+    let departed = catalog.departures().map(|(node, disk, _)| (node, disk));
+    match members
+        .chain(departed)
+        .find(|(node, known)| *known == disk && *node != me)
+    {
+        Some((owner, _)) => anyhow::bail!(
+            "it belongs to the node {owner}, and this node is {me}; correct `node` or `data`. A new node needs an empty folder"
+        ),
+        None => Ok(()),
+    }
+}
+
+/// Whether a catalog holds nothing but this node and a first ring, which the configuration has corrected since.
+fn is_outdated(catalog: &Catalog, config: &Config) -> anyhow::Result<bool> {
+    let is_unused =
+        catalog.row_count() <= 2 && catalog.change().is_some_and(|change| change.version == 1);
+    Ok(is_unused
+        && founding_catalog(config)?
+            .change()
+            .is_some_and(|ring| Some(ring) != catalog.change()))
+}
+
+fn partitions(catalog: &Catalog, config: &Config) -> anyhow::Result<Partitions> {
+    let configured = Partitions::new(config.partitions)?;
+    let stored = catalog
+        .change()
+        .and_then(|change| change.partitions().ok())
+        .unwrap_or(configured);
+    if stored != configured {
+        tracing::warn!(
+            "`partitions` has no effect: the ring in the data folder has {}",
+            stored.count()
+        );
+    }
+    Ok(stored)
 }
 
 /// The initial catalog of a new cluster, the same on all founding members. Empty for a node that joins.

@@ -60,3 +60,47 @@ impl Catalog {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::catalog::EditError;
+    use crate::metadata::facts::{NodeFacts, Speaks};
+    use crate::metadata::row::{Fact, Subject};
+    use crate::names::{BucketName, NodeId};
+    use crate::ring::change::RingChange;
+    use crate::ring::member::Member;
+    use crate::ring::partition::Partitions;
+
+    #[test]
+    fn bucket_names_run_out_later_once_all_members_are_upgraded() {
+        let me = NodeId::new("a").expect("a good name");
+        let change = RingChange::first(
+            Partitions::new(8).expect("in bounds"),
+            vec![Member::new(me.clone())],
+        )
+        .expect("a ring");
+        let mut catalog = Catalog::default();
+        let mut edit = |subject, fact| catalog.edit(subject, fact, me.clone());
+        let bucket = |number: usize| {
+            Subject::Bucket(BucketName::new(&format!("b{number}")).expect("a good name"))
+        };
+        edit(Subject::Change, Fact::Change(Box::new(change))).expect("in bounds");
+        for (version, limit) in [(7, 4_096), (8, 40_000)] {
+            let facts = NodeFacts {
+                speaks: Speaks::upto(version),
+                ..NodeFacts::default()
+            };
+            edit(Subject::Node(me.clone()), Fact::Node(facts)).expect("in bounds");
+            for number in 0..limit {
+                edit(bucket(number), Fact::Removed { generation: 0 }).expect("within the limit");
+            }
+            assert_eq!(
+                edit(bucket(limit), Fact::Bucket(Default::default())),
+                Err(EditError::BucketNames(limit))
+            );
+            edit(bucket(0), Fact::Bucket(Default::default())).expect("a name can be reused");
+        }
+        assert!(Catalog::decode(catalog.encode()) == Ok(catalog));
+    }
+}

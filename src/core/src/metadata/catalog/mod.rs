@@ -51,7 +51,7 @@ const ROWS_READ_MAX: usize = CATALOG_MERGED_TIMES
         + PLUGIN_ROWS_MAX * (PLUGINS_MAX + PLUGINS_REMOVED_MAX)
         + 3 * NODE_NAMES_MAX
         + DEPARTURES_MAX
-        + 4)
+        + 5)
     + UNKNOWN_ROWS_MAX;
 
 /// Why an edit was refused. Nothing was changed.
@@ -149,6 +149,16 @@ impl Catalog {
             .buckets()
             .filter_map(|(subject, row)| match (subject, &row.fact) {
                 (Subject::Bucket(name), Fact::Bucket(properties)) => Some((name, properties)),
+                _ => None,
+            })
+    }
+
+    /// Those of removed buckets too.
+    pub(super) fn bucket_rows(&self) -> impl Iterator<Item = (&BucketName, &Row)> {
+        self.rows
+            .buckets()
+            .filter_map(|(subject, row)| match subject {
+                Subject::Bucket(name) => Some((name, row)),
                 _ => None,
             })
     }

@@ -49,6 +49,14 @@ impl Catalog {
         }
     }
 
+    /// Founders that no known node has met. They may not have started yet, or be all that is left of the cluster's earlier disks.
+    pub fn unheard_members(&self) -> impl Iterator<Item = &NodeId> {
+        let members = self.change().into_iter().flat_map(|change| &change.members);
+        members
+            .map(|member| &member.id)
+            .filter(|node| self.node(node).is_none())
+    }
+
     /// Whether any bucket was ever created.
     pub fn has_had_buckets(&self) -> bool {
         self.rows.buckets().next().is_some()
@@ -106,9 +114,7 @@ impl Catalog {
             let settled = bucket.settled_replicas();
             let has_copy = |partition| {
                 placement.primaries(partition, settled).iter().any(|node| {
-                    counts(node)
-                        && !placement.is_dead(node)
-                        && placement.holding(partition, n, node) == Holding::Whole
+                    counts(node) && placement.holding(partition, n, node) == Holding::Whole
                 })
             };
             let found: &mut Vec<_> = by_replicas.entry((n, settled)).or_insert_with(|| {
