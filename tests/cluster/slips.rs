@@ -273,6 +273,42 @@ async fn node_that_was_emptied_during_an_outage_is_remembered_after_a_restart() 
     harness.end().await;
 }
 
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn node_that_was_refilled_from_a_stale_owner_catches_up_before_the_wait_ends() {
+    let mut harness = Harness::without_fallbacks(3).await;
+    harness.edit("bucket create notes").await;
+    harness.kill(2).await;
+    harness
+        .node(0)
+        .await
+        .try_put(putting("notes", "key", "value"))
+        .await
+        .expect("the put");
+    harness.wipe(0).await;
+    assert!(harness.cluster.stop_node(1).await.expect("it stops"));
+    harness.restart(2).await;
+    harness.restart(0).await;
+    harness.logs(0, "this node has been refilled").await;
+    harness.restart(1).await;
+    harness.all_connected().await;
+    harness
+        .run(0, "cluster members --wait")
+        .await
+        .expect("it catches up");
+    assert_eq!(
+        harness
+            .node(0)
+            .await
+            .record("notes", "key")
+            .await
+            .siblings
+            .len(),
+        1
+    );
+    harness.end().await;
+}
+
 /// Gives a stopped node the memory of all the hosts and disks that a cluster can have had, but one of each.
 fn age(harness: &Harness, place: usize) {
     let options = EngineOptions {

@@ -2,6 +2,7 @@
 
 use super::absence::{assert_all, assert_refused, fill};
 use super::harness::{Harness, until};
+use rejoin_server::config::StorageEngine;
 
 async fn assert_does_not_start(harness: &mut Harness, place: usize, why: &str) {
     assert!(harness.cluster.start_node(place).await.is_err(), "{why}");
@@ -59,8 +60,15 @@ async fn folder_of_an_earlier_cluster_with_the_same_configuration_stays_apart() 
         harness.logs(place, "two different clusters").await;
     }
     assert_all(&harness, 0).await;
+
+    // An empty node takes one side, and carries nothing to the other.
+    harness.wipe(1).await;
+    harness.restart(1).await;
+    harness.logs(1, "two different clusters").await;
+    harness.wipe(1).await;
     harness.kill(2).await;
     set(&harness, 2, "data", own);
+    harness.restart(1).await;
     harness.restart(2).await;
     recovers(&harness, 2).await;
     harness.end().await;
@@ -129,5 +137,21 @@ async fn wiped_founders_give_up_nothing_of_the_one_that_they_have_not_met() {
     assert_refused(&harness, 1, "scan notes", "start them first").await;
     harness.restart(0).await;
     recovers(&harness, 1).await;
+    harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn node_without_a_cluster_gives_no_empty_backup() {
+    let mut harness = Harness::with_spares(StorageEngine::Sled, 1, 1).await;
+    harness.kill(0).await;
+    harness.restart(1).await;
+    let backup = format!(
+        "backup create --out {}/empty.backup",
+        harness.folder().display()
+    );
+    for line in [&backup, "bucket list"] {
+        assert_refused(&harness, 1, line, "not found its cluster").await;
+    }
     harness.end().await;
 }

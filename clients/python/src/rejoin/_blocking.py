@@ -142,7 +142,6 @@ class Bucket(_Wrapper[aio.Bucket]):
     delete = _blocking(aio.Bucket.delete)
     apply = _blocking(aio.Bucket.apply)
     scan = _iterating(aio.Bucket.scan)
-    keys = _iterating(aio.Bucket.keys)
     batch_get = _blocking(aio.Bucket.batch_get)
     batch_put = _blocking(aio.Bucket.batch_put)
     batch_apply = _blocking(aio.Bucket.batch_apply)
@@ -170,6 +169,17 @@ class Bucket(_Wrapper[aio.Bucket]):
                 **options,
             )
         )
+
+    def keys(
+        self,
+        prefix: str | bytes = b"",
+        *,
+        page_size: int | None = None,
+        timeout: float | None = None,
+        allow_partial: bool = False,
+    ) -> Listing[bytes]:
+        """As `rejoin.aio.Bucket.keys`."""
+        return Listing(self._inner.keys(prefix, page_size=page_size, timeout=timeout, allow_partial=allow_partial))
 
     def watch(self, prefix: str | bytes = b"") -> Watch:
         """The changes of the keys with this prefix at all nodes, from now on."""

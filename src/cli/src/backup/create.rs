@@ -292,7 +292,7 @@ impl Run {
     /// Goes on with what an interrupted run of the same backup has left.
     fn resume(target: Target, left: Checkpoint, format: Format) -> Self {
         let (file, done) = (target.file, left.done);
-        format.note(format_args!("resuming {file} after {done} partitions"));
+        format.note(format_args!("resuming {file} after {done} partitions; it may lack what was written since the first attempt"));
         Self {
             file,
             output: FileWriter::resume(target.sink, left.place),

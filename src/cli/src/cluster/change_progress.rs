@@ -49,7 +49,12 @@ pub async fn settle(
             .iter()
             .map(|node| node.partitions_refilling)
             .sum();
-        if is_settled(&reply) && (plan.is_some() || refilling == 0) {
+        let is_catching_up = !reply.nodes_catching_up.is_empty()
+            && reply
+                .nodes
+                .iter()
+                .all(|node| node.is_connected || node.role() != proto::Role::Member);
+        if is_settled(&reply) && (plan.is_some() || (refilling == 0 && !is_catching_up)) {
             return check_last(plan, &reply);
         }
         if last.as_ref().map(left) != Some(left(&reply)) {
@@ -73,6 +78,9 @@ pub async fn settle(
         let how_far = match moving {
             0 if refilling > 0 => {
                 format!("{refilling} copies of partitions are still being refilled")
+            }
+            0 if is_catching_up => {
+                "refilled nodes are catching up with those that were away".to_owned()
             }
             0 => "the leaving nodes are handing over their remaining data".to_owned(),
             _ => format!(

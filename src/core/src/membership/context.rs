@@ -18,6 +18,7 @@ use crate::limits::gossip::{
 use crate::metadata::catalog::{Catalog, EditError};
 use crate::metadata::departure::{Departure, DiskId};
 use crate::metadata::journal::{CatalogJournal, StoredItem};
+use crate::metadata::origin;
 use crate::metadata::row::{Fact, Subject};
 use crate::names::{Millis, NodeId, Now};
 use crate::ring::placement::Placement;
@@ -294,7 +295,7 @@ impl MembershipContext {
     pub fn rows(&self, subjects: Option<&[Subject]>, reply: Reply) -> Gossip {
         let catalog = &self.snapshot.catalog;
         let rows = match subjects {
-            Some(subjects) => catalog.only(subjects).encode(),
+            Some(subjects) => catalog.excerpt(subjects).encode(),
             None => catalog.encode(),
         };
         let hash = self.snapshot.hash;
@@ -308,7 +309,7 @@ impl MembershipContext {
         if self.is_sparse() && subjects.iter().any(has_short_form) {
             return; // The next announcement makes the neighbours pull them.
         }
-        let rows = self.snapshot.catalog.only(subjects).encode();
+        let rows = self.snapshot.catalog.excerpt(subjects).encode();
         for to in self.neighbours() {
             let reply = if self.pulls_with(to) {
                 Reply::Hash
@@ -333,6 +334,9 @@ impl MembershipContext {
         let mut placement = placement_of(&catalog, &self.identity, Some(&last), self.memo());
         if self.note_departures(&mut catalog, &placement) {
             placement = placement_of(&catalog, &self.identity, Some(&last), self.memo());
+        }
+        if placement.nodes().contains(self.me()) {
+            origin::record_first_disks(&mut catalog);
         }
         catalog.end_transitions(&placement);
         let before = self.snapshot.departed(&self.identity.me).is_some();

@@ -50,12 +50,7 @@ fn count_missing<'a>(
     if let Some(change) = catalog.change().filter(|_| !placement.is_settled()) {
         nodes.extend(&change.dead);
     }
-    nodes.extend(
-        placement
-            .nodes()
-            .iter()
-            .filter(|node| catalog.refill(node).is_some_and(|refill| !refill.is_closed)),
-    );
+    nodes.extend(placement.open_refills().keys());
     nodes.len()
 }
 

@@ -141,7 +141,7 @@ pub fn answer(snapshot: &Snapshot, summary: Bytes) -> Result<Bytes, DecodeError>
         }
     }
     writer.number(0);
-    writer.bytes(&catalog.only(&subjects).encode());
+    writer.bytes(&catalog.excerpt(&subjects).encode());
     writer.fixed(theirs.change.0);
     writer.fixed(change.0);
     writer.bytes(&step.unwrap_or_default());

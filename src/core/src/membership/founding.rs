@@ -1,4 +1,4 @@
-//! What happens when two nodes of one cluster were founded with different `members`.
+//! What happens when two nodes with one cluster name were founded with different `members`, or on different disks.
 //!
 //! Invariant: their catalogs are never merged. A node gives its ring up only if it has never had a bucket or a change, and only for a
 //! ring that at least as many members have started with.
@@ -8,6 +8,7 @@ use super::gossip::Reply;
 use super::refill;
 use super::snapshot::MembershipEffect;
 use crate::metadata::catalog::Catalog;
+use crate::metadata::origin;
 use crate::metadata::row::Subject;
 use crate::names::NodeId;
 use crate::ring::member;
@@ -63,6 +64,35 @@ pub(super) fn on_foreign(
     refill::on_merge(cx, incoming, &mut adopted, effects);
     cx.restart_journal();
     cx.adopt(adopted, effects);
+}
+
+/// Whether rows of the same ring may be merged, from a node whose whole catalog has the hash `theirs`. Streams are checked when they
+/// open, but a node that was empty then may have taken a side since.
+pub(super) fn accepts(
+    cx: &MembershipContext,
+    from: &NodeId,
+    incoming: &Catalog,
+    theirs: u64,
+    effects: &mut Vec<MembershipEffect>,
+) -> bool {
+    let own = &cx.snapshot().catalog;
+    if !origin::is_doubtful(own, incoming) {
+        return true;
+    }
+    if incoming.hash() != theirs {
+        effects.push(MembershipEffect::Send {
+            to: from.clone(),
+            gossip: cx.rows(None, Reply::Rows),
+        });
+        return false;
+    }
+    origin::check_whole(own, incoming)
+        .map_err(|why| {
+            effects.push(MembershipEffect::Stranger(format!(
+                "{from} is ignored: it and this node {why}"
+            )))
+        })
+        .is_ok()
 }
 
 fn yields(one: &Catalog, other: &Catalog) -> bool {

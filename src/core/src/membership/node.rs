@@ -560,6 +560,9 @@ impl MembershipNode {
         if founding::is_foreign(&self.snapshot().catalog, &incoming) {
             return founding::on_foreign(&mut self.cx, from, &incoming, theirs, effects);
         }
+        if !founding::accepts(&self.cx, from, &incoming, theirs, effects) {
+            return;
+        }
         if !self.knows(from) {
             incoming = merging::rows_of_outsider(&self.cx, from, incoming);
         }
@@ -577,7 +580,7 @@ impl MembershipNode {
                 "this node cannot announce itself: {error}"
             )));
         }
-        refill::advance(&mut self.cx, &[], effects);
+        self.progress.advance_refill(&mut self.cx, effects);
         self.cx.forget_earlier_quorum(effects);
         self.joining.on_round(&self.cx, effects);
         self.rounds.run(&mut self.cx, &mut self.failures, effects);

@@ -28,8 +28,8 @@ pub struct Progress {
     reported: BTreeMap<BucketReport, BTreeSet<u16>>,
     /// Reports on open transitions that all shards have sent.
     reports: Vec<BucketReport>,
-    /// Not yet written. The shards repeat what does not reach the catalog.
-    refilled: Vec<Refilled>,
+    /// Of the refill that is open.
+    refilled: BTreeSet<Refilled>,
 }
 
 impl Progress {
@@ -68,8 +68,19 @@ impl Progress {
     }
 
     pub fn on_refilled(&mut self, cx: &mut MembershipContext, report: Refilled) {
-        self.refilled.push(report);
-        cx.schedule_progress();
+        if self.refilled.insert(report) {
+            cx.schedule_progress();
+        }
+    }
+
+    pub fn advance_refill(
+        &mut self,
+        cx: &mut MembershipContext,
+        effects: &mut Vec<MembershipEffect>,
+    ) {
+        let open = cx.snapshot().placement.open_refills().get(cx.me());
+        self.refilled.retain(|report| Some(&report.id) == open);
+        refill::advance(cx, &self.refilled, effects);
     }
 
     /// A row from an earlier process of this node may have replaced the progress reported since.
@@ -84,7 +95,7 @@ impl Progress {
             return;
         }
         self.forget_closed_reports(cx);
-        refill::advance(cx, &std::mem::take(&mut self.refilled), effects);
+        self.advance_refill(cx, effects);
         // Edits of a non-participating node are not accepted; its admission sets the timer again.
         if cx.check_heard().is_ok() {
             self.tell_progress(cx, effects);

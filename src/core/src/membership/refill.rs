@@ -12,6 +12,7 @@ use crate::metadata::row::{Fact, Subject};
 use crate::names::NodeId;
 use crate::ring::member;
 use crate::ring::refill::{Refill, RefillCause, Refilled};
+use std::collections::BTreeSet;
 
 /// Begins a refill in `merged`, the local catalog with the `incoming` rows, if they show that one is needed.
 pub fn on_merge(
@@ -108,28 +109,17 @@ pub fn begin(cx: &mut MembershipContext, cause: RefillCause, effects: &mut Vec<M
 /// Writes the shards' reports into the row, and ends the refill of the partitions of which nothing is missing.
 pub fn advance(
     cx: &mut MembershipContext,
-    reports: &[Refilled],
+    reports: &BTreeSet<Refilled>,
     effects: &mut Vec<MembershipEffect>,
 ) {
     let snapshot = cx.snapshot();
-    let has_met_all = snapshot.placement.is_agreed() && cx.unreachable.is_empty();
-    let Some(before) = snapshot.placement.refills().get(cx.me()) else {
-        if let Some(over) = snapshot
-            .catalog
-            .refill(cx.me())
-            .filter(|row| row.is_over() && !row.is_closed && row.disk == snapshot.disk.0)
-            && has_met_all
-            && cx.takes_part()
-        {
-            let mut closed = over.clone();
-            closed.is_closed = true;
-            write(cx, closed, effects);
-        }
+    let is_open = snapshot.placement.open_refills().contains_key(cx.me());
+    let Some(before) = snapshot.catalog.refill(cx.me()).filter(|_| is_open) else {
         return;
     };
     let partitions = snapshot.placement.partitions();
     let mut refill = before.clone();
-    for report in reports.iter().filter(|report| report.id == before.id) {
+    for report in reports {
         refill.fill(partitions, report.partition, report.n);
     }
     // Nodes that have all lost their disks agree that there is no bucket.
@@ -142,8 +132,8 @@ pub fn advance(
             .missing_at(&snapshot.placement, cx.me(), &refill);
         refill.retain(partitions, |partition| missing.contains(&partition));
     }
-    if refill.is_over() {
-        refill.is_closed = has_met_all;
+    refill.is_closed = refill.is_over() && has_caught_up(cx, refill.id, reports);
+    if refill.is_over() && !before.is_over() {
         effects.push(MembershipEffect::Tell(
             "this node has been refilled".to_owned(),
         ));
@@ -151,6 +141,31 @@ pub fn advance(
     if refill != *before {
         write(cx, refill, effects);
     }
+}
+
+fn has_caught_up(cx: &MembershipContext, id: u64, reports: &BTreeSet<Refilled>) -> bool {
+    let snapshot = cx.snapshot();
+    let placement = &snapshot.placement;
+    let kinds: BTreeSet<_> = snapshot
+        .catalog
+        .buckets()
+        .map(|(_, bucket)| bucket.replicas())
+        .collect();
+    let is_done = |partition, n| {
+        !placement.keeps(partition, n, cx.me())
+            || reports.contains(&Refilled {
+                id,
+                partition,
+                n,
+                is_complete: true,
+            })
+    };
+    placement.is_agreed()
+        && cx.unreachable.is_empty()
+        && placement
+            .partitions()
+            .all()
+            .all(|partition| kinds.iter().all(|n| is_done(partition, *n)))
 }
 
 /// Lets the owners of lost partitions go on with what they have between them.

@@ -81,7 +81,7 @@ impl Snapshot {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{what} needs version {needed} of the protocol between nodes, and {lacking:?} {}",
-    if *.are_unheard { "have never been heard from; start them first" } else { "speak an earlier one; upgrade them first" }
+    if *.are_unheard { "have never been heard from, so theirs is not known; start them first" } else { "speak an earlier one; upgrade them first" }
 )]
 pub struct TooEarly {
     pub what: &'static str,

@@ -8,6 +8,7 @@
 pub mod catalog;
 pub mod departure;
 pub mod facts;
+pub mod first_disks;
 pub mod grade;
 pub mod incident;
 pub mod journal;

@@ -1,14 +1,16 @@
 //! Tells two clusters apart that have the same name, or even the same configuration files, as after a trial run or a rebuild.
 //!
-//! Disk ids are random, and a cluster never forgets one. So two nodes are of different clusters if they know no disk in common, and
-//! disagree about that of some node. Founders that lost their disks and were given buckets before they met the others look like that
-//! too. They are let in if merging those buckets changes none that exists.
+//! Disk ids are random, and a cluster never forgets one. So two nodes are of different clusters if neither knows any of the other's
+//! first disks, although they know those nodes. Later disks prove nothing: an empty node introduces itself to both. Founders that lost
+//! their disks and were given buckets before they met the others look like another cluster too. They are let in if merging those
+//! buckets changes none that exists.
 //!
 //! Invariant: a node that has never had a bucket fits every cluster.
 
 use super::catalog::Catalog;
 use super::departure::DiskId;
-use super::row::{Fact, Row, Subject, decode_bucket_name};
+use super::first_disks::FirstDisks;
+use super::row::{Edit, Fact, Row, Subject, decode_bucket_name};
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::BUCKETS_MAX;
 use crate::names::{BucketName, NodeId};
@@ -17,14 +19,15 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
 const FORMAT: u8 = 1;
-/// One disk in common is enough, and the first ones are those of the two nodes that meet.
+/// The current disks that a handshake names, beginning with those of the two nodes that meet.
 const DISKS_MAX: usize = 32;
 
 /// What a node that has had buckets says about its cluster in a handshake.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Origin {
+pub struct ClusterOrigin {
     /// The first change of the ring, if it is still remembered.
     founding: Option<ChangeId>,
+    first_disks: Option<FirstDisks>,
     disks: Vec<(NodeId, DiskId)>,
     /// Empty unless the node still waits for a founder, and has neither removed a bucket nor changed the ring.
     early_buckets: Vec<EarlyBucket>,
@@ -48,14 +51,14 @@ pub enum OtherCluster {
     Bucket(BucketName),
 }
 
-impl Origin {
+impl ClusterOrigin {
     /// `meeting` has the disks of this node and, if known, of its peer.
     pub fn of(catalog: &Catalog, meeting: &[(NodeId, DiskId)]) -> Option<Self> {
         let change = catalog.change()?;
-        // A new disk may have been sent single rows before it got the whole catalog.
-        catalog
-            .bucket_rows()
-            .find(|(_, row)| catalog.node(&row.edit.by).is_some())?;
+        let first_disks = recorded(catalog).cloned().or_else(|| to_record(catalog));
+        if first_disks.is_none() && !has_own_buckets(catalog) {
+            return None;
+        }
         let members = change
             .members
             .iter()
@@ -76,6 +79,7 @@ impl Origin {
             });
         Some(Self {
             founding: change.founding(),
+            first_disks,
             disks: meeting
                 .iter()
                 .cloned()
@@ -89,6 +93,12 @@ impl Origin {
 
     /// Checks a peer's origin against the local catalog. The peer checks the other way round.
     pub fn check(&self, catalog: &Catalog) -> Result<(), OtherCluster> {
+        if recorded(catalog)
+            .zip(self.first_disks.as_ref())
+            .is_some_and(|(ours, theirs)| ours.overlaps(theirs))
+        {
+            return Ok(());
+        }
         let Some(own) = Self::of(catalog, &[]) else {
             return Ok(());
         };
@@ -99,18 +109,26 @@ impl Origin {
         {
             return Err(OtherCluster::Members);
         }
-        let shares_a_disk = self
-            .disks
+        let Some((ours, theirs)) = own.first_disks.as_ref().zip(self.first_disks.as_ref()) else {
+            return Ok(());
+        };
+        let is_kin = is_known(catalog, ours, theirs)
+            || ours
+                .iter()
+                .any(|(node, disk)| self.disks.contains(&(node.clone(), disk)));
+        let disagrees = theirs
             .iter()
-            .any(|(node, disk)| knows(catalog, node, *disk));
-        let shares_a_name = self
-            .disks
-            .iter()
-            .any(|(node, _)| catalog.disk(node).is_unique());
-        if shares_a_disk || !shares_a_name {
+            .any(|(node, _)| catalog.disk(node).is_unique())
+            || ours
+                .iter()
+                .any(|(node, _)| self.disks.iter().any(|(named, _)| named == node));
+        if is_kin || !disagrees {
             return Ok(());
         }
-        if own.early_buckets.is_empty() && self.early_buckets.is_empty() {
+        // A node that has only begun to hear of its cluster cannot compare buckets yet.
+        if (own.early_buckets.is_empty() && self.early_buckets.is_empty())
+            || !catalog.has_had_buckets()
+        {
             return Err(OtherCluster::Disks);
         }
         match self
@@ -127,6 +145,10 @@ impl Origin {
         let mut writer = Writer::default();
         writer.byte(FORMAT);
         writer.fixed(self.founding.map_or(0, |id| id.0));
+        writer.byte(u8::from(self.first_disks.is_some()));
+        if let Some(first) = &self.first_disks {
+            first.encode(&mut writer);
+        }
         writer.number(self.disks.len() as u64);
         for (node, disk) in &self.disks {
             writer.node(node);
@@ -147,6 +169,10 @@ impl Origin {
         reader.format(FORMAT)?;
         let mut origin = Self {
             founding: Some(ChangeId(reader.fixed()?)).filter(|id| id.0 != 0),
+            first_disks: match reader.number_max("a flag", 1)? {
+                0 => None,
+                _ => Some(FirstDisks::decode(&mut reader)?),
+            },
             disks: Vec::new(),
             early_buckets: Vec::new(),
         };
@@ -175,6 +201,69 @@ impl EarlyBucket {
                         || xxh3_64(&row.encode_fact()) == self.definition)
             })
     }
+}
+
+/// Gives a catalog with buckets its identity, if it has none.
+pub fn record_first_disks(catalog: &mut Catalog) {
+    if recorded(catalog).is_none()
+        && let Some(disks) = to_record(catalog)
+        && let Some(by) = catalog.change().map(|change| change.members[0].id.clone())
+    {
+        catalog.insert(
+            Subject::FirstDisks,
+            Row::new(Edit { count: 1, by }, Fact::FirstDisks(disks)),
+        );
+    }
+}
+
+/// Whether some rows may be of another cluster. Only [`check_whole`] can tell then.
+pub fn is_doubtful(catalog: &Catalog, rows: &Catalog) -> bool {
+    recorded(catalog)
+        .zip(recorded(rows))
+        .is_some_and(|(ours, theirs)| {
+            !is_known(catalog, ours, theirs) && !is_known(rows, theirs, ours)
+        })
+}
+
+/// Checks two whole catalogs against each other.
+pub fn check_whole(one: &Catalog, other: &Catalog) -> Result<(), OtherCluster> {
+    [(one, other), (other, one)]
+        .into_iter()
+        .try_for_each(|(from, to)| {
+            ClusterOrigin::of(from, &[])
+                .ok_or(OtherCluster::Disks)?
+                .check(to)
+        })
+}
+
+fn recorded(catalog: &Catalog) -> Option<&FirstDisks> {
+    match catalog.fact(&Subject::FirstDisks)? {
+        Fact::FirstDisks(disks) => Some(disks),
+        _ => None,
+    }
+}
+
+fn to_record(catalog: &Catalog) -> Option<FirstDisks> {
+    let members = &catalog
+        .change()
+        .filter(|_| has_own_buckets(catalog))?
+        .members;
+    FirstDisks::among(
+        members
+            .iter()
+            .map(|member| (catalog.disk(&member.id), member.id.clone())),
+    )
+}
+
+/// An earlier release may send a new disk single rows before the whole catalog.
+fn has_own_buckets(catalog: &Catalog) -> bool {
+    catalog
+        .bucket_rows()
+        .any(|(_, row)| catalog.node(&row.edit.by).is_some())
+}
+
+fn is_known(catalog: &Catalog, its_own: &FirstDisks, theirs: &FirstDisks) -> bool {
+    its_own.overlaps(theirs) || theirs.iter().any(|(node, disk)| knows(catalog, node, disk))
 }
 
 fn is_first_generation(row: &Row) -> bool {
@@ -229,13 +318,14 @@ mod tests {
                 fact,
             );
         }
+        record_first_disks(&mut catalog);
         catalog
     }
 
     fn may_talk(one: &Catalog, other: &Catalog) -> bool {
         [(one, other), (other, one)].into_iter().all(|(from, to)| {
-            Origin::of(from, &[(node(0), to.disk(&node(0)))]).is_none_or(|sent| {
-                Origin::decode(sent.encode())
+            ClusterOrigin::of(from, &[(node(0), to.disk(&node(0)))]).is_none_or(|sent| {
+                ClusterOrigin::decode(sent.encode())
                     .expect("it was just encoded")
                     .check(to)
                     .is_ok()
@@ -279,6 +369,26 @@ mod tests {
             !may_talk(&cluster([11, 12, 13], &[2, 0, 2]), &wiped(&[2])),
             "a removed generation"
         );
+    }
+
+    #[test]
+    fn empty_node_that_has_met_two_clusters_does_not_make_them_one() {
+        let [one, other] = [[11, 12, 13], [21, 22, 23]].map(|disks| {
+            let mut catalog = cluster(disks, &[2]);
+            let facts = NodeFacts {
+                disk: DiskId(99),
+                ..NodeFacts::default()
+            };
+            catalog
+                .edit(Subject::Node(node(1)), Fact::Node(facts), node(1))
+                .expect("in bounds");
+            catalog
+        });
+        assert!(!may_talk(&one, &other));
+        let rows = Catalog::decode(other.excerpt(&[Subject::Node(node(1))]).encode())
+            .expect("it was just encoded");
+        assert!(is_doubtful(&one, &rows) && !is_doubtful(&other, &rows));
+        assert_eq!(check_whole(&one, &other), Err(OtherCluster::Disks));
     }
 
     #[test]

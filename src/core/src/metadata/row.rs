@@ -7,6 +7,7 @@
 
 use super::departure::{Departure, DiskId};
 use super::facts::{MembershipPolicy, NodeFacts};
+use super::first_disks::FirstDisks;
 use super::grade::Graded;
 use super::overruled::Overruled;
 use crate::bucket::Properties;
@@ -47,6 +48,7 @@ pub enum Subject {
     Refill(NodeId),
     /// A write quorum that was raised, until every node has heard of that.
     EarlierQuorum,
+    FirstDisks,
     /// Raw bytes from a later release.
     Unknown(OwnedBytes),
 }
@@ -79,6 +81,7 @@ pub enum Fact {
     Refill(Refill),
     /// A bucket, and the nodes that acknowledged its writes.
     EarlierQuorum(Option<(BucketName, usize)>),
+    FirstDisks(FirstDisks),
     /// Raw bytes from a later release.
     Unknown(OwnedBytes),
 }
@@ -177,6 +180,9 @@ impl Row {
         if let (Fact::Progress(kept), Fact::Progress(lost)) = (&mut winner.fact, &loser.fact) {
             kept.unite(lost);
         }
+        if let (Fact::FirstDisks(kept), Fact::FirstDisks(lost)) = (&mut winner.fact, &loser.fact) {
+            kept.unite(lost);
+        }
         if let (Fact::Overruled(kept), Fact::Overruled(lost)) = (&mut winner.fact, &loser.fact) {
             kept.unite(lost);
         }
@@ -266,6 +272,7 @@ impl std::fmt::Display for Subject {
             Self::Incident(digest, _) => write!(f, "an incident of the plugin {digest}"),
             Self::Author(digest) => write!(f, "the author of the plugin {digest}"),
             Self::EarlierQuorum => f.write_str("an earlier write quorum"),
+            Self::FirstDisks => f.write_str("the first disks of the cluster"),
             Self::Refill(node) => write!(f, "the refill of {node}"),
             Self::Unknown(_) => f.write_str("something that a later release knows"),
         }
@@ -292,6 +299,7 @@ impl Subject {
                 writer.node(node);
             }
             Self::EarlierQuorum => writer.byte(b'q'),
+            Self::FirstDisks => writer.byte(b'k'),
             Self::Change => writer.byte(b'c'),
             Self::Progress(node) => {
                 writer.byte(b'g');
@@ -342,6 +350,7 @@ impl Subject {
             b'n' => Ok(Self::Node(reader.node()?)),
             b'w' => Ok(Self::Refill(reader.node()?)),
             b'q' => Ok(Self::EarlierQuorum),
+            b'k' => Ok(Self::FirstDisks),
             b'c' => Ok(Self::Change),
             b'g' => Ok(Self::Progress(reader.node()?)),
             b'y' => Ok(Self::Policy),
@@ -393,6 +402,7 @@ impl Fact {
                 | (Self::Incident(_), Subject::Incident(..))
                 | (Self::Author(_), Subject::Author(_))
                 | (Self::Refill(_), Subject::Refill(_))
+                | (Self::FirstDisks(_), Subject::FirstDisks)
                 | (Self::EarlierQuorum(_), Subject::EarlierQuorum)
                 | (Self::Unknown(_), _)
         )
@@ -469,6 +479,10 @@ impl Fact {
                     writer.bytes(bucket.as_str().as_bytes());
                     writer.number(*nodes as u64);
                 }
+            }
+            Self::FirstDisks(disks) => {
+                writer.byte(b'k');
+                disks.encode(writer);
             }
             Self::Author(hash) => {
                 writer.byte(b'a');
@@ -553,6 +567,7 @@ impl Fact {
                     )),
                 },
             )),
+            b'k' => Ok(Self::FirstDisks(FirstDisks::decode(reader)?)),
             b'w' => Ok(Self::Refill(Refill::decode(reader)?)),
             _ => Err(DecodeError::Unknown("fact")),
         }

@@ -50,6 +50,8 @@ pub struct Rounds {
     skipped: BTreeSet<NodeId>,
     seed: u64,
     begun: u64,
+    /// The latest round covers all copies, and somebody may wait for it.
+    is_commanded: bool,
     status: AntiEntropy,
 }
 
@@ -75,6 +77,7 @@ impl Rounds {
             skipped: BTreeSet::new(),
             seed,
             begun: 0,
+            is_commanded: false,
             status: AntiEntropy::default(),
         }
     }
@@ -126,6 +129,7 @@ impl Rounds {
         counts: &BTreeSet<Replicas>,
         share: ShardShare,
     ) {
+        self.is_commanded = false;
         self.fill(me, placement, counts, share, initiates);
     }
 
@@ -137,6 +141,7 @@ impl Rounds {
         counts: &BTreeSet<Replicas>,
         share: ShardShare,
     ) {
+        self.is_commanded = true;
         self.fill(me, placement, counts, share, |_, _, _| true);
     }
 
@@ -204,13 +209,45 @@ impl Rounds {
         self.skipped.insert(peer);
     }
 
-    /// The placement changed: what is left of the round compares with the wrong nodes.
-    pub fn on_placement(&mut self) {
-        self.queue.clear();
+    /// The placement changed: what is left of the round compares with the wrong nodes. A round on command starts over.
+    pub fn on_placement(
+        &mut self,
+        me: &NodeId,
+        placement: &Placement,
+        counts: &BTreeSet<Replicas>,
+        share: ShardShare,
+    ) {
+        if self.is_commanded && !self.queue.is_empty() {
+            self.begin_all(me, placement, counts, share);
+        } else {
+            self.queue.clear();
+        }
     }
 }
 
 /// Which of two primaries compares them.
 fn initiates(me: &NodeId, peer: &NodeId, partition: PartitionId) -> bool {
     (me < peer) == partition.0.is_multiple_of(2)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ring::change::RingChange;
+    use crate::ring::member::Member;
+    use crate::ring::partition::Partitions;
+
+    #[test]
+    fn round_on_command_is_not_cut_short_by_a_new_placement() {
+        let nodes = ["a", "b"].map(|name| NodeId::new(name).expect("a good name"));
+        let members = nodes.clone().map(Member::new).to_vec();
+        let ring =
+            RingChange::first(Partitions::new(8).expect("in bounds"), members).expect("a ring");
+        let placement = Placement::new(&ring, Default::default()).expect("good members");
+        let counts = [Replicas::spread(2)].into();
+        let mut rounds = Rounds::new(0);
+        rounds.begin_all(&nodes[0], &placement, &counts, ShardShare::ALL);
+        rounds.on_placement(&nodes[0], &placement, &counts, ShardShare::ALL);
+        assert_eq!(std::iter::from_fn(|| rounds.next(Millis(0), 0)).count(), 8);
+    }
 }

@@ -66,6 +66,7 @@ pub struct Placement {
     hash: u64,
     leavers: Arc<Leavers>,
     refills: Arc<BTreeMap<NodeId, Refill>>,
+    open_refills: Arc<BTreeMap<NodeId, u64>>,
 }
 
 impl Placement {
@@ -86,6 +87,7 @@ impl Placement {
             hash: 0,
             leavers: Arc::default(),
             refills: Arc::default(),
+            open_refills: Arc::default(),
         };
         Ok(placement.advanced(progress))
     }
@@ -101,9 +103,25 @@ impl Placement {
     /// The same placement while these nodes are being refilled.
     pub fn with_refills(self, refills: BTreeMap<NodeId, Refill>) -> Self {
         Self {
-            refills: Arc::new(refills),
+            open_refills: Arc::new(
+                refills
+                    .iter()
+                    .map(|(node, refill)| (node.clone(), refill.id))
+                    .collect(),
+            ),
+            refills: Arc::new(
+                refills
+                    .into_iter()
+                    .filter(|(_, refill)| !refill.is_over())
+                    .collect(),
+            ),
             ..self
         }
+    }
+
+    /// The ids of the refills that are not closed. Their nodes may be whole already, and still catch up with owners that were away.
+    pub fn open_refills(&self) -> &BTreeMap<NodeId, u64> {
+        &self.open_refills
     }
 
     /// The refills that are under way.

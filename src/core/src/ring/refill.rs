@@ -41,7 +41,8 @@ pub struct Refill {
     /// The id of the data folder.
     pub disk: u64,
     pub cause: RefillCause,
-    /// It is over, and the node has been in touch with all others. Until then, what it lost may be only on one that is away.
+    /// It is over, and the node has also taken from the owners that were away, and has been in touch with all other nodes. Until
+    /// then, what it lost may be only on one of them.
     pub is_closed: bool,
     /// None once the refill is over.
     pending: Option<PartitionSet>,
@@ -50,11 +51,13 @@ pub struct Refill {
 }
 
 /// A shard's report that it has a partition on its disk, for the buckets with these replicas.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Refilled {
     pub id: u64,
     pub partition: PartitionId,
     pub n: Replicas,
+    /// No owner was left out.
+    pub is_complete: bool,
 }
 
 impl Refill {

@@ -150,6 +150,9 @@ impl Buckets for BucketsService {
         request: Request<proto::ListBucketsRequest>,
     ) -> Result<Response<proto::ListBucketsResponse>, Status> {
         let permission = Permission::of(&request)?;
+        if !self.node.has_cluster() {
+            return Err(status::no_cluster());
+        }
         let estimate = usage::estimate(&self.node).await;
         let snapshot = self.node.snapshot();
         let buckets = snapshot.catalog.buckets();

@@ -17,6 +17,16 @@ pub fn partitions_refilling(snapshot: &Snapshot, node: &NodeId) -> usize {
     })
 }
 
+pub fn nodes_catching_up(snapshot: &Snapshot) -> Vec<String> {
+    let placement = &snapshot.placement;
+    placement
+        .open_refills()
+        .keys()
+        .filter(|node| !placement.refills().contains_key(*node))
+        .map(ToString::to_string)
+        .collect()
+}
+
 pub fn partitions_lost(snapshot: &Snapshot) -> usize {
     let lost = snapshot.catalog.lost_partitions(&snapshot.placement);
     BTreeSet::from_iter(lost.into_values().flatten()).len()

@@ -5,7 +5,7 @@
 //! Invariant: a peer counts as connected only after both sides have identified themselves (`handshake`).
 
 use super::handle::Hearing;
-use super::streams::{PeerContext, PeerFilter, check_origin, check_protocol, until_too_old};
+use super::streams::{PeerContext, PeerFilter, PeerMisfit, check_fit, until_misfit};
 use crate::peers::certificates::{connect, peer_url};
 use crate::peers::client::{client, frames, messages};
 use crate::peers::handshake::{PeerProcess, check_named};
@@ -102,6 +102,8 @@ pub async fn keep_connected(
                     .filter(|status| status.code() == Code::FailedPrecondition)
                 {
                     complaint.say(&target, &address, refusal.message().to_owned());
+                } else if error.is::<PeerMisfit>() {
+                    complaint.say(&target, &address, error.to_string());
                 }
                 let is_refused = complaint.about(&target, &address, format!("{error:#}"));
                 if target == DialTarget::Seed {
@@ -221,7 +223,7 @@ impl PeerContext {
             () = claim.displaced() => "another process has taken its name".to_owned(),
             () = self.rollback.held() => "the disk of this node went backwards".to_owned(),
             why = self.changed(&process, disk) => why,
-            too_old = until_too_old(&self.membership, &process) => too_old.to_string(),
+            misfit = until_misfit(&self.membership, &process) => misfit.to_string(),
         };
         tracing::info!(%peer, reason, "disconnected");
         Ok(Dialled::Served)
@@ -231,8 +233,8 @@ impl PeerContext {
         if let Hearing::Departed = self.membership.hearing(&peer.node, peer.disk) {
             anyhow::bail!("{} has left the cluster with disk {}", peer.node, peer.disk);
         }
-        check_origin(self, peer)?;
-        check_protocol(&self.membership, peer)?;
+
+        check_fit(&self.membership, peer)?;
         Ok(self.rollback.check(peer)?)
     }
 

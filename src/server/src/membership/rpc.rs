@@ -71,6 +71,7 @@ pub fn members(node: &Observer<'_>) -> proto::MembersResponse {
         unknown_rows: snapshot.catalog.unknown_rows() as u32,
         node: node.peers.me().to_string(),
         partitions_lost: attention::partitions_lost(&snapshot) as u32,
+        nodes_catching_up: attention::nodes_catching_up(&snapshot),
         policy_holds: attention::policy_holds(node.membership, node.peers),
     }
 }

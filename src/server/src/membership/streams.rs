@@ -23,7 +23,7 @@ use rejoin_core::machine::message::Message;
 use rejoin_core::membership::gossip::Gossip;
 use rejoin_core::metadata::catalog::protocol::NodeTooOld;
 use rejoin_core::metadata::departure::DiskId;
-use rejoin_core::metadata::origin::Origin;
+use rejoin_core::metadata::origin::{ClusterOrigin, OtherCluster};
 use rejoin_core::names::NodeId;
 use rejoin_security::access::Access;
 use rejoin_security::connection::ConnectionInfo;
@@ -62,39 +62,43 @@ impl PeerContext {
         let ledger = self.rollback.ledger(resumed);
         let mut meeting = vec![(self.identity.node.clone(), disk)];
         meeting.extend(peer);
-        let origin = Origin::of(&self.membership.catalog(), &meeting);
+        let origin = ClusterOrigin::of(&self.membership.catalog(), &meeting);
         self.identity.hello(disk, ledger, is_resumed, origin)
     }
 }
 
-/// Checks that a peer understands every bucket. The catalog may still list a downgraded member with its earlier version.
-pub(super) fn check_protocol(
+/// Why this node does not talk to a peer.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum PeerMisfit {
+    #[error(transparent)]
+    TooOld(#[from] NodeTooOld),
+    #[error(
+        "{0} and its peer {1}; check `data` and `members` on both. Stop all nodes of the wrong side, keep the folders that they have now, and only then start them on their own folders or on empty ones"
+    )]
+    Foreign(NodeId, OtherCluster),
+}
+
+/// Checks that a peer is of this cluster, and understands every bucket. The catalog may still list a downgraded member with its
+/// earlier version.
+pub(super) fn check_fit(
     membership: &MembershipHandle,
     peer: &PeerProcess,
-) -> Result<(), NodeTooOld> {
-    let snapshot = membership.snapshot();
-    snapshot
-        .catalog
-        .check_protocol(&peer.node, peer.protocol_max)
+) -> Result<(), PeerMisfit> {
+    let catalog = membership.catalog();
+    if let Some(origin) = &peer.origin {
+        origin
+            .check(&catalog)
+            .map_err(|why| PeerMisfit::Foreign(peer.node.clone(), why))?;
+    }
+    Ok(catalog.check_protocol(&peer.node, peer.protocol_max)?)
 }
 
-/// Checks that a peer is not of another cluster with the same name.
-pub(super) fn check_origin(context: &PeerContext, peer: &PeerProcess) -> anyhow::Result<()> {
-    let Some(origin) = &peer.origin else {
-        return Ok(());
-    };
-    origin.check(&context.membership.catalog()).map_err(|why| anyhow::anyhow!(
-        "{} and {} {why}; check `data` and `members` on both, and start the wrong one on its own folder or an empty one. Keep the folder that it has now",
-        peer.node, context.identity.node
-    ))
-}
-
-/// Resolves when a bucket appears that a connected peer does not understand.
-pub(super) async fn until_too_old(membership: &MembershipHandle, peer: &PeerProcess) -> NodeTooOld {
+/// Resolves when a connected peer no longer fits the catalog.
+pub(super) async fn until_misfit(membership: &MembershipHandle, peer: &PeerProcess) -> PeerMisfit {
     let mut published = membership.watch();
     loop {
-        if let Err(too_old) = check_protocol(membership, peer) {
-            return too_old;
+        if let Err(misfit) = check_fit(membership, peer) {
+            return misfit;
         }
         if published.changed().await.is_err() {
             std::future::pending::<()>().await; // The node is going down.
@@ -124,9 +128,7 @@ pub async fn accept(
                 .refused_peer(connection.remote, refusal.message());
         })?;
     }
-    let fits =
-        check_origin(context, &peer).and_then(|()| Ok(check_protocol(&context.membership, &peer)?));
-    if let Err(misfit) = fits {
+    if let Err(misfit) = check_fit(&context.membership, &peer) {
         let why = misfit.to_string();
         context.access.refused_peer(connection.remote, &why);
         return Err(Status::failed_precondition(why));
@@ -178,7 +180,7 @@ pub async fn accept(
         tokio::select! {
             () = receive(incoming, &replies, reception) => {}
             () = displaced => {}
-            _ = until_too_old(&membership, &peer) => {}
+            _ = until_misfit(&membership, &peer) => {}
             () = rollback.held() => {}
             _ = closed => {}
         }

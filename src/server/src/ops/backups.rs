@@ -78,6 +78,9 @@ impl Backups for BackupsService {
         request: Request<proto::OutlineRequest>,
     ) -> Result<Response<proto::OutlineResponse>, Status> {
         let node = &self.node;
+        if !node.has_cluster() {
+            return Err(status::no_cluster());
+        }
         let snapshot = node.snapshot();
         let placement = &snapshot.placement;
         let has_departed = snapshot.departed(node.id()).is_some();

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use rejoin_core::metadata::departure::DiskId;
 use rejoin_core::metadata::facts::Speaks;
 use rejoin_core::metadata::ledger::Ledger;
-use rejoin_core::metadata::origin::Origin;
+use rejoin_core::metadata::origin::ClusterOrigin;
 use rejoin_core::names::NodeId;
 use rejoin_core::ring::partition::Partitions;
 use rejoin_wire::proto::peer::{Frame, Hello};
@@ -45,7 +45,7 @@ pub struct PeerProcess {
     pub ledger: Arc<Ledger>,
     /// The stream ends the rest of a link.
     pub is_resumed: bool,
-    pub origin: Option<Origin>,
+    pub origin: Option<ClusterOrigin>,
 }
 
 impl PeerIdentity {
@@ -55,7 +55,7 @@ impl PeerIdentity {
         disk: DiskId,
         ledger: Bytes,
         is_resumed: bool,
-        origin: Option<Origin>,
+        origin: Option<ClusterOrigin>,
     ) -> Frame {
         Frame {
             hello: Some(Hello {
@@ -105,7 +105,7 @@ impl PeerIdentity {
             })?
         };
         let origin = (!hello.origin.is_empty())
-            .then(|| Origin::decode(hello.origin))
+            .then(|| ClusterOrigin::decode(hello.origin))
             .transpose();
         let node = NodeId::new(&hello.node);
         Ok(PeerProcess {

@@ -727,6 +727,7 @@ class MembersResponse(_message.Message):
     NODE_FIELD_NUMBER: _builtins.int
     PARTITIONS_LOST_FIELD_NUMBER: _builtins.int
     POLICY_HOLDS_FIELD_NUMBER: _builtins.int
+    NODES_CATCHING_UP_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     """Counts the membership changes. The next plan has the number after it."""
     partitions_moving: _builtins.int
@@ -760,6 +761,10 @@ class MembersResponse(_message.Message):
     def policy_holds(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """What the policy leaves to an operator, and why: members that it does not replace, and newcomers that it does not admit."""
 
+    @_builtins.property
+    def nodes_catching_up(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Refilled nodes that have yet to hear from a node that was away, and may lack recent writes."""
+
     def __init__(
         self,
         *,
@@ -775,10 +780,11 @@ class MembersResponse(_message.Message):
         node: _builtins.str = ...,
         partitions_lost: _builtins.int = ...,
         policy_holds: _abc.Iterable[_builtins.str] | None = ...,
+        nodes_catching_up: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["policy", b"policy"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_version", b"cluster_version", "log", b"log", "node", b"node", "nodes", b"nodes", "nodes_draining", b"nodes_draining", "partitions_lost", b"partitions_lost", "partitions_moving", b"partitions_moving", "partitions_total", b"partitions_total", "policy", b"policy", "policy_holds", b"policy_holds", "unknown_rows", b"unknown_rows", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_version", b"cluster_version", "log", b"log", "node", b"node", "nodes", b"nodes", "nodes_catching_up", b"nodes_catching_up", "nodes_draining", b"nodes_draining", "partitions_lost", b"partitions_lost", "partitions_moving", b"partitions_moving", "partitions_total", b"partitions_total", "policy", b"policy", "policy_holds", b"policy_holds", "unknown_rows", b"unknown_rows", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -2,25 +2,12 @@
 //!
 //! Invariant: only an owner with the whole partition, or its heir, confirms a read. A replica of another zone never counts for PR.
 
-use super::QuorumTracker;
+use super::{QuorumTracker, ReadTerms};
 use crate::coordinator::quorum::{QuorumState, ReadKind};
 use crate::coordinator::replica_slot::{
     ReplicaRequest, ReplicaSlot, Standing, State, asked, replica_request,
 };
 use crate::names::NodeId;
-
-/// What a tracker knows only of a read.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct ReadTerms {
-    kind: ReadKind,
-    /// Primaries that a transition adds, and that may not have their copies yet.
-    added: Vec<NodeId>,
-    /// The primaries of other zones, until they are needed.
-    distant: Vec<NodeId>,
-    /// The number of slots, at the end, that they have taken.
-    distant_slots: usize,
-    unsent: Vec<ReplicaRequest>,
-}
 
 impl QuorumTracker {
     pub fn for_read(mut self, kind: ReadKind, added: Vec<NodeId>, distant: Vec<NodeId>) -> Self {

@@ -15,18 +15,31 @@ mod counts;
 mod heirs;
 
 use super::durable::Durable;
-use super::quorum::{Needed, QuorumState, SlotGroup};
+use super::quorum::{Needed, QuorumState, ReadKind, SlotGroup};
 use super::replica_slot::{Asked, ReplicaRequest, ReplicaSlot, State, asked, replica_request};
 use crate::names::NodeId;
 use crate::ring::placement::PreferenceList;
 use std::collections::VecDeque;
+
+/// What a tracker knows only of a read.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+struct ReadTerms {
+    kind: ReadKind,
+    /// Primaries that a transition adds, and that may not have their copies yet.
+    added: Vec<NodeId>,
+    /// The primaries of other zones, until they are needed.
+    distant: Vec<NodeId>,
+    /// The number of slots, at the end, that they have taken.
+    distant_slots: usize,
+    unsent: Vec<ReplicaRequest>,
+}
 
 /// All slots of one request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuorumTracker {
     needed: Needed,
     groups: Vec<SlotGroup>,
-    read: absence::ReadTerms,
+    read: ReadTerms,
     durable: Durable,
     slots: Vec<ReplicaSlot>,
     /// The unused fallbacks, best first.
@@ -59,7 +72,7 @@ impl QuorumTracker {
         let mut tracker = Self {
             needed,
             groups: Vec::new(),
-            read: absence::ReadTerms::default(),
+            read: ReadTerms::default(),
             durable: Durable::nothing(),
             slots: Vec::new(),
             fallbacks,

@@ -86,7 +86,7 @@ impl Handoff {
             }
             let state = (view.placement.change(), view.placement.unsettled().count());
             if self.swept_under.replace(state) != Some(state) {
-                rounds.on_placement();
+                rounds.on_placement(view.me, view.placement, view.counts, view.share);
                 cx.zone_gaps.on_round_abandoned();
                 exchanges.cancel(ExchangePurpose::Misplaced);
                 self.misplaced.restart(view);

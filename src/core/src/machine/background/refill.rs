@@ -1,7 +1,7 @@
 //! Fetches the partitions that this node's disk lacks from their other owners (invariant 17).
 //!
 //! The placement says what is missing. A pass over a partition takes from every owner that is up, nearest first, because each may
-//! have acknowledged a write together with the lost disk.
+//! have acknowledged a write together with the lost disk. The partition is then whole, and the other owners follow when they are back.
 //!
 //! Invariant: a partition is reported only after a pass that took from a whole replica, or from all owners if none has lost anything.
 
@@ -24,9 +24,9 @@ type Part = (PartitionId, Replicas);
 #[derive(Debug, Default)]
 pub struct Refills {
     id: Option<u64>,
-    /// The missing parts that no exchange works on, in the order in which they are due.
+    /// The parts that no exchange works on, in the order in which they are due.
     queue: VecDeque<(Millis, Part)>,
-    /// For each missing part, the owners that this pass has taken from, and what they held.
+    /// For each part, the owners that this pass has taken from, and what they held.
     taken: BTreeMap<Part, BTreeMap<NodeId, Holding>>,
     /// The replicas of each bucket, and those of them that have all of it.
     kinds: BTreeSet<(Replicas, Replicas)>,
@@ -44,10 +44,7 @@ impl Refills {
         self.zones = zones
             .map(|zone| (zone.to_owned(), self.zone_since(zone).unwrap_or(now)))
             .collect();
-        let id = placement
-            .refills()
-            .get(cx.view.me())
-            .map(|refill| refill.id);
+        let id = placement.open_refills().get(cx.view.me()).copied();
         if std::mem::replace(&mut self.id, id) != id {
             exchanges.cancel(ExchangePurpose::Refill);
             self.queue.clear();
@@ -64,7 +61,7 @@ impl Refills {
             .collect();
         for partition in cx.view.partitions() {
             for part in self.kinds.iter().map(|(n, _)| (partition, *n)) {
-                if is_missing(cx, part) && !self.taken.contains_key(&part) {
+                if is_kept(cx, part) && !self.taken.contains_key(&part) {
                     self.taken.insert(part, BTreeMap::new());
                     self.queue.push_front((now, part));
                 }
@@ -81,7 +78,7 @@ impl Refills {
         while exchanges.has_capacity(ExchangePurpose::Refill)
             && let Some((_, part)) = self.queue.pop_front_if(|(due, _)| *due <= now)
         {
-            if !is_missing(cx, part) {
+            if !is_kept(cx, part) {
                 self.taken.remove(&part);
             } else if let Some(peer) = self.advance(cx, part) {
                 let (partition, n) = part;
@@ -128,17 +125,21 @@ impl Refills {
             && owners
                 .iter()
                 .all(|node| holding(node).is_some_and(|holding| holding < Holding::Emptied));
-        if !has_source && !has_no_loss {
+        let is_whole = placement.holding(partition, n, cx.view.me()) == Holding::Whole;
+        if !is_whole && !has_source && !has_no_loss {
             taken.clear();
             return None;
         }
-        owners.retain(|node| !taken.contains_key(node) && !cx.peers.is_down(node));
+        owners.retain(|node| !taken.contains_key(node));
+        let is_complete = owners.is_empty();
+        owners.retain(|node| !cx.peers.is_down(node));
         let next = owners
             .into_iter()
             .min_by_key(|node| cx.view.is_remote(partition, node));
-        if next.is_none() {
+        if next.is_none() && (is_complete || !is_whole) {
             cx.outbox.push(Effect::Refilled(Refilled {
                 id: self.id?,
+                is_complete,
                 partition,
                 n,
             }));
@@ -174,9 +175,7 @@ impl Refills {
     }
 }
 
-fn is_missing(cx: &ShardContext, (partition, n): Part) -> bool {
+fn is_kept(cx: &ShardContext, (partition, n): Part) -> bool {
     let view = cx.view.for_transfers();
-    view.counts.contains(&n)
-        && view.placement.keeps(partition, n, view.me)
-        && view.placement.holding(partition, n, view.me) != Holding::Whole
+    view.counts.contains(&n) && view.placement.keeps(partition, n, view.me)
 }

@@ -51,7 +51,7 @@ const ROWS_READ_MAX: usize = CATALOG_MERGED_TIMES
         + PLUGIN_ROWS_MAX * (PLUGINS_MAX + PLUGINS_REMOVED_MAX)
         + 3 * NODE_NAMES_MAX
         + DEPARTURES_MAX
-        + 5)
+        + 6)
     + UNKNOWN_ROWS_MAX;
 
 /// Why an edit was refused. Nothing was changed.
@@ -328,11 +328,20 @@ impl Catalog {
             .collect()
     }
 
-    /// Only these rows, to be sent to other nodes.
+    /// Only these rows.
     pub fn only(&self, subjects: &[Subject]) -> Self {
         Self {
             rows: self.rows.only(subjects.iter()),
         }
+    }
+
+    /// These rows, and the one by which the receiver tells whether they are of its cluster.
+    pub fn excerpt(&self, subjects: &[Subject]) -> Self {
+        let mut rows = self.only(subjects);
+        if !subjects.is_empty() {
+            rows.add(&self.only(&[Subject::FirstDisks]));
+        }
+        rows
     }
 
     /// The rows written since the catalog was `before`, an earlier state of it.

@@ -58,7 +58,7 @@ fn counters(row: &Row) -> [u64; 3] {
         Fact::RemovedPlugin(removed) => (0, removed.number),
         Fact::Plugin(_) | Fact::Node(_) | Fact::Progress(_) => (0, 0),
         Fact::Incident(_) | Fact::Author(_) | Fact::Refill(_) | Fact::EarlierQuorum(_) => (0, 0),
-        Fact::Policy(_) | Fact::Pause(_) | Fact::Unknown(_) => (0, 0),
+        Fact::Policy(_) | Fact::Pause(_) | Fact::FirstDisks(_) | Fact::Unknown(_) => (0, 0),
     };
     [row.edit.count, life, other]
 }

@@ -22,13 +22,13 @@ impl Catalog {
         }
     }
 
-    /// The unfinished refills of these nodes, which are in ascending order.
+    /// The refills that are not closed. The nodes are in ascending order.
     pub fn refills_among(&self, nodes: &[NodeId]) -> BTreeMap<NodeId, Refill> {
         self.rows
             .after(Subject::Author(Digest([u8::MAX; 32])))
             .filter_map(|(subject, row)| match (subject, &row.fact) {
                 (Subject::Refill(node), Fact::Refill(refill))
-                    if !refill.is_over() && nodes.binary_search(node).is_ok() =>
+                    if !refill.is_closed && nodes.binary_search(node).is_ok() =>
                 {
                     Some((node.clone(), refill.clone()))
                 }
