@@ -3,7 +3,7 @@
 //! Invariant: a departure is only ever completed, never reopened.
 
 use crate::metadata::catalog::Catalog;
-use crate::metadata::catalog::lifetime::Remembered;
+use crate::metadata::catalog::remembered::Remembered;
 use crate::metadata::departure::{Departure, DiskId};
 use crate::metadata::row::Subject;
 use crate::names::NodeId;

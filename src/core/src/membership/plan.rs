@@ -13,8 +13,8 @@ use crate::limits::{
     CHANGE_TEXT_BYTES_MAX, CHANGES_INTERRUPTED_MAX, CHANGES_REMEMBERED_MAX, STANDARD_MEMBERS_MAX,
 };
 use crate::metadata::catalog::Catalog;
-use crate::metadata::catalog::lifetime::Remembered;
 use crate::metadata::catalog::protocol::NodeTooOld;
+use crate::metadata::catalog::remembered::Remembered;
 use crate::names::NodeId;
 use crate::ring::change::{ChangeId, ChangeLogEntry, Interrupted, RingChange};
 use crate::ring::member::{Member, MembersError, check_count, check_members};

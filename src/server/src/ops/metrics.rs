@@ -23,7 +23,7 @@ use crate::telemetry::metrics::process;
 #[cfg(feature = "otlp")]
 use crate::telemetry::otlp::{METRIC_EXPORTS, TRACE_EXPORTS};
 use rejoin_core::limits::METRIC_TENANTS_MAX;
-use rejoin_core::metadata::catalog::lifetime::Remembered;
+use rejoin_core::metadata::catalog::remembered::Remembered;
 use rejoin_core::names::{BucketId, BucketName};
 use rejoin_security::access::Access;
 use rejoin_security::authority::Realm;

@@ -4,7 +4,7 @@
 //!
 //! Invariant: every catalog that an edit or a merge produces can be decoded again.
 
-use super::lifetime::Remembered;
+use super::remembered::Remembered;
 use super::rows::Rows;
 use super::{Catalog, EditError, ROWS_READ_MAX};
 use crate::limits::operations::UNKNOWN_ROWS_MAX;

@@ -6,7 +6,7 @@
 //! Invariant: once a disk has departed, no merge makes it a disk of the cluster again.
 
 use super::Catalog;
-use super::lifetime::Remembered;
+use super::remembered::Remembered;
 use crate::limits::DEPARTURES_OF_OUTSIDER_MAX;
 use crate::metadata::departure::{Departure, DiskId};
 use crate::metadata::row::{Edit, Fact, Row, Subject};

@@ -3,32 +3,13 @@
 //! Invariant: while a member runs an earlier release, the catalog stays within what that release reads.
 
 use super::Catalog;
+use super::remembered::Remembered;
 use crate::limits::{BUCKET_NAMES_MAX, DEPARTURES_MAX, NODE_NAMES_MAX};
 
 /// From this version of the peer protocol on, nodes read catalogs with a long history.
 const LONG_HISTORY_SINCE: u32 = 8;
 const EARLIER_NAMES_MAX: usize = 4_096;
 const EARLIER_DEPARTURES_MAX: usize = 8_192;
-
-/// A kind of row that is kept for the life of the cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Remembered {
-    NodeNames,
-    BucketNames,
-    DepartedDisks,
-}
-
-impl Remembered {
-    pub const ALL: [Self; 3] = [Self::NodeNames, Self::BucketNames, Self::DepartedDisks];
-
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::NodeNames => "node_names",
-            Self::BucketNames => "bucket_names",
-            Self::DepartedDisks => "departed_disks",
-        }
-    }
-}
 
 impl Catalog {
     pub fn remembered(&self, kind: Remembered) -> usize {

@@ -5,7 +5,7 @@
 //!
 //! Invariant: the bytes of a row are those of its subject and its content.
 
-use super::lifetime::Remembered;
+use super::remembered::Remembered;
 use crate::codec::Writer;
 use crate::metadata::row::{Fact, Row, Subject};
 use bytes::Bytes;

@@ -4,7 +4,7 @@
 //! bound their number.
 
 use prometheus_client::encoding::{EncodeLabel, LabelEncoder};
-use rejoin_core::metadata::catalog::lifetime::Remembered;
+use rejoin_core::metadata::catalog::remembered::Remembered;
 use rejoin_core::names::{BucketName, Digest, NodeId};
 use rejoin_security::authority::Realm;
 use std::fmt;
