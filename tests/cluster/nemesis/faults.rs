@@ -203,6 +203,9 @@ impl Faults {
             Kind::Clock => self.set_clock(fault.victims[0], 0).await,
             Kind::Cut => self.mend_cut(fault),
             Kind::OneWay | Kind::Slow | Kind::Lossy => self.each_way(fault, Flow::Free),
+            Kind::Wipe if fault.victims.len() == NODES - 1 => {
+                self.accept_loss(&fault.victims).await?
+            }
             Kind::Wipe | Kind::RollingRestart | Kind::WrongMembers => {}
             Kind::Outage => self.end_outage(&fault.victims).await?,
             Kind::Restore => {

@@ -43,6 +43,28 @@ impl Faults {
         Ok(())
     }
 
+    /// So many disks were wiped that partitions are lost, and an operator goes on without them.
+    pub async fn accept_loss(&self, victims: &[usize]) -> Result<(), String> {
+        let at = survivor(victims);
+        let node = self.harness.node(at).await;
+        until("all wiped nodes are known", async || {
+            members(&node).await.is_some_and(|reply| {
+                reply.partitions_lost > 0
+                    && reply
+                        .nodes
+                        .iter()
+                        .filter(|it| it.partitions_refilling > 0)
+                        .count()
+                        == victims.len()
+            })
+        })
+        .await;
+        self.harness
+            .run(at, "cluster accept-loss --force")
+            .await
+            .map(drop)
+    }
+
     /// A founder loses its disk, and starts with a `members` list of itself alone.
     pub async fn start_alone(&mut self, place: usize) {
         self.kill(place).await;

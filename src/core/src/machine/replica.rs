@@ -280,7 +280,14 @@ impl ReplicaCall {
         if !cx.store.removed().contains(bucket)
             && (!is_home || self.is_owner(view, partition, bucket))
         {
-            return match is_home && self.is_former_owner(view, partition, bucket) {
+            // A later change may have been committed by a node that did not know that this one had given the partition away.
+            let has_no_copy = || {
+                self.their_view.is_gt()
+                    && !view.keeps(partition, bucket)
+                    && properties.is_some_and(|known| !has_never_kept(view, partition, known))
+            };
+            return match is_home && (self.is_former_owner(view, partition, bucket) || has_no_copy())
+            {
                 true => Standing::Outsider,
                 false if is_filled(view, partition, properties) => Standing::Asked,
                 false => Standing::Unfilled,

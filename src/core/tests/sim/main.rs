@@ -457,6 +457,13 @@ fn no_law_breaks_when_a_node_that_has_not_heard_of_the_others_is_asked_for_a_cha
 }
 
 #[test]
+fn former_owner_answers_no_read_for_a_later_change_that_it_has_not_heard_of() {
+    let mut plan = Plan::of(28);
+    with_deaf_nodes_and_peace(&mut plan);
+    run::run_plan(plan, Mutant::None, Trace::hashed()).assert_lawful(28);
+}
+
+#[test]
 fn a_leaver_that_drops_its_copies_before_its_heirs_have_them_is_caught() {
     let lost = [Check::Missed, Check::Lost];
     assert_caught(Mutant::LeaversDrop, with_members_and_peace, &lost);
