@@ -219,7 +219,10 @@ impl ShellCluster {
         for node in &cluster.nodes {
             for inbox in node.shard_router.all() {
                 let table = Arc::new(buckets(nodes));
-                let told = inbox.try_send(Input::Buckets(table));
+                let told = inbox.try_send(Input::View {
+                    placement: Arc::clone(&placement),
+                    buckets: table,
+                });
                 assert!(told.is_ok(), "there is room");
             }
         }

@@ -67,6 +67,11 @@ pub enum Event {
     Removed(Arc<RemovedBuckets>),
     /// Replaces the placement.
     Placement(Arc<Placement>),
+    /// Replaces both at once. Between the two, a shard could report a transfer that has left out the new buckets.
+    View {
+        placement: Arc<Placement>,
+        buckets: Arc<BucketTable>,
+    },
     /// Start anti-entropy with all other replicas now.
     ExchangeNow,
     /// Start a scan for collectable tombstones now.

@@ -268,6 +268,7 @@ impl Router {
             Event::Buckets(_)
             | Event::Removed(_)
             | Event::Placement(_)
+            | Event::View { .. }
             | Event::ExchangeNow
             | Event::ReapNow
             | Event::Pause(_)

@@ -4,6 +4,7 @@
 
 use super::context::MembershipContext;
 use super::gossip::Reply;
+use super::refill;
 use super::snapshot::MembershipEffect;
 use crate::metadata::catalog::{Catalog, EditError};
 use crate::metadata::facts::NodeFacts;
@@ -99,6 +100,7 @@ pub fn settle_rival_disks(
             "this node cannot record that its earlier disk has departed: {error}"
         )));
     }
+    refill::on_earlier_disk(cx, effects);
 }
 
 /// A node that has left, and is started again, does not come back by itself.

@@ -27,6 +27,9 @@ pub fn merge(
                  high"
         )));
     }
+    if is_ahead_of_buckets(&cx.snapshot().catalog, &incoming, theirs) {
+        return false;
+    }
     note_rival_disks(cx, &mut incoming);
     settle_rival_disks(cx, &incoming, effects);
     let catalog = Arc::clone(&cx.snapshot().catalog);
@@ -56,6 +59,15 @@ pub fn merge(
     refill::on_merge(cx, &incoming, &mut catalog, effects);
     cx.adopt(catalog, effects);
     true
+}
+
+/// Whether an excerpt brings a change to a node that has yet to hear of the buckets. It would find nothing to transfer, and say so.
+fn is_ahead_of_buckets(known: &Catalog, incoming: &Catalog, theirs: u64) -> bool {
+    !known.has_had_buckets()
+        && !incoming.has_had_buckets()
+        && incoming.fact(&Subject::FirstDisks).is_some()
+        && incoming.has_later_change(known)
+        && incoming.hash() != theirs
 }
 
 /// Of two rows of a node that were edited equally often, the merge may drop that of its earlier disk, and with it the only sign that

@@ -106,6 +106,18 @@ pub fn begin(cx: &mut MembershipContext, cause: RefillCause, effects: &mut Vec<M
     }
 }
 
+/// A node that took itself for a late founder has met the row of its earlier disk.
+pub fn on_earlier_disk(cx: &mut MembershipContext, effects: &mut Vec<MembershipEffect>) {
+    if cx
+        .snapshot()
+        .catalog
+        .refill(cx.me())
+        .is_some_and(|own| own.cause == RefillCause::Late)
+    {
+        begin(cx, RefillCause::Loss, effects);
+    }
+}
+
 /// Writes the shards' reports into the row, and ends the refill of the partitions of which nothing is missing.
 pub fn advance(
     cx: &mut MembershipContext,

@@ -371,9 +371,8 @@ impl World {
         if self.mutant == Mutant::LeaversDrop {
             self.drop_what_leaves(node, &snapshot.placement);
         }
-        self.step(node, Event::Placement(placement), None);
         let buckets = self.shown_buckets(snapshot);
-        self.step(node, Event::Buckets(buckets), None);
+        self.step(node, Event::View { placement, buckets }, None);
         let is_paused = snapshot.catalog.policy().paused;
         self.step(node, Event::Pause(is_paused), None);
     }

@@ -485,6 +485,17 @@ fn no_slip_loses_a_write_or_denies_a_key() {
     );
 }
 
+/// An emptied node that hears of a change and of the buckets together, that hears first from a departed node, or that takes a hint
+/// before it knows the bucket.
+#[test]
+fn rare_orders_after_a_lost_disk_lose_nothing() {
+    for offset in [400, 450, 1_387, 14_743, 17_169] {
+        let seed = (1 << 63) + 46_000_000 + offset;
+        let violations = run(seed, Mutant::None, Trace::hashed()).history.violations;
+        assert!(violations.is_empty(), "seed {seed}: {violations:?}");
+    }
+}
+
 fn assert_caught(mutant: Mutant, check: Check) {
     let mut violations =
         (0..SEEDS).flat_map(|seed| run(seed, mutant, Trace::hashed()).history.violations);

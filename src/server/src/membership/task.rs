@@ -469,8 +469,8 @@ impl MembershipTask {
             let placement = Arc::clone(&snapshot.placement);
             // A shard that has stopped serves nothing.
             drop(inbox.send(Input::Removed(Arc::clone(&removed))).await);
-            drop(inbox.send(Input::Placement(placement)).await);
-            drop(inbox.send(Input::Buckets(Arc::clone(&table))).await);
+            let buckets = Arc::clone(&table);
+            drop(inbox.send(Input::View { placement, buckets }).await);
             drop(inbox.send(Input::Pause(is_paused)).await);
         }
         // Last, so that every shard knows a bucket by the time that it gets a request which was routed by it.

@@ -130,7 +130,6 @@ pub enum Input {
         request_id: RequestId,
         answer: Answer,
     },
-    Buckets(Arc<BucketTable>),
     /// These buckets were removed.
     Removed(Arc<RemovedBuckets>),
     /// The connection that this node dialled to a peer came up or broke.
@@ -138,7 +137,10 @@ pub enum Input {
         node: NodeId,
         is_connected: bool,
     },
-    Placement(Arc<Placement>),
+    View {
+        placement: Arc<Placement>,
+        buckets: Arc<BucketTable>,
+    },
     Inspect {
         key: Key,
         reply: oneshot::Sender<Inspection>,

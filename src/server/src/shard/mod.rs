@@ -325,13 +325,12 @@ impl Shard {
             Input::Answered { request_id, answer } => {
                 self.step(Event::Answered { request_id, answer })
             }
-            Input::Buckets(buckets) => {
+            Input::View { placement, buckets } => {
                 self.io.shadows.learn(&buckets);
-                self.step(Event::Buckets(buckets));
+                self.step(Event::View { placement, buckets });
             }
             Input::Removed(removed) => self.step(Event::Removed(removed)),
             Input::Peer { node, is_connected } => self.step(Event::Peer { node, is_connected }),
-            Input::Placement(placement) => self.step(Event::Placement(placement)),
             // The answer is dropped if the caller no longer waits.
             Input::Inspect { key, reply } => drop(reply.send(self.machine.inspect(&key))),
             Input::ExchangeNow => self.step(Event::ExchangeNow),

@@ -20,18 +20,21 @@ use super::context::outbox::Notice;
 use super::event::Event;
 use super::message::Message;
 use super::requests::ClientRequests;
+use crate::bucket::BucketTable;
 use crate::names::{Key, Millis, NodeId};
 use crate::repair::admission::WorkKind;
 use crate::repair::exchange::ExchangeError;
 use crate::repair::schedule::Rounds;
 use crate::repair::settings::RepairSettings;
 use crate::ring::partition::PartitionId;
+use crate::ring::placement::Placement;
 use bucket_gc::BucketGc;
 use exchanges::{EndedExchange, ExchangeProgress, ExchangePurpose, Exchanges};
 use handoff::Handoff;
 use hints::HintDelivery;
 use merges::BackgroundMerges;
 use refill::Refills;
+use std::sync::Arc;
 use tombstone_gc::TombstoneGc;
 use transitions::QuorumTransitions;
 use turn::TurnOutcome;
@@ -80,21 +83,9 @@ impl Background {
     pub fn on_event(&mut self, cx: &mut ShardContext, requests: &mut ClientRequests, event: Event) {
         let now = cx.now.monotonic;
         match event {
-            Event::Buckets(buckets) => {
-                self.catch_up(cx);
-                self.merges.on_buckets(cx, &buckets);
-                cx.hash_trees.on_buckets(cx.view.buckets(), &buckets);
-                cx.store.keep_merges(&buckets);
-                if cx.view.set_buckets(buckets) {
-                    self.handoff.on_replica_counts();
-                }
-                self.on_view(cx);
-            }
-            Event::Placement(placement) => {
-                cx.view.set_placement(placement);
-                cx.peers.on_placement(&cx.view, now);
-                self.on_view(cx);
-            }
+            Event::Buckets(buckets) => self.on_view(cx, None, Some(buckets)),
+            Event::Placement(placement) => self.on_view(cx, Some(placement), None),
+            Event::View { placement, buckets } => self.on_view(cx, Some(placement), Some(buckets)),
             Event::Removed(removed) if *removed != *cx.store.removed() => {
                 self.buckets.on_removed(cx, removed)
             }
@@ -205,7 +196,25 @@ impl Background {
         }
     }
 
-    fn on_view(&mut self, cx: &mut ShardContext) {
+    fn on_view(
+        &mut self,
+        cx: &mut ShardContext,
+        placement: Option<Arc<Placement>>,
+        buckets: Option<Arc<BucketTable>>,
+    ) {
+        if let Some(placement) = placement {
+            cx.view.set_placement(placement);
+            cx.peers.on_placement(&cx.view, cx.now.monotonic);
+        }
+        if let Some(buckets) = buckets {
+            self.catch_up(cx);
+            self.merges.on_buckets(cx, &buckets);
+            cx.hash_trees.on_buckets(cx.view.buckets(), &buckets);
+            cx.store.keep_merges(&buckets);
+            if cx.view.set_buckets(buckets) {
+                self.handoff.on_replica_counts();
+            }
+        }
         self.handoff
             .on_view(cx, &mut self.exchanges, &mut self.rounds);
         self.transitions.on_view(cx, &mut self.exchanges);

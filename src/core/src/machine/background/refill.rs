@@ -131,7 +131,9 @@ impl Refills {
             return None;
         }
         owners.retain(|node| !taken.contains_key(node));
-        let is_complete = owners.is_empty();
+        // An emptied owner may not have known the bucket yet, and have left out a hint that it had taken.
+        let is_complete =
+            owners.is_empty() && taken.values().all(|holding| *holding < Holding::Emptied);
         owners.retain(|node| !cx.peers.is_down(node));
         let next = owners
             .into_iter()
@@ -143,6 +145,9 @@ impl Refills {
                 partition,
                 n,
             }));
+        }
+        if next.is_none() && is_whole {
+            taken.retain(|_, holding| *holding < Holding::Emptied);
         }
         next
     }
