@@ -264,3 +264,16 @@ tests:
         exp_samples:
           - {labels: '{alertname="RejoinAccessFileBroken"}', value: 1}
           - {labels: '{alertname="RejoinAuditLogFailing"}', value: 1}
+
+  - name: dead keys outlast the merge log
+    interval: 1m
+    input_series:
+      - {series: 'rejoin_oldest_dead_key_age_seconds{job="rejoin",instance="n1"}', values: 90000+60x130}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 115m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 125m
+        exp_samples:
+          - {labels: '{alertname="RejoinRemovalBehind"}', value: 1}

@@ -121,6 +121,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no room for more hints"
           description: "A member has been down for too long. Start it or replace it."
+      - alert: RejoinRemovalBehind
+        # Merge logs keep their keys for a day by default, and restored tombstones are old from the start.
+        expr: rejoin_oldest_dead_key_age_seconds > 26 * 3600
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} still stores keys that died {{ $value | humanizeDuration }} ago"
+          description: "Removal needs every member to stay up for `tombstone_horizon`. See `rejoin cluster members`."
       - alert: RejoinZoneBehind
         expr: max by (job, zone) (rejoin_zone_lag_seconds) > 300
         for: 1m

@@ -344,9 +344,8 @@ fn asks() -> Vec<TreeQuery> {
         TreeQuery::Doubt,
         TreeQuery::Attest {
             change: rejoin_core::ring::change::ChangeId(4),
-            standing_ms: 30_000,
-            expired_at_ms: 7,
-            keys: keys.clone(),
+            proof: rejoin_core::replica::attestations::ProofId(7),
+            step: rejoin_core::repair::inquiry::AttestStep::Keys(keys.clone()),
         },
         TreeQuery::Reap { keys },
     ]

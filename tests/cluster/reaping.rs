@@ -1,6 +1,6 @@
 //! Deleted keys leave the disks of real processes once every one of them has vouched, and not a moment before (law 9).
 
-use super::harness::{Harness, Node, WAIT_MAX, rejoin_binary, until};
+use super::harness::{Harness, Node, WAIT_MAX, putting, rejoin_binary, until};
 use bytes::Bytes;
 use rejoin_core::limits::TOMBSTONE_HORIZON_MS_MIN;
 use rejoin_wire::proto::v1 as proto;
@@ -104,5 +104,47 @@ async fn deleted_keys_leave_all_disks_after_a_killed_node_is_back_and_not_before
         reaped += node.counter("tombstones_reaped").await;
     }
     assert!(reaped >= 3 * KEYS as u64, "{reaped}");
+    harness.end().await;
+}
+
+#[tokio::test]
+async fn expired_values_become_tombstones_while_a_member_is_down() {
+    let mut harness = Harness::of(3).await;
+    harness.edit("bucket create notes --ttl 1m").await;
+    let node = harness.node(0).await;
+    for number in 0..KEYS {
+        let put = proto::PutRequest {
+            w: Some(3),
+            ..putting("notes", &key(number), "value")
+        };
+        node.try_put(put).await.expect("all are up");
+    }
+    harness.kill(2).await;
+    for place in 0..2 {
+        harness.kill(place).await;
+        harness.configure(place, |file| {
+            drop(file.insert("clock_offset".into(), "1h".into()))
+        });
+        harness.restart(place).await;
+    }
+    let nodes = [harness.node(0).await, harness.node(1).await];
+    until("only tombstones are left", async || {
+        let mut siblings = Vec::new();
+        for (place, node) in nodes.iter().enumerate() {
+            reap_now(&harness, place).await;
+            for number in 0..KEYS {
+                siblings.extend(node.record("notes", &key(number)).await.siblings);
+            }
+        }
+        siblings.iter().all(|sibling| sibling.tombstone)
+    })
+    .await;
+    assert_eq!(records(&nodes).await, 2 * KEYS);
+    for (place, node) in nodes.iter().enumerate() {
+        reap_now(&harness, place).await;
+        assert!(node.counter("expired_keys_released").await > 0);
+        assert_eq!(node.counter("dead_keys").await, KEYS as u64);
+        assert!(node.counter("oldest_dead_key_age_seconds").await >= 59 * 60);
+    }
     harness.end().await;
 }

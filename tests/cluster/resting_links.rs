@@ -184,8 +184,8 @@ async fn tombstones_of_48_members_go_only_when_every_member_has_attested() {
         total(&owners, "tombstones_reaped").await == 3 * KEYS as u64
     })
     .await;
-    // Two rounds to all others, and the removal at two owners.
-    let per_proof = 2 * (ALL as u64 - 1) + 2;
+    // Two rounds with all members; then the two other owners attest the keys, and remove them.
+    let per_proof = 2 * (ALL as u64 - 1) + 2 * 2;
     let requests = collector.counter("tombstone_proof_requests").await - before;
     assert!(
         (per_proof..=per_proof * proofs).contains(&requests),

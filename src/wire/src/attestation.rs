@@ -8,6 +8,51 @@ use crate::fingerprints::{
 use crate::proto::peer as proto;
 use rejoin_core::limits::REAP_BATCH_MAX;
 use rejoin_core::names::Key;
+use rejoin_core::repair::inquiry::{AttestStep, TreeQuery};
+use rejoin_core::replica::attestations::ProofId;
+use rejoin_core::ring::change::ChangeId;
+
+pub(super) fn encode_attest(
+    change: ChangeId,
+    proof: ProofId,
+    step: &AttestStep,
+) -> proto::AttestAsk {
+    let (step, meant) = match step {
+        AttestStep::Keys(keys) => (0, Some(encode_meant(keys))),
+        AttestStep::Clock => (1, None),
+        AttestStep::Open => (2, None),
+        AttestStep::Close => (3, None),
+    };
+    proto::AttestAsk {
+        change: change.0,
+        proof: proof.0,
+        step,
+        meant,
+        ..Default::default()
+    }
+}
+
+/// The request of an earlier release names no open proof, and is refused for that.
+pub(super) fn decode_attest(ask: proto::AttestAsk) -> Decoded<TreeQuery> {
+    let step = match ask.step {
+        0 => AttestStep::Keys(decode_meant(ask.meant.unwrap_or_default())?),
+        1 => AttestStep::Clock,
+        2 => AttestStep::Open,
+        3 => AttestStep::Close,
+        found => {
+            return Err(RepairDecodeError::Bound {
+                what: "step of a proof",
+                found: found as usize,
+                limit: 3,
+            });
+        }
+    };
+    Ok(TreeQuery::Attest {
+        change: ChangeId(ask.change),
+        proof: ProofId(ask.proof),
+        step,
+    })
+}
 
 pub(super) fn encode_meant(keys: &[(Key, u128)]) -> proto::KeysMeant {
     proto::KeysMeant {

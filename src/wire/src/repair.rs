@@ -4,7 +4,9 @@
 //!
 //! Invariant: a list of keys has a fingerprint for each key, and no more keys than a slice.
 
-use crate::attestation::{decode_granted, decode_meant, encode_meant};
+use crate::attestation::{
+    decode_attest, decode_granted, decode_meant, encode_attest, encode_meant,
+};
 use crate::fingerprints::{
     Decoded, RepairDecodeError, decode_fingerprints, decode_key, encode_fingerprints, encode_key,
 };
@@ -18,10 +20,9 @@ use rejoin_core::limits::{N_MAX, PARTITIONS_MAX, SLICE_CHUNK_ITEMS, SLICE_ITEMS_
 use rejoin_core::machine::message::Message;
 use rejoin_core::names::{Key, RequestId};
 use rejoin_core::repair::hash_tree::{LeafSet, Leaves};
-use rejoin_core::repair::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
+use rejoin_core::repair::inquiry::{Attestation, TreeAnswer, TreeQuery, TreeRefusal};
 use rejoin_core::repair::key_ranges::KeySpan;
 use rejoin_core::replica::record::MergeLogEntry;
-use rejoin_core::ring::change::ChangeId;
 use rejoin_core::ring::partition::PartitionId;
 use rejoin_core::ring::refill::Holding;
 use rejoin_core::ring::replicas::Replicas;
@@ -55,15 +56,9 @@ pub fn encode_ask(partition: PartitionId, n: Replicas, ask: &TreeQuery) -> proto
         TreeQuery::Doubt => Body::Doubt(proto::Nothing {}),
         TreeQuery::Attest {
             change,
-            standing_ms,
-            expired_at_ms,
-            keys,
-        } => Body::Attest(proto::AttestAsk {
-            change: change.0,
-            standing_ms: *standing_ms,
-            expired_at_ms: *expired_at_ms,
-            meant: Some(encode_meant(keys)),
-        }),
+            proof,
+            step,
+        } => Body::Attest(encode_attest(*change, *proof, step)),
         TreeQuery::Reap { keys } => Body::Reap(encode_meant(keys)),
     };
     proto::Repair {
@@ -106,12 +101,7 @@ pub fn decode_ask(request_id: RequestId, repair: proto::Repair) -> Decoded<Messa
         }
         Body::Sync(_) => TreeQuery::Sync,
         Body::Doubt(_) => TreeQuery::Doubt,
-        Body::Attest(attest) => TreeQuery::Attest {
-            change: ChangeId(attest.change),
-            standing_ms: attest.standing_ms,
-            expired_at_ms: attest.expired_at_ms,
-            keys: decode_meant(attest.meant.unwrap_or_default())?,
-        },
+        Body::Attest(attest) => decode_attest(attest)?,
         Body::Reap(meant) => TreeQuery::Reap {
             keys: decode_meant(meant)?,
         },
@@ -143,6 +133,15 @@ pub fn encode_answer(answer: &TreeAnswer, holding: Holding) -> proto::Repaired {
         TreeAnswer::Copy { object, replaced } => Body::Copy(encode_copy(None, object, replaced)),
         TreeAnswer::Done { is_changed } => Body::Done(proto::Done {
             is_changed: *is_changed,
+        }),
+        &TreeAnswer::Attested(Attestation {
+            wall_ms,
+            watched_ms,
+            is_holder,
+        }) => Body::Attested(proto::Attested {
+            wall_ms,
+            watched_ms,
+            is_holder,
         }),
         TreeAnswer::Granted(granted) => Body::Granted(proto::Granted {
             granted: granted.clone(),
@@ -202,6 +201,15 @@ pub fn decode_answer(request_id: RequestId, repaired: proto::Repaired) -> Decode
         Body::Done(done) => TreeAnswer::Done {
             is_changed: done.is_changed,
         },
+        Body::Attested(proto::Attested {
+            wall_ms,
+            watched_ms,
+            is_holder,
+        }) => TreeAnswer::Attested(Attestation {
+            wall_ms,
+            watched_ms,
+            is_holder,
+        }),
         Body::Granted(granted) => TreeAnswer::Granted(decode_granted(granted)?),
         Body::Refused(refusal) => TreeAnswer::Refused(decode_refusal(refusal)?),
     };
@@ -292,6 +300,9 @@ mod tests {
     use rejoin_core::causality::version::Version;
     use rejoin_core::names::BucketName;
     use rejoin_core::repair::hash_tree::Tree;
+    use rejoin_core::repair::inquiry::AttestStep;
+    use rejoin_core::replica::attestations::ProofId;
+    use rejoin_core::ring::change::ChangeId;
 
     const REQUEST_ID: RequestId = RequestId { life: 7, count: 9 };
 
@@ -324,6 +335,11 @@ mod tests {
         let mut tree = Tree::default();
         tree.replace(&key("a"), 0, 5);
         let leaves = tree.differing(Tree::default().leaves());
+        let attest = |step| TreeQuery::Attest {
+            change: ChangeId(4),
+            proof: ProofId(5),
+            step,
+        };
         let asks = [
             TreeQuery::Root,
             TreeQuery::Leaves,
@@ -347,12 +363,10 @@ mod tests {
             },
             TreeQuery::Sync,
             TreeQuery::Doubt,
-            TreeQuery::Attest {
-                change: ChangeId(4),
-                standing_ms: 30_000,
-                expired_at_ms: 1_700_000_000_000,
-                keys: vec![(key("a"), 1), (key("b"), u128::MAX)],
-            },
+            attest(AttestStep::Clock),
+            attest(AttestStep::Open),
+            attest(AttestStep::Close),
+            attest(AttestStep::Keys(vec![(key("a"), 1), (key("b"), u128::MAX)])),
             TreeQuery::Reap {
                 keys: vec![(key("a"), 1)],
             },
@@ -396,6 +410,11 @@ mod tests {
             TreeAnswer::Copy { object, replaced },
             TreeAnswer::Done { is_changed: true },
             TreeAnswer::Granted(vec![true, false]),
+            TreeAnswer::Attested(Attestation {
+                wall_ms: 9,
+                watched_ms: Some(0),
+                is_holder: true,
+            }),
             TreeAnswer::Refused(TreeRefusal::Unreachable),
             TreeAnswer::Refused(TreeRefusal::NotKept),
             TreeAnswer::Refused(TreeRefusal::Storage("it is full".to_owned())),

@@ -12,7 +12,7 @@ use rejoin_core::coordinator::request::{GetError, GetReply, PutError, PutReply, 
 use rejoin_core::machine::message::Message;
 use rejoin_core::names::{Key, NodeId};
 use rejoin_core::reconcile::question::{Ask, Question};
-use rejoin_core::repair::inquiry::{TreeAnswer, TreeQuery};
+use rejoin_core::repair::inquiry::{AttestStep, TreeAnswer, TreeQuery};
 use rejoin_core::replica::key_range::ListedKey;
 
 /// Nodes by the number of their incarnation, from 1; a node that was started again has several.
@@ -96,16 +96,15 @@ impl Names {
             }
             TreeQuery::Sync => "is it on your disk".to_owned(),
             TreeQuery::Doubt => "is your tree right".to_owned(),
-            TreeQuery::Attest {
-                standing_ms, keys, ..
-            } => {
-                let names: Vec<String> = keys.iter().map(|(key, _)| name(key)).collect();
-                let since = match standing_ms {
-                    0 => String::new(),
-                    ms => format!(", for {ms} ms"),
-                };
-                format!("do you vouch for {}{since}", names.join(","))
-            }
+            TreeQuery::Attest { step, .. } => match step {
+                AttestStep::Clock => "what is the time".to_owned(),
+                AttestStep::Open => "watch the partition".to_owned(),
+                AttestStep::Close => "how long have you watched".to_owned(),
+                AttestStep::Keys(keys) => {
+                    let names: Vec<String> = keys.iter().map(|(key, _)| name(key)).collect();
+                    format!("do you vouch for {}", names.join(","))
+                }
+            },
             TreeQuery::Reap { keys } => {
                 let names: Vec<String> = keys.iter().map(|(key, _)| name(key)).collect();
                 format!("let go of {}", names.join(","))
@@ -126,6 +125,11 @@ impl Names {
             TreeAnswer::Copy { object, .. } => format!("has {}", self.object(object)),
             TreeAnswer::Done { is_changed: true } => "done, changed".to_owned(),
             TreeAnswer::Done { is_changed: false } => "done, nothing new".to_owned(),
+            TreeAnswer::Attested(answer) => match answer.watched_ms {
+                None => "not watching".to_owned(),
+                Some(ms) if answer.is_holder => format!("watched for {ms} ms, ask me about keys"),
+                Some(ms) => format!("watched for {ms} ms"),
+            },
             TreeAnswer::Granted(granted) => {
                 let words = granted
                     .iter()

@@ -87,6 +87,18 @@ impl Version {
         }
     }
 
+    /// The tombstone that replaces values which expired at this time.
+    pub fn released(expired_at_ms: u64) -> Self {
+        Self {
+            expires_at_ms: Some(expired_at_ms),
+            ..Self::tombstone(expired_at_ms)
+        }
+    }
+
+    pub fn is_released(&self) -> bool {
+        self.is_tombstone() && self.expires_at_ms.is_some()
+    }
+
     pub fn is_tombstone(&self) -> bool {
         self.content == Content::Tombstone
     }

@@ -337,21 +337,33 @@ pub const MESSAGE_LIFE_MS_MAX: u64 = 10_000;
 pub const TOMBSTONE_HORIZON_MS_DEFAULT: u64 = 10 * 60 * 1_000;
 /// The shortest that an operator may choose: no message in flight may be older.
 pub const TOMBSTONE_HORIZON_MS_MIN: u64 = 30_000;
-/// The longest that an operator may choose; attestations use memory for that whole time.
+/// The longest that an operator may choose; a restart of any member in that time starts the proofs over.
 pub const TOMBSTONE_HORIZON_MS_MAX: u64 = 60 * 60 * 1_000;
 /// Actors of one key from which those without a version are retired; a clock of this many is about 1 KiB.
 pub const ACTORS_RETIRE_FROM: usize = 64;
 /// Keys in one attestation request.
-pub const REAP_BATCH_MAX: usize = 64;
-/// Keys of one shard that wait for the end of the horizon; with the defaults seven a second.
-pub const REAPS_PENDING_MAX: usize = 4 * 1024;
+pub const REAP_BATCH_MAX: usize = 128;
+/// What such a batch costs in background items while there are clients: at the full rate, 8,192 keys a second in a shard.
+pub const REAP_BATCH_ITEMS: i64 = 64;
+/// So many writes of removable records pay for one more step, which is four times what their removal takes.
+pub const WRITES_PER_REAP_STEP: u64 = REAP_BATCH_MAX as u64 / 4;
+/// Such steps that can be saved up. At the lowest background rate they allow 32,768 keys a second in a shard.
+pub const REAP_STEPS_SAVED_MAX: u64 = 32;
+/// Proofs of one shard with a question in flight: over round trips of 60 ms, 8,500 keys a second.
+pub const PROOFS_ACTIVE_MAX: usize = 8;
+/// How often a proof tries its second round, half a horizon apart, while the mark of a disk spreads.
+pub const SECOND_ROUNDS_MAX: u32 = 16;
+/// The least time before a walk over all records is repeated because a part of it failed.
+pub const WALK_RETRY_MS: u64 = 60 * 60 * 1_000;
+/// The groups of partitions that are visited in turn during one interval.
+pub const REAP_GROUPS: usize = 16;
+/// Dead keys of a partition beyond which they are removed but not counted, so that a long outage does not make each visit dearer.
+pub const CENSUS_KEYS_MAX: u64 = 16 * 1024;
 /// The timeout of an attestation request: a sync of a slow disk.
 pub const ATTESTATION_TIMEOUT_MS: u64 = 5_000;
-/// Keys of one shard that it has attested and watches; enough for several collecting nodes.
-pub const ATTESTATIONS_MAX: usize = 16 * 1024;
-/// How long an attestation is remembered: a collecting node that failed once has time to ask again.
+/// How long a watch lasts without a question from its collector.
 pub const ATTESTATION_LIFE_MS: u64 = 2 * TOMBSTONE_HORIZON_MS_MAX;
-/// How often a shard that watches keys looks at its clocks.
+/// How often a shard that watches partitions looks at its clocks.
 pub const ATTESTATION_PULSE_MS: u64 = 1_000;
 /// After a longer pause a shard may have queued messages of any age; longer than the clock check interval and a slow disk.
 pub const ATTESTATION_PAUSE_MS_MAX: u64 = 5_000;
@@ -488,7 +500,6 @@ const _: () = assert!(TOMBSTONE_HORIZON_MS_DEFAULT <= TOMBSTONE_HORIZON_MS_MAX);
 const _: () = assert!(TOMBSTONE_HORIZON_MS_MAX < ATTESTATION_LIFE_MS);
 const _: () = assert!(REAP_INTERVAL_MS_DEFAULT <= REAP_INTERVAL_MS_MAX);
 const _: () = assert!(ATTESTATION_PULSE_MS < ATTESTATION_PAUSE_MS_MAX);
-const _: () = assert!(REAPS_PENDING_MAX < ATTESTATIONS_MAX && SLICE_CHUNK_ITEMS <= REAP_BATCH_MAX);
 const _: () = assert!(GUEST_WALL_MS_MIN <= GUEST_WALL_MS && GUEST_WALL_MS <= GUEST_WALL_MS_MAX);
 const _: () = assert!(GUEST_WALL_MS_MAX < DEADLINE_DEFAULT_MS);
 const _: () = assert!(GUEST_MEMORY_BYTES_MIN <= GUEST_MEMORY_BYTES_MAX);

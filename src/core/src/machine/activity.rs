@@ -48,6 +48,11 @@ pub struct Activity {
     pub reaps_refused: u64,
     /// Requests of tombstone proofs that were sent to other nodes.
     pub proof_requests: u64,
-    /// Keys that this node began to attest.
+    /// Deleted and expired keys that are stored now, and for how long the oldest has been dead.
+    pub dead_keys: u64,
+    pub dead_key_age_ms: u64,
+    /// Expired keys whose values this node replaced with a tombstone while a member was away.
+    pub expired_keys_released: u64,
+    /// Proofs in which this node began to watch a partition.
     pub attestations: u64,
 }

@@ -21,6 +21,7 @@ use crate::repair::schedule::AntiEntropy;
 use crate::repair::tombstone_gc::Reaping;
 use crate::repair::transfer::Transfer;
 use crate::repair::zone_lag::ZoneLag;
+use crate::replica::candidates::Candidate;
 use crate::replica::key_range::{KeyRange, Listed};
 use crate::replica::record::{MergeLogEntry, Record};
 use crate::replica::storage::{Storage, StorageError};
@@ -82,7 +83,12 @@ impl<S: Storage> Machine<S> {
     pub fn activity(&self) -> Activity {
         let (handoff, merges) = (&self.router.background.handoff, self.converged());
         let hints = self.cx.store.hint_index().total();
+        let dead = self.cx.dead_keys.total();
         Activity {
+            dead_keys: dead.keys,
+            dead_key_age_ms: dead
+                .oldest_ms
+                .map_or(0, |oldest_ms| self.cx.now.wall_ms.saturating_sub(oldest_ms)),
             copies: self.cx.store.counters(),
             anti_entropy_repairs: self.anti_entropy().keys_repaired,
             keys_transferred: handoff.transfers().keys_moved(),
@@ -217,6 +223,11 @@ impl<S: Storage> Machine<S> {
         let partition = self.cx.view.partition_of(key);
         let record = self.cx.store.record(partition, key)?;
         Ok((record, self.cx.store.retained(partition, key)?))
+    }
+
+    /// Writes a damaged entry of the index of removable records anew.
+    pub fn reindex(&mut self, candidate: &Candidate) -> Result<(), StorageError> {
+        self.cx.store.index(candidate)
     }
 
     /// The keys of a range in this node's replica, deleted ones included.

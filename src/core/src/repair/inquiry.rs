@@ -8,6 +8,7 @@ use super::hash_tree::{LeafSet, Leaves};
 use super::key_ranges::KeySpan;
 use crate::causality::object::Object;
 use crate::names::Key;
+use crate::replica::attestations::ProofId;
 use crate::replica::record::MergeLogEntry;
 use crate::ring::change::ChangeId;
 
@@ -38,18 +39,37 @@ pub enum TreeQuery {
     Sync,
     /// The trees differ but the records do not: the receiver should check its tree.
     Doubt,
-    /// Asks the receiver to attest that it holds only the objects with these fingerprints for these keys, and has for the given
-    /// time (law 9). If that time is not zero, it answers once the data is on its disk.
+    /// A step of a proof that keys can be removed (law 9).
     Attest {
         change: ChangeId,
-        standing_ms: u64,
-        /// The latest expiry time of the expired values to remove, by the clock that set it; 0: there are none. An attesting node
-        /// confirms by its own clock that this time has passed.
-        expired_at_ms: u64,
-        keys: Vec<(Key, u128)>,
+        proof: ProofId,
+        step: AttestStep,
     },
     /// All nodes have attested these keys: the receiver removes their collectable data.
     Reap { keys: Vec<(Key, u128)> },
+}
+
+/// What a proof asks of a member.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum AttestStep {
+    /// Only tell the time.
+    Clock,
+    /// The first round: begin to watch the partition.
+    Open,
+    /// The second round: say for how long it has been watched, once all data is on the disk.
+    Close,
+    /// Say of which of these keys it has had nothing since the first round, except the object with this fingerprint.
+    Keys(Vec<(Key, u128)>),
+}
+
+/// A member's answer about a whole partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Attestation {
+    pub wall_ms: u64,
+    /// None: it has no watch for the proof.
+    pub watched_ms: Option<u64>,
+    /// It owns or has held something of the partition, so it must be asked about each key.
+    pub is_holder: bool,
 }
 
 /// An answer.
@@ -84,6 +104,7 @@ pub enum TreeAnswer {
     },
     /// Which of the keys it attests, or has removed, in the order of the question.
     Granted(Vec<bool>),
+    Attested(Attestation),
     Refused(TreeRefusal),
 }
 
@@ -117,10 +138,12 @@ impl TreeQuery {
                 let keys = after.iter().chain(upto);
                 keys.map(|key| key.bytes().len()).sum()
             }
-            Self::Attest { keys, .. } | Self::Reap { keys } => {
-                keys.iter().map(|(key, _)| key.bytes().len() + 64).sum()
+            Self::Attest {
+                step: AttestStep::Keys(keys),
+                ..
             }
-            Self::Root | Self::Leaves | Self::Sync | Self::Doubt => 0,
+            | Self::Reap { keys } => keys.iter().map(|(key, _)| key.bytes().len() + 64).sum(),
+            Self::Root | Self::Leaves | Self::Sync | Self::Doubt | Self::Attest { .. } => 0,
         }
     }
 }
@@ -134,6 +157,7 @@ impl TreeAnswer {
             Self::Copy { object, replaced } => object.size_bytes() + retained_bytes(replaced),
             Self::Granted(granted) => granted.len(),
             Self::Root(_)
+            | Self::Attested(_)
             | Self::Sum { .. }
             | Self::Building { .. }
             | Self::Done { .. }

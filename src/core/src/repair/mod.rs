@@ -19,6 +19,7 @@ pub mod hints;
 pub mod inquiry;
 pub mod key_ranges;
 pub mod misplaced;
+pub mod proof;
 pub mod schedule;
 pub mod settings;
 pub mod tombstone_gc;

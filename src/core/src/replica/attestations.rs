@@ -1,87 +1,128 @@
-//! What this node has attested: that all it knows of a key is one settled object, and since when (law 9).
+//! This node's watches over partitions, by which it attests that keys have rested for a horizon (law 9).
 //!
-//! Not in the paper, which is silent on deletes. A removal needs more than two checks of a key, because something may have come
-//! and gone between them; so an attesting node watches the key from then on.
+//! Not in the paper, which is silent on deletes. A watch covers all records that were stored when it opened, and lists none of them.
+//! A later write shows in the stamp of the record's index entry. What leaves nothing on the disk, such as a hint that was delivered,
+//! sets a bit in a small filter. The filter has a new seed for each proof, so a key that shares a bit waits for one proof only.
 //!
-//! Invariant: a valid attestation has seen no write of its key, and no pause of this process, since it was given.
+//! Invariant: a watch has seen no restart, no pause of the process and no membership change.
 
-use super::key_table::KeyTable;
-use crate::limits::{
-    ATTESTATION_LIFE_MS, ATTESTATION_PAUSE_MS_MAX, ATTESTATION_PULSE_MS, ATTESTATIONS_MAX,
-    KEYS_KNOWN_BYTES_MAX,
-};
-use crate::names::{Key, Millis, Now};
+use crate::causality::dot::Incarnation;
+use crate::limits::{ATTESTATION_LIFE_MS, ATTESTATION_PAUSE_MS_MAX, ATTESTATION_PULSE_MS};
+use crate::names::{Key, Millis, NodeId, Now};
 use crate::ring::change::ChangeId;
+use crate::ring::partition::PartitionId;
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+const STAMP_FORMAT: u8 = 1;
+pub(super) const STAMP_BYTES: usize = 1 + 2 * size_of::<u64>();
+/// A bucket sets bits in one row only, so a busy one leaves the others alone. A full filter has 8 KiB.
+const FILTER_ROWS: u64 = 64;
+const FILTER_ROW_WORDS: usize = 16;
+
+/// Names one proof of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Attest {
-    fingerprint: u128,
+pub struct ProofId(pub u64);
+
+/// One node's part in one proof.
+#[derive(Debug)]
+pub struct Watch {
+    proof: ProofId,
+    collector: NodeId,
+    /// The stamp of the first writes after it opened.
+    stamp: Bytes,
     since: Millis,
-    /// It has served in a second round, and is kept only in case the proof is repeated.
-    is_confirmed: bool,
+    used_at: Millis,
+    struck: BTreeMap<u64, Box<[u64; FILTER_ROW_WORDS]>>,
 }
 
-/// The attestations of one shard. They are lost when the process ends.
+/// The watches of one shard: at most one for each partition and collecting member. They end with the process.
 #[derive(Debug)]
 pub struct Attestations {
-    standing: KeyTable<Attest>,
-    /// The membership change under which they were given; none before the first.
+    watches: BTreeMap<PartitionId, Vec<Watch>>,
+    incarnation: Incarnation,
     change: Option<ChangeId>,
-    /// The time of the last clock check, while any attestation is valid.
+    /// The time of the last clock check, while there is a watch.
     looked_at: Option<Now>,
     pulse_at: Millis,
-    /// Attestations from this time on do not count yet: the other nodes could not tell an older copy of the disk from this one
+    /// Watches from this time on do not count yet: the other nodes could not tell an older copy of the disk from this one
     /// (`membership::rollback`).
     unwitnessed_from: Millis,
-    given: u64,
+    opened: u64,
 }
 
-impl Default for Attestations {
-    fn default() -> Self {
-        Self {
-            standing: KeyTable::with_room(ATTESTATIONS_MAX, KEYS_KNOWN_BYTES_MAX),
-            change: None,
-            looked_at: None,
-            pulse_at: Millis(0),
-            unwitnessed_from: Millis(u64::MAX),
-            given: 0,
-        }
+impl Watch {
+    /// Whether a record with this stamp was last written before the watch opened, which is so if another process wrote it.
+    pub fn covers(&self, stamp: &[u8]) -> bool {
+        let process = &self.stamp[..1 + size_of::<Incarnation>()];
+        !stamp.starts_with(process) || *stamp < self.stamp[..]
+    }
+
+    pub fn is_struck(&self, key: &Key) -> bool {
+        let (row, word, bit) = self.cell(key);
+        self.struck
+            .get(&row)
+            .is_some_and(|row| row[word] & bit != 0)
+    }
+
+    pub fn has_struck_any(&self) -> bool {
+        !self.struck.is_empty()
+    }
+
+    fn cell(&self, key: &Key) -> (u64, usize, u64) {
+        let bucket = xxh3_64_with_seed(key.bucket().as_str().as_bytes(), self.proof.0);
+        let hash = xxh3_64_with_seed(key.bytes(), bucket);
+        (
+            bucket % FILTER_ROWS,
+            (hash / 64) as usize % FILTER_ROW_WORDS,
+            1 << (hash % 64),
+        )
     }
 }
 
 impl Attestations {
-    /// Checks the clocks. A paused process may have queued messages older than any bound on a message's life, so a pause voids
-    /// all attestations. The wall clock is checked too, since the monotonic clock may stop with the machine; a clock adjustment
-    /// costs only the attestations.
+    pub fn new(incarnation: Incarnation) -> Self {
+        Self {
+            watches: BTreeMap::new(),
+            incarnation,
+            change: None,
+            looked_at: None,
+            pulse_at: Millis(0),
+            unwitnessed_from: Millis(u64::MAX),
+            opened: 0,
+        }
+    }
+
+    /// Checks the clocks. A paused process may have queued messages older than any bound on a message's life, so a pause ends
+    /// all watches. The wall clock is checked too, since the monotonic clock may stop with the machine.
     pub fn on_time(&mut self, now: Now) {
         if let Some(last) = self.looked_at {
             let passed_ms = now.monotonic.since(last.monotonic);
             let shown_ms = now.wall_ms.abs_diff(last.wall_ms);
             if passed_ms.max(shown_ms) > ATTESTATION_PAUSE_MS_MAX {
-                self.standing.clear();
+                self.watches.clear();
             }
         }
         if now.monotonic >= self.pulse_at {
             self.pulse_at = now.monotonic.after(ATTESTATION_PULSE_MS);
-            let is_young =
-                |attest: &Attest| now.monotonic.since(attest.since) < ATTESTATION_LIFE_MS;
-            let has_room = self.standing.is_half_empty();
-            self.standing
-                .retain(|attest| is_young(attest) && (has_room || !attest.is_confirmed));
+            self.watches.retain(|_, watches| {
+                watches.retain(|watch| now.monotonic.since(watch.used_at) < ATTESTATION_LIFE_MS);
+                !watches.is_empty()
+            });
         }
-        self.looked_at = (!self.standing.is_empty()).then_some(now);
+        self.looked_at = (!self.watches.is_empty()).then_some(now);
     }
 
-    /// When the attestations need their next clock check.
+    /// When the watches need their next clock check.
     pub fn wakes_at(&self) -> Option<Millis> {
         self.looked_at.map(|_| self.pulse_at)
     }
 
-    /// Sets the current membership change. Attestations given under another one are void, even if both have the same version.
+    /// Sets the current membership change. Watches of another one end, even if both have the same version.
     pub fn set_change(&mut self, change: ChangeId) {
-        if self.change != Some(change) {
-            self.change = Some(change);
-            self.standing.clear();
+        if self.change.replace(change) != Some(change) {
+            self.watches.clear();
         }
     }
 
@@ -90,50 +131,75 @@ impl Attestations {
         self.unwitnessed_from = time;
     }
 
-    /// The number of attestations since the process started.
-    pub fn given(&self) -> u64 {
-        self.given
+    /// The number of watches since the process started.
+    pub fn opened(&self) -> u64 {
+        self.opened
     }
 
-    /// Attests a key, or continues to. Returns the attestation's age in milliseconds, which is 0 until it is witnessed; none if
-    /// there are too many.
-    pub fn give(&mut self, key: &Key, fingerprint: u128, now: Now) -> Option<u64> {
-        let fresh = Attest {
-            fingerprint,
+    /// The stamp of a write that happens now. It counts watches, and reads no clock.
+    pub fn stamp(&self) -> Bytes {
+        [
+            &[STAMP_FORMAT][..],
+            &self.incarnation.0.to_be_bytes(),
+            &self.opened.to_be_bytes(),
+        ]
+        .concat()
+        .into()
+    }
+
+    /// Opens a watch in place of the collector's last one.
+    pub fn open(&mut self, partition: PartitionId, collector: &NodeId, proof: ProofId, now: Now) {
+        if self.watch(partition, proof).is_some() {
+            return;
+        }
+        self.opened += 1;
+        let watch = Watch {
+            proof,
+            collector: collector.clone(),
+            stamp: self.stamp(),
             since: now.monotonic,
-            is_confirmed: false,
+            used_at: now.monotonic,
+            struck: BTreeMap::new(),
         };
-        let known = self.standing.get(key).copied();
-        if known.is_none() && self.standing.is_full() {
-            return None;
-        }
-        let attest = known.filter(|known| known.fingerprint == fingerprint);
-        self.given += u64::from(attest.is_none());
-        let attest = Attest {
-            is_confirmed: false,
-            ..attest.unwrap_or(fresh)
-        };
-        self.standing.insert(key.clone(), attest);
-        if self.looked_at.is_none() {
-            self.looked_at = Some(now);
-            self.pulse_at = now.monotonic.after(ATTESTATION_PULSE_MS);
-        }
-        if attest.since >= self.unwitnessed_from {
-            return Some(0);
-        }
-        Some(now.monotonic.since(attest.since))
+        let watches = self.watches.entry(partition).or_default();
+        watches.retain(|watch| watch.collector != *collector);
+        watches.push(watch);
+        self.on_time(now);
     }
 
-    /// A key's attestation has served in a second round, and may make room for others. Only the owners hear of the removal.
-    pub fn on_confirmed(&mut self, key: &Key) {
-        if let Some(attest) = self.standing.get_mut(key) {
-            attest.is_confirmed = true;
+    pub fn watch(&self, partition: PartitionId, proof: ProofId) -> Option<&Watch> {
+        self.watches
+            .get(&partition)?
+            .iter()
+            .find(|watch| watch.proof == proof)
+    }
+
+    /// Keeps a watch alive, and returns its age in milliseconds, which is 0 until it is witnessed.
+    pub fn renew(&mut self, partition: PartitionId, proof: ProofId, now: Millis) -> Option<u64> {
+        let watch = self
+            .watches
+            .get_mut(&partition)?
+            .iter_mut()
+            .find(|watch| watch.proof == proof)?;
+        watch.used_at = now;
+        Some(if watch.since < self.unwitnessed_from {
+            now.since(watch.since)
+        } else {
+            0
+        })
+    }
+
+    /// Takes a key out of the open proofs, because this node has had something of it that the disk may not show later.
+    pub fn strike(&mut self, partition: PartitionId, key: &Key) {
+        for watch in self.watches.get_mut(&partition).into_iter().flatten() {
+            let (row, word, bit) = watch.cell(key);
+            watch.struck.entry(row).or_default()[word] |= bit;
         }
     }
 
-    /// Voids a key's attestation, because the key was written or no longer qualifies.
-    pub fn strike(&mut self, key: &Key) {
-        self.standing.remove(key);
+    /// The same for keys that are not known.
+    pub fn strike_all(&mut self, partition: PartitionId) {
+        self.watches.remove(&partition);
     }
 }
 
@@ -142,9 +208,11 @@ mod tests {
     use super::*;
     use crate::names::BucketName;
 
-    fn key(name: &'static str) -> Key {
-        let bucket = BucketName::new("b").expect("a good name");
-        Key::new(bucket, name.into()).expect("a good key")
+    const PARTITION: PartitionId = PartitionId(3);
+    const PROOF: ProofId = ProofId(7);
+
+    fn key(bucket: &str, number: usize) -> Key {
+        Key::new(BucketName::new(bucket).unwrap(), number.to_string().into()).unwrap()
     }
 
     fn at(ms: u64) -> Now {
@@ -154,121 +222,102 @@ mod tests {
         }
     }
 
-    /// Advances time like a shard that wakes at each of its deadlines.
-    fn pass(attestations: &mut Attestations, from: u64, to: u64) {
-        for ms in from..to {
-            if attestations.wakes_at().is_some_and(|at| at.0 <= ms) {
-                attestations.on_time(at(ms));
-            }
+    fn open(attestations: &mut Attestations, proof: ProofId, ms: u64) {
+        attestations.open(PARTITION, &NodeId::new("a").unwrap(), proof, at(ms));
+    }
+
+    fn watching_since(ms: u64) -> Attestations {
+        let mut attestations = Attestations::new(Incarnation(1));
+        attestations.set_change(ChangeId(1));
+        open(&mut attestations, PROOF, ms);
+        attestations
+    }
+
+    fn age(attestations: &mut Attestations, ms: u64) -> Option<u64> {
+        attestations.renew(PARTITION, PROOF, Millis(ms))
+    }
+
+    #[test]
+    fn watch_counts_from_its_first_request_until_the_next_proof() {
+        let mut attestations = watching_since(10);
+        open(&mut attestations, PROOF, 500);
+        assert_eq!(age(&mut attestations, 910), Some(900));
+        open(&mut attestations, ProofId(8), 920);
+        assert_eq!(age(&mut attestations, 930), None);
+    }
+
+    #[test]
+    fn watch_covers_only_what_was_written_before_it() {
+        let mut attestations = Attestations::new(Incarnation(1));
+        let before = attestations.stamp();
+        open(&mut attestations, PROOF, 0);
+        let after = attestations.stamp();
+        assert_eq!(after, b"\x01\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x01"[..]);
+        let watch = attestations.watch(PARTITION, PROOF).unwrap();
+        assert!(watch.covers(&before) && !watch.covers(&after));
+        assert!(watch.covers(&Attestations::new(Incarnation(2)).stamp()));
+    }
+
+    #[test]
+    fn busy_bucket_takes_one_row_and_a_busy_key_one_bit() {
+        let mut attestations = watching_since(0);
+        for number in 0..20_000 {
+            attestations.strike(PARTITION, &key("busy", number));
+            attestations.strike(PARTITION, &key("calm", 0));
         }
+        let watch = attestations.watch(PARTITION, PROOF).unwrap();
+        let struck = |bucket| {
+            (0..1_000)
+                .filter(|number| watch.is_struck(&key(bucket, *number)))
+                .count()
+        };
+        assert_eq!((struck("busy"), watch.struck.len()), (1_000, 2));
+        assert!((1..6).contains(&struck("calm")));
     }
 
     #[test]
-    fn a_vouch_counts_from_the_first_time_it_was_given() {
-        let mut attestations = Attestations::default();
-        assert_eq!(attestations.give(&key("k"), 7, at(10)), Some(0));
-        pass(&mut attestations, 10, 9_010);
-        assert_eq!(attestations.give(&key("k"), 7, at(9_010)), Some(9_000));
-        assert_eq!(
-            attestations.give(&key("k"), 8, at(9_020)),
-            Some(0),
-            "another object"
-        );
-    }
-
-    #[test]
-    fn a_write_of_the_key_ends_it_even_if_everything_is_as_it_was_afterwards() {
-        let mut attestations = Attestations::default();
-        attestations.give(&key("k"), 7, at(0));
-        attestations.give(&key("l"), 7, at(0));
-        attestations.strike(&key("k"));
-        pass(&mut attestations, 0, 3_000);
-        assert_eq!(attestations.give(&key("k"), 7, at(3_000)), Some(0));
-        assert_eq!(attestations.give(&key("l"), 7, at(3_000)), Some(3_000));
-    }
-
-    #[test]
-    fn a_process_that_stood_still_starts_again() {
-        let standstill = [
-            at(2_000 + ATTESTATION_PAUSE_MS_MAX),
+    fn pause_by_either_clock_ends_a_watch() {
+        for woken in [
+            Now {
+                wall_ms: at(1).wall_ms,
+                ..at(1 + ATTESTATION_PAUSE_MS_MAX)
+            },
             Now {
                 wall_ms: 9_000_000,
-                ..at(2_000)
+                ..at(1)
             },
-        ];
-        for woken in standstill {
-            let mut attestations = Attestations::default();
-            attestations.give(&key("k"), 7, at(0));
-            pass(&mut attestations, 0, 1_500);
+        ] {
+            let mut attestations = watching_since(0);
             attestations.on_time(woken);
-            assert_eq!(attestations.give(&key("k"), 7, woken), Some(0));
+            assert_eq!(age(&mut attestations, woken.monotonic.0), None);
         }
     }
 
     #[test]
-    fn an_attestation_has_no_age_until_a_later_mark_is_witnessed() {
-        let mut attestations = Attestations::default();
-        attestations.give(&key("k"), 7, at(10));
+    fn watch_has_no_age_until_a_later_mark_is_witnessed() {
+        let mut attestations = watching_since(10);
         attestations.on_witnessed(Millis(10));
-        assert_eq!(attestations.give(&key("k"), 7, at(50)), Some(0));
+        assert_eq!(age(&mut attestations, 50), Some(0));
         attestations.on_witnessed(Millis(11));
-        assert_eq!(attestations.give(&key("k"), 7, at(50)), Some(40));
-        assert_eq!(attestations.given(), 1);
+        assert_eq!(age(&mut attestations, 50), Some(40));
     }
 
     #[test]
-    fn other_owners_start_again() {
-        let mut attestations = Attestations::default();
+    fn membership_change_ends_a_watch() {
+        let mut attestations = watching_since(0);
         attestations.set_change(ChangeId(1));
-        attestations.give(&key("k"), 7, at(0));
-        attestations.set_change(ChangeId(1));
-        assert_eq!(attestations.give(&key("k"), 7, at(5)), Some(5));
+        assert_eq!(age(&mut attestations, 5), Some(5));
         attestations.set_change(ChangeId(2));
-        assert_eq!(attestations.give(&key("k"), 7, at(6)), Some(0));
+        assert_eq!(age(&mut attestations, 6), None);
     }
 
     #[test]
-    fn nobody_wakes_for_nothing_and_nothing_stands_for_ever() {
-        let mut attestations = Attestations::default();
-        assert_eq!(attestations.wakes_at(), None);
-        attestations.give(&key("k"), 7, at(0));
+    fn unused_watch_ends_and_the_shard_sleeps() {
+        let mut attestations = watching_since(0);
         for second in 0..=ATTESTATION_LIFE_MS / 1_000 {
+            assert!(attestations.wakes_at().is_some());
             attestations.on_time(at(second * 1_000));
         }
         assert_eq!(attestations.wakes_at(), None);
-    }
-
-    #[test]
-    fn beyond_its_bound_nothing_more_is_vouched_for() {
-        let mut attestations = Attestations::default();
-        let bucket = BucketName::new("b").expect("a good name");
-        for number in 0..=ATTESTATIONS_MAX {
-            let name = number.to_string().into();
-            let key = Key::new(bucket.clone(), name).expect("a good key");
-            assert_eq!(
-                attestations.give(&key, 7, at(0)).is_some(),
-                number < ATTESTATIONS_MAX
-            );
-        }
-    }
-
-    #[test]
-    fn finished_proofs_make_room_for_others_and_open_ones_stay() {
-        let mut attestations = Attestations::default();
-        attestations.give(&key("open"), 7, at(0));
-        for number in 0..ATTESTATIONS_MAX {
-            let proved =
-                Key::new(key("k").bucket().clone(), number.to_string().into()).expect("a good key");
-            attestations.give(&proved, 7, at(0));
-            attestations.on_confirmed(&proved);
-        }
-        assert_eq!(attestations.give(&key("next"), 7, at(0)), None);
-        let later = at(ATTESTATION_PULSE_MS);
-        attestations.on_time(later);
-        assert_eq!(attestations.give(&key("next"), 7, later), Some(0));
-        assert_eq!(
-            attestations.give(&key("open"), 7, later),
-            Some(ATTESTATION_PULSE_MS)
-        );
     }
 }

@@ -5,11 +5,13 @@
 //!
 //! Invariant: one call looks at a bounded number of buckets and deletes a bounded number of records.
 
+use super::candidates::Candidate;
 use super::hint_index::HintUpdate;
 use super::layout::{
     BucketRange, after_partition, bucket_range_at, decode_hint_key, kinds, object_at,
 };
 use super::listing::behind;
+use super::record::Record;
 use super::storage::{Batch, Storage, StorageError};
 use super::store::ReplicaStore;
 use crate::limits::{BUCKETS_PASSED_MAX, SLICE_ITEMS_MAX};
@@ -58,13 +60,17 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
 
     /// Deletes a slice of a removed bucket. No hash tree includes it, so none is updated.
     fn clear(&mut self, bucket_range: BucketRange) -> Result<Bytes, StorageError> {
-        let (mut batch, mut keys, mut entries) = (Batch::default(), Vec::new(), Vec::new());
+        let (mut batch, mut candidates, mut entries) = (Batch::default(), Vec::new(), Vec::new());
         let mut next = bucket_range.range.start.clone();
         let is_last = self.walk(
             bucket_range.range.clone(),
             SLICE_ITEMS_MAX,
             |place, value| {
-                keys.extend(object_at(&place));
+                if let Some(key) = object_at(&place)
+                    && let Ok(record) = Record::decode(value.clone())
+                {
+                    candidates.extend(Candidate::of(bucket_range.partition, &key, &record.object));
+                }
                 if let (Some(home), Ok(_)) = (&bucket_range.home, decode_hint_key(&place)) {
                     entries.push((home.clone(), value.len()));
                 }
@@ -76,7 +82,9 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         if records > 0 {
             self.delete(batch)?;
         }
-        keys.iter().for_each(|key| self.attestations().strike(key));
+        candidates
+            .iter()
+            .for_each(|candidate| self.unindex(candidate));
         self.counters.records_cleared += records;
         for (home, bytes) in entries {
             self.hint_index.enter(HintUpdate {

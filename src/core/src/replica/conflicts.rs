@@ -1,9 +1,10 @@
-//! Scans a partition for keys that have several values, and counts its usage on the way.
+//! Scans a partition for keys that have several values. On the way it counts the usage, and completes the index of candidates.
 //!
 //! Dynamo 4.4. Decides nothing; a value that has expired still counts, since only a clock can tell.
 //!
 //! Invariant: a step is bounded in records and in bytes, like every other walk.
 
+use super::candidates::Candidate;
 use super::layout::{object_at, object_key, object_range};
 use super::listing::behind;
 use super::record::Record;
@@ -35,6 +36,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         }
         let (mut found, mut last) = (ConflictPage::default(), None);
         let mut records = Vec::new();
+        let mut candidates = Vec::new();
         let is_last = self.walk(range, SLICE_ITEMS_MAX, |place, value| {
             let Some(key) = object_at(&place) else {
                 return; // No put can have written this key.
@@ -45,9 +47,13 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             if object.values().nth(1).is_some() {
                 found.keys.push(key.clone());
             }
+            candidates.extend(Candidate::of(partition, &key, &object));
             let usage = Usage::new(&key, &object);
             records.push((key, usage));
         })?;
+        for candidate in &candidates {
+            self.ensure_indexed(candidate)?;
+        }
         records.retain(|(key, _)| !self.removed().contains(key.bucket()));
         self.usage.on_walked(partition, records, is_last);
         found.next = last.filter(|_| !is_last);

@@ -21,6 +21,8 @@ pub struct ReplicaCounters {
     pub hints_dropped: u64,
     /// Records of deleted keys that were removed after all nodes had attested them.
     pub tombstones_reaped: u64,
+    /// Entries that were written to the index of removable records.
+    pub candidates_indexed: u64,
     /// Actors that were removed from a clock after attestation by all nodes.
     pub actors_retired: u64,
     /// Records of removed buckets that were deleted, in whatever role they were kept.

@@ -133,6 +133,10 @@ impl HintIndex {
             .map(|(home, _)| home)
     }
 
+    pub fn may_have_any(&self, partition: PartitionId) -> bool {
+        !self.doubted.is_empty() || self.homes_in(partition).next().is_some()
+    }
+
     pub fn total(&self) -> Tally {
         self.total
     }

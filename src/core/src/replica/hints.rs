@@ -144,6 +144,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             let items = self.storage.scan(range, room - hints.len())?;
             if items.is_empty() && start.is_none() {
                 self.hint_index.strike(home, found); // They cannot be read.
+                self.attestations.strike_all(found);
             }
             hints.extend(items.into_iter().filter_map(decode));
             let Some(next) = found.0.checked_add(1) else {
@@ -176,6 +177,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
                 .into_iter()
                 .for_each(|(place, _)| batch.delete(place));
         }
+        self.attestations.strike(*partition, key);
         self.delete(batch)?;
         self.hint_index.enter(HintUpdate {
             home: home.clone(),
@@ -184,6 +186,21 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             has: None,
         });
         Ok(true)
+    }
+
+    /// Lets the tombstone of an expired value replace that value in this node's hints too. A hint that stays only takes space.
+    pub fn release_hints(&mut self, partition: PartitionId, key: &Key, tombstone: &Object) {
+        for home in Vec::from_iter(self.hint_index.homes_in(partition).cloned()) {
+            if let Ok(Some(_)) = self.hint_bytes(&home, partition, key) {
+                drop(self.write(
+                    &ReplicaRole::Hint(home),
+                    partition,
+                    key,
+                    tombstone.clone(),
+                    &[],
+                ));
+            }
+        }
     }
 
     /// Whether anything else of the key is kept here, so that its merge log has to stay.

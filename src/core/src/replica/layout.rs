@@ -15,6 +15,7 @@ use std::ops::Range;
 const KIND_OBJECT: u8 = b'o';
 const KIND_RETAINED: u8 = b'r';
 const KIND_HINT: u8 = b'h';
+const KIND_CANDIDATE: u8 = b'x';
 
 /// In which of its roles a node keeps an object of a key.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,7 +58,7 @@ fn place(kind: u8, partition: PartitionId, bucket: &BucketName, room: usize) -> 
 /// The partition of a record's storage key, and the prefix that says so: all keys with that prefix are of this partition.
 pub fn partition_prefix(stored: &[u8]) -> Option<(PartitionId, &[u8])> {
     let start = match *stored {
-        [KIND_OBJECT | KIND_RETAINED, ..] => 1,
+        [KIND_OBJECT | KIND_RETAINED | KIND_CANDIDATE, ..] => 1,
         [KIND_HINT, home_bytes, ..] => 2 + usize::from(home_bytes),
         _ => return None,
     };
@@ -115,12 +116,48 @@ pub fn object_range(partition: PartitionId) -> Range<Bytes> {
 
 /// The key whose object is stored here; none if this is not an object's storage key.
 pub fn object_at(place: &Bytes) -> Option<Key> {
-    let [KIND_OBJECT, _, _, length, rest @ ..] = place.as_ref() else {
+    (place.first() == Some(&KIND_OBJECT)).then(|| key_from(place, 3))?
+}
+
+/// The bucket and key with which a storage key ends.
+fn key_from(place: &Bytes, start: usize) -> Option<Key> {
+    let end = start + 1 + usize::from(*place.get(start)?);
+    let bucket = BucketName::stored(std::str::from_utf8(place.get(start + 1..end)?).ok()?).ok()?;
+    Key::new(bucket, place.slice(end..)).ok()
+}
+
+/// Candidates for removal are ordered by partition, class and time.
+pub fn candidate_prefix(partition: PartitionId, (class, time): (u8, u64)) -> Vec<u8> {
+    [
+        &[KIND_CANDIDATE][..],
+        &partition.0.to_be_bytes(),
+        &[class],
+        &time.to_be_bytes(),
+    ]
+    .concat()
+}
+
+pub fn candidate_key(partition: PartitionId, rank: (u8, u64), key: &Key) -> Bytes {
+    let bucket = key.bucket().as_str().as_bytes();
+    [
+        &candidate_prefix(partition, rank)[..],
+        &[bucket.len() as u8],
+        bucket,
+        key.bytes(),
+    ]
+    .concat()
+    .into()
+}
+
+pub fn candidate_at(place: &Bytes) -> Option<(PartitionId, (u8, u64), Key)> {
+    let [KIND_CANDIDATE, high, low, class, time @ ..] = *place.first_chunk::<12>()? else {
         return None;
     };
-    let bucket = rest.get(..usize::from(*length))?;
-    let bucket = BucketName::stored(std::str::from_utf8(bucket).ok()?).ok()?;
-    Key::new(bucket, place.slice(4 + usize::from(*length)..)).ok()
+    Some((
+        PartitionId(u16::from_be_bytes([high, low])),
+        (class, u64::from_be_bytes(time)),
+        key_from(place, 12)?,
+    ))
 }
 
 /// One bucket's part of a range: what is stored there, and where what follows begins.

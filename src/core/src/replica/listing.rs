@@ -4,6 +4,7 @@
 //!
 //! Invariant: a slice is bounded in items and, except for its last chunk, in bytes.
 
+use super::candidates::Candidate;
 use super::fingerprint::{TreeUpdate, fingerprint};
 use super::layout::{object_at, object_key, object_range, retained_of_bucket};
 use super::record::Record;
@@ -108,8 +109,12 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         for replaced in self.retained(partition, key)? {
             batch.delete(super::layout::retained_key(partition, key, replaced.dot));
         }
+        self.attestations.strike(partition, key);
         let applied = self.storage.apply(batch);
         if applied.is_ok() {
+            if let Some(candidate) = Candidate::of(partition, key, &object) {
+                self.unindex(&candidate);
+            }
             let usage = Usage::new(key, &object);
             self.usage
                 .on_changed(partition, key, usage, Usage::default());

@@ -6,6 +6,7 @@
 //! Invariant: a dot is made only under an actor that this process drew for this life of the record (law 4).
 
 use super::attestations::Attestations;
+use super::candidates::{Candidate, Removable};
 use super::change::KeyChange;
 use super::counters::ReplicaCounters;
 use super::disk_space::DiskSpace;
@@ -104,6 +105,7 @@ struct Counted {
     stood: u128,
     with_merges: bool,
     usage: Usage,
+    candidate: Option<Candidate>,
     /// This node's own copy, where the write is a hint for another.
     beside: Option<Object>,
 }
@@ -117,8 +119,7 @@ pub struct ReplicaStore<S: ?Sized> {
     pub(super) usage: UsageCounts,
     /// Updates for the hash trees; the store's owner takes them at every turn.
     pub(super) noted: Vec<TreeUpdate>,
-    /// Attested keys, whose writes must be noticed.
-    attestations: Attestations,
+    pub(super) attestations: Attestations,
     /// The merge log retention of the buckets that set one.
     pub(super) retentions: BTreeMap<BucketName, Retention>,
     guard: WriteGuard,
@@ -141,7 +142,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             hint_index: HintIndex::default(),
             usage: UsageCounts::default(),
             noted: Vec::new(),
-            attestations: Attestations::default(),
+            attestations: Attestations::new(incarnation),
             guard: WriteGuard::new(),
             retentions: BTreeMap::new(),
             clock: SteadyClock::default(),
@@ -205,7 +206,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
     }
 
     pub fn attestations_given(&self) -> u64 {
-        self.attestations.given()
+        self.attestations.opened()
     }
 
     /// When the attestations need their next clock check.
@@ -502,7 +503,11 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         record: &Record,
         (replaced, arrival): (Vec<MergeLogEntry>, Arrival),
     ) -> Result<(), StorageError> {
-        self.attestations.strike(key);
+        if *place != ReplicaRole::Home {
+            self.attestations.strike(partition, key);
+        } else if let Some(candidate) = Candidate::of(partition, key, &record.object) {
+            self.index(&candidate)?;
+        }
         let bytes = record.encode();
         let hint = self.admit_hint(place, partition, key, bytes.len())?;
         let mut batch = Batch::default();
@@ -565,6 +570,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             stood,
             with_merges,
             usage: Usage::new(key, own),
+            candidate: Candidate::of(partition, key, own),
             beside,
         }))
     }
@@ -581,6 +587,12 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             return;
         };
         let object = counted.beside.as_ref().unwrap_or(&record.object);
+        if let Some(outdated) = counted
+            .candidate
+            .filter(|known| Some(known.removable) != Removable::of(object))
+        {
+            self.unindex(&outdated);
+        }
         let usage = Usage::new(key, object);
         self.usage.on_changed(partition, key, counted.usage, usage);
         let stands = fingerprint(key, object);
@@ -606,15 +618,18 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
 
     /// Deletes records that are no longer needed.
     pub(super) fn delete(&mut self, batch: Batch) -> Result<(), StorageError> {
+        self.apply_guarded(batch)?;
+        self.counters.storage_writes += 1;
+        Ok(())
+    }
+
+    pub(super) fn apply_guarded(&mut self, batch: Batch) -> Result<(), StorageError> {
         self.guard.check_room()?;
-        if let Err(error) = self.storage.apply(batch) {
+        self.storage.apply(batch).inspect_err(|error| {
             if error.is_in_doubt() {
                 self.actors.retire_all();
             }
-            return Err(error);
-        }
-        self.counters.storage_writes += 1;
-        Ok(())
+        })
     }
 
     /// Applies the removal of attested data, and reports it to the trees and the counters.
@@ -628,7 +643,6 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             values,
             actors,
         } = removal;
-        self.attestations.strike(&key);
         if let Err(error) = self.delete(batch) {
             self.noted.push(TreeUpdate::Doubtful(partition));
             return Err(error);

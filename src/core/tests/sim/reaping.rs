@@ -16,7 +16,7 @@ use rejoin_core::bucket::Ack;
 use rejoin_core::causality::object::Object;
 use rejoin_core::machine::message::Message;
 use rejoin_core::names::NodeId;
-use rejoin_core::repair::inquiry::{TreeAnswer, TreeQuery};
+use rejoin_core::repair::inquiry::{AttestStep, Attestation, TreeAnswer, TreeQuery};
 use rejoin_core::replica::record::Record;
 use rejoin_core::replica::storage::Mutation;
 use rejoin_core::replica::tombstone_gc::is_deleted;
@@ -73,10 +73,17 @@ impl World {
         else {
             return;
         };
-        let TreeQuery::Attest { keys, .. } = &**ask else {
+        let TreeQuery::Attest { step, .. } = &**ask else {
             return;
         };
-        let granted = TreeAnswer::Granted(vec![true; keys.len()]);
+        let granted = match step {
+            AttestStep::Keys(keys) => TreeAnswer::Granted(vec![true; keys.len()]),
+            _ => TreeAnswer::Attested(Attestation {
+                wall_ms: u64::MAX,
+                watched_ms: Some(u64::MAX),
+                is_holder: true,
+            }),
+        };
         let answer = Happening::Arrival {
             from: self.setup.place(to),
             to: node,

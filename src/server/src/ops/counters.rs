@@ -15,7 +15,7 @@ use std::sync::atomic::Ordering::Relaxed;
 type Count = fn(&Activity) -> u64;
 
 /// Per-shard counters; the node reports their sums.
-static SUMS: [(&Metric, Count); 31] = [
+static SUMS: [(&Metric, Count); 33] = [
     (&metric::GETS, |shard| shard.gets),
     (&metric::PUTS, |shard| shard.puts),
     (&metric::LISTS, |shard| shard.lists),
@@ -50,6 +50,10 @@ static SUMS: [(&Metric, Count); 31] = [
     (&metric::TOMBSTONES_REAPED, |shard| {
         shard.copies.tombstones_reaped
     }),
+    (&metric::DEAD_KEYS, |shard| shard.dead_keys),
+    (&metric::EXPIRED_KEYS_RELEASED, |shard| {
+        shard.expired_keys_released
+    }),
     (&metric::REAPS_REFUSED, |shard| shard.reaps_refused),
     (&metric::PROOF_REQUESTS, |shard| shard.proof_requests),
     (&metric::ACTORS_RETIRED, |shard| shard.copies.actors_retired),
@@ -76,6 +80,7 @@ pub async fn counters(host: &PluginHost) -> Vec<(&'static Metric, u64)> {
         (*metric, sum)
     });
     let most = shards.iter().map(|shard| shard.copies.siblings_max).max();
+    let oldest_ms = shards.iter().map(|shard| shard.dead_key_age_ms).max();
     let health = node.store.health();
     let (catalog, sampler) = (node.membership.catalog(), &host.guests.sampler);
     let incidents = catalog
@@ -93,6 +98,7 @@ pub async fn counters(host: &PluginHost) -> Vec<(&'static Metric, u64)> {
         ),
         (&metric::KEYS_MONITORED, sampler.keys_checked.load(Relaxed)),
         (&metric::SIBLINGS_MAX, most.unwrap_or(0)),
+        (&metric::DEAD_KEY_AGE, oldest_ms.unwrap_or(0) / 1_000),
         (&metric::STORAGE_SYNCS, health.syncs),
         (&metric::STORAGE_CORRUPT_ITEMS, health.corrupt_items),
         (&metric::EDITS_OVERRULED, node.membership.edits_overruled()),

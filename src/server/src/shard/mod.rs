@@ -352,6 +352,8 @@ impl Shard {
             Input::Usage(reply) => drop(reply.send(self.machine.usage())),
             // A record that stays is moved again.
             Input::Moved { key, object } => drop(self.machine.forget_moved(&key, &object)),
+            // An entry that stays damaged is found by the next scrub.
+            Input::Reindex(candidate) => drop(self.machine.reindex(&candidate)),
             Input::Conflicts(reply) => drop(reply.send(self.machine.conflicts())),
             Input::Stop => {}
         }

@@ -9,7 +9,7 @@ use super::turn::TurnOutcome;
 use crate::bucket::binding::Policy;
 use crate::bucket::{BucketTable, Properties};
 use crate::coordinator::merge::Merge;
-use crate::limits::CONVERGE_ITEMS;
+use crate::limits::{CONVERGE_ITEMS, WALK_RETRY_MS};
 use crate::machine::context::ShardContext;
 use crate::machine::context::outbox::Notice;
 use crate::names::{Key, Millis};
@@ -21,6 +21,8 @@ use crate::repair::settings::RepairSettings;
 #[derive(Debug, Default)]
 pub struct BackgroundMerges {
     conflicts: Convergence,
+    /// When to walk again, because a slice failed.
+    retry_at: Option<Millis>,
 }
 
 impl BackgroundMerges {
@@ -60,6 +62,14 @@ impl BackgroundMerges {
 
     /// Scans one slice for conflicts. `Idle` means that the scan is over, or waits for room.
     pub fn scan(&mut self, cx: &mut ShardContext) -> TurnOutcome {
+        if self.conflicts.place().is_none()
+            && self
+                .retry_at
+                .take_if(|at| *at <= cx.now.monotonic)
+                .is_some()
+        {
+            self.conflicts.begin_walk(cx.view.partitions());
+        }
         if self.conflicts.wants_walk() {
             self.conflicts.continue_walk(cx.view.partitions());
         }
@@ -67,8 +77,11 @@ impl BackgroundMerges {
             if !cx.permit(WorkKind::Merges) {
                 return TurnOutcome::Throttled;
             }
-            // A slice that cannot be read is skipped; gets still resolve its conflicts.
+            // After a failure, gets still resolve the partition's conflicts, but its dead keys may be missing from the index.
             let found = cx.store.conflicts(partition, after.as_ref());
+            if found.is_err() {
+                self.retry_at = Some(cx.now.monotonic.after(WALK_RETRY_MS));
+            }
             self.conflicts.on_walked(
                 cx.now.monotonic,
                 found.unwrap_or_default(),

@@ -4,6 +4,7 @@
 //!
 //! Invariant: a turn that is due at once follows a turn that made progress, so an idle shard comes to rest.
 
+mod attesting;
 mod bucket_gc;
 mod exchanges;
 mod handoff;
@@ -129,11 +130,13 @@ impl Background {
                     cx,
                     requests,
                     &self.hints,
+                    &from,
                     partition,
                     n,
                     *ask,
                 ));
                 let holding = cx.view.holding(partition, n);
+                let is_own = from == *cx.view.me();
                 cx.outbox.acknowledge(
                     from,
                     Message::Repaired {
@@ -143,11 +146,17 @@ impl Background {
                     },
                     ack,
                 );
+                if is_own {
+                    return;
+                }
             }
             Message::Repaired {
                 request_id, answer, ..
             } if self.tombstones.awaits(request_id) => {
-                self.tombstones.on_answer(cx, &from, request_id, &answer)
+                self.tombstones.on_answer(&from, request_id, &answer);
+                // A turn now could ask this node again, and a whole proof would run within one step.
+                self.next_turn = Some(cx.now.monotonic);
+                return;
             }
             Message::Repaired {
                 request_id,

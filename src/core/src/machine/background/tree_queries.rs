@@ -4,21 +4,20 @@
 //!
 //! Invariant: only a node that keeps the partition takes a record or confirms that it has one, and it does so from its disk.
 
+use super::attesting;
 use super::hints::HintDelivery;
-use super::tombstone_gc;
 use crate::bucket::Ack;
 use crate::causality::object::Object;
 use crate::limits::TREE_RANGE_SLICES_MAX;
 use crate::machine::context::ShardContext;
 use crate::machine::context::view::ShardView;
 use crate::machine::requests::ClientRequests;
-use crate::names::Key;
-use crate::repair::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
+use crate::names::{Key, NodeId};
+use crate::repair::inquiry::{AttestStep, TreeAnswer, TreeQuery, TreeRefusal};
 use crate::repair::key_ranges::KeySpan;
 use crate::replica::merge_log::as_much_as_fits;
 use crate::replica::record::MergeLogEntry;
 use crate::replica::storage::StorageError;
-use crate::replica::tombstone_gc::is_long_expired;
 use crate::ring::partition::PartitionId;
 use crate::ring::replicas::Replicas;
 
@@ -29,7 +28,8 @@ pub fn ack_of(query: &TreeQuery) -> Ack {
         TreeQuery::Give { .. }
         | TreeQuery::Sync
         | TreeQuery::Attest {
-            standing_ms: 1.., ..
+            step: AttestStep::Close,
+            ..
         } => Ack::Durable,
         _ => Ack::Buffered,
     }
@@ -53,6 +53,7 @@ pub fn answer(
     cx: &mut ShardContext,
     requests: &ClientRequests,
     hints: &HintDelivery,
+    from: &NodeId,
     partition: PartitionId,
     n: Replicas,
     query: TreeQuery,
@@ -110,21 +111,18 @@ pub fn answer(
         TreeQuery::Sync => Ok(TreeAnswer::Done { is_changed: false }),
         TreeQuery::Attest {
             change,
-            standing_ms,
-            expired_at_ms,
-            keys,
+            proof,
+            step,
         } => {
-            let is_able = is_long_expired(expired_at_ms, cx.now.wall_ms)
-                && tombstone_gc::agrees_on(cx, change)
-                && hints.is_indexed();
-            Ok(TreeAnswer::Granted(match is_able {
-                true => tombstone_gc::attest(cx, requests, partition, standing_ms, &keys),
-                false => vec![false; keys.len()],
-            }))
+            if step == AttestStep::Clock || attesting::agrees_with(cx, hints, from, change) {
+                Ok(attesting::answer(
+                    cx, requests, from, partition, proof, step,
+                ))
+            } else {
+                Err(TreeRefusal::NotKept)
+            }
         }
-        TreeQuery::Reap { keys } => Ok(TreeAnswer::Granted(tombstone_gc::reap(
-            cx, partition, &keys,
-        ))),
+        TreeQuery::Reap { keys } => Ok(TreeAnswer::Granted(attesting::reap(cx, partition, &keys))),
         TreeQuery::Doubt => {
             cx.hash_trees.doubt(partition, cx.now.monotonic);
             Ok(TreeAnswer::Done { is_changed: false })

@@ -20,6 +20,7 @@ use crate::reconcile::question::Question;
 use crate::repair::admission::{Admission, WorkKind};
 use crate::repair::hash_trees::HashTrees;
 use crate::repair::settings::RepairSettings;
+use crate::repair::tombstone_gc::Backlogs;
 use crate::repair::zone_lag::ZoneGaps;
 use crate::replica::disk_space::DiskSpace;
 use crate::replica::fingerprint::TreeUpdate;
@@ -48,6 +49,7 @@ pub struct ShardContext<S: ?Sized = dyn Storage> {
     pub rate: Admission,
     pub hash_trees: HashTrees,
     pub zone_gaps: ZoneGaps,
+    pub dead_keys: Backlogs,
     /// Last, so that the components are compiled once for all storage engines.
     pub store: ReplicaStore<S>,
 }
@@ -73,6 +75,7 @@ impl<S: Storage> ShardContext<S> {
             rate: Admission::default(),
             hash_trees: HashTrees::default(),
             zone_gaps: ZoneGaps::default(),
+            dead_keys: Backlogs::default(),
             store: ReplicaStore::new(storage, incarnation),
         }
     }
@@ -135,6 +138,9 @@ impl ShardContext {
         replaced: &[MergeLogEntry],
     ) -> Result<(), WriteError> {
         let partition = self.view.partition_of(key);
+        if object.versions().any(|(_, version)| version.is_released()) {
+            self.store.release_hints(partition, key, &object);
+        }
         self.store.write(role, partition, key, object, replaced)?;
         self.outbox.note_stored(role);
         Ok(())

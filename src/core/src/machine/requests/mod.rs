@@ -300,8 +300,8 @@ impl ClientRequests {
     }
 
     /// The keys of open puts. Until a put has ended, it may store a version or a hint.
-    pub fn keys_being_put(&self) -> BTreeSet<&Key> {
-        self.puts.keys().collect()
+    pub fn keys_being_put(&self) -> impl Iterator<Item = &Key> {
+        self.puts.keys()
     }
 }
 

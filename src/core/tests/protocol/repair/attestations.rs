@@ -1,217 +1,171 @@
-//! The coordinator of a removal by itself: two rounds, a horizon, and what keeps a key (law 9).
+//! The collector's side of a proof by itself, and the schedule of its visits (law 9).
 //!
 //! Invariant: time passes only where a test says so.
 
-use bytes::Bytes;
-use rejoin_core::limits::ATTESTATION_TIMEOUT_MS;
-use rejoin_core::names::{BucketName, Key, Millis, NodeId, RequestId};
-use rejoin_core::repair::tombstone_gc::{ReapBatch, Reaper};
+use super::cluster::{key, node};
+use rejoin_core::limits::{ATTESTATION_TIMEOUT_MS, CLOCK_SKEW_MS_MAX, SECOND_ROUNDS_MAX};
+use rejoin_core::names::{Key, Millis, NodeId, RequestId};
+use rejoin_core::repair::inquiry::{Attestation, TreeAnswer, TreeRefusal};
+use rejoin_core::repair::proof::{Proof, ProofStep};
+use rejoin_core::repair::tombstone_gc::ReapWalk;
 use rejoin_core::ring::partition::PartitionId;
 
 const HORIZON_MS: u64 = 60_000;
+const REQUEST: RequestId = RequestId { life: 1, count: 1 };
 
-fn nodes() -> Vec<NodeId> {
-    ["a", "b", "c"]
-        .map(|name| NodeId::new(name).expect("a good name"))
-        .to_vec()
+fn nodes() -> [NodeId; 3] {
+    ["a", "b", "c"].map(node)
 }
 
-fn batch(keys: &[&'static str]) -> ReapBatch {
-    let bucket = BucketName::new("b").expect("a good name");
-    let key = |name: &&'static str| {
-        let key = Key::new(bucket.clone(), Bytes::from_static(name.as_bytes()));
-        (key.expect("a good key"), 7)
-    };
-    ReapBatch {
-        expired_at_ms: 0,
-        partition: PartitionId(3),
-        keys: keys.iter().map(key).collect(),
+fn batch(names: &[&str]) -> Vec<(Key, u128)> {
+    names.iter().map(|name| (key("b", name), 7)).collect()
+}
+
+fn said(watched_ms: Option<u64>, expired_by_ms: u64, is_holder: bool) -> TreeAnswer {
+    TreeAnswer::Attested(Attestation {
+        wall_ms: CLOCK_SKEW_MS_MAX + expired_by_ms,
+        watched_ms,
+        is_holder,
+    })
+}
+
+fn watched(ms: u64) -> TreeAnswer {
+    said(Some(ms), 0, true)
+}
+
+/// Three nodes are asked; those without an answer stay silent.
+fn ask(proof: &mut Proof, keys: &[&str], answers: &[TreeAnswer]) {
+    proof.on_asked(Millis(0), REQUEST, &nodes(), &batch(keys));
+    for (node, answer) in nodes().iter().zip(answers) {
+        assert_eq!(proof.advance(Millis(0)), None);
+        proof.on_answer(node, answer);
     }
+    proof
+        .advance(Millis(ATTESTATION_TIMEOUT_MS))
+        .expect("the round is over");
 }
 
-fn request_id(count: u64) -> RequestId {
-    RequestId { life: 1, count }
-}
-
-fn reaper() -> Reaper {
-    let mut reaper = Reaper::new(1);
-    reaper.set(Millis(0), 0, HORIZON_MS);
-    reaper
-}
-
-/// All nodes answer alike; what the last of them set free.
-fn answer(
-    reaper: &mut Reaper,
-    now: u64,
-    count: u64,
-    granted: Option<&[bool]>,
-) -> Option<ReapBatch> {
-    let answers = nodes().into_iter();
-    let freed =
-        answers.filter_map(|node| reaper.on_answer(Millis(now), request_id(count), &node, granted));
-    freed.last()
-}
-
-/// Where the first round has ended well.
-fn asked_once(keys: &[&'static str]) -> Reaper {
-    let mut reaper = reaper();
-    reaper.ask(Millis(0), request_id(1), batch(keys), &nodes());
-    let granted = vec![true; keys.len()];
-    assert_eq!(answer(&mut reaper, 10, 1, Some(&granted)), None);
-    reaper
+fn after(step: ProofStep, keys: &[&str], answers: &[TreeAnswer]) -> Proof {
+    let mut proof = Proof::new(step, 3, HORIZON_MS);
+    ask(&mut proof, keys, answers);
+    proof
 }
 
 #[test]
-fn a_key_is_free_after_two_unanimous_rounds_a_horizon_apart() {
-    let mut reaper = asked_once(&["k", "l"]);
-    assert_eq!(reaper.rested(Millis(HORIZON_MS)), None);
-    let at = reaper.wakes_at(Millis(20)).expect("it rests");
-    assert!(at.0 > 10 + HORIZON_MS, "{at:?}");
-    let rested = reaper.rested(at).expect("its time has come");
-    reaper.again(at, request_id(2), rested, &nodes());
-    let freed = answer(&mut reaper, at.0, 2, Some(&[true, true]));
-    assert_eq!(freed, Some(batch(&["k", "l"])));
-    reaper.remove(at, request_id(3), batch(&["k", "l"]), &nodes());
-    assert_eq!(reaper.status().pending, 2);
-    answer(&mut reaper, at.0, 3, Some(&[true, true]));
-    assert_eq!(reaper.status().pending, 0);
-    assert_eq!((reaper.status().granted, reaper.status().refused), (2, 0));
+fn holders_are_asked_after_two_unanimous_rounds_a_horizon_apart() {
+    let opened = after(ProofStep::Open, &[], &[0; 3].map(watched));
+    assert!(
+        matches!(opened.step, ProofStep::Rest(at) if at.0 > ATTESTATION_TIMEOUT_MS + HORIZON_MS)
+    );
+    let answers = [(9, true), (5, false), (7, true)]
+        .map(|(clock, is_holder)| said(Some(HORIZON_MS), clock, is_holder));
+    let closed = after(ProofStep::Close, &[], &answers);
+    assert_eq!(closed.step, ProofStep::Attest);
+    assert_eq!(
+        (closed.holders, closed.expired_by_ms),
+        (vec![node("a"), node("c")], 5)
+    );
 }
 
 #[test]
-fn one_no_in_either_round_keeps_the_key_and_no_other() {
-    let mut reaper = reaper();
-    reaper.ask(Millis(0), request_id(1), batch(&["k", "l", "m"]), &nodes());
-    let nodes = nodes();
-    for (node, granted) in
-        nodes
-            .iter()
-            .zip([[true, true, true], [false, true, true], [true, true, true]])
-    {
-        reaper.on_answer(Millis(0), request_id(1), node, Some(&granted));
-    }
-    let at = reaper.wakes_at(Millis(0)).expect("two are left");
-    let rested = reaper.rested(at).expect("its time has come");
-    assert_eq!(rested, batch(&["l", "m"]));
-    reaper.again(at, request_id(2), rested, &nodes);
-    for (node, granted) in nodes
-        .iter()
-        .zip([[true, true], [true, true], [true, false]])
-    {
-        let freed = reaper.on_answer(at, request_id(2), node, Some(&granted));
-        assert_eq!(freed.is_some(), node.as_str() == "c");
-    }
-    assert_eq!((reaper.status().pending, reaper.status().refused), (1, 2));
+fn one_no_keeps_the_key_and_no_other() {
+    let answers = [[true, true, true], [false, true, true], [true, true, false]]
+        .map(|granted| TreeAnswer::Granted(granted.to_vec()));
+    assert_eq!(
+        after(ProofStep::Attest, &["k", "l", "m"], &answers).step,
+        ProofStep::Remove(batch(&["l"]))
+    );
 }
 
 #[test]
-fn a_node_that_is_silent_or_refuses_keeps_everything() {
-    for says_no in [true, false] {
-        for is_second in [false, true] {
-            let (mut reaper, mut now) = (reaper(), Millis(0));
-            let open = match is_second {
-                false => Reaper::ask,
-                true => {
-                    reaper = asked_once(&["k"]);
-                    now = reaper.wakes_at(Millis(0)).expect("it rests");
-                    reaper.rested(now);
-                    Reaper::again
-                }
-            };
-            open(&mut reaper, now, request_id(5), batch(&["k"]), &nodes());
-            for node in &nodes()[..2] {
-                assert_eq!(
-                    reaper.on_answer(now, request_id(5), node, Some(&[true])),
-                    None
-                );
-            }
-            match says_no {
-                true => assert_eq!(
-                    reaper.on_answer(now, request_id(5), &nodes()[2], None),
-                    None
-                ),
-                false => {
-                    let until = reaper.wakes_at(now).expect("it waits");
-                    assert_eq!(until, now.after(ATTESTATION_TIMEOUT_MS));
-                    reaper.on_time(until);
-                }
-            }
-            assert_eq!((reaper.status().pending, reaper.status().refused), (0, 1));
-            assert_eq!(reaper.wakes_at(now), None);
+fn a_node_that_is_silent_refuses_or_answers_another_question_keeps_everything() {
+    let of_earlier_release = TreeAnswer::Granted(Vec::new());
+    let too_many = TreeAnswer::Granted(vec![true, true]);
+    for last in [
+        None,
+        Some(TreeAnswer::Refused(TreeRefusal::NotKept)),
+        Some(said(None, 0, false)),
+        Some(of_earlier_release),
+        Some(too_many),
+    ] {
+        for (step, keys, yes) in [
+            (ProofStep::Open, &[][..], watched(0)),
+            (ProofStep::Close, &[], watched(HORIZON_MS)),
+            (ProofStep::Attest, &["k"], TreeAnswer::Granted(vec![true])),
+        ] {
+            let answers: Vec<_> = [yes.clone(), yes].into_iter().chain(last.clone()).collect();
+            assert_eq!(
+                after(step, keys, &answers).step,
+                ProofStep::Failed,
+                "{last:?}"
+            );
         }
     }
 }
 
 #[test]
 fn one_node_that_answers_often_is_not_everybody() {
-    let mut reaper = reaper();
-    reaper.ask(Millis(0), request_id(1), batch(&["k"]), &nodes());
+    let mut proof = Proof::new(ProofStep::Open, 3, HORIZON_MS);
+    proof.on_asked(Millis(0), REQUEST, &nodes(), &[]);
     for _ in 0..5 {
-        reaper.on_answer(Millis(0), request_id(1), &nodes()[0], Some(&[true]));
+        proof.on_answer(&node("a"), &watched(0));
     }
-    assert_eq!(reaper.rested(Millis(10 * HORIZON_MS)), None);
+    assert_eq!(proof.advance(Millis(1)), None);
 }
 
 #[test]
-fn an_answer_that_does_not_fit_its_question_is_a_no() {
-    let mut reaper = reaper();
-    reaper.ask(Millis(0), request_id(1), batch(&["k"]), &nodes());
-    reaper.on_answer(Millis(0), request_id(1), &nodes()[0], Some(&[true, true]));
-    assert_eq!(reaper.status().refused, 1);
+fn young_watch_is_asked_again_a_bounded_number_of_times() {
+    let mut proof = Proof::new(ProofStep::Rest(Millis(0)), 3, HORIZON_MS);
+    for _ in 0..SECOND_ROUNDS_MAX {
+        assert!(matches!(proof.step, ProofStep::Rest(_)));
+        proof.step = ProofStep::Close;
+        ask(
+            &mut proof,
+            &[],
+            &[HORIZON_MS, HORIZON_MS - 1, HORIZON_MS].map(watched),
+        );
+    }
+    assert_eq!(proof.step, ProofStep::Failed);
 }
 
 #[test]
-fn another_placement_voids_what_was_said() {
-    let mut reaper = asked_once(&["k"]);
-    reaper.set_change(rejoin_core::ring::change::ChangeId(2));
-    assert_eq!(reaper.rested(Millis(10 * HORIZON_MS)), None);
-    assert_eq!(reaper.status().pending, 0);
+fn release_takes_the_time_of_a_majority_and_of_at_least_two() {
+    for (members, clocks, expected) in [
+        (3, &[9, 5][..], Some(5)),
+        (3, &[9, 5, 7], Some(7)),
+        (5, &[9, 5, 7], Some(5)),
+        (4, &[9, 9], None),
+        (1, &[9], None),
+    ] {
+        let mut proof = Proof::new(ProofStep::Clocks, members, HORIZON_MS);
+        ask(
+            &mut proof,
+            &[],
+            &Vec::from_iter(clocks.iter().map(|clock| said(None, *clock, false))),
+        );
+        assert_eq!(
+            (proof.step == ProofStep::Release).then_some(proof.expired_by_ms),
+            expected
+        );
+    }
 }
 
 #[test]
-fn a_walk_goes_over_each_partition_once_and_then_rests() {
-    let mut reaper = reaper();
-    reaper.set(Millis(0), 1_000, HORIZON_MS);
-    let at = reaper.wakes_at(Millis(0)).expect("it is armed");
-    assert!((500..=1_000).contains(&at.0) && reaper.is_due(at));
-    reaper.begin(at, [PartitionId(1), PartitionId(2)].into_iter());
+fn each_partition_is_visited_once_per_interval_and_few_at_a_time() {
+    let mut walk = ReapWalk::default();
+    walk.set_interval(Millis(0), 1_600, 1);
+    let start = walk.next_at().expect("it is armed");
     let mut seen = Vec::new();
-    let more = [Some(Bytes::from_static(b"x")), None, None];
-    for next in more {
-        let (partition, from) = reaper.place().expect("there is more");
-        seen.push((partition.0, from.is_some()));
-        reaper.on_looked(next);
+    while let Some(at) = walk.next_at().filter(|at| *at < start.after(1_600)) {
+        assert_eq!(walk.finished, 0);
+        walk.on_time(at, (0..64).map(PartitionId));
+        let group: Vec<_> = std::iter::from_fn(|| walk.take_next()).collect();
+        assert_eq!(group.len(), 4);
+        seen.extend(group);
     }
-    assert_eq!(seen, [(1, false), (1, true), (2, false)]);
-    assert_eq!(reaper.place(), None);
-    assert_eq!(reaper.status().walks_finished, 1);
-    assert!(reaper.wakes_at(at).is_some_and(|next| next > at));
-}
-
-#[test]
-fn keys_of_many_slices_share_a_batch() {
-    let mut reaper = reaper();
-    reaper.begin(Millis(0), [PartitionId(3)].into_iter());
-    let mut sizes = Vec::new();
-    for slices_left in (0..50).rev() {
-        reaper.on_looked((slices_left > 0).then(Bytes::new));
-        let ready = reaper.gather([batch(&["k", "l", "m"]), batch(&[])]);
-        sizes.extend(ready.iter().map(|batch| batch.keys.len()));
-    }
-    assert_eq!(sizes, [64, 64, 22]);
-}
-
-#[test]
-fn the_scan_pauses_while_many_requests_are_unanswered() {
-    let name = |index| NodeId::new(&format!("n{index}")).expect("a good name");
-    let nodes: Vec<NodeId> = (0..1_000).map(name).collect();
-    let mut reaper = reaper();
-    reaper.begin(Millis(0), [PartitionId(3)].into_iter());
-    reaper.ask(Millis(0), request_id(1), batch(&["k"]), &nodes);
-    reaper.ask(Millis(0), request_id(2), batch(&["l"]), &nodes);
-    assert_eq!(reaper.place(), None);
-    for node in &nodes {
-        reaper.on_answer(Millis(1), request_id(1), node, Some(&[true]));
-    }
-    assert!(reaper.place().is_some());
+    seen.sort();
+    assert_eq!(
+        (seen, walk.finished),
+        ((0..64).map(PartitionId).collect(), 1)
+    );
 }

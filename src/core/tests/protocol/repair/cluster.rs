@@ -34,7 +34,7 @@ use rejoin_core::ring::partition::Partitions;
 use rejoin_core::ring::placement::Placement;
 use rejoin_core::ring::replicas::Replicas;
 use rejoin_core::ring::zone_holders::ZonedBefore;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::rc::Rc;
@@ -42,23 +42,35 @@ use std::sync::Arc;
 
 /// A disk that outlives its machine.
 #[derive(Debug, Clone, Default)]
-pub struct Disk(Rc<RefCell<Memory>>);
+pub struct Disk {
+    memory: Rc<RefCell<Memory>>,
+    pub records_read: Rc<Cell<usize>>,
+    pub is_read_only: Rc<Cell<bool>>,
+}
 
 impl Storage for Disk {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
-        self.0.borrow().get(key)
+        self.records_read
+            .update(|count| count + usize::from(key[0] == b'o'));
+        self.memory.borrow().get(key)
     }
 
     fn scan(&self, range: Range<Bytes>, items_max: usize) -> Result<Vec<Item>, StorageError> {
-        self.0.borrow().scan(range, items_max)
+        let items = self.memory.borrow().scan(range, items_max)?;
+        self.records_read
+            .update(|count| count + items.iter().filter(|(key, _)| key[0] == b'o').count());
+        Ok(items)
     }
 
     fn apply(&mut self, batch: Batch) -> Result<(), StorageError> {
-        self.0.borrow_mut().apply(batch)
+        if self.is_read_only.get() {
+            return Err(StorageError::ReadOnly("by the test".to_owned()));
+        }
+        self.memory.borrow_mut().apply(batch)
     }
 
     fn sync(&mut self) -> Result<(), StorageError> {
-        self.0.borrow_mut().sync()
+        self.memory.borrow_mut().sync()
     }
 }
 

@@ -28,6 +28,7 @@ mod released;
 mod removal;
 mod room;
 mod trees;
+mod upkeep;
 mod zones;
 
 use cluster::{Cluster, key, node};

@@ -307,6 +307,15 @@ metrics! {
         AMNESIA_DETECTED = Counter "amnesia_detected":
             "Keys for which another replica knew of writes by this process that its own record lacks: a disk has lost data";
             alert "it grows at all";
+        DEAD_KEYS = Gauge "dead_keys":
+            "Deleted and expired keys that wait for removal on this node, counted once per `reap_interval`, up to 16,384 in each partition";
+            alert "it keeps growing under a steady load";
+        DEAD_KEY_AGE = Gauge "oldest_dead_key_age" in Seconds:
+            "Time since the oldest of those keys was deleted or expired";
+            alert "above the merge log's retention by some hours: a member is away, restarts often, or runs a release before 0.3.0";
+        EXPIRED_KEYS_RELEASED = Counter "expired_keys_released":
+            "Expired keys whose values this node replaced with a tombstone, because an absent member prevents their removal";
+            alert "(informational)";
         TOMBSTONES_REAPED = Counter "tombstones_reaped":
             "Records of deleted keys that were dropped after all replicas had agreed";
             alert "(informational)";
@@ -314,7 +323,7 @@ metrics! {
             "Records of deleted keys that stay for now because a replica has not agreed";
             alert "it grows for days and `rejoin_tombstones_reaped_total` does not: a member is away";
         PROOF_REQUESTS = Counter "tombstone_proof_requests":
-            "Requests to other nodes to attest or remove a batch of tombstones; each has one reply";
+            "Requests to other nodes to watch a partition, or to attest or remove a batch of tombstones; each has one reply";
             alert "(informational)";
         ACTORS_RETIRED = Counter "actors_retired":
             "Entries of ended processes that were dropped from the clocks of keys after all replicas had agreed";

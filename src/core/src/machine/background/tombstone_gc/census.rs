@@ -1,0 +1,101 @@
+//! Counts the dead keys of a partition from the index, and says which of them this node has to collect.
+//!
+//! Invariant: it reads records only until it has found the oldest true entry of each class, so outdated entries go at every node.
+
+use crate::limits::{CENSUS_KEYS_MAX, SLICE_ITEMS_MAX};
+use crate::machine::context::ShardContext;
+use crate::names::NodeId;
+use crate::repair::tombstone_gc::Backlog;
+use crate::replica::candidates::{Candidate, Removable};
+use crate::replica::storage::StorageError;
+use crate::replica::tombstone_gc::expired_by;
+use crate::ring::partition::PartitionId;
+use bytes::Bytes;
+use std::mem::{Discriminant, discriminant};
+
+#[derive(Debug)]
+pub struct Census {
+    pub partition: PartitionId,
+    pub backlog: Backlog,
+    /// The candidates that this node collects.
+    pub own: usize,
+    pub has_releasable: bool,
+    /// It has not counted everything, so there may be work for this node beyond it.
+    pub is_cut_short: bool,
+    from: Bytes,
+    verified: Option<Discriminant<Removable>>,
+}
+
+impl Census {
+    pub fn new(partition: PartitionId) -> Self {
+        Self {
+            partition,
+            backlog: Backlog::default(),
+            own: 0,
+            has_releasable: false,
+            is_cut_short: false,
+            from: Removable::Deleted(0).start(partition),
+            verified: None,
+        }
+    }
+
+    /// Counts one slice. Returns whether there is more.
+    pub fn advance(&mut self, cx: &mut ShardContext) -> Result<bool, StorageError> {
+        let page = cx.store.candidates(
+            self.partition,
+            self.from.clone(),
+            expired_by(cx.now.wall_ms),
+            SLICE_ITEMS_MAX,
+        )?;
+        for (candidate, stamp) in &page.entries {
+            let class = Some(discriminant(&candidate.removable));
+            if self.verified != class && cx.store.verify(candidate)?.is_none() {
+                continue;
+            }
+            self.verified = class;
+            let oldest_ms = candidate.removable.dead_since_ms();
+            self.backlog = self.backlog.plus(Backlog {
+                keys: u64::from(oldest_ms.is_some()),
+                oldest_ms,
+            });
+            self.own += usize::from(collects(cx, candidate, stamp));
+            self.has_releasable |= releases(cx, candidate);
+        }
+        let Some(next) = page.next else {
+            return Ok(false);
+        };
+        self.from = next;
+        self.is_cut_short = self.backlog.keys >= CENSUS_KEYS_MAX;
+        Ok(!self.is_cut_short)
+    }
+}
+
+/// Whether this node is the first owner of a key that is not known to wait for its merge log.
+pub fn collects(cx: &ShardContext, candidate: &Candidate, stamp: &[u8]) -> bool {
+    is_first(cx, candidate, |_| true)
+        && !cx.store.is_retained(&candidate.key, stamp, cx.now.wall_ms)
+}
+
+/// Whether this node is the first reachable owner of a plain value that a proof should have removed by now. An absent owner may
+/// have renewed a typed key, whose state would then be needed.
+pub fn releases(cx: &ShardContext, candidate: &Candidate) -> bool {
+    let overdue_ms =
+        expired_by(cx.now.wall_ms).saturating_sub(2 * cx.view.settings().tombstone_horizon_ms);
+    matches!(candidate.removable, Removable::Expiring(at_ms) if at_ms <= overdue_ms)
+        && cx
+            .view
+            .properties(&candidate.key)
+            .is_some_and(|bucket| bucket.data_type.is_none())
+        && is_first(cx, candidate, |node| !cx.peers.is_down(node))
+}
+
+fn is_first(cx: &ShardContext, candidate: &Candidate, counts: impl Fn(&NodeId) -> bool) -> bool {
+    cx.view.n_of(&candidate.key).is_some_and(|n| {
+        cx.view
+            .preference_list(candidate.partition, n)
+            .primaries
+            .iter()
+            .find(|node| counts(node))
+            == Some(cx.view.me())
+    })
+}

@@ -1,0 +1,258 @@
+//! Collects tombstones and expired values: visits the partitions, and runs a proof for each that has some (laws 9, 18).
+//!
+//! Invariant: a partition has one proof at a time here, and only a few proofs have questions or a batch in flight.
+
+mod census;
+mod collection;
+
+use super::attesting::is_stable;
+use super::turn::TurnOutcome;
+use crate::limits::links::PROOF_REQUESTS_MAX;
+use crate::limits::{
+    PROOFS_ACTIVE_MAX, REAP_BATCH_ITEMS, REAP_STEPS_SAVED_MAX, WRITES_PER_REAP_STEP,
+};
+use crate::machine::context::ShardContext;
+use crate::names::{Millis, NodeId, RequestId};
+use crate::repair::admission::WorkKind;
+use crate::repair::inquiry::TreeAnswer;
+use crate::repair::proof::ProofStep;
+use crate::repair::settings::RepairSettings;
+use crate::repair::tombstone_gc::{ReapWalk, Reaping};
+use crate::ring::change::ChangeId;
+use crate::ring::partition::PartitionId;
+use census::Census;
+use collection::Collection;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// The tombstone collection of one shard.
+#[derive(Debug, Default)]
+pub struct TombstoneGc {
+    seed: u64,
+    walk: ReapWalk,
+    census: Option<Census>,
+    /// The membership change that the collections belong to.
+    change: Option<ChangeId>,
+    collections: BTreeMap<PartitionId, Collection>,
+    /// Each collection is in one of these two.
+    active: VecDeque<PartitionId>,
+    resting: BTreeSet<(Millis, PartitionId)>,
+    credit: Credit,
+    status: Reaping,
+}
+
+/// Writes of removable records pay for steps, so removal keeps pace with them however far the background rate has dropped.
+#[derive(Debug, Default)]
+struct Credit {
+    spent: u64,
+}
+
+impl Credit {
+    fn permit(&mut self, cx: &mut ShardContext, items: i64) -> bool {
+        let earned = cx.store.counters().candidates_indexed / WRITES_PER_REAP_STEP;
+        self.spent = self.spent.max(earned.saturating_sub(REAP_STEPS_SAVED_MAX));
+        let items = if cx.rate.has_clients(cx.now.monotonic) {
+            items
+        } else {
+            1
+        };
+        if cx
+            .rate
+            .permit_heavy(cx.now.monotonic, WorkKind::Removal, items)
+        {
+            return true;
+        }
+        let has_credit = self.spent < earned;
+        self.spent += u64::from(has_credit);
+        has_credit
+    }
+}
+
+impl TombstoneGc {
+    pub fn new(seed: u64) -> Self {
+        Self {
+            seed,
+            ..Self::default()
+        }
+    }
+
+    pub fn on_settings(&mut self, settings: &RepairSettings, now: Millis) {
+        self.walk
+            .set_interval(now, settings.reap_interval_ms, self.seed);
+    }
+
+    pub fn status(&self) -> Reaping {
+        Reaping {
+            walks_finished: self.walk.finished,
+            is_walking: self.census.is_some() || !self.walk.is_idle(),
+            pending: self
+                .collections
+                .values()
+                .map(|collection| collection.pending.max(1))
+                .sum(),
+            ..self.status
+        }
+    }
+
+    pub fn next_scan(&self) -> Option<Millis> {
+        self.walk.next_at()
+    }
+
+    pub fn next_deadline(&self, now: Millis) -> Option<Millis> {
+        let timeouts = self
+            .active
+            .iter()
+            .filter_map(|partition| self.collections.get(partition)?.proof.waits_until());
+        timeouts
+            .chain(self.resting.first().map(|(at, _)| *at))
+            .filter(|at| *at > now)
+            .min()
+    }
+
+    pub fn start_scan(&mut self, cx: &ShardContext) {
+        self.walk.begin(cx.view.partitions());
+    }
+
+    /// Counts one slice of the index, and advances the proofs, of which one may read a batch.
+    pub fn turn(&mut self, cx: &mut ShardContext) -> TurnOutcome {
+        let now = cx.now.monotonic;
+        let change = cx.view.placement().change();
+        cx.store.attestations().set_change(change);
+        if self.change.replace(change) != Some(change) {
+            self.collections.clear();
+            self.active.clear();
+            self.resting.clear();
+        }
+        self.walk.on_time(now, cx.view.partitions());
+        while self.has_room(cx)
+            && let Some(&(at, partition)) = self.resting.first()
+            && at <= now
+        {
+            self.resting.pop_first();
+            self.active.push_back(partition);
+        }
+        let outcomes = [self.visit(cx), self.advance_proofs(cx)];
+        [TurnOutcome::Progressed, TurnOutcome::Throttled]
+            .into_iter()
+            .find(|outcome| outcomes.contains(outcome))
+            .unwrap_or(TurnOutcome::Idle)
+    }
+
+    pub fn awaits(&self, id: RequestId) -> bool {
+        self.asker(id).is_some()
+    }
+
+    pub fn on_answer(&mut self, from: &NodeId, id: RequestId, answer: &TreeAnswer) {
+        if let Some(collection) = self
+            .asker(id)
+            .and_then(|partition| self.collections.get_mut(&partition))
+        {
+            collection.proof.on_answer(from, answer);
+        }
+    }
+
+    fn asker(&self, id: RequestId) -> Option<PartitionId> {
+        self.active.iter().copied().find(|partition| {
+            self.collections
+                .get(partition)
+                .is_some_and(|collection| collection.proof.awaits(id))
+        })
+    }
+
+    fn has_room(&self, cx: &ShardContext) -> bool {
+        self.active.len() < PROOFS_ACTIVE_MAX
+            && self.active.len() * cx.view.placement().nodes().len() < PROOF_REQUESTS_MAX
+    }
+
+    fn visit(&mut self, cx: &mut ShardContext) -> TurnOutcome {
+        if self.census.is_none() {
+            self.census = self.walk.take_next().map(Census::new);
+        }
+        if self.census.is_none() {
+            return TurnOutcome::Idle;
+        }
+        if !self.credit.permit(cx, 1) {
+            return TurnOutcome::Throttled;
+        }
+        // What cannot be read is left to the next visit.
+        if let Some(census) = self.census.take_if(|census| census.advance(cx) != Ok(true)) {
+            self.on_counted(cx, &census);
+            self.census = self.walk.take_next().map(Census::new);
+        }
+        TurnOutcome::Progressed
+    }
+
+    fn on_counted(&mut self, cx: &mut ShardContext, census: &Census) {
+        let partition = census.partition;
+        cx.dead_keys.set(partition, census.backlog);
+        if let Some(running) = self.collections.get_mut(&partition) {
+            running.pending = census.own;
+            running.is_repeated = true;
+            return;
+        }
+        let placement = cx.view.placement();
+        let is_any_down = placement.nodes().iter().any(|node| cx.peers.is_down(node));
+        let first = if is_any_down || !is_stable(placement) {
+            self.status.refused += census.own as u64;
+            (is_any_down && (census.has_releasable || census.is_cut_short))
+                .then_some((ProofStep::Clocks, 0))
+        } else {
+            (census.own > 0 || census.is_cut_short).then_some((ProofStep::Open, census.own))
+        };
+        if let Some((step, pending)) = first {
+            self.collections
+                .insert(partition, Collection::new(cx, partition, step, pending));
+            if self.has_room(cx) {
+                self.active.push_back(partition);
+            } else {
+                self.resting.insert((cx.now.monotonic, partition));
+            }
+        }
+    }
+
+    fn advance_proofs(&mut self, cx: &mut ShardContext) -> TurnOutcome {
+        let mut outcome = TurnOutcome::Idle;
+        for partition in std::mem::take(&mut self.active) {
+            let Some(collection) = self.collections.get_mut(&partition) else {
+                continue;
+            };
+            if let Some((refused, silent)) = collection.proof.advance(cx.now.monotonic) {
+                self.status.refused += refused as u64;
+                cx.on_silence(&silent);
+            }
+            match collection.proof.step {
+                ProofStep::Rest(until) => {
+                    collection.proof.step = ProofStep::Close;
+                    self.resting.insert((until, partition));
+                }
+                ProofStep::Failed | ProofStep::Done => self.finish(partition),
+                _ => {
+                    self.active.push_back(partition);
+                    if collection.proof.waits_until().is_some()
+                        || (collection.needs_permit() && outcome != TurnOutcome::Idle)
+                    {
+                        continue;
+                    }
+                    if collection.needs_permit() && !self.credit.permit(cx, REAP_BATCH_ITEMS) {
+                        outcome = TurnOutcome::Throttled;
+                        continue;
+                    }
+                    collection.step(cx, &mut self.status);
+                }
+            }
+            outcome = TurnOutcome::Progressed;
+        }
+        outcome
+    }
+
+    fn finish(&mut self, partition: PartitionId) {
+        let Some(collection) = self.collections.remove(&partition) else {
+            return;
+        };
+        if collection.proof.step == ProofStep::Failed {
+            self.status.refused += collection.pending as u64;
+        }
+        if collection.is_repeated {
+            self.walk.revisit(partition);
+        }
+    }
+}
