@@ -6,6 +6,7 @@
 //! Invariant: every refusal here is the same on every node for the same call, except the one that
 //! `host_trouble` reports.
 
+use super::pauses::Pauses;
 use super::wit_types::Level;
 use rejoin_core::limits::{
     GUEST_INSTANCES_MAX, GUEST_LOG_FUEL, GUEST_LOG_LINE_BYTES_MAX, GUEST_MEMORIES_MAX,
@@ -57,8 +58,8 @@ pub(crate) struct Host {
     pub(super) refused: Option<&'static str>,
     /// The machine could not give what the bounds allow: not the guest's doing, nor any node's.
     pub(super) host_trouble: Option<String>,
-    /// How often logging gave the core to other threads.
-    pub(super) pauses: u32,
+    /// The pauses while the guest logs.
+    pub(super) pauses: Pauses,
     /// The fuel that was left at the latest such pause, or when the guest began to run.
     pub(super) fuel_at_pause: u64,
     memory_bytes: usize,
@@ -98,19 +99,18 @@ fn emit(mut store: StoreContextMut<Host>, (level, text): (Level, WasmStr)) -> Re
 }
 
 impl Host {
-    /// For a call that may have so much memory, and of which so many lines are kept.
-    pub(super) fn new(memory_bytes_max: usize, log_lines_max: usize) -> Self {
+    pub(super) fn new(budget: &Budget) -> Self {
         Self {
             log: GuestLog::default(),
             last_error: None,
             refused: None,
             host_trouble: None,
-            pauses: 0,
+            pauses: Pauses::within(budget.wall_ms),
             fuel_at_pause: 0,
             memory_bytes: 0,
             table_elements: 0,
-            memory_bytes_max,
-            log_lines_max,
+            memory_bytes_max: budget.memory_bytes,
+            log_lines_max: budget.log_lines,
         }
     }
 
@@ -123,8 +123,7 @@ impl Host {
     fn pause_if_due(&mut self, fuel_left: u64) {
         if self.fuel_at_pause.saturating_sub(fuel_left) >= GUEST_SLICE_FUEL {
             self.fuel_at_pause = fuel_left;
-            self.pauses += 1;
-            std::thread::yield_now();
+            self.pauses.take();
         }
     }
 

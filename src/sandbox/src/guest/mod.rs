@@ -12,6 +12,7 @@ mod dispatch;
 mod failure;
 mod host;
 pub mod library_calls;
+mod pauses;
 mod plugin;
 mod report;
 pub mod updater;
@@ -39,6 +40,7 @@ use crate::engine::{GuestEngine, Slot, TICK_MS};
 use crate::instrument::TRACE_FUNCTION;
 use crate::upload_error::UploadError;
 use host::{Budget, Host, Phase};
+use pauses::Pauses;
 use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::limits::{
     DEADLINE_DEFAULT_MS, DESCRIPTION_BYTES_MAX, FUEL_DEFAULT, GUEST_HANDLES_MAX, GUEST_INIT_FUEL,
@@ -333,14 +335,14 @@ impl Caller<'_> {
     ) -> Ran<R> {
         let _slot = self.inline.is_none().then(|| self.engine.slot());
         let started = Instant::now();
-        let host = Host::new(budget.memory_bytes, budget.log_lines);
+        let host = Host::new(budget);
         let mut store = Store::new(self.engine.wasmtime(), host);
         store.limiter(|host| host);
         store.set_hostcall_fuel(budget.output_bytes);
         store.set_max_component_handles(GUEST_HANDLES_MAX);
         store.set_epoch_deadline(budget.wall_ms.div_ceil(TICK_MS) + 1);
         let (mut phase, mut start_fuel) = (Phase::Start, budget.start_fuel);
-        let mut pauses = 0;
+        let mut pauses = Pauses::within(budget.wall_ms);
         let result = self
             .start(&mut store, start_fuel, &mut pauses)
             .and_then(|instance| {
@@ -373,7 +375,7 @@ impl Caller<'_> {
             start_fuel,
             memory_bytes: host.memory_bytes(),
             was_refused_memory: host.refused.is_some(),
-            pauses: pauses + host.pauses,
+            pauses: pauses.count + host.pauses.count,
         }
     }
 
@@ -382,7 +384,7 @@ impl Caller<'_> {
         &self,
         store: &mut Store<Host>,
         fuel: u64,
-        pauses: &mut u32,
+        pauses: &mut Pauses,
     ) -> wasmtime::Result<Instance> {
         store.fuel_async_yield_interval(Some(GUEST_SLICE_FUEL))?;
         refuel(store, fuel)?;
@@ -396,17 +398,12 @@ fn refuel(store: &mut Store<Host>, fuel: u64) -> wasmtime::Result<()> {
 }
 
 /// Runs a guest to its end on this thread. It pauses after each slice of fuel, and waits for nothing else.
-///
-/// The kernel lets a running thread finish its time slice of some milliseconds. Yielding gives the core to a request much sooner.
-fn in_slices<T>(guest: impl Future<Output = T>, pauses: &mut u32) -> T {
+fn in_slices<T>(guest: impl Future<Output = T>, pauses: &mut Pauses) -> T {
     let mut guest = pin!(guest);
     loop {
         match guest.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(result) => return result,
-            Poll::Pending => {
-                *pauses += 1;
-                std::thread::yield_now();
-            }
+            Poll::Pending => pauses.take(),
         }
     }
 }

@@ -25,7 +25,7 @@ pub struct CallReport {
     pub start_fuel: u64,
     /// The most linear memory that it had.
     pub memory_bytes: usize,
-    /// How often it offered its core to other threads.
+    /// How often it paused after a slice of fuel.
     pub pauses: u32,
     pub source: ReportSource,
 }
