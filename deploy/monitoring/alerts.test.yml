@@ -265,6 +265,26 @@ tests:
           - {labels: '{alertname="RejoinAccessFileBroken"}', value: 1}
           - {labels: '{alertname="RejoinAuditLogFailing"}', value: 1}
 
+  - name: backlogs grow old
+    interval: 1m
+    input_series:
+      - {series: 'rejoin_hint_backlog_age_seconds{job="rejoin",instance="n1"}', values: 0+60x70}
+      - {series: 'rejoin_copy_age_seconds{job="rejoin",instance="n1"}', values: 82800+60x70}
+      - {series: 'rejoin_clearing_age_seconds{job="rejoin",instance="n1"}', values: 1+60x70}
+      - {series: 'rejoin_records_cleared_total{job="rejoin",instance="n1"}', values: 5+0x70}
+      - {series: 'rejoin_clearing_age_seconds{job="rejoin",instance="n2"}', values: 1+60x70}
+      - {series: 'rejoin_records_cleared_total{job="rejoin",instance="n2"}', values: 5+100x70}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 55m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 65m
+        exp_samples:
+          - {labels: '{alertname="RejoinHintsBehind"}', value: 1}
+          - {labels: '{alertname="RejoinClearingStalled"}', value: 1}
+          - {labels: '{alertname="RejoinCopySlow"}', value: 1}
+
   - name: dead keys outlast the merge log
     interval: 1m
     input_series:

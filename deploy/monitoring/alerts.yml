@@ -121,6 +121,25 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no room for more hints"
           description: "A member has been down for too long. Start it or replace it."
+      - alert: RejoinHintsBehind
+        expr: rejoin_hint_backlog_age_seconds > 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has kept hints for {{ $value | humanizeDuration }}"
+          description: "Their node is down, full or too slow. See `rejoin cluster hints`."
+      - alert: RejoinClearingStalled
+        expr: rejoin_clearing_age_seconds > 0 and increase(rejoin_records_cleared_total[5m]) == 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot drop the records of a removed bucket"
+          description: "Deleting needs 0.5 % of the disk to be free."
+      - alert: RejoinCopySlow
+        expr: max by (job) (rejoin_copy_age_seconds) > 24 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "A move or a refill has been running for {{ $value | humanizeDuration }}"
+          description: "No tombstone is removed during a move. `rejoin cluster status` shows the remaining time."
       - alert: RejoinRemovalBehind
         # Merge logs keep their keys for a day by default, and restored tombstones are old from the start.
         expr: rejoin_oldest_dead_key_age_seconds > 26 * 3600

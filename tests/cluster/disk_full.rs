@@ -258,9 +258,9 @@ async fn clients_that_ask_only_a_full_node_keep_getting_their_puts_stored_and_al
         })
         .await;
         let mut keys = put_some(node, "scarce", "n1").await;
-        // It reads on, and what the others hand over is a repair: it is taken.
         for key in &keys {
-            converged(&scene.nodes, "notes", key).await;
+            assert_eq!(texts(&node.get("notes", key).await), ["value"]);
+            assert_eq!(node.record("notes", key).await.siblings, []);
         }
         node.delete("notes", "before", &before.context).await;
         assert_eq!(node.get("notes", "before").await.values, []);
@@ -388,6 +388,63 @@ async fn below_the_critical_mark_a_node_writes_nothing_whatever_the_others_repai
         })
         .await;
         scene.make_room(&keys).await;
+        scene.check_processes();
+    }
+}
+
+/// Writes to all three nodes until the first is full; the keys that it has stored.
+async fn fill(node: &Node, bucket: &str) -> Vec<String> {
+    let (mut keys, value) = (Vec::new(), "v".repeat(250_000));
+    for turn in 0..2_000 {
+        let key = format!("key-{turn}");
+        let stored = node
+            .try_put(proto::PutRequest {
+                w: Some(3),
+                ..putting(bucket, &key, &value)
+            })
+            .await;
+        match stored {
+            Ok(_) => keys.push(key),
+            Err(status) if error_info(&status).0 == "DISK_FULL" => return keys,
+            Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
+        }
+    }
+    panic!("the disk does not fill up");
+}
+
+#[tokio::test]
+#[ignore = "long, and needs root"]
+async fn deleting_data_makes_a_full_node_writable_without_a_restart() {
+    for storage in ENGINES {
+        let scene = Scene::of(storage, 1).await;
+        // The reserve is 5 % of the disk: 128 MiB.
+        scene.disks[0].resize(2_560 << 20);
+        scene.disks[0].leave(328 << 20);
+        let node = &scene.nodes[0];
+        let is_writable = async || {
+            put(node, "probe")
+                .await
+                .is_ok_and(|stored| stored.coordinator == "n1")
+        };
+        node.create("old", proto::Properties::default()).await;
+        let capacity = fill(node, "old").await.len();
+        node.remove("old").await;
+        until("the bucket is cleared", async || {
+            node.counter("records_cleared").await >= capacity as u64
+        })
+        .await;
+        until("removing a bucket makes room", is_writable).await;
+        let keys = fill(node, "notes").await;
+        assert!(
+            keys.len() > capacity / 2,
+            "{storage:?}: {} of {capacity}",
+            keys.len()
+        );
+        for key in &keys {
+            try_delete(node, key).await.expect("a delete");
+        }
+        until("deleting keys makes room", is_writable).await;
+        assert!(!scene.log(0).contains(STARTS_OVER));
         scene.check_processes();
     }
 }

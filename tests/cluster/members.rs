@@ -241,6 +241,37 @@ async fn the_stop_button_keeps_a_newcomer_waiting_until_it_is_released() {
     harness.end().await;
 }
 
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn refill_is_shown_until_it_has_ended() {
+    let mut harness = Harness::of(3).await;
+    harness.edit("bucket create notes --n 2").await;
+    // The refill stops halfway, because one of its two sources is down.
+    harness.kill(1).await;
+    harness.wipe(2).await;
+    harness.restart(2).await;
+    let node = harness.node(0).await;
+    until("it has begun", async || {
+        node.counter("copy_partitions_left").await > 0
+    })
+    .await;
+    let top = harness.run(0, "top --once").await.expect("an overview");
+    assert!(
+        top[0]["copying"]["partitions_left"].as_u64() > Some(0),
+        "{top:?}"
+    );
+    until("it has an age", async || {
+        node.counter("copy_age_seconds").await > 0
+    })
+    .await;
+    harness.restart(1).await;
+    until("it has ended", async || {
+        node.counter("copy_partitions_left").await == 0
+    })
+    .await;
+    harness.end().await;
+}
+
 /// No change of a bucket's quorums waits for such a node, so it could read with outdated ones.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]

@@ -24,6 +24,15 @@ test("refills_lost_partitions_and_policy_holds_are_shown", async (t) => {
   }
 });
 
+test("a_move_shows_its_progress_and_remaining_time", async (t) => {
+  const json = await cluster.call("Cluster/Status");
+  const progress = { copy_partitions_done: "4", copy_partitions_left: "12", copy_remaining_seconds: "180" };
+  assert.ok(Object.keys(progress).every((name) => name in json.counters));
+  Object.assign(json.counters, progress);
+  const prepare = (page) => page.route("**/Cluster/Status", (route) => route.fulfill({ json }));
+  await see(card(await open(t, "", { prepare }), "Health"), "4 of 16 partitions, about 3 min left.");
+});
+
 test("a_key_whose_owner_is_cut_off_may_exist", async (t) => {
   await cluster.call("Buckets/Create", { bucket: "b", properties: { n: 1, r: 1, w: 1 } });
   cluster.fault("isolate n2");

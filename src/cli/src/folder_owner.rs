@@ -46,7 +46,9 @@ pub fn other_than_root(folder: &Path) -> Option<(u32, u32)> {
 fn changed_folder(command: &Command) -> Option<&Path> {
     match command {
         Command::Storage(
-            StorageCommand::Convert { data, .. } | StorageCommand::AcceptRollback { data, .. },
+            StorageCommand::Compact { data }
+            | StorageCommand::Convert { data, .. }
+            | StorageCommand::AcceptRollback { data, .. },
         ) => Some(data),
         Command::Cert(Certificate::Authority { out, .. }) => Some(out),
         Command::Cert(Certificate::Node { issue, .. } | Certificate::Client { issue, .. }) => {

@@ -18,6 +18,7 @@ pub mod bucket;
 pub mod certificates;
 pub mod cluster;
 pub mod connection;
+mod copying;
 mod delete;
 pub mod dev;
 pub mod explain;

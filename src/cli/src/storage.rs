@@ -7,6 +7,7 @@ use crate::output::Format;
 use crate::progress::ProgressLine;
 use crate::readable;
 use rejoin_storage::accept::{Acceptance, accept_rollback};
+use rejoin_storage::compact::{Compaction, compact};
 use rejoin_storage::convert::{ConversionProgress, ItemCount, convert};
 use rejoin_storage::marker::EngineName;
 use rejoin_storage::open::{EngineOptions, History};
@@ -20,6 +21,7 @@ const REPORT_ITEMS: u64 = 1024;
 pub fn run(command: StorageCommand, format: Format) -> anyhow::Result<()> {
     match command {
         StorageCommand::Convert { data, to } => run_convert(&data, to, format),
+        StorageCommand::Compact { data } => run_compact(&data, format),
         StorageCommand::AcceptRollback {
             data,
             whole_cluster,
@@ -40,18 +42,26 @@ fn run_convert(data: &Path, to: EngineChoice, format: Format) -> anyhow::Result<
         EngineChoice::Sled => EngineName::Sled,
         EngineChoice::Redb => EngineName::Redb,
     };
+    let count = convert(data, engine, &EngineOptions::default(), reporter(format))?;
+    format.print(&ConversionView::new(engine, count));
+    Ok(())
+}
+
+fn run_compact(data: &Path, format: Format) -> anyhow::Result<()> {
+    let sizes = compact(data, &EngineOptions::default(), reporter(format))?;
+    format.print(&CompactionView::new(sizes));
+    Ok(())
+}
+
+fn reporter(format: Format) -> impl FnMut(ConversionProgress) {
     let mut line = ProgressLine::new(format);
-    let report = |progress| match progress {
+    move |progress| match progress {
         ConversionProgress::Copied(count) => line.show(&format!("copied {}", amount(count))),
         ConversionProgress::Verified(count) if count.items.is_multiple_of(REPORT_ITEMS) => {
             line.show(&format!("verified {}", amount(count)));
         }
         ConversionProgress::Verified(_) => {}
-    };
-    let count = convert(data, engine, &EngineOptions::default(), report)?;
-    drop(line);
-    format.print(&ConversionView::new(engine, count));
-    Ok(())
+    }
 }
 
 #[derive(serde::Serialize)]
@@ -139,5 +149,19 @@ impl Display for ConversionView {
             None => writeln!(f, "finished the interrupted conversion")?,
         }
         write!(f, "set `storage = \"{}\"`, and start the node", self.engine)
+    }
+}
+
+views! {
+    struct CompactionView from (sizes: Compaction) {
+        bytes_before: u64 = sizes.bytes_before,
+        bytes_after: u64 = sizes.bytes_after,
+    }
+}
+
+impl Display for CompactionView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let [before, after] = [self.bytes_before, self.bytes_after].map(readable::size);
+        write!(f, "the folder took {before}, and now takes {after}")
     }
 }

@@ -12,6 +12,7 @@ use crate::open::{EngineOptions, History, OnLoss, OpenError};
 use crate::redb_engine::RedbStorage;
 use crate::scrub::Scrubbed;
 use crate::sled_engine::SledStorage;
+use crate::space::{CRITICAL_BYTES, Space};
 use crate::witness;
 use bytes::Bytes;
 use rejoin_core::replica::storage::{Batch, Item, Storage, StorageError};
@@ -20,7 +21,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 /// The subfolder in which the copy is made.
-const SCRATCH: &str = "converting";
+pub(crate) const SCRATCH: &str = "converting";
 /// Items read at a time. Few, because one can have the size of all siblings of a key.
 const PAGE_ITEMS: usize = 8;
 /// Bytes copied between two syncs, which bounds what the engine holds in memory.
@@ -41,7 +42,7 @@ pub enum ConversionProgress {
     Verified(ItemCount),
 }
 
-/// Why a folder was not converted. Unless the text says otherwise, the folder starts as before.
+/// Why a folder was not converted or compacted. Unless the text says otherwise, the folder starts as before.
 #[derive(Debug, thiserror::Error)]
 pub enum ConvertError {
     #[error("{} has no marker of a database; give the `data` folder of a node", .0.display())]
@@ -49,11 +50,15 @@ pub enum ConvertError {
     #[error("the database already uses {}", .0.as_str())]
     Already(EngineName),
     #[error(
-        "the database has {0} damaged items, which a copy would lack; start the node, run `rejoin cluster scrub`, and convert when it has repaired them"
+        "the database has {0} damaged items, which a copy would lack; start the node, run `rejoin cluster scrub`, and try again when it has repaired them"
     )]
     Damaged(usize),
     #[error("the copy differs from the original after {0} items; check the disk and the memory")]
     Differs(u64),
+    #[error(
+        "there is too little free space, and the database is unchanged; a copy needs 32 MiB and about twice the size of the live data, and compacting redb needs 1 MiB"
+    )]
+    NoRoom,
     #[error("a node has used the folder meanwhile; keep it stopped, and convert again")]
     Used,
     #[error(
@@ -113,7 +118,7 @@ pub fn convert(
     Ok(Some(count))
 }
 
-fn copy_verified(
+pub(crate) fn copy_verified(
     original: &AnyEngine,
     scratch: &Path,
     engine: EngineName,
@@ -135,6 +140,9 @@ fn copy_verified(
         if count.bytes - synced >= SYNC_BYTES {
             copy.storage_mut().sync()?;
             synced = count.bytes;
+            if Space::of(scratch).is_ok_and(|space| space.free < CRITICAL_BYTES + 2 * SYNC_BYTES) {
+                return Err(ConvertError::NoRoom);
+            }
             progress(ConversionProgress::Copied(count));
         }
     }

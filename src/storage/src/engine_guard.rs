@@ -1,4 +1,4 @@
-//! What an open engine of any kind holds: its folder, its marker, its witness, and its first fault.
+//! What an open engine of any kind holds: its folder, its marker, its witness, its reusable space, and its first fault.
 //!
 //! Does not open anything: `open` does, and hands this over.
 //!
@@ -8,6 +8,8 @@
 use crate::fault::{Fault, FirstFault, guarded};
 use crate::folder::{DataFolder, FolderError};
 use crate::marker::Marker;
+use crate::reusable::ReusableSpace;
+use crate::space::allocated_bytes;
 use crate::witness::Witness;
 use rejoin_core::replica::storage::StorageError;
 use std::path::{Path, PathBuf};
@@ -18,17 +20,25 @@ pub struct EngineGuard {
     folder: DataFolder,
     marker: Marker,
     witness: Witness,
+    reusable: ReusableSpace,
     halt: FirstFault,
     durable: bool,
 }
 
 impl EngineGuard {
     /// Takes over a folder whose marker says `marker`.
-    pub(crate) fn new(folder: DataFolder, marker: Marker, witness: Witness, durable: bool) -> Self {
+    pub(crate) fn new(
+        folder: DataFolder,
+        marker: Marker,
+        witness: Witness,
+        reusable: ReusableSpace,
+        durable: bool,
+    ) -> Self {
         Self {
             folder,
             marker,
             witness,
+            reusable,
             halt: FirstFault::default(),
             durable,
         }
@@ -41,6 +51,18 @@ impl EngineGuard {
 
     pub(crate) fn witness(&self) -> &Witness {
         &self.witness
+    }
+
+    pub(crate) fn reusable(&self) -> &ReusableSpace {
+        &self.reusable
+    }
+
+    /// Looks at the size of the engine's files, so it may block.
+    pub fn reusable_bytes(&self) -> u64 {
+        if let Some(size) = allocated_bytes(&self.engine()) {
+            self.reusable.on_file_size(size);
+        }
+        self.reusable.bytes()
     }
 
     /// The data folder.

@@ -60,6 +60,17 @@ fn checksum(key: &[u8], content: &[u8]) -> u64 {
     xxh3_64_with_seed(content, xxh3_64(key))
 }
 
+pub(crate) fn seal_number(key: &[u8], number: u64) -> Vec<u8> {
+    seal(key, &[&number.to_be_bytes()])
+}
+
+/// 0 if the number is missing or damaged.
+pub(crate) fn open_number(key: &[u8], stored: Option<&[u8]>) -> u64 {
+    stored
+        .and_then(|stored| open(key, stored).ok()?.try_into().ok())
+        .map_or(0, u64::from_be_bytes)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

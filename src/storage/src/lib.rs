@@ -9,6 +9,7 @@
 pub mod accept;
 mod buffer;
 pub mod changes;
+pub mod compact;
 pub mod convert;
 pub mod durability;
 mod engine_guard;
@@ -22,6 +23,7 @@ pub mod marker;
 pub mod memory;
 pub mod open;
 pub mod redb_engine;
+mod reusable;
 pub mod scrub;
 pub mod sled_engine;
 pub mod space;

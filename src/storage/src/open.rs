@@ -13,6 +13,7 @@ use crate::envelope;
 use crate::fault::{Fault, guarded};
 use crate::folder::{self, DataFolder, FolderError, MarkerState};
 use crate::marker::{EngineName, Marker};
+use crate::reusable::{self, ReusableSpace};
 use crate::witness::{Redundancy, SYNCS_NOTE, Witness, WitnessRecord, open_syncs};
 use rejoin_core::replica::storage::StorageError;
 use rejoin_system::files;
@@ -217,6 +218,14 @@ pub fn selftest<D: Database>(engine_guard: &EngineGuard, database: &D) -> Result
     }
 }
 
+/// Makes a copy pass for the original with the original's marker and witness.
+pub(crate) fn copy_identity<D: Database>(original: &D, copy: &D) -> Result<(), D::Error> {
+    for key in [RECORD, SYNCS_NOTE] {
+        copy.write_note(key, &original.read_note(key)?.unwrap_or_default())?;
+    }
+    Ok(())
+}
+
 /// Opens what is there, and compares it with the marker and the witness.
 fn proceed<D: Database>(
     folder: DataFolder,
@@ -401,10 +410,13 @@ fn settle<D: Database>(
     let witness = Witness::create(folder.path(), record)?;
     folder.sync_names()?;
     folder.mark(&marker)?;
+    let note = guarded(|| database.read_note(reusable::NOTE))
+        .map_err(|fault| engine_error(&folder, fault))?;
+    let reusable = ReusableSpace::from_note(note.as_deref());
     let durable = options.durability == Durability::Required;
     Ok(Settled {
         database,
-        engine_guard: EngineGuard::new(folder, marker, witness, durable),
+        engine_guard: EngineGuard::new(folder, marker, witness, reusable, durable),
         history,
     })
 }

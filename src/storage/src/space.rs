@@ -1,14 +1,15 @@
 //! How full the disk is, and what a node does about it.
 //!
 //! At 10 % or 1 GiB free it warns; at 5 %, or below what the engine needs to tidy up after itself, it
-//! leaves clients' values to others, while deletes and repairs still pass (the caller decides which is which); at
+//! leaves clients' values to others, while deletes still pass (the caller decides which is which); at
 //! 0.5 %, or below what the engine may need for what it has taken already, nothing is written any more. The
-//! verdict is pure; only `Space::of` asks the system.
+//! verdict is pure.
 //!
 //! Invariant: less free space never gives a milder verdict.
 
 use rejoin_core::replica::disk_space::DiskSpace;
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 /// Free bytes below which a node warns, however large the disk.
@@ -20,8 +21,12 @@ pub const FULL_BYTES: u64 = 64 * 1024 * 1024;
 pub const CRITICAL_BYTES: u64 = 16 * 1024 * 1024;
 const WARN_PER_MILLE: u128 = 100;
 const FULL_PER_MILLE: u128 = 50;
-/// Less than one hundredth of the disk: repairs get most of what clients' values had to leave.
+/// Less than one hundredth of the disk: deletes get most of what clients' values had to leave.
 const CRITICAL_PER_MILLE: u128 = 5;
+/// A data folder has a few files for the database and for each plugin.
+const ENTRIES_MAX: usize = 100_000;
+/// The unit of `st_blocks`.
+const BLOCK_BYTES: u64 = 512;
 
 const _: () = assert!(CRITICAL_BYTES < FULL_BYTES && FULL_BYTES < WARN_BYTES);
 
@@ -41,7 +46,9 @@ pub enum Watermark {
     Ok,
     /// Everything, but an operator should hear of it.
     Warn,
-    /// No client writes: only what frees space or repairs other replicas' losses.
+    /// Everything, but only because deletes have freed space inside the database.
+    Reusing,
+    /// No new values: only what frees space.
     Full,
     /// Nothing.
     Critical,
@@ -57,28 +64,58 @@ impl Space {
         })
     }
 
-    /// What this much free space allows.
-    pub fn watermark(self) -> Watermark {
-        match () {
-            () if self.free < CRITICAL_BYTES || self.is_below(CRITICAL_PER_MILLE) => {
-                Watermark::Critical
+    /// What this much free space allows, with about so many bytes free inside the database.
+    ///
+    /// Those count in proportion to what is left of the reserve. So if the engine cannot use them and grows, values are refused
+    /// again while there is still room to delete.
+    pub fn watermark(self, reusable: u64) -> Watermark {
+        let mark = |bytes: u64, per_mille: u128| {
+            (u128::from(self.total) * per_mille)
+                .div_ceil(1_000)
+                .max(bytes.into())
+        };
+        let (critical, full) = (
+            mark(CRITICAL_BYTES, CRITICAL_PER_MILLE),
+            mark(FULL_BYTES, FULL_PER_MILLE),
+        );
+        match u128::from(self.free) {
+            free if free < critical => Watermark::Critical,
+            free if free >= mark(WARN_BYTES, WARN_PER_MILLE) => Watermark::Ok,
+            free if free >= full => Watermark::Warn,
+            free if free + u128::from(reusable) * (free - critical) / (full - critical) >= full => {
+                Watermark::Reusing
             }
-            () if self.free < FULL_BYTES || self.is_below(FULL_PER_MILLE) => Watermark::Full,
-            () if self.free < WARN_BYTES || self.is_below(WARN_PER_MILLE) => Watermark::Warn,
-            () => Watermark::Ok,
+            _ => Watermark::Full,
         }
     }
+}
 
-    fn is_below(self, per_mille: u128) -> bool {
-        u128::from(self.free) * 1_000 < u128::from(self.total) * per_mille
+/// The space that the files under a folder take. Follows no links, and skips files that vanish meanwhile.
+pub fn allocated_bytes(folder: &Path) -> Option<u64> {
+    let mut open = vec![std::fs::read_dir(folder).ok()?];
+    let mut bytes = 0;
+    for _ in 0..ENTRIES_MAX {
+        let Some(entries) = open.last_mut() else {
+            return Some(bytes);
+        };
+        let Some(Ok(entry)) = entries.next() else {
+            open.pop();
+            continue;
+        };
+        match entry.metadata() {
+            Ok(facts) if facts.is_dir() => open.extend(std::fs::read_dir(entry.path()).ok()),
+            Ok(facts) => bytes += facts.blocks() * BLOCK_BYTES,
+            Err(_) => {}
+        }
     }
+    None
 }
 
 impl Watermark {
     /// What the shards are told.
     pub fn room(self) -> DiskSpace {
         match self {
-            Self::Ok | Self::Warn => DiskSpace::Ok,
+            Self::Ok | Self::Warn | Self::Reusing => DiskSpace::Ok,
             Self::Full => DiskSpace::Low,
             Self::Critical => DiskSpace::Exhausted,
         }
@@ -93,7 +130,7 @@ mod tests {
     const GIB: u64 = 1024 * 1024 * 1024;
 
     fn at(free: u64, total: u64) -> Watermark {
-        Space { free, total }.watermark()
+        Space { free, total }.watermark(0)
     }
 
     #[test]
@@ -104,6 +141,22 @@ mod tests {
         assert_eq!(at(49 * GIB, 1000 * GIB), Watermark::Full);
         assert_eq!(at(5 * GIB, 1000 * GIB), Watermark::Full);
         assert_eq!(at(4 * GIB, 1000 * GIB), Watermark::Critical);
+    }
+
+    #[test]
+    fn reusable_space_counts_for_less_as_the_reserve_shrinks() {
+        let at = |free, reusable| {
+            Space {
+                free: free * GIB,
+                total: 1000 * GIB,
+            }
+            .watermark(reusable * GIB)
+        };
+        assert_eq!(at(49, 2), Watermark::Reusing);
+        assert_eq!(at(14, 179), Watermark::Full);
+        assert_eq!(at(14, 180), Watermark::Reusing);
+        assert_eq!(at(6, 990), Watermark::Full);
+        assert_eq!(at(4, 990), Watermark::Critical);
     }
 
     #[test]

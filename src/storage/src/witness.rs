@@ -172,14 +172,12 @@ impl State {
 
 /// The content of [`SYNCS_NOTE`].
 pub(crate) fn seal_syncs(syncs: u64) -> Vec<u8> {
-    envelope::seal(SYNCS_NOTE, &[&syncs.to_be_bytes()])
+    envelope::seal_number(SYNCS_NOTE, syncs)
 }
 
 /// The number in [`SYNCS_NOTE`]; 0 for a database that has none, as those of earlier releases.
 pub(crate) fn open_syncs(stored: Option<&[u8]>) -> u64 {
-    stored
-        .and_then(|stored| envelope::open(SYNCS_NOTE, stored).ok()?.try_into().ok())
-        .map_or(0, u64::from_be_bytes)
+    envelope::open_number(SYNCS_NOTE, stored)
 }
 
 #[cfg(test)]

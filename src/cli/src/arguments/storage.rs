@@ -18,6 +18,16 @@ pub enum StorageCommand {
         #[arg(long, value_name = "ENGINE")]
         to: EngineChoice,
     },
+    /// Return the space that deletes have freed in a stopped node's database to the file system.
+    ///
+    /// redb shrinks in place. sled needs free space for a copy of what is left. The command can be interrupted at any time; run it
+    /// again to remove the unfinished copy.
+    #[command(example = "rejoin storage compact --data /var/lib/rejoin")]
+    Compact {
+        /// The node's data folder.
+        #[arg(long, value_name = "FOLDER")]
+        data: PathBuf,
+    },
     /// Accept a stopped node's rolled-back data folder, or the restore of a whole cluster.
     ///
     /// If the node has refused to run, it keeps what it has of the buckets with one copy, and is refilled with the others.

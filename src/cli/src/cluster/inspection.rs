@@ -5,6 +5,7 @@
 
 use crate::arguments::KeyArgs;
 use crate::connection::Connection;
+use crate::copying::CopyView;
 use crate::output::{Format, MergeView, SiblingView, UsageView, each, hex64, lines};
 use crate::plugin_names::PluginNames;
 use crate::readable::{count, duration, size};
@@ -76,6 +77,9 @@ impl Display for StatusView {
             ("metadata", self.metadata_hash.clone()),
         ];
         fields(f, &facts)?;
+        if let Some(copying) = CopyView::new(|name| self.counters.get(name).copied()) {
+            writeln!(f, "\nmoves and refills: {copying}")?;
+        }
         if !self.peers.is_empty() {
             let peers = self.peers.iter().map(PeerView::row);
             write!(f, "\n{}", Table::new(["PEER", "ADDRESS", "STATE"], peers))?;

@@ -5,6 +5,7 @@
 use super::activity::{Selection, UPTIME};
 use super::monitor::{ObservedCluster, ObservedNode};
 use super::zones::ZoneRow;
+use crate::copying::CopyView;
 use crate::plugin_names::{PluginLabel, PluginNames};
 use crate::readable::{amount, duration, latency, size};
 use crate::table::Table;
@@ -28,6 +29,7 @@ pub struct Overview {
     zones: Vec<ZoneRow>,
     buckets: Vec<BucketRow>,
     plugins: Vec<PluginRow>,
+    copying: Option<CopyView>,
     #[serde(flatten)]
     requests: Requests,
 }
@@ -36,6 +38,14 @@ impl Overview {
     /// Buckets and plugins are in the order of their load, so that a low screen shows the busy ones.
     pub fn new(cluster: &ObservedCluster) -> Self {
         let answers = cluster.nodes.values().filter_map(ObservedNode::activity);
+        // The node that has seen the most of it has the best estimate.
+        let copying = answers
+            .clone()
+            .filter_map(|node| {
+                let series = Selection::of([node]);
+                CopyView::new(|name| whole(series.sum(&format!("rejoin_{name}"))))
+            })
+            .max_by_key(|copying| copying.partitions_done);
         let (answered, all) = (answers.clone().count(), Selection::of(answers));
         let nodes = cluster.nodes.iter();
         let nodes =
@@ -65,6 +75,7 @@ impl Overview {
             zones,
             buckets,
             plugins,
+            copying,
             requests: Requests::new(&all),
         }
     }
@@ -76,8 +87,12 @@ impl Overview {
             number(self.requests.requests_per_second),
             time(self.requests.p99_seconds),
         );
+        let copying = self
+            .copying
+            .as_ref()
+            .map_or_else(String::new, |copying| format!("; {copying}"));
         format!(
-            "{up} of {} nodes up, {requests} requests/s, p99 {p99}",
+            "{up} of {} nodes up, {requests} requests/s, p99 {p99}{copying}",
             self.nodes.len()
         )
     }

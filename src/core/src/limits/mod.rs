@@ -267,15 +267,17 @@ pub const TRANSFERS_MAX: usize = 2;
 /// The delay before a failed transfer or handoff of misplaced replicas is retried.
 pub const TRANSFER_RETRY_MS: u64 = 1_000;
 
-/// Background items a second in one shard when client latency is normal.
+/// Background items a second in one shard that keeps no client waiting.
 pub const BACKGROUND_RATE_MAX: u64 = 4_096;
-/// Background items per second regardless of client latency, so that the work always finishes.
-pub const BACKGROUND_RATE_MIN: u64 = 8;
+/// Background items per second under any pressure: four million a day.
+pub const BACKGROUND_RATE_MIN: u64 = 50;
+/// A write leaves at most about one item of work behind. It lifts the lowest rate by twice that, so backlogs shrink.
+pub const BACKGROUND_ITEMS_PER_WRITE: u64 = 2;
+/// So many records that are read in order cost one item while there are clients.
+pub const WALKED_RECORDS_PER_ITEM: u64 = 16;
 /// What a background merge costs in such items: a guest runs, and all replicas write durably.
 pub const CONVERGE_ITEMS: i64 = 16;
-/// What the delivery of a hint costs in such items while there are clients: both nodes write, and the receiver syncs.
-pub const HINT_ITEMS: i64 = 16;
-/// Background work backs off when the 99th percentile of requests takes longer (6.5).
+/// Background work backs off when the 99th percentile of requests waits longer for this node (6.5).
 pub const FOREGROUND_P99_MS_DEFAULT: u64 = 50;
 /// Seconds over which the percentile is taken (6.5).
 pub const FOREGROUND_WINDOW_S: usize = 60;
@@ -319,8 +321,10 @@ pub const HINT_BYTES_SET_MAX: u64 = 1 << 40;
 pub const CLOCK_OFFSET_MS_MAX: u64 = 24 * 60 * 60 * 1_000;
 /// The longest pause between two offers.
 pub const HINT_RETRY_MS_MAX: u64 = 16_000;
-/// Hints that are on their way to one node at a time.
-pub const HINT_WINDOW: usize = 16;
+/// Hints that are on their way to one node at a time, from one shard of each other member together: 4,200 a second over 60 ms.
+pub const HINT_WINDOW: usize = 256;
+/// Bytes on their way from one shard to one node, beyond which no further hints are read: 70 MB/s over 60 ms.
+pub const HINT_WINDOW_BYTES: usize = 4 * 1024 * 1024;
 /// How long a hint that was sent is waited for.
 pub const HINT_DELIVERY_MS: u64 = 5_000;
 /// Hints that are read from the disk in one go: values may be large, and clients wait meanwhile.

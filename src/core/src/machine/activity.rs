@@ -51,6 +51,10 @@ pub struct Activity {
     /// Deleted and expired keys that are stored now, and for how long the oldest has been dead.
     pub dead_keys: u64,
     pub dead_key_age_ms: u64,
+    /// For how long hints for some node have been pending without a break.
+    pub hint_age_ms: u64,
+    /// For how long the records of removed buckets have been being deleted; none if they are gone.
+    pub clearing_age_ms: Option<u64>,
     /// Expired keys whose values this node replaced with a tombstone while a member was away.
     pub expired_keys_released: u64,
     /// Proofs in which this node began to watch a partition.

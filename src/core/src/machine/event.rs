@@ -8,6 +8,7 @@ use crate::coordinator::scan::ScanRequest;
 use crate::coordinator::unmerge::UnmergeRequest;
 use crate::names::{ClientId, Millis, NodeId, RequestId};
 use crate::reconcile::answer::Answer;
+use crate::repair::admission::ClientWork;
 use crate::repair::settings::RepairSettings;
 use crate::replica::backup_record::BackupRecord;
 use crate::replica::disk_space::DiskSpace;
@@ -93,4 +94,16 @@ pub enum Event {
     Waiting(usize),
     /// Time has passed: `Machine::next_deadline` has come.
     Tick,
+}
+
+impl Event {
+    /// What it does for a waiting client.
+    pub fn client_work(&self) -> Option<ClientWork> {
+        match self {
+            Self::Get { .. } => Some(ClientWork::Read),
+            Self::Put { .. } => Some(ClientWork::Write),
+            Self::Message { message, .. } => message.client_work(),
+            _ => None,
+        }
+    }
 }

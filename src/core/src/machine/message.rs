@@ -11,6 +11,7 @@ use crate::coordinator::replica_slot::Standing;
 use crate::coordinator::request::{PutError, PutReply, PutRequest};
 use crate::coordinator::scan::query::{ScanAnswer, ScanQuery};
 use crate::names::{Key, NodeId, RequestId};
+use crate::repair::admission::ClientWork;
 use crate::repair::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
 use crate::replica::key_range::{KeyRange, Listed};
 use crate::replica::record::MergeLogEntry;
@@ -187,6 +188,15 @@ impl Message {
             Self::Scan { request_id, .. } | Self::ScanReply { request_id, .. } => *request_id,
             Self::ReadMatch { request_id } => *request_id,
             Self::Ping { request_id } | Self::Pong { request_id } => *request_id,
+        }
+    }
+
+    /// What it does for a waiting client; none for replies and repairs.
+    pub fn client_work(&self) -> Option<ClientWork> {
+        match self {
+            Self::Read { .. } => Some(ClientWork::Read),
+            Self::Write { is_new: true, .. } | Self::Forward { .. } => Some(ClientWork::Write),
+            _ => None,
         }
     }
 

@@ -14,14 +14,14 @@ use super::replica;
 use super::requests::ClientRequests;
 use crate::causality::dot::Incarnation;
 use crate::causality::object::Object;
-use crate::names::{BucketName, ClientId, Key, Millis, NodeId, Now};
+use crate::names::{BucketName, Key, Millis, NodeId, Now};
 use crate::repair::convergence::Converged;
 use crate::repair::hints::HintBacklog;
 use crate::repair::schedule::AntiEntropy;
 use crate::repair::tombstone_gc::Reaping;
 use crate::repair::transfer::Transfer;
 use crate::repair::zone_lag::ZoneLag;
-use crate::replica::candidates::Candidate;
+use crate::replica::candidates::RemovalCandidate;
 use crate::replica::key_range::{KeyRange, Listed};
 use crate::replica::record::{MergeLogEntry, Record};
 use crate::replica::storage::{Storage, StorageError};
@@ -41,8 +41,6 @@ pub struct Machine<S> {
 struct Router {
     requests: ClientRequests,
     background: Background,
-    /// When each unanswered get and put arrived. Their latency sets the rate of background work.
-    arrivals: BTreeMap<ClientId, Millis>,
 }
 
 impl<S: Storage> Machine<S> {
@@ -57,7 +55,6 @@ impl<S: Storage> Machine<S> {
             router: Router {
                 requests: ClientRequests::default(),
                 background: Background::new(incarnation.0),
-                arrivals: BTreeMap::new(),
             },
             cx: ShardContext::new(me, incarnation, storage, placement),
         }
@@ -67,6 +64,11 @@ impl<S: Storage> Machine<S> {
     pub fn step(&mut self, now: Now, event: Event, effects: &mut Vec<Effect>) {
         self.cx.now = now;
         self.router.step(&mut self.cx, event, effects);
+    }
+
+    /// Says how long the client work of the latest event waits for this node's shard and disk, which sets the rate of background work.
+    pub fn on_wait(&mut self, wait_ms: u64) {
+        self.cx.rate.on_wait(wait_ms);
     }
 
     /// When `Event::Tick` is due, if no other event arrives before.
@@ -89,6 +91,13 @@ impl<S: Storage> Machine<S> {
             dead_key_age_ms: dead
                 .oldest_ms
                 .map_or(0, |oldest_ms| self.cx.now.wall_ms.saturating_sub(oldest_ms)),
+            hint_age_ms: self
+                .hints()
+                .iter()
+                .map(|hints| hints.waiting_ms)
+                .max()
+                .unwrap_or(0),
+            clearing_age_ms: self.router.background.buckets.age_ms(self.cx.now.monotonic),
             copies: self.cx.store.counters(),
             anti_entropy_repairs: self.anti_entropy().keys_repaired,
             keys_transferred: handoff.transfers().keys_moved(),
@@ -226,7 +235,7 @@ impl<S: Storage> Machine<S> {
     }
 
     /// Writes a damaged entry of the index of removable records anew.
-    pub fn reindex(&mut self, candidate: &Candidate) -> Result<(), StorageError> {
+    pub fn reindex(&mut self, candidate: &RemovalCandidate) -> Result<(), StorageError> {
         self.cx.store.index(candidate)
     }
 
@@ -251,27 +260,21 @@ impl Router {
         if !matches!(event, Event::Settings(_)) {
             self.background.hints.index(cx);
         }
+        if let Some(work) = event.client_work() {
+            cx.rate.on_request(now, work);
+        }
         self.on_event(cx, event);
         self.settle(cx);
-        for effect in cx.outbox.drain_effects() {
-            if let Effect::ReplyGet { client, .. } | Effect::ReplyPut { client, .. } = &effect
-                && let Some(arrival) = self.arrivals.remove(client)
-            {
-                cx.rate.on_latency(now, now.since(arrival));
-            }
-            effects.push(effect);
-        }
+        effects.extend(cx.outbox.drain_effects());
         effects.extend(cx.store.take_changes().into_iter().map(Effect::Changed));
     }
 
     fn on_event(&mut self, cx: &mut ShardContext, event: Event) {
         let now = cx.now.monotonic;
         match event {
-            Event::Get { client, .. } | Event::Put { client, .. } => {
-                self.arrivals.insert(client, now);
-                self.requests.on_event(cx, event);
-            }
-            Event::List { .. }
+            Event::Get { .. }
+            | Event::Put { .. }
+            | Event::List { .. }
             | Event::Scan { .. }
             | Event::Restore { .. }
             | Event::Unmerge { .. }
@@ -399,7 +402,7 @@ mod tests {
     use crate::causality::object::ENCODINGS;
     use crate::causality::version::Version;
     use crate::coordinator::request::PutRequest;
-    use crate::names::HASHES;
+    use crate::names::{ClientId, HASHES};
     use crate::replica::storage::Item;
     use crate::replica::storage::{Batch, Mutation};
     use crate::ring::member::Member;

@@ -1,9 +1,9 @@
-//! Adapts the rate of background work to the latency of client requests (Dynamo 6.5).
+//! Adapts the rate of background work to how long requests wait for this node's shard and disk (Dynamo 6.5).
 //!
 //! As in the paper: the 99th percentile of the last 60 seconds against a threshold. The last full second is also checked, since a
 //! closed loop of slow requests weighs little in a minute of fast ones. Above the threshold the rate is halved each second, below
 //! it grows by a sixteenth of its ceiling. A second without requests always counts as good, since work done in it delays no
-//! client.
+//! client. Waiting for other nodes does not count: holding back here would not shorten it. The floor rises with the writes.
 //!
 //! Every kind of work gets its share: a kind that was refused comes before those that ask later.
 //!
@@ -11,16 +11,25 @@
 //! than one item of each other kind.
 
 use crate::limits::{
-    BACKGROUND_RATE_MAX, BACKGROUND_RATE_MIN, FOREGROUND_P99_MS_DEFAULT, FOREGROUND_WINDOW_S,
+    BACKGROUND_ITEMS_PER_WRITE, BACKGROUND_RATE_MAX, BACKGROUND_RATE_MIN,
+    FOREGROUND_P99_MS_DEFAULT, FOREGROUND_WINDOW_S, WALKED_RECORDS_PER_ITEM,
 };
 use crate::names::Millis;
 use std::collections::VecDeque;
 
-/// Requests of one second: all, and those above the threshold.
+/// Requests of one second: all, the writes, and those above the threshold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 struct Second {
     requests: u64,
+    writes: u64,
     slow: u64,
+}
+
+/// What a client waits for, at its coordinator or at a replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ClientWork {
+    Read,
+    Write,
 }
 
 /// The kinds of background work that share the rate.
@@ -77,16 +86,35 @@ impl Second {
 }
 
 impl Admission {
-    /// Sets the latency above which a request counts as slow.
+    /// Sets the wait above which a request counts as slow.
     pub fn set_threshold_ms(&mut self, threshold_ms: u64) {
         self.threshold_ms = threshold_ms;
     }
 
-    /// Records the latency of a client request.
-    pub fn on_latency(&mut self, now: Millis, latency_ms: u64) {
+    pub fn on_request(&mut self, now: Millis, work: ClientWork) {
         self.advance(now);
         self.current.requests += 1;
-        self.current.slow += u64::from(latency_ms > self.threshold_ms);
+        self.current.writes += u64::from(work == ClientWork::Write);
+    }
+
+    /// Records how long the latest request has waited for this node.
+    pub fn on_wait(&mut self, wait_ms: u64) {
+        self.current.slow += u64::from(wait_ms > self.threshold_ms);
+    }
+
+    /// Pays for further items of permitted work whose size was not known before. The debt is bounded as in `permit_heavy`.
+    pub fn charge(&mut self, items: u64) {
+        self.saved = self
+            .saved
+            .saturating_sub_unsigned(1_000 * items)
+            .max(1_000 - self.burst());
+    }
+
+    /// The same for records that were read in order, which are free without clients.
+    pub fn charge_walk(&mut self, now: Millis, records: u64) {
+        if records >= WALKED_RECORDS_PER_ITEM && self.has_clients(now) {
+            self.charge(records / WALKED_RECORDS_PER_ITEM);
+        }
     }
 
     /// Asks for one item: a key, a hint, a slice of a partition. False: not before `next_permit_at`.
@@ -116,7 +144,7 @@ impl Admission {
         is_permitted
     }
 
-    /// Whether a client's request has ended in this second or the one before.
+    /// Whether a client's request has arrived in this second or the one before.
     pub fn has_clients(&mut self, now: Millis) -> bool {
         self.advance(now);
         let mut latest = self.window.back().into_iter().chain([&self.current]);
@@ -180,10 +208,14 @@ impl Admission {
             self.sum.slow -= oldest.slow;
         }
         let is_bad = ended.requests > 0 && (ended.is_bad() || self.sum.is_bad());
-        self.rate = match is_bad {
-            true => (self.rate / 2).max(BACKGROUND_RATE_MIN),
-            false => (self.rate + BACKGROUND_RATE_MAX / 16).min(BACKGROUND_RATE_MAX),
+        let rate = if is_bad {
+            self.rate / 2
+        } else {
+            self.rate + BACKGROUND_RATE_MAX / 16
         };
+        self.rate = rate
+            .max(BACKGROUND_ITEMS_PER_WRITE * ended.writes)
+            .clamp(BACKGROUND_RATE_MIN, BACKGROUND_RATE_MAX);
     }
 }
 
@@ -191,6 +223,23 @@ impl Admission {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+
+    impl Admission {
+        fn on_latency(&mut self, now: Millis, wait_ms: u64) {
+            self.on_request(now, ClientWork::Read);
+            self.on_wait(wait_ms);
+        }
+    }
+
+    #[test]
+    fn floor_is_twice_the_rate_of_writes() {
+        let mut admission = Admission::default();
+        for ms in 0..30_000 {
+            admission.on_request(Millis(ms), ClientWork::Write);
+            admission.on_wait(400);
+        }
+        assert_eq!(admission.rate(), 2_000);
+    }
 
     /// Milliseconds that the next item is waited for, at most.
     fn wait_ms(admission: &mut Admission, now: Millis) -> u64 {
@@ -266,12 +315,11 @@ mod tests {
             taken += u64::from(admission.permit(now, WorkKind::Trees));
             now = now.after(1);
         }
-        assert!((70..=90).contains(&taken), "{taken} in ten seconds");
+        assert!((490..=510).contains(&taken), "{taken} in ten seconds");
     }
 
     #[test]
-    fn what_comes_after_something_heavy_waits_longer_and_at_the_floor_no_longer_than_after_another()
-    {
+    fn what_comes_after_something_heavy_waits_longer_and_at_the_floor_a_sixteenth_of_a_second() {
         let wait_after = |admission: &mut Admission, now: Millis| {
             while admission.permit(now, WorkKind::Trees) {}
             let next = admission.next_permit_at(now);
@@ -284,7 +332,7 @@ mod tests {
         assert!(waits >= 64_000 / BACKGROUND_RATE_MAX, "{waits}");
         live(&mut admission, &mut now, 100, 10, 400);
         let waits = wait_after(&mut admission, now);
-        assert_eq!(waits, 1_000_u64.div_ceil(BACKGROUND_RATE_MIN));
+        assert!((62..=63).contains(&waits), "{waits}");
     }
 
     #[test]

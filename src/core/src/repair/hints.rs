@@ -1,11 +1,11 @@
 //! Schedules the delivery of hints, and tracks each delivery in flight (Dynamo 4.6).
 //!
-//! Each node has its own schedule: a few hints at a time, more as soon as some have arrived, a pause after a failure. The hints
+//! Each node has its own schedule: a window of hints, more as soon as some have arrived, a pause after a failure. The hints
 //! themselves are `replica`'s.
 //!
 //! Invariant: a delivery is complete only when all recipients have the hint on disk.
 
-use crate::limits::HINT_RETRY_MS_MAX;
+use crate::limits::{HINT_RETRY_MS_MAX, HINT_WINDOW_BYTES};
 use crate::names::{Millis, NodeId};
 use crate::replica::hints::Hint;
 use crate::replica::layout::hint_key;
@@ -32,6 +32,15 @@ struct Turn {
     /// The hint that was sent last; the next one follows it.
     after: Option<Bytes>,
     on_the_way: BTreeSet<Bytes>,
+    bytes_on_the_way: usize,
+}
+
+impl Turn {
+    fn on_answered(&mut self, hint: &Hint) {
+        if self.on_the_way.remove(&place(hint)) {
+            self.bytes_on_the_way -= hint.bytes.len();
+        }
+    }
 }
 
 /// The offers to all nodes.
@@ -49,6 +58,7 @@ impl Offers {
             failures: 0,
             after: None,
             on_the_way: BTreeSet::new(),
+            bytes_on_the_way: 0,
         });
     }
 
@@ -74,14 +84,14 @@ impl Offers {
             .collect()
     }
 
-    /// The position of a node's next hints, and how many may be sent within this window.
+    /// The position of a node's next hints, and how many may be sent within this window. After failures, a single hint probes the node.
     pub fn room(&self, home: &NodeId, window: usize) -> (Option<Bytes>, usize) {
         match self.turns.get(home) {
-            Some(turn) => (
+            Some(turn) if turn.bytes_on_the_way < HINT_WINDOW_BYTES => (
                 turn.after.clone(),
-                window.saturating_sub(turn.on_the_way.len()),
+                if turn.failures > 0 { 1 } else { window }.saturating_sub(turn.on_the_way.len()),
             ),
-            None => (None, 0),
+            _ => (None, 0),
         }
     }
 
@@ -91,7 +101,11 @@ impl Offers {
         self.turns.get_mut(&hint.home).is_some_and(|turn| {
             turn.after = Some(place.clone());
             turn.next_at = None;
-            turn.on_the_way.insert(place)
+            let is_new = turn.on_the_way.insert(place);
+            if is_new {
+                turn.bytes_on_the_way += hint.bytes.len();
+            }
+            is_new
         })
     }
 
@@ -102,35 +116,33 @@ impl Offers {
         }
     }
 
-    /// There is nothing more after the last one that was sent.
+    /// The window is full, or nothing follows the last hint that was sent. The next pass begins when all are answered.
     pub fn on_end(&mut self, home: &NodeId, now: Millis, retry_ms: u64) {
         if let Some(turn) = self.turns.get_mut(home) {
-            turn.after = None;
-            turn.next_at = match turn.on_the_way.is_empty() {
-                true => Some(now.after(retry_ms)),
-                false => None,
-            };
+            turn.next_at = turn.on_the_way.is_empty().then(|| match turn.after.take() {
+                Some(_) => now,
+                None => now.after(retry_ms),
+            });
         }
     }
 
     pub fn on_delivered(&mut self, hint: &Hint, now: Millis) {
         if let Some(turn) = self.turns.get_mut(&hint.home) {
-            turn.on_the_way.remove(&place(hint));
+            turn.on_answered(hint);
             turn.failures = 0;
             turn.next_at = Some(now);
         }
     }
 
-    /// The hint was refused or not answered: restarts from the beginning, with backoff.
+    /// The hint was refused or not answered: delivery goes on after a pause, and the next pass offers it again.
     pub fn on_failed(&mut self, hint: &Hint, now: Millis, retry_ms: u64) {
         if let Some(turn) = self.turns.get_mut(&hint.home) {
-            turn.on_the_way.remove(&place(hint));
+            turn.on_answered(hint);
             let pause_ms = retry_ms.saturating_mul(1 << turn.failures.min(10));
             let pause_ms = pause_ms.min(HINT_RETRY_MS_MAX.max(retry_ms));
             if turn.on_the_way.is_empty() {
                 turn.failures = turn.failures.saturating_add(1);
             }
-            turn.after = None;
             turn.next_at = Some(now.after(pause_ms));
         }
     }
@@ -222,6 +234,20 @@ mod tests {
         offers.on_delivered(&hint(b"one"), Millis(7));
         assert_eq!(offers.room(&node("c"), 2).1, 2);
         assert_eq!(offers.next_at(nobody), Some(Millis(7)));
+    }
+
+    #[test]
+    fn large_hints_fill_the_window_by_their_bytes() {
+        let mut offers = Offers::default();
+        offers.note(&node("c"), Millis(0), 100);
+        let large = Hint {
+            bytes: vec![0; HINT_WINDOW_BYTES].into(),
+            ..hint(b"one")
+        };
+        offers.on_sent(&large);
+        assert_eq!(offers.room(&node("c"), 8).1, 0);
+        offers.on_delivered(&large, Millis(1));
+        assert_eq!(offers.room(&node("c"), 8).1, 8);
     }
 
     #[test]

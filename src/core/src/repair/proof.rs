@@ -46,7 +46,7 @@ struct Round {
 }
 
 #[derive(Debug)]
-pub struct Proof {
+pub struct RemovalProof {
     pub step: ProofStep,
     /// The members that are asked about each key.
     pub holders: Vec<NodeId>,
@@ -58,7 +58,7 @@ pub struct Proof {
     round: Option<Round>,
 }
 
-impl Proof {
+impl RemovalProof {
     /// `first` is `Open` or `Clocks`.
     pub fn new(first: ProofStep, members: usize, horizon_ms: u64) -> Self {
         Self {

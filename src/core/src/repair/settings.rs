@@ -34,11 +34,11 @@ pub struct RepairSettings {
     pub hint_bytes_max: usize,
     /// The delay before a hint is offered to its home again.
     pub hint_retry_ms: u64,
-    /// Hints that are on their way to one node at a time.
+    /// Hints that are on their way to one node at a time; the other members share it.
     pub hint_window: usize,
     /// The interval between two rounds of anti-entropy; 0: only on command.
     pub anti_entropy_interval_ms: u64,
-    /// Background work backs off when the 99th percentile of requests takes longer.
+    /// Background work backs off when the 99th percentile of requests waits longer for this node.
     pub foreground_p99_ms: u64,
     /// The interval between scans for collectable tombstones; 0: only on command.
     pub reap_interval_ms: u64,

@@ -25,7 +25,7 @@ pub struct Reaping {
 
 /// Deleted and expired keys that are still stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Backlog {
+pub struct DeadKeyTally {
     pub keys: u64,
     /// When the oldest of them died, by the wall clock.
     pub oldest_ms: Option<u64>,
@@ -33,7 +33,7 @@ pub struct Backlog {
 
 /// The backlog of each partition at its last visit, less what has been removed since.
 #[derive(Debug, Default)]
-pub struct Backlogs(BTreeMap<PartitionId, Backlog>);
+pub struct Backlogs(BTreeMap<PartitionId, DeadKeyTally>);
 
 /// The visits to a shard's partitions.
 #[derive(Debug, Default)]
@@ -50,7 +50,7 @@ pub struct ReapWalk {
     pub finished: u64,
 }
 
-impl Backlog {
+impl DeadKeyTally {
     pub fn plus(self, other: Self) -> Self {
         Self {
             keys: self.keys + other.keys,
@@ -60,7 +60,7 @@ impl Backlog {
 }
 
 impl Backlogs {
-    pub fn set(&mut self, partition: PartitionId, backlog: Backlog) {
+    pub fn set(&mut self, partition: PartitionId, backlog: DeadKeyTally) {
         if backlog.keys == 0 {
             self.0.remove(&partition);
         } else {
@@ -72,7 +72,7 @@ impl Backlogs {
         if let Some(&known) = self.0.get(&partition) {
             self.set(
                 partition,
-                Backlog {
+                DeadKeyTally {
                     keys: known.keys.saturating_sub(removed),
                     ..known
                 },
@@ -80,11 +80,11 @@ impl Backlogs {
         }
     }
 
-    pub fn total(&self) -> Backlog {
+    pub fn total(&self) -> DeadKeyTally {
         self.0
             .values()
             .copied()
-            .fold(Backlog::default(), Backlog::plus)
+            .fold(DeadKeyTally::default(), DeadKeyTally::plus)
     }
 }
 

@@ -27,7 +27,7 @@ pub struct ProofId(pub u64);
 
 /// One node's part in one proof.
 #[derive(Debug)]
-pub struct Watch {
+pub struct PartitionWatch {
     proof: ProofId,
     collector: NodeId,
     /// The stamp of the first writes after it opened.
@@ -40,7 +40,7 @@ pub struct Watch {
 /// The watches of one shard: at most one for each partition and collecting member. They end with the process.
 #[derive(Debug)]
 pub struct Attestations {
-    watches: BTreeMap<PartitionId, Vec<Watch>>,
+    watches: BTreeMap<PartitionId, Vec<PartitionWatch>>,
     incarnation: Incarnation,
     change: Option<ChangeId>,
     /// The time of the last clock check, while there is a watch.
@@ -52,7 +52,7 @@ pub struct Attestations {
     opened: u64,
 }
 
-impl Watch {
+impl PartitionWatch {
     /// Whether a record with this stamp was last written before the watch opened, which is so if another process wrote it.
     pub fn covers(&self, stamp: &[u8]) -> bool {
         let process = &self.stamp[..1 + size_of::<Incarnation>()];
@@ -153,7 +153,7 @@ impl Attestations {
             return;
         }
         self.opened += 1;
-        let watch = Watch {
+        let watch = PartitionWatch {
             proof,
             collector: collector.clone(),
             stamp: self.stamp(),
@@ -167,7 +167,7 @@ impl Attestations {
         self.on_time(now);
     }
 
-    pub fn watch(&self, partition: PartitionId, proof: ProofId) -> Option<&Watch> {
+    pub fn watch(&self, partition: PartitionId, proof: ProofId) -> Option<&PartitionWatch> {
         self.watches
             .get(&partition)?
             .iter()

@@ -5,7 +5,7 @@
 //!
 //! Invariant: one call looks at a bounded number of buckets and deletes a bounded number of records.
 
-use super::candidates::Candidate;
+use super::candidates::RemovalCandidate;
 use super::hint_index::HintUpdate;
 use super::layout::{
     BucketRange, after_partition, bucket_range_at, decode_hint_key, kinds, object_at,
@@ -69,7 +69,11 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
                 if let Some(key) = object_at(&place)
                     && let Ok(record) = Record::decode(value.clone())
                 {
-                    candidates.extend(Candidate::of(bucket_range.partition, &key, &record.object));
+                    candidates.extend(RemovalCandidate::of(
+                        bucket_range.partition,
+                        &key,
+                        &record.object,
+                    ));
                 }
                 if let (Some(home), Ok(_)) = (&bucket_range.home, decode_hint_key(&place)) {
                     entries.push((home.clone(), value.len()));

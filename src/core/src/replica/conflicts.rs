@@ -4,7 +4,7 @@
 //!
 //! Invariant: a step is bounded in records and in bytes, like every other walk.
 
-use super::candidates::Candidate;
+use super::candidates::RemovalCandidate;
 use super::layout::{object_at, object_key, object_range};
 use super::listing::behind;
 use super::record::Record;
@@ -47,7 +47,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             if object.values().nth(1).is_some() {
                 found.keys.push(key.clone());
             }
-            candidates.extend(Candidate::of(partition, &key, &object));
+            candidates.extend(RemovalCandidate::of(partition, &key, &object));
             let usage = Usage::new(&key, &object);
             records.push((key, usage));
         })?;

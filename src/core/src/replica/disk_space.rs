@@ -4,13 +4,17 @@
 //!
 //! Invariant: less space never allows more writes.
 
+/// Why a repair was refused. Peers recognize the text, because an earlier release could not decode a new kind of refusal.
+pub const NEARLY_FULL: &str =
+    "the disk of this node is nearly full; delete data or free some space";
+
 /// Which writes the free disk space allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum DiskSpace {
     /// Everything.
     #[default]
     Ok,
-    /// Deletes and repairs, but no client values.
+    /// Deletes, and repairs that add no values.
     Low,
     /// No writes: the engine's next write could run out of space.
     Exhausted,

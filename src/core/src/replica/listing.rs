@@ -4,7 +4,7 @@
 //!
 //! Invariant: a slice is bounded in items and, except for its last chunk, in bytes.
 
-use super::candidates::Candidate;
+use super::candidates::RemovalCandidate;
 use super::fingerprint::{TreeUpdate, fingerprint};
 use super::layout::{object_at, object_key, object_range, retained_of_bucket};
 use super::record::Record;
@@ -88,9 +88,12 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         &self,
         range: Range<Bytes>,
         items_max: usize,
-        visit: impl FnMut(Bytes, Bytes),
+        mut visit: impl FnMut(Bytes, Bytes),
     ) -> Result<bool, StorageError> {
-        walk(&self.storage, range, items_max, visit)
+        walk(&self.storage, range, items_max, |place, value| {
+            self.walked.update(|count| count + 1);
+            visit(place, value);
+        })
     }
 
     /// Whether anything is stored for a partition.
@@ -112,7 +115,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         self.attestations.strike(partition, key);
         let applied = self.storage.apply(batch);
         if applied.is_ok() {
-            if let Some(candidate) = Candidate::of(partition, key, &object) {
+            if let Some(candidate) = RemovalCandidate::of(partition, key, &object) {
                 self.unindex(&candidate);
             }
             let usage = Usage::new(key, &object);

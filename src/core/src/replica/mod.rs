@@ -7,6 +7,7 @@
 pub mod attestations;
 pub mod backup_record;
 pub mod bucket_gc;
+mod candidate_index;
 pub mod candidates;
 pub mod change;
 pub mod conflicts;

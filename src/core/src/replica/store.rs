@@ -6,7 +6,7 @@
 //! Invariant: a dot is made only under an actor that this process drew for this life of the record (law 4).
 
 use super::attestations::Attestations;
-use super::candidates::{Candidate, Removable};
+use super::candidates::{Removable, RemovalCandidate};
 use super::change::KeyChange;
 use super::counters::ReplicaCounters;
 use super::disk_space::DiskSpace;
@@ -32,6 +32,7 @@ use crate::limits::{
 use crate::names::{BucketName, Key, Millis, Now};
 use crate::ring::partition::PartitionId;
 use bytes::Bytes;
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -105,7 +106,7 @@ struct Counted {
     stood: u128,
     with_merges: bool,
     usage: Usage,
-    candidate: Option<Candidate>,
+    candidate: Option<RemovalCandidate>,
     /// This node's own copy, where the write is a hint for another.
     beside: Option<Object>,
 }
@@ -125,6 +126,8 @@ pub struct ReplicaStore<S: ?Sized> {
     guard: WriteGuard,
     /// Changes not yet taken; the machine takes them after every step.
     changes: Vec<KeyChange>,
+    /// Records that were read in order, since the store was made.
+    pub(super) walked: Cell<u64>,
     pub(super) clock: SteadyClock,
     pub(super) storage: S,
 }
@@ -145,6 +148,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             attestations: Attestations::new(incarnation),
             guard: WriteGuard::new(),
             retentions: BTreeMap::new(),
+            walked: Cell::default(),
             clock: SteadyClock::default(),
         }
     }
@@ -194,6 +198,10 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
 
     pub fn counters(&self) -> ReplicaCounters {
         self.counters
+    }
+
+    pub fn records_walked(&self) -> u64 {
+        self.walked.get()
     }
 
     pub fn usage(&self) -> &UsageCounts {
@@ -299,6 +307,8 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         if record == before && fresh.is_empty() {
             return Ok(false);
         }
+        self.guard
+            .check_reserve(&before.object, &record.object, &fresh)?;
         check_readable(&record.object)?;
         record.object.cache_encoding();
         let counted = self.count(place, (partition, key), &before.object, !fresh.is_empty())?;
@@ -505,7 +515,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
     ) -> Result<(), StorageError> {
         if *place != ReplicaRole::Home {
             self.attestations.strike(partition, key);
-        } else if let Some(candidate) = Candidate::of(partition, key, &record.object) {
+        } else if let Some(candidate) = RemovalCandidate::of(partition, key, &record.object) {
             self.index(&candidate)?;
         }
         let bytes = record.encode();
@@ -570,7 +580,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             stood,
             with_merges,
             usage: Usage::new(key, own),
-            candidate: Candidate::of(partition, key, own),
+            candidate: RemovalCandidate::of(partition, key, own),
             beside,
         }))
     }

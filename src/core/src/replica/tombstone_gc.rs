@@ -7,7 +7,7 @@
 //! unless its time has passed by the clock of every node.
 
 use super::attestations::ProofId;
-use super::candidates::{Candidate, Removable};
+use super::candidates::{Removable, RemovalCandidate};
 use super::fingerprint::fingerprint;
 use super::layout::{ReplicaRole, hint_key, object_key, retained_key};
 use super::record::{MergeLogEntry, Record};
@@ -71,7 +71,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             },
             Err(_) => return false,
         };
-        Candidate::of(partition, key, &object).is_some_and(|candidate| {
+        RemovalCandidate::of(partition, key, &object).is_some_and(|candidate| {
             fingerprint(key, &object) == wanted
                 && self.is_due(&candidate, now)
                 && self
@@ -88,7 +88,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
     }
 
     /// Whether this node's clock allows the removal.
-    pub fn is_due(&self, candidate: &Candidate, now: Now) -> bool {
+    pub fn is_due(&self, candidate: &RemovalCandidate, now: Now) -> bool {
         match candidate.removable {
             Removable::IdleActors => true,
             Removable::Expiring(at_ms) if at_ms > expired_by(now.wall_ms) => false,
@@ -116,9 +116,11 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         now: Now,
     ) -> Result<bool, StorageError> {
         let mut record = self.record(partition, key)?;
-        let Some(candidate) = Candidate::of(partition, key, &record.object).filter(|candidate| {
-            fingerprint(key, &record.object) == wanted && self.is_due(candidate, now)
-        }) else {
+        let Some(candidate) =
+            RemovalCandidate::of(partition, key, &record.object).filter(|candidate| {
+                fingerprint(key, &record.object) == wanted && self.is_due(candidate, now)
+            })
+        else {
             return Ok(false);
         };
         let before = self.tree_number(partition, key, &record.object)?;
@@ -134,7 +136,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         } else {
             let gone = record.object.retire_idle_actors();
             retired = gone.len();
-            if let Some(expiring) = Candidate::of(partition, key, &record.object) {
+            if let Some(expiring) = RemovalCandidate::of(partition, key, &record.object) {
                 self.index(&expiring)?;
             }
             // Never write under an actor that other nodes have retired.

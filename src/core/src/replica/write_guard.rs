@@ -4,10 +4,13 @@
 //!
 //! Invariant: a refused write stores nothing.
 
-use super::disk_space::DiskSpace;
+use super::disk_space::{DiskSpace, NEARLY_FULL};
 use super::layout::ReplicaRole;
+use super::record::MergeLogEntry;
 use super::storage::StorageError;
 use crate::bucket::removed::RemovedBuckets;
+use crate::causality::object::Object;
+use crate::causality::version::Version;
 use crate::names::{BucketName, Key};
 use crate::ring::partition::PartitionId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,6 +43,23 @@ impl WriteGuard {
             )),
             DiskSpace::Ok | DiskSpace::Low => Ok(()),
         }
+    }
+
+    /// The reserve of a nearly full disk is for deleting. Hints, repairs and transfers would fill it with the values that were refused.
+    pub fn check_reserve(
+        &self,
+        before: &Object,
+        after: &Object,
+        merges: &[MergeLogEntry],
+    ) -> Result<(), StorageError> {
+        let bytes = |object: &Object| object.values().map(Version::size_bytes).sum::<usize>();
+        if self.room == DiskSpace::Low
+            && bytes(after) + merges.iter().map(MergeLogEntry::size_bytes).sum::<usize>()
+                > bytes(before)
+        {
+            return Err(StorageError::ReadOnly(NEARLY_FULL.to_owned()));
+        }
+        Ok(())
     }
 
     pub fn check_open(

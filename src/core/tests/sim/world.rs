@@ -472,7 +472,12 @@ impl World {
         // One whose write failed counts too: it may be there all the same.
         let merges = |converged: Converged| converged.merged + converged.failed;
         let before = merges(machine.converged());
+        // The first node is always under pressure, so that background work also runs at its lowest rate.
+        let is_slow = node == 0 && event.client_work().is_some();
         machine.step(now, event, &mut effects);
+        if is_slow {
+            machine.on_wait(u64::MAX);
+        }
         let has_merged = merges(machine.converged()) > before;
         self.nodes[node].disturb();
         let log = self.nodes[node].disk.borrow_mut().take_log();

@@ -3,7 +3,7 @@
 import { cluster } from "../data/cluster.js";
 import { FAILED, LATENCY, REQUESTS, metricGaps, trafficCharts } from "../views/chart.js";
 import { h } from "../views/dom.js";
-import { compact, count, enumText, latency, names, plural, size } from "../views/format.js";
+import { compact, count, duration, enumText, latency, names, plural, size } from "../views/format.js";
 import { ringView } from "../views/ring.js";
 import {
   badge,
@@ -96,6 +96,14 @@ function health() {
   ];
 }
 
+function copyFinding(counters) {
+  const [done, left, seconds] = ["partitions_done", "partitions_left", "remaining_seconds"].map((name) =>
+    Number(counters[`copy_${name}`] ?? 0),
+  );
+  const estimate = seconds > 0 ? `, about ${duration(seconds * 1000)} left` : "";
+  return left > 0 && notice("info", "Copied:", `${count(done)} of ${plural(done + left, "partition")}${estimate}.`);
+}
+
 function nodeFindings() {
   const { status, members, nodes } = cluster;
   const about = (tone, title, isMeant) => {
@@ -113,6 +121,7 @@ function nodeFindings() {
     about("warn", "Suspected:", ({ node }) => cluster.healthOf(node) === "suspected"),
     about("bad", "Disk nearly full:", (node) => node.is_read_only),
     refills.length > 0 && notice("warn", "Refilling:", link(names(refills), "nodes")),
+    copyFinding(status.counters),
     ...zoneFindings(),
     about("info", "Waiting to join:", (node) => node.role === "ROLE_WANTS_TO_JOIN"),
     lacking.length > 0 &&

@@ -5,6 +5,7 @@
 
 pub mod attention;
 pub mod connector;
+pub mod copying;
 pub mod dialer;
 pub mod handle;
 mod idle_links;

@@ -13,6 +13,7 @@ pub mod usage_estimate;
 use crate::admission::budget::ListenerBudgets;
 use crate::admission::slots::ListenerSlots;
 use crate::config::Config;
+use crate::membership::copying::CopyProgress;
 use crate::membership::handle::MembershipHandle;
 use crate::membership::reachability::Reachability;
 use crate::membership::rollback::RollbackHandle;
@@ -77,6 +78,7 @@ pub struct NodeState {
     /// It has tried to reach every other node since it started.
     pub(crate) has_dialled: AtomicBool,
     pub(crate) has_news: AtomicBool,
+    pub(crate) copying: watch::Sender<CopyProgress>,
     /// How full the disk is.
     pub(crate) watermark: watch::Sender<Watermark>,
 }

@@ -79,8 +79,8 @@ pub async fn counters(host: &PluginHost) -> Vec<(&'static Metric, u64)> {
         let sum: u64 = shards.iter().map(of).sum();
         (*metric, sum)
     });
-    let most = shards.iter().map(|shard| shard.copies.siblings_max).max();
-    let oldest_ms = shards.iter().map(|shard| shard.dead_key_age_ms).max();
+    let most = |of: Count| shards.iter().map(of).max().unwrap_or(0);
+    let (copying, now) = (*node.copying.borrow(), node.clock.now().monotonic);
     let health = node.store.health();
     let (catalog, sampler) = (node.membership.catalog(), &host.guests.sampler);
     let incidents = catalog
@@ -97,8 +97,26 @@ pub async fn counters(host: &PluginHost) -> Vec<(&'static Metric, u64)> {
             sampler.merges_audited.load(Relaxed),
         ),
         (&metric::KEYS_MONITORED, sampler.keys_checked.load(Relaxed)),
-        (&metric::SIBLINGS_MAX, most.unwrap_or(0)),
-        (&metric::DEAD_KEY_AGE, oldest_ms.unwrap_or(0) / 1_000),
+        (
+            &metric::SIBLINGS_MAX,
+            most(|shard| shard.copies.siblings_max),
+        ),
+        (
+            &metric::DEAD_KEY_AGE,
+            most(|shard| shard.dead_key_age_ms) / 1_000,
+        ),
+        (&metric::HINT_AGE, most(|shard| shard.hint_age_ms) / 1_000),
+        (
+            &metric::CLEARING_AGE,
+            most(|shard| shard.clearing_age_ms.map_or(0, |ms| ms / 1_000 + 1)),
+        ),
+        (&metric::COPY_DONE, copying.done),
+        (&metric::COPY_LEFT, copying.left),
+        (&metric::COPY_AGE, copying.age_ms(now) / 1_000),
+        (
+            &metric::COPY_REMAINING,
+            copying.remaining_ms(now).unwrap_or(0).div_ceil(1_000),
+        ),
         (&metric::STORAGE_SYNCS, health.syncs),
         (&metric::STORAGE_CORRUPT_ITEMS, health.corrupt_items),
         (&metric::EDITS_OVERRULED, node.membership.edits_overruled()),

@@ -8,19 +8,14 @@ use crate::peers::certificates::expiry;
 use crate::telemetry::metrics::definitions as metric;
 use crate::telemetry::metrics::label::Label;
 use crate::telemetry::metrics::page::Page;
-use rejoin_storage::space::Space;
+use rejoin_storage::space::{Space, allocated_bytes};
 use rejoin_system::supervisor::blocking;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Well within the deadline of a page.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
-/// A data folder has a few files for the database and for each plugin.
-const ENTRIES_MAX: usize = 100_000;
-/// The unit of `st_blocks`.
-const BLOCK_BYTES: u64 = 512;
 
 /// These metrics of a node, if the disk answers in time.
 pub async fn collect(node: &Arc<Node>) -> Option<Page> {
@@ -31,6 +26,7 @@ pub async fn collect(node: &Arc<Node>) -> Option<Page> {
             let _permit = permit;
             let mut page = Page::default();
             write_disk(&node.config.data, &mut page);
+            page.single(&metric::DATA_REUSABLE, node.store.reusable_bytes());
             if let Some(tls) = &node.config.tls {
                 write_certificates(tls, &mut page);
             }
@@ -49,27 +45,6 @@ fn write_disk(data: &Path, page: &mut Page) {
     if let Some(bytes) = allocated_bytes(data) {
         page.single(&metric::DATA_SIZE, bytes);
     }
-}
-
-/// The space that the files under a folder take. Follows no links, and skips files that vanish meanwhile.
-fn allocated_bytes(folder: &Path) -> Option<u64> {
-    let mut open = vec![std::fs::read_dir(folder).ok()?];
-    let mut bytes = 0;
-    for _ in 0..ENTRIES_MAX {
-        let Some(entries) = open.last_mut() else {
-            return Some(bytes);
-        };
-        let Some(Ok(entry)) = entries.next() else {
-            open.pop();
-            continue;
-        };
-        match entry.metadata() {
-            Ok(facts) if facts.is_dir() => open.extend(std::fs::read_dir(entry.path()).ok()),
-            Ok(facts) => bytes += facts.blocks() * BLOCK_BYTES,
-            Err(_) => {}
-        }
-    }
-    None
 }
 
 fn write_certificates(tls: &TlsConfig, page: &mut Page) {

@@ -14,7 +14,7 @@ use crate::runtime::store::Store;
 use bytes::Bytes;
 use rejoin_core::limits::SCRUB_SLICE_ITEMS;
 use rejoin_core::names::Key;
-use rejoin_core::replica::candidates::Candidate;
+use rejoin_core::replica::candidates::RemovalCandidate;
 use rejoin_core::replica::layout::object_at;
 use rejoin_core::replica::storage::StorageError;
 use rejoin_storage::scrub::Scrubbed;
@@ -131,7 +131,7 @@ impl Scrubber {
             for place in &slice.corrupt {
                 if let Some(key) = object_at(place) {
                     self.tell(key).await;
-                } else if let Some(candidate) = Candidate::at(place) {
+                } else if let Some(candidate) = RemovalCandidate::at(place) {
                     let inbox = self.shard_router.of_key(&candidate.key);
                     drop(inbox.send(Input::Reindex(candidate)).await);
                 }

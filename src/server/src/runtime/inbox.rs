@@ -27,7 +27,7 @@ use rejoin_core::repair::tombstone_gc::Reaping;
 use rejoin_core::repair::transfer::{Transfer, TransferStage};
 use rejoin_core::repair::zone_lag::ZoneLag;
 use rejoin_core::replica::backup_record::BackupRecord;
-use rejoin_core::replica::candidates::Candidate;
+use rejoin_core::replica::candidates::RemovalCandidate;
 use rejoin_core::replica::disk_space::DiskSpace;
 use rejoin_core::replica::key_range::{KeyRange, Listed};
 use rejoin_core::replica::record::{MergeLogEntry, Record};
@@ -170,7 +170,7 @@ pub enum Input {
     /// Run tombstone garbage collection now.
     ReapNow,
     /// A scrub found this entry damaged.
-    Reindex(Candidate),
+    Reindex(RemovalCandidate),
     /// Pause or resume partition transfers.
     Pause(bool),
     Repairs(oneshot::Sender<Repairs>),

@@ -124,7 +124,18 @@ impl Store {
         let space = Space::of(data).inspect_err(|error| {
             tracing::warn!(%error, "cannot determine the free disk space");
         });
-        space.ok().map(Space::watermark)
+        space
+            .ok()
+            .map(|space| space.watermark(self.reusable_bytes()))
+    }
+
+    /// About how much space inside the database deletes have freed.
+    pub fn reusable_bytes(&self) -> u64 {
+        match self {
+            Self::Sled(sled) => sled.reusable_bytes(),
+            Self::Redb(redb) => redb.reusable_bytes(),
+            Self::Memory(_) => 0,
+        }
     }
 
     /// Reads some items of a range and reports the corrupt ones. The memory engine has none.

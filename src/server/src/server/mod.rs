@@ -21,6 +21,7 @@ use crate::buckets::rivals;
 use crate::config::Config;
 use crate::conflicts::claims::Claims;
 use crate::membership::connector::meet_everybody;
+use crate::membership::copying;
 use crate::membership::reachability::{OutageLog, Reachability};
 use crate::membership::rollback::{RollbackIo, RollbackTask};
 use crate::membership::streams::PeerContext;
@@ -191,6 +192,7 @@ impl Services {
             usage: UsageCache::default(),
             has_dialled: AtomicBool::new(false),
             has_news: AtomicBool::new(false),
+            copying: watch::Sender::default(),
             watermark,
         })));
         node.peers.tell_full(node.is_disk_full());
@@ -261,6 +263,12 @@ impl Services {
         drop(supervisor.service("stop of long work", stopping));
         let auditor = Auditor { plugins, guests };
         drop(supervisor.service("auditor", until_stopped(auditor.run(), stop.clone())));
+        let counting = copying::follow(
+            Arc::clone(&node.membership),
+            node.clock,
+            node.copying.clone(),
+        );
+        drop(supervisor.task("copy-progress", until_stopped(counting, stop.clone())));
         let scrubbing = Arc::clone(&self.scrubber).run(stop.clone());
         drop(supervisor.service("scrubber", scrubbing));
         let moving = rivals::move_records(Arc::clone(node));

@@ -16,6 +16,7 @@ use rejoin_core::machine::message::Message;
 use rejoin_core::names::NodeId;
 use rejoin_core::replica::storage::{Storage, StorageError};
 use rejoin_system::supervisor::{Supervisor, breakable};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -88,6 +89,7 @@ struct Queue {
     /// Held to add or to take, never while syncing. Bounded by the requests and peer queues that feed it.
     waiting: Mutex<Waiting>,
     changed: Notify,
+    last_sync_ms: AtomicU64,
 }
 
 #[derive(Default)]
@@ -156,12 +158,16 @@ impl Committing {
         failed: watch::Sender<Option<NodeFailure>>,
     ) {
         while let Some(releases) = self.queue.take().await {
+            let start = tokio::time::Instant::now();
             if let Err(error) = disk.sync().await {
                 tracing::error!(%error, "cannot sync the disk; no more writes will be acknowledged");
                 self.queue.has_failed();
                 NodeFailure::of(error).tell(&failed);
                 return;
             }
+            self.queue
+                .last_sync_ms
+                .store(start.elapsed().as_millis() as u64, Relaxed);
             self.queue.synced();
             let released = releases.len();
             for release in releases {
@@ -195,6 +201,11 @@ impl Committing {
     pub fn sync_soon(&self) {
         self.queue.lock().is_due = true;
         self.queue.changed.notify_one();
+    }
+
+    /// How long the latest sync took.
+    pub fn last_sync_ms(&self) -> u64 {
+        self.queue.last_sync_ms.load(Relaxed)
     }
 
     /// The sync that is under way, by its number.

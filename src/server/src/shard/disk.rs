@@ -104,7 +104,9 @@ pub async fn watch_disk(
 fn look_interval(node: &Node) -> Duration {
     Duration::from_millis(match *node.watermark.borrow() {
         Watermark::Ok => DISK_LOOK_MS,
-        Watermark::Warn | Watermark::Full | Watermark::Critical => DISK_LOOK_NEAR_MS,
+        Watermark::Warn | Watermark::Reusing | Watermark::Full | Watermark::Critical => {
+            DISK_LOOK_NEAR_MS
+        }
     })
 }
 
@@ -116,7 +118,7 @@ async fn note_watermark(
     roomier_since: &mut Option<Instant>,
 ) {
     let before = *node.watermark.borrow();
-    if found >= Watermark::Full && before < Watermark::Critical {
+    if found >= Watermark::Reusing && before < Watermark::Critical {
         committing.sync_soon(); // Buffered data has to be written while there is space for it.
     }
     if found >= before {

@@ -29,9 +29,11 @@ use rejoin_core::machine::message::Message;
 use rejoin_core::machine::router::Machine;
 use rejoin_core::names::{Millis, Now, RequestId};
 use rejoin_core::reconcile::question::Question;
+use rejoin_core::repair::admission::ClientWork;
 use rejoin_system::supervisor::Supervisor;
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Instant;
 use tokio::sync::mpsc;
 
 /// Inputs taken before the effects are carried out.
@@ -208,6 +210,19 @@ impl Shard {
         self.effect_bytes += sent.sum::<usize>();
     }
 
+    /// A step that may serve a client, whose request has waited for this shard since then.
+    fn step_since(&mut self, now: Now, event: Event, since: Instant) {
+        let work = event.client_work();
+        self.step_at(now, event);
+        let sync_ms = match work {
+            None => return,
+            Some(ClientWork::Read) => 0,
+            Some(ClientWork::Write) => self.io.committing.last_sync_ms(),
+        };
+        self.machine
+            .on_wait(since.elapsed().as_millis() as u64 + sync_ms);
+    }
+
     /// Adds an effect that the machine did not make.
     fn emit(&mut self, now: Now, effect: Effect) {
         if self.effects.is_empty() {
@@ -227,11 +242,12 @@ impl Shard {
             } => {
                 let client = self.clients.add(reply);
                 self.traced.begin(client, trace);
-                self.step(Event::Get {
+                let event = Event::Get {
                     client,
                     request,
                     timeout_ms: self.clock.left_ms(timeout_ms, since),
-                });
+                };
+                self.step_since(self.clock.now(), event, since);
             }
             Input::Put {
                 request,
@@ -249,7 +265,7 @@ impl Shard {
                     request,
                     timeout_ms: self.clock.left_ms(timeout_ms, since),
                 };
-                self.step_at(now, event);
+                self.step_since(now, event, since);
             }
             Input::List {
                 key_range,
@@ -319,7 +335,8 @@ impl Shard {
                 }
                 match refused(&message, since.elapsed()) {
                     Some(message) => self.emit(now, Effect::Send { to: from, message }),
-                    None => self.step_at(now, Event::Message { from, message }),
+                    // The age of a message includes its wait at the sender.
+                    None => self.step_since(now, Event::Message { from, message }, Instant::now()),
                 }
             }
             Input::Answered { request_id, answer } => {

@@ -12,6 +12,7 @@ use crate::durability::NotDurable;
 use crate::envelope;
 use crate::marker::EngineName;
 use crate::open::{Database, EngineOptions};
+use crate::reusable::{self, ReusableSpace, item_bytes};
 use crate::witness::{SYNCS_NOTE, seal_syncs};
 use bytes::Bytes;
 use redb::{ReadableDatabase, TableDefinition};
@@ -82,25 +83,40 @@ impl RedbFile {
     }
 
     /// Makes the changes, all or none, and syncs. `number` counts the syncs, for the witness.
-    pub fn write(&self, lanes: &[Arc<Changes>], number: u64) -> Result<(), redb::Error> {
+    pub fn write(
+        &self,
+        lanes: &[Arc<Changes>],
+        number: u64,
+        space: &ReusableSpace,
+    ) -> Result<(), redb::Error> {
         let transaction = self.database.begin_write()?;
-        transaction
-            .open_table(NOTES)?
-            .insert(SYNCS_NOTE, &seal_syncs(number)[..])?;
         {
             let mut table = transaction.open_table(ITEMS)?;
+            let mut growth = 0;
             for (key, value) in lanes.iter().flat_map(|changes| changes.iter()) {
-                match value {
-                    Some(value) => {
-                        table.insert(&key[..], &envelope::seal(key, &[value])[..])?;
-                    }
-                    None => {
-                        table.remove(&key[..])?;
-                    }
-                }
+                let new = value.as_ref().map(|value| envelope::seal(key, &[value]));
+                let old = match &new {
+                    Some(new) => table.insert(&key[..], &new[..])?,
+                    None => table.remove(&key[..])?,
+                };
+                growth += item_bytes(key, new.as_deref())
+                    - item_bytes(key, old.as_ref().map(redb::AccessGuard::value));
+            }
+            space.on_growth(growth);
+            let mut notes = transaction.open_table(NOTES)?;
+            notes.insert(SYNCS_NOTE, &seal_syncs(number)[..])?;
+            if let Some(note) = space.take_note() {
+                notes.insert(reusable::NOTE, &note[..])?;
             }
         }
         Ok(transaction.commit()?)
+    }
+
+    /// Moves all pages to the front, in ordinary transactions, and cuts the file.
+    pub fn compact(&mut self) -> Result<(), redb::Error> {
+        self.write_note(reusable::NOTE, &envelope::seal_number(reusable::NOTE, 0))?;
+        self.database.compact()?;
+        Ok(())
     }
 }
 

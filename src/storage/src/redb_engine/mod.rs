@@ -97,6 +97,23 @@ impl RedbStorage {
         }
     }
 
+    /// About how much space inside its files deletes have freed.
+    pub fn reusable_bytes(&self) -> u64 {
+        self.engine.engine_guard.reusable_bytes()
+    }
+
+    /// Shrinks the file of a database that is not open, in place.
+    pub(crate) fn compact(folder: &Path, options: &EngineOptions) -> Result<(), OpenError> {
+        let mut settled = open::open::<RedbFile>(folder, options)?;
+        settled
+            .engine_guard
+            .call(|| settled.database.compact())
+            .map_err(|error| OpenError::Engine {
+                folder: folder.to_owned(),
+                reason: error.to_string(),
+            })
+    }
+
     /// What this engine has counted.
     pub fn health(&self) -> Health {
         self.engine.counters.read()
@@ -288,8 +305,10 @@ impl Engine {
         }
         let witness = self.engine_guard.witness();
         let number = witness.syncs() + 1;
-        self.engine_guard
-            .call(|| self.file.write(&changes, number))?;
+        self.engine_guard.call(|| {
+            self.file
+                .write(&changes, number, self.engine_guard.reusable())
+        })?;
         witness.advance(number);
         for mut lane in self.lanes.lock_each() {
             lane.buffer.written(); // `changes` still holds them, so they are freed without a lock.

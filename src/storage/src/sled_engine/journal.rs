@@ -16,6 +16,7 @@ use super::extent::{CHUNK_BYTES, Extent};
 use super::queue::{Change, QueuedValue};
 use super::stored::Stored;
 use crate::envelope;
+use crate::reusable::item_bytes;
 use bytes::Bytes;
 use rejoin_core::codec::{DecodeError, Reader, Writer};
 use sled::IVec;
@@ -84,14 +85,14 @@ impl Identities {
     }
 }
 
-/// Applies the changes. The caller keeps other writers away from these keys until it returns.
-pub fn apply(trees: &Trees, identities: &Identities, changes: &[Change]) -> sled::Result<()> {
+/// Applies the changes, and returns by how many bytes the data has grown. The caller keeps other writers away from these keys until it returns.
+pub fn apply(trees: &Trees, identities: &Identities, changes: &[Change]) -> sled::Result<i64> {
     let plan = Plan::new(trees, identities, changes)?;
     if let ([(key, head)], [], []) = (&plan.heads[..], &plan.fresh[..], &plan.stale[..]) {
         return set_head(trees, key, head.as_ref());
     }
     if plan.heads.is_empty() {
-        return Ok(());
+        return Ok(0);
     }
     commit(trees, identities, plan)
 }
@@ -133,13 +134,16 @@ impl Plan {
         }
     }
 
-    fn redo(&self, trees: &Trees) -> sled::Result<()> {
+    fn redo(&self, trees: &Trees) -> sled::Result<i64> {
+        let mut growth = self.fresh.iter().map(|(run, _)| run.bytes as i64).sum();
         for (key, head) in &self.heads {
-            set_head(trees, key, head.as_ref())?;
+            growth += set_head(trees, key, head.as_ref())?;
         }
-        self.stale
-            .iter()
-            .try_for_each(|run| run.remove(&trees.chunks))
+        for run in &self.stale {
+            run.remove(&trees.chunks)?;
+            growth -= run.bytes as i64;
+        }
+        Ok(growth)
     }
 
     fn encode(&self) -> Bytes {
@@ -210,15 +214,16 @@ impl Entry {
     }
 }
 
-fn commit(trees: &Trees, identities: &Identities, plan: Plan) -> sled::Result<()> {
+fn commit(trees: &Trees, identities: &Identities, plan: Plan) -> sled::Result<i64> {
     let key = identities.entry();
     let body = plan.encode();
     let long = (body.len() > CHUNK_BYTES).then(|| identities.run(&body));
     prepare(trees, key, &plan, long.zip(Some(&body)))?;
     let entry = long.map_or_else(|| Entry::Committed(body.clone()), Entry::CommittedRun);
     trees.entries.insert(key, entry.seal(&key))?;
-    plan.redo(trees)?;
-    finish(trees, &key, long)
+    let growth = plan.redo(trees)?;
+    finish(trees, &key, long)?;
+    Ok(growth)
 }
 
 /// Writes what the commit will refer to; until then it can be undone.
@@ -272,11 +277,12 @@ fn recover_entry(trees: &Trees, key: &[u8], content: &[u8]) -> Result<(), Recove
     Ok(finish(trees, key, long)?)
 }
 
-fn set_head(trees: &Trees, key: &[u8], head: Option<&IVec>) -> sled::Result<()> {
-    match head {
-        Some(head) => trees.items.insert(key, head).map(drop),
-        None => trees.items.remove(key).map(drop),
-    }
+fn set_head(trees: &Trees, key: &[u8], head: Option<&IVec>) -> sled::Result<i64> {
+    let old = match head {
+        Some(head) => trees.items.insert(key, head)?,
+        None => trees.items.remove(key)?,
+    };
+    Ok(item_bytes(key, head.map(AsRef::as_ref)) - item_bytes(key, old.as_deref()))
 }
 
 /// The run that `key` refers to. A head that is not believed refers to nothing: its chunks stay behind.

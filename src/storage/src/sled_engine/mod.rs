@@ -35,6 +35,7 @@ use crate::fault::Fault;
 use crate::folder::FolderError;
 use crate::health::{EngineCounters, Health};
 use crate::open::{self, EngineOptions, OpenError, Opened};
+use crate::reusable;
 use crate::scrub::Scrubbed;
 use crate::witness::Redundancy;
 use backward::Backward;
@@ -129,6 +130,18 @@ impl SledStorage {
     /// The batches that sled has taken. One sync may wait for the disk many times; while this grows, it does not hang.
     pub fn batches_written(&self) -> u64 {
         self.engine.batches_written.load(Relaxed)
+    }
+
+    /// About how much space inside its files deletes have freed.
+    pub fn reusable_bytes(&self) -> u64 {
+        self.engine.engine_guard.reusable_bytes()
+    }
+
+    /// The last write to a copy that is to take the place of `original`.
+    pub(crate) fn take_identity_of(&self, original: &Self) -> Result<(), StorageError> {
+        self.engine
+            .engine_guard
+            .call(|| open::copy_identity(&original.engine.started, &self.engine.started))
     }
 
     /// What this engine has counted.
@@ -384,7 +397,7 @@ impl Engine {
     /// Hands one batch to sled.
     fn write(&self, changes: &[Change]) -> Result<(), StorageError> {
         let _held = self.stripes.hold(changes.iter().map(|change| &change.key));
-        let count = changes.len();
+        let (count, bytes) = (changes.len(), queue::bytes(changes));
         self.call(|engine| {
             let Started {
                 trees,
@@ -392,11 +405,12 @@ impl Engine {
                 tidy,
                 ..
             } = &engine.started;
-            journal::apply(trees, identities, changes)?;
+            let growth = journal::apply(trees, identities, changes)?;
+            engine.engine_guard.reusable().on_growth(growth);
             engine.syncs.on_write();
-            tidy.after(count)
+            tidy.after(count, bytes, growth)
         })?;
-        garbage::after(count, queue::bytes(changes));
+        garbage::after(count, bytes);
         self.batches_written.fetch_add(1, Relaxed);
         Ok(())
     }
@@ -407,6 +421,9 @@ impl Engine {
         self.engine_guard.check()?;
         for queue in self.pending.begin_sync() {
             queue.batches().try_for_each(|batch| self.write(batch))?;
+        }
+        if let Some(note) = self.engine_guard.reusable().take_note() {
+            self.call(|engine| engine.started.db.insert(reusable::NOTE, note))?;
         }
         let number = self.call(|engine| engine.syncs.flush(&engine.started.db))?;
         self.pending.end_sync();

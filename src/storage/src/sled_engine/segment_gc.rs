@@ -8,10 +8,13 @@
 //!
 //! Invariant: nobody waits here; a writer that finds another one tidying goes on.
 
+use super::extent::CHUNK_BYTES;
 use std::sync::Mutex;
 
 /// Small changes for each change of a batch.
 const TURNS_PER_CHANGE: u64 = 2;
+/// Deleting so many bytes counts as a further change. Deletes merge pages, and even a freed page holds its segment until it is moved.
+const DELETED_BYTES_PER_CHANGE: u64 = 1024;
 
 /// The page that is changed so that others are moved.
 #[derive(Debug)]
@@ -29,12 +32,14 @@ impl SegmentGc {
         }
     }
 
-    /// Pays for as many changes.
-    pub fn after(&self, changes: usize) -> sled::Result<()> {
+    /// Pays for a batch of so many changes and bytes, by which the data has grown or shrunk.
+    pub fn after(&self, changes: usize, bytes: usize, growth: i64) -> sled::Result<()> {
         let Ok(mut turn) = self.turn.try_lock() else {
             return Ok(());
         };
-        for _ in 0..changes as u64 * TURNS_PER_CHANGE {
+        let chunks_replaced = (bytes as u64).saturating_sub_signed(growth) / CHUNK_BYTES as u64;
+        let deleted = growth.min(0).unsigned_abs() / DELETED_BYTES_PER_CHANGE;
+        for _ in 0..(changes as u64 + chunks_replaced + deleted) * TURNS_PER_CHANGE {
             *turn = turn.wrapping_add(1);
             self.tree.insert(b"turn", &turn.to_be_bytes())?;
         }

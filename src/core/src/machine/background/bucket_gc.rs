@@ -8,6 +8,7 @@ use super::hints::HintDelivery;
 use super::turn::TurnOutcome;
 use crate::bucket::removed::RemovedBuckets;
 use crate::machine::context::ShardContext;
+use crate::names::Millis;
 use crate::repair::admission::WorkKind;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use std::sync::Arc;
 pub struct BucketGc {
     /// The next storage key; `None` if nothing is left.
     cursor: Option<Bytes>,
+    since: Option<Millis>,
 }
 
 impl BucketGc {
@@ -25,6 +27,11 @@ impl BucketGc {
         cx.store.set_removed(Arc::clone(&removed));
         cx.hash_trees.on_removed(removed);
         self.cursor = Some(Bytes::new());
+        self.since.get_or_insert(cx.now.monotonic);
+    }
+
+    pub fn age_ms(&self, now: Millis) -> Option<u64> {
+        self.since.map(|since| now.since(since))
     }
 
     pub fn turn(&mut self, cx: &mut ShardContext, hints: &HintDelivery) -> TurnOutcome {
@@ -42,6 +49,7 @@ impl BucketGc {
         else {
             return TurnOutcome::Throttled; // Tried again with the next permit.
         };
+        self.since.take_if(|_| next.is_none());
         self.cursor = next;
         TurnOutcome::Progressed
     }

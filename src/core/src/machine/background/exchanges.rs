@@ -16,6 +16,7 @@ use crate::repair::admission::WorkKind;
 use crate::repair::difference::KeyRepair;
 use crate::repair::exchange::{Exchange, ExchangeError, ExchangeStep, Job};
 use crate::repair::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
+use crate::replica::disk_space::{DiskSpace, NEARLY_FULL};
 use crate::replica::record::MergeLogEntry;
 use crate::replica::storage::StorageError;
 use crate::ring::partition::PartitionId;
@@ -232,6 +233,12 @@ impl RunningExchange {
             }
             // The peer has listed a key of another partition.
             ExchangeStep::Move(key, _) if cx.view.partition_of(&key) != partition => {}
+            // The deletes that a nearly full node has missed reach it through the exchanges of its peers.
+            ExchangeStep::Move(_, KeyRepair::Take | KeyRepair::Both)
+                if cx.store.room() == DiskSpace::Low =>
+            {
+                self.exchange.on_storage_failure(NEARLY_FULL.to_owned())
+            }
             ExchangeStep::Move(key, KeyRepair::Give) => self.give(cx, key, false),
             ExchangeStep::Move(key, need) => {
                 self.exchange.on_begun(now, 0);
@@ -294,6 +301,16 @@ impl RunningExchange {
     fn give(&mut self, cx: &mut ShardContext, key: Key, is_changed: bool) {
         match whole_copy(cx, &key) {
             Ok((object, _)) if object.is_empty() => {} // It was deleted meanwhile; the trees will show that.
+            Ok((object, _))
+                if object.values().next().is_some()
+                    && cx
+                        .peers
+                        .load
+                        .is_full(&self.exchange.job.peer, cx.now.monotonic) =>
+            {
+                self.exchange.on_begun(cx.now.monotonic, 0);
+                self.exchange.on_not_moved(0, refusal_of(NEARLY_FULL));
+            }
             Ok((object, replaced)) => {
                 let ask = TreeQuery::Give {
                     key,
@@ -316,6 +333,10 @@ impl RunningExchange {
         answer: TreeAnswer,
     ) {
         let (now, exchange) = (cx.now.monotonic, &mut self.exchange);
+        if matches!(&answer, TreeAnswer::Refused(TreeRefusal::Storage(why)) if why.ends_with(NEARLY_FULL))
+        {
+            cx.peers.load.on_full(from.clone(), now);
+        }
         match (query, answer) {
             (OpenQuery::Sync, _) if from == cx.view.me() => exchange.on_synced(),
             (OpenQuery::Stage, answer) => {

@@ -5,7 +5,7 @@
 //! Invariant: a hint is deleted only after every node that should have it has acknowledged it from its disk.
 
 use crate::bucket::Ack;
-use crate::limits::{HINT_DELIVERY_MS, HINT_ITEMS};
+use crate::limits::{HINT_DELIVERY_MS, HINT_SLICE_ITEMS};
 use crate::machine::context::ShardContext;
 use crate::machine::context::in_flight::InFlightKind;
 use crate::machine::context::view::ShardView;
@@ -14,6 +14,7 @@ use crate::names::{Millis, NodeId, RequestId};
 use crate::repair::admission::WorkKind;
 use crate::repair::hints::{Delivery, HintBacklog, Offers};
 use crate::replica::hints::Hint;
+use crate::replica::record::MergeLogEntry;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
@@ -138,33 +139,34 @@ impl HintDelivery {
     }
 
     fn offer(&mut self, cx: &mut ShardContext, home: &NodeId) {
-        let (now, settings) = (cx.now.monotonic, cx.view.settings());
-        let hints = match self.offers.room(home, settings.hint_window) {
-            (_, 0) => Vec::new(),
-            (from, count) => cx.store.hints_for(home, from, count).unwrap_or_default(),
-        };
-        if hints.is_empty() {
-            self.offers.on_end(home, now, settings.hint_retry_ms);
-        }
-        // A backlog is delivered within a second or two, before latencies could lower the rate.
-        let items = match cx.rate.has_clients(now) {
-            true => HINT_ITEMS,
-            false => 1,
-        };
-        for hint in hints {
-            if !cx.rate.permit_heavy(now, WorkKind::Hints, items) {
+        let (now, settings) = (cx.now.monotonic, *cx.view.settings());
+        let senders = cx.view.placement().members().len().max(2) - 1;
+        let window = (settings.hint_window / senders)
+            .max(HINT_SLICE_ITEMS)
+            .min(settings.hint_window);
+        while let (from, count @ 1..) = self.offers.room(home, window) {
+            if !cx.permit(WorkKind::Hints) {
                 return self.offers.hold(home, cx.rate.next_permit_at(now));
             }
-            if self.offers.on_sent(&hint) {
-                self.deliver(cx, hint);
+            let hints = cx.store.hints_for(home, from, count).unwrap_or_default();
+            if hints.is_empty() {
+                break;
+            }
+            cx.rate.charge(hints.len() as u64 - 1);
+            for hint in hints {
+                if !self.offers.on_sent(&hint) {
+                    continue;
+                }
+                let Ok(replaced) = cx.store.retained_with(&hint) else {
+                    return self.on_failed(cx, &hint);
+                };
+                self.deliver(cx, hint, replaced);
             }
         }
+        self.offers.on_end(home, now, settings.hint_retry_ms);
     }
 
-    fn deliver(&mut self, cx: &mut ShardContext, hint: Hint) {
-        let Ok(replaced) = cx.store.retained_with(&hint) else {
-            return self.on_failed(cx, &hint);
-        };
+    fn deliver(&mut self, cx: &mut ShardContext, hint: Hint, replaced: Vec<MergeLogEntry>) {
         let request_id = cx
             .in_flight
             .open(InFlightKind::HintDelivery, cx.deadline(HINT_DELIVERY_MS));

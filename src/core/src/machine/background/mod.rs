@@ -51,7 +51,7 @@ pub struct Background {
     pub merges: BackgroundMerges,
     pub tombstones: TombstoneGc,
     transitions: QuorumTransitions,
-    buckets: BucketGc,
+    pub buckets: BucketGc,
     next_turn: Option<Millis>,
 }
 
@@ -246,6 +246,7 @@ impl Background {
             return;
         }
         self.catch_up(cx);
+        let walked = cx.store.records_walked();
         let next = cx.hash_trees.next_slice();
         self.build_tree(cx, next);
         let swept = self.handoff.sweep(cx, &mut self.exchanges);
@@ -264,6 +265,7 @@ impl Background {
         let reported = self.transitions.report(cx);
         self.catch_up(cx);
         let now = cx.now.monotonic;
+        cx.rate.charge_walk(now, cx.store.records_walked() - walked);
         let has_progressed = outcomes.contains(&TurnOutcome::Progressed)
             || reported == TurnOutcome::Progressed
             || (was_swept && !self.handoff.is_swept());

@@ -146,6 +146,23 @@ impl ShardContext {
         Ok(())
     }
 
+    /// The same for the state that a client's write builds on. It may use the disk's reserve, where only deletes get this far.
+    pub fn write_base(
+        &mut self,
+        role: &ReplicaRole,
+        key: &Key,
+        object: Object,
+        replaced: &[MergeLogEntry],
+    ) -> Result<(), WriteError> {
+        let room = self.store.room();
+        if room == DiskSpace::Low {
+            self.store.set_room(DiskSpace::Ok);
+        }
+        let written = self.write(role, key, object, replaced);
+        self.store.set_room(room);
+        written
+    }
+
     /// Stores a hint that was acknowledged to nobody. If the quota refuses it, anti-entropy repairs the primary.
     ///
     /// Other zones get half of the quota, so that this node can still be a fallback in its own during a long cut.

@@ -205,7 +205,7 @@ impl Puts {
             Ok(found) => found,
             Err(error) => return self.step(cx, id, |_| PutStep::Fail(error)),
         };
-        if let Err(error) = cx.write(
+        if let Err(error) = cx.write_base(
             put.replication().role(),
             &put.request().key,
             found.clone(),

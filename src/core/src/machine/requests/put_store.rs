@@ -121,7 +121,7 @@ pub fn resend(
     let partition = cx.view.partition_of(key);
     let object = cx.store.known(partition, key)?;
     // This node's own acknowledgement must stand for a copy in the role in which it counts.
-    if let Err(error) = cx.write(put.replication().role(), key, object.clone(), &[]) {
+    if let Err(error) = cx.write_base(put.replication().role(), key, object.clone(), &[]) {
         return Ok(PutStep::Fail(PutError::NotStored(error.to_string())));
     }
     let retained = cx.store.retained(partition, key)?;

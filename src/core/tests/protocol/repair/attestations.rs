@@ -6,7 +6,7 @@ use super::cluster::{key, node};
 use rejoin_core::limits::{ATTESTATION_TIMEOUT_MS, CLOCK_SKEW_MS_MAX, SECOND_ROUNDS_MAX};
 use rejoin_core::names::{Key, Millis, NodeId, RequestId};
 use rejoin_core::repair::inquiry::{Attestation, TreeAnswer, TreeRefusal};
-use rejoin_core::repair::proof::{Proof, ProofStep};
+use rejoin_core::repair::proof::{ProofStep, RemovalProof};
 use rejoin_core::repair::tombstone_gc::ReapWalk;
 use rejoin_core::ring::partition::PartitionId;
 
@@ -34,7 +34,7 @@ fn watched(ms: u64) -> TreeAnswer {
 }
 
 /// Three nodes are asked; those without an answer stay silent.
-fn ask(proof: &mut Proof, keys: &[&str], answers: &[TreeAnswer]) {
+fn ask(proof: &mut RemovalProof, keys: &[&str], answers: &[TreeAnswer]) {
     proof.on_asked(Millis(0), REQUEST, &nodes(), &batch(keys));
     for (node, answer) in nodes().iter().zip(answers) {
         assert_eq!(proof.advance(Millis(0)), None);
@@ -45,8 +45,8 @@ fn ask(proof: &mut Proof, keys: &[&str], answers: &[TreeAnswer]) {
         .expect("the round is over");
 }
 
-fn after(step: ProofStep, keys: &[&str], answers: &[TreeAnswer]) -> Proof {
-    let mut proof = Proof::new(step, 3, HORIZON_MS);
+fn after(step: ProofStep, keys: &[&str], answers: &[TreeAnswer]) -> RemovalProof {
+    let mut proof = RemovalProof::new(step, 3, HORIZON_MS);
     ask(&mut proof, keys, answers);
     proof
 }
@@ -105,7 +105,7 @@ fn a_node_that_is_silent_refuses_or_answers_another_question_keeps_everything() 
 
 #[test]
 fn one_node_that_answers_often_is_not_everybody() {
-    let mut proof = Proof::new(ProofStep::Open, 3, HORIZON_MS);
+    let mut proof = RemovalProof::new(ProofStep::Open, 3, HORIZON_MS);
     proof.on_asked(Millis(0), REQUEST, &nodes(), &[]);
     for _ in 0..5 {
         proof.on_answer(&node("a"), &watched(0));
@@ -115,7 +115,7 @@ fn one_node_that_answers_often_is_not_everybody() {
 
 #[test]
 fn young_watch_is_asked_again_a_bounded_number_of_times() {
-    let mut proof = Proof::new(ProofStep::Rest(Millis(0)), 3, HORIZON_MS);
+    let mut proof = RemovalProof::new(ProofStep::Rest(Millis(0)), 3, HORIZON_MS);
     for _ in 0..SECOND_ROUNDS_MAX {
         assert!(matches!(proof.step, ProofStep::Rest(_)));
         proof.step = ProofStep::Close;
@@ -137,7 +137,7 @@ fn release_takes_the_time_of_a_majority_and_of_at_least_two() {
         (4, &[9, 9], None),
         (1, &[9], None),
     ] {
-        let mut proof = Proof::new(ProofStep::Clocks, members, HORIZON_MS);
+        let mut proof = RemovalProof::new(ProofStep::Clocks, members, HORIZON_MS);
         ask(
             &mut proof,
             &[],

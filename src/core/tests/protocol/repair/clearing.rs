@@ -7,6 +7,7 @@ use super::keys;
 use rejoin_core::machine::event::Event;
 use rejoin_core::names::Key;
 use rejoin_core::repair::settings::RepairSettings;
+use rejoin_core::replica::disk_space::DiskSpace;
 
 const NODES: [&str; 4] = ["a", "b", "c", "d"];
 
@@ -82,6 +83,29 @@ fn a_node_that_was_away_gives_nothing_back_and_clears_its_own_disk_when_it_hears
     cluster.tell_buckets("d");
     cluster.run(10_000);
     assert_eq!(cluster.stored("d"), 0);
+}
+
+#[test]
+fn backlogs_show_their_age_until_they_are_gone() {
+    let mut cluster = Cluster::with(&["a", "b", "c"], 1, silent());
+    cluster.silent.insert(node("c"));
+    cluster.put("a", &notes(1)[0], "missed by c");
+    cluster.run(10_000);
+    cluster.step(&node("a"), Event::Room(DiskSpace::Exhausted));
+    cluster.remove_notes(false);
+    cluster.tell_buckets("a");
+    cluster.run(60_000);
+    cluster.step(&node("a"), Event::Tick);
+    let activity = cluster.machines[&node("a")].activity();
+    assert!(
+        (60_000..=70_000).contains(&activity.hint_age_ms),
+        "{activity:?}"
+    );
+    assert_eq!(activity.clearing_age_ms, Some(60_000));
+    cluster.step(&node("a"), Event::Room(DiskSpace::Low));
+    cluster.run(10_000);
+    let activity = cluster.machines[&node("a")].activity();
+    assert_eq!((activity.hint_age_ms, activity.clearing_age_ms), (0, None));
 }
 
 #[test]

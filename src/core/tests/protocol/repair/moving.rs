@@ -310,8 +310,13 @@ fn a_stray_copy_goes_to_all_owners_and_only_then_away() {
     assert_eq!(activity.strays_handed_over, 1);
 }
 
-/// Gets at `a` that wait for a peer which does not answer, half of a second each; how fast `a` then works for others.
+/// A second in which `a` keeps its clients waiting; how fast it then works for others.
 fn wait_for_a_second(cluster: &mut Cluster) -> u64 {
+    second_of_gets(cluster, 500)
+}
+
+/// The gets wait for a silent peer, and so long for `a` itself.
+fn second_of_gets(cluster: &mut Cluster, local_wait_ms: u64) -> u64 {
     let before = cluster.replies;
     for client in 0..5 {
         let request = GetRequest {
@@ -327,6 +332,11 @@ fn wait_for_a_second(cluster: &mut Cluster) -> u64 {
             timeout_ms: 500,
         };
         cluster.step(&node("a"), event);
+        cluster
+            .machines
+            .get_mut(&node("a"))
+            .expect("a node")
+            .on_wait(local_wait_ms);
     }
     cluster.run(1_000);
     assert_eq!(cluster.replies, before + 5);
@@ -334,7 +344,16 @@ fn wait_for_a_second(cluster: &mut Cluster) -> u64 {
 }
 
 #[test]
-fn s6_5_hints_are_delivered_more_slowly_while_there_are_clients() {
+fn s6_5_waiting_for_other_nodes_does_not_slow_background_work() {
+    let mut cluster = filled(&["a", "b", "c"], 1, &keys(2));
+    cluster.silent.insert(node("c"));
+    for _ in 0..12 {
+        assert_eq!(second_of_gets(&mut cluster, 0), BACKGROUND_RATE_MAX);
+    }
+}
+
+#[test]
+fn s6_5_clients_that_do_not_wait_hold_up_no_hints() {
     let taken_ms = |has_clients: bool| {
         let settings = RepairSettings {
             anti_entropy_interval_ms: 0,
@@ -363,10 +382,7 @@ fn s6_5_hints_are_delivered_more_slowly_while_there_are_clients() {
         panic!("the hints stay");
     };
     let (alone, beside) = (taken_ms(false), taken_ms(true));
-    assert!(
-        alone < 500 && (3_000..5_000).contains(&beside),
-        "{alone} and {beside} ms"
-    );
+    assert!(alone < 500 && beside < 500, "{alone} and {beside} ms");
 }
 
 #[test]
@@ -377,7 +393,7 @@ fn s6_5_hints_give_way_to_clients_that_wait() {
         ..RepairSettings::default()
     };
     let mut cluster = Cluster::with(&["a", "b", "c"], 1, settings);
-    let keys: Vec<_> = (0..200)
+    let keys: Vec<_> = (0..2_000)
         .map(|n| key("notes", &format!("key-{n}")))
         .collect();
     cluster.silent.insert(node("c"));
@@ -404,8 +420,9 @@ fn s6_5_hints_give_way_to_clients_that_wait() {
         wait_for_a_second(&mut cluster);
     }
     let delivered = before - kept(&cluster);
+    // At the floor, sixteen slices of hints a second.
     assert!(
-        (1..60).contains(&delivered),
+        (450..550).contains(&delivered),
         "{delivered} hints in two seconds"
     );
     cluster.silent.clear();
@@ -486,7 +503,10 @@ fn s6_5_transfers_give_way_to_clients_that_wait() {
         wait_for_a_second(&mut cluster);
     }
     let moved = held(&cluster) - before;
-    assert!((1..60).contains(&moved), "{moved} keys in two seconds");
+    assert!(
+        (BACKGROUND_RATE_MIN..3 * BACKGROUND_RATE_MIN).contains(&(moved as u64)),
+        "{moved} keys in two seconds"
+    );
     cluster.silent.clear();
     cluster.step(&node("a"), Event::ExchangeNow);
     cluster.run(300_000);

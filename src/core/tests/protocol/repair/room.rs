@@ -67,8 +67,8 @@ fn s4_6_a_put_at_a_node_whose_disk_is_full_is_stored_by_the_others_and_comes_hom
 }
 
 #[test]
-fn s4_6_a_fallback_takes_the_slot_of_a_primary_whose_disk_is_full_and_hands_over_what_is_a_repair()
-{
+fn s4_6_a_fallback_takes_the_slot_of_a_primary_whose_disk_is_full_and_no_repair_uses_up_the_reserve()
+ {
     let mut cluster = cluster(&NODES);
     let key = key("notes", "cart");
     let primaries = cluster.primaries(&key);
@@ -76,7 +76,13 @@ fn s4_6_a_fallback_takes_the_slot_of_a_primary_whose_disk_is_full_and_hands_over
     cluster.w = Some(3);
     assert!(cluster.put(primaries[1].as_str(), &key, "value"), "at once");
     assert!(!cluster.has(&primaries[0], &key));
-    // What its fallback hands over is not a client's value any more.
+    for id in &primaries {
+        cluster.get(id.as_str(), &key);
+        cluster.step(id, Event::ExchangeNow);
+    }
+    cluster.run(60_000);
+    assert!(!cluster.has(&primaries[0], &key));
+    set_room(&mut cluster, &primaries[..1], DiskSpace::Ok);
     check_settled(&mut cluster, &key, 1);
 }
 
@@ -182,7 +188,45 @@ fn f_a_full_node_is_asked_once_a_second_and_nobody_waits_for_it() {
 }
 
 #[test]
-fn f_deletes_and_repairs_are_taken_where_room_is_scarce_and_nothing_where_there_is_none() {
+fn values_are_not_sent_to_a_nearly_full_node_again_and_again() {
+    let mut cluster = cluster(&["a", "b", "c"]);
+    set_room(&mut cluster, &[node("a")], DiskSpace::Low);
+    let keys = Vec::from_iter((0..200).map(|number| key("notes", &number.to_string())));
+    for key in &keys {
+        assert!(cluster.put("b", key, &"v".repeat(10_000)));
+    }
+    cluster.run(60_000);
+    cluster.sent.clear();
+    for id in cluster.ids() {
+        cluster.step(&id, Event::ExchangeNow);
+    }
+    cluster.run(60_000);
+    let values = cluster
+        .sent
+        .iter()
+        .filter(|(.., message)| message.size_bytes() > 10_000)
+        .count();
+    assert!(values < 30, "{values} values in a minute");
+    set_room(&mut cluster, &[node("a")], DiskSpace::Ok);
+    cluster.run(60_000);
+    cluster.check_settled(&keys);
+}
+
+#[test]
+fn missed_delete_reaches_a_nearly_full_node() {
+    let mut cluster = cluster(&["a", "b", "c"]);
+    let key = key("notes", "gone");
+    assert!(cluster.put("a", &key, "value"));
+    set_room(&mut cluster, &[node("a")], DiskSpace::Exhausted);
+    cluster.delete("b", &key);
+    assert_eq!(cluster.object(&node("a"), &key).values().count(), 1);
+    set_room(&mut cluster, &[node("a")], DiskSpace::Low);
+    cluster.run(60_000);
+    assert_eq!(cluster.object(&node("a"), &key).values().count(), 0);
+}
+
+#[test]
+fn f_deletes_are_taken_where_room_is_scarce_and_nothing_where_there_is_none() {
     let mut cluster = cluster(&["a", "b", "c"]);
     cluster.w = Some(3);
     let (gone, kept) = (key("notes", "gone"), key("notes", "kept"));

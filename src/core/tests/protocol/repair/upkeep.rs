@@ -12,7 +12,7 @@ use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::names::{Key, NodeId, RequestId};
 use rejoin_core::repair::settings::RepairSettings;
-use rejoin_core::replica::candidates::{Candidate, Removable};
+use rejoin_core::replica::candidates::{Removable, RemovalCandidate};
 use rejoin_core::replica::storage::{Batch, Storage as _};
 use rejoin_core::ring::partition::PartitionId;
 
@@ -263,7 +263,7 @@ fn missing_entries_are_added_and_outdated_ones_remove_nothing() {
     store(&mut cluster, &keys[..1], &live());
     store(&mut cluster, &keys[1..], &deleted());
     let entry = |key: &Key| {
-        Candidate {
+        RemovalCandidate {
             partition: PartitionId(0),
             key: key.clone(),
             removable: Removable::Deleted(0),

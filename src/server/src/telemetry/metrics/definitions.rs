@@ -284,7 +284,7 @@ metrics! {
             "Keys that a comparison has changed on either side";
             alert "it grows in an idle cluster";
         BACKGROUND_RATE = Gauge "background_rate":
-            "The current limit on keys per second for repairs, hints and transfers; slow client requests lower it";
+            "The current limit on keys per second for repairs, hints and transfers; it drops while requests wait for this node";
             alert "at its lowest for an hour: the node is overloaded, and repairs fall behind";
         HINTS_PENDING = Gauge "hints_pending":
             "Writes that this node keeps for other nodes that could not be reached";
@@ -292,6 +292,9 @@ metrics! {
         HINTS_SIZE = Gauge "hint" in Bytes:
             "Size of the writes that this node keeps for other nodes";
             alert "it approaches the limit, at which hints are dropped";
+        HINT_AGE = Gauge "hint_backlog_age" in Seconds:
+            "The longest time for which hints for one node have been pending without a break, in this process";
+            alert "above an hour: their node is down, full or too slow";
         HINTS_DELIVERED = Counter "hints_delivered":
             "Writes kept for other nodes that have reached them";
             alert "it stops growing while `rejoin_hints_pending` is above 0 and all members are up";
@@ -328,6 +331,9 @@ metrics! {
         ACTORS_RETIRED = Counter "actors_retired":
             "Entries of ended processes that were dropped from the clocks of keys after all replicas had agreed";
             alert "(informational)";
+        CLEARING_AGE = Gauge "clearing_age" in Seconds:
+            "Time since this node began to drop the records of removed buckets; 0 when none are left";
+            alert "above 0 for an hour while no records are cleared";
         RECORDS_CLEARED = Counter "records_cleared":
             "Records of removed buckets that were dropped";
             alert "(informational)";
@@ -336,6 +342,18 @@ metrics! {
         PARTITIONS_MOVING = Gauge "partitions_moving":
             "Partitions of the cluster whose owners are changing";
             alert "it does not fall for an hour: see `rejoin cluster members`";
+        COPY_LEFT = Gauge "copy_partitions_left":
+            "Partitions that the moves and refills of the whole cluster have yet to copy";
+            alert "(informational)";
+        COPY_DONE = Gauge "copy_partitions_done":
+            "Partitions that they have copied, as far as this process has seen";
+            alert "(informational)";
+        COPY_AGE = Gauge "copy_age" in Seconds:
+            "Time since this process saw them begin";
+            alert "above a day";
+        COPY_REMAINING = Gauge "copy_remaining" in Seconds:
+            "The time that they still need at their rate so far; 0 until the first partition is done, and while they are stalled";
+            alert "(informational)";
         PARTITIONS_REFILLING = Gauge "partitions_refilling":
             "Partitions that this node owns, and that its new or restored disk still lacks";
             alert "it does not fall for an hour: see `rejoin cluster members`";
@@ -385,6 +403,9 @@ metrics! {
             alert "it grows at all: the disk is failing";
         DATA_SIZE = Gauge "data_size" in Bytes:
             "Space that the files in the data folder take";
+            alert "(informational)";
+        DATA_REUSABLE = Gauge "data_reusable" in Bytes:
+            "How far the stored data is below its peak; new writes reuse that space, and `rejoin storage compact` returns it";
             alert "(informational)";
         DISK_FREE = Gauge "disk_free" in Bytes:
             "Free space on the file system of the data folder";

@@ -5,8 +5,8 @@
 use crate::limits::{CENSUS_KEYS_MAX, SLICE_ITEMS_MAX};
 use crate::machine::context::ShardContext;
 use crate::names::NodeId;
-use crate::repair::tombstone_gc::Backlog;
-use crate::replica::candidates::{Candidate, Removable};
+use crate::repair::tombstone_gc::DeadKeyTally;
+use crate::replica::candidates::{Removable, RemovalCandidate};
 use crate::replica::storage::StorageError;
 use crate::replica::tombstone_gc::expired_by;
 use crate::ring::partition::PartitionId;
@@ -14,9 +14,9 @@ use bytes::Bytes;
 use std::mem::{Discriminant, discriminant};
 
 #[derive(Debug)]
-pub struct Census {
+pub struct DeadKeyCensus {
     pub partition: PartitionId,
-    pub backlog: Backlog,
+    pub backlog: DeadKeyTally,
     /// The candidates that this node collects.
     pub own: usize,
     pub has_releasable: bool,
@@ -26,11 +26,11 @@ pub struct Census {
     verified: Option<Discriminant<Removable>>,
 }
 
-impl Census {
+impl DeadKeyCensus {
     pub fn new(partition: PartitionId) -> Self {
         Self {
             partition,
-            backlog: Backlog::default(),
+            backlog: DeadKeyTally::default(),
             own: 0,
             has_releasable: false,
             is_cut_short: false,
@@ -54,7 +54,7 @@ impl Census {
             }
             self.verified = class;
             let oldest_ms = candidate.removable.dead_since_ms();
-            self.backlog = self.backlog.plus(Backlog {
+            self.backlog = self.backlog.plus(DeadKeyTally {
                 keys: u64::from(oldest_ms.is_some()),
                 oldest_ms,
             });
@@ -71,14 +71,14 @@ impl Census {
 }
 
 /// Whether this node is the first owner of a key that is not known to wait for its merge log.
-pub fn collects(cx: &ShardContext, candidate: &Candidate, stamp: &[u8]) -> bool {
+pub fn collects(cx: &ShardContext, candidate: &RemovalCandidate, stamp: &[u8]) -> bool {
     is_first(cx, candidate, |_| true)
         && !cx.store.is_retained(&candidate.key, stamp, cx.now.wall_ms)
 }
 
 /// Whether this node is the first reachable owner of a plain value that a proof should have removed by now. An absent owner may
 /// have renewed a typed key, whose state would then be needed.
-pub fn releases(cx: &ShardContext, candidate: &Candidate) -> bool {
+pub fn releases(cx: &ShardContext, candidate: &RemovalCandidate) -> bool {
     let overdue_ms =
         expired_by(cx.now.wall_ms).saturating_sub(2 * cx.view.settings().tombstone_horizon_ms);
     matches!(candidate.removable, Removable::Expiring(at_ms) if at_ms <= overdue_ms)
@@ -89,7 +89,11 @@ pub fn releases(cx: &ShardContext, candidate: &Candidate) -> bool {
         && is_first(cx, candidate, |node| !cx.peers.is_down(node))
 }
 
-fn is_first(cx: &ShardContext, candidate: &Candidate, counts: impl Fn(&NodeId) -> bool) -> bool {
+fn is_first(
+    cx: &ShardContext,
+    candidate: &RemovalCandidate,
+    counts: impl Fn(&NodeId) -> bool,
+) -> bool {
     cx.view.n_of(&candidate.key).is_some_and(|n| {
         cx.view
             .preference_list(candidate.partition, n)

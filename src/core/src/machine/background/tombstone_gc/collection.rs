@@ -11,10 +11,10 @@ use crate::machine::context::ShardContext;
 use crate::machine::message::Message;
 use crate::names::{Key, NodeId};
 use crate::repair::inquiry::{AttestStep, TreeQuery};
-use crate::repair::proof::{Proof, ProofStep};
+use crate::repair::proof::{ProofStep, RemovalProof};
 use crate::repair::tombstone_gc::Reaping;
 use crate::replica::attestations::ProofId;
-use crate::replica::candidates::{Candidate, Removable};
+use crate::replica::candidates::{Removable, RemovalCandidate};
 use crate::replica::fingerprint::fingerprint;
 use crate::replica::layout::ReplicaRole;
 use crate::replica::storage::StorageError;
@@ -31,7 +31,7 @@ const ANY_N: Replicas = Replicas::spread(1);
 /// The work on one partition.
 #[derive(Debug)]
 pub struct Collection {
-    pub proof: Proof,
+    pub proof: RemovalProof,
     /// The keys that the last census found for it, less those that it has dealt with.
     pub pending: usize,
     /// The partition was due again meanwhile.
@@ -56,7 +56,7 @@ impl Collection {
             Removable::Deleted(0)
         };
         Self {
-            proof: Proof::new(
+            proof: RemovalProof::new(
                 first,
                 cx.view.placement().nodes().len(),
                 cx.view.settings().tombstone_horizon_ms.max(1),
@@ -127,7 +127,7 @@ impl Collection {
     fn release(&mut self, cx: &mut ShardContext) -> Result<(), CoordinateError> {
         let mut told = BTreeSet::new();
         for (
-            Candidate {
+            RemovalCandidate {
                 partition,
                 key,
                 removable,
@@ -182,8 +182,8 @@ impl Collection {
     fn next_batch(
         &mut self,
         cx: &mut ShardContext,
-        is_wanted: impl Fn(&ShardContext, &Candidate, &[u8]) -> bool,
-    ) -> Result<Vec<(Candidate, Object)>, StorageError> {
+        is_wanted: impl Fn(&ShardContext, &RemovalCandidate, &[u8]) -> bool,
+    ) -> Result<Vec<(RemovalCandidate, Object)>, StorageError> {
         let mut batch = Vec::new();
         let Some(from) = self.from.take() else {
             return Ok(batch);

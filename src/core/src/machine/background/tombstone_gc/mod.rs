@@ -20,7 +20,7 @@ use crate::repair::settings::RepairSettings;
 use crate::repair::tombstone_gc::{ReapWalk, Reaping};
 use crate::ring::change::ChangeId;
 use crate::ring::partition::PartitionId;
-use census::Census;
+use census::DeadKeyCensus;
 use collection::Collection;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -29,7 +29,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 pub struct TombstoneGc {
     seed: u64,
     walk: ReapWalk,
-    census: Option<Census>,
+    census: Option<DeadKeyCensus>,
     /// The membership change that the collections belong to.
     change: Option<ChangeId>,
     collections: BTreeMap<PartitionId, Collection>,
@@ -165,7 +165,7 @@ impl TombstoneGc {
 
     fn visit(&mut self, cx: &mut ShardContext) -> TurnOutcome {
         if self.census.is_none() {
-            self.census = self.walk.take_next().map(Census::new);
+            self.census = self.walk.take_next().map(DeadKeyCensus::new);
         }
         if self.census.is_none() {
             return TurnOutcome::Idle;
@@ -176,12 +176,12 @@ impl TombstoneGc {
         // What cannot be read is left to the next visit.
         if let Some(census) = self.census.take_if(|census| census.advance(cx) != Ok(true)) {
             self.on_counted(cx, &census);
-            self.census = self.walk.take_next().map(Census::new);
+            self.census = self.walk.take_next().map(DeadKeyCensus::new);
         }
         TurnOutcome::Progressed
     }
 
-    fn on_counted(&mut self, cx: &mut ShardContext, census: &Census) {
+    fn on_counted(&mut self, cx: &mut ShardContext, census: &DeadKeyCensus) {
         let partition = census.partition;
         cx.dead_keys.set(partition, census.backlog);
         if let Some(running) = self.collections.get_mut(&partition) {
