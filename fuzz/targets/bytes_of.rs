@@ -21,7 +21,7 @@ use rejoin_core::metadata::incident::{Incident, IncidentScope};
 use rejoin_core::metadata::row::{Fact, PluginFacts, RemovedPlugin, Subject};
 use rejoin_core::names::{BucketName, Digest, Key, NodeId, RequestId};
 use rejoin_core::repair::hash_tree::Tree;
-use rejoin_core::repair::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
+use rejoin_core::repair::inquiry::{RecordCopy, TreeAnswer, TreeQuery, TreeRefusal};
 use rejoin_core::replica::key_range::{KeyFilter, KeyRange, Listed, ListedKey};
 use rejoin_core::replica::record::{MergeLogEntry, Provenance, fingerprint};
 use rejoin_core::ring::change::{ChangeProgress, RingChange};
@@ -334,11 +334,11 @@ fn asks() -> Vec<TreeQuery> {
             after: Some(key("a")),
             upto: Some(key("z")),
         },
-        TreeQuery::Copy { key: key("k") },
+        TreeQuery::Copy {
+            keys: vec![key("k"), key("l")],
+        },
         TreeQuery::Give {
-            key: key("k"),
-            object: object(),
-            replaced: vec![replaced()],
+            copies: vec![(key("k"), copy()), (key("l"), copy())],
         },
         TreeQuery::Sync,
         TreeQuery::Doubt,
@@ -349,6 +349,13 @@ fn asks() -> Vec<TreeQuery> {
         },
         TreeQuery::Reap { keys },
     ]
+}
+
+fn copy() -> RecordCopy {
+    RecordCopy {
+        object: object(),
+        replaced: vec![replaced()],
+    }
 }
 
 fn answers() -> Vec<TreeAnswer> {
@@ -363,10 +370,7 @@ fn answers() -> Vec<TreeAnswer> {
             keys: vec![(key("a"), 1)],
             covered: Some(key("b")),
         },
-        TreeAnswer::Copy {
-            object: object(),
-            replaced: vec![replaced()],
-        },
+        TreeAnswer::Copies(vec![copy(), copy()]),
         TreeAnswer::Done { is_changed: true },
         TreeAnswer::Granted(vec![true, false]),
         TreeAnswer::Refused(TreeRefusal::Storage("it is full".to_owned())),

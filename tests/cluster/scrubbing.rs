@@ -51,11 +51,24 @@ async fn what_has_rotted_unread_is_found_by_a_scrub_and_filled_again() {
             .put("notes", &format!("key-{number}"), "value")
             .await;
     }
+    harness
+        .run(2, "cluster repair --now")
+        .await
+        .expect("it compares");
     let stopped = harness.cluster.stop_node(2).await;
     assert!(stopped.expect("it can be stopped"));
     let_rot(&harness.cluster.folder(2));
     harness.restart(2).await;
     harness.all_connected().await;
+    harness
+        .run(2, "cluster repair --now")
+        .await
+        .expect("it compares");
+    let seen = harness.node(2).await.counter("storage_corrupt_items").await;
+    assert!(
+        seen < ROTTEN as u64,
+        "the records were read again after a clean stop"
+    );
     let found = scrub_now(&harness, 2).await;
     assert!(found["items"].as_u64() >= Some(KEYS as u64), "{found}");
     // A comparison that came first has mended some.

@@ -6,7 +6,7 @@
 //! Invariant: any input decodes to `Ok` or `Err`; nothing is allocated for an entry before its bytes are there.
 
 use crate::limits::NODE_NAME_BYTES_MAX;
-use crate::names::{Digest, NodeId};
+use crate::names::{BucketName, Digest, Key, NodeId};
 use bytes::{Buf as _, Bytes};
 
 /// Why decoding failed.
@@ -76,6 +76,30 @@ impl Writer {
 
     pub fn node(&mut self, node: &NodeId) {
         self.bytes(node.as_str().as_bytes());
+    }
+
+    pub fn bucket(&mut self, bucket: &BucketName) {
+        self.bytes(bucket.as_str().as_bytes());
+    }
+
+    pub fn key(&mut self, key: &Key) {
+        self.bucket(key.bucket());
+        self.bytes(key.bytes());
+    }
+
+    pub fn hash(&mut self, hash: u128) {
+        self.fixed((hash >> 64) as u64);
+        self.fixed(hash as u64);
+    }
+
+    /// The number of items, and then each.
+    pub fn list<T>(
+        &mut self,
+        items: impl ExactSizeIterator<Item = T>,
+        mut write: impl FnMut(&mut Self, T),
+    ) {
+        self.number(items.len() as u64);
+        items.for_each(|item| write(self, item));
     }
 
     /// What has been written so far.
@@ -202,6 +226,31 @@ impl Reader {
     pub fn node(&mut self) -> Result<NodeId, DecodeError> {
         let name = self.text("a node name", NODE_NAME_BYTES_MAX)?;
         NodeId::new(&name).map_err(|_| DecodeError::Malformed("a node name"))
+    }
+
+    pub fn bucket(&mut self) -> Result<BucketName, DecodeError> {
+        BucketName::stored(&self.text("a bucket's name", usize::from(u8::MAX))?)
+            .map_err(|_| DecodeError::Malformed("a bucket's name"))
+    }
+
+    /// The key does not keep the buffer alive.
+    pub fn key(&mut self) -> Result<Key, DecodeError> {
+        let bucket = self.bucket()?;
+        let bytes = Bytes::copy_from_slice(&self.bytes("a key", self.remaining())?);
+        Key::new(bucket, bytes).map_err(|_| DecodeError::Malformed("a key"))
+    }
+
+    pub fn hash(&mut self) -> Result<u128, DecodeError> {
+        Ok((u128::from(self.fixed()?) << 64) | u128::from(self.fixed()?))
+    }
+
+    pub fn list<T, C: FromIterator<T>>(
+        &mut self,
+        mut read: impl FnMut(&mut Self) -> Result<T, DecodeError>,
+    ) -> Result<C, DecodeError> {
+        (0..self.number_max("the length of a list", self.remaining())?)
+            .map(|_| read(self))
+            .collect()
     }
 
     /// Refuses a format that this release does not read.

@@ -10,9 +10,13 @@ use crate::folder::{DataFolder, FolderError};
 use crate::marker::Marker;
 use crate::reusable::ReusableSpace;
 use crate::space::allocated_bytes;
+use crate::summary;
 use crate::witness::Witness;
+use bytes::Bytes;
 use rejoin_core::replica::storage::StorageError;
+use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
 /// The hold of a process on its database. Dropped last: the lock outlives the database.
 #[derive(Debug)]
@@ -21,6 +25,7 @@ pub struct EngineGuard {
     marker: Marker,
     witness: Witness,
     reusable: ReusableSpace,
+    summary: Mutex<Vec<Bytes>>,
     halt: FirstFault,
     durable: bool,
 }
@@ -32,6 +37,7 @@ impl EngineGuard {
         marker: Marker,
         witness: Witness,
         reusable: ReusableSpace,
+        summary: Vec<Bytes>,
         durable: bool,
     ) -> Self {
         Self {
@@ -39,6 +45,7 @@ impl EngineGuard {
             marker,
             witness,
             reusable,
+            summary: Mutex::new(summary),
             halt: FirstFault::default(),
             durable,
         }
@@ -63,6 +70,17 @@ impl EngineGuard {
             self.reusable.on_file_size(size);
         }
         self.reusable.bytes()
+    }
+
+    /// What was saved when the database was last closed, if it has not changed since; otherwise nothing.
+    pub fn take_summary(&self) -> Vec<Bytes> {
+        std::mem::take(&mut self.summary.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Call it after the last sync has succeeded.
+    pub fn save_summary(&self, parts: &[Bytes]) -> io::Result<()> {
+        self.check().map_err(io::Error::other)?;
+        summary::save(self.folder(), &self.marker, self.witness.syncs(), parts)
     }
 
     /// The data folder.

@@ -14,6 +14,7 @@ use crate::fault::{Fault, guarded};
 use crate::folder::{self, DataFolder, FolderError, MarkerState};
 use crate::marker::{EngineName, Marker};
 use crate::reusable::{self, ReusableSpace};
+use crate::summary;
 use crate::witness::{Redundancy, SYNCS_NOTE, Witness, WitnessRecord, open_syncs};
 use rejoin_core::replica::storage::StorageError;
 use rejoin_system::files;
@@ -398,6 +399,8 @@ fn settle<D: Database>(
         mut marker,
         syncs,
     } = found;
+    let summary =
+        summary::take(folder.path(), &marker, syncs).filter(|_| history == History::Continued);
     marker.session = marker.session.saturating_add(1);
     guarded(|| database.write_note(RECORD, &seal_record(&marker)))
         .map_err(|fault| engine_error(&folder, fault))?;
@@ -416,7 +419,14 @@ fn settle<D: Database>(
     let durable = options.durability == Durability::Required;
     Ok(Settled {
         database,
-        engine_guard: EngineGuard::new(folder, marker, witness, reusable, durable),
+        engine_guard: EngineGuard::new(
+            folder,
+            marker,
+            witness,
+            reusable,
+            summary.unwrap_or_default(),
+            durable,
+        ),
         history,
     })
 }

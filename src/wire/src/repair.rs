@@ -16,11 +16,13 @@ use bytes::Bytes;
 use rejoin_core::causality::object::Object;
 use rejoin_core::codec::DecodeError;
 use rejoin_core::limits::versions::RETAINED_MERGES_READ_MAX;
-use rejoin_core::limits::{N_MAX, PARTITIONS_MAX, SLICE_CHUNK_ITEMS, SLICE_ITEMS_MAX, TREE_LEAVES};
+use rejoin_core::limits::{
+    EXCHANGE_BATCH_KEYS, N_MAX, PARTITIONS_MAX, SLICE_CHUNK_ITEMS, SLICE_ITEMS_MAX, TREE_LEAVES,
+};
 use rejoin_core::machine::message::Message;
 use rejoin_core::names::{Key, RequestId};
 use rejoin_core::repair::hash_tree::{LeafSet, Leaves};
-use rejoin_core::repair::inquiry::{Attestation, TreeAnswer, TreeQuery, TreeRefusal};
+use rejoin_core::repair::inquiry::{Attestation, RecordCopy, TreeAnswer, TreeQuery, TreeRefusal};
 use rejoin_core::repair::key_ranges::KeySpan;
 use rejoin_core::replica::record::MergeLogEntry;
 use rejoin_core::ring::partition::PartitionId;
@@ -29,6 +31,8 @@ use rejoin_core::ring::replicas::Replicas;
 
 pub fn encode_ask(partition: PartitionId, n: Replicas, ask: &TreeQuery) -> proto::Repair {
     use proto::repair::Ask as Body;
+    let mut more_keys = Vec::new();
+    let mut more_copies = Vec::new();
     let body = match ask {
         TreeQuery::Root => Body::Root(proto::Nothing {}),
         TreeQuery::Leaves => Body::Leaves(proto::Nothing {}),
@@ -46,12 +50,15 @@ pub fn encode_ask(partition: PartitionId, n: Replicas, ask: &TreeQuery) -> proto
             after: after.as_ref().map(encode_key),
             upto: upto.as_ref().map(encode_key),
         }),
-        TreeQuery::Copy { key } => Body::Copy(encode_key(key)),
-        TreeQuery::Give {
-            key,
-            object,
-            replaced,
-        } => Body::Give(encode_copy(Some(key), object, replaced)),
+        TreeQuery::Copy { keys } => {
+            Body::Copy(split_batch(keys.iter().map(encode_key), &mut more_keys))
+        }
+        TreeQuery::Give { copies } => {
+            let copies = copies
+                .iter()
+                .map(|(key, copy)| encode_copy(Some(key), &copy.object, &copy.replaced));
+            Body::Give(split_batch(copies, &mut more_copies))
+        }
         TreeQuery::Sync => Body::Sync(proto::Nothing {}),
         TreeQuery::Doubt => Body::Doubt(proto::Nothing {}),
         TreeQuery::Attest {
@@ -66,6 +73,8 @@ pub fn encode_ask(partition: PartitionId, n: Replicas, ask: &TreeQuery) -> proto
         n: u32::from(n.spread),
         per_zone: u32::from(n.per_zone),
         ask: Some(body),
+        more_keys,
+        more_copies,
     }
 }
 
@@ -88,17 +97,14 @@ pub fn decode_ask(request_id: RequestId, repair: proto::Repair) -> Decoded<Messa
             upto: keys.upto.map(decode_key).transpose()?,
         },
         Body::Copy(key) => TreeQuery::Copy {
-            key: decode_key(key)?,
+            keys: decode_batch(key, repair.more_keys, decode_key)?,
         },
-        Body::Give(mut copied) => {
-            let key = copied.key.take();
-            let (object, replaced) = decode_copy(copied)?;
-            TreeQuery::Give {
-                key: decode_key(key.ok_or(RepairDecodeError::Missing("key"))?)?,
-                object,
-                replaced,
-            }
-        }
+        Body::Give(copied) => TreeQuery::Give {
+            copies: decode_batch(copied, repair.more_copies, |mut copied| {
+                let key = copied.key.take().ok_or(RepairDecodeError::Missing("key"))?;
+                Ok((decode_key(key)?, decode_record_copy(copied)?))
+            })?,
+        },
         Body::Sync(_) => TreeQuery::Sync,
         Body::Doubt(_) => TreeQuery::Doubt,
         Body::Attest(attest) => decode_attest(attest)?,
@@ -120,6 +126,7 @@ pub fn decode_ask(request_id: RequestId, repair: proto::Repair) -> Decoded<Messa
 
 pub fn encode_answer(answer: &TreeAnswer, holding: Holding) -> proto::Repaired {
     use proto::repaired::Answer as Body;
+    let mut more_copies = Vec::new();
     let body = match answer {
         TreeAnswer::Root(root) => Body::Root(encode_hash(*root)),
         TreeAnswer::Building { records } => Body::Building(*records),
@@ -130,7 +137,12 @@ pub fn encode_answer(answer: &TreeAnswer, holding: Holding) -> proto::Repaired {
             fingerprints: encode_fingerprints(keys.iter().map(|(_, fingerprint)| fingerprint)),
             covered: covered.as_ref().map(encode_key),
         }),
-        TreeAnswer::Copy { object, replaced } => Body::Copy(encode_copy(None, object, replaced)),
+        TreeAnswer::Copies(copies) => {
+            let copies = copies
+                .iter()
+                .map(|copy| encode_copy(None, &copy.object, &copy.replaced));
+            Body::Copy(split_batch(copies, &mut more_copies))
+        }
         TreeAnswer::Done { is_changed } => Body::Done(proto::Done {
             is_changed: *is_changed,
         }),
@@ -150,6 +162,7 @@ pub fn encode_answer(answer: &TreeAnswer, holding: Holding) -> proto::Repaired {
     };
     proto::Repaired {
         answer: Some(body),
+        more_copies,
         holding: match holding {
             Holding::Whole => 0,
             Holding::Behind => 1,
@@ -194,10 +207,11 @@ pub fn decode_answer(request_id: RequestId, repaired: proto::Repaired) -> Decode
                 covered: reply.covered.map(decode_key).transpose()?,
             }
         }
-        Body::Copy(copied) => {
-            let (object, replaced) = decode_copy(copied)?;
-            TreeAnswer::Copy { object, replaced }
-        }
+        Body::Copy(copied) => TreeAnswer::Copies(decode_batch(
+            copied,
+            repaired.more_copies,
+            decode_record_copy,
+        )?),
         Body::Done(done) => TreeAnswer::Done {
             is_changed: done.is_changed,
         },
@@ -224,6 +238,26 @@ pub fn decode_answer(request_id: RequestId, repaired: proto::Repaired) -> Decode
         answer,
         holding,
     })
+}
+
+/// Returns the first item, which has the field that every release reads.
+fn split_batch<T: Default>(mut items: impl Iterator<Item = T>, more: &mut Vec<T>) -> T {
+    let first = items.next().unwrap_or_default();
+    more.extend(items);
+    first
+}
+
+fn decode_batch<T, U>(first: T, more: Vec<T>, decode: impl Fn(T) -> Decoded<U>) -> Decoded<Vec<U>> {
+    bounded(
+        "number of keys in a batch",
+        more.len() as u32 + 1,
+        EXCHANGE_BATCH_KEYS,
+    )?;
+    std::iter::once(first).chain(more).map(decode).collect()
+}
+
+fn decode_record_copy(copied: proto::Copied) -> Decoded<RecordCopy> {
+    decode_copy(copied).map(|(object, replaced)| RecordCopy { object, replaced })
 }
 
 fn encode_hash(hash: u128) -> Bytes {
@@ -311,7 +345,7 @@ mod tests {
         Key::new(bucket, Bytes::copy_from_slice(name.as_bytes())).expect("a good key")
     }
 
-    fn copy() -> (Object, Vec<MergeLogEntry>) {
+    fn copy() -> RecordCopy {
         let actor = Actor {
             incarnation: Incarnation(3),
             epoch: 1,
@@ -326,12 +360,14 @@ mod tests {
             provenance: None,
             inputs: vec![version],
         };
-        (object, vec![replaced])
+        RecordCopy {
+            object,
+            replaced: vec![replaced],
+        }
     }
 
     #[test]
     fn what_is_asked_arrives_as_it_was_meant() {
-        let (object, replaced) = copy();
         let mut tree = Tree::default();
         tree.replace(&key("a"), 0, 5);
         let leaves = tree.differing(Tree::default().leaves());
@@ -355,11 +391,14 @@ mod tests {
                 after: None,
                 upto: Some(key("z")),
             },
-            TreeQuery::Copy { key: key("a") },
+            TreeQuery::Copy {
+                keys: vec![key("a")],
+            },
+            TreeQuery::Copy {
+                keys: vec![key("a"); EXCHANGE_BATCH_KEYS],
+            },
             TreeQuery::Give {
-                key: key("a"),
-                object,
-                replaced,
+                copies: vec![(key("a"), copy()), (key("b"), copy())],
             },
             TreeQuery::Sync,
             TreeQuery::Doubt,
@@ -389,7 +428,6 @@ mod tests {
 
     #[test]
     fn what_is_answered_arrives_as_it_was_meant() {
-        let (object, replaced) = copy();
         let answers = [
             TreeAnswer::Root(u128::MAX - 5),
             TreeAnswer::Building { records: 12 },
@@ -407,7 +445,7 @@ mod tests {
                 keys: vec![(key("a"), 1), (key("b"), u128::MAX)],
                 covered: Some(key("b")),
             },
-            TreeAnswer::Copy { object, replaced },
+            TreeAnswer::Copies(vec![copy(), copy()]),
             TreeAnswer::Done { is_changed: true },
             TreeAnswer::Granted(vec![true, false]),
             TreeAnswer::Attested(Attestation {
@@ -433,9 +471,16 @@ mod tests {
     }
 
     #[test]
+    fn oversized_batch_is_refused() {
+        let answer = TreeAnswer::Copies(vec![copy(); EXCHANGE_BATCH_KEYS + 1]);
+        assert!(decode_answer(REQUEST_ID, encode_answer(&answer, Holding::Whole)).is_err());
+    }
+
+    #[test]
     fn more_keys_than_a_slice_has_and_keys_without_fingerprints_are_refused() {
         let reply = |keys: usize, fingerprints: usize| proto::Repaired {
             holding: 0,
+            more_copies: Vec::new(),
             has_sums: false,
             answer: Some(proto::repaired::Answer::Keys(proto::KeysReply {
                 keys: vec![encode_key(&key("a")); keys],

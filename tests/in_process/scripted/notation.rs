@@ -90,9 +90,15 @@ impl Names {
             TreeQuery::Leaves => "what are your leaves".to_owned(),
             TreeQuery::Sum { .. } => "is your sum of these keys the same".to_owned(),
             TreeQuery::Keys { .. } => "what are your keys in the leaves that differ".to_owned(),
-            TreeQuery::Copy { key } => format!("what have you of {}", name(key)),
-            TreeQuery::Give { key, object, .. } => {
-                format!("give {} {}", name(key), self.object(object))
+            TreeQuery::Copy { keys } => format!(
+                "what have you of {}",
+                Vec::from_iter(keys.iter().map(name)).join(",")
+            ),
+            TreeQuery::Give { copies } => {
+                let copies = copies
+                    .iter()
+                    .map(|(key, copy)| format!("{} {}", name(key), self.object(&copy.object)));
+                format!("give {}", Vec::from_iter(copies).join(", "))
             }
             TreeQuery::Sync => "is it on your disk".to_owned(),
             TreeQuery::Doubt => "is your tree right".to_owned(),
@@ -122,7 +128,10 @@ impl Names {
                 let names: Vec<String> = keys.iter().map(|(key, _)| name(key)).collect();
                 format!("keys {}", names.join(","))
             }
-            TreeAnswer::Copy { object, .. } => format!("has {}", self.object(object)),
+            TreeAnswer::Copies(copies) => {
+                let objects = copies.iter().map(|copy| self.object(&copy.object));
+                format!("has {}", Vec::from_iter(objects).join(", "))
+            }
             TreeAnswer::Done { is_changed: true } => "done, changed".to_owned(),
             TreeAnswer::Done { is_changed: false } => "done, nothing new".to_owned(),
             TreeAnswer::Attested(answer) => match answer.watched_ms {

@@ -546,7 +546,8 @@ fn start(
             shadows: Arc::clone(&shadows),
             supervisor: supervisor.clone(),
         };
-        let serving = Box::pin(Shard::new(machine, io, clock).serve(queue));
+        let serving =
+            Box::pin(async move { drop(Shard::new(machine, io, clock).serve(queue).await) });
         let (killer, killed) = oneshot::channel::<()>();
         let work = async move {
             let killed: BoxFuture<'static, ()> = Box::pin(async move {

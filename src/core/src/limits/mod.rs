@@ -246,10 +246,24 @@ pub const SLICE_CHUNK_ITEMS: usize = 8;
 pub const BUCKETS_PASSED_MAX: usize = 64;
 /// After this time a hash tree is built anew from what is stored, so that no drift lasts.
 pub const TREE_AGE_MS_MAX: u64 = 24 * 60 * 60 * 1_000;
-/// Keys of one exchange that are in flight at a time, so that they share a sync of the disk.
+/// Keys in one message of an exchange.
+pub const EXCHANGE_BATCH_KEYS: usize = 64;
+/// The same while there are clients, which wait behind them.
+pub const EXCHANGE_BATCH_KEYS_BUSY: usize = 16;
+/// Bytes of records after which such a batch ends early.
+pub const EXCHANGE_BATCH_BYTES: usize = 128 * 1024;
+/// Batches of one exchange that are in flight at a time.
 pub const EXCHANGE_WINDOW: usize = 8;
-/// Bytes of one exchange on their way, beyond which no further key is started.
+/// Bytes of all exchanges of a shard on their way, beyond which only an idle peer gets another batch.
 pub const EXCHANGE_WINDOW_BYTES: usize = 16 * 1024 * 1024;
+/// The first and smallest window between a shard and one peer.
+pub const LINK_WINDOW_BYTES_MIN: usize = 256 * 1024;
+/// The largest such window: 70 MB a second over a round trip of 60 ms.
+pub const LINK_WINDOW_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// The queueing that batches may cause, beyond half a round trip, while the shard has clients.
+pub const LINK_QUEUE_MS_BUSY: u64 = 5;
+/// The same without clients.
+pub const LINK_QUEUE_MS_IDLE: u64 = 40;
 /// An exchange that has made no progress for this long is given up; the next round starts where it was.
 pub const EXCHANGE_STALL_MS: u64 = 10_000;
 /// How long a peer that builds its hash tree is left alone before it is asked again.
@@ -263,7 +277,7 @@ pub const ANTI_ENTROPY_INTERVAL_MS_DEFAULT: u64 = 60_000;
 /// The longest that an operator may choose: a week, as others rebuild their trees.
 pub const ANTI_ENTROPY_INTERVAL_MS_MAX: u64 = 7 * 24 * 60 * 60 * 1_000;
 /// Exchanges with new owners that a shard has at a time.
-pub const TRANSFERS_MAX: usize = 2;
+pub const TRANSFERS_MAX: usize = 8;
 /// The delay before a failed transfer or handoff of misplaced replicas is retried.
 pub const TRANSFER_RETRY_MS: u64 = 1_000;
 
@@ -275,6 +289,8 @@ pub const BACKGROUND_RATE_MIN: u64 = 50;
 pub const BACKGROUND_ITEMS_PER_WRITE: u64 = 2;
 /// So many records that are read in order cost one item while there are clients.
 pub const WALKED_RECORDS_PER_ITEM: u64 = 16;
+/// The same for records that are moved in a batch.
+pub const BATCHED_RECORDS_PER_ITEM: u64 = 2;
 /// What a background merge costs in such items: a guest runs, and all replicas write durably.
 pub const CONVERGE_ITEMS: i64 = 16;
 /// Background work backs off when the 99th percentile of requests waits longer for this node (6.5).
@@ -470,6 +486,10 @@ const _: () = assert!(SLICE_ITEMS_MAX * (KEY_BYTES_MAX + 128) < PEER_MESSAGE_BYT
 const _: () = assert!(TREE_LEAVES == 256, "a leaf's number is a byte");
 const _: () = assert!(SLICE_CHUNK_ITEMS <= SLICE_ITEMS_MAX);
 const _: () = assert!(TREE_WAIT_MS < EXCHANGE_STALL_MS);
+const _: () = assert!(
+    EXCHANGE_BATCH_KEYS <= REAP_BATCH_MAX,
+    "both are answered with `Granted`"
+);
 const _: () = assert!(BACKGROUND_RATE_MIN > 0 && BACKGROUND_RATE_MIN < BACKGROUND_RATE_MAX);
 const _: () = assert!(ANTI_ENTROPY_INTERVAL_MS_DEFAULT <= ANTI_ENTROPY_INTERVAL_MS_MAX);
 const _: () = assert!(DEADLINE_DEFAULT_MS <= DEADLINE_MAX_MS);

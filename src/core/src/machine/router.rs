@@ -6,6 +6,7 @@
 
 use super::activity::Activity;
 use super::background::Background;
+use super::background::summary::ShardSummary;
 use super::context::ShardContext;
 use super::effect::Effect;
 use super::event::Event;
@@ -14,6 +15,7 @@ use super::replica;
 use super::requests::ClientRequests;
 use crate::causality::dot::Incarnation;
 use crate::causality::object::Object;
+use crate::codec::DecodeError;
 use crate::names::{BucketName, Key, Millis, NodeId, Now};
 use crate::repair::convergence::Converged;
 use crate::repair::hints::HintBacklog;
@@ -27,6 +29,7 @@ use crate::replica::record::{MergeLogEntry, Record};
 use crate::replica::storage::{Storage, StorageError};
 use crate::replica::usage::UsageTable;
 use crate::ring::placement::Placement;
+use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -58,6 +61,18 @@ impl<S: Storage> Machine<S> {
             },
             cx: ShardContext::new(me, incarnation, storage, placement),
         }
+    }
+
+    /// What this shard has derived from its records. It is true only as long as none of them changes.
+    pub fn summary(&mut self) -> Bytes {
+        self.router.background.catch_up(&mut self.cx);
+        ShardSummary::encode(&self.cx, &self.router.background.merges)
+    }
+
+    /// Spares a new shard from reading the records of which this is the summary.
+    pub fn resume_from(&mut self, summary: Bytes) -> Result<(), DecodeError> {
+        self.router.background.summary = Some(ShardSummary::decode(summary)?);
+        Ok(())
     }
 
     /// Handles one event, and appends its effects.

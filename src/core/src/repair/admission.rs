@@ -11,8 +11,9 @@
 //! than one item of each other kind.
 
 use crate::limits::{
-    BACKGROUND_ITEMS_PER_WRITE, BACKGROUND_RATE_MAX, BACKGROUND_RATE_MIN,
-    FOREGROUND_P99_MS_DEFAULT, FOREGROUND_WINDOW_S, WALKED_RECORDS_PER_ITEM,
+    BACKGROUND_ITEMS_PER_WRITE, BACKGROUND_RATE_MAX, BACKGROUND_RATE_MIN, BATCHED_RECORDS_PER_ITEM,
+    EXCHANGE_BATCH_KEYS, EXCHANGE_BATCH_KEYS_BUSY, FOREGROUND_P99_MS_DEFAULT, FOREGROUND_WINDOW_S,
+    WALKED_RECORDS_PER_ITEM,
 };
 use crate::names::Millis;
 use std::collections::VecDeque;
@@ -114,6 +115,22 @@ impl Admission {
     pub fn charge_walk(&mut self, now: Millis, records: u64) {
         if records >= WALKED_RECORDS_PER_ITEM && self.has_clients(now) {
             self.charge(records / WALKED_RECORDS_PER_ITEM);
+        }
+    }
+
+    /// The most records in a batch: with clients, no more than one permit can pay for.
+    pub fn batch_records_max(&mut self, now: Millis) -> usize {
+        if !self.has_clients(now) {
+            return EXCHANGE_BATCH_KEYS;
+        }
+        ((self.burst() as u64 / 1_000 * BATCHED_RECORDS_PER_ITEM) as usize)
+            .min(EXCHANGE_BATCH_KEYS_BUSY)
+    }
+
+    /// Pays for the rest of a permitted batch, which is free without clients.
+    pub fn charge_batch(&mut self, now: Millis, records: usize) {
+        if self.has_clients(now) {
+            self.charge((records as u64 / BATCHED_RECORDS_PER_ITEM).saturating_sub(1));
         }
     }
 

@@ -124,11 +124,30 @@ impl Convergence {
         }
     }
 
+    pub fn keys(&self) -> impl Iterator<Item = &Key> {
+        self.untried
+            .table
+            .keys()
+            .chain(self.postponed.table.keys())
+            .chain(self.parked.table.keys())
+    }
+
+    /// Whether `keys` has all conflicts.
+    pub fn is_complete(&self) -> bool {
+        self.walk.is_over()
+            && !(self.untried.is_overfull || self.postponed.is_overfull || self.parked.is_overfull)
+    }
+
+    /// Takes all conflicts from an earlier process, in place of the first walk.
+    pub fn restore(&mut self, now: Millis, keys: Vec<Key>, merges: impl Fn(&Key) -> bool) {
+        self.begin_walk(std::iter::empty());
+        self.on_walked(now, ConflictPage { keys, next: None }, merges);
+    }
+
     /// Keys in conflict, by bucket.
     pub fn by_bucket(&self) -> BTreeMap<BucketName, u64> {
         let mut counts = BTreeMap::new();
-        let scheduled = self.untried.table.keys().chain(self.postponed.table.keys());
-        for key in scheduled.chain(self.parked.table.keys()) {
+        for key in self.keys() {
             *counts.entry(key.bucket().clone()).or_insert(0) += 1;
         }
         counts

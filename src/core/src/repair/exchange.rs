@@ -10,13 +10,13 @@ use super::difference::{KeyRepair, Mode, differences, up_to};
 use super::hash_tree::{LeafSet, Tree};
 use super::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
 use super::key_ranges::{KeyRanges, KeySpan};
-use crate::limits::{EXCHANGE_STALL_MS, EXCHANGE_WINDOW, EXCHANGE_WINDOW_BYTES, TREE_WAIT_MS};
+use crate::limits::{EXCHANGE_STALL_MS, EXCHANGE_WINDOW, TREE_WAIT_MS};
 use crate::names::{Key, Millis, NodeId};
 use crate::replica::layout::order;
 use crate::replica::listing::Slice;
 use crate::ring::partition::PartitionId;
 use crate::ring::replicas::Replicas;
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
 
 /// The peer to compare with, the data to compare, and the direction in which records move.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,8 +40,8 @@ pub enum ExchangeStep {
     Sum(KeySpan),
     /// List the local keys after this one; they go to `on_slice`.
     List(Option<Key>),
-    /// Move this key, if background work may; then `on_begun`, or `put_back`.
-    Move(Key, KeyRepair),
+    /// Move the keys of `next_batch`, or call `on_held`.
+    Move,
     /// Tell `on_synced` when all that this node holds is on its disk.
     SyncSelf,
     End(Result<(), ExchangeError>),
@@ -99,9 +99,9 @@ pub struct Exchange {
     searches_left: usize,
     /// The end of the shortest span that the latest bisection found to differ; none: that of the partition.
     differs_upto: Option<Key>,
-    todo: VecDeque<(Key, KeyRepair)>,
+    todo: BTreeMap<Key, KeyRepair>,
+    /// Batches.
     in_flight: usize,
-    bytes_in_flight: usize,
     found: u64,
     repaired: u64,
     failed: u64,
@@ -120,9 +120,8 @@ impl Exchange {
             leaves: LeafSet::default(),
             searches_left: 0,
             differs_upto: None,
-            todo: VecDeque::new(),
+            todo: BTreeMap::new(),
             in_flight: 0,
-            bytes_in_flight: 0,
             found: 0,
             repaired: 0,
             failed: 0,
@@ -192,18 +191,16 @@ impl Exchange {
         ExchangeStep::Ask(ask)
     }
 
+    /// The next slice is listed while the batches of this one are still in flight.
     fn move_next(&mut self, now: Millis) -> ExchangeStep {
-        let is_full =
-            self.in_flight >= EXCHANGE_WINDOW || self.bytes_in_flight >= EXCHANGE_WINDOW_BYTES;
-        if self.todo.is_empty() && self.in_flight == 0 {
-            return self.leave_move(now);
-        }
-        if is_full {
-            return ExchangeStep::Wait;
-        }
-        match self.todo.pop_front() {
-            Some((key, need)) => ExchangeStep::Move(key, need),
-            None => ExchangeStep::Wait,
+        if self.todo.is_empty()
+            && (self.in_flight == 0 || matches!(self.stage, Stage::Move(Some(_))))
+        {
+            self.leave_move(now)
+        } else if self.todo.is_empty() || self.in_flight >= EXCHANGE_WINDOW {
+            ExchangeStep::Wait
+        } else {
+            ExchangeStep::Move
         }
     }
 
@@ -358,7 +355,7 @@ impl Exchange {
                 let next = covered.or(upto.take());
                 let differing = differences(&mine, &theirs, self.job.mode);
                 self.found += differing.len() as u64;
-                self.todo = differing.into();
+                self.todo.extend(differing);
                 self.stage = Stage::Move(next);
             }
             (Stage::Doubt | Stage::Settle, TreeAnswer::Done { .. }) => self.end(Ok(())),
@@ -391,11 +388,24 @@ impl Exchange {
         self.end(Err(ExchangeError::Storage(reason)));
     }
 
-    /// A key is in flight, with this many bytes.
-    pub fn on_begun(&mut self, now: Millis, bytes: usize) {
+    /// The next keys in order that need the same repair.
+    pub fn next_batch(&mut self, keys_max: usize) -> Option<(KeyRepair, Vec<Key>)> {
+        let need = *self.todo.values().next()?;
+        let keys = self
+            .todo
+            .extract_if(.., |_, other| *other == need)
+            .take(keys_max);
+        Some((need, keys.map(|(key, _)| key).collect()))
+    }
+
+    pub fn on_batch_begun(&mut self, now: Millis) {
         self.on_progress(now);
         self.in_flight += 1;
-        self.bytes_in_flight += bytes;
+    }
+
+    pub fn on_batch_ended(&mut self, now: Millis) {
+        self.on_progress(now);
+        self.in_flight -= 1;
     }
 
     /// This node is throttled; the delay counts against the peer only if a reply is outstanding.
@@ -405,24 +415,18 @@ impl Exchange {
         }
     }
 
-    /// The key could not be begun yet.
-    pub fn put_back(&mut self, now: Millis, key: Key, need: KeyRepair) {
-        self.on_held(now);
-        self.todo.push_front((key, need));
+    /// These keys wait for a later batch.
+    pub fn put_back(&mut self, need: KeyRepair, keys: impl IntoIterator<Item = Key>) {
+        self.todo.extend(keys.into_iter().map(|key| (key, need)));
     }
 
     /// The transfer of a key has finished.
-    pub fn on_moved(&mut self, now: Millis, bytes: usize, is_changed: bool) {
-        self.on_progress(now);
-        self.in_flight = self.in_flight.saturating_sub(1);
-        self.bytes_in_flight = self.bytes_in_flight.saturating_sub(bytes);
+    pub fn on_moved(&mut self, is_changed: bool) {
         self.repaired += u64::from(is_changed);
     }
 
     /// The transfer of a key has failed.
-    pub fn on_not_moved(&mut self, bytes: usize, refusal: TreeRefusal) {
-        self.in_flight = self.in_flight.saturating_sub(1);
-        self.bytes_in_flight = self.bytes_in_flight.saturating_sub(bytes);
+    pub fn on_not_moved(&mut self, refusal: TreeRefusal) {
         self.failed += 1;
         self.reason = refusal.to_string();
         if refusal == TreeRefusal::Unreachable {

@@ -6,6 +6,7 @@
 //!
 //! Invariant: the tree depends on the records alone, never on the order in which they came.
 
+use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::TREE_LEAVES;
 use crate::names::Key;
 use bytes::Bytes;
@@ -79,6 +80,22 @@ impl Tree {
     /// Records in it, tombstones included.
     pub fn records(&self) -> u64 {
         self.records
+    }
+
+    pub fn write(&self, writer: &mut Writer) {
+        writer.number(self.records);
+        self.leaves.iter().for_each(|leaf| writer.hash(*leaf));
+    }
+
+    pub fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
+        let mut tree = Self {
+            records: reader.number()?,
+            ..Self::default()
+        };
+        for leaf in tree.leaves.iter_mut() {
+            *leaf = reader.hash()?;
+        }
+        Ok(tree)
     }
 
     /// The leaves in which two trees differ.

@@ -1,6 +1,6 @@
 //! The hash trees of a shard: built by scanning the storage, then updated with each write (Dynamo 4.7).
 //!
-//! Kept in memory only. A tree that may be wrong is dropped and built anew before it is compared. Reads no
+//! Kept in memory, and over a clean stop. A tree that may be wrong is dropped and built anew before it is compared. Reads no
 //! storage: it is handed slices, and says where the next one begins.
 //!
 //! Invariant: a tree that is given out equals one built from what is stored at that moment.
@@ -9,6 +9,7 @@ use super::hash_tree::Tree;
 use super::key_ranges::KeyRanges;
 use crate::bucket::BucketTable;
 use crate::bucket::removed::RemovedBuckets;
+use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::{SLICE_ITEMS_MAX, TREE_AGE_MS_MAX, TREE_QUIET_MS, TREE_RANGES_MIN};
 use crate::names::{BucketName, Key, Millis};
 use crate::replica::fingerprint::TreeUpdate;
@@ -39,8 +40,30 @@ struct PartitionTrees {
 enum BuildProgress {
     /// All records up to this key are included; none: no record yet.
     Upto(Option<Key>),
-    /// Complete since this time.
+    /// Complete, and trusted until this time.
     Done(Millis),
+}
+
+/// The trees of a partition as an earlier process left them.
+#[derive(Debug)]
+pub struct SavedTrees {
+    partition: PartitionId,
+    trusted_ms: u64,
+    records: u64,
+    trees: BTreeMap<Replicas, Tree>,
+    ranges: KeyRanges,
+}
+
+impl SavedTrees {
+    pub fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
+        Ok(Self {
+            partition: PartitionId(reader.number_max("a partition", usize::from(u16::MAX))? as u16),
+            trusted_ms: reader.number_max("a tree's lifetime", TREE_AGE_MS_MAX as usize)? as u64,
+            records: reader.number()?,
+            trees: reader.list(|reader| Ok((Replicas::read(reader)?, Tree::read(reader)?)))?,
+            ranges: KeyRanges::read(reader)?,
+        })
+    }
 }
 
 /// All trees of a shard.
@@ -76,22 +99,23 @@ impl HashTrees {
         entry.is_some_and(|entry| matches!(entry.progress, BuildProgress::Done(_)))
     }
 
-    /// Records that a build has scanned.
+    /// Records that were scanned for this partition and those that are built before it. A peer waits while the number grows.
     pub fn records(&self, partition: PartitionId) -> u64 {
         self.partitions
-            .get(&partition)
-            .map_or(0, |entry| entry.records)
+            .range(..=partition)
+            .map(|(_, entry)| entry.records)
+            .sum()
     }
 
     /// Drops trees that are too old to be trusted, or whose partition has outgrown its key ranges by half.
     pub fn drop_if_stale(&mut self, partition: PartitionId, now: Millis) {
         let is_stale = |entry: &PartitionTrees| {
-            let BuildProgress::Done(at) = entry.progress else {
+            let BuildProgress::Done(until) = entry.progress else {
                 return false;
             };
             let records: u64 = entry.trees.values().map(Tree::records).sum();
             let room = (entry.records / 2).max((TREE_RANGES_MIN * SLICE_ITEMS_MAX) as u64);
-            now.since(at) > TREE_AGE_MS_MAX || records > entry.records + room
+            now > until || records > entry.records + room
         };
         if self.partitions.get(&partition).is_some_and(is_stale) {
             self.partitions.remove(&partition);
@@ -119,8 +143,11 @@ impl HashTrees {
 
     /// Some partition that is being built, and after which key the next slice begins.
     pub fn next_slice(&self) -> Option<(PartitionId, Option<Key>)> {
-        let mut partitions = self.partitions.keys();
-        partitions.find_map(|partition| self.slice_of(*partition))
+        let (partition, _) = self
+            .partitions
+            .iter()
+            .find(|(_, entry)| matches!(entry.progress, BuildProgress::Upto(_)))?;
+        self.slice_of(*partition)
     }
 
     /// The same of one partition; none if it is not being built.
@@ -147,7 +174,7 @@ impl HashTrees {
                 entry.ranges.end_at(key.clone());
                 BuildProgress::Upto(Some(key.clone()))
             }
-            _ => BuildProgress::Done(now),
+            _ => BuildProgress::Done(next_rebuild(partition, now)),
         };
         for (key, fingerprint) in &slice.items {
             match buckets.get(key.bucket()) {
@@ -244,6 +271,51 @@ impl HashTrees {
         Some(entry.marks.get(&n).copied().unwrap_or(entry.mark))
     }
 
+    /// Writes the trees that cover their whole partition, as a list of [`SavedTrees`].
+    pub fn write(&self, writer: &mut Writer, now: Millis) {
+        let whole = self
+            .partitions
+            .iter()
+            .filter_map(|(partition, entry)| match entry.progress {
+                BuildProgress::Done(until) if !entry.has_unknown_buckets => {
+                    Some((partition, until, entry))
+                }
+                _ => None,
+            });
+        writer.list(
+            Vec::from_iter(whole).into_iter(),
+            |writer, (partition, until, entry)| {
+                writer.number(partition.0.into());
+                writer.number(until.since(now));
+                writer.number(entry.records);
+                writer.list(entry.trees.iter(), |writer, (n, tree)| {
+                    n.write(writer);
+                    tree.write(writer);
+                });
+                entry.ranges.write(writer);
+            },
+        );
+    }
+
+    /// Takes over trees of unchanged records, unless their rebuild fell due while the node was stopped.
+    pub fn restore(&mut self, saved: SavedTrees, now: Millis, stopped_ms: u64) {
+        if saved.trusted_ms <= stopped_ms {
+            return;
+        }
+        self.marks += 1;
+        let entry = PartitionTrees {
+            trees: saved.trees,
+            ranges: saved.ranges,
+            progress: BuildProgress::Done(now.after(saved.trusted_ms - stopped_ms)),
+            records: saved.records,
+            has_unknown_buckets: false,
+            mark: self.marks,
+            marks: BTreeMap::new(),
+            changed_at: now,
+        };
+        self.partitions.insert(saved.partition, entry);
+    }
+
     /// What is stored cannot be read: the build is given up.
     pub fn abandon(&mut self, partition: PartitionId) {
         self.partitions.remove(&partition);
@@ -257,6 +329,12 @@ impl HashTrees {
             self.partitions.remove(&partition);
         }
     }
+}
+
+/// Each partition has its own time of the day. Reversed bits spread any number of partitions evenly.
+fn next_rebuild(partition: PartitionId, now: Millis) -> Millis {
+    let phase_ms = (u64::from(partition.0.reverse_bits()) * TREE_AGE_MS_MAX) >> u16::BITS;
+    now.after(TREE_AGE_MS_MAX - (now.0 + phase_ms) % TREE_AGE_MS_MAX)
 }
 
 impl PartitionTrees {

@@ -27,14 +27,11 @@ pub enum TreeQuery {
         after: Option<Key>,
         upto: Option<Key>,
     },
-    /// The receiver's copy of this key.
-    Copy { key: Key },
-    /// Merge this into the receiver's copy, and answer once it is on disk.
-    Give {
-        key: Key,
-        object: Object,
-        replaced: Vec<MergeLogEntry>,
-    },
+    /// The receiver's copies of these keys, or of the first few. A refusal is about the first key.
+    Copy { keys: Vec<Key> },
+    /// Merge these into the receiver's copies, or the first few, and answer once they are on disk: with `Done` for one, and
+    /// `Granted` for more. A refusal is about the first key.
+    Give { copies: Vec<(Key, RecordCopy)> },
     /// Answer once all the receiver's data is on disk.
     Sync,
     /// The trees differ but the records do not: the receiver should check its tree.
@@ -47,6 +44,19 @@ pub enum TreeQuery {
     },
     /// All nodes have attested these keys: the receiver removes their collectable data.
     Reap { keys: Vec<(Key, u128)> },
+}
+
+/// A key's object, with as much of its merge log as fits in a message.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RecordCopy {
+    pub object: Object,
+    pub replaced: Vec<MergeLogEntry>,
+}
+
+impl RecordCopy {
+    pub fn size_bytes(&self) -> usize {
+        self.object.size_bytes() + retained_bytes(&self.replaced)
+    }
 }
 
 /// What a proof asks of a member.
@@ -94,15 +104,12 @@ pub enum TreeAnswer {
         keys: Vec<(Key, u128)>,
         covered: Option<Key>,
     },
-    Copy {
-        object: Object,
-        replaced: Vec<MergeLogEntry>,
-    },
+    Copies(Vec<RecordCopy>),
     /// The data is stored. Says whether the copy changed.
     Done {
         is_changed: bool,
     },
-    /// Which of the keys it attests, or has removed, in the order of the question.
+    /// Which of the keys it attests, has removed or has changed, in the order of the question.
     Granted(Vec<bool>),
     Attested(Attestation),
     Refused(TreeRefusal),
@@ -124,12 +131,11 @@ impl TreeQuery {
     /// Bytes that the question takes in a queue, roughly.
     pub fn size_bytes(&self) -> usize {
         match self {
-            Self::Give {
-                key,
-                object,
-                replaced,
-            } => key.bytes().len() + object.size_bytes() + retained_bytes(replaced),
-            Self::Copy { key } => key.bytes().len(),
+            Self::Give { copies } => copies
+                .iter()
+                .map(|(key, copy)| key.bytes().len() + copy.size_bytes())
+                .sum(),
+            Self::Copy { keys } => keys.iter().map(|key| key.bytes().len()).sum(),
             Self::Keys { after, upto, .. }
             | Self::Sum {
                 span: KeySpan { after, upto },
@@ -154,7 +160,7 @@ impl TreeAnswer {
         match self {
             Self::Leaves { leaves, .. } => size_of_val(leaves.as_slice()),
             Self::Keys { keys, .. } => keys.iter().map(|(key, _)| key.bytes().len() + 64).sum(),
-            Self::Copy { object, replaced } => object.size_bytes() + retained_bytes(replaced),
+            Self::Copies(copies) => copies.iter().map(RecordCopy::size_bytes).sum(),
             Self::Granted(granted) => granted.len(),
             Self::Root(_)
             | Self::Attested(_)

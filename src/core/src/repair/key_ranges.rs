@@ -6,6 +6,7 @@
 //!
 //! Invariant: a range's sum is that of the records between its ends, whatever the order of the writes.
 
+use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::TREE_RANGES_MIN;
 use crate::names::Key;
 use crate::replica::layout::order;
@@ -69,6 +70,22 @@ impl KeyRanges {
     pub fn is_worth_searching(&self, differences: usize) -> bool {
         let ranges = self.ends.len() + 1;
         ranges >= TREE_RANGES_MIN && 2 * differences * ranges.ilog2() as usize <= ranges
+    }
+
+    pub fn write(&self, writer: &mut Writer) {
+        writer.list(self.ends.iter(), Writer::key);
+        writer.list(self.sums.iter(), |writer, (n, sums)| {
+            n.write(writer);
+            writer.list(sums.iter().copied(), Writer::hash);
+        });
+    }
+
+    pub fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
+        Ok(Self {
+            ends: reader.list(Reader::key)?,
+            sums: reader
+                .list(|reader| Ok((Replicas::read(reader)?, reader.list(Reader::hash)?)))?,
+        })
     }
 
     fn ends_before(&self, key: &Key) -> usize {

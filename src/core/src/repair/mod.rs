@@ -18,6 +18,7 @@ pub mod hash_trees;
 pub mod hints;
 pub mod inquiry;
 pub mod key_ranges;
+pub mod link_window;
 pub mod misplaced;
 pub mod proof;
 pub mod schedule;

@@ -6,8 +6,8 @@
 
 use super::candidates::RemovalCandidate;
 use super::fingerprint::{TreeUpdate, fingerprint};
-use super::layout::{object_at, object_key, object_range, retained_of_bucket};
-use super::record::Record;
+use super::layout::{object_at, object_key, object_range, order, retained_of_bucket};
+use super::record::{Presence, Record};
 use super::storage::{Batch, Storage, StorageError};
 use super::store::ReplicaStore;
 use super::usage::Usage;
@@ -25,6 +25,9 @@ pub struct Slice {
     /// Nothing comes after the last item.
     pub is_last: bool,
 }
+
+/// Fewer keys are read one by one. That is as cheap, and notices a damaged record, which a scan passes over.
+const PROBED_KEYS_MIN: usize = 8;
 
 impl<S: Storage + ?Sized> ReplicaStore<S> {
     /// The keys after `after`, as far as `upto` or the bounds of a slice.
@@ -66,8 +69,30 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         Ok(slice)
     }
 
+    /// Finds out with two reads whether all these keys are new here, as in a refill. The result holds until a key is written.
+    pub fn presence(&self, partition: PartitionId, keys: &[Key]) -> Presence {
+        let [first, .., last] = keys else {
+            return Presence::Unknown;
+        };
+        let is_empty = |range| {
+            self.storage
+                .scan(range, 1)
+                .is_ok_and(|found| found.is_empty())
+        };
+        let is_absent = keys.len() >= PROBED_KEYS_MIN
+            && first.bucket() == last.bucket()
+            && keys.is_sorted_by(|key, next| order(key) < order(next))
+            && is_empty(object_key(partition, first)..behind(&object_key(partition, last)))
+            && is_empty(retained_of_bucket(partition, first.bucket()));
+        if is_absent {
+            Presence::Absent
+        } else {
+            Presence::Unknown
+        }
+    }
+
     /// Whether the key's bucket has merge log entries; `known` caches earlier results.
-    fn has_merges(
+    pub fn has_merges(
         &self,
         partition: PartitionId,
         key: &Key,
@@ -115,6 +140,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         self.attestations.strike(partition, key);
         let applied = self.storage.apply(batch);
         if applied.is_ok() {
+            self.counters.storage_writes += 1;
             if let Some(candidate) = RemovalCandidate::of(partition, key, &object) {
                 self.unindex(&candidate);
             }

@@ -72,6 +72,13 @@ pub struct MergeLogEntry {
     pub provenance: Option<Provenance>,
 }
 
+/// What is known of a key's record and merge log without reading them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Presence {
+    Unknown,
+    Absent,
+}
+
 /// How merges come to a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Arrival {

@@ -13,7 +13,7 @@ use super::disk_space::DiskSpace;
 use super::fingerprint::{TreeUpdate, fingerprint};
 use super::hint_index::HintIndex;
 use super::layout::ReplicaRole;
-use super::record::{Arrival, MergeLogEntry, Provenance, Record};
+use super::record::{Arrival, MergeLogEntry, Presence, Provenance, Record};
 pub use super::refusal::{CoordinateError, WriteError};
 use super::steady_clock::SteadyClock;
 use super::storage::{Batch, Storage, StorageError};
@@ -208,6 +208,10 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         &self.usage
     }
 
+    pub fn usage_mut(&mut self) -> &mut UsageCounts {
+        &mut self.usage
+    }
+
     /// What this node has attested.
     pub fn attestations(&mut self) -> &mut Attestations {
         &mut self.attestations
@@ -269,7 +273,14 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         incoming: Object,
         replaced: &[MergeLogEntry],
     ) -> Result<bool, WriteError> {
-        self.merge(place, (partition, key), incoming, replaced, Arrival::Sent)
+        self.merge(
+            place,
+            (partition, key),
+            incoming,
+            replaced,
+            Arrival::Sent,
+            Presence::Unknown,
+        )
     }
 
     /// The same for an object from anti-entropy: both replicas end with the same merge log.
@@ -279,6 +290,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         key: &Key,
         incoming: Object,
         replaced: &[MergeLogEntry],
+        presence: Presence,
     ) -> Result<bool, WriteError> {
         let arrival = Arrival::Compared;
         self.merge(
@@ -287,6 +299,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             incoming,
             replaced,
             arrival,
+            presence,
         )
     }
 
@@ -297,9 +310,13 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         incoming: Object,
         replaced: &[MergeLogEntry],
         arrival: Arrival,
+        presence: Presence,
     ) -> Result<bool, WriteError> {
         self.guard.check_open(place, partition, key)?;
-        let mut record = self.record_at(place, partition, key)?;
+        let mut record = match presence {
+            Presence::Unknown => self.record_at(place, partition, key)?,
+            Presence::Absent => Record::default(),
+        };
         self.forget_overtaken_header(&mut record, |actor| incoming.count_of(actor));
         let before = record.clone();
         record.object.sync(incoming);
@@ -311,7 +328,10 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             .check_reserve(&before.object, &record.object, &fresh)?;
         check_readable(&record.object)?;
         record.object.cache_encoding();
-        let counted = self.count(place, (partition, key), &before.object, !fresh.is_empty())?;
+        let mut counted = self.count(place, (partition, key), &before.object, !fresh.is_empty())?;
+        if let (Presence::Absent, Some(counted)) = (presence, &mut counted) {
+            counted.with_merges = !fresh.is_empty();
+        }
         let merges = (fresh, arrival);
         self.store(place, partition, key, &record, merges)?;
         self.note(counted, partition, key, &record);

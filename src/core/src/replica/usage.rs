@@ -1,6 +1,6 @@
 //! Counts the keys and bytes of each bucket in a shard's own copies.
 //!
-//! Nothing is stored for it. The walk that looks for conflicts after a start counts what is on the disk, and each write adjusts
+//! Unless a clean stop has saved the counts, the first walk for conflicts counts what is on the disk, and each write adjusts
 //! the counts of what that walk has passed. Hints are not counted.
 //!
 //! Invariant: a record is counted once. The memory follows the number of buckets and partitions, not that of keys.
@@ -109,6 +109,15 @@ impl UsageCounts {
             )
         };
         self.buckets.iter().map(scaled).collect()
+    }
+
+    /// Takes over the counts of these partitions from an earlier process.
+    pub fn restore(&mut self, buckets: UsageTable, partitions: impl Iterator<Item = PartitionId>) {
+        *self = Self {
+            buckets,
+            counted: partitions.collect(),
+            begun: BTreeMap::new(),
+        };
     }
 
     fn has_passed(&self, partition: PartitionId, key: &Key) -> bool {

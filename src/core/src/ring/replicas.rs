@@ -2,6 +2,7 @@
 //!
 //! Invariant: buckets with equal `Replicas` have the same owners, so they share hash trees and transfers.
 
+use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::N_MAX;
 
 /// Every holder of the whole ring, and every holder of the zones.
@@ -18,6 +19,17 @@ pub struct Replicas {
 }
 
 impl Replicas {
+    pub fn write(self, writer: &mut Writer) {
+        writer.raw(&[self.spread, self.per_zone]);
+    }
+
+    pub fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
+        Ok(Self {
+            spread: reader.byte()?,
+            per_zone: reader.byte()?,
+        })
+    }
+
     pub const fn spread(n: u8) -> Self {
         Self {
             spread: n,

@@ -44,13 +44,15 @@ pub fn put_ahead(plan: &mut Plan) {
 pub fn without_merges(mut message: Message) -> Message {
     match &mut message {
         Message::Repair { ask, .. } => {
-            if let TreeQuery::Give { replaced, .. } = &mut **ask {
-                replaced.clear();
+            if let TreeQuery::Give { copies } = &mut **ask {
+                copies
+                    .iter_mut()
+                    .for_each(|(_, copy)| copy.replaced.clear());
             }
         }
         Message::Repaired { answer, .. } => {
-            if let TreeAnswer::Copy { replaced, .. } = &mut **answer {
-                replaced.clear();
+            if let TreeAnswer::Copies(copies) = &mut **answer {
+                copies.iter_mut().for_each(|copy| copy.replaced.clear());
             }
         }
         _ => {}

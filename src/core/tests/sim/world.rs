@@ -1011,7 +1011,9 @@ fn feed(message: &Message) -> Vec<u8> {
         Message::Repair { ask, .. } => bytes.extend(ask.size_bytes().to_be_bytes()),
         Message::Repaired { answer, .. } => match &**answer {
             TreeAnswer::Root(root) => bytes.extend(root.to_be_bytes()),
-            TreeAnswer::Copy { object, .. } => bytes.extend(object.encode()),
+            TreeAnswer::Copies(copies) => {
+                bytes.extend(copies.iter().flat_map(|copy| copy.object.encode()))
+            }
             other => bytes.extend(other.size_bytes().to_be_bytes()),
         },
         Message::Ping { .. } => bytes.push(8),

@@ -3,6 +3,7 @@
 use crate::config::{Config, StorageEngine};
 use bytes::Bytes;
 use rejoin_core::replica::storage::{Batch, Item, KeyOrder, ReadLimit, Storage, StorageError};
+use rejoin_storage::engine_guard::EngineGuard;
 use rejoin_storage::folder::FolderError;
 use rejoin_storage::health::Health;
 use rejoin_storage::memory::MemoryStorage;
@@ -13,6 +14,7 @@ use rejoin_storage::sled_engine::SledStorage;
 use rejoin_storage::space::{Space, Watermark};
 use rejoin_storage::witness::Redundancy;
 use rejoin_system::platform;
+use std::io;
 use std::ops::Range;
 use std::path::Path;
 
@@ -150,6 +152,28 @@ impl Store {
                 }
                 Ok(scrubbed)
             }
+        }
+    }
+
+    /// The shards' summaries from a clean stop, if the database has not changed since.
+    pub fn take_summary(&self) -> Vec<Bytes> {
+        self.guard()
+            .map(EngineGuard::take_summary)
+            .unwrap_or_default()
+    }
+
+    /// Syncs, and saves the summaries of shards that have ended.
+    pub fn save_summary(&mut self, parts: &[Bytes]) -> io::Result<()> {
+        self.sync().map_err(io::Error::other)?;
+        self.guard()
+            .map_or(Ok(()), |guard| guard.save_summary(parts))
+    }
+
+    fn guard(&self) -> Option<&EngineGuard> {
+        match self {
+            Self::Sled(sled) => Some(sled.guard()),
+            Self::Redb(redb) => Some(redb.guard()),
+            Self::Memory(_) => None,
         }
     }
 

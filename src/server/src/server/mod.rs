@@ -43,6 +43,7 @@ use crate::runtime::failure::NodeFailure;
 use crate::runtime::inbox::{INBOX_MAX, Input, ShardProgress};
 use crate::runtime::request_threads::{RequestTasks, RequestThreads};
 use crate::runtime::shard_router::{ShardHandle, ShardRouter};
+use crate::runtime::store::Store;
 use crate::runtime::wake_batches::woken_in_batches;
 use crate::shard::commit::Committer;
 use crate::shard::disk::watch_disk;
@@ -54,6 +55,7 @@ use crate::telemetry::slow_requests::SlowRequests;
 use anyhow::Context as _;
 pub use bootstrap::Addresses;
 use bootstrap::Bootstrap;
+use bytes::Bytes;
 use rejoin_core::causality::dot::Incarnation;
 use rejoin_core::limits::transport::DESCRIPTORS_WANTED;
 use rejoin_core::limits::{BUCKETS_MAX, PARTITIONS_MAX};
@@ -70,7 +72,7 @@ use rejoin_system::supervisor::{Ended, Supervisor, blocking, until_stopped};
 use secrets::NodeSecrets;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 /// The capacity for queued progress reports: all three transfer stages of every partition.
 const PROGRESS_MAX: usize = 3 * PARTITIONS_MAX as usize + 4 * BUCKETS_MAX;
@@ -91,9 +93,15 @@ pub struct Running {
     stopping: watch::Sender<bool>,
     supervisor: Supervisor,
     peers: Arc<Peers>,
-    shards: Vec<Ended>,
+    shards: Vec<ShardTask>,
+    store: Store,
     shard_router: ShardRouter,
     committer: Committer,
+}
+
+struct ShardTask {
+    ended: Ended,
+    summary: oneshot::Receiver<Bytes>,
 }
 
 impl Services {
@@ -230,6 +238,7 @@ impl Services {
             supervisor,
             peers,
             shards,
+            store: node.store.clone(),
             shard_router,
             committer,
         };
@@ -333,10 +342,11 @@ fn start_shards(
     committer: &Committer,
     ((progress, shadows), watermark): (&(mpsc::Sender<ShardProgress>, Arc<Shadows>), Watermark),
     threads: &RequestTasks,
-) -> (ShardRouter, Vec<Ended>) {
+) -> (ShardRouter, Vec<ShardTask>) {
     let partitions = bootstrap.identity.partitions;
     let alone = Placement::alone(partitions, bootstrap.identity.me.clone());
     let alone = Arc::new(alone); // Until the membership node publishes the placement.
+    let mut summaries = bootstrap.store.take_summary().into_iter();
     let mut lines = Vec::new();
     let mut shards = Vec::new();
     for (number, supervisor) in threads.iter().enumerate() {
@@ -349,6 +359,9 @@ fn start_shards(
             bootstrap.store.for_shard(),
             Arc::clone(&alone),
         );
+        if let Some(Err(error)) = summaries.next().map(|summary| machine.resume_from(summary)) {
+            tracing::info!(%error, "cannot use a shard's summary, so its records will be read");
+        }
         let share = ShardShare {
             shard: number as u16,
             shards: config.shards() as u16,
@@ -378,8 +391,11 @@ fn start_shards(
     let shard_router = ShardRouter::new(partitions, lines);
     let mut tasks = Vec::new();
     for (number, (shard, queue)) in shards.into_iter().enumerate() {
-        let serving = woken_in_batches(shard.among(shard_router.clone()).serve(queue));
-        tasks.push(threads[number].late_service(format!("shard-{number}"), serving));
+        let (sender, summary) = oneshot::channel();
+        let shard = shard.among(shard_router.clone());
+        let serving = woken_in_batches(async move { drop(sender.send(shard.serve(queue).await)) });
+        let ended = threads[number].late_service(format!("shard-{number}"), serving);
+        tasks.push(ShardTask { ended, summary });
     }
     (shard_router, tasks)
 }
@@ -392,10 +408,17 @@ impl Running {
         self.stopping.send_replace(true);
         self.supervisor.all_ended().await;
         self.shard_router.tell_all(|| Input::Stop).await;
+        let mut summaries = Vec::new();
         for shard in self.shards {
-            shard.wait().await;
+            shard.ended.wait().await;
+            summaries.push(shard.summary.await.unwrap_or_default());
         }
-        let ended = blocking("the last sync", move || self.committer.stop());
+        let ended = blocking("the last sync", move || {
+            self.committer.stop();
+            if let Err(error) = self.store.save_summary(&summaries) {
+                tracing::warn!(%error, "cannot save the summary, so the next start will read all records");
+            }
+        });
         if let Err(error) = ended.await {
             tracing::error!(%error, "stopping");
         }

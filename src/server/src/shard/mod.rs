@@ -19,6 +19,7 @@ use crate::runtime::inbox::{Inbox, Input, Repairs, ShardProgress};
 use crate::runtime::shard_router::ShardRouter;
 use crate::runtime::store::Store;
 use crate::telemetry::traces::Traced;
+use bytes::Bytes;
 use clients::WaitingClients;
 use commit::{Committing, Release};
 use futures_util::future::BoxFuture;
@@ -108,8 +109,8 @@ impl Shard {
         self
     }
 
-    /// Serves until it is told to stop.
-    pub async fn serve(mut self, mut inbox: mpsc::Receiver<Input>) {
+    /// Serves until it is told to stop, and returns the summary of its records.
+    pub async fn serve(mut self, mut inbox: mpsc::Receiver<Input>) -> Bytes {
         loop {
             let turn = self.turn(&mut inbox).await;
             // Also before a stop: clients and peers still get the answers to earlier inputs.
@@ -117,7 +118,7 @@ impl Shard {
             match turn {
                 TurnEnd::Done => {}
                 TurnEnd::Long => tokio::task::yield_now().await,
-                TurnEnd::Last => return,
+                TurnEnd::Last => return self.machine.summary(),
             }
         }
     }

@@ -102,6 +102,11 @@ impl RedbStorage {
         self.engine.engine_guard.reusable_bytes()
     }
 
+    /// The files beside the database.
+    pub fn guard(&self) -> &EngineGuard {
+        &self.engine.engine_guard
+    }
+
     /// Shrinks the file of a database that is not open, in place.
     pub(crate) fn compact(folder: &Path, options: &EngineOptions) -> Result<(), OpenError> {
         let mut settled = open::open::<RedbFile>(folder, options)?;

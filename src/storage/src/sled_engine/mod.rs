@@ -137,6 +137,11 @@ impl SledStorage {
         self.engine.engine_guard.reusable_bytes()
     }
 
+    /// The files beside the database.
+    pub fn guard(&self) -> &EngineGuard {
+        &self.engine.engine_guard
+    }
+
     /// The last write to a copy that is to take the place of `original`.
     pub(crate) fn take_identity_of(&self, original: &Self) -> Result<(), StorageError> {
         self.engine

@@ -42,6 +42,16 @@ impl BackgroundMerges {
         self.conflicts.rearm(cx.now.monotonic, merges_in(buckets));
     }
 
+    /// Whether a walk has read every record, and all conflicts are known.
+    pub fn is_complete(&self) -> bool {
+        self.retry_at.is_none() && self.conflicts.is_complete()
+    }
+
+    pub fn restore(&mut self, cx: &ShardContext, keys: Vec<Key>) {
+        self.conflicts
+            .restore(cx.now.monotonic, keys, merges_in(cx.view.buckets()));
+    }
+
     pub fn on_notice(&mut self, cx: &ShardContext, notice: Notice) {
         let now = cx.now.monotonic;
         match notice {

@@ -5,12 +5,14 @@
 //! Invariant: a turn that is due at once follows a turn that made progress, so an idle shard comes to rest.
 
 mod attesting;
+mod batches;
 mod bucket_gc;
 mod exchanges;
 mod handoff;
 mod hints;
 mod merges;
 mod refill;
+pub mod summary;
 mod tombstone_gc;
 mod transitions;
 mod tree_queries;
@@ -36,6 +38,7 @@ use hints::HintDelivery;
 use merges::BackgroundMerges;
 use refill::Refills;
 use std::sync::Arc;
+use summary::ShardSummary;
 use tombstone_gc::TombstoneGc;
 use transitions::QuorumTransitions;
 use turn::TurnOutcome;
@@ -52,6 +55,8 @@ pub struct Background {
     pub tombstones: TombstoneGc,
     transitions: QuorumTransitions,
     pub buckets: BucketGc,
+    /// From the previous process, until the buckets are known.
+    pub summary: Option<ShardSummary>,
     next_turn: Option<Millis>,
 }
 
@@ -68,6 +73,7 @@ impl Background {
             tombstones: TombstoneGc::new(seed),
             transitions: QuorumTransitions::default(),
             buckets: BucketGc::default(),
+            summary: None,
             next_turn: None,
         }
     }
@@ -222,6 +228,9 @@ impl Background {
             cx.store.keep_merges(&buckets);
             if cx.view.set_buckets(buckets) {
                 self.handoff.on_replica_counts();
+            }
+            if let Some(summary) = self.summary.take() {
+                summary.apply(cx, &mut self.merges);
             }
         }
         self.handoff

@@ -7,19 +7,18 @@
 use super::attesting;
 use super::hints::HintDelivery;
 use crate::bucket::Ack;
-use crate::causality::object::Object;
-use crate::limits::TREE_RANGE_SLICES_MAX;
+use crate::limits::{EXCHANGE_BATCH_BYTES, TREE_RANGE_SLICES_MAX};
 use crate::machine::context::ShardContext;
 use crate::machine::context::view::ShardView;
 use crate::machine::requests::ClientRequests;
 use crate::names::{Key, NodeId};
-use crate::repair::inquiry::{AttestStep, TreeAnswer, TreeQuery, TreeRefusal};
+use crate::repair::inquiry::{AttestStep, RecordCopy, TreeAnswer, TreeQuery, TreeRefusal};
 use crate::repair::key_ranges::KeySpan;
 use crate::replica::merge_log::as_much_as_fits;
-use crate::replica::record::MergeLogEntry;
-use crate::replica::storage::StorageError;
+use crate::replica::record::Presence;
 use crate::ring::partition::PartitionId;
 use crate::ring::replicas::Replicas;
+use std::collections::BTreeMap;
 
 /// Whether the answer to a query waits for the disk.
 pub fn ack_of(query: &TreeQuery) -> Ack {
@@ -91,19 +90,18 @@ pub fn answer(
                 TreeAnswer::Keys { keys, covered }
             })
         }
-        TreeQuery::Copy { key } | TreeQuery::Give { key, .. }
-            if cx.view.partition_of(&key) != partition =>
-        {
-            Err(TreeRefusal::NotKept)
+        TreeQuery::Copy { keys } => read_batch(cx, partition, &keys).map(TreeAnswer::Copies),
+        TreeQuery::Give { copies } => {
+            let keys = Vec::from_iter(copies.iter().map(|(key, _)| key.clone()));
+            let presence = cx.store.presence(partition, &keys);
+            let changes = copies
+                .into_iter()
+                .map(|(key, copy)| accept(cx, partition, n, &key, copy, presence));
+            until_refused(changes).map(|changes| match changes[..] {
+                [is_changed] => TreeAnswer::Done { is_changed },
+                _ => TreeAnswer::Granted(changes),
+            })
         }
-        TreeQuery::Copy { key } => whole_copy(cx, &key)
-            .map(|(object, replaced)| TreeAnswer::Copy { object, replaced })
-            .map_err(refusal_of),
-        TreeQuery::Give {
-            key,
-            object,
-            replaced,
-        } => accept(cx, n, &key, object, &replaced),
         // Equal trees send no record to refuse. A node that has not heard that it is an heir would drop what it confirms here.
         TreeQuery::Sync if !cx.view.placement().keeps(partition, n, cx.view.me()) => {
             Err(TreeRefusal::NotKept)
@@ -131,21 +129,35 @@ pub fn answer(
     answer.unwrap_or_else(TreeAnswer::Refused)
 }
 
-fn accept(
+/// Merges a peer's record. Returns whether that changed anything.
+pub fn accept(
     cx: &mut ShardContext,
+    partition: PartitionId,
     n: Replicas,
     key: &Key,
-    object: Object,
-    replaced: &[MergeLogEntry],
-) -> Result<TreeAnswer, TreeRefusal> {
-    let (partition, n) = (cx.view.partition_of(key), cx.view.n_of(key).unwrap_or(n));
-    if !cx.view.placement().keeps(partition, n, cx.view.me()) {
+    copy: RecordCopy,
+    presence: Presence,
+) -> Result<bool, TreeRefusal> {
+    let n = cx.view.n_of(key).unwrap_or(n);
+    if cx.view.partition_of(key) != partition
+        || !cx.view.placement().keeps(partition, n, cx.view.me())
+    {
         return Err(TreeRefusal::NotKept);
     }
-    let written = cx.store.write_compared(partition, key, object, replaced);
-    Ok(TreeAnswer::Done {
-        is_changed: written.map_err(refusal_of)?,
-    })
+    cx.store
+        .write_compared(partition, key, copy.object, &copy.replaced, presence)
+        .map_err(refusal_of)
+}
+
+/// The results before the first refusal, or that refusal if there are none.
+fn until_refused<T>(
+    mut results: impl Iterator<Item = Result<T, TreeRefusal>>,
+) -> Result<Vec<T>, TreeRefusal> {
+    let first = results.next().transpose()?;
+    Ok(first
+        .into_iter()
+        .chain(results.map_while(Result::ok))
+        .collect())
 }
 
 /// The sum of this node's records in a span; none if finding it would take more than a few slices. The listing that follows then
@@ -189,14 +201,32 @@ fn sum_upto(
     None
 }
 
-/// This node's object of a key, with as much of its merge log as fits in a message, latest first.
-pub fn whole_copy(
+/// This node's copies of the first keys, as many as fit in a batch.
+pub fn read_batch(
     cx: &mut ShardContext,
-    key: &Key,
-) -> Result<(Object, Vec<MergeLogEntry>), StorageError> {
-    let partition = cx.view.partition_of(key);
-    let object = cx.store.record(partition, key)?.object;
-    Ok((object, as_much_as_fits(cx.store.retained(partition, key)?)))
+    partition: PartitionId,
+    keys: &[Key],
+) -> Result<Vec<RecordCopy>, TreeRefusal> {
+    let mut merging = BTreeMap::new();
+    let mut read = |key| {
+        if cx.view.partition_of(key) != partition {
+            return Err(TreeRefusal::NotKept);
+        }
+        let object = cx.store.record(partition, key).map_err(refusal_of)?.object;
+        let mut replaced = Vec::new();
+        if cx
+            .store
+            .has_merges(partition, key, &mut merging)
+            .map_err(refusal_of)?
+        {
+            replaced = as_much_as_fits(cx.store.retained(partition, key).map_err(refusal_of)?);
+        }
+        Ok(RecordCopy { object, replaced })
+    };
+    let mut bytes = 0;
+    until_refused(keys.iter().map_while(|key| {
+        (bytes < EXCHANGE_BATCH_BYTES).then(|| read(key).inspect(|copy| bytes += copy.size_bytes()))
+    }))
 }
 
 pub fn refusal_of(error: impl std::fmt::Display) -> TreeRefusal {

@@ -124,6 +124,10 @@ pub struct Cluster {
     pub deaf: BTreeSet<NodeId>,
     /// No node knows whether the others work by the placement of its own.
     pub disagrees: bool,
+    /// Applied to each message on its way.
+    pub alter: fn(&mut Message),
+    /// Nodes whose syncs never end.
+    pub stuck: BTreeSet<NodeId>,
     change: RingChange,
     progress: BTreeMap<NodeId, ChangeProgress>,
     buckets: Arc<BucketTable>,
@@ -214,6 +218,8 @@ impl Cluster {
             ahead_ms: BTreeMap::new(),
             deaf: BTreeSet::new(),
             disagrees: false,
+            alter: |_| {},
+            stuck: BTreeSet::new(),
             is_forced: false,
             owing: BTreeSet::new(),
             change,
@@ -468,6 +474,7 @@ impl Cluster {
         machine.step(now, event, &mut effects);
         for effect in effects {
             match effect {
+                Effect::SendOnceSynced { .. } if self.stuck.contains(id) => {}
                 Effect::Send { to, message } | Effect::SendOnceSynced { to, message } => {
                     self.send(id, to, message);
                 }
@@ -538,8 +545,9 @@ impl Cluster {
         }
     }
 
-    fn send(&mut self, from: &NodeId, to: NodeId, message: Message) {
+    fn send(&mut self, from: &NodeId, to: NodeId, mut message: Message) {
         self.sent.push((from.clone(), to.clone(), message.clone()));
+        (self.alter)(&mut message);
         let pair = (from.clone().min(to.clone()), from.clone().max(to.clone()));
         if self.silent.contains(&to) {
             return;

@@ -7,6 +7,7 @@
 
 mod acknowledging;
 mod attestations;
+mod batches;
 mod bisection;
 mod clearing;
 mod clocks;
@@ -27,6 +28,7 @@ mod reading;
 mod released;
 mod removal;
 mod room;
+mod summary;
 mod trees;
 mod upkeep;
 mod zones;
@@ -56,14 +58,35 @@ fn filled(names: &[&str], partitions: u16, keys: &[Key]) -> Cluster {
     cluster
 }
 
-fn moved(cluster: &Cluster) -> usize {
-    let moves = cluster.sent.iter().filter(|(_, _, message)| match message {
-        Message::Repair { ask, .. } => {
-            matches!(**ask, TreeQuery::Copy { .. } | TreeQuery::Give { .. })
+/// The number of keys in each batch that was fetched or given.
+fn batch_sizes(cluster: &Cluster) -> Vec<usize> {
+    let sizes = cluster
+        .sent
+        .iter()
+        .filter_map(|(_, _, message)| match message {
+            Message::Repair { ask, .. } => match &**ask {
+                TreeQuery::Copy { keys } => Some(keys.len()),
+                TreeQuery::Give { copies } => Some(copies.len()),
+                _ => None,
+            },
+            _ => None,
+        });
+    sizes.collect()
+}
+
+/// What a release before 0.3.0 sees of a batch. It also makes a transfer slow enough to be interrupted.
+fn first_key_only(message: &mut Message) {
+    if let Message::Repair { ask, .. } = message {
+        match &mut **ask {
+            TreeQuery::Copy { keys } => keys.truncate(1),
+            TreeQuery::Give { copies } => copies.truncate(1),
+            _ => {}
         }
-        _ => false,
-    });
-    moves.count()
+    }
+}
+
+fn moved(cluster: &Cluster) -> usize {
+    batch_sizes(cluster).iter().sum()
 }
 
 #[test]
@@ -224,7 +247,9 @@ fn an_exchange_that_is_cut_off_ends_and_the_next_goes_on_where_it_was() {
         let keys = keys.iter();
         keys.filter(|key| cluster.has(&node("b"), key)).count()
     };
+    cluster.alter = first_key_only;
     cluster.run_until(|cluster| held(cluster) >= 50);
+    cluster.alter = |_| {};
     let held = held(&cluster);
     cluster.cut.insert((node("a"), node("b")));
     cluster.run(30_000);

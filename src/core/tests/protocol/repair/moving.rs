@@ -1,13 +1,13 @@
 //! Partitions that go to other owners, and copies that are where they do not belong (Dynamo 4.9, 6.5).
 
 use super::cluster::{Cluster, key, node};
-use super::{filled, keys};
+use super::{filled, first_key_only, keys, moved};
 use rejoin_core::coordinator::request::GetRequest;
-use rejoin_core::limits::{BACKGROUND_RATE_MAX, BACKGROUND_RATE_MIN, TRANSFERS_MAX};
+use rejoin_core::limits::{
+    BACKGROUND_RATE_MAX, BACKGROUND_RATE_MIN, BATCHED_RECORDS_PER_ITEM, TRANSFERS_MAX,
+};
 use rejoin_core::machine::event::Event;
-use rejoin_core::machine::message::Message;
 use rejoin_core::names::ClientId;
-use rejoin_core::repair::inquiry::TreeQuery;
 use rejoin_core::repair::settings::RepairSettings;
 use rejoin_core::repair::transfer::TransferStage;
 use rejoin_core::ring::duties::Duty;
@@ -17,17 +17,6 @@ use rejoin_core::ring::partition::PartitionId;
 fn settle(cluster: &mut Cluster) {
     cluster.run(60_000);
     assert!(cluster.placement.is_settled(), "{:?}", cluster.told);
-}
-
-fn given(cluster: &Cluster) -> usize {
-    let sent = cluster.sent.iter();
-    let gives = sent.filter(|(_, _, message)| match message {
-        Message::Repair { ask, .. } => {
-            matches!(**ask, TreeQuery::Give { .. } | TreeQuery::Copy { .. })
-        }
-        _ => false,
-    });
-    gives.count()
 }
 
 #[test]
@@ -192,7 +181,9 @@ fn a_transfer_goes_on_after_a_restart_and_moves_only_what_is_missing() {
             .filter(|key| cluster.has(&node("d"), key))
             .count()
     };
+    cluster.alter = first_key_only;
     cluster.run_until(|cluster| at_d(cluster) >= 60);
+    cluster.alter = |_| {};
     let held = at_d(&cluster);
     assert!(held < 1_000, "{held} of them are there");
     for name in ["a", "b", "c", "d"] {
@@ -201,7 +192,7 @@ fn a_transfer_goes_on_after_a_restart_and_moves_only_what_is_missing() {
     cluster.sent.clear();
     settle(&mut cluster);
     cluster.check_settled(&keys);
-    let (given, wanted) = (given(&cluster), at_d(&cluster));
+    let (given, wanted) = (moved(&cluster), at_d(&cluster));
     assert!(
         given <= wanted - held,
         "{given} were given; {held} of {wanted} were there"
@@ -504,7 +495,8 @@ fn s6_5_transfers_give_way_to_clients_that_wait() {
     }
     let moved = held(&cluster) - before;
     assert!(
-        (BACKGROUND_RATE_MIN..3 * BACKGROUND_RATE_MIN).contains(&(moved as u64)),
+        (BACKGROUND_RATE_MIN..=2 * BACKGROUND_RATE_MIN * BATCHED_RECORDS_PER_ITEM)
+            .contains(&(moved as u64)),
         "{moved} keys in two seconds"
     );
     cluster.silent.clear();

@@ -1,0 +1,120 @@
+//! Records move in batches, whichever side begins the exchange.
+
+use super::cluster::{Cluster, key, node};
+use super::{batch_sizes, first_key_only};
+use rejoin_core::limits::{EXCHANGE_BATCH_BYTES, EXCHANGE_BATCH_KEYS, LINK_WINDOW_BYTES_MIN};
+use rejoin_core::machine::event::Event;
+use rejoin_core::machine::message::Message;
+use rejoin_core::names::{Key, RequestId};
+use rejoin_core::repair::inquiry::{RecordCopy, TreeQuery};
+use rejoin_core::ring::partition::PartitionId;
+
+/// `b` has lost its records, and `a` gives them or `b` fetches them.
+fn each_direction(count: usize, bytes: usize, check: impl Fn(Cluster, &[Key])) {
+    for initiator in ["a", "b"] {
+        let keys = Vec::from_iter((0..count).map(|number| key("notes", &number.to_string())));
+        let mut cluster = Cluster::of(&["a", "b", "c"], 1);
+        for key in &keys {
+            cluster.put("a", key, &"x".repeat(bytes));
+        }
+        cluster.run(5_000);
+        cluster.wipe("b");
+        cluster.start("b");
+        cluster.sent.clear();
+        cluster.step(&node(initiator), Event::ExchangeNow);
+        check(cluster, &keys);
+    }
+}
+
+#[test]
+fn small_records_share_messages() {
+    each_direction(1_024, 10, |mut cluster, keys| {
+        cluster.run(1_000);
+        cluster.check_settled(keys);
+        assert_eq!(batch_sizes(&cluster), [EXCHANGE_BATCH_KEYS; 16]);
+        assert_eq!(cluster.repairs(), 1_024);
+    });
+}
+
+#[test]
+fn large_records_end_a_batch_early_and_none_is_skipped() {
+    each_direction(50, 50_000, |mut cluster, keys| {
+        cluster.run(1_000);
+        cluster.check_settled(keys);
+        assert!(
+            cluster
+                .sent
+                .iter()
+                .all(|(_, _, message)| message.size_bytes() < EXCHANGE_BATCH_BYTES + 51_000)
+        );
+    });
+}
+
+#[test]
+fn earlier_release_that_sees_one_key_of_a_batch_gets_and_gives_them_all() {
+    each_direction(600, 10, |mut cluster, keys| {
+        cluster.alter = first_key_only;
+        cluster.run(1_000);
+        cluster.check_settled(keys);
+        assert_eq!(cluster.repairs(), 600);
+    });
+}
+
+#[test]
+fn receiver_whose_disk_hangs_gets_one_window() {
+    each_direction(1_000, 1_000, |mut cluster, keys| {
+        cluster.stuck.insert(node("b"));
+        cluster.run(5_000);
+        let bytes = 1_000
+            * keys
+                .iter()
+                .filter(|key| cluster.has(&node("b"), key))
+                .count();
+        assert!(
+            (1..=LINK_WINDOW_BYTES_MIN + EXCHANGE_BATCH_BYTES).contains(&bytes),
+            "{bytes}"
+        );
+    });
+}
+
+#[test]
+fn write_that_overtakes_a_batch_is_merged_with_it() {
+    each_direction(50, 10, |mut cluster, keys| {
+        cluster.run(1_000);
+        let batch = Vec::from_iter(keys[10..].iter().map(|key| {
+            let object = cluster.object(&node("a"), key);
+            (
+                key.clone(),
+                RecordCopy {
+                    object,
+                    replaced: Vec::new(),
+                },
+            )
+        }));
+        for newer in [&keys[10], &keys[30], &keys[49]] {
+            cluster.wipe("b");
+            cluster.start("b");
+            cluster.put_over("a", newer, "newer");
+            let message = Message::Repair {
+                request_id: RequestId { life: 0, count: 0 },
+                partition: PartitionId(0),
+                n: 3.into(),
+                ask: Box::new(TreeQuery::Give {
+                    copies: batch.clone(),
+                }),
+            };
+            cluster.step(
+                &node("b"),
+                Event::Message {
+                    from: node("c"),
+                    message,
+                },
+            );
+            assert!(cluster.has(&node("b"), &keys[20]));
+            assert_eq!(
+                cluster.object(&node("b"), newer),
+                cluster.object(&node("a"), newer)
+            );
+        }
+    });
+}

@@ -1,0 +1,131 @@
+//! A clean restart reads no records, and the daily rebuild of the trees is spread over the day.
+
+use super::cluster::{Cluster, key, node};
+use super::{filled, keys};
+use bytes::Bytes;
+use rejoin_core::limits::TREE_AGE_MS_MAX;
+use rejoin_core::machine::event::Event;
+use rejoin_core::repair::schedule::ShardShare;
+use rejoin_core::repair::settings::RepairSettings;
+
+const KEYS: usize = 1_500;
+
+fn with_trees(partitions: u16) -> Cluster {
+    let mut cluster = filled(&["a", "b", "c"], partitions, &keys(KEYS));
+    cluster.put("b", &keys(2)[1], "a sibling");
+    reads_of_a_round(&mut cluster);
+    cluster
+}
+
+fn reads_of_a_round(cluster: &mut Cluster) -> usize {
+    cluster.step(&node("a"), Event::ExchangeNow);
+    cluster.run(5_000);
+    cluster.disks[&node("a")].records_read.take()
+}
+
+fn summary(cluster: &mut Cluster) -> Bytes {
+    cluster
+        .machines
+        .get_mut(&node("a"))
+        .expect("it runs")
+        .summary()
+}
+
+/// Returns how many records `a` reads from its start to the end of a round.
+fn restart(cluster: &mut Cluster, before_the_buckets: impl FnOnce(&mut Cluster)) -> usize {
+    let summary = summary(cluster);
+    cluster.start_ignorant("a");
+    cluster
+        .machines
+        .get_mut(&node("a"))
+        .expect("it runs")
+        .resume_from(summary)
+        .expect("it is whole");
+    before_the_buckets(cluster);
+    cluster.tell_buckets("a");
+    reads_of_a_round(cluster)
+}
+
+#[test]
+fn trees_counts_and_conflicts_survive_restarts_and_follow_later_writes() {
+    let mut cluster = with_trees(2);
+    for round in 0..3 {
+        let reads = restart(&mut cluster, |_| {});
+        assert!(reads < 20, "{reads}");
+        let fresh = key("notes", &format!("fresh-{round}"));
+        cluster.put_to_one(&fresh, "value");
+        reads_of_a_round(&mut cluster);
+        reads_of_a_round(&mut cluster);
+        cluster.check_settled(&[fresh]);
+    }
+    let derived = |cluster: &Cluster| {
+        (
+            cluster.machines[&node("a")].usage(),
+            cluster.machines[&node("a")].conflicts(),
+        )
+    };
+    let resumed = derived(&cluster);
+    assert_eq!(resumed.1.values().sum::<u64>(), 1);
+    cluster.start("a");
+    assert!(reads_of_a_round(&mut cluster) > KEYS);
+    assert_eq!(resumed, derived(&cluster));
+}
+
+#[test]
+fn summary_that_does_not_fit_is_not_used() {
+    let changes: [fn(&mut Cluster); 4] = [
+        |cluster| assert!(cluster.put("b", &key("notes", "early"), "value")),
+        |cluster| cluster.edit("notes", |bucket| bucket.retention.merges += 1),
+        |cluster| cluster.now_ms += TREE_AGE_MS_MAX,
+        |cluster| {
+            let settings = RepairSettings {
+                share: ShardShare {
+                    shard: 0,
+                    shards: 2,
+                },
+                ..RepairSettings::default()
+            };
+            cluster.step(&node("a"), Event::Settings(settings));
+        },
+    ];
+    for (number, change) in changes.into_iter().enumerate() {
+        let reads = restart(&mut with_trees(2), change);
+        assert!(reads > KEYS / 2, "change {number}: {reads}");
+    }
+}
+
+#[test]
+fn stop_during_the_first_walk_saves_no_counts() {
+    let mut cluster = with_trees(2);
+    let usage = cluster.machines[&node("a")].usage();
+    cluster.start("a");
+    restart(&mut cluster, |_| {});
+    assert_eq!(cluster.machines[&node("a")].usage(), usage);
+}
+
+#[test]
+fn truncated_summary_is_refused() {
+    let mut cluster = with_trees(1);
+    let summary = summary(&mut cluster);
+    let machine = cluster.machines.get_mut(&node("a")).unwrap();
+    assert!((0..summary.len()).all(|end| machine.resume_from(summary.slice(..end)).is_err()));
+}
+
+#[test]
+fn records_are_read_once_a_day_a_few_each_hour_and_a_restart_does_not_put_that_off() {
+    let mut cluster = with_trees(32);
+    let reads = Vec::from_iter((0..24).map(|hour| {
+        cluster.now_ms += TREE_AGE_MS_MAX / 24;
+        reads_of_a_round(&mut cluster)
+            + if hour == 12 {
+                restart(&mut cluster, |_| {})
+            } else {
+                0
+            }
+    }));
+    assert!(reads.iter().all(|reads| *reads < KEYS / 8), "{reads:?}");
+    assert!(
+        (KEYS * 9 / 10..KEYS * 11 / 10).contains(&reads.iter().sum()),
+        "{reads:?}"
+    );
+}
