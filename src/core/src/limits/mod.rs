@@ -256,8 +256,8 @@ pub const EXCHANGE_BATCH_BYTES: usize = 128 * 1024;
 pub const EXCHANGE_WINDOW: usize = 8;
 /// Bytes of all exchanges of a shard on their way, beyond which only an idle peer gets another batch.
 pub const EXCHANGE_WINDOW_BYTES: usize = 16 * 1024 * 1024;
-/// The first and smallest window between a shard and one peer.
-pub const LINK_WINDOW_BYTES_MIN: usize = 256 * 1024;
+/// The first and smallest window between a shard and one peer. It passes a link of 100 kbit/s before the peer is suspected.
+pub const LINK_WINDOW_BYTES_MIN: usize = 8 * 1024;
 /// The largest such window: 70 MB a second over a round trip of 60 ms.
 pub const LINK_WINDOW_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The queueing that batches may cause, beyond half a round trip, while the shard has clients.

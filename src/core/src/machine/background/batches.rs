@@ -29,8 +29,8 @@ use std::collections::BTreeMap;
 pub struct RecordBatches {
     in_flight: BTreeMap<RequestId, RecordBatch>,
     keys_max: usize,
-    /// The size of the latest fetched batch, which the next is expected to have too.
-    fetched_bytes: usize,
+    /// The mean size of the latest records, which the next are expected to have too.
+    record_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -47,7 +47,7 @@ impl Default for RecordBatches {
         Self {
             in_flight: BTreeMap::new(),
             keys_max: EXCHANGE_BATCH_KEYS,
-            fetched_bytes: EXCHANGE_BATCH_BYTES / 2,
+            record_bytes: 1024,
         }
     }
 }
@@ -61,11 +61,13 @@ impl RecordBatches {
         self.in_flight.values().map(|batch| batch.bytes).sum()
     }
 
-    /// Begins the next batch, for which the caller has a permit.
-    pub fn begin(&mut self, cx: &mut ShardContext, exchange: &mut Exchange) {
+    /// Begins the next batch, for which the caller has a permit. It takes about half of the window at most.
+    pub fn begin(&mut self, cx: &mut ShardContext, exchange: &mut Exchange, window_bytes: usize) {
+        let fitting = ((window_bytes / 2).min(EXCHANGE_BATCH_BYTES) / self.record_bytes)
+            .clamp(1, self.keys_max);
         let begun = cx.now.monotonic;
         let Some((need, mut keys)) =
-            exchange.next_batch(self.keys_max.min(cx.rate.batch_records_max(begun)))
+            exchange.next_batch(fitting.min(cx.rate.batch_records_max(begun)))
         else {
             return;
         };
@@ -79,9 +81,13 @@ impl RecordBatches {
             // The deletes that a nearly full node has missed reach it through the exchanges of its peers.
             return exchange.on_storage_failure(NEARLY_FULL.to_owned());
         } else {
-            (self.fetched_bytes, TreeQuery::Copy { keys: keys.clone() })
+            (
+                keys.len() * self.record_bytes,
+                TreeQuery::Copy { keys: keys.clone() },
+            )
         };
         if !keys.is_empty() {
+            self.record_bytes = (bytes / keys.len()).max(1);
             exchange.on_batch_begun(begun);
             self.in_flight.insert(
                 ask_peer(cx, &exchange.job, query),
@@ -120,7 +126,7 @@ impl RecordBatches {
                     (2 * self.keys_max).min(EXCHANGE_BATCH_KEYS)
                 };
                 batch.bytes = copies.iter().map(RecordCopy::size_bytes).sum();
-                self.fetched_bytes = batch.bytes;
+                self.record_bytes = (batch.bytes / copies.len()).max(1);
                 let presence = cx.store.presence(exchange.job.partition, keys.as_slice());
                 for (copy, key) in copies.into_iter().zip(&mut keys) {
                     merge_fetched(cx, exchange, batch.need, key, copy, presence);

@@ -170,7 +170,8 @@ impl Exchanges {
             .running
             .get_mut(&id)
             .map_or(ExchangeProgress::Waits, |running| {
-                running.step(cx, has_room)
+                let window = self.windows.get(&running.exchange.job.peer);
+                running.step(cx, has_room, window.map_or(0, LinkWindow::bytes))
             });
         if let ExchangeProgress::Ended(_) = progress {
             self.running.remove(&id);
@@ -231,7 +232,12 @@ impl RunningExchange {
         self.query == Some(id) || self.batches.awaits(id)
     }
 
-    fn step(&mut self, cx: &mut ShardContext, has_room: bool) -> ExchangeProgress {
+    fn step(
+        &mut self,
+        cx: &mut ShardContext,
+        has_room: bool,
+        window_bytes: usize,
+    ) -> ExchangeProgress {
         let now = cx.now.monotonic;
         let Job { partition, n, .. } = self.exchange.job;
         let mut step = self.exchange.turn(now, cx.hash_trees.tree(partition, n));
@@ -258,7 +264,7 @@ impl RunningExchange {
                 self.exchange.on_sum(now, span, sum, ranges);
             }
             ExchangeStep::List(after) => self.list(cx, after),
-            ExchangeStep::Move => self.batches.begin(cx, &mut self.exchange),
+            ExchangeStep::Move => self.batches.begin(cx, &mut self.exchange, window_bytes),
             ExchangeStep::End(outcome) => {
                 return ExchangeProgress::Ended(EndedExchange {
                     job: self.exchange.job.clone(),

@@ -2,7 +2,7 @@
 
 use super::cluster::{Cluster, key, node};
 use super::{batch_sizes, first_key_only};
-use rejoin_core::limits::{EXCHANGE_BATCH_BYTES, EXCHANGE_BATCH_KEYS, LINK_WINDOW_BYTES_MIN};
+use rejoin_core::limits::{EXCHANGE_BATCH_BYTES, EXCHANGE_BATCH_KEYS};
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::names::{Key, RequestId};
@@ -31,7 +31,12 @@ fn small_records_share_messages() {
     each_direction(1_024, 10, |mut cluster, keys| {
         cluster.run(1_000);
         cluster.check_settled(keys);
-        assert_eq!(batch_sizes(&cluster), [EXCHANGE_BATCH_KEYS; 16]);
+        let sizes = batch_sizes(&cluster);
+        assert!(
+            sizes.len() <= 32 && sizes.contains(&EXCHANGE_BATCH_KEYS),
+            "{sizes:?}"
+        );
+        assert_eq!(sizes.iter().sum::<usize>(), 1_024);
         assert_eq!(cluster.repairs(), 1_024);
     });
 }
@@ -61,7 +66,7 @@ fn earlier_release_that_sees_one_key_of_a_batch_gets_and_gives_them_all() {
 }
 
 #[test]
-fn receiver_whose_disk_hangs_gets_one_window() {
+fn unconfirmed_records_take_at_most_a_second_at_100_kbit() {
     each_direction(1_000, 1_000, |mut cluster, keys| {
         cluster.stuck.insert(node("b"));
         cluster.run(5_000);
@@ -70,10 +75,7 @@ fn receiver_whose_disk_hangs_gets_one_window() {
                 .iter()
                 .filter(|key| cluster.has(&node("b"), key))
                 .count();
-        assert!(
-            (1..=LINK_WINDOW_BYTES_MIN + EXCHANGE_BATCH_BYTES).contains(&bytes),
-            "{bytes}"
-        );
+        assert!((1..=12_500).contains(&bytes), "{bytes}");
     });
 }
 
