@@ -46,10 +46,17 @@ fn binding(marker: &Marker, syncs: u64) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::open::EngineOptions;
+    use crate::open::{Durability, EngineOptions};
     use crate::redb_engine::RedbStorage;
     use crate::sled_engine::SledStorage;
     use rejoin_core::replica::storage::{Batch, Storage};
+
+    fn options() -> EngineOptions {
+        EngineOptions {
+            durability: Durability::Forgone,
+            ..EngineOptions::default()
+        }
+    }
 
     fn write(storage: &mut impl Storage) {
         let mut batch = Batch::default();
@@ -93,19 +100,11 @@ mod tests {
     #[test]
     fn summary_comes_back_only_with_the_same_database() {
         check(
-            |folder| {
-                SledStorage::open(folder, EngineOptions::default())
-                    .unwrap()
-                    .storage
-            },
+            |folder| SledStorage::open(folder, options()).unwrap().storage,
             SledStorage::guard,
         );
         check(
-            |folder| {
-                RedbStorage::open(folder, EngineOptions::default())
-                    .unwrap()
-                    .storage
-            },
+            |folder| RedbStorage::open(folder, options()).unwrap().storage,
             RedbStorage::guard,
         );
     }
