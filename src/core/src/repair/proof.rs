@@ -14,7 +14,7 @@ use crate::names::{Key, Millis, NodeId, RequestId};
 use crate::replica::tombstone_gc::expired_by;
 use std::collections::BTreeSet;
 
-/// What the collector does next. Each step but `Rest` and the last two is a question, which is reported with [`Proof::on_asked`].
+/// What the collector does next. Each step but `Rest` and the last two is a question, which is reported with `on_asked`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ProofStep {
     Open,
