@@ -428,6 +428,7 @@ async fn typed_key_has_one_expiry() {
     harness.end().await;
 }
 
+/// `.ci/run` runs it alone: beside several busy clusters, a call on these keys exceeds the longest time limit of a plugin.
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn full_key_accepts_removals() {
@@ -467,7 +468,7 @@ async fn full_key_accepts_removals() {
 
     let big = [0, 1].map(|place| Key::at(&harness, place, "big"));
     let members = |range: std::ops::Range<usize>| {
-        Vec::from_iter(range.map(|number| format!("{number:0400}")))
+        Vec::from_iter(range.map(|number| format!("{number:-<400}")))
     };
     split(&harness).await;
     big[0]
