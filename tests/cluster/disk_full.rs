@@ -394,7 +394,8 @@ async fn below_the_critical_mark_a_node_writes_nothing_whatever_the_others_repai
 
 /// Writes to all three nodes until the first is full; the keys that it has stored.
 async fn fill(node: &Node, bucket: &str) -> Vec<String> {
-    let (mut keys, value) = (Vec::new(), "v".repeat(250_000));
+    let mut keys = Vec::new();
+    let value = "v".repeat(250_000);
     for turn in 0..2_000 {
         let key = format!("key-{turn}");
         let stored = node

@@ -121,7 +121,8 @@ mod tests {
     /// Stores 10 MB, and deletes the first 9.
     fn mostly_deleted(data: &Path, engine: EngineName) {
         let mut database = AnyEngine::open(data, engine, &options()).unwrap();
-        let (mut puts, mut deletes) = (Batch::default(), Batch::default());
+        let mut puts = Batch::default();
+        let mut deletes = Batch::default();
         (0..500)
             .map(item)
             .for_each(|(key, value)| puts.put(key, value));

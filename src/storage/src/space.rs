@@ -74,10 +74,8 @@ impl Space {
                 .div_ceil(1_000)
                 .max(bytes.into())
         };
-        let (critical, full) = (
-            mark(CRITICAL_BYTES, CRITICAL_PER_MILLE),
-            mark(FULL_BYTES, FULL_PER_MILLE),
-        );
+        let critical = mark(CRITICAL_BYTES, CRITICAL_PER_MILLE);
+        let full = mark(FULL_BYTES, FULL_PER_MILLE);
         match u128::from(self.free) {
             free if free < critical => Watermark::Critical,
             free if free >= mark(WARN_BYTES, WARN_PER_MILLE) => Watermark::Ok,

@@ -66,7 +66,8 @@ mod tests {
     }
 
     fn check<S: Storage>(open: fn(&Path) -> S, guard: fn(&S) -> &crate::engine_guard::EngineGuard) {
-        let (own, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let own = tempfile::tempdir().unwrap();
+        let other = tempfile::tempdir().unwrap();
         let path = own.path().join(FILE);
         let parts = [Bytes::from("first"), Bytes::new(), Bytes::from("third")];
         let saved_in = |folder| {

@@ -16,9 +16,7 @@ pub const BACKUP_PIECE_BYTES: usize = 1024 * 1024;
 /// Backups that are read from one node at a time, and restores that it coordinates: each may hold a record of
 /// `SAVED_BYTES_MAX`.
 pub const BACKUP_STREAMS_MAX: usize = 4;
-/// Records of one restore that are on their way to their owners at a time, so that they share a sync of the disk.
-pub const RESTORE_WINDOW: usize = 64;
-/// Bytes of those, beyond which no further record is sent.
+/// Bytes of one restore that are on their way to their owners, beyond which no further record is sent.
 pub const RESTORE_WINDOW_BYTES: usize = 32 * 1024 * 1024;
 /// Records of one request of a restore; it has to end within the deadline of a request of a minute.
 pub const RESTORE_RECORDS_MAX: usize = 512;

@@ -64,7 +64,9 @@ mod tests {
     /// Sends for a minute. Returns the percentage of the link that was used, and the longest wait in its queue.
     fn send(window: &mut LinkWindow, round_trip_ms: u64, batch_ms: u64) -> (u64, u64) {
         let mut in_flight = VecDeque::new();
-        let (mut free_at, mut busy_ms, mut longest_ms) = (0, 0, 0);
+        let mut free_at = 0;
+        let mut busy_ms = 0;
+        let mut longest_ms = 0;
         for now in 0..60_000 {
             while let Some((sent, _)) = in_flight.pop_front_if(|(_, stored)| *stored <= now) {
                 window.on_stored(BATCH, now - sent, 5);

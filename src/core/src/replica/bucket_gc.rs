@@ -60,7 +60,9 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
 
     /// Deletes a slice of a removed bucket. No hash tree includes it, so none is updated.
     fn clear(&mut self, bucket_range: BucketRange) -> Result<Bytes, StorageError> {
-        let (mut batch, mut candidates, mut entries) = (Batch::default(), Vec::new(), Vec::new());
+        let mut batch = Batch::default();
+        let mut candidates = Vec::new();
+        let mut entries = Vec::new();
         let mut next = bucket_range.range.start.clone();
         let is_last = self.walk(
             bucket_range.range.clone(),

@@ -8,7 +8,7 @@ use super::candidates::RemovalCandidate;
 use super::fingerprint::{TreeUpdate, fingerprint};
 use super::layout::{object_at, object_key, object_range, order, retained_of_bucket};
 use super::record::{Presence, Record};
-use super::storage::{Batch, Storage, StorageError};
+use super::storage::{Batch, KeyOrder, ReadLimit, Storage, StorageError};
 use super::store::ReplicaStore;
 use super::usage::Usage;
 use crate::limits::{SLICE_BYTES, SLICE_CHUNK_ITEMS, SLICE_ITEMS_MAX};
@@ -71,7 +71,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
 
     /// Finds out with two reads whether all these keys are new here, as in a refill. The result holds until a key is written.
     pub fn presence(&self, partition: PartitionId, keys: &[Key]) -> Presence {
-        let [first, .., last] = keys else {
+        let Some(range) = range_around(partition, keys) else {
             return Presence::Unknown;
         };
         let is_empty = |range| {
@@ -79,16 +79,37 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
                 .scan(range, 1)
                 .is_ok_and(|found| found.is_empty())
         };
-        let is_absent = keys.len() >= PROBED_KEYS_MIN
-            && first.bucket() == last.bucket()
-            && keys.is_sorted_by(|key, next| order(key) < order(next))
-            && is_empty(object_key(partition, first)..behind(&object_key(partition, last)))
-            && is_empty(retained_of_bucket(partition, first.bucket()));
-        if is_absent {
+        if is_empty(range) && is_empty(retained_of_bucket(partition, keys[0].bucket())) {
             Presence::Absent
         } else {
             Presence::Unknown
         }
+    }
+
+    /// The records of the first keys, as long as they are neighbours on the disk, as in a refill. One scan reads them, and
+    /// displaces nothing from the cache of items. The caller reads the others one by one, and so meets any error.
+    pub fn adjacent_records(
+        &self,
+        partition: PartitionId,
+        keys: &[Key],
+        bytes_max: usize,
+    ) -> Vec<Record> {
+        let limit = ReadLimit {
+            items: keys.len(),
+            bytes: bytes_max,
+        };
+        let found = range_around(partition, keys).and_then(|range| {
+            self.storage
+                .scan_from(range, KeyOrder::Ascending, limit)
+                .ok()
+        });
+        found
+            .into_iter()
+            .flatten()
+            .zip(keys)
+            .take_while(|((place, _), key)| *place == object_key(partition, key))
+            .map_while(|((_, value), _)| Record::decode(value).ok())
+            .collect()
     }
 
     /// Whether the key's bucket has merge log entries; `known` caches earlier results.
@@ -160,6 +181,15 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         });
         applied
     }
+}
+
+/// From the first key to the last, if they are ordered, of one bucket, and enough to be worth a scan.
+fn range_around(partition: PartitionId, keys: &[Key]) -> Option<Range<Bytes>> {
+    let [first, .., last] = keys else { return None };
+    (keys.len() >= PROBED_KEYS_MIN
+        && first.bucket() == last.bucket()
+        && keys.is_sorted_by(|key, next| order(key) < order(next)))
+    .then(|| object_key(partition, first)..behind(&object_key(partition, last)))
 }
 
 /// As `ReplicaStore::walk`, for callers that have the storage but no replica store.

@@ -42,7 +42,8 @@ mod tests {
 
     #[test]
     fn call_keeps_its_core_once_yielding_has_cost_a_quarter_of_its_time() {
-        let (mut pauses, mut offers) = (Pauses::within(40), 0);
+        let mut pauses = Pauses::within(40);
+        let mut offers = 0;
         for _ in 0..10 {
             pauses.take_with(|| {
                 offers += 1;

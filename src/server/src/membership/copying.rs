@@ -32,7 +32,8 @@ impl CopyProgress {
 
     /// Unknown until a partition is done, and while copying is stalled.
     pub fn remaining_ms(&self, now: Millis) -> Option<u64> {
-        let (age_ms, each_ms) = (self.age_ms(now), self.advanced_ms.checked_div(self.done)?);
+        let age_ms = self.age_ms(now);
+        let each_ms = self.advanced_ms.checked_div(self.done)?;
         (age_ms <= self.advanced_ms + STALL_MS_MIN.max(10 * each_ms))
             .then(|| age_ms.saturating_mul(self.left) / self.done)
     }

@@ -18,7 +18,7 @@ use rejoin_core::causality::trail::ORDERED_WRITES_SINCE;
 use rejoin_core::limits::DEADLINE_MAX_MS;
 use rejoin_core::limits::operations::{
     BACKUP_BUCKETS_MAX, BACKUP_PIECE_BYTES, BACKUP_STREAMS_MAX, RESTORE_RECORDS_MAX,
-    RESTORE_WINDOW, RESTORE_WINDOW_BYTES, SAVED_BYTES_MAX,
+    RESTORE_WINDOW_BYTES, SAVED_BYTES_MAX,
 };
 use rejoin_core::names::{BucketName, Digest, Key};
 use rejoin_core::replica::backup_record::{
@@ -367,8 +367,7 @@ struct Window {
 
 impl Window {
     fn is_full(&self) -> bool {
-        let is_heavy = self.bytes >= RESTORE_WINDOW_BYTES && !self.under_way.is_empty();
-        is_heavy || self.under_way.len() >= RESTORE_WINDOW
+        self.bytes >= RESTORE_WINDOW_BYTES
     }
 
     async fn next(&mut self, node: &Node) -> Result<(), Status> {

@@ -80,7 +80,8 @@ pub async fn counters(host: &PluginHost) -> Vec<(&'static Metric, u64)> {
         (*metric, sum)
     });
     let most = |of: Count| shards.iter().map(of).max().unwrap_or(0);
-    let (copying, now) = (*node.copying.borrow(), node.clock.now().monotonic);
+    let copying = *node.copying.borrow();
+    let now = node.clock.now().monotonic;
     let health = node.store.health();
     let (catalog, sampler) = (node.membership.catalog(), &host.guests.sampler);
     let incidents = catalog

@@ -402,7 +402,8 @@ impl Engine {
     /// Hands one batch to sled.
     fn write(&self, changes: &[Change]) -> Result<(), StorageError> {
         let _held = self.stripes.hold(changes.iter().map(|change| &change.key));
-        let (count, bytes) = (changes.len(), queue::bytes(changes));
+        let count = changes.len();
+        let bytes = queue::bytes(changes);
         self.call(|engine| {
             let Started {
                 trees,

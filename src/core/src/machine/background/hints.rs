@@ -139,7 +139,8 @@ impl HintDelivery {
     }
 
     fn offer(&mut self, cx: &mut ShardContext, home: &NodeId) {
-        let (now, settings) = (cx.now.monotonic, *cx.view.settings());
+        let now = cx.now.monotonic;
+        let settings = *cx.view.settings();
         let senders = cx.view.placement().members().len().max(2) - 1;
         let window = (settings.hint_window / senders)
             .max(HINT_SLICE_ITEMS)

@@ -208,11 +208,19 @@ pub fn read_batch(
     keys: &[Key],
 ) -> Result<Vec<RecordCopy>, TreeRefusal> {
     let mut merging = BTreeMap::new();
+    let mut adjacent = cx
+        .store
+        .adjacent_records(partition, keys, EXCHANGE_BATCH_BYTES)
+        .into_iter();
     let mut read = |key| {
         if cx.view.partition_of(key) != partition {
             return Err(TreeRefusal::NotKept);
         }
-        let object = cx.store.record(partition, key).map_err(refusal_of)?.object;
+        let object = adjacent
+            .next()
+            .map_or_else(|| cx.store.record(partition, key), Ok)
+            .map_err(refusal_of)?
+            .object;
         let mut replaced = Vec::new();
         if cx
             .store

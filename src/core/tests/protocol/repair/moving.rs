@@ -192,7 +192,8 @@ fn a_transfer_goes_on_after_a_restart_and_moves_only_what_is_missing() {
     cluster.sent.clear();
     settle(&mut cluster);
     cluster.check_settled(&keys);
-    let (given, wanted) = (moved(&cluster), at_d(&cluster));
+    let given = moved(&cluster);
+    let wanted = at_d(&cluster);
     assert!(
         given <= wanted - held,
         "{given} were given; {held} of {wanted} were there"

@@ -1,0 +1,58 @@
+//! A client's write before and after it gets its dot.
+
+use super::record::{MergeLogEntry, Provenance};
+use crate::causality::context::Context;
+use crate::causality::dot::Dot;
+use crate::causality::object::Object;
+use crate::causality::trail::RequestTag;
+use crate::causality::version::Version;
+use bytes::Bytes;
+
+/// A coordinated write as stored in the local copy.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Coordinated {
+    pub dot: Dot,
+    pub object: Object,
+    /// The merge log entry, for the other replicas.
+    pub replaced: Option<MergeLogEntry>,
+}
+
+/// A version that is ready for its dot.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PendingWrite {
+    /// Covers what the client has seen and what a merge took in.
+    pub context: Context,
+    pub version: Version,
+    pub merge: Option<MergeInputs>,
+    /// The requests that get a receipt.
+    pub requests: Vec<RequestTag>,
+    /// From `ReplicaStore::reserve_dot`, if the value is valid only under that dot.
+    pub reserved: Option<Dot>,
+    /// The other parts of a state that is too large for one value. They become siblings under the next dots.
+    pub parts: Vec<Bytes>,
+    /// Expired siblings may still belong to the key, as in a bucket with a type.
+    pub keeps_expired: bool,
+}
+
+impl PendingWrite {
+    pub fn new(context: Context, version: Version) -> Self {
+        Self {
+            context,
+            version,
+            merge: None,
+            requests: Vec::new(),
+            reserved: None,
+            parts: Vec::new(),
+            keeps_expired: false,
+        }
+    }
+}
+
+/// What a merge on put took in, before its dot is known.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MergeInputs {
+    pub merged_by: Option<crate::names::Digest>,
+    pub merged_at_ms: u64,
+    pub inputs: Vec<Version>,
+    pub provenance: Option<Provenance>,
+}
