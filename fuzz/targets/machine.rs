@@ -1,6 +1,7 @@
 //! Messages of peers at a shard: whatever is believed of them, the shard goes on and says nothing that cannot be read.
 //!
-//! The bytes are a list of messages, each behind its length in two bytes, as they come after each other.
+//! The bytes are a list of messages, each behind its length in two bytes, as they come after each other. They are also decoded as
+//! the summary of a clean stop.
 
 use super::bytes_of::{self, bucket, key, members, node, partitions};
 use bytes::Bytes;
@@ -50,14 +51,20 @@ pub fn run(bytes: &[u8]) {
     for _ in 0..8 {
         shard.step(Event::Tick);
     }
+    drop(shard.machine.resume_from(Bytes::copy_from_slice(bytes)));
 }
 
-/// Each message alone, and a read with its answer.
+/// Each message alone, a read with its answer, and a summary.
 pub fn seeds() -> Vec<Vec<u8>> {
     let envelopes = bytes_of::envelopes();
     let alone = envelopes.iter().map(|envelope| framed(0, envelope));
     let both = [framed(0, &envelopes[2]), framed(1, &envelopes[0])].concat();
-    alone.chain([both]).collect()
+    let mut shard = Shard::new();
+    shard.put(1);
+    shard.step(Event::ExchangeNow);
+    alone
+        .chain([both, shard.machine.summary().into()])
+        .collect()
 }
 
 fn framed(from: u8, envelope: &[u8]) -> Vec<u8> {

@@ -38,6 +38,8 @@ pub enum Defect {
     Hoards,
     /// Forgets what has expired by one clock.
     ForgetsExpired,
+    /// As in release 0.2.0, there is no index of removable records.
+    KeepsNoIndex,
 }
 
 /// One applied batch, for the oracle.
@@ -246,7 +248,8 @@ impl Storage for Handle {
     fn apply(&mut self, batch: Batch) -> Result<(), StorageError> {
         let mut disk = self.0.borrow_mut();
         match disk.defect {
-            Defect::None => disk.take(batch),
+            Defect::KeepsNoIndex if super::defects::is_of_the_index(&batch) => Ok(()),
+            Defect::None | Defect::KeepsNoIndex => disk.take(batch),
             Defect::Swallows => Ok(()),
             Defect::Hoards => disk.take(super::defects::without_deletes(batch)),
             Defect::DropsSiblings => disk.take(super::defects::without_a_sibling(batch)),

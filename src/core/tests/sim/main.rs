@@ -14,6 +14,7 @@
     reason = "these rules are for the library"
 )]
 
+mod clean_stops;
 mod clients;
 mod clocks;
 mod converging;
@@ -31,6 +32,7 @@ mod ordered;
 mod plan;
 mod quorums;
 mod reaping;
+mod releases;
 mod replies;
 mod returning;
 mod rollback;

@@ -73,6 +73,8 @@ pub enum Mutant {
     ComparesObjectsAlone,
     /// Nodes keep no ledger, so a restored disk is taken for the current one.
     ForgetsDisks,
+    /// The summary of a clean stop is used again after a crash.
+    KeepsSummaries,
     /// Replicas leave deleted keys out of their answers to scans.
     ScansNoTombstones,
     /// Replicas do not say that they stopped before the end of a scan's range.

@@ -75,8 +75,10 @@ impl World {
         if !self.nodes[node].is_up() {
             return;
         }
+        let is_clean = self.stops_cleanly(node);
         let unsynced = self.nodes[node].disk.borrow().unsynced();
         let kept = match self.mutant {
+            _ if is_clean => unsynced,
             Mutant::ReusesIncarnation => 0,
             _ => self.rng.random_range(0..=unsynced),
         };
@@ -104,6 +106,7 @@ impl World {
         });
         self.nodes[node].disk.borrow_mut().wipe();
         self.nodes[node].harm.wiped = true;
+        self.nodes[node].summary = None;
     }
 
     /// One record is gone, or fails its checksum, under a running process.
@@ -136,6 +139,7 @@ impl World {
         };
         self.crash(node);
         self.nodes[node].rollback.was_restored = true;
+        self.nodes[node].summary = None;
         let differing = self.nodes[node].disk.borrow_mut().restore(image);
         self.trace.note(self.now_ms, &[b'r', node as u8], || {
             format!("n{node}'s disk is an older one, {differing:?} differ")

@@ -3,6 +3,7 @@
 //! Invariant: what was asked of a process that died is never answered to the next one.
 
 use super::disk::{Defect, Disk, Handle, Image};
+use bytes::Bytes;
 use rejoin_core::bucket::{Ack, BucketTable};
 use rejoin_core::causality::dot::Incarnation;
 use rejoin_core::causality::object::Object;
@@ -70,6 +71,8 @@ pub struct Node<M = (), R = ()> {
     pub room: DiskSpace,
     /// A copy of the disk from some earlier time.
     pub backup: Option<Image>,
+    /// Saved by a clean stop, for the next start.
+    pub summary: Option<Bytes>,
     clocks: (i64, u64),
     /// When it wants to be woken, in the world's time; none: that is to be found out.
     alarm: Cell<Option<Option<u64>>>,
@@ -99,6 +102,7 @@ impl<M: Gossiper, R: Default> Node<M, R> {
             rollback: R::default(),
             room: DiskSpace::Ok,
             backup: None,
+            summary: None,
             clocks,
             alarm: Cell::new(None),
         }
@@ -123,6 +127,9 @@ impl<M: Gossiper, R: Default> Node<M, R> {
             storage,
             placement,
         );
+        if let Some(summary) = self.summary.clone() {
+            machine.resume_from(summary).expect("it is whole");
+        }
         let now = self.now(world_ms);
         let mut effects = Vec::new();
         machine.step(now, Event::Settings(settings), &mut effects);

@@ -89,6 +89,8 @@ pub struct Plan {
     pub changes_members: bool,
     /// Nodes remember each other's disks; needs `changes_members`.
     pub guards_disks: bool,
+    /// Half of the nodes that go down sync first, and save a summary.
+    pub has_clean_stops: bool,
     pub partitions: u16,
     pub buckets: BucketTable,
     pub keys: Vec<Key>,
@@ -157,6 +159,7 @@ impl Plan {
             asks_one_zone: false,
             changes_members: false,
             guards_disks: false,
+            has_clean_stops: false,
             buckets,
             nodes,
             settings: RepairSettings::default(),

@@ -204,7 +204,7 @@ impl World {
         }
     }
 
-    /// Time passes while nodes crash, and one at a time is cut off.
+    /// Time passes while nodes crash or are upgraded, and one at a time is cut off.
     fn run_roughly(&mut self, total_ms: u64, may_cut: bool) {
         let end_ms = self.now_ms + total_ms;
         while self.now_ms < end_ms {
@@ -212,6 +212,10 @@ impl World {
             match self.rng.random_range(0..24) {
                 0 => self.crash(node),
                 1 if may_cut => self.cut_off(node),
+                2..=7 => {
+                    self.network.heal();
+                    self.upgrade_one();
+                }
                 _ => self.network.heal(),
             }
             let pause_ms = self.rng.random_range(200..2_000);
@@ -262,6 +266,7 @@ fn plan(seed: u64) -> Plan {
         .expect("many are");
     plan.change_members(0);
     plan.guards_disks = true;
+    plan.has_clean_stops = true;
     plan.rebinds = false;
     plan.faults.retain(|fault| {
         matches!(
@@ -293,8 +298,12 @@ fn work(world: &mut World, early: &[usize]) {
 }
 
 /// Fewer than N disks are copied before or while all keys are deleted, and put back before or after the tombstones are removed.
+/// With an odd seed, a rolling upgrade goes on meanwhile.
 fn run(seed: u64, mutant: Mutant, trace: Trace) -> World {
     let mut world = World::new(plan(seed), mutant, trace);
+    if seed % 2 == 1 {
+        world.mix_releases();
+    }
     let n = world
         .setup
         .plan

@@ -74,6 +74,9 @@ pub fn run_unread_with(plan: Plan, mutant: Mutant, trace: Trace) -> Report {
     world.settle();
     world.run_to(world.now_ms + UNREAD_MS);
     world.check_equal();
+    if world.setup.plan.has_clean_stops {
+        world.check_counts();
+    }
     let before = (world.storage_writes(), world.repairs());
     world.run_to(world.now_ms + UNREAD_MS);
     let after = (world.storage_writes(), world.repairs());

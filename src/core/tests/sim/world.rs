@@ -424,6 +424,7 @@ impl World {
     }
 
     fn arrive(&mut self, from: usize, to: usize, message: Message) {
+        let message = self.across_releases(from, to, message);
         let attempt = match &message {
             Message::Forward { request, .. } => named(&request.version),
             // A refusal makes the node go on with the put itself.

@@ -1,6 +1,7 @@
 //! Records move in batches, whichever side begins the exchange.
 
 use super::cluster::{Cluster, key, node};
+use super::upkeep::{live, write};
 use super::{batch_sizes, first_key_only};
 use rejoin_core::limits::{EXCHANGE_BATCH_BYTES, EXCHANGE_BATCH_KEYS};
 use rejoin_core::machine::event::Event;
@@ -118,5 +119,38 @@ fn write_that_overtakes_a_batch_is_merged_with_it() {
                 cluster.object(&node("a"), newer)
             );
         }
+    });
+}
+
+#[test]
+fn fetched_batch_is_merged_with_the_siblings_that_are_there() {
+    let mut cluster = Cluster::of(&["a", "b", "c"], 1);
+    let keys = Vec::from_iter((0..50).map(|number| key("notes", &number.to_string())));
+    for key in &keys {
+        cluster.put("a", key, "eggs");
+    }
+    cluster.run(5_000);
+    cluster.wipe("b");
+    cluster.start("b");
+    write(&mut cluster, &node("b"), None, &keys[30], &live());
+    cluster.step(&node("b"), Event::ExchangeNow);
+    cluster.run(1_000);
+    assert_eq!(cluster.object(&node("b"), &keys[30]).values().count(), 2);
+}
+
+#[test]
+fn scattered_keys_get_their_own_records() {
+    each_direction(200, 10, |mut cluster, keys| {
+        for key in keys.iter().step_by(3) {
+            let object = cluster.object(&node("a"), key);
+            write(&mut cluster, &node("b"), None, key, &object);
+        }
+        let before = Vec::from_iter(keys.iter().map(|key| cluster.object(&node("a"), key)));
+        cluster.run(1_000);
+        assert!(
+            keys.iter()
+                .map(|key| cluster.object(&node("b"), key))
+                .eq(before)
+        );
     });
 }

@@ -7,6 +7,7 @@
 
 mod acknowledging;
 mod attestations;
+mod attesting;
 mod batches;
 mod bisection;
 mod clearing;

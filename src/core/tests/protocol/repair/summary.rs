@@ -34,6 +34,14 @@ fn summary(cluster: &mut Cluster) -> Bytes {
 /// Returns how many records `a` reads from its start to the end of a round.
 fn restart(cluster: &mut Cluster, before_the_buckets: impl FnOnce(&mut Cluster)) -> usize {
     let summary = summary(cluster);
+    start_from(cluster, summary, before_the_buckets)
+}
+
+fn start_from(
+    cluster: &mut Cluster,
+    summary: Bytes,
+    before_the_buckets: impl FnOnce(&mut Cluster),
+) -> usize {
     cluster.start_ignorant("a");
     cluster
         .machines
@@ -69,6 +77,17 @@ fn trees_counts_and_conflicts_survive_restarts_and_follow_later_writes() {
     cluster.start("a");
     assert!(reads_of_a_round(&mut cluster) > KEYS);
     assert_eq!(resumed, derived(&cluster));
+}
+
+/// If this fails because trees or counts have a new meaning, the summary needs a new format number.
+#[test]
+fn golden_summary_matches_the_trees_of_the_peers() {
+    let mut cluster = with_trees(1);
+    let usage = cluster.machines[&node("a")].usage();
+    let golden = Bytes::from_static(include_bytes!("summary-1.bin"));
+    let reads = start_from(&mut cluster, golden, |_| {});
+    assert!(reads < 20, "{reads}");
+    assert_eq!(cluster.machines[&node("a")].usage(), usage);
 }
 
 #[test]

@@ -19,7 +19,7 @@ use rejoin_core::ring::partition::PartitionId;
 const HORIZON_MS: u64 = 30_000;
 const OVERDUE_MS: u64 = CLOCK_SKEW_MS_MAX + 3 * HORIZON_MS;
 
-fn cluster(names: &[&str]) -> Cluster {
+pub fn cluster(names: &[&str]) -> Cluster {
     let settings = RepairSettings {
         anti_entropy_interval_ms: 0,
         reap_interval_ms: 0,
@@ -38,7 +38,7 @@ fn numbered(prefix: &str, count: usize) -> Vec<Key> {
 }
 
 /// What is left of one writer's versions, each of which replaces the last.
-fn history(versions: &[Version]) -> Object {
+pub fn history(versions: &[Version]) -> Object {
     let mut object = Object::default();
     for version in versions {
         object.discard(&object.context());
@@ -53,15 +53,21 @@ fn history(versions: &[Version]) -> Object {
     object
 }
 
-fn live() -> Object {
+pub fn live() -> Object {
     history(&[Version::value("milk", 0)])
 }
 
-fn deleted() -> Object {
+pub fn deleted() -> Object {
     history(&[Version::value("milk", 0), Version::tombstone(0)])
 }
 
-fn write(cluster: &mut Cluster, to: &NodeId, hint_for: Option<NodeId>, key: &Key, object: &Object) {
+pub fn write(
+    cluster: &mut Cluster,
+    to: &NodeId,
+    hint_for: Option<NodeId>,
+    key: &Key,
+    object: &Object,
+) {
     let message = Message::Write {
         request_id: RequestId { life: 0, count: 1 },
         key: key.clone(),
@@ -82,7 +88,7 @@ fn write(cluster: &mut Cluster, to: &NodeId, hint_for: Option<NodeId>, key: &Key
     );
 }
 
-fn store(cluster: &mut Cluster, keys: &[Key], object: &Object) {
+pub fn store(cluster: &mut Cluster, keys: &[Key], object: &Object) {
     for key in keys {
         for owner in cluster.primaries(key) {
             write(cluster, &owner, None, key, object);
@@ -102,7 +108,7 @@ fn prove(cluster: &mut Cluster) {
     cluster.run(HORIZON_MS + 1_000);
 }
 
-fn outsider(cluster: &Cluster, key: &Key) -> NodeId {
+pub fn outsider(cluster: &Cluster, key: &Key) -> NodeId {
     cluster
         .ids()
         .into_iter()
