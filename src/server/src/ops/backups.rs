@@ -4,23 +4,21 @@
 //!
 //! Invariant: at most one record of each stream is held whole, and a few streams are served at a time.
 
+use super::restore_window::RestoreWindow;
 use crate::admission::authorization::ResponseStream;
 use crate::membership::attention;
 use crate::node::{Node, lookup};
 use crate::plugins::host::PluginHost;
 use crate::reason::{Outcome, Reason};
-use crate::runtime::inbox::RestoreOutcome;
 use crate::status;
 use bytes::{Bytes, BytesMut};
-use futures_util::StreamExt as _;
-use futures_util::stream::FuturesUnordered;
 use rejoin_core::causality::trail::ORDERED_WRITES_SINCE;
-use rejoin_core::limits::DEADLINE_MAX_MS;
 use rejoin_core::limits::operations::{
     BACKUP_BUCKETS_MAX, BACKUP_PIECE_BYTES, BACKUP_STREAMS_MAX, RESTORE_RECORDS_MAX,
-    RESTORE_WINDOW_BYTES, SAVED_BYTES_MAX,
+    SAVED_BYTES_MAX,
 };
 use rejoin_core::names::{BucketName, Digest, Key};
+use rejoin_core::repair::link_window::LinkWindow;
 use rejoin_core::replica::backup_record::{
     BackupPage, BackupRecord, behind_key, copies_page, hints_page,
 };
@@ -31,8 +29,7 @@ use rejoin_system::supervisor::blocking;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::proto::v1::backups_server::Backups;
 use std::collections::{BTreeSet, VecDeque};
-use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::{Request, Response, Status, Streaming};
@@ -47,12 +44,19 @@ pub struct BackupsService {
     node: Arc<Node>,
     host: Arc<PluginHost>,
     places: Arc<Semaphore>,
+    /// Outlives a request, because a restore is a series of them.
+    link: Mutex<LinkWindow>,
 }
 
 impl BackupsService {
     pub fn new(node: Arc<Node>, host: Arc<PluginHost>) -> Self {
         let places = Arc::new(Semaphore::new(BACKUP_STREAMS_MAX));
-        Self { node, host, places }
+        Self {
+            node,
+            host,
+            places,
+            link: Mutex::default(),
+        }
     }
 
     #[allow(clippy::result_large_err)] // Its callers return it as it is.
@@ -177,7 +181,7 @@ impl Backups for BackupsService {
         let _place = self.place()?;
         let mut pieces = request.into_inner();
         let mut records = 0;
-        let mut window = Window::default();
+        let mut window = RestoreWindow::new(&self.node, &self.link);
         while let Some((saved, bytes)) = next_record(&mut pieces).await? {
             records += 1;
             if records > RESTORE_RECORDS_MAX {
@@ -190,21 +194,9 @@ impl Backups for BackupsService {
                     .require("restoring request ids and operations", ORDERED_WRITES_SINCE)
                     .map_err(status::of_too_early)?;
             }
-            while window.is_full() {
-                window.next(&self.node).await?;
-            }
-            let node = Arc::clone(&self.node);
-            window.bytes += bytes;
-            window.under_way.push(Box::pin(async move {
-                (
-                    node.shards.restore(node.id(), saved, DEADLINE_MAX_MS).await,
-                    bytes,
-                )
-            }));
+            window.send(saved, bytes).await?;
         }
-        while !window.under_way.is_empty() {
-            window.next(&self.node).await?;
-        }
+        window.finish().await?;
         let records = records as u64;
         Ok(Response::new(proto::RestoreResponse { records }))
     }
@@ -353,29 +345,6 @@ fn end_of(partition: PartitionId) -> proto::RecordPiece {
     proto::RecordPiece {
         partition: u32::from(partition.0),
         ..proto::RecordPiece::default()
-    }
-}
-
-type PendingRestore = Pin<Box<dyn Future<Output = (RestoreOutcome, usize)> + Send>>;
-
-/// Records that are on their way to their owners.
-#[derive(Default)]
-struct Window {
-    under_way: FuturesUnordered<PendingRestore>,
-    bytes: usize,
-}
-
-impl Window {
-    fn is_full(&self) -> bool {
-        self.bytes >= RESTORE_WINDOW_BYTES
-    }
-
-    async fn next(&mut self, node: &Node) -> Result<(), Status> {
-        if let Some((outcome, bytes)) = self.under_way.next().await {
-            self.bytes -= bytes;
-            outcome.map_err(|error| lookup::of_restore(node, error))?;
-        }
-        Ok(())
     }
 }
 

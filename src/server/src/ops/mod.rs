@@ -11,4 +11,5 @@ mod files;
 pub mod metrics;
 pub mod probes;
 mod repairs;
+mod restore_window;
 pub mod scrub;
