@@ -1,6 +1,7 @@
 //! A clean restart reads no records, and the daily rebuild of the trees is spread over the day.
 
 use super::cluster::{Cluster, key, node};
+use super::upkeep::{live, write};
 use super::{filled, keys};
 use bytes::Bytes;
 use rejoin_core::limits::TREE_AGE_MS_MAX;
@@ -111,6 +112,21 @@ fn summary_that_does_not_fit_is_not_used() {
         let reads = restart(&mut with_trees(2), change);
         assert!(reads > KEYS / 2, "change {number}: {reads}");
     }
+}
+
+#[test]
+fn record_that_arrives_before_the_buckets_is_counted() {
+    let mut cluster = with_trees(2);
+    restart(&mut cluster, |cluster| {
+        write(cluster, &node("a"), None, &key("notes", "early"), &live())
+    });
+    let counted: u64 = cluster.machines[&node("a")]
+        .usage()
+        .values()
+        .map(|usage| usage.records)
+        .sum();
+    assert_eq!(counted as usize, cluster.stored("a"));
+    assert!(cluster.has(&node("a"), &key("notes", "early")));
 }
 
 #[test]
