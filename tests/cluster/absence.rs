@@ -177,6 +177,7 @@ async fn wiped_zone_denies_no_key_and_is_refilled_without_anti_entropy() {
     harness.wipe(2).await;
     harness.restart(0).await;
     harness.restart(2).await;
+    harness.all_connected().await;
     let node = knows_bucket(&harness, 0).await;
     for key in keys().take(KEYS / 2) {
         let strict = proto::GetRequest {

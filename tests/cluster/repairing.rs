@@ -70,7 +70,10 @@ async fn a_founder_on_an_empty_disk_that_hears_nobody_does_not_say_that_there_is
 #[tokio::test]
 async fn a_wiped_node_has_its_records_back_after_one_round_and_three_more_write_nothing() {
     // A round in the background would be counted too, and could leave nothing to repair.
-    let on_command = [("REJOIN_ANTI_ENTROPY_INTERVAL", "0")];
+    let on_command = [
+        ("REJOIN_ANTI_ENTROPY_INTERVAL", "0"),
+        ("REJOIN_HINTS_MAX", "0"),
+    ];
     let mut harness = Harness::with_settings(StorageEngine::Sled, 3, 0, &on_command).await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
@@ -80,6 +83,15 @@ async fn a_wiped_node_has_its_records_back_after_one_round_and_three_more_write_
     }
     harness.kill(2).await;
     std::fs::remove_dir_all(harness.cluster.folder(2)).expect("the folder was there");
+    harness.restart(2).await;
+    harness.logs(2, "this node has been refilled").await;
+    harness.all_agree().await;
+    // The refill has left nothing to repair, so the node misses a write too.
+    harness.kill(2).await;
+    nodes[0]
+        .try_put(putting("notes", &key(0), "missed"))
+        .await
+        .expect("the put");
     harness.restart(2).await;
     harness.all_connected().await;
     let wiped = harness.node(2).await;
