@@ -5,6 +5,7 @@
 //! Invariant: the journal is empty once a database is started.
 
 use super::database;
+use super::extent::SEGMENT_BYTES;
 use super::journal::{Identities, RecoveryError, Trees, recover};
 use super::log_check;
 use super::segment_gc::SegmentGc;
@@ -58,7 +59,7 @@ impl Database for Started {
             error => Fault::Broken(error.to_string()),
         })?;
         let identities = Identities::after(&trees)?;
-        let tidy = SegmentGc::new(db.open_tree("tidy")?);
+        let tidy = SegmentGc::new(db.open_tree("tidy")?, folder.join("db"), SEGMENT_BYTES)?;
         Ok(Self {
             db,
             trees,
