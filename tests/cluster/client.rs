@@ -634,7 +634,7 @@ async fn a_watcher_that_comes_back_is_told_what_it_missed_or_to_list() {
     harness.all_connected().await;
     let node = harness.node(0).await;
     until("the others have told it of the bucket", async || {
-        node.properties("notes").await.is_some()
+        node.knows_bucket("notes").await
     })
     .await;
     let mut stream = watching(&node, &position).await;

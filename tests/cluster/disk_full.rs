@@ -147,7 +147,7 @@ impl Scene {
         nodes[0].create("notes", proto::Properties::default()).await;
         for node in &nodes {
             until("the bucket is known", async || {
-                node.properties("notes").await.is_some()
+                node.knows_bucket("notes").await
             })
             .await;
         }

@@ -495,13 +495,29 @@ impl Node {
         self.create(bucket, properties).await;
     }
 
-    pub async fn properties(&self, bucket: &str) -> Option<proto::Properties> {
+    async fn try_properties(&self, bucket: &str) -> Result<Option<proto::Properties>, Status> {
         let asked = proto::DescribeBucketRequest {
             bucket: bucket.to_owned(),
         };
         let asked = self.connection.request(asked);
-        match self.connection.buckets().describe(asked).await {
-            Ok(reply) => reply.into_inner().bucket?.properties,
+        let reply = self.connection.buckets().describe(asked).await?;
+        Ok(reply
+            .into_inner()
+            .bucket
+            .and_then(|bucket| bucket.properties))
+    }
+
+    /// For a node that may not have found its cluster yet.
+    pub async fn knows_bucket(&self, bucket: &str) -> bool {
+        match self.try_properties(bucket).await {
+            Err(status) if error_info(&status).0 == "NO_CLUSTER" => false,
+            _ => self.properties(bucket).await.is_some(),
+        }
+    }
+
+    pub async fn properties(&self, bucket: &str) -> Option<proto::Properties> {
+        match self.try_properties(bucket).await {
+            Ok(properties) => properties,
             Err(status) if status.code() == Code::NotFound => None,
             // It has not heard from the others yet.
             Err(status) if error_info(&status).0 == "NO_NEWS" => None,

@@ -288,7 +288,7 @@ async fn a_node_that_waits_to_join_serves_no_keys_of_a_bucket_that_it_knows() {
     harness.restart(3).await;
     let waiting = harness.node(3).await;
     until("the newcomer knows the bucket", async || {
-        waiting.properties("notes").await.is_some()
+        waiting.knows_bucket("notes").await
     })
     .await;
     let got = waiting.try_get(getting("notes", "key")).await.map(drop);

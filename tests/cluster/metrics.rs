@@ -355,7 +355,7 @@ async fn a_node_that_says_that_it_is_ready_knows_its_buckets() {
         node.create(&bucket, proto::Properties::default()).await;
         let other = harness.node(1).await;
         until("whoever is asked for news knows the bucket", async || {
-            other.properties(&bucket).await.is_some()
+            other.knows_bucket(&bucket).await
         })
         .await;
         if round % 2 == 1 {

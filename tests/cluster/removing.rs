@@ -100,7 +100,7 @@ async fn a_node_that_was_down_when_a_bucket_was_removed_brings_nothing_back() {
     }
     nodes[0].create("notes", proto::Properties::default()).await;
     until("the other node knows the new bucket", async || {
-        nodes[1].properties("notes").await.is_some()
+        nodes[1].knows_bucket("notes").await
     })
     .await;
     let stored = nodes[1].try_put(putting("notes", &key(0), "new")).await;

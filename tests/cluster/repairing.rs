@@ -96,7 +96,7 @@ async fn a_wiped_node_has_its_records_back_after_one_round_and_three_more_write_
     harness.all_connected().await;
     let wiped = harness.node(2).await;
     until("the bucket is known again", async || {
-        wiped.properties("notes").await.is_some()
+        wiped.knows_bucket("notes").await
     })
     .await;
     harness.all_agree().await;

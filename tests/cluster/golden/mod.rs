@@ -121,7 +121,7 @@ async fn write_all(reopened: &mut Reopened) {
     }
     for node in &nodes {
         until("all know the buckets", async || {
-            node.properties("removed").await.is_some()
+            node.knows_bucket("removed").await
         })
         .await;
     }

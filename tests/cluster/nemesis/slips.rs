@@ -73,7 +73,7 @@ impl Faults {
         self.harness.restart(place).await;
         let node = self.harness.node(place).await;
         until("it has the cluster's buckets", async || {
-            node.properties(super::checker::UNION).await.is_some()
+            node.knows_bucket(super::checker::UNION).await
         })
         .await;
         // The restart interrupts its refill.
