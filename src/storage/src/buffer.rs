@@ -3,25 +3,22 @@
 //! A shard that wrote to an engine itself would wait for the disk: redb has one writer at a time, which syncs while it commits,
 //! and sled syncs before it reads back a page that it has written. So batches gather here, and the next sync writes them.
 //!
-//! Each change also passes through the cache of items, which is therefore never stale.
-//!
 //! Knows nothing of either engine.
 //!
 //! Invariant: what is being written stays visible here until it can be read there, and newer changes
 //! cover older ones.
 
+use crate::callback::Callback;
 use crate::changes::Changes;
-use crate::item_cache::ItemCache;
 use bytes::Bytes;
 use rejoin_core::owned_bytes::ALLOCATION_BYTES;
 use rejoin_core::replica::storage::KeyOrder;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::fmt;
 use std::iter::Peekable;
 use std::ops::Range;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 /// A change of one key; `None` deletes.
 pub type BufferedWrite = (Bytes, Option<Bytes>);
@@ -32,36 +29,14 @@ pub struct Buffer {
     waiting: Changes,
     waiting_bytes: usize,
     writing: Arc<Changes>,
-    cache: ItemCache,
-    /// Grows with each change, so that a read can tell whether one has overtaken it.
-    generation: u64,
 }
 
 /// The callback by which a full buffer asks for a sync.
-#[derive(Default)]
-pub struct Syncer(pub OnceLock<Box<dyn Fn() + Send + Sync>>);
-
-impl fmt::Debug for Syncer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Syncer")
-            .field(&self.0.get().is_some())
-            .finish()
-    }
-}
+pub type Syncer = Callback<dyn Fn() + Send + Sync>;
 
 impl Buffer {
-    /// A buffer whose cache takes so many bytes.
-    pub fn new(cache_bytes: usize) -> Self {
-        Self {
-            cache: ItemCache::new(cache_bytes),
-            ..Self::default()
-        }
-    }
-
     /// Adds a change; `None` deletes.
     pub fn put(&mut self, key: Bytes, value: Option<Bytes>) {
-        self.generation += 1;
-        self.cache.set(&key, value.as_ref());
         self.waiting_bytes += bytes_of(&key, value.as_ref().map(Bytes::len));
         match self.waiting.entry(key) {
             Entry::Vacant(entry) => drop(entry.insert(value)),
@@ -97,28 +72,6 @@ impl Buffer {
     pub fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {
         let newest = self.waiting.get(key).or_else(|| self.writing.get(key));
         newest.cloned()
-    }
-
-    /// As `get`, but the cache may answer for the file.
-    pub fn get_cached(&mut self, key: &[u8]) -> Option<Option<Bytes>> {
-        self.cache.get(key).map(Some).or_else(|| self.get(key))
-    }
-
-    pub fn generation(&self) -> u64 {
-        self.generation
-    }
-
-    /// Caches a value from the file, unless something has changed since the generation at which the read began.
-    pub fn remember(&mut self, key: &[u8], value: &Bytes, generation: u64) {
-        if generation == self.generation {
-            self.cache.set(key, Some(value));
-        }
-    }
-
-    /// The file's item is no longer what the cache may have: it was written directly, or is corrupt and must be repaired.
-    pub fn forget(&mut self, key: &[u8]) {
-        self.generation += 1;
-        self.cache.set(key, None);
     }
 
     /// The newest changes of a range in this order, up to those that put `puts_max` items.

@@ -4,6 +4,7 @@
 //!
 //! Invariant: counters never go down while the engine is open.
 
+use crate::callback::Callback;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// A reading of an engine's counters.
@@ -23,12 +24,23 @@ pub struct EngineCounters {
     corrupt_items: AtomicU64,
     syncs: AtomicU64,
     stray_blobs: AtomicU64,
+    on_corrupt: Callback<CorruptionListener>,
 }
+
+type CorruptionListener = dyn Fn(&[u8]) + Send + Sync;
 
 impl EngineCounters {
     /// One more item whose checksum did not hold.
-    pub fn corrupt_item(&self) {
+    pub fn corrupt_item(&self, key: &[u8]) {
         self.corrupt_items.fetch_add(1, Relaxed);
+        if let Some(tell) = self.on_corrupt.0.get() {
+            tell(key);
+        }
+    }
+
+    /// Only the first call counts.
+    pub fn when_corrupt(&self, tell: impl Fn(&[u8]) + Send + Sync + 'static) {
+        drop(self.on_corrupt.0.set(Box::new(tell)));
     }
 
     /// One more sync that succeeded.

@@ -8,7 +8,7 @@
 use crate::buffer::{Buffer, BufferedWrite};
 use bytes::Bytes;
 use rejoin_core::replica::layout::partition_prefix;
-use rejoin_core::replica::storage::{KeyOrder, StorageError};
+use rejoin_core::replica::storage::KeyOrder;
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -80,19 +80,14 @@ impl<T> Lanes<T> {
 }
 
 impl<T: AsMut<Buffer>> Lanes<T> {
-    /// The buffered changes of a range in this order, complete up to those that put `puts_max` items. `visit` sees each lane that
-    /// is read.
+    /// The buffered changes of a range in this order, complete up to those that put `puts_max` items.
     pub fn range(
         &self,
         range: &Range<Bytes>,
         order: KeyOrder,
         puts_max: usize,
-        mut visit: impl FnMut(&T),
     ) -> Vec<BufferedWrite> {
-        let mut read = |mut lane: MutexGuard<'_, T>| {
-            visit(&lane);
-            lane.as_mut().range(range, order, puts_max)
-        };
+        let read = |mut lane: MutexGuard<'_, T>| lane.as_mut().range(range, order, puts_max);
         if partition_prefix(&range.start).is_some_and(|(_, prefix)| range.end.starts_with(prefix)) {
             return read(self.lock_key(&range.start));
         }
@@ -101,20 +96,9 @@ impl<T: AsMut<Buffer>> Lanes<T> {
         changes
     }
 
-    /// Reads a key that its lane does not have, and caches the value. `lane` is the lock under which the key was missed.
-    pub fn read_through(
-        &self,
-        mut lane: MutexGuard<'_, T>,
-        key: &[u8],
-        read: impl FnOnce() -> Result<Option<Bytes>, StorageError>,
-    ) -> Result<Option<Bytes>, StorageError> {
-        let missed_at = lane.as_mut().generation();
-        drop(lane);
-        let found = read()?;
-        if let Some(value) = &found {
-            self.lock_key(key).as_mut().remember(key, value, missed_at);
-        }
-        Ok(found)
+    /// The buffered change of a key; outer `None`: the engine knows.
+    pub fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {
+        self.lock_key(key).as_mut().get(key)
     }
 }
 
@@ -153,24 +137,5 @@ mod tests {
         assert_eq!(b.sum(&total, UNREPORTED_MAX), 4 * UNREPORTED_MAX);
         assert_eq!(a.sum(&total, 0), UNREPORTED_MAX);
         assert_eq!(b.sum(&total, 2 * UNREPORTED_MAX), 2 * UNREPORTED_MAX);
-    }
-
-    #[test]
-    fn a_value_that_was_replaced_while_it_was_read_is_not_cached() {
-        let lanes = Lanes::new(1, || Buffer::new(1024 * 1024));
-        let read = lanes.read_through(lanes.lock(0), b"key", || {
-            lanes.lock(0).put(Bytes::from("key"), None);
-            Ok(Some(Bytes::from("old")))
-        });
-        assert_eq!(read, Ok(Some(Bytes::from("old"))));
-        let mut lane = lanes.lock(0);
-        lane.begin_writing();
-        lane.written();
-        assert_eq!(lane.get_cached(b"key"), None);
-
-        let value = Some(Bytes::from("new"));
-        let read = lanes.read_through(lane, b"key", || Ok(value.clone()));
-        assert_eq!(read, Ok(value.clone()));
-        assert_eq!(lanes.lock(0).get_cached(b"key"), Some(value));
     }
 }

@@ -8,6 +8,7 @@
 
 pub mod accept;
 mod buffer;
+mod callback;
 pub mod changes;
 pub mod compact;
 pub mod convert;
@@ -17,7 +18,6 @@ pub mod envelope;
 mod fault;
 pub mod folder;
 pub mod health;
-mod item_cache;
 mod lanes;
 pub mod marker;
 pub mod memory;

@@ -25,15 +25,13 @@ use std::path::{Path, PathBuf};
 const RECORD: &[u8] = b"generation";
 /// What the self-test writes, where no caller looks.
 const SELFTEST: &[u8] = b"selftest";
-/// A quarter of the cache holds items. Writes and scans need the pages, so those keep most of it.
-const ITEM_CACHE_DIVISOR: u64 = 4;
 
 /// What an operator or a test may choose about a database.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EngineOptions {
-    /// Bytes of pages and items that the engine keeps in memory.
+    /// Bytes of pages that the engine keeps in memory.
     pub cache_bytes: u64,
-    /// The shards that will use it. Each gets a buffer and a cache of its own.
+    /// The shards that will use it. Each gets a buffer of its own.
     pub shards: usize,
     pub durability: Durability,
     pub on_loss: OnLoss,
@@ -47,18 +45,6 @@ impl Default for EngineOptions {
             durability: Durability::Required,
             on_loss: OnLoss::Quarantine,
         }
-    }
-}
-
-impl EngineOptions {
-    /// The part of the cache that holds single items for the shards.
-    pub(crate) fn item_cache_bytes(&self) -> usize {
-        usize::try_from(self.cache_bytes / ITEM_CACHE_DIVISOR).unwrap_or(usize::MAX)
-    }
-
-    /// The rest, which holds the engine's pages.
-    pub(crate) fn page_cache_bytes(&self) -> u64 {
-        self.cache_bytes - self.item_cache_bytes() as u64
     }
 }
 

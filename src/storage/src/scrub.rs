@@ -77,20 +77,21 @@ mod tests {
     }
 
     #[test]
-    fn a_cached_item_does_not_hide_the_damage_that_a_scrub_has_found() {
+    fn a_scrub_and_a_scan_tell_the_node_of_the_damage_that_they_meet() {
         let folder = tempfile::tempdir().expect("a folder");
-        let opened = SledStorage::open(folder.path(), options()).expect("it opens");
-        let mut shard = opened.storage.for_shard();
-        let mut batch = Batch::default();
-        batch.put(Bytes::from(KEY), Bytes::from("sound"));
-        shard.apply(batch).expect("it applies");
-        assert_eq!(shard.get(KEY), Ok(Some(Bytes::from("sound"))));
-        shard.write_raw(KEY, GARBAGE);
-        assert_eq!(shard.get(KEY), Ok(Some(Bytes::from("sound"))));
-
-        let scrubbed = opened.storage.scrub(Bytes::new()..Bytes::from("z"), 10);
-        assert_eq!(scrubbed.expect("it scrubs").corrupt, [KEY]);
-        assert!(matches!(shard.get(KEY), Err(StorageError::Corrupt(_))));
+        let storage = SledStorage::open(folder.path(), options())
+            .expect("it opens")
+            .storage;
+        let (tell, told) = std::sync::mpsc::sync_channel(8);
+        storage.when_corrupt(move |key| tell.send(key.to_vec()).expect("the test listens"));
+        storage.write_raw(KEY, GARBAGE);
+        storage
+            .scrub(Bytes::new()..Bytes::from("z"), 10)
+            .expect("it scrubs");
+        storage
+            .scan(Bytes::new()..Bytes::from("z"), 10)
+            .expect("it scans");
+        assert_eq!(Vec::from_iter(told.try_iter()), [KEY, KEY]);
     }
 
     #[test]

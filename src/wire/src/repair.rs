@@ -17,7 +17,7 @@ use rejoin_core::causality::object::Object;
 use rejoin_core::codec::DecodeError;
 use rejoin_core::limits::versions::RETAINED_MERGES_READ_MAX;
 use rejoin_core::limits::{
-    EXCHANGE_BATCH_KEYS, N_MAX, PARTITIONS_MAX, SLICE_CHUNK_ITEMS, SLICE_ITEMS_MAX, TREE_LEAVES,
+    EXCHANGE_BATCH_KEYS, N_MAX, PARTITIONS_MAX, SLICE_ITEMS_MAX, TREE_LEAVES,
 };
 use rejoin_core::machine::message::Message;
 use rejoin_core::names::{Key, RequestId};
@@ -193,7 +193,7 @@ pub fn decode_answer(request_id: RequestId, repaired: proto::Repaired) -> Decode
             }
         }
         Body::Keys(reply) => {
-            let limit = SLICE_ITEMS_MAX + SLICE_CHUNK_ITEMS;
+            let limit = SLICE_ITEMS_MAX;
             let found = reply.keys.len();
             let fingerprints = decode_fingerprints(&reply.fingerprints, limit)?;
             if found != fingerprints.len() {
@@ -490,7 +490,7 @@ mod tests {
         };
         assert!(decode_answer(REQUEST_ID, reply(2, 2)).is_ok());
         assert!(decode_answer(REQUEST_ID, reply(2, 1)).is_err());
-        let many = SLICE_ITEMS_MAX + SLICE_CHUNK_ITEMS + 1;
+        let many = SLICE_ITEMS_MAX + 1;
         assert!(decode_answer(REQUEST_ID, reply(many, many)).is_err());
     }
 }

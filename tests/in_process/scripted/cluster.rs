@@ -497,6 +497,7 @@ impl<S: Storage> ScriptedCluster<S> {
                 self.told.push(self.names.put(&outcome));
             }
             Effect::ReplyRestore { .. } => unreachable!("no client of a transcript restores"),
+            Effect::Read(_) => unreachable!("these nodes read their memory directly"),
             Effect::Reported { .. } | Effect::Refilled(_) | Effect::Changed(_) => {} // Nobody watches.
         }
     }

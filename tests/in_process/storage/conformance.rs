@@ -34,17 +34,12 @@ fn sled(folder: &Path) -> SledStorage {
 fn sled_of_a_shard(folder: &Path) -> SledStorage {
     let storage = sled(folder);
     storage.when_full(|| {});
-    storage.for_shard()
+    storage
 }
 
 fn redb(folder: &Path) -> RedbStorage {
     let opened = RedbStorage::open(folder, buffered());
     opened.expect("the folder is free").storage
-}
-
-/// As a shard has it: reads use the cache of items.
-fn redb_of_a_shard(folder: &Path) -> RedbStorage {
-    redb(folder).for_shard()
 }
 
 /// Runs the claim on every engine.
@@ -165,7 +160,7 @@ fn records_of_several_shards_are_scanned_in_order_from_either_end() {
 }
 
 #[test]
-fn a_shard_reads_what_another_handle_wrote_after_its_last_read() {
+fn a_handle_reads_what_another_wrote_after_its_last_read() {
     fn check(mut writer: impl Storage, shard: &impl Storage) {
         let long = vec![7; 20_000];
         for value in [&b"first"[..], b"second", &long, b"third"] {
@@ -179,12 +174,12 @@ fn a_shard_reads_what_another_handle_wrote_after_its_last_read() {
     }
     let folder = tempfile::tempdir().expect("a temporary folder");
     let direct = sled(&folder.path().join("direct"));
-    check(direct.clone(), &direct.for_shard());
+    check(direct.clone(), &direct);
     let buffered = sled(&folder.path().join("buffered"));
     buffered.when_full(|| {});
-    check(buffered.clone(), &buffered.for_shard());
+    check(buffered.clone(), &buffered);
     let redb = redb(&folder.path().join("redb"));
-    check(redb.clone(), &redb.for_shard());
+    check(redb.clone(), &redb);
 }
 
 #[test]
@@ -392,15 +387,6 @@ proptest! {
         check(&steps, sled_of_a_shard(folder.path()), |storage| {
             drop(storage);
             sled_of_a_shard(folder.path())
-        });
-    }
-
-    #[test]
-    fn redb_with_its_cache_is_a_map_over_reopenings(steps in proptest::collection::vec(step(), 1..40)) {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        check(&steps, redb_of_a_shard(folder.path()), |storage| {
-            drop(storage);
-            redb_of_a_shard(folder.path())
         });
     }
 

@@ -12,6 +12,7 @@ mod guest;
 pub mod links;
 pub mod operations;
 pub mod pipeline;
+pub mod reads;
 pub mod resolving;
 pub mod scans;
 pub mod transport;
@@ -202,13 +203,6 @@ pub const HEAVY_KEY_MS: u64 = 5_000;
 pub const PAUSE_CHECK_MS: u64 = 50;
 /// A longer gap between two such checks is a pause, which counts against the deadlines of the writes that waited through it.
 pub const PAUSE_MS_MIN: u64 = 2 * PAUSE_CHECK_MS;
-/// How long a shard waits for a read that may depend on a sync: far longer than a healthy sync, and too short for peers to give the
-/// node up.
-pub const SYNC_READ_WAIT_MS: u64 = 500;
-/// The same while an earlier read still waits for that sync: enough for a read that does not depend on it.
-pub const STALLED_READ_WAIT_MS: u64 = 10;
-/// Reads that may wait for a sync, each on a thread of its own; further reads of the disk fail at once.
-pub const STALLED_READS_MAX: usize = 64;
 
 /// Inputs that may wait for a shard; beyond it clients get `RESOURCE_EXHAUSTED` and coordinators turn to other nodes. A
 /// shard takes some ten thousand a second.
@@ -240,8 +234,6 @@ pub const TREE_RANGE_SLICES_MAX: usize = 2;
 pub const SLICE_ITEMS_MAX: usize = 256;
 /// Bytes of records after which a slice ends early.
 pub const SLICE_BYTES: usize = 1024 * 1024;
-/// Records read from the engine at a time; they are in memory together, whatever their size.
-pub const SLICE_CHUNK_ITEMS: usize = 8;
 /// Buckets of a partition that one step of bucket garbage collection skips; each costs a disk read.
 pub const BUCKETS_PASSED_MAX: usize = 64;
 /// After this time a hash tree is built anew from what is stored, so that no drift lasts.
@@ -484,7 +476,6 @@ const _: () = assert!(
 );
 const _: () = assert!(SLICE_ITEMS_MAX * (KEY_BYTES_MAX + 128) < PEER_MESSAGE_BYTES_MAX);
 const _: () = assert!(TREE_LEAVES == 256, "a leaf's number is a byte");
-const _: () = assert!(SLICE_CHUNK_ITEMS <= SLICE_ITEMS_MAX);
 const _: () = assert!(TREE_WAIT_MS < EXCHANGE_STALL_MS);
 const _: () = assert!(
     EXCHANGE_BATCH_KEYS <= REAP_BATCH_MAX,
@@ -516,7 +507,11 @@ const _: () = assert!(HINTS_MAX as u64 <= HINTS_SET_MAX);
 const _: () = assert!(HINT_BYTES_MAX as u64 <= HINT_BYTES_SET_MAX);
 const _: () = assert!(
     TOMBSTONE_HORIZON_MS_MIN
-        > DEADLINE_MAX_MS + READ_REPAIR_WINDOW_MS + MESSAGE_LIFE_MS_MAX + ATTESTATION_PAUSE_MS_MAX,
+        > DEADLINE_MAX_MS
+            + READ_REPAIR_WINDOW_MS
+            + reads::DISK_WAIT_MS
+            + MESSAGE_LIFE_MS_MAX
+            + ATTESTATION_PAUSE_MS_MAX,
     "a get that read a value before it was deleted may repair with it, and that write takes its time"
 );
 const _: () = assert!(TOMBSTONE_HORIZON_MS_MIN <= TOMBSTONE_HORIZON_MS_DEFAULT);

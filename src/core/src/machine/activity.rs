@@ -59,4 +59,13 @@ pub struct Activity {
     pub expired_keys_released: u64,
     /// Proofs in which this node began to watch a partition.
     pub attestations: u64,
+    /// Reads and writes for clients that found their key in memory, and those that waited for the engine.
+    pub cache_hits: u64,
+    pub cache_misses: u64,
+    /// What the cache holds now.
+    pub cached_bytes: u64,
+    /// Requests that wait for the disk now.
+    pub disk_waiting: u64,
+    /// Reads for which the shard itself waited.
+    pub blocking_reads: u64,
 }

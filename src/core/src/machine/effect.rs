@@ -12,6 +12,7 @@ use crate::repair::backfill::Reported;
 use crate::repair::schedule::ShardShare;
 use crate::repair::transfer::TransferStage;
 use crate::replica::change::KeyChange;
+use crate::replica::disk::jobs::ReadJob;
 use crate::ring::change::ChangeId;
 use crate::ring::partition::PartitionId;
 use crate::ring::refill::Refilled;
@@ -30,6 +31,8 @@ pub enum Effect {
         question: Question,
         timeout_ms: u64,
     },
+    /// Run it away from the shard, and hand the result back as `Event::Read`.
+    Read(ReadJob),
     ReplyGet {
         client: ClientId,
         outcome: Result<Box<GetReply>, GetError>,

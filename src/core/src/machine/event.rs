@@ -11,9 +11,11 @@ use crate::reconcile::answer::Answer;
 use crate::repair::admission::ClientWork;
 use crate::repair::settings::RepairSettings;
 use crate::replica::backup_record::BackupRecord;
+use crate::replica::disk::jobs::FinishedJob;
 use crate::replica::disk_space::DiskSpace;
 use crate::replica::key_range::KeyRange;
 use crate::ring::placement::Placement;
+use bytes::Bytes;
 use std::sync::Arc;
 
 /// One input to a shard.
@@ -62,6 +64,10 @@ pub enum Event {
         request_id: RequestId,
         answer: Answer,
     },
+    /// Reads of the disk have ended.
+    Read(FinishedJob),
+    /// The item under this storage key has failed its checksum.
+    Damaged(Bytes),
     /// Replaces the bucket table.
     Buckets(Arc<BucketTable>),
     /// The removed buckets; sent before the bucket table.

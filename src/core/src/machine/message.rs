@@ -256,6 +256,17 @@ impl Message {
         }
     }
 
+    /// The reply to a replica's request that this node has no capacity for.
+    pub fn shed(&self) -> Option<Message> {
+        match *self {
+            Self::Write { request_id, .. } => Some(Self::WriteReply {
+                request_id,
+                outcome: Err(ReplicaFailure::Overloaded),
+            }),
+            _ => self.undelivered()?.withheld(),
+        }
+    }
+
     /// The substitute for a reply that does not fit in the queue; none if the reply is small or matters to any receiver.
     pub fn withheld(&self) -> Option<Message> {
         let (request_id, overloaded) = (self.request_id(), ReplicaFailure::Overloaded);

@@ -12,12 +12,14 @@ use crate::bucket::Properties;
 use crate::causality::object::Object;
 use crate::coordinator::replica_slot::Standing;
 use crate::coordinator::scan::query::{PartAnswer, ScanAnswer, ScanQuery};
-use crate::names::{BucketName, Key, NodeId};
+use crate::names::{BucketName, Key, NodeId, RequestId};
 use crate::replica::key_range::{KeyRange, Listed};
 use crate::replica::layout::ReplicaRole;
 use crate::replica::record::MergeLogEntry;
+use crate::replica::span_read::SpanRead;
 use crate::ring::partition::PartitionId;
 use crate::ring::refill::Holding;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Answers a `Read`, `Write`, `List` or `Scan`; ignores other messages. Returns a stored write that is to be passed on.
 pub fn serve(cx: &mut ShardContext, from: NodeId, message: Message) -> Option<ReplicaWrite> {
@@ -101,26 +103,77 @@ pub fn serve(cx: &mut ShardContext, from: NodeId, message: Message) -> Option<Re
         Message::Scan { request_id, query } => {
             let message = Message::ScanReply {
                 request_id,
-                outcome: scan(cx, &from, *query).map(Box::new),
+                outcome: scan(cx, &from, request_id, &query).map(Box::new),
             };
-            if request_id.life == cx.store.incarnation().0 {
-                cx.outbox.send(from, message);
-            } else {
-                // Even if it is for this node, it is for another shard.
-                cx.outbox.push(Effect::Send { to: from, message });
-            }
+            reply(cx, from, message);
         }
         _ => {}
     }
     None
 }
 
+pub fn reply(cx: &mut ShardContext, to: NodeId, message: Message) {
+    match message {
+        // Even if it is for this node, it is for another shard.
+        Message::ScanReply { request_id, .. } if request_id.life != cx.store.incarnation().0 => {
+            cx.outbox.push(Effect::Send { to, message })
+        }
+        _ => cx.outbox.send(to, message),
+    }
+}
+
+/// Tries the reads of `serve`.
+pub fn probe(cx: &ShardContext, from: &NodeId, message: &Message) {
+    let role = |hint_for: &Option<NodeId>| ReplicaCall::new(cx, from, hint_for.clone(), 0).role;
+    match message {
+        _ if is_shed(cx, from) => {}
+        Message::Read { key, hint_for, .. } => {
+            let partition = cx.view.partition_of(key);
+            cx.store.probe_record(partition, key);
+            if hint_for.is_some() {
+                cx.store.probe_hints(partition, key);
+            }
+        }
+        Message::Write {
+            key,
+            object,
+            replaced,
+            hint_for,
+            ..
+        } => {
+            cx.store.probe_write(
+                &role(hint_for),
+                cx.view.partition_of(key),
+                key,
+                object,
+                !replaced.is_empty(),
+            );
+        }
+        Message::List {
+            key_range,
+            hint_for,
+            ..
+        } => cx.store.probe_listing(key_range, hint_for.is_some()),
+        Message::Scan { request_id, query } => drop(scan(cx, from, *request_id, query)),
+        _ => {}
+    }
+}
+
+fn is_shed(cx: &ShardContext, from: &NodeId) -> bool {
+    from != cx.view.me() && cx.in_flight.is_backlogged()
+}
+
 /// Reads those partitions of a query that this shard has not given away.
-fn scan(cx: &ShardContext, from: &NodeId, query: ScanQuery) -> Result<ScanAnswer, ReplicaFailure> {
+fn scan(
+    cx: &ShardContext,
+    from: &NodeId,
+    request_id: RequestId,
+    query: &ScanQuery,
+) -> Result<ScanAnswer, ReplicaFailure> {
     let limit = query.limit();
     let mut answers = Vec::new();
     let mut parts = Vec::new();
-    for mut part in query.parts {
+    for mut part in query.parts.iter().cloned() {
         let partition = part.partition;
         if partition.0 >= cx.view.placement().partitions().count() || !cx.view.holds(partition) {
             return Err(ReplicaFailure::NotKept);
@@ -139,9 +192,20 @@ fn scan(cx: &ShardContext, from: &NodeId, query: ScanQuery) -> Result<ScanAnswer
         });
         parts.extend(is_read.then_some(part));
     }
-    let found = cx
-        .store
-        .read_span(&query.bucket, &parts, &query.span, limit);
+    let standings = Vec::from_iter(answers.iter().map(|answer| answer.standing as u8));
+    let purpose = (
+        request_id,
+        xxh3_64_with_seed(&standings, cx.view.placement().precedence()),
+    );
+    let read = SpanRead::new(
+        purpose,
+        &query.bucket,
+        &parts,
+        cx.store.hint_index(),
+        query.span.clone(),
+        limit,
+    );
+    let found = cx.store.disk().read_span(&read);
     Ok(ScanAnswer {
         parts: answers,
         found: found.map_err(storage_failure)?,
@@ -190,7 +254,7 @@ impl ReplicaCall {
         Self {
             role: home.map_or(ReplicaRole::Home, ReplicaRole::Hint),
             their_view: placement_version.cmp(&cx.view.placement().precedence()),
-            is_shed: from != cx.view.me() && cx.in_flight.is_backlogged(),
+            is_shed: is_shed(cx, from),
         }
     }
 

@@ -8,9 +8,12 @@ use super::activity::Activity;
 use super::background::Background;
 use super::background::summary::ShardSummary;
 use super::context::ShardContext;
+use super::context::disk_queue::DeferredWork;
 use super::effect::Effect;
 use super::event::Event;
+use super::lookup::ShardLookup;
 use super::message::Message;
+use super::probes;
 use super::replica;
 use super::requests::ClientRequests;
 use crate::causality::dot::Incarnation;
@@ -24,6 +27,8 @@ use crate::repair::tombstone_gc::Reaping;
 use crate::repair::transfer::Transfer;
 use crate::repair::zone_lag::ZoneLag;
 use crate::replica::candidates::RemovalCandidate;
+use crate::replica::disk::ReadSettings;
+use crate::replica::disk::waiter::DiskWaiter;
 use crate::replica::key_range::{KeyRange, Listed};
 use crate::replica::record::{MergeLogEntry, Record};
 use crate::replica::storage::{Storage, StorageError};
@@ -61,6 +66,41 @@ impl<S: Storage> Machine<S> {
             },
             cx: ShardContext::new(me, incarnation, storage, placement),
         }
+    }
+
+    /// From now on, what is not in memory is read through `Effect::Read`. Call it once, after `Event::Settings`.
+    pub fn read_asynchronously(&mut self, settings: ReadSettings) {
+        self.router.background.hints.index(&mut self.cx);
+        self.cx.store.disk_mut().read_asynchronously(settings);
+    }
+
+    /// Whether a lookup can be made now without waiting for the disk. If not, ask again under the same number after an `Event::Read`.
+    pub fn prepare(
+        &mut self,
+        number: u64,
+        lookup: ShardLookup<'_>,
+        effects: &mut Vec<Effect>,
+    ) -> bool {
+        let cx: &mut ShardContext = &mut self.cx;
+        cx.store.disk_mut().begin_step(cx.now.monotonic);
+        let is_loaded = cx.is_loaded(&DiskWaiter::Lookup(number), || lookup.probe(cx));
+        start_reads(cx, effects);
+        is_loaded
+    }
+
+    /// Whether an `Effect::Read` is yet to be answered.
+    pub fn is_reading(&self) -> bool {
+        self.cx.store.disk().jobs_running() > 0
+    }
+
+    /// The reads that were made without `Effect::Read` since `read_asynchronously`.
+    pub fn blocking_reads(&self) -> u64 {
+        self.cx.store.disk().blocking_reads()
+    }
+
+    /// The number of requests that wait for the disk.
+    pub fn disk_waiting(&self) -> usize {
+        self.cx.disk_queue.count()
     }
 
     /// What this shard has derived from its records. It is true only as long as none of them changes.
@@ -125,13 +165,16 @@ impl<S: Storage> Machine<S> {
             attestations: self.cx.store.attestations_given(),
             hints_pending: hints.count as u64,
             hint_bytes: hints.bytes as u64,
+            cached_bytes: self.cx.store.disk().cached_bytes() as u64,
+            disk_waiting: self.disk_waiting() as u64,
+            blocking_reads: self.blocking_reads(),
             ..self.cx.activity
         }
     }
 
     /// The number of requests and hint deliveries in flight.
     pub fn in_flight(&self) -> usize {
-        self.cx.in_flight.count()
+        self.cx.in_flight.count() + self.cx.disk_queue.written_keys().count()
     }
 
     /// The number of running exchanges.
@@ -280,6 +323,7 @@ impl Router {
         }
         self.on_event(cx, event);
         self.settle(cx);
+        start_reads(cx, effects);
         effects.extend(cx.outbox.drain_effects());
         effects.extend(cx.store.take_changes().into_iter().map(Effect::Changed));
     }
@@ -308,6 +352,8 @@ impl Router {
                 self.background.hints.on_peer_up(&node, now);
             }
             Event::Peer { node, .. } => cx.peers.on_disconnected(&cx.view, &node, now),
+            Event::Read(job) => cx.store.disk_mut().on_finished(job),
+            Event::Damaged(key) => cx.store.disk_mut().on_damage(&key),
             Event::Witnessed(time) => cx.store.attestations().on_witnessed(time),
             Event::Waiting(inputs) => cx.in_flight.set_backlog(inputs),
             Event::Settings(settings) => {
@@ -321,8 +367,8 @@ impl Router {
     fn on_message(&mut self, cx: &mut ShardContext, from: NodeId, message: Message) {
         let (now, hints) = (cx.now.monotonic, &mut self.background.hints);
         if from != *cx.view.me() {
-            if cx.view.placement().has_departed(&from) && !message.is_failure() {
-                return; // Its data may have been deleted, and the tombstones collected, since it left.
+            if is_ignored(cx, &from, &message) {
+                return;
             }
             if cx.peers.on_message(&cx.view, &from, &message, now) {
                 hints.on_peer_up(&from, now);
@@ -331,6 +377,18 @@ impl Router {
                 self.requests.on_sign_of_life(cx, &from);
             }
         }
+        let Some(line) = probes::line_for(cx, &self.background, &from, &message) else {
+            return self.handle(cx, from, message);
+        };
+        if from == *cx.view.me() {
+            self.requests.on_own_disk_awaited(cx, message.request_id());
+        }
+        cx.defer(line, DeferredWork::Message { from, message });
+    }
+
+    /// Passes a message on whose records are in memory.
+    fn handle(&mut self, cx: &mut ShardContext, from: NodeId, message: Message) {
+        let hints = &mut self.background.hints;
         match message {
             Message::Read { .. }
             | Message::Write { .. }
@@ -392,22 +450,59 @@ impl Router {
             if let Some(message) = cx.outbox.next_loopback() {
                 let me = cx.view.me().clone();
                 self.on_message(cx, me, message);
-            } else if !self.requests.advance_queue(cx) {
+            } else if !self.requests.advance_queue(cx) && !self.advance_disk_queue(cx) {
                 return self.background.catch_up(cx);
             }
         }
+    }
+
+    /// Resumes or refuses one request that waits for the disk. Returns whether there was one.
+    fn advance_disk_queue(&mut self, cx: &mut ShardContext) -> bool {
+        for waiter in cx.store.disk_mut().take_woken() {
+            match waiter {
+                DiskWaiter::Line(line) => cx.disk_queue.wake(line),
+                DiskWaiter::Put(_) | DiskWaiter::Lookup(_) => {}
+                waiter => self.background.on_loaded(&waiter, cx.now.monotonic),
+            }
+        }
+        match probes::next_expired(cx) {
+            Some(DeferredWork::Message { from, message }) => {
+                if let Some(refusal) = message.shed() {
+                    replica::reply(cx, from, refusal);
+                }
+            }
+            Some(work) => self.requests.on_disk_timeout(cx, work),
+            None => match probes::next_loaded(cx, &self.background) {
+                Some(DeferredWork::Message { from, message })
+                    if is_ignored(cx, &from, &message) => {}
+                Some(DeferredWork::Message { from, message }) => self.handle(cx, from, message),
+                Some(work) => self.requests.resume(cx, work),
+                None => return false,
+            },
+        }
+        true
     }
 
     fn next_deadline(&self, cx: &ShardContext) -> Option<Millis> {
         let deadlines = [
             cx.in_flight.next_deadline(),
             self.requests.has_deferred(cx).then_some(cx.now.monotonic),
+            cx.disk_queue.next_deadline(cx.now.monotonic),
             cx.peers.next_deadline(),
             cx.store.wakes_at(),
             self.background.next_deadline(cx),
         ];
         deadlines.into_iter().flatten().min()
     }
+}
+
+fn start_reads(cx: &mut ShardContext, effects: &mut Vec<Effect>) {
+    effects.extend(std::iter::from_fn(|| cx.store.disk_mut().next_job()).map(Effect::Read));
+}
+
+/// The data of a departed node may have been deleted, and the tombstones collected, since it left.
+fn is_ignored(cx: &ShardContext, from: &NodeId, message: &Message) -> bool {
+    from != cx.view.me() && cx.view.placement().has_departed(from) && !message.is_failure()
 }
 
 #[cfg(test)]

@@ -7,8 +7,9 @@
 //!
 //! Invariant: two backup records of one key unite by `sync`, in any order.
 
+use super::layout::behind;
 use super::layout::{decode_hint_key, hint_key, hints_range, object_at, object_key, object_range};
-use super::listing::{behind, walk};
+use super::listing::walk;
 use super::merge_log::{as_much_as_fits, retained_in};
 use super::record::{MergeLogEntry, Record};
 use super::storage::{Storage, StorageError};

@@ -3,46 +3,66 @@
 //! Not in the paper. Goes from bucket to bucket over everything that is stored, without looking at the records of those that are
 //! not removed, so it needs no list of what there may be. Does not decide when.
 //!
-//! Invariant: one call looks at a bounded number of buckets and deletes a bounded number of records.
+//! Invariant: one call looks at one bucket, and deletes a bounded number of records.
 
 use super::candidates::RemovalCandidate;
 use super::hint_index::HintUpdate;
 use super::layout::{
-    BucketRange, after_partition, bucket_range_at, decode_hint_key, kinds, object_at,
+    BucketRange, after_partition, behind, bucket_range_at, decode_hint_key, kinds, object_at,
 };
-use super::listing::behind;
+use super::listing::walk;
 use super::record::Record;
 use super::storage::{Batch, Storage, StorageError};
 use super::store::ReplicaStore;
-use crate::limits::{BUCKETS_PASSED_MAX, SLICE_ITEMS_MAX};
+use crate::limits::SLICE_ITEMS_MAX;
 use crate::ring::partition::PartitionId;
 use bytes::Bytes;
+use std::ops::ControlFlow;
 
 impl<S: Storage + ?Sized> ReplicaStore<S> {
-    /// Deletes some records of removed buckets in this shard's partitions, starting at `from`. Returns where to continue; none at
-    /// the end. The hints must be indexed first.
+    /// Deletes some records of a removed bucket in this shard's partitions, or passes another bucket, starting at `from`. Returns
+    /// where to continue; none at the end. The hints must be indexed first.
     pub fn clear_some(
         &mut self,
         from: &Bytes,
         is_mine: impl Fn(PartitionId) -> bool,
     ) -> Result<Option<Bytes>, StorageError> {
-        let mut from = from.clone();
-        for _ in 0..BUCKETS_PASSED_MAX {
-            let Some(place) = self.first_place(&from)? else {
-                return Ok(None);
-            };
-            from = match bucket_range_at(&place) {
-                None => behind(&place), // This release writes no such key.
-                Some(bucket_range) if !is_mine(bucket_range.partition) => {
-                    after_partition(&bucket_range)
-                }
-                Some(bucket_range) if !self.removed().contains(&bucket_range.bucket) => {
-                    bucket_range.range.end
-                }
-                Some(bucket_range) => return self.clear(bucket_range).map(Some),
-            };
+        match self.next_to_clear(from, is_mine)? {
+            ControlFlow::Break(bucket_range) => self.clear(bucket_range).map(Some),
+            ControlFlow::Continue(next) => Ok(next),
         }
-        Ok(Some(from))
+    }
+
+    /// Tries the reads of `clear_some`.
+    pub fn probe_clearing(&self, from: &Bytes, is_mine: impl Fn(PartitionId) -> bool) {
+        if let Ok(ControlFlow::Break(bucket_range)) = self.next_to_clear(from, is_mine) {
+            drop(walk(
+                &self.storage,
+                bucket_range.range,
+                SLICE_ITEMS_MAX,
+                |_, _| {},
+            ));
+        }
+    }
+
+    fn next_to_clear(
+        &self,
+        from: &Bytes,
+        is_mine: impl Fn(PartitionId) -> bool,
+    ) -> Result<ControlFlow<BucketRange, Option<Bytes>>, StorageError> {
+        let Some(place) = self.first_place(from)? else {
+            return Ok(ControlFlow::Continue(None));
+        };
+        Ok(ControlFlow::Continue(Some(match bucket_range_at(&place) {
+            None => behind(&place), // This release writes no such key.
+            Some(bucket_range) if !is_mine(bucket_range.partition) => {
+                after_partition(&bucket_range)
+            }
+            Some(bucket_range) if !self.removed().contains(&bucket_range.bucket) => {
+                bucket_range.range.end
+            }
+            Some(bucket_range) => return Ok(ControlFlow::Break(bucket_range)),
+        })))
     }
 
     /// The first record of a key from here on, of whatever kind.

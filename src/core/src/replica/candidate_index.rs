@@ -8,7 +8,7 @@
 
 use super::attestations::STAMP_BYTES;
 use super::candidates::{CandidatePage, Removable, RemovalCandidate};
-use super::listing::behind;
+use super::layout::behind;
 use super::storage::{Batch, Storage, StorageError};
 use super::store::ReplicaStore;
 use crate::causality::object::Object;

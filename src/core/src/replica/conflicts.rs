@@ -5,8 +5,8 @@
 //! Invariant: a step is bounded in records and in bytes, like every other walk.
 
 use super::candidates::RemovalCandidate;
-use super::layout::{object_at, object_key, object_range};
-use super::listing::behind;
+use super::layout::object_at;
+use super::listing::slice_range;
 use super::record::Record;
 use super::storage::{Storage, StorageError};
 use super::store::ReplicaStore;
@@ -30,10 +30,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         partition: PartitionId,
         after: Option<&Key>,
     ) -> Result<ConflictPage, StorageError> {
-        let mut range = object_range(partition);
-        if let Some(after) = after {
-            range.start = behind(&object_key(partition, after));
-        }
+        let range = slice_range(partition, after, None);
         let (mut found, mut last) = (ConflictPage::default(), None);
         let mut records = Vec::new();
         let mut candidates = Vec::new();

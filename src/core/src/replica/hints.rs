@@ -6,7 +6,8 @@
 
 use super::hint_index::{HintIndex, HintUpdate};
 use super::layout::{
-    ReplicaRole, decode_hint_key, hint_key, hint_range, hints_after, hints_range, retained_range,
+    ReplicaRole, behind, decode_hint_key, hint_key, hint_range, hints_after, hints_range,
+    retained_range,
 };
 use super::record::{MergeLogEntry, Record};
 use super::storage::{Batch, Storage, StorageError};
@@ -104,7 +105,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         let is_last = items.len() < HINT_SLICE_ITEMS;
         let mut next = None;
         for (place, bytes) in items {
-            next = Some(after(&place));
+            next = Some(behind(&place));
             let Ok((home, partition, _)) = decode_hint_key(&place) else {
                 continue;
             };
@@ -128,6 +129,40 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         from: Option<Bytes>,
         items_max: usize,
     ) -> Result<Vec<Hint>, StorageError> {
+        let mut unreadable = Vec::new();
+        let hints = self.read_hints(home, from, items_max, &mut unreadable);
+        for partition in unreadable {
+            self.hint_index.strike(home, partition);
+            self.attestations.strike_all(partition);
+        }
+        hints
+    }
+
+    /// Tries the reads of `hints_for` and `retained_with`.
+    pub fn probe_hints_for(&self, home: &NodeId, from: Option<Bytes>, items_max: usize) {
+        for hint in self
+            .read_hints(home, from, items_max, &mut Vec::new())
+            .unwrap_or_default()
+        {
+            self.probe_log(hint.partition, &hint.key, false);
+        }
+    }
+
+    /// Tries the reads of `forget_hint`.
+    pub fn probe_forgetting(&self, hint: &Hint) {
+        drop(self.hint_bytes(&hint.home, hint.partition, &hint.key));
+        if self.has_merges(hint.partition, hint.key.bucket()) == Ok(true) {
+            self.probe_key(&ReplicaRole::Home, hint.partition, &hint.key, false);
+        }
+    }
+
+    fn read_hints(
+        &self,
+        home: &NodeId,
+        from: Option<Bytes>,
+        items_max: usize,
+        unreadable: &mut Vec<PartitionId>,
+    ) -> Result<Vec<Hint>, StorageError> {
         let mut partition = match &from {
             Some(from) => decode_hint_key(from).map_or(PartitionId(0), |(_, found, _)| found),
             None => PartitionId(0),
@@ -138,13 +173,12 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             && hints.len() < room
         {
             let whole = hint_range(home, found);
-            let start = from.as_ref().map(after);
+            let start = from.as_deref().map(behind);
             let start = start.filter(|start| whole.contains(start));
             let range = start.clone().unwrap_or(whole.start)..whole.end;
             let items = self.storage.scan(range, room - hints.len())?;
             if items.is_empty() && start.is_none() {
-                self.hint_index.strike(home, found); // They cannot be read.
-                self.attestations.strike_all(found);
+                unreadable.push(found);
             }
             hints.extend(items.into_iter().filter_map(decode));
             let Some(next) = found.0.checked_add(1) else {
@@ -170,7 +204,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         }
         let mut batch = Batch::default();
         batch.delete(hint_key(home, *partition, key));
-        if !self.keeps_besides(hint)? {
+        if self.has_merges(*partition, key.bucket())? && !self.keeps_besides(hint)? {
             let range = retained_range(*partition, key);
             let retained = self.storage.scan(range, RETAINED_MERGES_READ_MAX)?;
             retained
@@ -224,13 +258,6 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
     pub fn retained_with(&mut self, hint: &Hint) -> Result<Vec<MergeLogEntry>, StorageError> {
         self.retained(hint.partition, &hint.key)
     }
-}
-
-/// The first storage key after this one.
-fn after(place: &Bytes) -> Bytes {
-    let mut next = place.to_vec();
-    next.push(0);
-    next.into()
 }
 
 fn decode((place, bytes): (Bytes, Bytes)) -> Option<Hint> {

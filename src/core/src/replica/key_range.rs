@@ -121,6 +121,24 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         })
     }
 
+    /// Tries the reads of `list`, or with the hints those of `list_known`.
+    pub fn probe_listing(&self, key_range: &KeyRange, with_hints: bool) {
+        let partition = key_range.partition;
+        let homes = self
+            .hint_index
+            .homes_in(partition)
+            .filter(|_| with_hints)
+            .cloned();
+        for place in homes.map(ReplicaRole::Hint).chain([ReplicaRole::Home]) {
+            drop(self.walk_key_range(key_range, &place, |key, _| {
+                if with_hints && let Ok(key) = Key::new(key_range.bucket.clone(), key) {
+                    self.probe_record(partition, &key);
+                    self.probe_hints(partition, &key);
+                }
+            }));
+        }
+    }
+
     /// Visits the keys and records of a key range in one replica role. Returns whether it reached the end.
     fn walk_key_range(
         &self,

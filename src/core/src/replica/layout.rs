@@ -16,6 +16,8 @@ const KIND_OBJECT: u8 = b'o';
 const KIND_RETAINED: u8 = b'r';
 const KIND_HINT: u8 = b'h';
 const KIND_CANDIDATE: u8 = b'x';
+/// A dot at the end of the storage key of a merge log entry.
+const DOT_BYTES: usize = 24;
 
 /// In which of its roles a node keeps an object of a key.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -316,8 +318,28 @@ pub fn retained_of_bucket(partition: PartitionId, bucket: &BucketName) -> Range<
 pub fn retained_range(partition: PartitionId, key: &Key) -> Range<Bytes> {
     let start = retained_prefix(partition, key);
     let mut end = start.clone();
-    end.extend_from_slice(&[0xff; 25]);
+    end.extend_from_slice(&[0xff; DOT_BYTES + 1]);
     start.into()..end.into()
+}
+
+/// Where the merge log begins that this storage key lies in; none if it lies in none.
+pub fn merge_log_prefix(stored: &[u8]) -> Option<&[u8]> {
+    let [KIND_RETAINED, _, _, bucket_bytes, ..] = *stored else {
+        return None;
+    };
+    let at = HEAD_BYTES + usize::from(bucket_bytes);
+    let key_bytes = u16::from_be_bytes(*stored.get(at..)?.first_chunk()?);
+    stored.get(..at + 2 + usize::from(key_bytes))
+}
+
+/// Whether this is the `retained_range` of a key.
+pub fn is_merge_log(range: &Range<Bytes>) -> bool {
+    merge_log_prefix(&range.end).is_some_and(|prefix| range.start == prefix)
+}
+
+/// The first storage key after this one.
+pub fn behind(place: &[u8]) -> Bytes {
+    [place, &[0]].concat().into()
 }
 
 #[cfg(test)]

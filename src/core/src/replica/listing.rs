@@ -2,20 +2,19 @@
 //!
 //! Dynamo 4.7, 4.9. Decides nothing: a caller that drops a record has made sure that its owners have it.
 //!
-//! Invariant: a slice is bounded in items and, except for its last chunk, in bytes.
+//! Invariant: a slice is bounded in items and, except for its last record, in bytes.
 
 use super::candidates::RemovalCandidate;
 use super::fingerprint::{TreeUpdate, fingerprint};
-use super::layout::{object_at, object_key, object_range, order, retained_of_bucket};
+use super::layout::{behind, object_at, object_key, object_range, order};
 use super::record::{Presence, Record};
 use super::storage::{Batch, KeyOrder, ReadLimit, Storage, StorageError};
 use super::store::ReplicaStore;
 use super::usage::Usage;
-use crate::limits::{SLICE_BYTES, SLICE_CHUNK_ITEMS, SLICE_ITEMS_MAX};
-use crate::names::{BucketName, Key};
+use crate::limits::{SLICE_BYTES, SLICE_ITEMS_MAX};
+use crate::names::Key;
 use crate::ring::partition::PartitionId;
 use bytes::Bytes;
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// Some of the keys of a partition, in the order in which they are stored, each with the number that trees count for it.
@@ -25,6 +24,11 @@ pub struct Slice {
     /// Nothing comes after the last item.
     pub is_last: bool,
 }
+
+pub(super) const SLICE_LIMIT: ReadLimit = ReadLimit {
+    items: SLICE_ITEMS_MAX,
+    bytes: SLICE_BYTES,
+};
 
 /// Fewer keys are read one by one. That is as cheap, and notices a damaged record, which a scan passes over.
 const PROBED_KEYS_MIN: usize = 8;
@@ -37,15 +41,8 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         after: Option<&Key>,
         upto: Option<&Key>,
     ) -> Result<Slice, StorageError> {
-        let mut range = object_range(partition);
-        if let Some(after) = after {
-            range.start = behind(&object_key(partition, after));
-        }
-        if let Some(upto) = upto {
-            range.end = behind(&object_key(partition, upto));
-        }
+        let mut range = slice_range(partition, after, upto);
         let mut slice = Slice::default();
-        let mut merging = BTreeMap::new();
         while slice.items.is_empty() && !slice.is_last {
             let mut next = range.start.clone();
             let mut found = Vec::new();
@@ -58,7 +55,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
                 }
             })?;
             for (key, fingerprint, object) in found {
-                let number = match self.has_merges(partition, &key, &mut merging)? {
+                let number = match self.has_merges(partition, key.bucket())? {
                     true => self.tree_number(partition, &key, &object)?,
                     false => fingerprint,
                 };
@@ -69,63 +66,68 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         Ok(slice)
     }
 
-    /// Finds out with two reads whether all these keys are new here, as in a refill. The result holds until a key is written.
+    /// Finds out with one read whether all these keys are new here, as in a refill. The result holds until a key is written.
     pub fn presence(&self, partition: PartitionId, keys: &[Key]) -> Presence {
-        let Some(range) = range_around(partition, keys) else {
-            return Presence::Unknown;
-        };
-        let is_empty = |range| {
-            self.storage
-                .scan(range, 1)
-                .is_ok_and(|found| found.is_empty())
-        };
-        if is_empty(range) && is_empty(retained_of_bucket(partition, keys[0].bucket())) {
-            Presence::Absent
-        } else {
-            Presence::Unknown
-        }
+        self.try_presence(partition, keys)
+            .unwrap_or(Presence::Unknown)
     }
 
-    /// The records of the first keys, as long as they are neighbours on the disk, as in a refill. One scan reads them, and
-    /// displaces nothing from the cache of items. The caller reads the others one by one, and so meets any error.
+    pub(super) fn try_presence(
+        &self,
+        partition: PartitionId,
+        keys: &[Key],
+    ) -> Result<Presence, StorageError> {
+        Ok(match range_around(partition, keys) {
+            Some(range)
+                if !self.has_merges(partition, keys[0].bucket())?
+                    && self.storage.scan(range.clone(), 1)?.is_empty() =>
+            {
+                Presence::Absent
+            }
+            _ => Presence::Unknown,
+        })
+    }
+
+    /// The records of the first keys, as long as they are neighbours on the disk, as in a refill. One scan reads them.
+    /// The caller reads the others one by one, and so meets any error.
     pub fn adjacent_records(
         &self,
         partition: PartitionId,
         keys: &[Key],
         bytes_max: usize,
     ) -> Vec<Record> {
+        let found = self
+            .adjacent(partition, keys, bytes_max)
+            .unwrap_or_default();
+        found
+            .into_iter()
+            .map_while(|value| Record::decode(value).ok())
+            .collect()
+    }
+
+    pub(super) fn adjacent(
+        &self,
+        partition: PartitionId,
+        keys: &[Key],
+        bytes_max: usize,
+    ) -> Result<Vec<Bytes>, StorageError> {
+        let Some(range) = range_around(partition, keys) else {
+            return Ok(Vec::new());
+        };
         let limit = ReadLimit {
             items: keys.len(),
             bytes: bytes_max,
         };
-        let found = range_around(partition, keys).and_then(|range| {
-            self.storage
-                .scan_from(range, KeyOrder::Ascending, limit)
-                .ok()
-        });
-        found
+        let found = self
+            .storage
+            .scan_from(range, KeyOrder::Ascending, limit)?
             .into_iter()
-            .flatten()
-            .zip(keys)
-            .take_while(|((place, _), key)| *place == object_key(partition, key))
-            .map_while(|((_, value), _)| Record::decode(value).ok())
-            .collect()
-    }
-
-    /// Whether the key's bucket has merge log entries; `known` caches earlier results.
-    pub fn has_merges(
-        &self,
-        partition: PartitionId,
-        key: &Key,
-        known: &mut BTreeMap<BucketName, bool>,
-    ) -> Result<bool, StorageError> {
-        if let Some(has_merges) = known.get(key.bucket()) {
-            return Ok(*has_merges);
-        }
-        let range = retained_of_bucket(partition, key.bucket());
-        let has_merges = !self.storage.scan(range, 1)?.is_empty();
-        known.insert(key.bucket().clone(), has_merges);
-        Ok(has_merges)
+            .zip(keys);
+        Ok(found
+            .map_while(|((place, value), key)| {
+                (place == object_key(partition, key)).then_some(value)
+            })
+            .collect())
     }
 
     /// Visits the records of a range in their order: at least one if there is one, at most this many, and fewer if they are
@@ -195,32 +197,32 @@ fn range_around(partition: PartitionId, keys: &[Key]) -> Option<Range<Bytes>> {
 /// As `ReplicaStore::walk`, for callers that have the storage but no replica store.
 pub(super) fn walk(
     storage: &(impl Storage + ?Sized),
-    mut range: Range<Bytes>,
+    range: Range<Bytes>,
     items_max: usize,
     mut visit: impl FnMut(Bytes, Bytes),
 ) -> Result<bool, StorageError> {
-    let (mut seen, mut bytes) = (0, 0);
-    while range.start < range.end {
-        let chunk = SLICE_CHUNK_ITEMS.min(items_max - seen);
-        let found = storage.scan(range.clone(), chunk)?;
-        let is_last = found.len() < chunk;
-        for (place, value) in found {
-            seen += 1;
-            bytes += value.len();
-            range.start = behind(&place);
-            visit(place, value);
-        }
-        if is_last {
-            break;
-        }
-        if seen >= items_max || bytes >= SLICE_BYTES {
-            return Ok(false);
-        }
+    if range.is_empty() {
+        return Ok(true);
     }
-    Ok(true)
+    let limit = ReadLimit {
+        items: items_max,
+        ..SLICE_LIMIT
+    };
+    let found = storage.scan_from(range, KeyOrder::Ascending, limit)?;
+    let is_last = !limit.is_reached_by(&found);
+    found
+        .into_iter()
+        .for_each(|(place, value)| visit(place, value));
+    Ok(is_last)
 }
 
-/// The first storage key after this one.
-pub(super) fn behind(place: &Bytes) -> Bytes {
-    [place.as_ref(), &[0]].concat().into()
+/// The records of a partition after `after`, up to and with `upto`.
+pub(super) fn slice_range(
+    partition: PartitionId,
+    after: Option<&Key>,
+    upto: Option<&Key>,
+) -> Range<Bytes> {
+    let whole = object_range(partition);
+    let past = |key| behind(&object_key(partition, key));
+    after.map_or(whole.start, past)..upto.map_or(whole.end, past)
 }

@@ -7,7 +7,7 @@
 //! 1).
 
 use super::fingerprint::tree_number;
-use super::layout::{retained_key, retained_range};
+use super::layout::{retained_key, retained_of_bucket, retained_range};
 use super::record::{Arrival, MergeLogEntry};
 use super::storage::{Batch, Storage, StorageError};
 use super::store::ReplicaStore;
@@ -18,7 +18,7 @@ use crate::causality::object::Object;
 use crate::causality::version::Version;
 use crate::limits::EXCHANGE_RETAINED_BYTES_MAX;
 use crate::limits::versions::RETAINED_MERGES_READ_MAX;
-use crate::names::Key;
+use crate::names::{BucketName, Key};
 use crate::ring::partition::PartitionId;
 
 impl<S: Storage + ?Sized> ReplicaStore<S> {
@@ -151,7 +151,45 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         partition: PartitionId,
         key: &Key,
     ) -> Result<Vec<MergeLogEntry>, StorageError> {
+        if !self.has_merges(partition, key.bucket())? {
+            return Ok(Vec::new());
+        }
         retained_in(&self.storage, partition, key)
+    }
+
+    /// Whether a bucket may have merge log entries in a partition. Most have none, which spares a read for each key.
+    pub fn has_merges(
+        &self,
+        partition: PartitionId,
+        bucket: &BucketName,
+    ) -> Result<bool, StorageError> {
+        if let Some(known) = self
+            .merging
+            .borrow()
+            .get(bucket)
+            .and_then(|known| known.get(&partition))
+        {
+            return Ok(*known);
+        }
+        let has_merges = !self
+            .storage
+            .scan(retained_of_bucket(partition, bucket), 1)?
+            .is_empty();
+        self.note_merging(partition, bucket, has_merges);
+        Ok(has_merges)
+    }
+
+    pub(super) fn note_merging(
+        &self,
+        partition: PartitionId,
+        bucket: &BucketName,
+        has_merges: bool,
+    ) {
+        self.merging
+            .borrow_mut()
+            .entry(bucket.clone())
+            .or_default()
+            .insert(partition, has_merges);
     }
 }
 

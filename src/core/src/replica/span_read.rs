@@ -5,13 +5,13 @@
 //! Invariant: the result has every key that the partitions hold, up to its last one. The memory that it takes follows the limit,
 //! not the number of partitions.
 
+use super::hint_index::HintIndex;
 use super::key_span::ScanSpan;
 use super::layout::ReplicaRole;
 use super::record::Record;
 use super::storage::{KeyOrder, ReadLimit, Storage, StorageError};
-use super::store::ReplicaStore;
 use crate::causality::object::{ClockHash, Object};
-use crate::names::{BucketName, NodeId};
+use crate::names::{BucketName, NodeId, RequestId};
 use crate::ring::partition::PartitionId;
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
@@ -53,18 +53,28 @@ impl SpanItems {
     }
 }
 
-impl<S: Storage + ?Sized> ReplicaStore<S> {
-    /// The first keys of a span in these partitions: at least one, if there is one, and otherwise within the limit.
-    pub fn read_span(
-        &self,
+/// All that it takes to read a span for one request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SpanRead {
+    /// The request, and a hash of what this node answers for. A read is of no use to another request, or after that has changed.
+    purpose: (RequestId, u64),
+    cursors: VecDeque<SpanCursor>,
+    span: ScanSpan,
+    limit: ReadLimit,
+}
+
+impl SpanRead {
+    pub fn new(
+        purpose: (RequestId, u64),
         bucket: &BucketName,
         parts: &[SpanPart],
-        span: &ScanSpan,
+        hint_index: &HintIndex,
+        span: ScanSpan,
         limit: ReadLimit,
-    ) -> Result<SpanItems, StorageError> {
+    ) -> Self {
         let mut cursors: VecDeque<SpanCursor> = VecDeque::new();
         for part in parts {
-            let homes = self.hint_index.homes_in(part.partition);
+            let homes = hint_index.homes_in(part.partition);
             let hints = homes.filter(|_| part.hint_for.is_some());
             let roles = hints.map(|home| ReplicaRole::Hint(home.clone()));
             cursors.extend(roles.chain([ReplicaRole::Home]).map(|role| SpanCursor {
@@ -74,6 +84,17 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
                 turns: 0,
             }));
         }
+        Self {
+            purpose,
+            cursors,
+            span,
+            limit,
+        }
+    }
+
+    /// The first keys of the span in these partitions: at least one, if there is one, and otherwise within the limit.
+    pub fn run(&self, storage: &(impl Storage + ?Sized)) -> Result<SpanItems, StorageError> {
+        let (mut cursors, span, limit) = (self.cursors.clone(), &self.span, self.limit);
         // One key beyond the limit shows whether there are more.
         let share = limit.items / cursors.len().max(1) + 1;
         let mut window = SpanWindow::new(span.clone(), limit);
@@ -91,7 +112,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
                 bytes: limit.bytes + 1,
             };
             let range = rest.storage_range(&cursor.head);
-            let found = self.storage.scan_from(range, span.order, turn)?;
+            let found = storage.scan_from(range, span.order, turn)?;
             let bytes = found.iter().map(|(_, record)| record.len()).sum();
             let has_more = turn.is_reached(found.len(), bytes);
             for (place, record) in found {
@@ -109,6 +130,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
 }
 
 /// How far one range of the storage has been read.
+#[derive(Debug, Clone, PartialEq, Eq)]
 struct SpanCursor {
     head: Bytes,
     with_objects: bool,

@@ -25,6 +25,9 @@ pub enum StorageError {
     /// The engine failed. Whether a batch was applied is unknown; nothing more may be acknowledged.
     #[error("the storage failed: {0}")]
     Failed(String),
+    /// Only a probe sees this: the item is not in memory yet.
+    #[error("the disk has not answered in time")]
+    NotLoaded,
 }
 
 impl StorageError {
@@ -114,6 +117,21 @@ impl ReadLimit {
         items >= self.items || bytes >= self.bytes
     }
 
+    /// What is left of the limit after these items.
+    pub fn after(self, items: &[Item]) -> Self {
+        Self {
+            items: self.items.saturating_sub(items.len()),
+            bytes: self
+                .bytes
+                .saturating_sub(items.iter().map(|(_, value)| value.len()).sum()),
+        }
+    }
+
+    /// Whether a read that has returned these items may have left some out.
+    pub fn is_reached_by(self, items: &[Item]) -> bool {
+        self.after(items).is_reached(0, 0)
+    }
+
     /// The first of these items, up to the limit. Takes no further one from the iterator.
     pub fn take(self, mut items: impl Iterator<Item = Item>) -> Vec<Item> {
         let mut taken = Vec::new();
@@ -137,14 +155,19 @@ pub trait Storage: 'static {
     fn scan(&self, range: Range<Bytes>, items_max: usize) -> Result<Vec<Item>, StorageError>;
 
     /// The items at one end of `range`, in this order; corrupt ones as in `scan`. An engine for real data must seek to that
-    /// end: the default reads the whole range.
+    /// end: the default reads the whole range to go backwards.
     fn scan_from(
         &self,
         range: Range<Bytes>,
         order: KeyOrder,
         limit: ReadLimit,
     ) -> Result<Vec<Item>, StorageError> {
-        let all = self.scan(range, usize::MAX)?;
+        let items_max = if order == KeyOrder::Ascending {
+            limit.items
+        } else {
+            usize::MAX
+        };
+        let all = self.scan(range, items_max)?;
         Ok(limit.take(order.arrange(all.into_iter())))
     }
 

@@ -7,6 +7,7 @@ use super::attestations::Attestations;
 use super::candidates::{Removable, RemovalCandidate};
 use super::change::KeyChange;
 use super::counters::ReplicaCounters;
+use super::disk::ShardDisk;
 use super::disk_space::DiskSpace;
 use super::fingerprint::{TreeUpdate, fingerprint};
 use super::hint_index::HintIndex;
@@ -25,7 +26,7 @@ use crate::causality::object::Object;
 use crate::limits::{ACTORS_MAX, SIBLINGS_MAX, SIBLINGS_WARN};
 use crate::names::{BucketName, Key, Millis, Now};
 use crate::ring::partition::PartitionId;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -73,7 +74,9 @@ pub struct ReplicaStore<S: ?Sized> {
     /// Records that were read in order, since the store was made.
     pub(super) walked: Cell<u64>,
     pub(super) clock: SteadyClock,
-    pub(super) storage: S,
+    /// Whether a bucket may have merge log entries in a partition, as far as that is known.
+    pub(super) merging: RefCell<BTreeMap<BucketName, BTreeMap<PartitionId, bool>>>,
+    pub(super) storage: ShardDisk<S>,
 }
 
 impl<S: Storage + ?Sized> ReplicaStore<S> {
@@ -82,7 +85,8 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         S: Sized,
     {
         Self {
-            storage,
+            storage: ShardDisk::new(storage),
+            merging: RefCell::default(),
             actors: ActorSource::new(incarnation),
             counters: ReplicaCounters::default(),
             changes: Vec::new(),
@@ -100,6 +104,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
     /// Time has passed.
     pub fn on_time(&mut self, now: Now) {
         self.clock.on_time(now);
+        self.storage.begin_step(now.monotonic);
         self.attestations.on_time(now);
     }
 
@@ -116,6 +121,9 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
     /// Refuses further writes to these buckets.
     pub fn set_removed(&mut self, removed: Arc<RemovedBuckets>) {
         self.usage.forget(|bucket| removed.contains(bucket));
+        self.merging
+            .get_mut()
+            .retain(|bucket, _| !removed.contains(bucket));
         self.guard.removed = removed;
     }
 
@@ -171,7 +179,15 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
     }
 
     pub fn storage(&self) -> &S {
+        self.storage.engine()
+    }
+
+    pub fn disk(&self) -> &ShardDisk<S> {
         &self.storage
+    }
+
+    pub fn disk_mut(&mut self) -> &mut ShardDisk<S> {
+        &mut self.storage
     }
 
     /// The records that changed since the last call, in the order in which they did.
@@ -315,6 +331,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         batch.put(place.storage_key(partition, key), bytes);
         if !replaced.is_empty() {
             self.retain(partition, key, replaced, arrival, &mut batch)?;
+            self.note_merging(partition, key.bucket(), true);
         }
         let applied = self.apply(batch, record);
         if applied.is_err() {

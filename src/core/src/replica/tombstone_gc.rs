@@ -56,14 +56,14 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             return false;
         }
         let is_hinted = |home| {
-            let hint = self.storage().get(&hint_key(home, partition, key));
+            let hint = self.storage.get(&hint_key(home, partition, key));
             !matches!(hint, Ok(None)) // An unreadable item may be a hint.
         };
         // A hint of a write in doubt is not counted, and may be there.
         if wanted == 0 || self.hint_index().possible_homes().iter().any(is_hinted) {
             return false;
         }
-        let object = match self.storage().get(&object_key(partition, key)) {
+        let object = match self.storage.get(&object_key(partition, key)) {
             Ok(None) => return !is_primary,
             Ok(Some(bytes)) => match Record::decode(bytes) {
                 Ok(record) => record.object,

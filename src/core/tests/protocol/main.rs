@@ -15,6 +15,7 @@ mod causality;
 mod collections;
 mod gossip_bytes;
 mod gossip_network;
+mod late_reads;
 mod membership;
 mod memory;
 mod repair;

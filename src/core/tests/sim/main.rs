@@ -31,6 +31,7 @@ mod node;
 mod ordered;
 mod plan;
 mod quorums;
+mod reads;
 mod reaping;
 mod releases;
 mod replies;
@@ -169,7 +170,18 @@ fn no_law_breaks_in_the_seeds_that_once_broke_one() {
     let seeds = REGRESSIONS.lines().filter(|line| !line.starts_with('#'));
     for line in seeds.filter(|line| !line.is_empty()) {
         let seed = line.split_whitespace().next().expect("not empty");
-        check(seed.parse().expect("a seed"), ORDINARY);
+        let seed = seed.parse().expect("a seed");
+        check(seed, ORDINARY);
+        // Late reads change what a seed unfolds to.
+        if Plan::of(seed).reads.is_some() {
+            check(
+                seed,
+                ("once_broke", |seed| Plan {
+                    reads: None,
+                    ..Plan::of(seed)
+                }),
+            );
+        }
     }
 }
 

@@ -124,6 +124,9 @@ impl World {
             false => node_hit.disk.borrow_mut().corrupt(stored_at),
         }
         node_hit.harm.keys.insert(key);
+        if self.setup.plan.reads.is_some() {
+            self.step(node, Event::Damaged(stored_at.clone()), None);
+        }
         self.trace
             .note(self.now_ms, &[b'f', node as u8, key as u8], || {
                 format!("n{node} forgets key {key}")

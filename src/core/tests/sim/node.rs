@@ -13,6 +13,7 @@ use rejoin_core::machine::message::Message;
 use rejoin_core::machine::router::Machine;
 use rejoin_core::names::{Millis, NodeId, Now, RequestId};
 use rejoin_core::repair::settings::RepairSettings;
+use rejoin_core::replica::disk::ReadSettings;
 use rejoin_core::replica::disk_space::DiskSpace;
 use rejoin_core::ring::placement::Placement;
 use std::cell::{Cell, RefCell};
@@ -22,6 +23,15 @@ use std::sync::Arc;
 
 /// The wall clock at the start of every run, milliseconds since 1970.
 pub const WALL_MS: i64 = 1_700_000_000_000;
+
+/// Most seeds read late, with no cache, a tiny one or one that holds everything.
+pub fn read_settings(seed: u64) -> Option<ReadSettings> {
+    let cache_bytes = *[0, 8_000, 0, 1 << 18, 8_000].get((seed % 7) as usize)?;
+    Some(ReadSettings {
+        cache_bytes,
+        jobs_max: 4,
+    })
+}
 
 /// What a node may have lost of what it had acknowledged.
 #[derive(Debug, Default)]
@@ -117,7 +127,7 @@ impl<M: Gossiper, R: Default> Node<M, R> {
         &mut self,
         incarnation: u64,
         (placement, buckets): (Arc<Placement>, Arc<BucketTable>),
-        settings: RepairSettings,
+        (settings, reads): (RepairSettings, Option<ReadSettings>),
         world_ms: u64,
     ) -> Vec<Effect> {
         let storage = Handle(Rc::clone(&self.disk));
@@ -133,6 +143,9 @@ impl<M: Gossiper, R: Default> Node<M, R> {
         let now = self.now(world_ms);
         let mut effects = Vec::new();
         machine.step(now, Event::Settings(settings), &mut effects);
+        if let Some(reads) = reads {
+            machine.read_asynchronously(reads);
+        }
         if self.room != DiskSpace::Ok {
             machine.step(now, Event::Room(self.room), &mut effects);
         }

@@ -13,6 +13,7 @@ use rejoin_core::bucket::{Ack, BucketTable, Policy, Properties};
 use rejoin_core::limits::FIRST_CONTACT_MS;
 use rejoin_core::names::{BucketName, Key, NodeId};
 use rejoin_core::repair::settings::RepairSettings;
+use rejoin_core::replica::disk::ReadSettings;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -108,6 +109,8 @@ pub struct Plan {
     /// Per node, how far its wall clock is ahead, and what its monotonic clock started from.
     pub clocks: Vec<(i64, u64)>,
     pub settings: RepairSettings,
+    /// None: the engine is in memory, and is read within a step.
+    pub reads: Option<ReadSettings>,
     /// Whether nodes notice that a process at the other end has died or started.
     pub tells_of_connections: bool,
     /// Catalogs do not reach a node for a while, and then it is asked for a change of the members.
@@ -163,6 +166,7 @@ impl Plan {
             buckets,
             nodes,
             settings: RepairSettings::default(),
+            reads: super::node::read_settings(seed),
             tells_of_connections: false,
             has_deaf_nodes: false,
             rebinds: false,

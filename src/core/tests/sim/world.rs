@@ -33,6 +33,7 @@ use rejoin_core::names::{NodeId, RequestId};
 use rejoin_core::reconcile::answer::Answer;
 use rejoin_core::repair::convergence::Converged;
 use rejoin_core::repair::inquiry::TreeAnswer;
+use rejoin_core::replica::disk::jobs::{FinishedJob, ReadJob};
 use rejoin_core::replica::disk_space::DiskSpace;
 use rejoin_core::replica::layout::{decode_hint_key, hints_range, object_key};
 use rejoin_core::replica::record::{MergeLogEntry, Record};
@@ -66,6 +67,16 @@ pub enum Happening {
         node: usize,
         life: u64,
         batches: u64,
+    },
+    Read {
+        node: usize,
+        life: u64,
+        job: ReadJob,
+    },
+    ReadEnded {
+        node: usize,
+        life: u64,
+        job: FinishedJob,
     },
     Start {
         node: usize,
@@ -109,6 +120,7 @@ impl Happening {
             Happening::Arrival { message, .. } => {
                 matches!(message, Message::Repair { .. } | Message::Repaired { .. })
             }
+            Happening::Read { .. } | Happening::ReadEnded { .. } => true,
             Happening::Synced { .. } | Happening::Gossip { .. } | Happening::Emptied { .. } => true,
             _ => false,
         }
@@ -146,6 +158,8 @@ pub struct World {
     pub slips: super::slips::Slips,
     pub history: History,
     pub trace: Trace,
+    /// Read jobs, and reads that a step made itself.
+    pub reads: (u64, u64),
 }
 
 /// What is to happen, in the order of its time.
@@ -231,6 +245,7 @@ impl World {
         let nodes = plan.nodes.iter().zip(&plan.clocks);
         let mut world = Self {
             mutant,
+            reads: (0, 0),
             deaf: None,
             has_rival_changes: false,
             drained_zones: BTreeSet::new(),
@@ -289,7 +304,8 @@ impl World {
         };
         let view = self.view_at_start(node);
         let (now_ms, settings) = (self.now_ms, self.setup.plan.settings());
-        let effects = self.nodes[node].start(incarnation, view, settings, now_ms);
+        let effects =
+            self.nodes[node].start(incarnation, view, (settings, self.setup.plan.reads), now_ms);
         self.trace.note(self.now_ms, &[b's', node as u8], || {
             format!("n{node} starts as {incarnation:x}")
         });
@@ -402,6 +418,13 @@ impl World {
             } if life == self.nodes[node].life => self.on_synced(node, batches),
             Happening::Crash { node, life } if life == self.nodes[node].life => self.crash(node),
             Happening::Answer { .. } | Happening::Synced { .. } | Happening::Crash { .. } => {}
+            Happening::Read { node, life, job } if life == self.nodes[node].life => {
+                self.run_read(node, job)
+            }
+            Happening::ReadEnded { node, life, job } if life == self.nodes[node].life => {
+                self.step(node, Event::Read(job), None)
+            }
+            Happening::Read { .. } | Happening::ReadEnded { .. } => {}
             Happening::Start { node } => self.start(node),
             Happening::Act { client } => self.act(client),
             Happening::Strike if self.queue.is_at_peace => {}
@@ -475,7 +498,9 @@ impl World {
         let before = merges(machine.converged());
         // The first node is always under pressure, so that background work also runs at its lowest rate.
         let is_slow = node == 0 && event.client_work().is_some();
+        let blocked = machine.blocking_reads();
         machine.step(now, event, &mut effects);
+        self.reads.1 += machine.blocking_reads() - blocked;
         if is_slow {
             machine.on_wait(u64::MAX);
         }
@@ -653,6 +678,7 @@ impl World {
                 };
                 self.send(node, &to, distorted(message, self.mutant));
             }
+            Effect::Read(job) => self.start_read(node, job),
             Effect::SendOnceSynced { to, message } => self.hold(node, to, message),
             Effect::Ask {
                 request_id,

@@ -15,7 +15,7 @@ use std::sync::atomic::Ordering::Relaxed;
 type Count = fn(&Activity) -> u64;
 
 /// Per-shard counters; the node reports their sums.
-static SUMS: [(&Metric, Count); 33] = [
+static SUMS: [(&Metric, Count); 38] = [
     (&metric::GETS, |shard| shard.gets),
     (&metric::PUTS, |shard| shard.puts),
     (&metric::LISTS, |shard| shard.lists),
@@ -54,6 +54,11 @@ static SUMS: [(&Metric, Count); 33] = [
     (&metric::EXPIRED_KEYS_RELEASED, |shard| {
         shard.expired_keys_released
     }),
+    (&metric::CACHE_HITS, |shard| shard.cache_hits),
+    (&metric::CACHE_MISSES, |shard| shard.cache_misses),
+    (&metric::CACHED, |shard| shard.cached_bytes),
+    (&metric::DISK_WAITING, |shard| shard.disk_waiting),
+    (&metric::BLOCKING_READS, |shard| shard.blocking_reads),
     (&metric::REAPS_REFUSED, |shard| shard.reaps_refused),
     (&metric::PROOF_REQUESTS, |shard| shard.proof_requests),
     (&metric::ACTORS_RETIRED, |shard| shard.copies.actors_retired),

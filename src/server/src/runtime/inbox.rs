@@ -5,6 +5,7 @@
 //! Invariant: the queue is bounded; a sender that finds it full refuses its client's request or waits.
 
 use crate::telemetry::traces::Trace;
+use bytes::Bytes;
 use rejoin_core::bucket::BucketTable;
 use rejoin_core::bucket::removed::RemovedBuckets;
 use rejoin_core::causality::object::Object;
@@ -169,6 +170,8 @@ pub enum Input {
     ExchangeNow,
     /// Run tombstone garbage collection now.
     ReapNow,
+    /// The engine found the item under this storage key damaged.
+    Damaged(Bytes),
     /// A scrub found this entry damaged.
     Reindex(RemovalCandidate),
     /// Pause or resume partition transfers.

@@ -19,6 +19,7 @@ use rejoin_core::machine::message::{Message, Route};
 use rejoin_core::names::{BucketName, Key, NodeId};
 use rejoin_core::replica::backup_record::BackupRecord;
 use rejoin_core::replica::key_range::KeyRange;
+use rejoin_core::replica::layout::partition_prefix;
 use rejoin_core::replica::storage::StorageError;
 use rejoin_core::ring::partition::{PartitionId, Partitions, Token};
 use std::collections::BTreeMap;
@@ -95,6 +96,16 @@ impl ShardRouter {
     /// The shard of a partition, consistent with `ShardShare::holds`.
     pub fn of_partition(&self, partition: PartitionId) -> &Inbox {
         &self.shards[usize::from(partition.0) % self.shards.len()].inbox
+    }
+
+    /// Has a shard drop a damaged item from its cache. If its inbox is full, the next scrub reports the item again.
+    pub fn tell_damage(&self, stored: &[u8]) {
+        if let Some((partition, _)) = partition_prefix(stored) {
+            drop(
+                self.of_partition(partition)
+                    .try_send(Input::Damaged(stored.to_vec().into())),
+            );
+        }
     }
 
     pub fn all(&self) -> impl Iterator<Item = &Inbox> {

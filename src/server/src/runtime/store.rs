@@ -2,6 +2,8 @@
 
 use crate::config::{Config, StorageEngine};
 use bytes::Bytes;
+use rejoin_core::limits::reads::{READ_JOBS_MAX, SHARD_READ_JOBS_MIN};
+use rejoin_core::replica::disk::ReadSettings;
 use rejoin_core::replica::storage::{Batch, Item, KeyOrder, ReadLimit, Storage, StorageError};
 use rejoin_storage::engine_guard::EngineGuard;
 use rejoin_storage::folder::FolderError;
@@ -70,13 +72,21 @@ impl Store {
         }
     }
 
-    /// A handle whose reads use the cache of items, and do not wait for a slow sync.
-    pub fn for_shard(&self) -> Self {
+    /// Sets the callback that is given the storage key of each damaged item.
+    pub fn when_corrupt(&self, tell: impl Fn(&[u8]) + Send + Sync + 'static) {
         match self {
-            Self::Sled(sled) => Self::Sled(sled.for_shard()),
-            Self::Redb(redb) => Self::Redb(redb.for_shard()),
-            Self::Memory(_) => self.clone(),
+            Self::Sled(sled) => sled.when_corrupt(tell),
+            Self::Redb(redb) => redb.when_corrupt(tell),
+            Self::Memory(_) => {}
         }
+    }
+
+    /// How each shard reads this store; none if it has no disk to wait for.
+    pub fn read_settings(&self, config: &Config) -> Option<ReadSettings> {
+        self.guard().map(|_| ReadSettings {
+            cache_bytes: record_cache_bytes(config) / config.shards(),
+            jobs_max: (READ_JOBS_MAX / config.shards()).max(SHARD_READ_JOBS_MIN),
+        })
     }
 
     /// A number that grows while a sync of several steps gets on.
@@ -186,9 +196,15 @@ impl Store {
     }
 }
 
+/// Writes and scans need the engine's pages, so those get most of a small cache. Half of what is beyond it holds records.
+fn record_cache_bytes(config: &Config) -> usize {
+    const SMALL_BYTES: usize = 32 * 1024 * 1024;
+    config.cache_bytes / 4 + config.cache_bytes.saturating_sub(SMALL_BYTES) / 4
+}
+
 fn options(config: &Config) -> EngineOptions {
     EngineOptions {
-        cache_bytes: config.cache_bytes as u64,
+        cache_bytes: (config.cache_bytes - record_cache_bytes(config)) as u64,
         shards: config.shards(),
         durability: durability(config),
         on_loss: match config.quarantine {

@@ -353,12 +353,8 @@ fn start_shards(
         let (inbox, queue) = mpsc::channel(INBOX_MAX);
         let incarnation = Incarnation(rand::random());
         let me = bootstrap.peers.me().clone();
-        let mut machine = Machine::new(
-            me,
-            incarnation,
-            bootstrap.store.for_shard(),
-            Arc::clone(&alone),
-        );
+        let mut machine =
+            Machine::new(me, incarnation, bootstrap.store.clone(), Arc::clone(&alone));
         if let Some(Err(error)) = summaries.next().map(|summary| machine.resume_from(summary)) {
             tracing::info!(%error, "cannot use a shard's summary, so its records will be read");
         }
@@ -371,6 +367,9 @@ fn start_shards(
         let settings = Event::Settings(config.settings(share));
         for event in [settings, Event::Room(room), Event::Tick] {
             machine.step(clock.now(), event, &mut Vec::new());
+        }
+        if let Some(settings) = bootstrap.store.read_settings(config) {
+            machine.read_asynchronously(settings);
         }
         let io = ShardIo {
             inbox: inbox.clone(),
@@ -389,6 +388,10 @@ fn start_shards(
         });
     }
     let shard_router = ShardRouter::new(partitions, lines);
+    let told = shard_router.clone();
+    bootstrap
+        .store
+        .when_corrupt(move |key| told.tell_damage(key));
     let mut tasks = Vec::new();
     for (number, (shard, queue)) in shards.into_iter().enumerate() {
         let (sender, summary) = oneshot::channel();

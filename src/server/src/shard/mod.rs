@@ -1,6 +1,6 @@
 //! A shard's task: feeds the machine and carries out its effects.
 //!
-//! Reads of the disk happen here, in microseconds as a rule; syncs, peers and guests elsewhere.
+//! Reads of the disk, syncs, peers and guests are all served elsewhere.
 //!
 //! Invariant: a shard never waits for another task, so no sender waits on its inbox for ever. It yields after each slice of
 //! background work and after each long turn, because connections share its thread.
@@ -8,6 +8,8 @@
 mod clients;
 pub mod commit;
 pub mod disk;
+mod lookups;
+mod readers;
 
 use crate::peers::links::Peers;
 use crate::peers::queue::refused;
@@ -22,7 +24,10 @@ use crate::telemetry::traces::Traced;
 use bytes::Bytes;
 use clients::WaitingClients;
 use commit::{Committing, Release};
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, Either, OptionFuture};
+use lookups::WaitingLookups;
+use readers::DiskReaders;
+use rejoin_core::limits::reads::DISK_WAIT_MS;
 use rejoin_core::limits::{SHARD_TURN_BYTES, SHARD_TURN_MS, SHARD_WAITING_MAX};
 use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
@@ -31,6 +36,7 @@ use rejoin_core::machine::router::Machine;
 use rejoin_core::names::{Millis, Now, RequestId};
 use rejoin_core::reconcile::question::Question;
 use rejoin_core::repair::admission::ClientWork;
+use rejoin_core::replica::disk::jobs::{FinishedJob, ReadJob};
 use rejoin_system::supervisor::Supervisor;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -64,6 +70,8 @@ pub struct Shard {
     /// Rings at this time, which is the machine's next deadline or earlier.
     alarm: Option<(Millis, BoxFuture<'static, ()>)>,
     clients: WaitingClients,
+    readers: DiskReaders,
+    lookups: WaitingLookups,
     traced: Traced,
     /// Requests that certainly never left, to be told to the machine.
     undelivered: VecDeque<Event>,
@@ -89,6 +97,8 @@ impl Shard {
     pub fn new(machine: Machine<Store>, io: ShardIo, clock: Clock) -> Self {
         Self {
             machine,
+            readers: DiskReaders::new(io.supervisor.clone()),
+            lookups: WaitingLookups::default(),
             io,
             siblings: None,
             clock,
@@ -118,35 +128,60 @@ impl Shard {
             match turn {
                 TurnEnd::Done => {}
                 TurnEnd::Long => tokio::task::yield_now().await,
-                TurnEnd::Last => return self.machine.summary(),
+                TurnEnd::Last => break,
             }
         }
+        self.finish_reads().await;
+        self.machine.summary()
+    }
+
+    /// Serves the requests that wait for the disk, and lets the readers give up the store.
+    async fn finish_reads(&mut self) {
+        let until = self.clock.now().monotonic.after(DISK_WAIT_MS);
+        while self.clock.now().monotonic < until {
+            if self.machine.is_reading() {
+                tokio::select! {
+                    Some(job) = self.readers.finished.recv() => self.on_read(job),
+                    () = self.clock.sleep_until(until) => return,
+                }
+            } else if self.machine.disk_waiting() > 0 {
+                self.step(Event::Tick);
+            } else {
+                return;
+            }
+            self.carry_out();
+        }
+    }
+
+    fn on_read(&mut self, job: FinishedJob) {
+        self.step(Event::Read(job));
+        self.lookups.retry(&mut self.machine, &mut self.effects);
     }
 
     /// Waits for something to happen and tells the machine. Every input that leaves the queue is taken.
     async fn turn(&mut self, inbox: &mut mpsc::Receiver<Input>) -> TurnEnd {
         self.set_alarm();
-        let mut next = match &mut self.alarm {
-            None => inbox.recv().await,
-            Some((_, ringing)) => tokio::select! {
-                // Inputs that have arrived come before timers that are due now.
-                biased;
-                input = inbox.recv() => input,
-                () = ringing => {
-                    self.alarm = None;
-                    if self.is_due() {
-                        self.step(Event::Tick);
-                    }
-                    return TurnEnd::Long;
+        let ringing = OptionFuture::from(self.alarm.as_mut().map(|(_, ringing)| ringing));
+        let mut next = tokio::select! {
+            // Work that has begun comes before new inputs, and those come before timers that are due now.
+            biased;
+            Some(job) = self.readers.finished.recv(), if self.machine.is_reading() => Either::Left(job),
+            input = inbox.recv() => Either::Right(input.unwrap_or(Input::Stop)),
+            Some(()) = ringing => {
+                self.alarm = None;
+                if self.is_due() {
+                    self.step(Event::Tick);
                 }
-            },
+                return TurnEnd::Long;
+            }
         };
         let (mut taken, mut end) = (0, TurnEnd::Done);
         let ends_at_ms = self.clock.uptime_ms() + SHARD_TURN_MS;
         loop {
             match next {
-                None | Some(Input::Stop) => return TurnEnd::Last,
-                Some(input) => self.take(input),
+                Either::Left(job) => self.on_read(job),
+                Either::Right(Input::Stop) => return TurnEnd::Last,
+                Either::Right(input) => self.take(input),
             }
             taken += 1;
             if taken == TURN_MAX
@@ -156,8 +191,14 @@ impl Shard {
                 end = TurnEnd::Long;
                 break;
             }
-            match inbox.try_recv() {
-                Ok(input) => next = Some(input),
+            match self
+                .readers
+                .finished
+                .try_recv()
+                .map(Either::Left)
+                .or_else(|_| inbox.try_recv().map(Either::Right))
+            {
+                Ok(arrived) => next = arrived,
                 Err(_) => break,
             }
         }
@@ -199,9 +240,7 @@ impl Shard {
     fn step_at(&mut self, now: Now, event: Event) {
         self.traced.on_event(&event);
         let before = self.effects.len();
-        if before == 0 {
-            self.effects_since = now.monotonic;
-        }
+        self.begin_effects(now);
         self.machine.step(now, event, &mut self.effects);
         self.traced.on_effects(&self.effects[before..]);
         let sent = self.effects[before..].iter().map(|effect| match effect {
@@ -226,10 +265,14 @@ impl Shard {
 
     /// Adds an effect that the machine did not make.
     fn emit(&mut self, now: Now, effect: Effect) {
+        self.begin_effects(now);
+        self.effects.push(effect);
+    }
+
+    fn begin_effects(&mut self, now: Now) {
         if self.effects.is_empty() {
             self.effects_since = now.monotonic;
         }
-        self.effects.push(effect);
     }
 
     fn take(&mut self, input: Input) {
@@ -321,8 +364,13 @@ impl Shard {
                     timeout_ms,
                 });
             }
-            Input::ListOwn { key_range, reply } => {
-                drop(reply.send(self.machine.list_own(key_range))); // As with `Inspect`.
+            Input::ListOwn { .. }
+            | Input::Inspect { .. }
+            | Input::HoldsNothing(_)
+            | Input::Moved { .. } => {
+                self.begin_effects(self.clock.now());
+                self.lookups
+                    .add(input, &mut self.machine, &mut self.effects);
             }
             Input::Message {
                 from,
@@ -349,8 +397,7 @@ impl Shard {
             }
             Input::Removed(removed) => self.step(Event::Removed(removed)),
             Input::Peer { node, is_connected } => self.step(Event::Peer { node, is_connected }),
-            // The answer is dropped if the caller no longer waits.
-            Input::Inspect { key, reply } => drop(reply.send(self.machine.inspect(&key))),
+            Input::Damaged(key) => self.step(Event::Damaged(key)),
             Input::ExchangeNow => self.step(Event::ExchangeNow),
             Input::ReapNow => self.step(Event::ReapNow),
             Input::Witnessed(time) => self.step(Event::Witnessed(time)),
@@ -365,11 +412,8 @@ impl Shard {
             })),
             Input::Opinions(reply) => drop(reply.send(self.machine.opinions())),
             Input::Doubted(reply) => drop(reply.send(self.machine.doubted())),
-            Input::HoldsNothing(reply) => drop(reply.send(self.machine.holds_nothing())),
             Input::Activity(reply) => drop(reply.send(self.machine.activity())),
             Input::Usage(reply) => drop(reply.send(self.machine.usage())),
-            // A record that stays is moved again.
-            Input::Moved { key, object } => drop(self.machine.forget_moved(&key, &object)),
             // An entry that stays damaged is found by the next scrub.
             Input::Reindex(candidate) => drop(self.machine.reindex(&candidate)),
             Input::Conflicts(reply) => drop(reply.send(self.machine.conflicts())),
@@ -379,10 +423,13 @@ impl Shard {
 
     fn carry_out(&mut self) {
         loop {
-            let mut releases = Vec::new();
+            let (mut releases, mut reads) = (Vec::new(), Vec::new());
             self.effect_bytes = 0;
             for effect in std::mem::take(&mut self.effects) {
-                self.apply(effect, &mut releases);
+                self.apply(effect, &mut releases, &mut reads);
+            }
+            if !reads.is_empty() {
+                self.readers.start(reads, self.machine.storage());
             }
             if !releases.is_empty() {
                 self.io.committing.after_sync(releases);
@@ -396,8 +443,9 @@ impl Shard {
         }
     }
 
-    fn apply(&mut self, effect: Effect, releases: &mut Vec<Release>) {
+    fn apply(&mut self, effect: Effect, releases: &mut Vec<Release>, reads: &mut Vec<ReadJob>) {
         match effect {
+            Effect::Read(job) => reads.push(job),
             Effect::Send { to, message } if to == *self.io.peers.me() => {
                 let refusals = match &self.siblings {
                     Some(siblings) => siblings.pass_on(&to, message),

@@ -83,8 +83,10 @@ impl Trace {
 pub struct Traced {
     clients: HashMap<ClientId, Arc<Trace>>,
     request_ids: HashMap<RequestId, (ClientId, Arc<Trace>)>,
-    /// The request that the machine is starting, and its key; a scan has none.
-    fresh: Option<(ClientId, Option<Key>)>,
+    /// The requests that have had no effect yet, and their keys; a scan has none.
+    fresh: Vec<(ClientId, Option<Key>)>,
+    /// The one that the current step has started.
+    starting: Option<ClientId>,
 }
 
 impl Traced {
@@ -103,11 +105,11 @@ impl Traced {
         match event {
             Event::Get {
                 client, request, ..
-            } => self.fresh = Some((*client, Some(request.key.clone()))),
+            } => self.start(*client, Some(&request.key)),
             Event::Put {
                 client, request, ..
-            } => self.fresh = Some((*client, Some(request.key.clone()))),
-            Event::Scan { client, .. } => self.fresh = Some((*client, None)),
+            } => self.start(*client, Some(&request.key)),
+            Event::Scan { client, .. } => self.start(*client, None),
             Event::Message { from, message } => {
                 if let Some((_, trace)) = self.request_ids.get(&message.request_id())
                     && let Some(what) = answered(from, message)
@@ -129,10 +131,15 @@ impl Traced {
         if self.clients.is_empty() {
             return;
         }
+        let mut started = Vec::new();
         for effect in effects {
             match effect {
                 Effect::Send { to, message } => {
-                    self.adopt(message.request_id(), message.key());
+                    if message.place().is_some()
+                        && !matches!(message, Message::Repair { .. } | Message::List { .. })
+                    {
+                        started.extend(self.adopt(message.request_id(), message.key()));
+                    }
                     self.note(message.request_id(), || sent(to, message));
                 }
                 Effect::SendOnceSynced { to, message } => {
@@ -145,11 +152,20 @@ impl Traced {
                     question,
                     ..
                 } => {
-                    self.adopt(*request_id, Some(&question.key));
+                    started.extend(self.adopt(*request_id, Some(&question.key)));
                     let digest = question.binding.digest;
                     self.note(*request_id, || {
                         Some(format!("the plugin {digest} is asked"))
                     });
+                }
+                Effect::Read(_) => {
+                    if let Some(trace) = self
+                        .starting
+                        .take()
+                        .and_then(|client| self.clients.get(&client))
+                    {
+                        trace.note("this node reads its disk");
+                    }
                 }
                 Effect::ReplyGet { client, .. }
                 | Effect::ReplyPut { client, .. }
@@ -159,24 +175,29 @@ impl Traced {
                 _ => {}
             }
         }
-        self.fresh = None;
+        self.starting = None;
+        self.fresh.retain(|(client, _)| !started.contains(client));
     }
 
-    /// Adds a request to the trace of the client request that is starting, if both have the same key.
-    fn adopt(&mut self, request_id: RequestId, key: Option<&Key>) {
-        let Some((client, of)) = &self.fresh else {
-            return;
-        };
+    fn start(&mut self, client: ClientId, key: Option<&Key>) {
+        if self.clients.contains_key(&client) {
+            self.starting = Some(client);
+            self.fresh.push((client, key.cloned()));
+        }
+    }
+
+    /// Adds a request to the trace of the first fresh client request with the same key, and returns that client.
+    fn adopt(&mut self, request_id: RequestId, key: Option<&Key>) -> Option<ClientId> {
         // The shard has given the key the stored name of its bucket.
         fn name(key: &Key) -> (&str, &[u8]) {
             (key.bucket().plain(), &key.bytes()[..])
         }
-        if key.map(name) == of.as_ref().map(name)
-            && let Some(trace) = self.clients.get(client)
-        {
-            let named = (*client, Arc::clone(trace));
-            self.request_ids.entry(request_id).or_insert(named);
-        }
+        let (client, _) = self
+            .fresh
+            .iter()
+            .find(|(_, of)| key.map(name) == of.as_ref().map(name))?;
+        let named = (*client, Arc::clone(self.clients.get(client)?));
+        Some(self.request_ids.entry(request_id).or_insert(named).0)
     }
 
     fn note(&self, request_id: RequestId, what: impl FnOnce() -> Option<String>) {
@@ -190,6 +211,7 @@ impl Traced {
     fn end(&mut self, client: ClientId) {
         if let Some(trace) = self.clients.remove(&client) {
             trace.note("the client is answered");
+            self.fresh.retain(|(of, _)| *of != client);
             self.request_ids.retain(|_, (of, _)| *of != client);
         }
     }

@@ -52,7 +52,7 @@ impl Database for RedbFile {
     fn start(folder: &Path, options: &EngineOptions) -> Result<Self, redb::Error> {
         fs::create_dir_all(folder)?;
         let mut builder = redb::Database::builder();
-        builder.set_cache_size(usize::try_from(options.page_cache_bytes()).unwrap_or(usize::MAX));
+        builder.set_cache_size(usize::try_from(options.cache_bytes).unwrap_or(usize::MAX));
         builder.set_check_integrity_on_open(true);
         let database = builder.create(folder.join("db"))?;
         let transaction = database.begin_write()?;

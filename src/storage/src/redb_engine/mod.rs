@@ -34,7 +34,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 #[derive(Debug, Clone)]
 pub struct RedbStorage {
     engine: Arc<Engine>,
-    is_for_shard: bool,
 }
 
 #[derive(Debug)]
@@ -63,7 +62,7 @@ impl RedbStorage {
     pub fn open(folder: &Path, options: EngineOptions) -> Result<Opened<Self>, OpenError> {
         let settled = open::open::<RedbFile>(folder, &options)?;
         let lane = || Lane {
-            buffer: Buffer::new(options.item_cache_bytes() / options.shards.max(1)),
+            buffer: Buffer::default(),
             waiting_bytes: Share::default(),
         };
         let engine = Engine {
@@ -78,7 +77,6 @@ impl RedbStorage {
         Ok(Opened {
             storage: Self {
                 engine: Arc::new(engine),
-                is_for_shard: false,
             },
             history: settled.history,
         })
@@ -89,12 +87,9 @@ impl RedbStorage {
         drop(self.engine.syncer.0.set(Box::new(ask)));
     }
 
-    /// A handle whose reads use the cache of items.
-    pub fn for_shard(&self) -> Self {
-        Self {
-            engine: Arc::clone(&self.engine),
-            is_for_shard: true,
-        }
+    /// Has `tell` called with the key of each damaged item that a read meets, before that read returns.
+    pub fn when_corrupt(&self, tell: impl Fn(&[u8]) + Send + Sync + 'static) {
+        self.engine.counters.when_corrupt(tell);
     }
 
     /// About how much space inside its files deletes have freed.
@@ -197,17 +192,10 @@ impl RedbStorage {
 
 impl Storage for RedbStorage {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
-        let engine = &self.engine;
-        let mut lane = engine.lanes.lock_key(key);
-        if !self.is_for_shard {
-            let newest = lane.buffer.get(key);
-            drop(lane);
-            return newest.map_or_else(|| engine.get(key), Ok);
-        }
-        match lane.buffer.get_cached(key) {
-            Some(newest) => Ok(newest),
-            None => engine.lanes.read_through(lane, key, || engine.get(key)),
-        }
+        self.engine
+            .lanes
+            .get(key)
+            .map_or_else(|| self.engine.get(key), Ok)
     }
 
     fn scan(&self, range: Range<Bytes>, items_max: usize) -> Result<Vec<Item>, StorageError> {
@@ -225,7 +213,7 @@ impl Storage for RedbStorage {
         }
         let engine = &self.engine;
         // The buffer is read first: what leaves it is in the file by then.
-        let buffered = engine.lanes.range(&range, order, limit.items, |_| {});
+        let buffered = engine.lanes.range(&range, order, limit.items);
         let file = || engine.file.view()?.range(&range.start[..]..&range.end[..]);
         let file = engine.engine_guard.call(file)?;
         let mut failed = None;
@@ -325,9 +313,7 @@ impl Engine {
         match envelope::open(key, stored) {
             Ok(value) => Ok(stored.slice_ref(value)),
             Err(error) => {
-                self.counters.corrupt_item();
-                // The cache must not hide the damage from the read that leads to its repair.
-                self.lanes.lock_key(key).buffer.forget(key);
+                self.counters.corrupt_item(key);
                 Err(corrupt(key, &error.to_string()))
             }
         }

@@ -5,7 +5,7 @@
 //! without syncing each (`journal`), and, with `storage::durability`, a sync that is one.
 //!
 //! sled waits for a sync before it reads back a page that it has evicted, also in the middle of a write. So in a node, batches wait
-//! in memory (`pending`) for the thread that syncs, and during a sync the shards read through other threads (`readers`).
+//! in memory (`pending`) for the thread that syncs.
 //!
 //! Does not decide when to sync, nor how full the disk may be: a full buffer asks for a sync.
 //!
@@ -21,7 +21,6 @@ mod log_format;
 mod pending;
 pub(crate) mod probe;
 mod queue;
-mod readers;
 mod segment_gc;
 mod startup;
 mod stored;
@@ -42,7 +41,6 @@ use backward::Backward;
 use bytes::Bytes;
 use pending::{Pending, SYNC_WEIGHT};
 use queue::Change;
-use readers::Readers;
 use rejoin_core::limits::STORAGE_BUFFER_BYTES_MAX;
 use rejoin_core::replica::storage::{Batch, Item, KeyOrder, ReadLimit, Storage, StorageError};
 use startup::Started;
@@ -69,7 +67,6 @@ const BEHIND_DELAY_MAX: Duration = Duration::from_millis(50);
 #[derive(Debug, Clone)]
 pub struct SledStorage {
     engine: Arc<Engine>,
-    is_for_shard: bool,
 }
 
 #[derive(Debug)]
@@ -81,7 +78,6 @@ struct Engine {
     /// Held for a whole sync.
     turn: Mutex<()>,
     syncer: Syncer,
-    readers: Readers,
     batches_written: AtomicU64,
     counters: EngineCounters,
     engine_guard: EngineGuard,
@@ -97,10 +93,9 @@ impl SledStorage {
             started: settled.database,
             stripes: Stripes::default(),
             syncs: SyncCounter::new(settled.engine_guard.witness().syncs()),
-            pending: Pending::new(options.shards, options.item_cache_bytes()),
+            pending: Pending::new(options.shards),
             turn: Mutex::default(),
             syncer: Syncer::default(),
-            readers: Readers::default(),
             batches_written: AtomicU64::new(0),
             counters: EngineCounters::default(),
             engine_guard: settled.engine_guard,
@@ -108,7 +103,6 @@ impl SledStorage {
         Ok(Opened {
             storage: Self {
                 engine: Arc::new(engine),
-                is_for_shard: false,
             },
             history: settled.history,
         })
@@ -119,12 +113,9 @@ impl SledStorage {
         drop(self.engine.syncer.0.set(Box::new(ask)));
     }
 
-    /// A handle whose reads use the cache of items, and fail rather than wait for a slow sync.
-    pub fn for_shard(&self) -> Self {
-        Self {
-            engine: Arc::clone(&self.engine),
-            is_for_shard: true,
-        }
+    /// Has `tell` called with the key of each damaged item that a read meets, before that read returns.
+    pub fn when_corrupt(&self, tell: impl Fn(&[u8]) + Send + Sync + 'static) {
+        self.engine.counters.when_corrupt(tell);
     }
 
     /// The batches that sled has taken. One sync may wait for the disk many times; while this grows, it does not hang.
@@ -219,25 +210,11 @@ impl SledStorage {
 
 impl Storage for SledStorage {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
-        let lanes = self.engine.pending.lanes();
-        let mut lane = lanes.lock_key(key);
-        if !self.is_for_shard {
-            let newest = lane.as_mut().get(key);
-            drop(lane);
-            return newest.map_or_else(|| self.engine.get(key), Ok);
-        }
-        if let Some(newest) = lane.as_mut().get_cached(key) {
-            return Ok(newest);
-        }
-        let is_guarded = lane.may_block_reads();
-        lanes.read_through(lane, key, || {
-            if !is_guarded {
-                return self.engine.get(key);
-            }
-            let engine = Arc::clone(&self.engine);
-            let key = key.to_vec();
-            self.engine.readers.run(move || engine.get(&key))
-        })
+        self.engine
+            .pending
+            .lanes()
+            .get(key)
+            .map_or_else(|| self.engine.get(key), Ok)
     }
 
     fn scan(&self, range: Range<Bytes>, items_max: usize) -> Result<Vec<Item>, StorageError> {
@@ -254,18 +231,12 @@ impl Storage for SledStorage {
             return Ok(Vec::new());
         }
         // The buffer is read first: what leaves it is in sled by then.
-        let mut is_guarded = false;
-        let lanes = self.engine.pending.lanes();
-        let buffered = lanes.range(&range, order, limit.items, |lane| {
-            is_guarded |= self.is_for_shard && lane.may_block_reads();
-        });
-        if !is_guarded {
-            return self.engine.scan(range, order, buffered, limit);
-        }
-        let engine = Arc::clone(&self.engine);
-        self.engine
-            .readers
-            .run(move || engine.scan(range, order, buffered, limit))
+        let buffered = self
+            .engine
+            .pending
+            .lanes()
+            .range(&range, order, limit.items);
+        self.engine.scan(range, order, buffered, limit)
     }
 
     fn apply(&mut self, batch: Batch) -> Result<(), StorageError> {
@@ -285,7 +256,9 @@ impl Engine {
                 return Ok(None);
             };
             if let Some(read) = self.value(key, &stored)? {
-                return read.map(Some).inspect_err(|_| self.on_corrupt(key));
+                return read
+                    .map(Some)
+                    .inspect_err(|_| self.counters.corrupt_item(key));
             }
         }
         Err(StorageError::Failed(format!(
@@ -346,7 +319,9 @@ impl Engine {
                 continue;
             }
             let value = match self.value(&key, &stored)? {
-                Some(read) => read.map(Some).inspect_err(|_| self.on_corrupt(&key)),
+                Some(read) => read
+                    .map(Some)
+                    .inspect_err(|_| self.counters.corrupt_item(&key)),
                 None => self.get(&key),
             };
             match value {
@@ -361,12 +336,6 @@ impl Engine {
         Ok(items)
     }
 
-    /// The cache must not hide the damage from the read that leads to its repair.
-    fn on_corrupt(&self, key: &[u8]) {
-        self.counters.corrupt_item();
-        self.pending.lanes().lock_key(key).as_mut().forget(key);
-    }
-
     fn apply(&self, batch: Batch) -> Result<(), StorageError> {
         self.engine_guard.check()?;
         let changes = last_changes(batch).into_iter();
@@ -376,11 +345,7 @@ impl Engine {
         if let Some(ask_for_sync) = self.syncer.0.get() {
             return self.buffer(changes, ask_for_sync);
         }
-        let written = self.write(&changes);
-        for Change { key, .. } in &changes {
-            self.pending.lanes().lock_key(key).as_mut().forget(key);
-        }
-        written
+        self.write(&changes)
     }
 
     fn buffer(&self, changes: Vec<Change>, ask_for_sync: impl Fn()) -> Result<(), StorageError> {

@@ -11,14 +11,9 @@
 use super::queue::{Change, Queue};
 use crate::buffer::Buffer;
 use crate::lanes::{Lanes, Share, Total};
-use std::time::{Duration, Instant};
 
 /// The weight of waiting batches at which a sync is asked for: about a thousand small writes, which delay a durable one little.
 pub const SYNC_WEIGHT: usize = 4 * 1024 * 1024;
-/// A sync of a fast disk ends within this time.
-const QUICK_SYNC: Duration = Duration::from_millis(10);
-/// A sync of this weight changes too few pages to fill sled's cache.
-const LIGHT_SYNC_WEIGHT: usize = 512 * 1024;
 
 /// The batches that are not synced.
 #[derive(Debug)]
@@ -36,9 +31,7 @@ pub struct PendingLane {
     bytes: Share,
     weight: Share,
     has_asked_for_sync: bool,
-    /// When the running sync began, and its weight over all lanes.
-    sync: Option<(Instant, usize)>,
-    last_sync: Duration,
+    is_syncing: bool,
 }
 
 /// What waits for the next sync in all lanes, as one lane knows it.
@@ -52,14 +45,9 @@ pub struct Backlog {
 }
 
 impl Pending {
-    /// So many lanes, which share `cache_bytes` for their items.
-    pub fn new(lanes: usize, cache_bytes: usize) -> Self {
-        let lane = || PendingLane {
-            buffer: Buffer::new(cache_bytes / lanes.max(1)),
-            ..PendingLane::default()
-        };
+    pub fn new(lanes: usize) -> Self {
         Self {
-            lanes: Lanes::new(lanes, lane),
+            lanes: Lanes::new(lanes, PendingLane::default),
             bytes: Total::default(),
             weight: Total::default(),
         }
@@ -89,11 +77,13 @@ impl Pending {
     /// Takes the batches for a sync that begins now. The queues must be written in this order.
     pub fn begin_sync(&self) -> Vec<Queue> {
         let mut lanes: Vec<_> = self.lanes.lock_each().collect();
-        let weight: usize = lanes.iter().map(|lane| lane.queue.weight()).sum();
-        let sync = (weight > 0).then(|| (Instant::now(), weight));
+        let is_syncing = lanes.iter().any(|lane| lane.queue.weight() > 0);
         self.bytes.reset();
         self.weight.reset();
-        let taken: Vec<_> = lanes.iter_mut().map(|lane| lane.begin_sync(sync)).collect();
+        let taken: Vec<_> = lanes
+            .iter_mut()
+            .map(|lane| lane.begin_sync(is_syncing))
+            .collect();
         drop(lanes);
         let combined = |(mut queue, newest_weight): (Queue, usize)| {
             queue.combine_if_cheaper(newest_weight);
@@ -105,9 +95,7 @@ impl Pending {
     pub fn end_sync(&self) {
         for mut lane in self.lanes.lock_each() {
             let written = lane.buffer.written();
-            if let Some((began, _)) = lane.sync.take() {
-                lane.last_sync = began.elapsed();
-            }
+            lane.is_syncing = false;
             // The shard must not wait while all of that is freed.
             drop(lane);
             drop(written);
@@ -135,7 +123,7 @@ impl Pending {
         Backlog {
             bytes: lane.bytes.sum(&self.bytes, lane.queue.bytes()),
             weight,
-            is_syncing: lane.sync.is_some(),
+            is_syncing: lane.is_syncing,
             needs_sync: weight > SYNC_WEIGHT
                 && !std::mem::replace(&mut lane.has_asked_for_sync, true),
         }
@@ -143,21 +131,11 @@ impl Pending {
 }
 
 impl PendingLane {
-    /// Whether a read of sled must be protected from waiting for the running sync.
-    ///
-    /// The start of a light sync on a fast disk is exempt. Its few pages are almost certainly still cached, and a node under a
-    /// durable load is in that state most of the time: protecting its reads would cost two changes of thread for each.
-    pub fn may_block_reads(&self) -> bool {
-        self.sync.is_some_and(|(began, weight)| {
-            weight > LIGHT_SYNC_WEIGHT || self.last_sync.max(began.elapsed()) > QUICK_SYNC
-        })
-    }
-
     /// The queue, and the weight of the newest change of each key.
-    fn begin_sync(&mut self, sync: Option<(Instant, usize)>) -> (Queue, usize) {
+    fn begin_sync(&mut self, is_syncing: bool) -> (Queue, usize) {
         let bytes = self.buffer.waiting_bytes();
         let changes = self.buffer.begin_writing().map_or(0, |newest| newest.len());
-        self.sync = sync;
+        self.is_syncing = is_syncing;
         self.bytes = Share::default();
         self.weight = Share::default();
         self.has_asked_for_sync = false;
@@ -197,7 +175,7 @@ mod tests {
     fn no_batch_passes_one_that_is_not_of_one_shard() {
         let ledger = || vec![Change::new(Bytes::from("m/-B"), Some(Bytes::new()))];
         for barrier in [ledger(), batch(&[0, 1], b'B', 1)] {
-            let pending = Pending::new(2, 0);
+            let pending = Pending::new(2);
             pending.add(batch(&[1], b'a', 1));
             pending.add(batch(&[3], b'b', 1));
             pending.add(barrier);
@@ -209,7 +187,7 @@ mod tests {
 
     #[test]
     fn a_change_stays_readable_until_its_sync_has_ended() {
-        let pending = Pending::new(2, 0);
+        let pending = Pending::new(2);
         pending.add(batch(&[0, 1], b'a', 1));
         let key = [b'o', 0, 1, b'a'];
         let is_readable = || pending.lanes.lock_key(&key).buffer.get(&key).is_some();
@@ -221,7 +199,7 @@ mod tests {
 
     #[test]
     fn lanes_that_are_full_together_ask_once_for_each_sync() {
-        let pending = Pending::new(2, 0);
+        let pending = Pending::new(2);
         for _ in 0..2 {
             assert!(!pending.add(batch(&[0], 1, SYNC_WEIGHT * 2 / 3)).needs_sync);
             assert!(pending.add(batch(&[1], 1, SYNC_WEIGHT * 2 / 3)).needs_sync);

@@ -40,7 +40,7 @@ pub struct Change {
 /// A value on its way into sled.
 #[derive(Debug)]
 pub enum QueuedValue {
-    /// In its envelope already. The buffer, the cache and sled's page share these bytes.
+    /// In its envelope already. The buffer and sled's page share these bytes.
     Inline(sled::IVec),
     /// To be stored as a run.
     Long(Bytes),

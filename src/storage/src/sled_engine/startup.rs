@@ -48,7 +48,7 @@ impl Database for Started {
                 None => {}
             }
         }
-        let db = database::open_patiently(&database::config(folder, options.page_cache_bytes()))?;
+        let db = database::open_patiently(&database::config(folder, options.cache_bytes))?;
         let trees = Trees {
             items: db.open_tree("items")?,
             chunks: db.open_tree("chunks")?,

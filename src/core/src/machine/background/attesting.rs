@@ -47,6 +47,7 @@ pub fn answer(
     }
     for key in requests
         .keys_being_put()
+        .chain(cx.disk_queue.written_keys())
         .filter(|key| cx.view.partition_of(key) == partition)
     {
         cx.store.attestations().strike(partition, key);

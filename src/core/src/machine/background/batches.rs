@@ -18,6 +18,7 @@ use crate::repair::difference::KeyRepair;
 use crate::repair::exchange::{Exchange, Job};
 use crate::repair::inquiry::{RecordCopy, TreeAnswer, TreeQuery, TreeRefusal};
 use crate::repair::link_window::LinkWindow;
+use crate::replica::disk::waiter::DiskWaiter;
 use crate::replica::disk_space::{DiskSpace, NEARLY_FULL};
 use crate::replica::record::Presence;
 use crate::ring::partition::PartitionId;
@@ -62,7 +63,13 @@ impl RecordBatches {
     }
 
     /// Begins the next batch, for which the caller has a permit. It takes about half of the window at most.
-    pub fn begin(&mut self, cx: &mut ShardContext, exchange: &mut Exchange, window_bytes: usize) {
+    pub fn begin(
+        &mut self,
+        cx: &mut ShardContext,
+        waiter: &DiskWaiter,
+        exchange: &mut Exchange,
+        window_bytes: usize,
+    ) {
         let fitting = ((window_bytes / 2).min(EXCHANGE_BATCH_BYTES) / self.record_bytes)
             .clamp(1, self.keys_max);
         let begun = cx.now.monotonic;
@@ -71,6 +78,17 @@ impl RecordBatches {
         else {
             return;
         };
+        let given = if need == KeyRepair::Give {
+            &keys[..]
+        } else {
+            &[]
+        };
+        if !cx.is_loaded(waiter, || {
+            cx.store
+                .probe_copies(exchange.job.partition, given, EXCHANGE_BATCH_BYTES)
+        }) {
+            return exchange.put_back(need, keys);
+        }
         cx.rate.charge_batch(begun, keys.len());
         let (bytes, query) = if need == KeyRepair::Give {
             let copies = copies_to_give(cx, exchange, keys);
@@ -101,6 +119,25 @@ impl RecordBatches {
         }
     }
 
+    /// Tries the reads of `on_answer`.
+    pub fn probe(
+        &self,
+        cx: &ShardContext,
+        partition: PartitionId,
+        id: RequestId,
+        answer: &TreeAnswer,
+    ) {
+        if let (Some(batch), TreeAnswer::Copies(copies)) = (self.in_flight.get(&id), answer)
+            && let Some(keys) = batch.keys.get(..copies.len())
+        {
+            cx.store.probe_merging(
+                partition,
+                keys,
+                copies.iter().any(|copy| !copy.replaced.is_empty()),
+            );
+        }
+    }
+
     pub fn on_answer(
         &mut self,
         cx: &mut ShardContext,
@@ -127,7 +164,8 @@ impl RecordBatches {
                 };
                 batch.bytes = copies.iter().map(RecordCopy::size_bytes).sum();
                 self.record_bytes = (batch.bytes / copies.len()).max(1);
-                let presence = cx.store.presence(exchange.job.partition, keys.as_slice());
+                let fetched = &keys.as_slice()[..copies.len()];
+                let presence = cx.store.presence(exchange.job.partition, fetched);
                 for (copy, key) in copies.into_iter().zip(&mut keys) {
                     merge_fetched(cx, exchange, batch.need, key, copy, presence);
                 }

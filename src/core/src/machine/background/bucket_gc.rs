@@ -7,9 +7,11 @@
 use super::hints::HintDelivery;
 use super::turn::TurnOutcome;
 use crate::bucket::removed::RemovedBuckets;
+use crate::limits::BUCKETS_PASSED_MAX;
 use crate::machine::context::ShardContext;
 use crate::names::Millis;
 use crate::repair::admission::WorkKind;
+use crate::replica::disk::waiter::DiskWaiter;
 use bytes::Bytes;
 use std::sync::Arc;
 
@@ -19,6 +21,8 @@ pub struct BucketGc {
     /// The next storage key; `None` if nothing is left.
     cursor: Option<Bytes>,
     since: Option<Millis>,
+    /// One permit pays for passing some buckets, and for one slice.
+    steps_left: usize,
 }
 
 impl BucketGc {
@@ -35,22 +39,35 @@ impl BucketGc {
     }
 
     pub fn turn(&mut self, cx: &mut ShardContext, hints: &HintDelivery) -> TurnOutcome {
-        let Some(from) = &self.cursor else {
+        if self.cursor.is_none() {
             return TurnOutcome::Idle;
-        };
-        // A hint that is not indexed yet cannot be subtracted from the index.
-        if !hints.is_indexed() || !cx.permit(WorkKind::Clearing) {
-            return TurnOutcome::Throttled;
+        }
+        if self.steps_left == 0 {
+            // A hint that is not indexed yet cannot be subtracted from the index.
+            if !hints.is_indexed() || !cx.permit(WorkKind::Clearing) {
+                return TurnOutcome::Throttled;
+            }
+            self.steps_left = BUCKETS_PASSED_MAX;
         }
         let share = cx.view.settings().share;
-        let Ok(next) = cx
-            .store
-            .clear_some(from, |partition| share.holds(partition))
-        else {
-            return TurnOutcome::Throttled; // Tried again with the next permit.
-        };
-        self.since.take_if(|_| next.is_none());
-        self.cursor = next;
+        let is_mine = |partition| share.holds(partition);
+        let cleared = cx.store.counters().records_cleared;
+        while let (Some(from), 1..) = (&self.cursor, self.steps_left) {
+            if !cx.is_loaded(&DiskWaiter::Clearing, || {
+                cx.store.probe_clearing(from, is_mine)
+            }) {
+                return TurnOutcome::Idle;
+            }
+            let steps_left = std::mem::take(&mut self.steps_left);
+            let Ok(next) = cx.store.clear_some(from, is_mine) else {
+                return TurnOutcome::Throttled; // Tried again with the next permit.
+            };
+            if cx.store.counters().records_cleared == cleared {
+                self.steps_left = steps_left - 1;
+            }
+            self.since.take_if(|_| next.is_none());
+            self.cursor = next;
+        }
         TurnOutcome::Progressed
     }
 }

@@ -5,7 +5,7 @@
 //! Invariant: what arrives is merged with `sync`, and what is sent is acknowledged from the disk (laws 5, 8).
 
 use super::batches::{RecordBatches, ask_own_disk, ask_peer};
-use super::tree_queries::sum_of;
+use super::tree_queries::{probe_sum, sum_of};
 use crate::limits::{EXCHANGE_WINDOW_BYTES, TRANSFERS_MAX};
 use crate::machine::context::ShardContext;
 use crate::names::{Key, Millis, NodeId, RequestId};
@@ -13,6 +13,7 @@ use crate::repair::admission::WorkKind;
 use crate::repair::exchange::{Exchange, ExchangeError, ExchangeStep, Job};
 use crate::repair::inquiry::{TreeAnswer, TreeRefusal};
 use crate::repair::link_window::LinkWindow;
+use crate::replica::disk::waiter::DiskWaiter;
 use crate::replica::disk_space::NEARLY_FULL;
 use crate::replica::storage::StorageError;
 use crate::ring::partition::PartitionId;
@@ -171,7 +172,12 @@ impl Exchanges {
             .get_mut(&id)
             .map_or(ExchangeProgress::Waits, |running| {
                 let window = self.windows.get(&running.exchange.job.peer);
-                running.step(cx, has_room, window.map_or(0, LinkWindow::bytes))
+                running.step(
+                    cx,
+                    &DiskWaiter::Exchange(id),
+                    has_room,
+                    window.map_or(0, LinkWindow::bytes),
+                )
             });
         if let ExchangeProgress::Ended(_) = progress {
             self.running.remove(&id);
@@ -181,6 +187,15 @@ impl Exchanges {
 
     pub fn awaits(&self, id: RequestId) -> bool {
         self.running.values().any(|running| running.awaits(id))
+    }
+
+    /// Tries the reads of `on_answer`.
+    pub fn probe(&self, cx: &ShardContext, id: RequestId, answer: &TreeAnswer) {
+        for running in self.running.values() {
+            running
+                .batches
+                .probe(cx, running.exchange.job.partition, id, answer);
+        }
     }
 
     pub fn on_answer(
@@ -235,6 +250,7 @@ impl RunningExchange {
     fn step(
         &mut self,
         cx: &mut ShardContext,
+        waiter: &DiskWaiter,
         has_room: bool,
         window_bytes: usize,
     ) -> ExchangeProgress {
@@ -249,13 +265,25 @@ impl RunningExchange {
             step,
             ExchangeStep::Sum(_) | ExchangeStep::List(_) | ExchangeStep::Move
         );
-        self.is_throttled = reads_records && !cx.permit(WorkKind::Exchanges);
+        self.is_throttled = reads_records && !cx.permit_reading(WorkKind::Exchanges, waiter);
         match step {
             ExchangeStep::Wait => return ExchangeProgress::Waits,
             ExchangeStep::Grow => return ExchangeProgress::NeedsTree(partition),
             ExchangeStep::Ask(ask) => self.query = Some(ask_peer(cx, &self.exchange.job, ask)),
             ExchangeStep::SyncSelf => self.query = Some(ask_own_disk(cx)),
             _ if self.is_throttled => self.exchange.on_held(now),
+            ExchangeStep::Sum(span)
+                if !cx.is_loaded(waiter, || probe_sum(cx, partition, n, &span)) =>
+            {
+                return self.await_disk(now);
+            }
+            ExchangeStep::List(after)
+                if !cx.is_loaded(waiter, || {
+                    cx.store.probe_slice(partition, after.as_ref(), None)
+                }) =>
+            {
+                return self.await_disk(now);
+            }
             ExchangeStep::Sum(span) => {
                 let (sum, ranges) = (
                     sum_of(cx, partition, n, &span),
@@ -264,7 +292,15 @@ impl RunningExchange {
                 self.exchange.on_sum(now, span, sum, ranges);
             }
             ExchangeStep::List(after) => self.list(cx, after),
-            ExchangeStep::Move => self.batches.begin(cx, &mut self.exchange, window_bytes),
+            ExchangeStep::Move => {
+                if !cx.store.disk().is_loading(waiter) {
+                    self.batches
+                        .begin(cx, waiter, &mut self.exchange, window_bytes);
+                }
+                if cx.store.disk().is_loading(waiter) {
+                    return self.await_disk(now);
+                }
+            }
             ExchangeStep::End(outcome) => {
                 return ExchangeProgress::Ended(EndedExchange {
                     job: self.exchange.job.clone(),
@@ -279,6 +315,11 @@ impl RunningExchange {
             true => ExchangeProgress::Waits,
             false => ExchangeProgress::Continues,
         }
+    }
+
+    fn await_disk(&mut self, now: Millis) -> ExchangeProgress {
+        self.exchange.on_held(now);
+        ExchangeProgress::Waits
     }
 
     fn list(&mut self, cx: &mut ShardContext, after: Option<Key>) {

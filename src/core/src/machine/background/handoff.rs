@@ -15,6 +15,7 @@ use crate::repair::misplaced::is_misplaced;
 use crate::repair::misplaced::{Drop, MisplacedReplicas, MisplacedStep};
 use crate::repair::schedule::Rounds;
 use crate::repair::transfer::{TransferStage, Transfers};
+use crate::replica::disk::waiter::DiskWaiter;
 use crate::ring::change::ChangeId;
 use crate::ring::partition::PartitionId;
 use crate::ring::refill::Holding;
@@ -233,6 +234,14 @@ impl Handoff {
                         TurnOutcome::Idle
                     });
                 }
+                MisplacedStep::Look(partition) if cx.hash_trees.slice_of(partition).is_some() => {
+                    return TurnOutcome::Idle;
+                }
+                MisplacedStep::Look(partition)
+                    if !cx.is_loaded(&DiskWaiter::Sweep, || cx.store.has_any(partition)) =>
+                {
+                    return TurnOutcome::Idle;
+                }
                 MisplacedStep::Look(partition) => match cx.store.has_any(partition) {
                     Ok(false) => self.misplaced.pass(),
                     Ok(true) if !cx.hash_trees.is_built(partition) => {
@@ -266,8 +275,13 @@ impl Handoff {
         if cx.hash_trees.mark(partition, n) != drop.mark {
             return None;
         }
-        if !cx.permit(WorkKind::Misplaced) {
+        if !cx.permit_reading(WorkKind::Misplaced, &DiskWaiter::Sweep) {
             return Some(TurnOutcome::Throttled);
+        }
+        if !cx.is_loaded(&DiskWaiter::Sweep, || {
+            cx.store.probe_slice(partition, drop.after.as_ref(), None)
+        }) {
+            return Some(TurnOutcome::Idle);
         }
         let slice = cx.store.slice(partition, drop.after.as_ref(), None).ok()?;
         let mut dropped = 0;

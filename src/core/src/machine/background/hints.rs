@@ -13,6 +13,7 @@ use crate::machine::message::{Message, ReplicaFailure};
 use crate::names::{Millis, NodeId, RequestId};
 use crate::repair::admission::WorkKind;
 use crate::repair::hints::{Delivery, HintBacklog, Offers};
+use crate::replica::disk::waiter::DiskWaiter;
 use crate::replica::hints::Hint;
 use crate::replica::record::MergeLogEntry;
 use bytes::Bytes;
@@ -103,6 +104,17 @@ impl HintDelivery {
         self.deliveries.contains_key(&id)
     }
 
+    pub fn on_loaded(&mut self, home: &NodeId, now: Millis) {
+        self.offers.hold(home, now);
+    }
+
+    /// Tries the reads of `on_reply`.
+    pub fn probe(&self, cx: &ShardContext, id: RequestId) {
+        if let Some(delivery) = self.deliveries.get(&id) {
+            cx.store.probe_forgetting(&delivery.hint);
+        }
+    }
+
     pub fn on_reply(
         &mut self,
         cx: &mut ShardContext,
@@ -146,8 +158,14 @@ impl HintDelivery {
             .max(HINT_SLICE_ITEMS)
             .min(settings.hint_window);
         while let (from, count @ 1..) = self.offers.room(home, window) {
-            if !cx.permit(WorkKind::Hints) {
+            let waiter = DiskWaiter::Hints(home.clone());
+            if !cx.permit_reading(WorkKind::Hints, &waiter) {
                 return self.offers.hold(home, cx.rate.next_permit_at(now));
+            }
+            if !cx.is_loaded(&waiter, || {
+                cx.store.probe_hints_for(home, from.clone(), count)
+            }) {
+                return self.offers.hold(home, now.after(settings.hint_retry_ms));
             }
             let hints = cx.store.hints_for(home, from, count).unwrap_or_default();
             if hints.is_empty() {

@@ -16,6 +16,7 @@ use crate::names::{Key, Millis};
 use crate::repair::admission::WorkKind;
 use crate::repair::convergence::Convergence;
 use crate::repair::settings::RepairSettings;
+use crate::replica::disk::waiter::DiskWaiter;
 
 /// The keys of a shard that are in conflict.
 #[derive(Debug, Default)]
@@ -23,6 +24,8 @@ pub struct BackgroundMerges {
     conflicts: Convergence,
     /// When to walk again, because a slice failed.
     retry_at: Option<Millis>,
+    /// The key that is due, and whose record is being read.
+    loading: Option<Key>,
 }
 
 impl BackgroundMerges {
@@ -67,10 +70,10 @@ impl BackgroundMerges {
 
     pub fn next_deadline(&self) -> Option<Millis> {
         let walk = self.conflicts.wants_walk().then_some(Millis(0));
-        walk.or_else(|| self.conflicts.wakes_at())
+        walk.or_else(|| self.conflicts.wakes_at().filter(|_| self.loading.is_none()))
     }
 
-    /// Scans one slice for conflicts. `Idle` means that the scan is over, or waits for room.
+    /// Scans one slice for conflicts. `Idle` means that the scan is over, or waits for room or for the disk.
     pub fn scan(&mut self, cx: &mut ShardContext) -> TurnOutcome {
         if self.conflicts.place().is_none()
             && self
@@ -84,8 +87,13 @@ impl BackgroundMerges {
             self.conflicts.continue_walk(cx.view.partitions());
         }
         if let Some((partition, after)) = self.conflicts.place() {
-            if !cx.permit(WorkKind::Merges) {
+            if !cx.permit_reading(WorkKind::Merges, &DiskWaiter::Conflicts) {
                 return TurnOutcome::Throttled;
+            }
+            if !cx.is_loaded(&DiskWaiter::Conflicts, || {
+                cx.store.probe_conflicts(partition, after.as_ref())
+            }) {
+                return TurnOutcome::Idle;
             }
             // After a failure, gets still resolve the partition's conflicts, but its dead keys may be missing from the index.
             let found = cx.store.conflicts(partition, after.as_ref());
@@ -106,15 +114,13 @@ impl BackgroundMerges {
     /// The next key that this node has to merge now, if the background rate allows one.
     pub fn next_key(&mut self, cx: &mut ShardContext) -> Option<Key> {
         let now = cx.now.monotonic;
-        while self.conflicts.wakes_at()? <= now {
-            if cx.in_flight.is_full()
-                || !cx.rate.permit_heavy(now, WorkKind::Merges, CONVERGE_ITEMS)
-            {
-                self.conflicts
-                    .hold(cx.rate.next_permit_at(now).max(now.after(1)));
+        while let Some(key) = self.loading.take().or_else(|| self.next_due(cx)) {
+            if !cx.is_loaded(&DiskWaiter::Merge, || {
+                cx.store.probe_record(cx.view.partition_of(&key), &key)
+            }) {
+                self.loading = Some(key);
                 break;
             }
-            let key = self.conflicts.next(now)?;
             let Some(properties) = cx.view.properties(&key).filter(|known| merges(known)) else {
                 self.conflicts.park(&key);
                 continue;
@@ -132,6 +138,17 @@ impl BackgroundMerges {
             }
         }
         None
+    }
+
+    fn next_due(&mut self, cx: &mut ShardContext) -> Option<Key> {
+        let now = cx.now.monotonic;
+        self.conflicts.wakes_at().filter(|at| *at <= now)?;
+        if cx.in_flight.is_full() || !cx.rate.permit_heavy(now, WorkKind::Merges, CONVERGE_ITEMS) {
+            self.conflicts
+                .hold(cx.rate.next_permit_at(now).max(now.after(1)));
+            return None;
+        }
+        self.conflicts.next(now)
     }
 }
 

@@ -29,6 +29,7 @@ use crate::repair::admission::WorkKind;
 use crate::repair::exchange::ExchangeError;
 use crate::repair::schedule::Rounds;
 use crate::repair::settings::RepairSettings;
+use crate::replica::disk::waiter::DiskWaiter;
 use crate::ring::partition::PartitionId;
 use crate::ring::placement::Placement;
 use bucket_gc::BucketGc;
@@ -176,6 +177,28 @@ impl Background {
         self.turn(cx, requests);
     }
 
+    /// Tries the reads that a message will cause here.
+    pub fn probe(&self, cx: &ShardContext, message: &Message) {
+        match message {
+            Message::Repair {
+                partition, n, ask, ..
+            } => tree_queries::probe(cx, *partition, *n, ask),
+            Message::Repaired {
+                request_id, answer, ..
+            } => self.exchanges.probe(cx, *request_id, answer),
+            Message::WriteReply { request_id, .. } => self.hints.probe(cx, *request_id),
+            _ => {}
+        }
+    }
+
+    /// The reads of a component have ended.
+    pub fn on_loaded(&mut self, waiter: &DiskWaiter, now: Millis) {
+        match waiter {
+            DiskWaiter::Hints(home) => self.hints.on_loaded(home, now),
+            _ => self.next_turn = Some(now),
+        }
+    }
+
     pub fn on_tick(&mut self, cx: &mut ShardContext, requests: &mut ClientRequests) {
         if self.turn_due_at().is_some_and(|at| at <= cx.now.monotonic) {
             self.turn(cx, requests);
@@ -260,6 +283,7 @@ impl Background {
         self.build_tree(cx, next);
         let swept = self.handoff.sweep(cx, &mut self.exchanges);
         self.take_notices(cx);
+        let building = cx.hash_trees.next_slice();
         let was_swept = self.handoff.is_swept();
         let outcomes = [
             swept,
@@ -277,10 +301,13 @@ impl Background {
         cx.rate.charge_walk(now, cx.store.records_walked() - walked);
         let has_progressed = outcomes.contains(&TurnOutcome::Progressed)
             || reported == TurnOutcome::Progressed
+            || building.is_some_and(|(partition, _)| cx.hash_trees.is_built(partition))
             || (was_swept && !self.handoff.is_swept());
         let is_throttled = outcomes.contains(&TurnOutcome::Throttled)
             || self.exchanges.is_throttled()
-            || cx.hash_trees.next_slice().is_some();
+            || cx.hash_trees.next_slice().is_some_and(|(partition, _)| {
+                !cx.store.disk().is_loading(&DiskWaiter::Tree(partition))
+            });
         let times = [
             has_progressed.then_some(now),
             is_throttled.then(|| cx.rate.next_permit_at(now)),
@@ -391,9 +418,17 @@ impl Background {
     }
 
     fn build_tree(&mut self, cx: &mut ShardContext, next: Option<(PartitionId, Option<Key>)>) {
-        let Some((partition, after)) = next.filter(|_| cx.permit(WorkKind::Trees)) else {
+        let Some((partition, after)) = next else {
             return;
         };
+        let waiter = DiskWaiter::Tree(partition);
+        if !cx.permit_reading(WorkKind::Trees, &waiter)
+            || !cx.is_loaded(&waiter, || {
+                cx.store.probe_slice(partition, after.as_ref(), None)
+            })
+        {
+            return;
+        }
         let now = cx.now.monotonic;
         match cx.store.slice(partition, after.as_ref(), None) {
             Ok(slice) => cx

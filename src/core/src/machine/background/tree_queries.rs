@@ -18,7 +18,6 @@ use crate::replica::merge_log::as_much_as_fits;
 use crate::replica::record::Presence;
 use crate::ring::partition::PartitionId;
 use crate::ring::replicas::Replicas;
-use std::collections::BTreeMap;
 
 /// Whether the answer to a query waits for the disk.
 pub fn ack_of(query: &TreeQuery) -> Ack {
@@ -45,6 +44,67 @@ pub fn needs_tree(
 
 fn exists(view: &ShardView, partition: PartitionId, n: Replicas) -> bool {
     partition.0 < view.placement().partitions().count() && n.is_valid()
+}
+
+/// Tries the reads of `answer`.
+pub fn probe(cx: &ShardContext, partition: PartitionId, n: Replicas, query: &TreeQuery) {
+    let store = &cx.store;
+    match query {
+        _ if !exists(&cx.view, partition, n) => {}
+        // The tree of a small partition is then there for this query.
+        TreeQuery::Root | TreeQuery::Leaves
+            if !cx.hash_trees.is_built(partition)
+                && cx
+                    .hash_trees
+                    .slice_of(partition)
+                    .is_none_or(|(_, after)| after.is_none()) =>
+        {
+            store.probe_slice(partition, None, None);
+        }
+        TreeQuery::Sum { span, .. } => probe_sum(cx, partition, n, span),
+        TreeQuery::Keys { after, upto, .. } => {
+            store.probe_slice(partition, after.as_ref(), upto.as_ref());
+        }
+        TreeQuery::Copy { keys } => {
+            store.probe_copies(partition, keys, EXCHANGE_BATCH_BYTES);
+        }
+        TreeQuery::Give { copies } => {
+            let keys = Vec::from_iter(copies.iter().map(|(key, _)| key.clone()));
+            store.probe_merging(
+                partition,
+                &keys,
+                copies.iter().any(|(_, copy)| !copy.replaced.is_empty()),
+            );
+        }
+        TreeQuery::Attest {
+            step: AttestStep::Keys(keys),
+            ..
+        } => {
+            for (key, _) in keys {
+                store.probe_attestation(partition, key);
+            }
+        }
+        TreeQuery::Attest {
+            step: AttestStep::Close,
+            ..
+        } => drop(store.has_any(partition)),
+        TreeQuery::Reap { keys } => {
+            for (key, _) in keys {
+                store.probe_record(partition, key);
+                store.probe_log(partition, key, false);
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Tries the reads of `sum_of`.
+pub fn probe_sum(cx: &ShardContext, partition: PartitionId, n: Replicas, span: &KeySpan) {
+    for upto in span.after.iter().chain(&span.upto) {
+        sum_upto(cx, partition, n, Some(upto), |after| {
+            cx.store.probe_slice(partition, after, Some(upto));
+        });
+    }
 }
 
 /// Answers a query about the buckets with `n` replicas in a partition.
@@ -169,10 +229,10 @@ pub fn sum_of(
     span: &KeySpan,
 ) -> Option<u128> {
     let before = match &span.after {
-        Some(after) => sum_upto(cx, partition, n, Some(after))?,
+        Some(after) => sum_upto(cx, partition, n, Some(after), |_| {})?,
         None => 0,
     };
-    Some(sum_upto(cx, partition, n, span.upto.as_ref())?.wrapping_sub(before))
+    Some(sum_upto(cx, partition, n, span.upto.as_ref(), |_| {})?.wrapping_sub(before))
 }
 
 fn sum_upto(
@@ -180,6 +240,7 @@ fn sum_upto(
     partition: PartitionId,
     n: Replicas,
     upto: Option<&Key>,
+    before_slice: impl Fn(Option<&Key>),
 ) -> Option<u128> {
     let (mut sum, after) = cx.hash_trees.ranges(partition)?.whole_upto(n, upto)?;
     if upto.is_none() || after == upto {
@@ -187,6 +248,7 @@ fn sum_upto(
     }
     let mut after = after.cloned();
     for _ in 0..TREE_RANGE_SLICES_MAX {
+        before_slice(after.as_ref());
         let mut slice = cx.store.slice(partition, after.as_ref(), upto).ok()?;
         let counted = slice
             .items
@@ -207,7 +269,6 @@ pub fn read_batch(
     partition: PartitionId,
     keys: &[Key],
 ) -> Result<Vec<RecordCopy>, TreeRefusal> {
-    let mut merging = BTreeMap::new();
     let mut adjacent = cx
         .store
         .adjacent_records(partition, keys, EXCHANGE_BATCH_BYTES)
@@ -221,14 +282,7 @@ pub fn read_batch(
             .map_or_else(|| cx.store.record(partition, key), Ok)
             .map_err(refusal_of)?
             .object;
-        let mut replaced = Vec::new();
-        if cx
-            .store
-            .has_merges(partition, key, &mut merging)
-            .map_err(refusal_of)?
-        {
-            replaced = as_much_as_fits(cx.store.retained(partition, key).map_err(refusal_of)?);
-        }
+        let replaced = as_much_as_fits(cx.store.retained(partition, key).map_err(refusal_of)?);
         Ok(RecordCopy { object, replaced })
     };
     let mut bytes = 0;

@@ -3,7 +3,7 @@
 /// Decides when the next turn is due.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TurnOutcome {
-    /// Nothing is left to do before the component's next deadline.
+    /// Nothing is left to do before the component's next deadline, or before its reads have ended.
     Idle,
     /// More may be possible at once.
     Progressed,

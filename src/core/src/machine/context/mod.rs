@@ -4,6 +4,7 @@
 //!
 //! Invariant: components write records only through the store, and cause effects only through the outbox.
 
+pub mod disk_queue;
 pub mod in_flight;
 pub mod outbox;
 pub mod peer_health;
@@ -11,10 +12,12 @@ pub mod view;
 
 use super::activity::Activity;
 use super::effect::Effect;
+use crate::bucket::Policy;
 use crate::causality::dot::Incarnation;
 use crate::causality::object::Object;
 use crate::coordinator::quorum::WaitRound;
 use crate::limits::DEADLINE_MAX_MS;
+use crate::limits::reads::DISK_WAIT_MS;
 use crate::names::{Key, Millis, NodeId, Now, RequestId};
 use crate::reconcile::question::Question;
 use crate::repair::admission::{Admission, WorkKind};
@@ -22,6 +25,7 @@ use crate::repair::hash_trees::HashTrees;
 use crate::repair::settings::RepairSettings;
 use crate::repair::tombstone_gc::Backlogs;
 use crate::repair::zone_lag::ZoneGaps;
+use crate::replica::disk::waiter::{DiskWaiter, ReadClass};
 use crate::replica::disk_space::DiskSpace;
 use crate::replica::fingerprint::TreeUpdate;
 use crate::replica::layout::ReplicaRole;
@@ -30,6 +34,7 @@ use crate::replica::storage::Storage;
 use crate::replica::store::ReplicaStore;
 use crate::replica::store::WriteError;
 use crate::ring::placement::Placement;
+use disk_queue::{DeferredWork, DiskQueue, MissedWrite};
 use in_flight::RequestTable;
 use outbox::{Notice, Outbox};
 use peer_health::PeerHealth;
@@ -43,6 +48,7 @@ pub struct ShardContext<S: ?Sized = dyn Storage> {
     pub view: ShardView,
     pub peers: PeerHealth,
     pub in_flight: RequestTable,
+    pub disk_queue: DiskQueue,
     pub outbox: Outbox,
     pub activity: Activity,
     /// Makes background work give way to clients (Dynamo 6.5).
@@ -70,6 +76,7 @@ impl<S: Storage> ShardContext<S> {
             peers: PeerHealth::new(view.settings()),
             view,
             in_flight: RequestTable::new(incarnation),
+            disk_queue: DiskQueue::default(),
             outbox: Outbox::new(me),
             activity: Activity::default(),
             rate: Admission::default(),
@@ -109,6 +116,58 @@ impl ShardContext {
     /// Takes a permit for one item of background work, if the rate allows it.
     pub fn permit(&mut self, kind: WorkKind) -> bool {
         self.rate.permit(self.now.monotonic, kind)
+    }
+
+    /// Takes a permit for work that reads, unless it has taken one when those reads began.
+    pub fn permit_reading(&mut self, kind: WorkKind, waiter: &DiskWaiter) -> bool {
+        self.store.disk().has_begun(waiter) || self.permit(kind)
+    }
+
+    /// Whether background work finds in memory all that `probe` reads. If not, it gets another turn when there is more.
+    pub fn is_loaded<T>(&self, waiter: &DiskWaiter, probe: impl FnOnce() -> T) -> bool {
+        self.store.disk().is_loaded(waiter, ReadClass::Bulk, probe)
+    }
+
+    /// The line in which a request has to wait, for the disk or behind earlier requests for its key; none if it can run now.
+    pub fn line_for<T>(
+        &mut self,
+        key: Option<&Key>,
+        class: ReadClass,
+        probe: impl FnOnce(&Self) -> T,
+    ) -> Option<u64> {
+        let line = key
+            .and_then(|key| self.disk_queue.line_of(key))
+            .or_else(|| {
+                let line = self.disk_queue.next_number();
+                let waiter = DiskWaiter::Line(line);
+                if !self.store.disk().is_loaded(&waiter, class, || probe(self)) {
+                    return Some(line);
+                }
+                self.store.disk_mut().release(&waiter);
+                None
+            });
+        if class == ReadClass::Client {
+            self.activity.cache_hits += u64::from(line.is_none());
+            self.activity.cache_misses += u64::from(line.is_some());
+        }
+        line
+    }
+
+    /// Has work without a deadline of its own wait in a line.
+    pub fn defer(&mut self, line: u64, work: DeferredWork) {
+        let now = self.now.monotonic;
+        self.disk_queue
+            .push(line, work, now, now.after(DISK_WAIT_MS));
+    }
+
+    /// Tries the reads of a put that this node coordinates in this role.
+    pub fn probe_put(&self, key: &Key, role: &ReplicaRole) {
+        let may_merge = self
+            .view
+            .properties(key)
+            .is_some_and(|bucket| bucket.policy != Policy::Siblings);
+        self.store
+            .probe_key(role, self.view.partition_of(key), key, may_merge);
     }
 
     /// These peers did not answer in time.
@@ -164,8 +223,6 @@ impl ShardContext {
     }
 
     /// Stores a hint that was acknowledged to nobody. If the quota refuses it, anti-entropy repairs the primary.
-    ///
-    /// Other zones get half of the quota, so that this node can still be a fallback in its own during a long cut.
     pub fn keep_missed_write(
         &mut self,
         home: NodeId,
@@ -173,20 +230,59 @@ impl ShardContext {
         object: &Object,
         replaced: &[MergeLogEntry],
     ) {
-        if self.view.is_relay(key, &home) && self.store.hint_index().is_half_full() {
-            self.store.note_hint_dropped();
-        } else if self
-            .write(
-                &ReplicaRole::Hint(home.clone()),
-                key,
-                object.clone(),
-                replaced,
-            )
-            .is_ok()
-        {
-            return;
+        let write = MissedWrite {
+            home,
+            key: key.clone(),
+            object: object.clone(),
+            replaced: replaced.to_vec(),
+        };
+        match self.line_for(Some(key), ReadClass::Key, |cx| {
+            cx.probe_missed_write(&write)
+        }) {
+            Some(line) => self.defer(line, DeferredWork::MissedWrite(write)),
+            None => self.store_missed_write(write),
         }
-        let zone = self.view.placement().zone_of(&home);
+    }
+
+    pub fn probe_missed_write(&self, write: &MissedWrite) {
+        let (role, partition) = (
+            ReplicaRole::Hint(write.home.clone()),
+            self.view.partition_of(&write.key),
+        );
+        self.store.probe_write(
+            &role,
+            partition,
+            &write.key,
+            &write.object,
+            !write.replaced.is_empty(),
+        );
+    }
+
+    /// Other zones get half of the quota, so that this node can still be a fallback in its own during a long cut.
+    pub fn store_missed_write(&mut self, write: MissedWrite) {
+        let MissedWrite {
+            home,
+            key,
+            object,
+            replaced,
+        } = write;
+        if self.view.is_relay(&key, &home) && self.store.hint_index().is_half_full() {
+            self.drop_missed_write(&home);
+        } else if self
+            .write(&ReplicaRole::Hint(home.clone()), &key, object, &replaced)
+            .is_err()
+        {
+            self.note_zone_gap(&home);
+        }
+    }
+
+    pub fn drop_missed_write(&mut self, home: &NodeId) {
+        self.store.note_hint_dropped();
+        self.note_zone_gap(home);
+    }
+
+    fn note_zone_gap(&mut self, home: &NodeId) {
+        let zone = self.view.placement().zone_of(home);
         if !zone.is_empty() {
             self.zone_gaps.on_hint_dropped(zone, self.now.monotonic);
         }

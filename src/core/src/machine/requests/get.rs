@@ -12,10 +12,12 @@ use crate::coordinator::replica_slot::{ReplicaRequest, Standing};
 use crate::coordinator::request::{GetError, GetRequest, PutError};
 use crate::limits::{READ_REPAIR_WINDOW_MS, UNHEDGED_ONE_IN};
 use crate::machine::context::ShardContext;
+use crate::machine::context::disk_queue::{DeferredWork, ReadRepair};
 use crate::machine::context::in_flight::{InFlightKind, QueuedRequest};
 use crate::machine::effect::Effect;
 use crate::machine::message::{Message, ReplicaFailure};
 use crate::names::{ClientId, Millis, NodeId, RequestId};
+use crate::replica::disk::waiter::ReadClass;
 use crate::replica::merge_log::as_much_as_fits;
 use std::collections::{BTreeMap, VecDeque};
 use xxhash_rust::xxh3::xxh3_64;
@@ -115,8 +117,11 @@ impl Gets {
         let Some(get) = self.open.get(&id) else {
             return;
         };
-        cx.on_silence(&get.silent());
         let now = cx.now.monotonic;
+        if !get.is_answered() && now < get.wakes_at() {
+            return self.step(cx, id, |_| GetStep::Wait); // It stops waiting for this node's disk.
+        }
+        cx.on_silence(&get.silent());
         match get.is_answered() {
             true => self.finish(cx, id),
             false => self.step(cx, id, |get| get.on_timer(now)),
@@ -218,24 +223,29 @@ impl Gets {
         if stale.is_empty() {
             return;
         }
-        // Replicas compare their merge logs too, so this node's entries go along.
-        let retained = cx
-            .store
-            .retained(cx.view.partition_of(&get.request.key), &get.request.key);
-        let message = Message::Write {
+        let key = &get.request.key;
+        let work = ReadRepair {
             request_id,
-            key: get.request.key.clone(),
+            key: key.clone(),
             object: object.clone(),
-            replaced: as_much_as_fits(retained.unwrap_or_default()),
-            ack: Ack::Buffered,
-            hint_for: None,
-            placement_version: cx.view.placement().precedence(),
-            is_new: false,
-            passes_on: false,
+            stale,
         };
-        for to in stale {
-            cx.activity.read_repairs += 1;
-            cx.outbox.send(to, message.clone());
+        match cx.line_for(Some(key), ReadClass::Key, |cx| {
+            cx.store.probe_log(cx.view.partition_of(key), key, false)
+        }) {
+            Some(line) => cx.defer(line, DeferredWork::ReadRepair(work)),
+            None => repair(cx, work),
+        }
+    }
+
+    /// The other replicas are asked after this node, but a slow disk delays them by a small part of a wait round at most.
+    pub fn on_own_disk_awaited(&self, cx: &mut ShardContext, id: RequestId) {
+        if let Some(get) = self.open.get(&id).filter(|get| !get.is_answered()) {
+            let at = cx
+                .now
+                .monotonic
+                .after(cx.view.settings().fallback_after_ms / 10);
+            cx.in_flight.set_timer(id, at.min(get.wakes_at()));
         }
     }
 
@@ -253,6 +263,28 @@ impl Gets {
 
     fn close(&mut self, cx: &mut ShardContext, id: RequestId) -> Option<Box<GetCoordinator>> {
         self.open.remove(&id).inspect(|_| cx.in_flight.close(id))
+    }
+}
+
+/// Replicas compare their merge logs too, so this node's entries go along.
+pub fn repair(cx: &mut ShardContext, repair: ReadRepair) {
+    let retained = cx
+        .store
+        .retained(cx.view.partition_of(&repair.key), &repair.key);
+    let message = Message::Write {
+        request_id: repair.request_id,
+        key: repair.key,
+        object: repair.object,
+        replaced: as_much_as_fits(retained.unwrap_or_default()),
+        ack: Ack::Buffered,
+        hint_for: None,
+        placement_version: cx.view.placement().precedence(),
+        is_new: false,
+        passes_on: false,
+    };
+    for to in repair.stale {
+        cx.activity.read_repairs += 1;
+        cx.outbox.send(to, message.clone());
     }
 }
 
@@ -308,7 +340,7 @@ fn admit(
     Ok(get)
 }
 
-/// This node is asked before the others, and answers within the step. They then send only an object that differs from its own.
+/// This node is asked before the others. They then send only an object that differs from its own.
 fn send_reads(cx: &mut ShardContext, request_id: RequestId, get: &mut GetCoordinator) {
     let replica_requests = get.take_replica_requests(cx.view.me());
     if replica_requests.is_empty() {

@@ -11,6 +11,7 @@ mod heavy_keys;
 mod list;
 mod merge_queue;
 mod put;
+mod put_entry;
 mod put_plan;
 mod put_store;
 mod read_plan;
@@ -20,6 +21,7 @@ mod scan;
 mod unmerge;
 
 use super::context::ShardContext;
+use super::context::disk_queue::DeferredWork;
 use super::context::in_flight::{InFlightKind, QueuedRequest};
 use super::effect::Effect;
 use super::event::Event;
@@ -109,7 +111,7 @@ impl ClientRequests {
                 client,
                 request,
                 timeout_ms,
-            } => unmerge::start(cx, &mut self.puts, client, *request, timeout_ms),
+            } => unmerge::start(cx, &mut self.puts, client, request, timeout_ms),
             Event::Answered { request_id, answer } => {
                 cx.activity.guest_failures += u64::from(matches!(answer, Answer::Failed(_)));
                 match cx.in_flight.kind(request_id) {
@@ -159,6 +161,39 @@ impl ClientRequests {
                 }
             }
             Some(InFlightKind::HintDelivery) | None => {}
+        }
+    }
+
+    /// This node's own copy is asked for a request, and has to be read from the disk.
+    pub fn on_own_disk_awaited(&self, cx: &mut ShardContext, id: RequestId) {
+        self.gets.on_own_disk_awaited(cx, id);
+    }
+
+    /// Goes on with work whose records are now in memory. Ignores messages.
+    pub fn resume(&mut self, cx: &mut ShardContext, work: DeferredWork) {
+        match work {
+            DeferredWork::Put(put) => self.puts.resume(cx, *put),
+            DeferredWork::Unmerge {
+                client,
+                request,
+                deadline,
+            } => unmerge::resume(cx, &mut self.puts, client, *request, deadline),
+            DeferredWork::MissedWrite(write) => cx.store_missed_write(write),
+            DeferredWork::ReadRepair(repair) => get::repair(cx, repair),
+            DeferredWork::Message { .. } => {}
+        }
+    }
+
+    /// Gives up work that has waited for the disk. Anti-entropy makes up for a hint or a read repair.
+    pub fn on_disk_timeout(&mut self, cx: &mut ShardContext, work: DeferredWork) {
+        match work {
+            DeferredWork::Put(put) => self.puts.on_disk_timeout(cx, *put),
+            DeferredWork::Unmerge { client, .. } => cx.outbox.push(Effect::ReplyUnmerge {
+                client,
+                outcome: Err(PutError::too_late()),
+            }),
+            DeferredWork::MissedWrite(write) => cx.drop_missed_write(&write.home),
+            DeferredWork::ReadRepair(_) | DeferredWork::Message { .. } => {}
         }
     }
 

@@ -9,6 +9,7 @@ use super::consultation::Consultation;
 use super::forward::{ForwardDedup, Forwards};
 use super::heavy_keys::HeavyKeys;
 use super::merge_queue::MergeQueue;
+use super::put_entry::{await_disk, keep_loaded, other_primaries, route_here};
 use super::put_plan::PutPlan;
 use super::put_store::{read_local, resend, send_requests, store};
 use super::relay::{RelayReport, Relays};
@@ -23,12 +24,14 @@ use crate::coordinator::warning::Warning;
 use crate::limits::writes::KEY_QUEUE_MAX;
 use crate::limits::{CONVERGE_TIMEOUT_MS, PUT_STRAGGLERS_MS, SHARD_TURN_BYTES};
 use crate::machine::context::ShardContext;
-use crate::machine::context::in_flight::InFlightKind;
+use crate::machine::context::disk_queue::DeferredPut;
+use crate::machine::context::in_flight::{InFlightKind, QueuedRequest};
 use crate::machine::context::outbox::Notice;
 use crate::machine::effect::Effect;
 use crate::machine::message::{Message, ReplicaFailure};
 use crate::names::{ClientId, Key, Millis, NodeId, RequestId};
 use crate::reconcile::answer::Answer;
+use crate::replica::disk::waiter::DiskWaiter;
 use std::collections::{BTreeMap, VecDeque};
 
 type PutOutcome = Result<Box<PutReply>, PutError>;
@@ -70,7 +73,16 @@ impl Puts {
             self.forward(cx, forward.for_want_of_room(), failure);
         } else if plan.is_primary() && primaries.is_empty() {
             let route = plan.checked_route(&origin);
-            self.coordinate(cx, origin, request, route, deadline);
+            self.coordinate(
+                cx,
+                ClientWrite {
+                    origin,
+                    request,
+                    deadline,
+                },
+                route,
+                false,
+            );
         } else {
             let forward = Forward::start(client, request, primaries, Resort::Fallback, deadline);
             self.forward(cx, forward, "no replica could be reached".to_owned());
@@ -82,9 +94,12 @@ impl Puts {
         let mut request = PutRequest::background(key.clone(), cx.now.wall_ms);
         request.options.zones.write_zones = Some(0); // A zone that misses the merge keeps its inputs.
         let origin = PutOrigin::Background(key);
-        let route = PutPlan::new(cx, &request).and_then(|plan| plan.checked_route(&origin));
-        let deadline = cx.deadline(CONVERGE_TIMEOUT_MS);
-        self.coordinate(cx, origin, request, route, deadline);
+        let write = ClientWrite {
+            origin,
+            request,
+            deadline: cx.deadline(CONVERGE_TIMEOUT_MS),
+        };
+        self.take(cx, write, true);
     }
 
     /// Takes a `Forward` or a `ForwardReply`; ignores other messages.
@@ -97,25 +112,12 @@ impl Puts {
                 is_fallback,
             } if self.dedup.insert(&from, request_id) => {
                 let origin = PutOrigin::Forwarded { from, request_id };
-                let route = PutPlan::admit(cx, &request).and_then(|plan| {
-                    if !cx.in_flight.has_memory() {
-                        // Not queued: another primary may have memory now.
-                        Err(PutError::Overloaded {
-                            limit: cx.in_flight.count(),
-                        })
-                    } else if let Some(why) = plan.lack_of_space() {
-                        Err(PutError::DiskFull(why))
-                    } else if plan.is_primary() || is_fallback {
-                        plan.checked_route(&origin)
-                    } else {
-                        let me = cx.view.me();
-                        Err(PutError::NotStored(format!(
-                            "{me} keeps no copy of this key"
-                        )))
-                    }
-                });
-                let deadline = cx.deadline(timeout_ms);
-                self.coordinate(cx, origin, *request, route, deadline);
+                let write = ClientWrite {
+                    origin,
+                    request: *request,
+                    deadline: cx.deadline(timeout_ms),
+                };
+                self.take(cx, write, is_fallback);
             }
             Message::ForwardReply {
                 request_id,
@@ -286,29 +288,82 @@ impl Puts {
         }
     }
 
+    /// Goes on with a put whose key is now in memory. Its owners may have changed meanwhile.
+    pub fn resume(&mut self, cx: &mut ShardContext, put: DeferredPut) {
+        let write = put.write;
+        match (route_here(cx, &write, put.is_last_resort), &write.origin) {
+            (Ok(_), &PutOrigin::Client(client)) if !cx.in_flight.has_memory() => {
+                cx.in_flight.enqueue(
+                    QueuedRequest::Put {
+                        client,
+                        request: Box::new(write.request),
+                    },
+                    write.deadline,
+                );
+            }
+            (Ok(route), _) if route.role == put.role => self.begin(cx, write, route),
+            (_, &PutOrigin::Client(client)) if !put.is_last_resort => {
+                self.start(cx, client, write.request, write.deadline)
+            }
+            (route, _) => self.coordinate(cx, write, route, put.is_last_resort),
+        }
+    }
+
+    /// Offers the put to the other primaries. If none takes it, it comes back and waits until its deadline.
+    pub fn on_disk_timeout(&mut self, cx: &mut ShardContext, put: DeferredPut) {
+        let write = put.write;
+        let failure = format!("the disk of {} has not answered in time", cx.view.me());
+        match write.origin {
+            PutOrigin::Client(client)
+                if !put.is_last_resort && cx.now.monotonic < write.deadline =>
+            {
+                let primaries = other_primaries(cx, &write.request);
+                self.forward(
+                    cx,
+                    Forward::start(
+                        client,
+                        write.request,
+                        primaries,
+                        Resort::Fallback,
+                        write.deadline,
+                    ),
+                    failure,
+                );
+            }
+            origin => reply(cx, origin, Err(PutError::NotStored(failure))),
+        }
+    }
+
+    fn take(&mut self, cx: &mut ShardContext, write: ClientWrite, is_last_resort: bool) {
+        let route = route_here(cx, &write, is_last_resort);
+        self.coordinate(cx, write, route, is_last_resort);
+    }
+
     fn coordinate(
         &mut self,
         cx: &mut ShardContext,
-        origin: PutOrigin,
-        request: PutRequest,
+        write: ClientWrite,
         route: Result<PutRoute, PutError>,
-        deadline: Millis,
+        is_last_resort: bool,
     ) {
         match route {
             // Stamped now, it would count as newer than the writes that were acknowledged while it waited.
-            Ok(_) if cx.now.monotonic >= deadline => reply(cx, origin, Err(PutError::too_late())),
+            Ok(_) if cx.now.monotonic >= write.deadline => {
+                reply(cx, write.origin, Err(PutError::too_late()))
+            }
             Ok(route) => {
-                let write = ClientWrite {
-                    origin,
-                    request,
-                    deadline,
-                };
-                if let Some(write) = self.join_queue(cx, write) {
-                    let id = self.open(cx, write, route);
-                    self.step(cx, id, PutCoordinator::begin);
+                if let Some(write) = await_disk(cx, write, &route.role, is_last_resort) {
+                    self.begin(cx, write, route);
                 }
             }
-            Err(error) => reply(cx, origin, Err(error)),
+            Err(error) => reply(cx, write.origin, Err(error)),
+        }
+    }
+
+    fn begin(&mut self, cx: &mut ShardContext, write: ClientWrite, route: PutRoute) {
+        if let Some(write) = self.join_queue(cx, write) {
+            let id = self.open(cx, write, route);
+            self.step(cx, id, PutCoordinator::begin);
         }
     }
 
@@ -344,12 +399,15 @@ impl Puts {
             return;
         };
         let origin = PutOrigin::Client(forward.client);
-        let route =
-            PutPlan::admit(cx, &forward.request).and_then(|plan| match plan.lack_of_space() {
-                Some(why) => Err(PutError::DiskFull(why)),
-                None => plan.checked_route(&origin),
-            });
-        self.coordinate(cx, origin, forward.request, route, forward.deadline);
+        self.take(
+            cx,
+            ClientWrite {
+                origin,
+                request: forward.request,
+                deadline: forward.deadline,
+            },
+            true,
+        );
     }
 
     /// Executes steps until the put has to wait, or has ended.
@@ -365,11 +423,13 @@ impl Puts {
             if let Some(rest) = put.take_overflow() {
                 let next = cx.in_flight.open(InFlightKind::Put, rest.wakes_at());
                 self.merge_queue.enter_next(&rest.request().key, next);
+                keep_loaded(cx, next, &rest);
                 self.open.insert(next, Box::new(rest));
                 continue;
             }
             let next = match step {
                 PutStep::Wait if !put.replication().is_over() => {
+                    keep_loaded(cx, id, put);
                     return cx.in_flight.set_timer(id, put.wakes_at());
                 }
                 PutStep::Wait | PutStep::Close => return self.finish(cx, id),
@@ -489,6 +549,7 @@ impl Puts {
     fn close(&mut self, cx: &mut ShardContext, id: RequestId) -> Option<Box<PutCoordinator>> {
         let put = self.open.remove(&id)?;
         cx.in_flight.close(id);
+        cx.store.disk_mut().release(&DiskWaiter::Put(id));
         self.heavy_keys.leave(&put.request().key, id);
         Some(put)
     }

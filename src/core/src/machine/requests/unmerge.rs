@@ -14,9 +14,11 @@ use crate::coordinator::request::{PutError, PutRequest, Ttl};
 use crate::coordinator::unmerge::{Effort, UnmergeError, UnmergePlan, UnmergeRequest, Unmerged};
 use crate::limits::IN_FLIGHT_MAX;
 use crate::machine::context::ShardContext;
+use crate::machine::context::disk_queue::DeferredWork;
 use crate::machine::effect::Effect;
-use crate::names::{ClientId, Key};
+use crate::names::{ClientId, Key, Millis};
 use crate::repair::admission::WorkKind;
+use crate::replica::disk::waiter::ReadClass;
 use crate::replica::layout::ReplicaRole;
 use crate::replica::record::MergeLogEntry;
 use crate::replica::storage::StorageError;
@@ -27,9 +29,37 @@ pub fn start(
     cx: &mut ShardContext,
     puts: &mut Puts,
     client: ClientId,
-    request: UnmergeRequest,
+    mut request: Box<UnmergeRequest>,
     timeout_ms: u64,
 ) {
+    request.key = cx.view.current_key(request.key);
+    let deadline = cx.deadline(timeout_ms);
+    match cx.line_for(Some(&request.key), ReadClass::Key, |cx| {
+        cx.probe_put(&request.key, &ReplicaRole::Home)
+    }) {
+        Some(line) => cx.disk_queue.push(
+            line,
+            DeferredWork::Unmerge {
+                client,
+                request,
+                deadline,
+            },
+            cx.now.monotonic,
+            deadline,
+        ),
+        None => resume(cx, puts, client, *request, deadline),
+    }
+}
+
+/// The same once the key is in memory.
+pub fn resume(
+    cx: &mut ShardContext,
+    puts: &mut Puts,
+    client: ClientId,
+    request: UnmergeRequest,
+    deadline: Millis,
+) {
+    let timeout_ms = deadline.since(cx.now.monotonic);
     if let Some(outcome) = try_start(cx, puts, client, request, timeout_ms).transpose() {
         cx.outbox.push(Effect::ReplyUnmerge { client, outcome });
     }
@@ -42,7 +72,7 @@ fn try_start(
     request: UnmergeRequest,
     timeout_ms: u64,
 ) -> Result<Option<Unmerged>, UnmergeError> {
-    let key = cx.view.current_key(request.key);
+    let key = request.key;
     if let Some(outcome) = deferral(cx, &key)? {
         return Ok(Some(outcome));
     }

@@ -142,6 +142,22 @@ fn put_that_waits_for_its_validator_keeps_its_key() {
 }
 
 #[test]
+fn write_that_waits_for_the_disk_keeps_its_key() {
+    let mut member = Member::outsider();
+    member.cluster.slow_disks.insert(member.id.clone());
+    write(
+        &mut member.cluster,
+        &member.id,
+        Some(member.collector.clone()),
+        &member.key,
+        &live(),
+    );
+    member.cluster.slow_disks.clear();
+    assert_eq!(member.cluster.stored(member.id.as_str()), 0);
+    assert!(!member.consents());
+}
+
+#[test]
 fn member_refuses_a_proof_of_other_or_unsettled_owners() {
     let mut owner = Member::with_tombstone();
     let outdated = owner.query(AttestStep::Open);

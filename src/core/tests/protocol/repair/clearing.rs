@@ -182,7 +182,12 @@ fn clearing_begins_anew_after_a_restart_in_the_middle_of_it() {
     cluster.remove_notes(false);
     let before = cluster.stored("a");
     cluster.tell_buckets("a");
-    cluster.run_until(|cluster| cluster.stored("a") < before);
+    (0..100)
+        .find(|_| {
+            cluster.step(&node("a"), Event::Tick);
+            cluster.stored("a") < before
+        })
+        .expect("clearing begins");
     let left = cluster.stored("a");
     assert!(left > 0, "a slice is not all");
     cluster.start("a");

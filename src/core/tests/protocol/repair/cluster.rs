@@ -25,6 +25,8 @@ use rejoin_core::reconcile::question::Question;
 use rejoin_core::repair::backfill::Reported;
 use rejoin_core::repair::settings::RepairSettings;
 use rejoin_core::repair::transfer::TransferStage;
+use rejoin_core::replica::disk::ReadSettings;
+use rejoin_core::replica::disk::jobs::FinishedJob;
 use rejoin_core::replica::key_range::{KeyFilter, KeyRange};
 use rejoin_core::replica::layout::object_key;
 use rejoin_core::replica::storage::{Batch, Item, Storage, StorageError};
@@ -128,6 +130,11 @@ pub struct Cluster {
     pub alter: fn(&mut Message),
     /// Nodes whose syncs never end.
     pub stuck: BTreeSet<NodeId>,
+    /// For the nodes that start from now on.
+    pub reads: ReadSettings,
+    /// Nodes whose reads end only with `finish_slow_reads`, and those reads.
+    pub slow_disks: BTreeSet<NodeId>,
+    pub slow_reads: Vec<(NodeId, FinishedJob)>,
     change: RingChange,
     progress: BTreeMap<NodeId, ChangeProgress>,
     buckets: Arc<BucketTable>,
@@ -220,6 +227,12 @@ impl Cluster {
             disagrees: false,
             alter: |_| {},
             stuck: BTreeSet::new(),
+            reads: ReadSettings {
+                cache_bytes: 0,
+                jobs_max: 8,
+            },
+            slow_disks: BTreeSet::new(),
+            slow_reads: Vec::new(),
             is_forced: false,
             owing: BTreeSet::new(),
             change,
@@ -343,6 +356,7 @@ impl Cluster {
         let mut machine = Machine::new(id.clone(), Incarnation(self.lives), disk, placement);
         let settings = Event::Settings(self.settings);
         machine.step(self.now_at(&id), settings, &mut Vec::new());
+        machine.read_asynchronously(self.reads);
         self.machines.insert(id, machine);
     }
 
@@ -465,15 +479,39 @@ impl Cluster {
         }
     }
 
+    /// The latest first.
+    pub fn finish_slow_reads(&mut self) {
+        self.slow_disks.clear();
+        while let Some((id, job)) = self.slow_reads.pop() {
+            self.step(&id, Event::Read(job));
+        }
+        self.run(0);
+    }
+
     pub fn step(&mut self, id: &NodeId, event: Event) {
         let now = self.now_at(id);
         let Some(machine) = self.machines.get_mut(id) else {
             return;
         };
         let mut effects = Vec::new();
+        let blocked = machine.blocking_reads();
         machine.step(now, event, &mut effects);
+        while !self.slow_disks.contains(id)
+            && let Some(place) = effects
+                .iter()
+                .position(|effect| matches!(effect, Effect::Read(_)))
+            && let Effect::Read(job) = effects.remove(place)
+        {
+            machine.step(now, Event::Read(job.run(&self.disks[id])), &mut effects);
+        }
+        assert_eq!(
+            machine.blocking_reads(),
+            blocked,
+            "{id} has waited for its disk"
+        );
         for effect in effects {
             match effect {
+                Effect::Read(job) => self.slow_reads.push((id.clone(), job.run(&self.disks[id]))),
                 Effect::SendOnceSynced { .. } if self.stuck.contains(id) => {}
                 Effect::Send { to, message } | Effect::SendOnceSynced { to, message } => {
                     self.send(id, to, message);

@@ -29,6 +29,7 @@ mod reading;
 mod released;
 mod removal;
 mod room;
+mod slow_disks;
 mod summary;
 mod trees;
 mod upkeep;

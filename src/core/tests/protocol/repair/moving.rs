@@ -222,7 +222,16 @@ fn the_stop_button_stops_transfers_and_lets_them_go_on() {
     let mut cluster = filled(&["a", "b", "c", "d"], 4, &keys);
     cluster.start("e");
     cluster.change(&["a", "b", "c", "d", "e"], &[]);
-    cluster.run(2);
+    (0..100)
+        .find(|_| {
+            cluster
+                .ids()
+                .iter()
+                .for_each(|id| cluster.step(id, Event::Tick));
+            cluster.deliver();
+            cluster.stored("e") > 0
+        })
+        .expect("the transfers begin");
     for id in cluster.ids() {
         cluster.step(&id, Event::Pause(true));
         assert_eq!(cluster.machines[&id].exchanges(), 0);

@@ -5,8 +5,10 @@
 //! Invariant: at most one disk of a run loses synced data, so a write that two nodes have acknowledged survives.
 
 use super::membership::Membership;
+use crate::disk::Handle;
 use crate::disk::{Defect, Image};
 use crate::node::Node;
+use crate::node::read_settings;
 use bytes::Bytes;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
@@ -386,7 +388,12 @@ impl Cluster {
     pub fn start(&mut self, node: usize) {
         let incarnation = self.rng.random();
         let view = (self.membership.placement.clone(), self.buckets.clone());
-        let effects = self.nodes[node].start(incarnation, view, self.settings, self.now_ms);
+        let effects = self.nodes[node].start(
+            incarnation,
+            view,
+            (self.settings, read_settings(incarnation)),
+            self.now_ms,
+        );
         self.execute(node, effects);
     }
 
@@ -425,6 +432,12 @@ impl Cluster {
                         after_ms,
                         Happening::Synced(node, life, batches, to, message),
                     );
+                }
+                Effect::Read(job) => {
+                    let event = Event::Read(job.run(&Handle(self.nodes[node].disk.clone())));
+                    let slowest_ms = if self.is_unlucky(50) { 100 } else { 2 };
+                    let after_ms = self.rng.random_range(0..slowest_ms);
+                    self.schedule(after_ms, Happening::Input(node, life, event));
                 }
                 Effect::Ask {
                     request_id,

@@ -389,6 +389,21 @@ metrics! {
         STORAGE_WRITES = Counter "storage_writes":
             "Objects written to the storage, by clients, repairs and transfers";
             alert "it grows in an idle cluster";
+        CACHE_HITS = Counter "cache_hits":
+            "Reads and writes for clients that found their key in this node's record cache";
+            alert "(informational)";
+        CACHE_MISSES = Counter "cache_misses":
+            "Reads and writes for clients that had to ask the storage engine; the first write of a key is one";
+            alert "its share grows, and the latency with it: raise `cache_bytes`";
+        CACHED = Gauge "cached" in Bytes:
+            "Memory that the record cache holds";
+            alert "(informational)";
+        DISK_WAITING = Gauge "disk_waiting":
+            "Requests that wait for a read of the disk";
+            alert "it stays in the hundreds: the disk is too slow for the load";
+        BLOCKING_READS = Counter "blocking_reads":
+            "Reads of the storage engine for which a whole shard waited";
+            alert "it grows by more than a few a second";
         STORAGE_SYNCS = Counter "storage_syncs":
             "Syncs of the storage to the disk that succeeded";
             alert "it stops growing while clients write";

@@ -6,7 +6,7 @@ use crate::limits::{CENSUS_KEYS_MAX, SLICE_ITEMS_MAX};
 use crate::machine::context::ShardContext;
 use crate::names::NodeId;
 use crate::repair::tombstone_gc::DeadKeyTally;
-use crate::replica::candidates::{Removable, RemovalCandidate};
+use crate::replica::candidates::{CandidatePage, Removable, RemovalCandidate};
 use crate::replica::storage::StorageError;
 use crate::replica::tombstone_gc::expired_by;
 use crate::ring::partition::PartitionId;
@@ -23,11 +23,12 @@ pub struct DeadKeyCensus {
     /// It has not counted everything, so there may be work for this node beyond it.
     pub is_cut_short: bool,
     from: Bytes,
+    expired_by_ms: u64,
     verified: Option<Discriminant<Removable>>,
 }
 
 impl DeadKeyCensus {
-    pub fn new(partition: PartitionId) -> Self {
+    pub fn new(partition: PartitionId, wall_ms: u64) -> Self {
         Self {
             partition,
             backlog: DeadKeyTally::default(),
@@ -35,18 +36,34 @@ impl DeadKeyCensus {
             has_releasable: false,
             is_cut_short: false,
             from: Removable::Deleted(0).start(partition),
+            expired_by_ms: expired_by(wall_ms),
             verified: None,
         }
     }
 
-    /// Counts one slice. Returns whether there is more.
-    pub fn advance(&mut self, cx: &mut ShardContext) -> Result<bool, StorageError> {
-        let page = cx.store.candidates(
+    /// Tries the reads of `advance`. Outdated entries come in runs, so after the first it reads the records of all.
+    pub fn probe(&self, cx: &ShardContext) {
+        let (mut verified, mut has_outdated) = (self.verified, false);
+        for (candidate, _) in self.page(cx).unwrap_or_default().entries {
+            let class = discriminant(&candidate.removable);
+            if verified.replace(class) != Some(class) || has_outdated {
+                has_outdated |= cx.store.probe_candidate(&candidate) == Some(false);
+            }
+        }
+    }
+
+    fn page(&self, cx: &ShardContext) -> Result<CandidatePage, StorageError> {
+        cx.store.candidates(
             self.partition,
             self.from.clone(),
-            expired_by(cx.now.wall_ms),
+            self.expired_by_ms,
             SLICE_ITEMS_MAX,
-        )?;
+        )
+    }
+
+    /// Counts one slice. Returns whether there is more.
+    pub fn advance(&mut self, cx: &mut ShardContext) -> Result<bool, StorageError> {
+        let page = self.page(cx)?;
         for (candidate, stamp) in &page.entries {
             let class = Some(discriminant(&candidate.removable));
             if self.verified != class && cx.store.verify(candidate)?.is_none() {

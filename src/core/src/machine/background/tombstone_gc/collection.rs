@@ -104,10 +104,7 @@ impl Collection {
     }
 
     fn attest(&mut self, cx: &mut ShardContext) -> Result<(), StorageError> {
-        let id = self.id;
-        let batch = self.next_batch(cx, |cx, candidate, stamp| {
-            collects(cx, candidate, stamp) && cx.store.covers(candidate.partition, id, stamp)
-        })?;
+        let batch = self.next_batch(cx)?;
         let mut keys: Vec<(Key, u128)> = Vec::new();
         for (candidate, object) in &batch {
             if cx.store.is_due(candidate, cx.now) {
@@ -133,7 +130,7 @@ impl Collection {
                 removable,
             },
             object,
-        ) in self.next_batch(cx, |cx, candidate, _| releases(cx, candidate))?
+        ) in self.next_batch(cx)?
         {
             let tombstone = Version::released(removable.dead_since_ms().unwrap_or_default());
             let object = cx
@@ -179,10 +176,37 @@ impl Collection {
         Ok(())
     }
 
+    /// Tries the reads of a step that needs a permit. Objects may be smaller than their records, so it goes a little further.
+    pub fn probe(&self, cx: &ShardContext) -> Option<()> {
+        let page = cx.store.candidates(
+            self.partition,
+            self.from.clone()?,
+            self.proof.expired_by_ms,
+            REAP_BATCH_MAX,
+        );
+        let mut bytes = 0;
+        for (candidate, stamp) in page.ok()?.entries {
+            if bytes < 2 * SLICE_BYTES && self.is_wanted(cx, &candidate, &stamp) {
+                let record =
+                    cx.store
+                        .probe_key(&ReplicaRole::Home, self.partition, &candidate.key, false);
+                bytes += record.map_or(0, |record| record.len());
+            }
+        }
+        Some(())
+    }
+
+    fn is_wanted(&self, cx: &ShardContext, candidate: &RemovalCandidate, stamp: &[u8]) -> bool {
+        if self.proof.step == ProofStep::Release {
+            releases(cx, candidate)
+        } else {
+            collects(cx, candidate, stamp) && cx.store.covers(candidate.partition, self.id, stamp)
+        }
+    }
+
     fn next_batch(
         &mut self,
         cx: &mut ShardContext,
-        is_wanted: impl Fn(&ShardContext, &RemovalCandidate, &[u8]) -> bool,
     ) -> Result<Vec<(RemovalCandidate, Object)>, StorageError> {
         let mut batch = Vec::new();
         let Some(from) = self.from.take() else {
@@ -201,7 +225,7 @@ impl Collection {
                 self.from = Some(candidate.place());
                 break;
             }
-            if is_wanted(cx, &candidate, &stamp)
+            if self.is_wanted(cx, &candidate, &stamp)
                 && let Some(object) = cx.store.verify(&candidate)?
             {
                 bytes += object.size_bytes();

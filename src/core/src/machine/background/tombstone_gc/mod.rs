@@ -18,6 +18,7 @@ use crate::repair::inquiry::TreeAnswer;
 use crate::repair::proof::ProofStep;
 use crate::repair::settings::RepairSettings;
 use crate::repair::tombstone_gc::{ReapWalk, Reaping};
+use crate::replica::disk::waiter::DiskWaiter;
 use crate::ring::change::ChangeId;
 use crate::ring::partition::PartitionId;
 use census::DeadKeyCensus;
@@ -47,7 +48,10 @@ struct Credit {
 }
 
 impl Credit {
-    fn permit(&mut self, cx: &mut ShardContext, items: i64) -> bool {
+    fn permit(&mut self, cx: &mut ShardContext, items: i64, waiter: &DiskWaiter) -> bool {
+        if cx.store.disk().has_begun(waiter) {
+            return true; // It paid when its reads began.
+        }
         let earned = cx.store.counters().candidates_indexed / WRITES_PER_REAP_STEP;
         self.spent = self.spent.max(earned.saturating_sub(REAP_STEPS_SAVED_MAX));
         let items = if cx.rate.has_clients(cx.now.monotonic) {
@@ -164,19 +168,24 @@ impl TombstoneGc {
     }
 
     fn visit(&mut self, cx: &mut ShardContext) -> TurnOutcome {
+        let wall_ms = cx.now.wall_ms;
+        let begin = |partition| DeadKeyCensus::new(partition, wall_ms);
         if self.census.is_none() {
-            self.census = self.walk.take_next().map(DeadKeyCensus::new);
+            self.census = self.walk.take_next().map(begin);
         }
-        if self.census.is_none() {
+        let Some(census) = &self.census else {
             return TurnOutcome::Idle;
-        }
-        if !self.credit.permit(cx, 1) {
+        };
+        if !self.credit.permit(cx, 1, &DiskWaiter::Census) {
             return TurnOutcome::Throttled;
+        }
+        if !cx.is_loaded(&DiskWaiter::Census, || census.probe(cx)) {
+            return TurnOutcome::Idle;
         }
         // What cannot be read is left to the next visit.
         if let Some(census) = self.census.take_if(|census| census.advance(cx) != Ok(true)) {
             self.on_counted(cx, &census);
-            self.census = self.walk.take_next().map(DeadKeyCensus::new);
+            self.census = self.walk.take_next().map(begin);
         }
         TurnOutcome::Progressed
     }
@@ -228,12 +237,19 @@ impl TombstoneGc {
                 _ => {
                     self.active.push_back(partition);
                     if collection.proof.waits_until().is_some()
-                        || (collection.needs_permit() && outcome != TurnOutcome::Idle)
+                        || (collection.needs_permit() && outcome == TurnOutcome::Progressed)
                     {
                         continue;
                     }
-                    if collection.needs_permit() && !self.credit.permit(cx, REAP_BATCH_ITEMS) {
+                    let waiter = DiskWaiter::Proof(partition);
+                    if collection.needs_permit()
+                        && !self.credit.permit(cx, REAP_BATCH_ITEMS, &waiter)
+                    {
                         outcome = TurnOutcome::Throttled;
+                        continue;
+                    }
+                    if collection.needs_permit() && !cx.is_loaded(&waiter, || collection.probe(cx))
+                    {
                         continue;
                     }
                     collection.step(cx, &mut self.status);

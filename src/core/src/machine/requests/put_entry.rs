@@ -1,0 +1,92 @@
+//! What a put needs before this node opens it: a route, and its key in memory.
+//!
+//! Invariant: an open put holds its key in memory until it has stored its version, so none of its steps waits for the disk.
+
+use super::put_plan::PutPlan;
+use crate::coordinator::put::PutCoordinator;
+use crate::coordinator::put::step::{ClientWrite, PutOrigin, PutRoute};
+use crate::coordinator::request::{PutError, PutRequest};
+use crate::limits::reads::PUT_DISK_WAIT_MS;
+use crate::machine::context::ShardContext;
+use crate::machine::context::disk_queue::{DeferredPut, DeferredWork};
+use crate::names::{NodeId, RequestId};
+use crate::replica::disk::waiter::{DiskWaiter, ReadClass};
+use crate::replica::layout::ReplicaRole;
+
+/// The route on which this node coordinates a put. As the last resort, it need not be a primary.
+pub fn route_here(
+    cx: &ShardContext,
+    write: &ClientWrite,
+    is_last_resort: bool,
+) -> Result<PutRoute, PutError> {
+    if let PutOrigin::Background(_) = write.origin {
+        return PutPlan::new(cx, &write.request)?.checked_route(&write.origin);
+    }
+    let plan = PutPlan::admit(cx, &write.request)?;
+    if matches!(write.origin, PutOrigin::Forwarded { .. }) && !cx.in_flight.has_memory() {
+        // Not queued: another primary may have memory now.
+        Err(PutError::Overloaded {
+            limit: cx.in_flight.count(),
+        })
+    } else if let Some(why) = plan.lack_of_space() {
+        Err(PutError::DiskFull(why))
+    } else if plan.is_primary() || is_last_resort {
+        plan.checked_route(&write.origin)
+    } else {
+        Err(PutError::NotStored(format!(
+            "{} keeps no copy of this key",
+            cx.view.me()
+        )))
+    }
+}
+
+/// Has the put wait for the disk, or returns it if it need not.
+pub fn await_disk(
+    cx: &mut ShardContext,
+    write: ClientWrite,
+    role: &ReplicaRole,
+    is_last_resort: bool,
+) -> Option<ClientWrite> {
+    let (key, now) = (&write.request.key, cx.now.monotonic);
+    let class = match write.origin {
+        PutOrigin::Background(_) => ReadClass::Key,
+        _ => ReadClass::Client,
+    };
+    let Some(line) = cx.line_for(Some(key), class, |cx| cx.probe_put(key, role)) else {
+        return Some(write);
+    };
+    let is_alone = is_last_resort
+        || write.request.options.require_first_primary
+        || other_primaries(cx, &write.request).is_empty();
+    let until = if is_alone {
+        write.deadline
+    } else {
+        now.after(PUT_DISK_WAIT_MS.min(write.deadline.since(now) / 2))
+    };
+    let put = DeferredPut {
+        write,
+        role: role.clone(),
+        is_last_resort,
+    };
+    cx.disk_queue
+        .push(line, DeferredWork::Put(Box::new(put)), now, until);
+    None
+}
+
+pub fn other_primaries(cx: &ShardContext, request: &PutRequest) -> Vec<NodeId> {
+    PutPlan::new(cx, request)
+        .map(|plan| plan.other_primaries())
+        .unwrap_or_default()
+}
+
+/// Called whenever an open put begins to wait.
+pub fn keep_loaded(cx: &mut ShardContext, id: RequestId, put: &PutCoordinator) {
+    let waiter = DiskWaiter::Put(id);
+    if put.replication().stored().is_some() {
+        cx.store.disk_mut().release(&waiter);
+    } else if !cx.store.disk().has_begun(&waiter) {
+        cx.store.disk().is_loaded(&waiter, ReadClass::Key, || {
+            cx.probe_put(&put.request().key, put.replication().role())
+        });
+    }
+}

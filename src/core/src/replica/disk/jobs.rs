@@ -1,0 +1,131 @@
+//! Groups a shard's reads into jobs for the shell, and decides how many run at once.
+//!
+//! Invariant: reads of single keys go first, and bulk reads never take more than half of the jobs.
+
+use super::window::{DiskRead, Stretch};
+use crate::limits::SLICE_BYTES;
+use crate::limits::reads::{READ_JOB_BYTES, READS_PER_JOB};
+use crate::replica::storage::{Storage, StorageError};
+use std::collections::BTreeMap;
+
+/// Names a read, and the window that holds its result.
+pub type WindowId = u64;
+
+/// Reads that run one after the other, away from the shard.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReadJob {
+    is_bulk: bool,
+    reads: Vec<(WindowId, DiskRead)>,
+}
+
+/// The results of a [`ReadJob`].
+#[derive(Debug, Clone)]
+pub struct FinishedJob {
+    is_bulk: bool,
+    bytes: usize,
+    /// None for a read that was left out, because those before it were large.
+    pub(super) found: Vec<(WindowId, Option<Result<Stretch, StorageError>>)>,
+}
+
+impl ReadJob {
+    /// Waits for the disk.
+    pub fn run(self, storage: &dyn Storage) -> FinishedJob {
+        let mut bytes = 0;
+        let run = |(id, read): (WindowId, DiskRead)| {
+            (
+                id,
+                (bytes < SLICE_BYTES)
+                    .then(|| read.run(storage).inspect(|found| bytes += found.bytes())),
+            )
+        };
+        let found = self.reads.into_iter().map(run).collect();
+        FinishedJob {
+            is_bulk: self.is_bulk,
+            bytes,
+            found,
+        }
+    }
+}
+
+/// The reads of one shard that have not ended.
+#[derive(Debug, Default)]
+pub struct JobQueue {
+    /// For single keys, and for bulk reads.
+    lanes: [JobLane; 2],
+    jobs_max: usize,
+}
+
+#[derive(Debug, Default)]
+struct JobLane {
+    /// Each with the number of the probe that asked for it. Only reads of one probe share a job.
+    waiting: BTreeMap<WindowId, (u64, DiskRead)>,
+    running: usize,
+    /// Follows larger results at once, and smaller ones slowly.
+    expected_bytes: usize,
+}
+
+impl JobQueue {
+    pub fn new(jobs_max: usize) -> Self {
+        let lane = || JobLane {
+            expected_bytes: SLICE_BYTES,
+            ..JobLane::default()
+        };
+        Self {
+            lanes: [lane(), lane()],
+            jobs_max,
+        }
+    }
+
+    pub fn push(&mut self, id: WindowId, read: DiskRead, probe: u64, is_bulk: bool) {
+        self.lanes[usize::from(is_bulk)]
+            .waiting
+            .insert(id, (probe, read));
+    }
+
+    pub fn cancel(&mut self, id: WindowId) {
+        for lane in &mut self.lanes {
+            lane.waiting.remove(&id);
+        }
+    }
+
+    pub fn running(&self) -> usize {
+        self.lanes.iter().map(|lane| lane.running).sum()
+    }
+
+    /// The last job is kept for bulk reads, so that clients cannot starve repair.
+    pub fn next_job(&mut self) -> Option<ReadJob> {
+        if self.running() >= self.jobs_max {
+            return None;
+        }
+        let [keys, bulk] = &mut self.lanes;
+        keys.next_job(self.jobs_max - 1, false)
+            .or_else(|| bulk.next_job(self.jobs_max / 2, true))
+    }
+
+    pub fn on_finished(&mut self, job: &FinishedJob) {
+        let lane = &mut self.lanes[usize::from(job.is_bulk)];
+        lane.running = lane.running.saturating_sub(1);
+        lane.expected_bytes = job.bytes.max(lane.expected_bytes / 8 * 7);
+    }
+}
+
+impl JobLane {
+    fn next_job(&mut self, jobs_max: usize, is_bulk: bool) -> Option<ReadJob> {
+        let (_, &(probe, _)) = self.waiting.first_key_value()?;
+        if self.running >= jobs_max || self.running * self.expected_bytes >= READ_JOB_BYTES {
+            return None;
+        }
+        self.running += 1;
+        let next = || {
+            self.waiting
+                .first_entry()
+                .filter(|first| first.get().0 == probe)
+                .map(|first| first.remove_entry())
+        };
+        let reads = std::iter::from_fn(next)
+            .take(READS_PER_JOB)
+            .map(|(id, (_, read))| (id, read))
+            .collect();
+        Some(ReadJob { is_bulk, reads })
+    }
+}
