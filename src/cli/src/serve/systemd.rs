@@ -5,8 +5,8 @@
 //!
 //! Invariant: once the node runs, each keep-alive follows an answer from every shard.
 
+use rejoin_core::limits::reads::DISK_HUNG_MS;
 use rejoin_server::node::Node;
-use rejoin_server::runtime::inbox::Input;
 use rejoin_server::runtime::shard_router::ShardRouter;
 use rejoin_system::running_time::timeout;
 use rejoin_system::supervisor::blocking;
@@ -57,9 +57,13 @@ impl Systemd {
     }
 }
 
-/// Resolves when every shard has worked through its queue, and warns in each interval until then.
+/// Resolves when every shard has worked through its queue and no read of the disk hangs, and warns in each interval until then.
 async fn wait_for_answers(shards: &ShardRouter, interval: Duration) {
-    let mut answers = pin!(shards.ask_all(Input::Doubted));
+    let mut answers = pin!(async {
+        while shards.read_age_ms().await > DISK_HUNG_MS {
+            tokio::time::sleep(interval).await;
+        }
+    });
     while timeout(interval, &mut answers).await.is_err() {
         tracing::warn!(
             "a shard is not responding, so no keep-alive is sent to the systemd watchdog"

@@ -18,7 +18,11 @@ pub const LOAD_ROUNDS_MAX: u32 = 64;
 pub const LOADED_IDLE_MS: u64 = 5_000;
 /// How long a peer's request waits for the disk before it is refused.
 pub const DISK_WAIT_MS: u64 = 3_000;
-/// How long a put waits for the disk if another primary could coordinate it.
+/// How long an unordered put waits for the disk if another primary could coordinate it.
 pub const PUT_DISK_WAIT_MS: u64 = 1_000;
 /// The bytes of the messages that wait for the disk at one shard. Further ones are refused.
 pub const DISK_QUEUE_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// A disk counts as failed while a read has been running for longer than any client waits.
+pub const DISK_HUNG_MS: u64 = super::DEADLINE_MAX_MS;
+/// The most jobs among which a slow disk's scan divides its partitions.
+pub const SPAN_JOBS_MAX: usize = 16;

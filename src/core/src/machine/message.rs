@@ -220,50 +220,48 @@ impl Message {
 
     /// What the sender is told if the request certainly never left this node.
     pub fn undelivered(&self) -> Option<Message> {
+        self.refusal(ReplicaFailure::Unreachable)
+    }
+
+    /// The reply to a request that was not served.
+    pub fn refusal(&self, failure: ReplicaFailure) -> Option<Message> {
         let request_id = self.request_id();
         match self {
             Self::Read { .. } => Some(Self::ReadReply {
                 request_id,
-                outcome: Err(ReplicaFailure::Unreachable),
+                outcome: Err(failure),
                 standing: Standing::Asked,
             }),
             Self::Write { .. } => Some(Self::WriteReply {
                 request_id,
-                outcome: Err(ReplicaFailure::Unreachable),
+                outcome: Err(failure),
             }),
             Self::Forward { .. } => Some(Self::ForwardReply {
                 request_id,
-                outcome: Err(PutError::NotStored(ReplicaFailure::Unreachable.to_string())),
+                outcome: Err(PutError::NotStored(failure.to_string())),
             }),
             Self::List { .. } => Some(Self::ListReply {
                 request_id,
-                outcome: Err(ReplicaFailure::Unreachable),
+                outcome: Err(failure),
                 standing: Standing::Asked,
             }),
             Self::Scan { .. } => Some(Self::ScanReply {
                 request_id,
-                outcome: Err(ReplicaFailure::Unreachable),
+                outcome: Err(failure),
             }),
             Self::Repair { .. } => Some(Self::Repaired {
                 request_id,
                 holding: Holding::default(),
-                answer: Box::new(TreeAnswer::Refused(TreeRefusal::Unreachable)),
+                answer: Box::new(TreeAnswer::Refused(match failure {
+                    ReplicaFailure::Unreachable => TreeRefusal::Unreachable,
+                    ReplicaFailure::Storage(why) => TreeRefusal::Storage(why),
+                    other => TreeRefusal::Storage(other.to_string()),
+                })),
             }),
             Self::ReadReply { .. } | Self::WriteReply { .. } | Self::ForwardReply { .. } => None,
             Self::Repaired { .. } => None,
             Self::ListReply { .. } | Self::ScanReply { .. } | Self::ReadMatch { .. } => None,
             Self::Ping { .. } | Self::Pong { .. } => None, // The next probe will tell.
-        }
-    }
-
-    /// The reply to a replica's request that this node has no capacity for.
-    pub fn shed(&self) -> Option<Message> {
-        match *self {
-            Self::Write { request_id, .. } => Some(Self::WriteReply {
-                request_id,
-                outcome: Err(ReplicaFailure::Overloaded),
-            }),
-            _ => self.undelivered()?.withheld(),
         }
     }
 

@@ -60,10 +60,10 @@ pub fn next_loaded(cx: &mut ShardContext, background: &Background) -> Option<Def
     None
 }
 
-/// The next request that has waited for too long, or found the queue full.
-pub fn next_expired(cx: &mut ShardContext) -> Option<DeferredWork> {
+/// The next request that has waited for too long, or found the queue full; true in the second case.
+pub fn next_expired(cx: &mut ShardContext) -> Option<(bool, DeferredWork)> {
     let taken = cx.disk_queue.take_expired(cx.now.monotonic)?;
-    Some(leave(cx, *taken))
+    Some((taken.is_shed, leave(cx, *taken)))
 }
 
 fn leave(cx: &mut ShardContext, taken: WaitingWork) -> DeferredWork {

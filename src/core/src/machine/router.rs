@@ -12,7 +12,7 @@ use super::context::disk_queue::DeferredWork;
 use super::effect::Effect;
 use super::event::Event;
 use super::lookup::ShardLookup;
-use super::message::Message;
+use super::message::{Message, ReplicaFailure};
 use super::probes;
 use super::replica;
 use super::requests::ClientRequests;
@@ -91,6 +91,11 @@ impl<S: Storage> Machine<S> {
     /// Whether an `Effect::Read` is yet to be answered.
     pub fn is_reading(&self) -> bool {
         self.cx.store.disk().jobs_running() > 0
+    }
+
+    /// For how long the oldest `Effect::Read` has been unanswered.
+    pub fn read_age_ms(&self, now: Millis) -> u64 {
+        self.cx.store.disk().read_age_ms(now)
     }
 
     /// The reads that were made without `Effect::Read` since `read_asynchronously`.
@@ -466,12 +471,17 @@ impl Router {
             }
         }
         match probes::next_expired(cx) {
-            Some(DeferredWork::Message { from, message }) => {
-                if let Some(refusal) = message.shed() {
+            Some((is_shed, DeferredWork::Message { from, message })) => {
+                let failure = if is_shed {
+                    ReplicaFailure::Overloaded
+                } else {
+                    ReplicaFailure::Storage(StorageError::NotLoaded.to_string())
+                };
+                if let Some(refusal) = message.refusal(failure) {
                     replica::reply(cx, from, refusal);
                 }
             }
-            Some(work) => self.requests.on_disk_timeout(cx, work),
+            Some((is_shed, work)) => self.requests.on_disk_timeout(cx, work, is_shed),
             None => match probes::next_loaded(cx, &self.background) {
                 Some(DeferredWork::Message { from, message })
                     if is_ignored(cx, &from, &message) => {}

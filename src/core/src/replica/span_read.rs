@@ -45,11 +45,14 @@ pub struct SpanItems {
 impl SpanItems {
     /// Bytes that it takes, roughly.
     pub fn size_bytes(&self) -> usize {
-        let sizes = self.items.iter().map(|(key, copy)| match copy {
-            HeldCopy::Object(object) => key.len() + object.size_bytes(),
-            HeldCopy::Hash(_) => key.len() + size_of::<ClockHash>(),
-        });
-        sizes.sum()
+        self.items.iter().map(item_bytes).sum()
+    }
+}
+
+fn item_bytes((key, copy): &(Bytes, HeldCopy)) -> usize {
+    match copy {
+        HeldCopy::Object(object) => key.len() + object.size_bytes(),
+        HeldCopy::Hash(_) => key.len() + size_of::<ClockHash>(),
     }
 }
 
@@ -61,6 +64,9 @@ pub struct SpanRead {
     cursors: VecDeque<SpanCursor>,
     span: ScanSpan,
     limit: ReadLimit,
+    partitions: usize,
+    /// It reads only the partitions whose number leaves this remainder with this divisor.
+    share: (usize, usize),
 }
 
 impl SpanRead {
@@ -73,11 +79,12 @@ impl SpanRead {
         limit: ReadLimit,
     ) -> Self {
         let mut cursors: VecDeque<SpanCursor> = VecDeque::new();
-        for part in parts {
+        for (number, part) in parts.iter().enumerate() {
             let homes = hint_index.homes_in(part.partition);
             let hints = homes.filter(|_| part.hint_for.is_some());
             let roles = hints.map(|home| ReplicaRole::Hint(home.clone()));
             cursors.extend(roles.chain([ReplicaRole::Home]).map(|role| SpanCursor {
+                number,
                 head: role.head(part.partition, bucket),
                 with_objects: part.with_objects,
                 last: None,
@@ -89,12 +96,72 @@ impl SpanRead {
             cursors,
             span,
             limit,
+            partitions: parts.len(),
+            share: (0, 1),
         }
+    }
+
+    pub fn partitions(&self) -> usize {
+        self.partitions / self.share.1
+    }
+
+    /// Reads that can run side by side, and whose results `join` takes.
+    pub fn split(&self, parts_max: usize) -> impl Iterator<Item = Self> {
+        let parts = self.partitions.clamp(1, parts_max);
+        (0..parts).map(move |part| Self {
+            share: (part, parts),
+            ..self.clone()
+        })
+    }
+
+    pub fn is_part_of(&self, whole: &Self) -> bool {
+        (self.purpose, &self.span, self.limit, &self.cursors)
+            == (whole.purpose, &whole.span, whole.limit, &whole.cursors)
+    }
+
+    /// Ends where the first incomplete part ends, because that one may have left out later keys.
+    pub fn join(&self, mut parts: Vec<SpanItems>) -> SpanItems {
+        if parts.len() <= 1 {
+            return parts.pop().unwrap_or_default();
+        }
+        let order = self.span.order;
+        let ends = parts
+            .iter()
+            .filter(|part| part.more)
+            .filter_map(|part| Some(part.items.last()?.0.clone()));
+        let end = ends.min_by(|a, b| order.compare(a, b));
+        let mut items = Vec::from_iter(parts.into_iter().flat_map(|part| part.items));
+        items.retain(|(key, _)| {
+            end.as_ref()
+                .is_none_or(|end| order.compare(key, end).is_le())
+        });
+        items.sort_by(|(a, _), (b, _)| order.compare(a, b));
+        let mut bytes = 0;
+        let fitting = items.iter().take(self.limit.items).take_while(|item| {
+            bytes += item_bytes(item);
+            bytes <= self.limit.bytes
+        });
+        let fitting = fitting.count().max(1);
+        let more = end.is_some() || fitting < items.len();
+        items.truncate(fitting);
+        SpanItems { items, more }
     }
 
     /// The first keys of the span in these partitions: at least one, if there is one, and otherwise within the limit.
     pub fn run(&self, storage: &(impl Storage + ?Sized)) -> Result<SpanItems, StorageError> {
-        let (mut cursors, span, limit) = (self.cursors.clone(), &self.span, self.limit);
+        let (span, (part, parts)) = (&self.span, self.share);
+        let mut cursors: VecDeque<_> = self
+            .cursors
+            .iter()
+            .filter(|cursor| cursor.number % parts == part)
+            .cloned()
+            .collect();
+        // Keys are spread unevenly, so a part reads more than its share.
+        let ample = |whole: usize| whole.min((whole / parts + 2).saturating_mul(2));
+        let limit = ReadLimit {
+            items: ample(self.limit.items),
+            bytes: ample(self.limit.bytes),
+        };
         // One key beyond the limit shows whether there are more.
         let share = limit.items / cursors.len().max(1) + 1;
         let mut window = SpanWindow::new(span.clone(), limit);
@@ -132,6 +199,8 @@ impl SpanRead {
 /// How far one range of the storage has been read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct SpanCursor {
+    /// The place of its partition among those of the read.
+    number: usize,
     head: Bytes,
     with_objects: bool,
     last: Option<Bytes>,

@@ -3,10 +3,12 @@
 use crate::memory::Memory;
 use bytes::Bytes;
 use proptest::prelude::*;
-use rejoin_core::names::{BucketName, Key, Millis};
+use rejoin_core::names::{BucketName, Key, Millis, RequestId};
 use rejoin_core::replica::disk::waiter::{DiskWaiter, ReadClass};
 use rejoin_core::replica::disk::{ReadSettings, ShardDisk};
+use rejoin_core::replica::key_span::ScanSpan;
 use rejoin_core::replica::layout::{object_key, retained_range};
+use rejoin_core::replica::span_read::{SpanPart, SpanRead};
 use rejoin_core::replica::storage::{Batch, Item, KeyOrder, ReadLimit, Storage, StorageError};
 use rejoin_core::ring::partition::PartitionId;
 
@@ -57,6 +59,25 @@ fn read(storage: &impl Storage, number: u8) -> Result<Vec<Item>, StorageError> {
 }
 
 proptest! {
+    #[test]
+    fn a_span_that_is_read_in_parts_has_every_key_up_to_its_last(
+        keys in proptest::collection::btree_map(any::<u8>(), 0..12u16, 0..120),
+        items in 1..60usize,
+        order in proptest::sample::select(vec![KeyOrder::Ascending, KeyOrder::Descending]),
+    ) {
+        let (mut memory, mut batch) = (Memory::default(), Batch::default());
+        for (number, partition) in &keys {
+            batch.put(object_key(PartitionId(partition * partition / 12), &key(*number)), Bytes::new());
+        }
+        memory.apply(batch).unwrap();
+        let parts = Vec::from_iter((0..12).map(|number| SpanPart { partition: PartitionId(number), hint_for: None, with_objects: false }));
+        let (purpose, limit) = ((RequestId { life: 1, count: 1 }, 0), ReadLimit { items, bytes: 1 << 20 });
+        let read = SpanRead::new(purpose, key(0).bucket(), &parts, &Default::default(), ScanSpan::new(&Bytes::new(), &Bytes::new(), &Bytes::new(), order), limit);
+        let joined = read.join(read.split(8).map(|part| part.run(&memory).unwrap()).collect());
+        prop_assert!(read.run(&memory).unwrap().items.starts_with(&joined.items));
+        prop_assert_eq!((joined.more, joined.items.is_empty()), (joined.items.len() < keys.len(), keys.is_empty()));
+    }
+
     #[test]
     fn a_read_returns_what_the_engine_has_and_does_not_block_after_its_probe(
         cache_bytes in 0..12_000usize,

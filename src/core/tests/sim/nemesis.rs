@@ -5,7 +5,7 @@
 //!
 //! Invariant: whatever may cost a node something that it had acknowledged is noted in its `Harm`.
 
-use super::disk::Health;
+use super::disk::{Handle, Health};
 use super::mutant::Mutant;
 use super::plan::Fault;
 use super::world::{Happening, World};
@@ -13,6 +13,8 @@ use rand::RngExt;
 use rand::seq::IteratorRandom;
 use rejoin_core::machine::event::Event;
 use rejoin_core::replica::disk_space::DiskSpace;
+use rejoin_core::replica::record::Record;
+use rejoin_core::replica::storage::Storage as _;
 
 impl World {
     /// One fault, or the end of some, and the time of the next.
@@ -119,6 +121,12 @@ impl World {
             .find(|(_, place)| **place == key);
         let (stored_at, _) = found.expect("every key has a place");
         let node_hit = &mut self.nodes[node];
+        if self.setup.plan.reads.is_some()
+            && let Ok(Some(bytes)) = Handle(node_hit.disk.clone()).get(stored_at)
+            && let Ok(record) = Record::decode(bytes)
+        {
+            node_hit.process.forgotten.insert(key, record.object);
+        }
         match self.rng.random::<bool>() {
             true => node_hit.disk.borrow_mut().forget(stored_at),
             false => node_hit.disk.borrow_mut().corrupt(stored_at),

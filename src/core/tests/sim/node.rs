@@ -95,6 +95,8 @@ pub struct Process {
     pub asks: BTreeMap<RequestId, usize>,
     pub held: Vec<Held>,
     pub syncing: bool,
+    /// The records that the disk lost last, by key. A put that was under way may still hold them.
+    pub forgotten: BTreeMap<usize, Object>,
     /// Batches that the oracle has not been told to be durable.
     pub unsynced: Vec<(u64, usize, Object)>,
 }

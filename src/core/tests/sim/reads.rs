@@ -2,7 +2,7 @@
 
 use super::disk::Handle;
 use super::mutant::Mutant;
-use super::plan::Plan;
+use super::plan::{Manners, Plan};
 use super::trace::Trace;
 use super::world::{Happening, World};
 use rand::RngExt as _;
@@ -22,9 +22,11 @@ impl World {
             .push(at_ms, Happening::ReadEnded { node, life, job });
     }
 
-    /// While there are faults, a few reads outlast what waits for them.
+    /// While there are faults, a few reads outlast what waits for them. A polite client's get must not fail.
     fn read_delay_end(&mut self) -> u64 {
-        let is_calm = self.queue.is_at_peace || self.setup.plan.faults.is_empty();
+        let is_calm = self.queue.is_at_peace
+            || self.setup.plan.faults.is_empty()
+            || self.setup.plan.manners == Manners::Polite;
         let longest_ms = match self.rng.random_range(0..400) {
             0 if !is_calm => 5_000,
             1..20 if !is_calm => 100,

@@ -568,6 +568,16 @@ impl World {
             // Who stands in makes a dot from all that it knows.
             before.sync(self.known_elsewhere(node, key, place, later));
         }
+        // A blind delete covers the record that its node still had in memory.
+        if let Some(forgotten) = self.nodes[node].process.forgotten.get(&key)
+            && after
+                .object
+                .versions()
+                .any(|new| new.1.is_tombstone() && is_new(new))
+            && after.object.descends(forgotten)
+        {
+            before.sync(forgotten.clone());
+        }
         // A put that waited for another's merge may go on in that one's step: what is stored names its put.
         let merged = replaced.iter().flat_map(|replaced| &replaced.inputs);
         let merged = merged

@@ -39,8 +39,11 @@ impl Reachability {
     }
 
     /// All shards have answered, and consider these peers down.
-    pub fn on_report(&self, silent: BTreeSet<NodeId>) {
-        let at = Instant::now();
+    pub fn on_report(&self, silent: BTreeSet<NodeId>, read_age_ms: u64) {
+        let now = Instant::now();
+        let at = now
+            .checked_sub(Duration::from_millis(read_age_ms))
+            .unwrap_or(now);
         let is_cut_off = !self
             .peers
             .connected()
@@ -53,7 +56,7 @@ impl Reachability {
         };
     }
 
-    /// The time since all shards last answered; they are asked every second.
+    /// The time since all shards and their disk last answered; they are asked every second.
     pub fn report_age(&self) -> Duration {
         self.report().at.elapsed()
     }

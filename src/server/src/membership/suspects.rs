@@ -34,7 +34,8 @@ pub async fn report_suspects(
             _ = stop.wait_for(|stop| *stop) => return,
         }
         let suspects = together(shards.ask_all(Input::Opinions).await);
-        reachability.on_report(suspects.iter().map(|(peer, _)| peer.clone()).collect());
+        let silent = suspects.iter().map(|(peer, _)| peer.clone()).collect();
+        reachability.on_report(silent, shards.read_age_ms().await);
         membership.suspect(suspects);
         let snapshot = membership.snapshot();
         // Members do not answer a node that has left.

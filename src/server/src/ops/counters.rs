@@ -111,6 +111,7 @@ pub async fn counters(host: &PluginHost) -> Vec<(&'static Metric, u64)> {
             &metric::DEAD_KEY_AGE,
             most(|shard| shard.dead_key_age_ms) / 1_000,
         ),
+        (&metric::READ_AGE, node.shards.read_age_ms().await / 1_000),
         (&metric::HINT_AGE, most(|shard| shard.hint_age_ms) / 1_000),
         (
             &metric::CLEARING_AGE,

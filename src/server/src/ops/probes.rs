@@ -10,7 +10,7 @@ use crate::node::{Node, Readiness};
 pub type ProbeAnswer = Result<&'static str, String>;
 
 pub const OPENING: &str = "starting: this node is opening its data, or waiting for disk space";
-const STUCK: &str = "stuck: a shard has not answered for longer than `sync_timeout`";
+const STUCK: &str = "stuck: a shard or its disk has not answered for longer than `sync_timeout`";
 
 /// Fails if only a restart helps.
 pub fn live(node: Option<&Node>) -> ProbeAnswer {

@@ -172,6 +172,8 @@ pub enum Input {
     ReapNow,
     /// The engine found the item under this storage key damaged.
     Damaged(Bytes),
+    /// For how many milliseconds the oldest read of the disk has been running.
+    ReadAge(oneshot::Sender<u64>),
     /// A scrub found this entry damaged.
     Reindex(RemovalCandidate),
     /// Pause or resume partition transfers.

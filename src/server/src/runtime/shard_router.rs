@@ -108,6 +108,15 @@ impl ShardRouter {
         }
     }
 
+    /// For how long the oldest read of the disk has been running. Waits for every shard.
+    pub async fn read_age_ms(&self) -> u64 {
+        self.ask_all(Input::ReadAge)
+            .await
+            .into_iter()
+            .max()
+            .unwrap_or(0)
+    }
+
     pub fn all(&self) -> impl Iterator<Item = &Inbox> {
         self.shards.iter().map(|line| &line.inbox)
     }

@@ -412,6 +412,9 @@ impl Shard {
             })),
             Input::Opinions(reply) => drop(reply.send(self.machine.opinions())),
             Input::Doubted(reply) => drop(reply.send(self.machine.doubted())),
+            Input::ReadAge(reply) => reply
+                .send(self.machine.read_age_ms(self.clock.now().monotonic))
+                .unwrap_or_default(),
             Input::Activity(reply) => drop(reply.send(self.machine.activity())),
             Input::Usage(reply) => drop(reply.send(self.machine.usage())),
             // An entry that stays damaged is found by the next scrub.

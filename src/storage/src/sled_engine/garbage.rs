@@ -12,6 +12,8 @@ use std::cell::Cell;
 const GATHERED_BYTES: usize = 256 * 1024;
 /// What a change replaces beside its own bytes: a page of the tree.
 const PAGE_BYTES: usize = 4 * 1024;
+/// The items of a full leaf.
+const PAGE_ITEMS: usize = 16;
 
 thread_local! {
     static GATHERED: Cell<usize> = const { Cell::new(0) };
@@ -24,6 +26,11 @@ pub fn after(changes: usize, bytes: usize) {
     if gathered >= GATHERED_BYTES {
         collect();
     }
+}
+
+/// This thread has read an item of this size, and so may have evicted a page of such items.
+pub fn after_read(bytes: usize) {
+    after(1, PAGE_ITEMS * bytes);
 }
 
 /// Hands on what this thread has gathered, and frees some of what all have and nobody reads any more.

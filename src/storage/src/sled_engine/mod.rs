@@ -256,6 +256,7 @@ impl Engine {
                 return Ok(None);
             };
             if let Some(read) = self.value(key, &stored)? {
+                garbage::after_read(read.as_ref().map_or(0, Bytes::len));
                 return read
                     .map(Some)
                     .inspect_err(|_| self.counters.corrupt_item(key));
@@ -275,7 +276,7 @@ impl Engine {
         limit: ReadLimit,
     ) -> Result<Vec<Item>, StorageError> {
         let tree = &self.started.trees.items;
-        match order {
+        let found = match order {
             KeyOrder::Ascending => {
                 let mut rest = tree.range(range);
                 self.overlay(|| rest.next().transpose(), order, buffered, limit)
@@ -284,7 +285,9 @@ impl Engine {
                 let mut rest = Backward::new(tree, &range.start, &range.end, limit.items);
                 self.overlay(|| rest.next_item(), order, buffered, limit)
             }
-        }
+        };
+        garbage::after_read(found.iter().flatten().map(|(_, value)| value.len()).sum());
+        found
     }
 
     /// Merges the items that sled returns with buffered changes of the same order.

@@ -99,6 +99,8 @@ pub struct WaitingWork {
     pub work: DeferredWork,
     pub line: u64,
     pub since: Millis,
+    /// It found the queue full.
+    pub is_shed: bool,
     until: Millis,
     bytes: usize,
 }
@@ -119,8 +121,8 @@ impl DiskQueue {
 
     /// If the queue is full, the time of the work is up at once.
     pub fn push(&mut self, line: u64, work: DeferredWork, since: Millis, until: Millis) {
-        let is_full = self.count() >= IN_FLIGHT_MAX || self.bytes >= DISK_QUEUE_BYTES_MAX;
-        let until = if is_full { since } else { until };
+        let is_shed = self.count() >= IN_FLIGHT_MAX || self.bytes >= DISK_QUEUE_BYTES_MAX;
+        let until = if is_shed { since } else { until };
         let (place, bytes) = ((line, self.next_number()), work.bytes());
         self.lines.extend(work.key().map(|key| (key.clone(), line)));
         self.bytes += bytes;
@@ -131,6 +133,7 @@ impl DiskQueue {
                 work,
                 line,
                 since,
+                is_shed,
                 until,
                 bytes,
             }),

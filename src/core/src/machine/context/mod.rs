@@ -12,6 +12,7 @@ pub mod view;
 
 use super::activity::Activity;
 use super::effect::Effect;
+use super::message::Message;
 use crate::bucket::Policy;
 use crate::causality::dot::Incarnation;
 use crate::causality::object::Object;
@@ -156,8 +157,14 @@ impl ShardContext {
     /// Has work without a deadline of its own wait in a line.
     pub fn defer(&mut self, line: u64, work: DeferredWork) {
         let now = self.now.monotonic;
-        self.disk_queue
-            .push(line, work, now, now.after(DISK_WAIT_MS));
+        let until = match &work {
+            DeferredWork::Message {
+                message: Message::Scan { .. } | Message::List { .. },
+                ..
+            } => now.after(DEADLINE_MAX_MS),
+            _ => now.after(DISK_WAIT_MS),
+        };
+        self.disk_queue.push(line, work, now, until);
     }
 
     /// Tries the reads of a put that this node coordinates in this role.

@@ -185,9 +185,9 @@ impl ClientRequests {
     }
 
     /// Gives up work that has waited for the disk. Anti-entropy makes up for a hint or a read repair.
-    pub fn on_disk_timeout(&mut self, cx: &mut ShardContext, work: DeferredWork) {
+    pub fn on_disk_timeout(&mut self, cx: &mut ShardContext, work: DeferredWork, is_shed: bool) {
         match work {
-            DeferredWork::Put(put) => self.puts.on_disk_timeout(cx, *put),
+            DeferredWork::Put(put) => self.puts.on_disk_timeout(cx, *put, is_shed),
             DeferredWork::Unmerge { client, .. } => cx.outbox.push(Effect::ReplyUnmerge {
                 client,
                 outcome: Err(PutError::too_late()),

@@ -310,10 +310,16 @@ impl Puts {
     }
 
     /// Offers the put to the other primaries. If none takes it, it comes back and waits until its deadline.
-    pub fn on_disk_timeout(&mut self, cx: &mut ShardContext, put: DeferredPut) {
+    pub fn on_disk_timeout(&mut self, cx: &mut ShardContext, put: DeferredPut, is_shed: bool) {
         let write = put.write;
         let failure = format!("the disk of {} has not answered in time", cx.view.me());
+        let limit = cx.disk_queue.count();
         match write.origin {
+            // With these two errors, a forwarding node asks no other primary for an ordered write.
+            origin if is_shed => reply(cx, origin, Err(PutError::Overloaded { limit })),
+            origin @ PutOrigin::Forwarded { .. } if cx.now.monotonic >= write.deadline => {
+                reply(cx, origin, Err(PutError::too_late()))
+            }
             PutOrigin::Client(client)
                 if !put.is_last_resort && cx.now.monotonic < write.deadline =>
             {

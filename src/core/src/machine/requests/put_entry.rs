@@ -6,7 +6,7 @@ use super::put_plan::PutPlan;
 use crate::coordinator::put::PutCoordinator;
 use crate::coordinator::put::step::{ClientWrite, PutOrigin, PutRoute};
 use crate::coordinator::request::{PutError, PutRequest};
-use crate::limits::reads::PUT_DISK_WAIT_MS;
+use crate::limits::reads::{DISK_HUNG_MS, PUT_DISK_WAIT_MS};
 use crate::machine::context::ShardContext;
 use crate::machine::context::disk_queue::{DeferredPut, DeferredWork};
 use crate::names::{NodeId, RequestId};
@@ -58,7 +58,10 @@ pub fn await_disk(
     let is_alone = is_last_resort
         || write.request.options.require_first_primary
         || other_primaries(cx, &write.request).is_empty();
-    let until = if is_alone {
+    // A second coordinator could let two ordered writes win, so a disk that is only slow keeps them.
+    let keeps_order = cx.store.disk().read_age_ms(now) <= DISK_HUNG_MS
+        && PutPlan::new(cx, &write.request).is_ok_and(|plan| plan.is_ordered());
+    let until = if is_alone || keeps_order {
         write.deadline
     } else {
         now.after(PUT_DISK_WAIT_MS.min(write.deadline.since(now) / 2))

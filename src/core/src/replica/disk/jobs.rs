@@ -5,6 +5,7 @@
 use super::window::{DiskRead, Stretch};
 use crate::limits::SLICE_BYTES;
 use crate::limits::reads::{READ_JOB_BYTES, READS_PER_JOB};
+use crate::names::Millis;
 use crate::replica::storage::{Storage, StorageError};
 use std::collections::BTreeMap;
 
@@ -53,13 +54,16 @@ pub struct JobQueue {
     /// For single keys, and for bulk reads.
     lanes: [JobLane; 2],
     jobs_max: usize,
+    /// The latest scan took less than half a millisecond for each partition.
+    pub scans_quickly: bool,
 }
 
 #[derive(Debug, Default)]
 struct JobLane {
     /// Each with the number of the probe that asked for it. Only reads of one probe share a job.
     waiting: BTreeMap<WindowId, (u64, DiskRead)>,
-    running: usize,
+    /// When each began, and the partitions that it scans; by the id of its first read.
+    running: BTreeMap<WindowId, (Millis, usize)>,
     /// Follows larger results at once, and smaller ones slowly.
     expected_bytes: usize,
 }
@@ -73,6 +77,7 @@ impl JobQueue {
         Self {
             lanes: [lane(), lane()],
             jobs_max,
+            scans_quickly: false,
         }
     }
 
@@ -89,33 +94,53 @@ impl JobQueue {
     }
 
     pub fn running(&self) -> usize {
-        self.lanes.iter().map(|lane| lane.running).sum()
+        self.lanes.iter().map(|lane| lane.running.len()).sum()
+    }
+
+    /// When the oldest running job began.
+    pub fn running_since(&self) -> Option<Millis> {
+        self.lanes
+            .iter()
+            .filter_map(|lane| Some(lane.running.values().next()?.0))
+            .min()
     }
 
     /// The last job is kept for bulk reads, so that clients cannot starve repair.
-    pub fn next_job(&mut self) -> Option<ReadJob> {
+    pub fn next_job(&mut self, now: Millis) -> Option<ReadJob> {
         if self.running() >= self.jobs_max {
             return None;
         }
         let [keys, bulk] = &mut self.lanes;
-        keys.next_job(self.jobs_max - 1, false)
-            .or_else(|| bulk.next_job(self.jobs_max / 2, true))
+        keys.next_job(self.jobs_max - 1, false, now)
+            .or_else(|| bulk.next_job(self.jobs_max / 2, true, now))
     }
 
-    pub fn on_finished(&mut self, job: &FinishedJob) {
+    pub fn on_finished(&mut self, job: &FinishedJob, now: Millis) {
         let lane = &mut self.lanes[usize::from(job.is_bulk)];
-        lane.running = lane.running.saturating_sub(1);
+        if let Some((since, partitions @ 1..)) = job
+            .found
+            .first()
+            .and_then(|(id, _)| lane.running.remove(id))
+        {
+            self.scans_quickly = 2 * now.since(since) < partitions as u64;
+        }
         lane.expected_bytes = job.bytes.max(lane.expected_bytes / 8 * 7);
     }
 }
 
 impl JobLane {
-    fn next_job(&mut self, jobs_max: usize, is_bulk: bool) -> Option<ReadJob> {
-        let (_, &(probe, _)) = self.waiting.first_key_value()?;
-        if self.running >= jobs_max || self.running * self.expected_bytes >= READ_JOB_BYTES {
+    fn next_job(&mut self, jobs_max: usize, is_bulk: bool, now: Millis) -> Option<ReadJob> {
+        let (&id, &(probe, ref first)) = self.waiting.first_key_value()?;
+        if self.running.len() >= jobs_max
+            || self.running.len() * self.expected_bytes >= READ_JOB_BYTES
+        {
             return None;
         }
-        self.running += 1;
+        let (partitions, reads_max) = match first {
+            DiskRead::Span(span) => (span.partitions(), 1),
+            _ => (0, READS_PER_JOB),
+        };
+        self.running.insert(id, (now, partitions));
         let next = || {
             self.waiting
                 .first_entry()
@@ -123,7 +148,7 @@ impl JobLane {
                 .map(|first| first.remove_entry())
         };
         let reads = std::iter::from_fn(next)
-            .take(READS_PER_JOB)
+            .take(reads_max)
             .map(|(id, (_, read))| (id, read))
             .collect();
         Some(ReadJob { is_bulk, reads })

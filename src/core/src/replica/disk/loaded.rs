@@ -6,9 +6,9 @@ use super::cache::RecordCache;
 use super::jobs::{FinishedJob, JobQueue, WindowId};
 use super::waiter::{DiskWaiter, ReadClass};
 use super::window::{DiskRead, DiskWindow, Stretch};
-use crate::limits::reads::{LOAD_ROUNDS_MAX, LOADED_BYTES_MAX, LOADED_IDLE_MS};
+use crate::limits::reads::{LOAD_ROUNDS_MAX, LOADED_BYTES_MAX, LOADED_IDLE_MS, SPAN_JOBS_MAX};
 use crate::names::Millis;
-use crate::replica::span_read::SpanRead;
+use crate::replica::span_read::{SpanItems, SpanRead};
 use crate::replica::storage::{Item, ReadLimit, StorageError};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,6 +28,7 @@ pub struct LoadedData {
     released: Vec<WindowId>,
     woken: Vec<DiskWaiter>,
     last_id: u64,
+    pub now: Millis,
     swept_at: Millis,
 }
 
@@ -133,6 +134,7 @@ impl LoadedData {
 
     /// Drops or caches the windows that nobody holds.
     pub fn begin_step(&mut self, now: Millis) {
+        self.now = now;
         if now.since(self.swept_at) >= LOADED_IDLE_MS {
             self.swept_at = now;
             let idle = self.holds.iter_mut().filter_map(|(waiter, hold)| {
@@ -224,17 +226,30 @@ impl LoadedData {
         Ok(items)
     }
 
-    pub fn span(&mut self, span: &SpanRead) -> Result<&Stretch, StorageError> {
-        let is_same = |id: &&WindowId| matches!(&self.windows[*id].window.read, DiskRead::Span(other) if **other == *span);
-        let id = match self.ranges.iter().find(is_same) {
-            Some(id) => *id,
-            None => self.open(DiskRead::Span(Box::new(span.clone())), None)?,
-        };
-        self.hold(id)?.content()
+    /// A probe is given no items.
+    pub fn span(&mut self, span: &SpanRead) -> Result<SpanItems, StorageError> {
+        let is_part = |id: &WindowId| matches!(&self.windows[id].window.read, DiskRead::Span(part) if part.is_part_of(span));
+        // The parts have the same holders, so they are all there or none.
+        let mut ids = Vec::from_iter(self.ranges.iter().copied().filter(is_part));
+        if ids.is_empty() {
+            for part in span.split(if self.jobs.scans_quickly {
+                1
+            } else {
+                SPAN_JOBS_MAX
+            }) {
+                ids.push(self.open(DiskRead::Span(Box::new(part)), None)?);
+            }
+        }
+        let is_probing = self.is_probing();
+        let parts = Vec::from_iter(ids.into_iter().map(|id| match self.hold(id)?.content()? {
+            Stretch::Span(found) if !is_probing => Ok(SpanItems::clone(found)),
+            _ => Err(StorageError::NotLoaded),
+        }));
+        Ok(span.join(parts.into_iter().collect::<Result<_, _>>()?))
     }
 
     pub fn on_finished(&mut self, job: FinishedJob) {
-        self.jobs.on_finished(&job);
+        self.jobs.on_finished(&job, self.now);
         for (id, found) in job.found {
             match (self.windows.get_mut(&id), found) {
                 (Some(held), Some(found)) => {

@@ -22,7 +22,6 @@ use loaded::LoadedData;
 use std::cell::{Cell, RefCell};
 use std::ops::Range;
 use waiter::{DiskWaiter, ReadClass};
-use window::Stretch;
 
 /// How a shard reads an engine that may wait for a disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -102,7 +101,8 @@ impl<S: Storage + ?Sized> ShardDisk<S> {
     }
 
     pub fn next_job(&mut self) -> Option<ReadJob> {
-        self.loaded.get_mut().jobs.next_job()
+        let loaded = self.loaded.get_mut();
+        loaded.jobs.next_job(loaded.now)
     }
 
     pub fn on_finished(&mut self, job: FinishedJob) {
@@ -122,6 +122,15 @@ impl<S: Storage + ?Sized> ShardDisk<S> {
         self.loaded.borrow().jobs.running()
     }
 
+    /// For how long the oldest read has been running.
+    pub fn read_age_ms(&self, now: Millis) -> u64 {
+        self.loaded
+            .borrow()
+            .jobs
+            .running_since()
+            .map_or(0, |since| now.since(since))
+    }
+
     pub fn cached_bytes(&self) -> usize {
         self.loaded.borrow().cache.bytes()
     }
@@ -130,13 +139,8 @@ impl<S: Storage + ?Sized> ShardDisk<S> {
         self.blocking_reads.get()
     }
 
-    /// A probe is given no items.
     pub fn read_span(&self, span: &SpanRead) -> Result<SpanItems, StorageError> {
-        let in_memory = |loaded: &mut LoadedData| match (loaded.is_probing(), loaded.span(span)?) {
-            (false, Stretch::Span(found)) => Ok(SpanItems::clone(found)),
-            _ => Err(StorageError::NotLoaded),
-        };
-        self.read(in_memory, || span.run(&self.engine))
+        self.read(|loaded| loaded.span(span), || span.run(&self.engine))
     }
 
     fn read<T>(

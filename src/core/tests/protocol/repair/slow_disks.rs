@@ -2,10 +2,12 @@
 
 use super::cluster::{Cluster, key, node};
 use super::keys;
-use rejoin_core::limits::reads::{DISK_WAIT_MS, PUT_DISK_WAIT_MS};
+use rejoin_core::causality::version::Version;
+use rejoin_core::coordinator::request::PutRequest;
+use rejoin_core::limits::reads::{DISK_HUNG_MS, DISK_WAIT_MS, PUT_DISK_WAIT_MS};
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::{Message, ReplicaFailure};
-use rejoin_core::names::Key;
+use rejoin_core::names::{ClientId, Key};
 use rejoin_core::replica::layout::object_key;
 
 fn with_cache(names: &[&str], cache_bytes: usize) -> Cluster {
@@ -86,7 +88,7 @@ fn another_primary_takes_a_put_from_a_node_whose_disk_does_not_answer() {
             && matches!(
                 message,
                 Message::WriteReply {
-                    outcome: Err(ReplicaFailure::Overloaded),
+                    outcome: Err(ReplicaFailure::Storage(_)),
                     ..
                 }
             )
@@ -98,6 +100,33 @@ fn another_primary_takes_a_put_from_a_node_whose_disk_does_not_answer() {
         "a refused write is not stored later"
     );
     assert_eq!(values_at(&mut cluster, "b", &key), [b"milk"]);
+}
+
+#[test]
+fn an_ordered_write_leaves_its_first_primary_only_once_that_disk_counts_as_failed() {
+    for via in ["a", "b", "c"] {
+        let mut cluster = with_cache(&["a", "b", "c"], 0);
+        let key = key("notes", "cold");
+        cluster
+            .slow_disks
+            .insert(cluster.primaries(&key)[0].clone());
+        let mut request = Box::new(PutRequest::new(
+            key,
+            Default::default(),
+            Version::value("milk", 0),
+        ));
+        request.terms.request_id = "order-1".into();
+        let put = Event::Put {
+            client: ClientId(1),
+            request,
+            timeout_ms: 9_000,
+        };
+        for acknowledged in [0, 1] {
+            cluster.step(&node(via), put.clone());
+            cluster.run(DISK_HUNG_MS + 1_000);
+            assert_eq!(cluster.acknowledged, acknowledged, "{via}");
+        }
+    }
 }
 
 #[test]

@@ -401,6 +401,9 @@ metrics! {
         DISK_WAITING = Gauge "disk_waiting":
             "Requests that wait for a read of the disk";
             alert "it stays in the hundreds: the disk is too slow for the load";
+        READ_AGE = Gauge "oldest_read_age" in Seconds:
+            "For how long the oldest read of the disk has been running";
+            alert "above a few seconds: the disk hangs";
         BLOCKING_READS = Counter "blocking_reads":
             "Reads of the storage engine for which a whole shard waited";
             alert "it grows by more than a few a second";
