@@ -10,6 +10,7 @@ import os
 import subprocess
 import tempfile
 import time
+from collections.abc import Iterable
 from pathlib import Path
 
 REJOIN = os.environ.get("REJOIN", "rejoin")
@@ -96,9 +97,7 @@ class Cluster:
         return content
 
     def cpu_seconds(self):
-        """Of all threads of all nodes, by the scheduler's own count."""
-        threads = (thread for process in self.processes.values() for thread in Path(f"/proc/{process.pid}/task").iterdir())
-        return sum(int((thread / "schedstat").read_text().split()[0]) for thread in threads) / 1e9
+        return cpu_seconds(self.processes.values())
 
     def memory_bytes(self, place=0):
         status = Path(f"/proc/{self.processes[place].pid}/status").read_text()
@@ -106,6 +105,11 @@ class Cluster:
 
     def disk_bytes(self, place=0):
         return sum(file.stat().st_blocks * 512 for file in self.data(place).rglob("*"))
+
+
+def cpu_seconds(processes: Iterable[subprocess.Popen[bytes]]) -> float:
+    """By Linux's CPU clock of each process, which also counts the threads that have ended."""
+    return sum(time.clock_gettime(~process.pid << 3 | 2) for process in processes)
 
 
 def wait_until(holds, seconds=120):

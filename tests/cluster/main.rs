@@ -101,6 +101,7 @@ mod shared_address;
 mod shortages;
 mod siblings;
 mod slips;
+mod slow_disk;
 mod stored_plugins;
 mod supervising;
 mod systemd;

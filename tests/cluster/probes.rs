@@ -22,14 +22,14 @@ async fn statuses(address: SocketAddr) -> [u16; 3] {
 }
 
 /// Waits until a probe's answer begins so.
-async fn says(address: SocketAddr, path: &str, word: &str) {
+pub async fn says(address: SocketAddr, path: &str, word: &str) {
     until(&format!("{path} says {word}"), async || {
         ask(address, "GET", path).await.body.starts_with(word)
     })
     .await;
 }
 
-fn address(harness: &Harness) -> SocketAddr {
+pub fn address(harness: &Harness) -> SocketAddr {
     harness.cluster.metrics(0).expect("it has the listener")
 }
 

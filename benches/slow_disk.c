@@ -1,0 +1,58 @@
+/* Preload this library to give a process a slow disk that serves any number of reads at once.
+ *
+ * SLOW_DISK names a file with three 64-bit numbers, which all processes share. See `struct disk`.
+ */
+#define _GNU_SOURCE
+#include <fcntl.h>
+#include <stdatomic.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+struct disk {
+    /* How many milliseconds each read takes; the largest number makes reads hang until it is changed. */
+    _Atomic uint64_t delay_ms;
+    _Atomic uint64_t reads;
+    _Atomic uint64_t waiting;
+};
+
+static struct disk unshared;
+static struct disk *disk = &unshared;
+
+__attribute__((constructor)) static void share(void) {
+    const char *path = getenv("SLOW_DISK");
+    int file = path ? open(path, O_RDWR) : -1;
+    if (file >= 0) {
+        void *shared = mmap(NULL, sizeof *disk, PROT_READ | PROT_WRITE, MAP_SHARED, file, 0);
+        disk = shared == MAP_FAILED ? disk : shared;
+        close(file);
+    }
+}
+
+/* Rejoin's committing thread never hangs, because that would end the node. */
+static int hangs(void) {
+    char thread[16];
+    return disk->delay_ms == UINT64_MAX && prctl(PR_GET_NAME, thread) == 0 && strcmp(thread, "commit") != 0;
+}
+
+ssize_t pread64(int file, void *buffer, size_t bytes, off64_t offset) {
+    disk->reads++;
+    disk->waiting++;
+    while (hangs()) {
+        usleep(50000);
+    }
+    uint64_t delay_ms = disk->delay_ms;
+    if (delay_ms > 0 && delay_ms < UINT64_MAX) {
+        usleep(delay_ms * 1000);
+    }
+    disk->waiting--;
+    return syscall(SYS_pread64, file, buffer, bytes, offset);
+}
+
+ssize_t pread(int file, void *buffer, size_t bytes, off_t offset) {
+    return pread64(file, buffer, bytes, offset);
+}

@@ -1,0 +1,94 @@
+//! While reads of its disk hang, a node has many of them under way, serves the keys in its cache, and says that it is stuck.
+
+use super::harness::{Harness, getting, putting, texts, until};
+use super::probes::{address, says};
+use futures_util::future::join_all;
+use rejoin_server::config::StorageEngine;
+use rejoin_wire::proto::v1 as proto;
+use std::os::unix::fs::FileExt as _;
+use std::process::Command;
+
+const KEYS: usize = 600;
+
+/// Distinct, and too random to be compressed.
+fn value(number: usize) -> String {
+    let words = (0..250u64)
+        .map(|word| xxhash_rust::xxh3::xxh3_64_with_seed(&word.to_le_bytes(), number as u64));
+    words.map(|word| word.to_string()).collect()
+}
+
+async fn cached_key_is_served_beside_reads_that_hang(engine: StorageEngine) -> anyhow::Result<()> {
+    let folder = tempfile::tempdir()?;
+    let library = folder.path().join("slow.so");
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/slow_disk.c");
+    assert!(
+        Command::new("cc")
+            .args(["-shared", "-fPIC", source, "-o"])
+            .arg(&library)
+            .status()?
+            .success()
+    );
+    let control = tempfile::NamedTempFile::new()?;
+    let disk = control.as_file();
+    disk.set_len(24)?;
+    let settings = [
+        ("LD_PRELOAD", &*library.to_string_lossy()),
+        ("SLOW_DISK", &*control.path().to_string_lossy()),
+        ("REJOIN_CACHE_BYTES", "1MiB"),
+        ("REJOIN_SYNC_TIMEOUT", "10s"),
+    ];
+    let harness = Harness::with_settings(engine, 1, 0, &settings).await;
+    let node = harness.node(0).await;
+    let properties = proto::Properties {
+        n: Some(1),
+        r: Some(1),
+        w: Some(1),
+        ..Default::default()
+    };
+    node.create("notes", properties).await;
+    for first in (0..KEYS).step_by(50) {
+        let puts = (first..first + 50)
+            .map(|number| node.try_put(putting("notes", &number.to_string(), &value(number))));
+        join_all(puts)
+            .await
+            .into_iter()
+            .try_for_each(|put| put.map(drop))?;
+    }
+    node.put("notes", "hot", "milk").await;
+
+    disk.write_all_at(&u64::MAX.to_ne_bytes(), 0)?;
+    let cold = (0..32).map(async |number: usize| {
+        until("a cold key is read", async || {
+            let found = node.try_get(getting("notes", &number.to_string())).await;
+            found.is_ok_and(|found| texts(&found) == [value(number)])
+        })
+        .await;
+    });
+    let beside = async {
+        until("eight reads wait at once", async || {
+            let mut waiting = [0; 8];
+            disk.read_exact_at(&mut waiting, 16).is_ok() && u64::from_ne_bytes(waiting) >= 8
+        })
+        .await;
+        assert_eq!(texts(&node.get("notes", "hot").await), ["milk"]);
+        says(address(&harness), "/livez", "stuck").await;
+        disk.write_all_at(&0u64.to_ne_bytes(), 0)
+    };
+    tokio::join!(join_all(cold), beside).1?;
+    assert_eq!(node.counter("blocking_reads").await, 0);
+    assert!(node.counter("cache_hits").await > 0);
+    harness.end().await;
+    Ok(())
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn sled_serves_a_cached_key_beside_reads_that_hang() -> anyhow::Result<()> {
+    cached_key_is_served_beside_reads_that_hang(StorageEngine::Sled).await
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn redb_serves_a_cached_key_beside_reads_that_hang() -> anyhow::Result<()> {
+    cached_key_is_served_beside_reads_that_hang(StorageEngine::Redb).await
+}
