@@ -8,11 +8,12 @@ use rejoin_wire::proto::v1 as proto;
 use std::os::unix::fs::FileExt as _;
 use std::process::Command;
 
-const KEYS: usize = 600;
+/// However small its cache, sled keeps 256 pages of about ten keys each.
+const KEYS: usize = 8_000;
 
 /// Distinct, and too random to be compressed.
 fn value(number: usize) -> String {
-    let words = (0..250u64)
+    let words = (0..25u64)
         .map(|word| xxhash_rust::xxh3::xxh3_64_with_seed(&word.to_le_bytes(), number as u64));
     words.map(|word| word.to_string()).collect()
 }
@@ -54,10 +55,11 @@ async fn cached_key_is_served_beside_reads_that_hang(engine: StorageEngine) -> a
             .into_iter()
             .try_for_each(|put| put.map(drop))?;
     }
-    node.put("notes", "hot", "milk").await;
+    node.try_put(putting("notes", "hot", "milk")).await?;
+    node.try_get(getting("notes", "hot")).await?; // A second use protects it from eviction.
 
     disk.write_all_at(&u64::MAX.to_ne_bytes(), 0)?;
-    let cold = (0..32).map(async |number: usize| {
+    let cold = (0..56).map(async |number: usize| {
         until("a cold key is read", async || {
             let found = node.try_get(getting("notes", &number.to_string())).await;
             found.is_ok_and(|found| texts(&found) == [value(number)])
@@ -70,9 +72,12 @@ async fn cached_key_is_served_beside_reads_that_hang(engine: StorageEngine) -> a
             disk.read_exact_at(&mut waiting, 16).is_ok() && u64::from_ne_bytes(waiting) >= 8
         })
         .await;
-        assert_eq!(texts(&node.get("notes", "hot").await), ["milk"]);
+        assert_eq!(
+            texts(&node.try_get(getting("notes", "hot")).await?),
+            ["milk"]
+        );
         says(address(&harness), "/livez", "stuck").await;
-        disk.write_all_at(&0u64.to_ne_bytes(), 0)
+        anyhow::Ok(disk.write_all_at(&0u64.to_ne_bytes(), 0)?)
     };
     tokio::join!(join_all(cold), beside).1?;
     assert_eq!(node.counter("blocking_reads").await, 0);

@@ -495,6 +495,7 @@ const _: () = assert!(GUEST_INIT_FUEL <= FUEL_MAX);
 const _: () = assert!(COMPILE_CPU_S * 1_000 < COMPILE_WALL_MS);
 const _: () = assert!(PARTITIONS_DEFAULT <= PARTITIONS_MAX);
 const _: () = assert!(SIBLINGS_WARN < SIBLINGS_MAX);
+const _: () = assert!(DEADLINE_MAX_MS <= reads::DISK_HUNG_MS);
 const _: () = assert!(FALLBACK_AFTER_MS < SUSPECT_MS);
 const _: () = assert!(SUSPECT_MS < DEADLINE_DEFAULT_MS);
 const _: () = assert!(PUT_STRAGGLERS_MS < DEADLINE_DEFAULT_MS);

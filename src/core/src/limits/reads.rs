@@ -23,6 +23,6 @@ pub const PUT_DISK_WAIT_MS: u64 = 1_000;
 /// The bytes of the messages that wait for the disk at one shard. Further ones are refused.
 pub const DISK_QUEUE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// A disk counts as failed while a read has been running for longer than any client waits.
-pub const DISK_HUNG_MS: u64 = super::DEADLINE_MAX_MS;
+pub const DISK_HUNG_MS: u64 = 10_000;
 /// The most jobs among which a slow disk's scan divides its partitions.
 pub const SPAN_JOBS_MAX: usize = 16;
