@@ -1,4 +1,4 @@
-//! How far the cluster's moves and refills are, and how long they will take at their rate so far.
+//! How far the cluster's moves and refills are, and how long they will take at their recent rate.
 //!
 //! Each node counts from what it has seen of the catalog, so it starts over after a restart.
 
@@ -14,6 +14,8 @@ use tokio::sync::watch;
 const COUNT_INTERVAL: Duration = Duration::from_millis(500);
 /// Copying is stalled after this long without progress, and ten times as long as a partition has taken.
 const STALL_MS_MIN: u64 = 30_000;
+/// Partitions end in waves, so the rate is taken over no fewer than this.
+const RATE_PARTITIONS_MIN: u64 = 16;
 
 /// The partitions that move or are refilled, since there last were none.
 #[derive(Debug, Clone, Copy, Default)]
@@ -23,6 +25,14 @@ pub struct CopyProgress {
     since: Option<Millis>,
     /// Its age when the latest partition was done.
     advanced_ms: u64,
+    /// The rate counts from the first. The second takes its place when twice as many are done, so that an early wait is forgotten.
+    milestones: [Milestone; 2],
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Milestone {
+    done: u64,
+    age_ms: u64,
 }
 
 impl CopyProgress {
@@ -34,8 +44,10 @@ impl CopyProgress {
     pub fn remaining_ms(&self, now: Millis) -> Option<u64> {
         let age_ms = self.age_ms(now);
         let each_ms = self.advanced_ms.checked_div(self.done)?;
-        (age_ms <= self.advanced_ms + STALL_MS_MIN.max(10 * each_ms))
-            .then(|| age_ms.saturating_mul(self.left) / self.done)
+        let [from, _] = self.milestones;
+        (age_ms <= self.advanced_ms + STALL_MS_MIN.max(10 * each_ms)).then(|| {
+            age_ms.saturating_sub(from.age_ms).saturating_mul(self.left) / (self.done - from.done)
+        })
     }
 
     fn on_count(&mut self, left: u64, now: Millis) {
@@ -50,8 +62,17 @@ impl CopyProgress {
                 } else {
                     self.advanced_ms
                 },
+                milestones: self.milestones,
             },
         };
+        let [_, latest] = self.milestones;
+        if self.done >= RATE_PARTITIONS_MIN.max(2 * latest.done) {
+            let reached = Milestone {
+                done: self.done,
+                age_ms: self.age_ms(now),
+            };
+            self.milestones = [latest, reached];
+        }
     }
 }
 
@@ -82,6 +103,16 @@ pub async fn follow(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn estimate_forgets_the_wait_for_a_node_that_was_down_at_first() {
+        let mut progress = CopyProgress::default();
+        progress.on_count(256, Millis(0));
+        for done in 1..=64 {
+            progress.on_count(256 - done, Millis(600_000 + 100 * done));
+        }
+        assert_eq!(progress.remaining_ms(Millis(606_400)), Some(19_200));
+    }
 
     #[test]
     fn estimate_follows_the_rate_also_when_work_is_added() {

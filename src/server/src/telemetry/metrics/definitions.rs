@@ -352,7 +352,7 @@ metrics! {
             "Time since this process saw them begin";
             alert "above a day";
         COPY_REMAINING = Gauge "copy_remaining" in Seconds:
-            "The time that they still need at their rate so far; 0 until the first partition is done, and while they are stalled";
+            "The time that they still need at their recent rate; 0 until the first partition is done, and while they are stalled";
             alert "(informational)";
         PARTITIONS_REFILLING = Gauge "partitions_refilling":
             "Partitions that this node owns, and that its new or restored disk still lacks";
