@@ -267,6 +267,7 @@ pub fn messages() -> Vec<Message> {
             placement_version,
             is_new: true,
             passes_on: false,
+            is_from_hint: false,
         },
         Message::WriteReply {
             request_id,

@@ -157,6 +157,7 @@ fn encode_body(message: &Message) -> Body {
             placement_version,
             is_new,
             passes_on,
+            is_from_hint,
             ..
         } => Body::Write(proto::Write {
             key: Some(encode_key(key)),
@@ -167,6 +168,7 @@ fn encode_body(message: &Message) -> Body {
             placement_version: *placement_version,
             is_new: *is_new,
             passes_on: *passes_on,
+            is_from_hint: *is_from_hint,
         }),
         Message::WriteReply { outcome, .. } => Body::WriteReply(proto::WriteReply {
             failure: outcome.as_ref().err().map(encode_failure),
@@ -314,6 +316,7 @@ fn decode_write(request_id: RequestId, write: proto::Write) -> Decoded<Message> 
         placement_version: write.placement_version,
         is_new: write.is_new,
         passes_on: write.passes_on,
+        is_from_hint: write.is_from_hint,
     })
 }
 

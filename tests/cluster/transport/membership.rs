@@ -188,6 +188,7 @@ impl Speaker {
                 placement_version: 0,
                 is_new: false,
                 passes_on: false,
+                is_from_hint: false,
             },
             Message::Forward {
                 request_id: request_id(3),

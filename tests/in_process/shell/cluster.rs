@@ -425,6 +425,7 @@ impl ShellCluster {
             placement_version: 1,
             is_new: false,
             passes_on: false,
+            is_from_hint: false,
         };
         let since = Instant::now().checked_sub(age);
         let written = Input::Message {

@@ -254,8 +254,8 @@ pub const LINK_WINDOW_BYTES_MIN: usize = 8 * 1024;
 pub const LINK_WINDOW_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The queueing that batches may cause, beyond half a round trip, while the shard has clients.
 pub const LINK_QUEUE_MS_BUSY: u64 = 5;
-/// The same without clients.
-pub const LINK_QUEUE_MS_IDLE: u64 = 40;
+/// The same without clients. A batch waits for two syncs, and larger syncs cost less; a client that arrives needs no fallback yet.
+pub const LINK_QUEUE_MS_IDLE: u64 = 150;
 /// An exchange that has made no progress for this long is given up; the next round starts where it was.
 pub const EXCHANGE_STALL_MS: u64 = 10_000;
 /// How long a peer that builds its hash tree is left alone before it is asked again.
@@ -283,6 +283,14 @@ pub const BACKGROUND_ITEMS_PER_WRITE: u64 = 2;
 pub const WALKED_RECORDS_PER_ITEM: u64 = 16;
 /// The same for records that are moved in a batch.
 pub const BATCHED_RECORDS_PER_ITEM: u64 = 2;
+/// The items that stay saved up when a batch begins beside clients: enough to make up for a late timer.
+pub const BATCH_ITEMS_SAVED_MAX: i64 = 12;
+/// So many hints that arrive at a shard within a second are a backlog.
+pub const HINT_BACKLOG_MIN: u64 = 200;
+/// The steps in which the shard's own round of anti-entropy waits for it.
+pub const ROUND_DELAY_MS: u64 = 2_000;
+/// Exchanges wait for a backlog no longer than this, in which a full store of hints arrives at 1,700 a second.
+pub const HINT_BACKLOG_MS_MAX: u64 = 10 * 60 * 1_000;
 /// What a background merge costs in such items: a guest runs, and all replicas write durably.
 pub const CONVERGE_ITEMS: i64 = 16;
 /// Background work backs off when the 99th percentile of requests waits longer for this node (6.5).
@@ -329,13 +337,11 @@ pub const HINT_BYTES_SET_MAX: u64 = 1 << 40;
 pub const CLOCK_OFFSET_MS_MAX: u64 = 24 * 60 * 60 * 1_000;
 /// The longest pause between two offers.
 pub const HINT_RETRY_MS_MAX: u64 = 16_000;
-/// Hints that are on their way to one node at a time, from one shard of each other member together: 4,200 a second over 60 ms.
-pub const HINT_WINDOW: usize = 256;
-/// Bytes on their way from one shard to one node, beyond which no further hints are read: 70 MB/s over 60 ms.
-pub const HINT_WINDOW_BYTES: usize = 4 * 1024 * 1024;
+/// Hints that are on their way to one node at a time, from one shard of each other member together: 17,000 a second over 60 ms.
+pub const HINT_WINDOW: usize = 1024;
 /// How long a hint that was sent is waited for.
 pub const HINT_DELIVERY_MS: u64 = 5_000;
-/// Hints that are read from the disk in one go: values may be large, and clients wait meanwhile.
+/// Hints that are sent in one go: values may be large, and clients wait meanwhile.
 pub const HINT_SLICE_ITEMS: usize = 16;
 /// The interval between scans for collectable tombstones, unless the operator chooses otherwise.
 pub const REAP_INTERVAL_MS_DEFAULT: u64 = 10 * 60 * 1_000;

@@ -26,3 +26,9 @@ pub const DISK_QUEUE_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub const DISK_HUNG_MS: u64 = 10_000;
 /// The most jobs among which a slow disk's scan divides its partitions.
 pub const SPAN_JOBS_MAX: usize = 16;
+/// The ranges that stay in memory after background work has read them: two for each of a shard's transfers.
+pub const RECENT_RANGES_MAX: usize = 16;
+/// Their bytes: a full slice for each transfer.
+pub const RECENT_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// A range with fewer items only answered a question, such as whether there are any. It does not displace the others.
+pub const RECENT_ITEMS_MIN: usize = 2;

@@ -57,6 +57,8 @@ pub enum Message {
         is_new: bool,
         /// The receiver gets the only copy for its zone, and sends it to the other primaries there.
         passes_on: bool,
+        /// The sender has kept the write as a hint.
+        is_from_hint: bool,
     },
     WriteReply {
         request_id: RequestId,

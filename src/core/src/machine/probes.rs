@@ -81,7 +81,7 @@ fn class_of(background: &Background, message: &Message) -> Option<ReadClass> {
         Message::WriteReply {
             request_id,
             outcome: Ok(()),
-        } if background.hints.awaits(*request_id) => Some(ReadClass::Key),
+        } if background.hints.awaits(*request_id) => Some(ReadClass::Bulk),
         Message::List { .. }
         | Message::Scan { .. }
         | Message::Repair { .. }

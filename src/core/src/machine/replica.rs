@@ -55,7 +55,11 @@ pub fn serve(cx: &mut ShardContext, from: NodeId, message: Message) -> Option<Re
             placement_version,
             is_new,
             passes_on,
+            is_from_hint,
         } => {
+            if is_from_hint {
+                cx.hint_inflow.on_hint(cx.now.monotonic);
+            }
             let copy = passes_on.then(|| object.clone());
             let call = ReplicaCall::new(cx, &from, hint_for, placement_version);
             let outcome = if call.is_shed {

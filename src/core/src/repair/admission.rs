@@ -11,9 +11,9 @@
 //! than one item of each other kind.
 
 use crate::limits::{
-    BACKGROUND_ITEMS_PER_WRITE, BACKGROUND_RATE_MAX, BACKGROUND_RATE_MIN, BATCHED_RECORDS_PER_ITEM,
-    EXCHANGE_BATCH_KEYS, EXCHANGE_BATCH_KEYS_BUSY, FOREGROUND_P99_MS_DEFAULT, FOREGROUND_WINDOW_S,
-    WALKED_RECORDS_PER_ITEM,
+    BACKGROUND_ITEMS_PER_WRITE, BACKGROUND_RATE_MAX, BACKGROUND_RATE_MIN, BATCH_ITEMS_SAVED_MAX,
+    BATCHED_RECORDS_PER_ITEM, EXCHANGE_BATCH_KEYS, EXCHANGE_BATCH_KEYS_BUSY,
+    FOREGROUND_P99_MS_DEFAULT, FOREGROUND_WINDOW_S, WALKED_RECORDS_PER_ITEM,
 };
 use crate::names::Millis;
 use std::collections::VecDeque;
@@ -127,11 +127,18 @@ impl Admission {
             .min(EXCHANGE_BATCH_KEYS_BUSY)
     }
 
-    /// Pays for the rest of a permitted batch, which is free without clients.
+    /// Pays for the rest of a permitted batch, which is free without clients. It also uses up most of what was saved: batches
+    /// that begin together arrive together, and a request would wait behind them all.
     pub fn charge_batch(&mut self, now: Millis, records: usize) {
         if self.has_clients(now) {
+            self.saved = self.saved.min(1_000 * BATCH_ITEMS_SAVED_MAX);
             self.charge((records as u64 / BATCHED_RECORDS_PER_ITEM).saturating_sub(1));
         }
+    }
+
+    /// Pays for the rest of a permitted slice of hints. They are read and stored in order, like the records of a batch.
+    pub fn charge_hints(&mut self, hints: usize) {
+        self.charge((hints as u64 / BATCHED_RECORDS_PER_ITEM).saturating_sub(1));
     }
 
     /// Asks for one item: a key, a hint, a slice of a partition. False: not before `next_permit_at`.

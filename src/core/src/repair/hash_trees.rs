@@ -18,6 +18,7 @@ use crate::replica::listing::Slice;
 use crate::ring::partition::PartitionId;
 use crate::ring::replicas::Replicas;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The trees of one partition, by number of copies.
@@ -30,6 +31,8 @@ struct PartitionTrees {
     records: u64,
     /// Records of buckets that are in no tree.
     has_unknown_buckets: bool,
+    /// Removed buckets whose records count until they are cleared, each in this tree. No tree is given out meanwhile.
+    clearing: BTreeMap<BucketName, Replicas>,
     /// Of the build, and of the last change of each tree since.
     mark: u64,
     marks: BTreeMap<Replicas, u64>,
@@ -70,6 +73,8 @@ impl SavedTrees {
 #[derive(Debug, Default)]
 pub struct HashTrees {
     partitions: BTreeMap<PartitionId, PartitionTrees>,
+    /// Has every partition that is being built, so that each turn of the shard need not search for one.
+    building: BTreeSet<PartitionId>,
     /// Buckets that have records but are in no tree, because their number of copies is unknown.
     unknown_buckets: BTreeSet<BucketName>,
     /// Removed buckets: they are not compared or waited for.
@@ -82,10 +87,9 @@ impl HashTrees {
     /// The tree of a partition for one number of copies; none if it has to be built first.
     pub fn tree(&self, partition: PartitionId, n: Replicas) -> Option<&Tree> {
         let entry = self.partitions.get(&partition)?;
-        match entry.progress {
-            BuildProgress::Done(_) => Some(entry.trees.get(&n).unwrap_or(&self.empty)),
-            BuildProgress::Upto(_) => None,
-        }
+        entry
+            .is_built()
+            .then(|| entry.trees.get(&n).unwrap_or(&self.empty))
     }
 
     /// The key ranges of a partition; none if its trees have to be built first.
@@ -96,7 +100,7 @@ impl HashTrees {
 
     pub fn is_built(&self, partition: PartitionId) -> bool {
         let entry = self.partitions.get(&partition);
-        entry.is_some_and(|entry| matches!(entry.progress, BuildProgress::Done(_)))
+        entry.is_some_and(PartitionTrees::is_built)
     }
 
     /// Records that were scanned for this partition and those that are built before it. A peer waits while the number grows.
@@ -107,7 +111,8 @@ impl HashTrees {
             .sum()
     }
 
-    /// Drops trees that are too old to be trusted, or whose partition has outgrown its key ranges by half.
+    /// Drops trees that are too old to be trusted, or whose partition has outgrown its key ranges by half. Nor does anybody wait
+    /// for a removed bucket to be cleared, which can take hours.
     pub fn drop_if_stale(&mut self, partition: PartitionId, now: Millis) {
         let is_stale = |entry: &PartitionTrees| {
             let BuildProgress::Done(until) = entry.progress else {
@@ -115,7 +120,7 @@ impl HashTrees {
             };
             let records: u64 = entry.trees.values().map(Tree::records).sum();
             let room = (entry.records / 2).max((TREE_RANGES_MIN * SLICE_ITEMS_MAX) as u64);
-            now > until || records > entry.records + room
+            now > until || records > entry.records + room || !entry.clearing.is_empty()
         };
         if self.partitions.get(&partition).is_some_and(is_stale) {
             self.partitions.remove(&partition);
@@ -125,6 +130,9 @@ impl HashTrees {
     /// Starts building trees that are missing or stale.
     pub fn want(&mut self, partition: PartitionId, now: Millis) {
         self.drop_if_stale(partition, now);
+        if !self.is_built(partition) {
+            self.building.insert(partition);
+        }
         self.marks += 1;
         let mark = self.marks;
         self.partitions
@@ -135,6 +143,7 @@ impl HashTrees {
                 progress: BuildProgress::Upto(None),
                 records: 0,
                 has_unknown_buckets: false,
+                clearing: BTreeMap::new(),
                 mark,
                 marks: BTreeMap::new(),
                 changed_at: now,
@@ -143,11 +152,9 @@ impl HashTrees {
 
     /// Some partition that is being built, and after which key the next slice begins.
     pub fn next_slice(&self) -> Option<(PartitionId, Option<Key>)> {
-        let (partition, _) = self
-            .partitions
+        self.building
             .iter()
-            .find(|(_, entry)| matches!(entry.progress, BuildProgress::Upto(_)))?;
-        self.slice_of(*partition)
+            .find_map(|partition| self.slice_of(*partition))
     }
 
     /// The same of one partition; none if it is not being built.
@@ -174,12 +181,15 @@ impl HashTrees {
                 entry.ranges.end_at(key.clone());
                 BuildProgress::Upto(Some(key.clone()))
             }
-            _ => BuildProgress::Done(next_rebuild(partition, now)),
+            _ => {
+                self.building.remove(&partition);
+                BuildProgress::Done(next_rebuild(partition, now))
+            }
         };
         for (key, fingerprint) in &slice.items {
             match buckets.get(key.bucket()) {
+                _ if self.removed.contains(key.bucket()) => {}
                 Some(properties) => entry.replace(properties.replicas(), key, 0, *fingerprint),
-                None if self.removed.contains(key.bucket()) => {}
                 None => {
                     entry.has_unknown_buckets = true;
                     self.unknown_buckets.insert(key.bucket().clone());
@@ -224,9 +234,12 @@ impl HashTrees {
         if !entry.has_passed(key) {
             return; // The build will reach this key.
         }
+        if let Some(&n) = entry.clearing.get(key.bucket()) {
+            return entry.replace(n, key, before, after);
+        }
         match buckets.get(key.bucket()) {
+            _ if self.removed.contains(key.bucket()) => {}
             Some(properties) => entry.replace(properties.replicas(), key, before, after),
-            None if self.removed.contains(key.bucket()) => {}
             None => {
                 entry.has_unknown_buckets = true;
                 self.unknown_buckets.insert(key.bucket().clone());
@@ -234,11 +247,31 @@ impl HashTrees {
         }
     }
 
-    /// Handles removed buckets: trees that counted or waited for them are invalid.
-    pub fn on_removed(&mut self, removed: Arc<RemovedBuckets>) {
+    /// Handles removed buckets. Their records leave the trees as they are cleared, so the other buckets need not be read again.
+    pub fn on_removed(&mut self, removed: Arc<RemovedBuckets>, buckets: &BucketTable) {
+        let clearing = buckets
+            .iter()
+            .filter(|(bucket, _)| removed.contains(bucket) && !self.removed.contains(bucket))
+            .map(|(bucket, properties)| (bucket.clone(), properties.replicas()));
+        let clearing = Vec::from_iter(clearing);
         self.removed = removed;
-        self.partitions.clear();
         self.unknown_buckets.clear();
+        self.partitions.retain(|_, entry| {
+            matches!(entry.progress, BuildProgress::Done(_)) && !entry.has_unknown_buckets
+        });
+        self.marks += 1;
+        for entry in self.partitions.values_mut() {
+            entry.clearing.extend(clearing.iter().cloned());
+            entry.mark = self.marks;
+            entry.marks.clear();
+        }
+    }
+
+    /// These partitions have no record of a removed bucket any more, and `note` has seen them all go.
+    pub fn on_cleared(&mut self, partitions: Range<PartitionId>) {
+        for (_, entry) in self.partitions.range_mut(partitions) {
+            entry.clearing.clear();
+        }
     }
 
     /// Whether a partition has records whose number of copies is unknown.
@@ -258,7 +291,9 @@ impl HashTrees {
                 }
                 None => self.unknown_buckets.contains(bucket),
             });
-        let lost = before.keys().any(|bucket| !after.contains_key(bucket));
+        let lost = before
+            .keys()
+            .any(|bucket| !after.contains_key(bucket) && !self.removed.contains(bucket));
         if moved || lost {
             self.partitions.clear();
             self.unknown_buckets.clear();
@@ -277,7 +312,7 @@ impl HashTrees {
             .partitions
             .iter()
             .filter_map(|(partition, entry)| match entry.progress {
-                BuildProgress::Done(until) if !entry.has_unknown_buckets => {
+                BuildProgress::Done(until) if entry.is_built() && !entry.has_unknown_buckets => {
                     Some((partition, until, entry))
                 }
                 _ => None,
@@ -309,6 +344,7 @@ impl HashTrees {
             progress: BuildProgress::Done(now.after(saved.trusted_ms - stopped_ms)),
             records: saved.records,
             has_unknown_buckets: false,
+            clearing: BTreeMap::new(),
             mark: self.marks,
             marks: BTreeMap::new(),
             changed_at: now,
@@ -338,6 +374,10 @@ fn next_rebuild(partition: PartitionId, now: Millis) -> Millis {
 }
 
 impl PartitionTrees {
+    fn is_built(&self) -> bool {
+        matches!(self.progress, BuildProgress::Done(_)) && self.clearing.is_empty()
+    }
+
     fn replace(&mut self, n: Replicas, key: &Key, before: u128, after: u128) {
         self.trees.entry(n).or_default().replace(key, before, after);
         self.ranges.replace(n, key, before, after);

@@ -5,7 +5,8 @@
 //!
 //! Invariant: a delivery is complete only when all recipients have the hint on disk.
 
-use crate::limits::{HINT_RETRY_MS_MAX, HINT_WINDOW_BYTES};
+use super::link_window::LinkWindow;
+use crate::limits::{HINT_RETRY_MS_MAX, LINK_QUEUE_MS_IDLE};
 use crate::names::{Millis, NodeId};
 use crate::replica::hints::Hint;
 use crate::replica::layout::hint_key;
@@ -31,15 +32,20 @@ struct Turn {
     failures: u32,
     /// The hint that was sent last; the next one follows it.
     after: Option<Bytes>,
-    on_the_way: BTreeSet<Bytes>,
+    /// With the time at which each was sent.
+    on_the_way: BTreeMap<Bytes, Millis>,
     bytes_on_the_way: usize,
+    link: LinkWindow,
+    /// The size of the last hint, which the next are expected to have too.
+    hint_bytes: usize,
 }
 
 impl Turn {
-    fn on_answered(&mut self, hint: &Hint) {
-        if self.on_the_way.remove(&place(hint)) {
-            self.bytes_on_the_way -= hint.bytes.len();
-        }
+    /// Returns when the hint was sent.
+    fn on_answered(&mut self, hint: &Hint) -> Option<Millis> {
+        let sent_at = self.on_the_way.remove(&place(hint))?;
+        self.bytes_on_the_way -= size_bytes(hint);
+        Some(sent_at)
     }
 }
 
@@ -57,8 +63,10 @@ impl Offers {
             next_at: Some(now.after(retry_ms)),
             failures: 0,
             after: None,
-            on_the_way: BTreeSet::new(),
+            on_the_way: BTreeMap::new(),
             bytes_on_the_way: 0,
+            link: LinkWindow::default(),
+            hint_bytes: 1024,
         });
     }
 
@@ -84,26 +92,31 @@ impl Offers {
             .collect()
     }
 
-    /// The position of a node's next hints, and how many may be sent within this window. After failures, a single hint probes the node.
+    /// The position of a node's next hints, and how many may be sent within this window and that of the link. After failures, a
+    /// single hint probes the node.
     pub fn room(&self, home: &NodeId, window: usize) -> (Option<Bytes>, usize) {
-        match self.turns.get(home) {
-            Some(turn) if turn.bytes_on_the_way < HINT_WINDOW_BYTES => (
-                turn.after.clone(),
-                if turn.failures > 0 { 1 } else { window }.saturating_sub(turn.on_the_way.len()),
-            ),
-            _ => (None, 0),
-        }
+        let Some(turn) = self.turns.get(home) else {
+            return (None, 0);
+        };
+        let window = if turn.failures > 0 { 1 } else { window };
+        let free_bytes = turn.link.bytes().saturating_sub(turn.bytes_on_the_way);
+        let count = window
+            .saturating_sub(turn.on_the_way.len())
+            .min(free_bytes.div_ceil(turn.hint_bytes));
+        (turn.after.clone(), count)
     }
 
     /// Notes what is sent. False: it is in flight already.
-    pub fn on_sent(&mut self, hint: &Hint) -> bool {
+    pub fn on_sent(&mut self, hint: &Hint, now: Millis) -> bool {
         let place = place(hint);
         self.turns.get_mut(&hint.home).is_some_and(|turn| {
             turn.after = Some(place.clone());
             turn.next_at = None;
-            let is_new = turn.on_the_way.insert(place);
+            let is_new = !turn.on_the_way.contains_key(&place);
             if is_new {
-                turn.bytes_on_the_way += hint.bytes.len();
+                turn.on_the_way.insert(place, now);
+                turn.hint_bytes = size_bytes(hint);
+                turn.bytes_on_the_way += turn.hint_bytes;
             }
             is_new
         })
@@ -126,9 +139,13 @@ impl Offers {
         }
     }
 
+    /// Hints may queue as long as batches do without clients: they must arrive faster than a steady load makes new ones.
     pub fn on_delivered(&mut self, hint: &Hint, now: Millis) {
         if let Some(turn) = self.turns.get_mut(&hint.home) {
-            turn.on_answered(hint);
+            if let Some(sent_at) = turn.on_answered(hint) {
+                turn.link
+                    .on_stored(size_bytes(hint), now.since(sent_at), LINK_QUEUE_MS_IDLE);
+            }
             turn.failures = 0;
             turn.next_at = Some(now);
         }
@@ -138,6 +155,7 @@ impl Offers {
     pub fn on_failed(&mut self, hint: &Hint, now: Millis, retry_ms: u64) {
         if let Some(turn) = self.turns.get_mut(&hint.home) {
             turn.on_answered(hint);
+            turn.link = LinkWindow::default();
             let pause_ms = retry_ms.saturating_mul(1 << turn.failures.min(10));
             let pause_ms = pause_ms.min(HINT_RETRY_MS_MAX.max(retry_ms));
             if turn.on_the_way.is_empty() {
@@ -156,6 +174,12 @@ impl Offers {
     pub fn since(&self, home: &NodeId) -> Option<Millis> {
         self.turns.get(home).map(|turn| turn.since)
     }
+}
+
+/// About what its message takes.
+fn size_bytes(hint: &Hint) -> usize {
+    const FRAMING_BYTES: usize = 64;
+    FRAMING_BYTES + hint.key.bytes().len() + hint.bytes.len()
 }
 
 fn place(hint: &Hint) -> Bytes {
@@ -191,8 +215,10 @@ impl Delivery {
 mod tests {
     use super::*;
     use crate::causality::object::Object;
+    use crate::limits::{HINT_DELIVERY_MS, HINT_WINDOW, LINK_WINDOW_BYTES_MAX, SUSPECT_MS};
     use crate::names::{BucketName, Key};
     use crate::ring::partition::PartitionId;
+    use std::collections::VecDeque;
 
     fn node(name: &str) -> NodeId {
         NodeId::new(name).expect("a good name")
@@ -227,8 +253,11 @@ mod tests {
     fn no_more_than_a_window_is_on_its_way() {
         let mut offers = Offers::default();
         offers.note(&node("c"), Millis(0), 100);
-        assert!(offers.on_sent(&hint(b"one")));
-        assert!(!offers.on_sent(&hint(b"one")), "it is on its way");
+        assert!(offers.on_sent(&hint(b"one"), Millis(0)));
+        assert!(
+            !offers.on_sent(&hint(b"one"), Millis(0)),
+            "it is on its way"
+        );
         assert_eq!(offers.room(&node("c"), 2).1, 1);
         assert_eq!(offers.next_at(nobody), None);
         offers.on_delivered(&hint(b"one"), Millis(7));
@@ -241,13 +270,50 @@ mod tests {
         let mut offers = Offers::default();
         offers.note(&node("c"), Millis(0), 100);
         let large = Hint {
-            bytes: vec![0; HINT_WINDOW_BYTES].into(),
+            bytes: vec![0; LINK_WINDOW_BYTES_MAX].into(),
             ..hint(b"one")
         };
-        offers.on_sent(&large);
+        offers.on_sent(&large, Millis(0));
         assert_eq!(offers.room(&node("c"), 8).1, 0);
         offers.on_delivered(&large, Millis(1));
-        assert_eq!(offers.room(&node("c"), 8).1, 8);
+        assert_eq!(offers.room(&node("c"), 8).1, 1);
+    }
+
+    /// Sends hints of 1 KB for a minute, over a link that takes so long for each. Returns their number, and the longest delivery.
+    fn deliver(round_trip_ms: u64, hint_us: u64) -> (u64, u64) {
+        let mut offers = Offers::default();
+        offers.note(&node("c"), Millis(0), 100);
+        let mut in_flight = VecDeque::new();
+        let (mut sent, mut free_at_us, mut longest_ms) = (0_u64, 0, 0);
+        for now in 0..60_000 {
+            while let Some((hint, _)) = in_flight.pop_front_if(|(_, stored)| *stored <= now) {
+                offers.on_delivered(&hint, Millis(now));
+            }
+            for _ in 0..offers.room(&node("c"), HINT_WINDOW).1 {
+                sent += 1;
+                let mut hint = hint(b"any");
+                hint.key = Key::new(hint.key.bucket().clone(), sent.to_string().into())
+                    .expect("a good key");
+                hint.bytes = Bytes::from_static(&[0; 1_000]);
+                offers.on_sent(&hint, Millis(now));
+                free_at_us = free_at_us.max(now * 1_000) + hint_us;
+                let stored = free_at_us / 1_000 + round_trip_ms;
+                longest_ms = longest_ms.max(stored - now);
+                in_flight.push_back((hint, stored));
+            }
+        }
+        (sent, longest_ms)
+    }
+
+    #[test]
+    fn hints_fill_a_far_link_and_build_no_long_queue_on_a_narrow_one() {
+        assert!(deliver(60, 10).0 > 60 * 8_000);
+        let (sent, longest_ms) = deliver(60, 8_000);
+        assert!(
+            sent > 7_000 && longest_ms < SUSPECT_MS / 2,
+            "{sent}, {longest_ms} ms"
+        );
+        assert!(deliver(60, 80_000).1 < HINT_DELIVERY_MS / 2);
     }
 
     #[test]
@@ -256,7 +322,7 @@ mod tests {
         offers.note(&node("c"), Millis(0), 2_000);
         let mut pauses = Vec::new();
         for _ in 0..6 {
-            offers.on_sent(&hint(b"one"));
+            offers.on_sent(&hint(b"one"), Millis(0));
             offers.on_failed(&hint(b"one"), Millis(0), 2_000);
             pauses.push(offers.next_at(nobody).expect("a turn").0);
         }

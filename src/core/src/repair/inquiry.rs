@@ -86,7 +86,7 @@ pub struct Attestation {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TreeAnswer {
     Root(u128),
-    /// The tree is still being built; this many records have been scanned.
+    /// The tree is still being built, or hints are still arriving. The number grows with either.
     Building {
         records: u64,
     },

@@ -15,6 +15,7 @@ pub mod difference;
 pub mod exchange;
 pub mod hash_tree;
 pub mod hash_trees;
+pub mod hint_inflow;
 pub mod hints;
 pub mod inquiry;
 pub mod key_ranges;

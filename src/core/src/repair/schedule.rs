@@ -8,7 +8,7 @@
 
 use super::difference::Mode;
 use super::exchange::Job;
-use crate::limits::ANTI_ENTROPY_INTERVAL_MS_DEFAULT;
+use crate::limits::{ANTI_ENTROPY_INTERVAL_MS_DEFAULT, ROUND_DELAY_MS};
 use crate::names::{Millis, NodeId};
 use crate::ring::partition::PartitionId;
 use crate::ring::placement::Placement;
@@ -119,6 +119,13 @@ impl Rounds {
 
     pub fn is_due(&self, now: Millis) -> bool {
         self.wakes_at().is_some_and(|at| at <= now)
+    }
+
+    /// Puts off a round that is due.
+    pub fn delay(&mut self, now: Millis) {
+        if self.is_due(now) {
+            self.next_at = Some(now.after(ROUND_DELAY_MS));
+        }
     }
 
     /// Begins a round over what this node is to compare by itself.

@@ -6,6 +6,7 @@
 //! Invariant: one call looks at one bucket, and deletes a bounded number of records.
 
 use super::candidates::RemovalCandidate;
+use super::fingerprint::TreeUpdate;
 use super::hint_index::HintUpdate;
 use super::layout::{
     BucketRange, after_partition, behind, bucket_range_at, decode_hint_key, kinds, object_at,
@@ -40,9 +41,20 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
                 &self.storage,
                 bucket_range.range,
                 SLICE_ITEMS_MAX,
-                |_, _| {},
+                |place, _| {
+                    if let Some(key) = object_at(&place) {
+                        self.probe_log(bucket_range.partition, &key, false);
+                    }
+                },
             ));
         }
+    }
+
+    /// No record of a removed bucket is left.
+    pub fn on_cleared(&mut self) {
+        let mut retentions = std::mem::take(&mut self.retentions);
+        retentions.retain(|bucket, _| !self.removed().contains(bucket));
+        self.retentions = retentions;
     }
 
     fn next_to_clear(
@@ -78,10 +90,11 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         Ok(None)
     }
 
-    /// Deletes a slice of a removed bucket. No hash tree includes it, so none is updated.
+    /// Deletes a slice of a removed bucket.
     fn clear(&mut self, bucket_range: BucketRange) -> Result<Bytes, StorageError> {
         let mut batch = Batch::default();
-        let mut candidates = Vec::new();
+        let partition = bucket_range.partition;
+        let mut objects = Vec::new();
         let mut entries = Vec::new();
         let mut next = bucket_range.range.start.clone();
         let is_last = self.walk(
@@ -91,11 +104,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
                 if let Some(key) = object_at(&place)
                     && let Ok(record) = Record::decode(value.clone())
                 {
-                    candidates.extend(RemovalCandidate::of(
-                        bucket_range.partition,
-                        &key,
-                        &record.object,
-                    ));
+                    objects.push((key, record.object));
                 }
                 if let (Some(home), Ok(_)) = (&bucket_range.home, decode_hint_key(&place)) {
                     entries.push((home.clone(), value.len()));
@@ -105,17 +114,31 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             },
         )?;
         let records = batch.changes.len() as u64;
-        if records > 0 {
-            self.delete(batch)?;
-        }
-        candidates
+        let numbers = objects
             .iter()
-            .for_each(|candidate| self.unindex(candidate));
+            .map(|(key, object)| self.tree_number(partition, key, object))
+            .collect::<Result<Vec<_>, _>>()?;
+        if records > 0 {
+            self.delete(batch)
+                .inspect_err(|_| self.noted.push(TreeUpdate::Doubtful(partition)))?;
+        }
+        for ((key, object), before) in objects.into_iter().zip(numbers) {
+            if let Some(candidate) = RemovalCandidate::of(partition, &key, &object) {
+                self.unindex(&candidate);
+            }
+            self.noted.push(TreeUpdate::Changed {
+                partition,
+                key,
+                before,
+                after: 0,
+                values: 0,
+            });
+        }
         self.counters.records_cleared += records;
         for (home, bytes) in entries {
             self.hint_index.enter(HintUpdate {
                 home,
-                partition: bucket_range.partition,
+                partition,
                 had: Some(bytes),
                 has: None,
             });

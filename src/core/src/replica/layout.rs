@@ -10,6 +10,7 @@ use crate::codec::{DecodeError, Reader};
 use crate::names::{BucketName, Key, NodeId};
 use crate::ring::partition::PartitionId;
 use bytes::Bytes;
+use std::cmp::Ordering;
 use std::ops::Range;
 
 const KIND_OBJECT: u8 = b'o';
@@ -114,6 +115,16 @@ pub fn object_range(partition: PartitionId) -> Range<Bytes> {
     };
     let start = u32::from(partition.0);
     edge(start)..edge(start + 1)
+}
+
+/// The first partition whose objects are not all stored before this place.
+pub fn object_partition_from(place: &[u8]) -> PartitionId {
+    let byte = |index: usize| place.get(index).copied().unwrap_or(0);
+    PartitionId(match byte(0).cmp(&KIND_OBJECT) {
+        Ordering::Less => 0,
+        Ordering::Equal => u16::from_be_bytes([byte(1), byte(2)]),
+        Ordering::Greater => u16::MAX,
+    })
 }
 
 /// The key whose object is stored here; none if this is not an object's storage key.

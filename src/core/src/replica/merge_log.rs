@@ -22,11 +22,15 @@ use crate::names::{BucketName, Key};
 use crate::ring::partition::PartitionId;
 
 impl<S: Storage + ?Sized> ReplicaStore<S> {
-    /// Sets the merge log retention of these buckets.
+    /// Sets the merge log retention of these buckets. A removed bucket keeps its own until `on_cleared`, because the hash trees
+    /// have counted its records by it.
     pub fn keep_merges(&mut self, buckets: &BucketTable) {
         let retentions = buckets.iter();
         let retentions = retentions.map(|(name, known)| (name.clone(), known.retention));
-        self.retentions = retentions.collect();
+        let mut kept = std::mem::take(&mut self.retentions);
+        kept.retain(|bucket, _| self.removed().contains(bucket));
+        kept.extend(retentions);
+        self.retentions = kept;
     }
 
     /// The retention of a key; the default if its bucket is not known yet.

@@ -165,6 +165,7 @@ mod tests {
             placement_version: 1,
             is_new: false,
             passes_on: false,
+            is_from_hint: false,
         }
     }
 

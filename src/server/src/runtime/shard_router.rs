@@ -416,6 +416,7 @@ mod tests {
             placement_version: 1,
             is_new: true,
             passes_on: false,
+            is_from_hint: false,
         }
     }
 

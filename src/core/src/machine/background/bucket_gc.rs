@@ -12,6 +12,8 @@ use crate::machine::context::ShardContext;
 use crate::names::Millis;
 use crate::repair::admission::WorkKind;
 use crate::replica::disk::waiter::DiskWaiter;
+use crate::replica::layout::object_partition_from;
+use crate::ring::partition::PartitionId;
 use bytes::Bytes;
 use std::sync::Arc;
 
@@ -29,7 +31,7 @@ impl BucketGc {
     pub fn on_removed(&mut self, cx: &mut ShardContext, removed: Arc<RemovedBuckets>) {
         cx.update_trees();
         cx.store.set_removed(Arc::clone(&removed));
-        cx.hash_trees.on_removed(removed);
+        cx.hash_trees.on_removed(removed, cx.view.buckets());
         self.cursor = Some(Bytes::new());
         self.since.get_or_insert(cx.now.monotonic);
     }
@@ -65,7 +67,15 @@ impl BucketGc {
             if cx.store.counters().records_cleared == cleared {
                 self.steps_left = steps_left - 1;
             }
-            self.since.take_if(|_| next.is_none());
+            let upto = next
+                .as_deref()
+                .map_or(PartitionId(u16::MAX), object_partition_from);
+            cx.update_trees();
+            cx.hash_trees.on_cleared(object_partition_from(from)..upto);
+            if next.is_none() {
+                self.since = None;
+                cx.store.on_cleared();
+            }
             self.cursor = next;
         }
         TurnOutcome::Progressed

@@ -171,9 +171,9 @@ impl HintDelivery {
             if hints.is_empty() {
                 break;
             }
-            cx.rate.charge(hints.len() as u64 - 1);
+            cx.rate.charge_hints(hints.len());
             for hint in hints {
-                if !self.offers.on_sent(&hint) {
+                if !self.offers.on_sent(&hint, now) {
                     continue;
                 }
                 let Ok(replaced) = cx.store.retained_with(&hint) else {
@@ -199,6 +199,7 @@ impl HintDelivery {
             hint_for: None,
             placement_version: cx.view.placement().precedence(),
             is_new: false,
+            is_from_hint: true,
             passes_on: matches!(&recipients[..], [home] if cx.view.is_relay(&hint.key, home)),
         };
         for to in &recipients {

@@ -336,6 +336,9 @@ impl Background {
     /// Starts the exchanges that are due, and advances all. Progress means that one has ended.
     fn exchange(&mut self, cx: &mut ShardContext) -> TurnOutcome {
         let now = cx.now.monotonic;
+        if cx.awaits_hints() {
+            self.rounds.delay(now);
+        }
         if self.rounds.is_due(now) && !cx.zone_gaps.is_empty() {
             self.compare_everything(cx);
         } else if self.rounds.is_due(now) {

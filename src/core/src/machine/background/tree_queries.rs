@@ -120,9 +120,14 @@ pub fn answer(
     let answer = match query {
         _ if !exists(&cx.view, partition, n) => Err(TreeRefusal::NotKept),
         TreeQuery::Root | TreeQuery::Leaves => {
-            Ok(match (cx.hash_trees.tree(partition, n), query) {
+            // The peer waits as long as the number grows.
+            let tree = cx
+                .hash_trees
+                .tree(partition, n)
+                .filter(|_| !cx.awaits_hints());
+            Ok(match (tree, query) {
                 (None, _) => TreeAnswer::Building {
-                    records: cx.hash_trees.records(partition),
+                    records: cx.hash_trees.records(partition) + cx.hint_inflow.total(),
                 },
                 (Some(tree), TreeQuery::Root) => TreeAnswer::Root(tree.root()),
                 (Some(tree), _) => TreeAnswer::Leaves {

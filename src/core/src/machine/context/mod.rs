@@ -23,6 +23,7 @@ use crate::names::{Key, Millis, NodeId, Now, RequestId};
 use crate::reconcile::question::Question;
 use crate::repair::admission::{Admission, WorkKind};
 use crate::repair::hash_trees::HashTrees;
+use crate::repair::hint_inflow::HintInflow;
 use crate::repair::settings::RepairSettings;
 use crate::repair::tombstone_gc::Backlogs;
 use crate::repair::zone_lag::ZoneGaps;
@@ -55,6 +56,7 @@ pub struct ShardContext<S: ?Sized = dyn Storage> {
     /// Makes background work give way to clients (Dynamo 6.5).
     pub rate: Admission,
     pub hash_trees: HashTrees,
+    pub hint_inflow: HintInflow,
     pub zone_gaps: ZoneGaps,
     pub dead_keys: Backlogs,
     /// Last, so that the components are compiled once for all storage engines.
@@ -82,6 +84,7 @@ impl<S: Storage> ShardContext<S> {
             activity: Activity::default(),
             rate: Admission::default(),
             hash_trees: HashTrees::default(),
+            hint_inflow: HintInflow::default(),
             zone_gaps: ZoneGaps::default(),
             dead_keys: Backlogs::default(),
             store: ReplicaStore::new(storage, incarnation),
@@ -112,6 +115,15 @@ impl ShardContext {
     /// Whether background work is suspended: the disk is exhausted, or the node has departed and must not spread its data.
     pub fn is_suspended(&self) -> bool {
         self.store.room() == DiskSpace::Exhausted || self.view.has_departed()
+    }
+
+    /// Whether exchanges with this shard wait for a backlog of hints. A move or a refill never does, and a peer's exchange does
+    /// not say what it is for.
+    pub fn awaits_hints(&self) -> bool {
+        let placement = self.view.placement();
+        self.hint_inflow.is_backlog(self.now.monotonic)
+            && placement.is_settled()
+            && placement.refills().is_empty()
     }
 
     /// Takes a permit for one item of background work, if the rate allows it.

@@ -281,6 +281,7 @@ pub fn repair(cx: &mut ShardContext, repair: ReadRepair) {
         placement_version: cx.view.placement().precedence(),
         is_new: false,
         passes_on: false,
+        is_from_hint: false,
     };
     for to in repair.stale {
         cx.activity.read_repairs += 1;

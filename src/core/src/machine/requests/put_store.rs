@@ -269,6 +269,7 @@ fn send_writes(
             placement_version: cx.view.placement().precedence(),
             is_new: put.is_new_value(),
             passes_on: false,
+            is_from_hint: false,
         };
         cx.outbox.send(to, message);
     }

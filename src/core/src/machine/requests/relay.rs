@@ -135,6 +135,7 @@ impl Relays {
                 placement_version: cx.view.placement().precedence(),
                 is_new,
                 passes_on: open.crosses_zones,
+                is_from_hint: false,
             };
             cx.outbox.send(to, message);
         }

@@ -51,6 +51,7 @@ impl Restores {
             placement_version: cx.view.placement().precedence(),
             is_new: true,
             passes_on: false,
+            is_from_hint: false,
         };
         for to in owners {
             cx.outbox.send(to, message.clone());

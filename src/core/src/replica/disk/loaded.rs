@@ -4,9 +4,13 @@
 
 use super::cache::RecordCache;
 use super::jobs::{FinishedJob, JobQueue, WindowId};
+use super::recent::RecentRanges;
 use super::waiter::{DiskWaiter, ReadClass};
 use super::window::{DiskRead, DiskWindow, Stretch};
-use crate::limits::reads::{LOAD_ROUNDS_MAX, LOADED_BYTES_MAX, LOADED_IDLE_MS, SPAN_JOBS_MAX};
+use crate::limits::reads::{
+    LOAD_ROUNDS_MAX, LOADED_BYTES_MAX, LOADED_IDLE_MS, RECENT_ITEMS_MIN, SPAN_JOBS_MAX,
+};
+use crate::limits::{SLICE_BYTES, SLICE_ITEMS_MAX};
 use crate::names::Millis;
 use crate::replica::span_read::{SpanItems, SpanRead};
 use crate::replica::storage::{Item, ReadLimit, StorageError};
@@ -22,6 +26,7 @@ pub struct LoadedData {
     /// Each window is in one of these two.
     named: BTreeMap<Bytes, WindowId>,
     ranges: BTreeSet<WindowId>,
+    recent: RecentRanges,
     holds: BTreeMap<DiskWaiter, Hold>,
     probe: Option<Probe>,
     /// Windows that may have no holder any more.
@@ -36,7 +41,16 @@ pub struct LoadedData {
 struct HeldWindow {
     window: DiskWindow,
     holders: BTreeSet<DiskWaiter>,
-    is_for_cache: bool,
+    fate: WindowFate,
+}
+
+/// What becomes of a window when nobody holds it any more.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum WindowFate {
+    Dropped,
+    Cached,
+    /// It stays among the recent ranges for a while.
+    Recent,
 }
 
 /// What one waiter holds.
@@ -148,30 +162,56 @@ impl LoadedData {
                 .for_each(|waiter| self.release(waiter));
         }
         while let Some(id) = self.released.pop() {
-            if self
-                .windows
-                .get(&id)
-                .is_some_and(|held| held.holders.is_empty())
-                && let Some(held) = self.close(id).filter(|held| held.is_for_cache)
-                && let (Some(name), Some(Ok(content))) =
-                    (held.window.read.name(), held.window.found)
-            {
-                self.cache.insert(name.clone(), content);
-            }
+            self.retire(id);
+        }
+        while let Some(id) = self.recent.next_dropped(now) {
+            self.drop_when_free(id);
+            self.retire(id);
         }
         self.cache.trim();
     }
 
+    /// Does nothing to a window that is held.
+    fn retire(&mut self, id: WindowId) {
+        let Some(held) = self.windows.get(&id).filter(|held| held.holders.is_empty()) else {
+            return;
+        };
+        match (held.fate, held.window.content()) {
+            (WindowFate::Recent, _) if self.recent.contains(id) => {}
+            (WindowFate::Recent, Ok(content))
+                if content.items_from(&[]).len() >= RECENT_ITEMS_MIN =>
+            {
+                self.recent.push(id, content.bytes(), self.now);
+            }
+            (WindowFate::Cached, _) => {
+                if let Some(held) = self.close(id)
+                    && let (Some(name), Some(Ok(content))) =
+                        (held.window.read.name(), held.window.found)
+                {
+                    self.cache.insert(name.clone(), content);
+                }
+            }
+            _ => drop(self.close(id)),
+        }
+    }
+
+    fn drop_when_free(&mut self, id: WindowId) {
+        if let Some(held) = self.windows.get_mut(&id) {
+            held.fate = WindowFate::Dropped;
+        }
+    }
+
     pub fn item(&mut self, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
         // A range passes over damaged items, so it cannot say that a key is absent.
-        let in_range = self
-            .ranges_with(key)
-            .find_map(|(id, window)| Some((id, window.content().ok()?.value(key)?)));
-        if let Some((id, value)) = in_range
-            && self
-                .probe
-                .as_ref()
-                .is_none_or(|probe| probe.class == ReadClass::Bulk)
+        let in_range = || {
+            self.ranges_with(key)
+                .find_map(|(id, window)| Some((id, window.content().ok()?.value(key)?)))
+        };
+        if self
+            .probe
+            .as_ref()
+            .is_none_or(|probe| probe.class == ReadClass::Bulk)
+            && let Some((id, value)) = in_range()
         {
             return self.hold(id).map(|_| Some(value));
         }
@@ -206,7 +246,7 @@ impl LoadedData {
                 (window.found.is_some(), window.read.end_from(&range.start))
             }) {
                 Some((id, _)) => id,
-                None => self.open(DiskRead::Range(range.clone(), limit), None)?,
+                None => self.open(DiskRead::Range(range.clone(), self.read_ahead(limit)), None)?,
             };
             let window = self.hold(id)?;
             let within = window
@@ -224,6 +264,17 @@ impl LoadedData {
                 .clone();
         }
         Ok(items)
+    }
+
+    /// Hints are sent a few at a time, but read by the slice.
+    fn read_ahead(&self, limit: ReadLimit) -> ReadLimit {
+        match self.probe.as_ref().map(|probe| &probe.waiter) {
+            Some(DiskWaiter::Hints(_)) if limit.items > 1 => ReadLimit {
+                items: SLICE_ITEMS_MAX,
+                bytes: SLICE_BYTES,
+            },
+            _ => limit,
+        }
     }
 
     /// A probe is given no items.
@@ -268,6 +319,8 @@ impl LoadedData {
         for id in self.windows_with(key) {
             if let Some(held) = self.windows.get_mut(&id) {
                 held.window.on_write(key, value);
+                self.recent
+                    .on_write(id, key.len() + value.map_or(0, Bytes::len));
             }
         }
     }
@@ -282,10 +335,10 @@ impl LoadedData {
 
     /// Memory must not hide the damage from the read that leads to its repair. That read may be under way.
     pub fn on_damage(&mut self, key: &[u8]) {
-        let name = DiskRead::name_of(key);
-        self.cache.remove(name);
-        if let Some(held) = self.named.get(name).and_then(|id| self.windows.get_mut(id)) {
-            held.is_for_cache = false;
+        self.cache.remove(DiskRead::name_of(key));
+        for id in self.windows_with(key) {
+            self.drop_when_free(id);
+            self.retire(id);
         }
     }
 
@@ -346,10 +399,15 @@ impl LoadedData {
                 probe.class == ReadClass::Bulk,
             );
         }
+        let fate = match (&read, probe.class) {
+            (_, ReadClass::Client) => WindowFate::Cached,
+            (DiskRead::Range(..), ReadClass::Bulk) => WindowFate::Recent,
+            _ => WindowFate::Dropped,
+        };
         let held = HeldWindow {
             window: DiskWindow::new(read, found),
             holders: BTreeSet::new(),
-            is_for_cache: probe.class == ReadClass::Client,
+            fate,
         };
         self.windows.insert(id, held);
         Ok(id)

@@ -9,6 +9,7 @@
 mod cache;
 pub mod jobs;
 mod loaded;
+mod recent;
 pub mod waiter;
 mod window;
 

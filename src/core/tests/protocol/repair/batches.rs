@@ -43,6 +43,22 @@ fn small_records_share_messages() {
 }
 
 #[test]
+fn record_that_was_listed_is_not_read_again_to_be_sent() {
+    each_direction(1_024, 10, |mut cluster, keys| {
+        cluster.run(1_000);
+        cluster.check_settled(keys);
+        cluster.wipe("b");
+        cluster.start("b");
+        cluster.run(10_000);
+        cluster.disks[&node("a")].records_read.take();
+        cluster.step(&node("a"), Event::ExchangeNow);
+        cluster.run(1_000);
+        let reads = cluster.disks[&node("a")].records_read.take();
+        assert!((1_024..1_100).contains(&reads), "{reads}");
+    });
+}
+
+#[test]
 fn large_records_end_a_batch_early_and_none_is_skipped() {
     each_direction(50, 50_000, |mut cluster, keys| {
         cluster.run(1_000);

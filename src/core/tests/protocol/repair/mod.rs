@@ -8,6 +8,7 @@
 mod acknowledging;
 mod attestations;
 mod attesting;
+mod backlogs;
 mod batches;
 mod bisection;
 mod clearing;

@@ -221,6 +221,7 @@ fn the_stop_button_stops_transfers_and_lets_them_go_on() {
     let keys = keys(3_000);
     let mut cluster = filled(&["a", "b", "c", "d"], 4, &keys);
     cluster.start("e");
+    cluster.stuck.insert(node("e")); // So that no transfer ends before the pause.
     cluster.change(&["a", "b", "c", "d", "e"], &[]);
     (0..100)
         .find(|_| {
@@ -236,6 +237,7 @@ fn the_stop_button_stops_transfers_and_lets_them_go_on() {
         cluster.step(&id, Event::Pause(true));
         assert_eq!(cluster.machines[&id].exchanges(), 0);
     }
+    cluster.stuck.clear();
     cluster.run(10);
     cluster.sent.clear();
     cluster.run(60_000);

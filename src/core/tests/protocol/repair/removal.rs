@@ -38,6 +38,7 @@ fn arrive(cluster: &mut Cluster, to: &str, key: &Key, object: &Object) {
         placement_version: cluster.placement.precedence(),
         is_new: false,
         passes_on: false,
+        is_from_hint: false,
     };
     let from = node("c");
     cluster.step(&node(to), Event::Message { from, message });

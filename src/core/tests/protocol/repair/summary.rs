@@ -4,6 +4,7 @@ use super::cluster::{Cluster, key, node};
 use super::upkeep::{live, write};
 use super::{filled, keys};
 use bytes::Bytes;
+use rejoin_core::bucket::Policy;
 use rejoin_core::limits::TREE_AGE_MS_MAX;
 use rejoin_core::machine::event::Event;
 use rejoin_core::repair::schedule::ShardShare;
@@ -165,4 +166,59 @@ fn records_are_read_once_a_day_a_few_each_hour_and_a_restart_does_not_put_that_o
         (KEYS * 9 / 10..KEYS * 11 / 10).contains(&reads.iter().sum()),
         "{reads:?}"
     );
+}
+
+/// `notes` also has a key with more merges than the default retention keeps. Its successor shares its trees.
+fn with_notes_removed() -> Cluster {
+    let mut cluster = with_trees(4);
+    cluster.edit("notes", |bucket| {
+        bucket.policy = Policy::LastWriteWins;
+        bucket.merge_on_put = true;
+        bucket.retention.merges = 6;
+    });
+    for _ in 0..8 {
+        cluster.put("a", &key("notes", "merged"), "again");
+        cluster.run(10);
+    }
+    let machine = cluster.machines.get_mut(&node("a")).expect("it runs");
+    let (_, merges) = machine.inspect(&key("notes", "merged")).expect("it reads");
+    assert_eq!(merges.len(), 6);
+    reads_of_a_round(&mut cluster);
+    cluster.remove_notes(true);
+    for name in ["a", "b", "c"] {
+        cluster.tell_buckets(name);
+    }
+    cluster
+}
+
+/// The others build their trees anew, so any error in those of `a` makes it list its keys.
+fn assert_true_trees(cluster: &mut Cluster) {
+    cluster.start("b");
+    cluster.start("c");
+    let reads = reads_of_a_round(cluster);
+    assert!(reads < 20, "{reads}");
+}
+
+#[test]
+fn removing_a_bucket_reads_only_its_own_records() {
+    let mut cluster = with_notes_removed();
+    cluster.run(10_000);
+    let reads = reads_of_a_round(&mut cluster);
+    let cleared = cluster.machines[&node("a")]
+        .activity()
+        .copies
+        .records_cleared;
+    assert!(reads < cleared as usize + 50, "{reads} for {cleared}");
+    assert_true_trees(&mut cluster);
+}
+
+#[test]
+fn trees_that_are_compared_or_saved_before_a_bucket_is_cleared_are_true() {
+    let mut cluster = with_notes_removed();
+    reads_of_a_round(&mut cluster);
+    assert_true_trees(&mut cluster);
+
+    let mut cluster = with_notes_removed();
+    restart(&mut cluster, |_| {});
+    assert_true_trees(&mut cluster);
 }

@@ -78,6 +78,7 @@ pub fn write(
         placement_version: u64::MAX,
         is_new: false,
         passes_on: false,
+        is_from_hint: false,
     };
     cluster.step(
         to,

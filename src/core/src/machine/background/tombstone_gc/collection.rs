@@ -159,6 +159,7 @@ impl Collection {
                 placement_version: cx.view.placement().precedence(),
                 is_new: false,
                 passes_on: false,
+                is_from_hint: false,
             };
             for node in owners
                 .primaries
