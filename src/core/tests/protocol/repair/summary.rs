@@ -4,11 +4,16 @@ use super::cluster::{Cluster, key, node};
 use super::upkeep::{live, write};
 use super::{filled, keys};
 use bytes::Bytes;
-use rejoin_core::bucket::Policy;
+use rejoin_core::bucket::removed::RemovedBuckets;
+use rejoin_core::bucket::{BucketTable, Policy, Properties};
 use rejoin_core::limits::TREE_AGE_MS_MAX;
 use rejoin_core::machine::event::Event;
+use rejoin_core::names::Millis;
+use rejoin_core::repair::hash_trees::HashTrees;
 use rejoin_core::repair::schedule::ShardShare;
 use rejoin_core::repair::settings::RepairSettings;
+use rejoin_core::replica::listing::Slice;
+use rejoin_core::ring::partition::PartitionId;
 
 const KEYS: usize = 1_500;
 
@@ -221,4 +226,23 @@ fn trees_that_are_compared_or_saved_before_a_bucket_is_cleared_are_true() {
     let mut cluster = with_notes_removed();
     restart(&mut cluster, |_| {});
     assert_true_trees(&mut cluster);
+}
+
+#[test]
+fn trees_that_count_a_removed_bucket_are_withheld_until_it_is_cleared() {
+    let (partition, key) = (PartitionId(0), key("notes", "k"));
+    let buckets = BucketTable::from([(key.bucket().clone(), Properties::default())]);
+    let mut removed = RemovedBuckets::default();
+    removed.note(key.bucket(), 1);
+    let slice = Slice {
+        items: vec![(key, 7)],
+        is_last: true,
+    };
+    let mut trees = HashTrees::default();
+    trees.want(partition, Millis(0));
+    trees.on_slice(partition, &slice, &buckets, Millis(0));
+    trees.on_removed(removed.into(), &buckets);
+    assert!(trees.tree(partition, 3.into()).is_none());
+    trees.on_cleared(partition..PartitionId(1));
+    assert!(trees.tree(partition, 3.into()).is_some());
 }
