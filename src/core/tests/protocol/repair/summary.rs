@@ -230,7 +230,8 @@ fn trees_that_are_compared_or_saved_before_a_bucket_is_cleared_are_true() {
 
 #[test]
 fn trees_that_count_a_removed_bucket_are_withheld_until_it_is_cleared() {
-    let (partition, key) = (PartitionId(0), key("notes", "k"));
+    let partition = PartitionId(0);
+    let key = key("notes", "k");
     let buckets = BucketTable::from([(key.bucket().clone(), Properties::default())]);
     let mut removed = RemovedBuckets::default();
     removed.note(key.bucket(), 1);
