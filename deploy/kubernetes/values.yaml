@@ -36,6 +36,7 @@ storage:
   className: ""
 
 # Thread pools follow the CPU limit and the memory limit. Without a CPU limit they follow the CPU request, rounded up.
+# The cache takes a quarter of the memory limit.
 resources:
   requests:
     cpu: "1"

@@ -178,6 +178,15 @@ class Chart(unittest.TestCase):
         self.assertEqual(shards({"resources": None}), [])
         self.assertEqual(shards({"env": {"REJOIN_SHARDS": 3}}), [{"name": "REJOIN_SHARDS", "value": "3"}])
 
+    def test_cache_follows_the_memory_limit_unless_there_is_none_or_a_setting(self):
+        def cache(values):
+            variables = container_with(values)["env"]
+            return [variable["value"] for variable in variables if variable["name"] == "REJOIN_CACHE_BYTES"]
+
+        self.assertEqual(cache({}), ["auto"])
+        self.assertEqual(cache({"resources": None}), [])
+        self.assertEqual(cache({"env": {"REJOIN_CACHE_BYTES": "64MiB"}}), ["64MiB"])
+
     def test_each_zone_has_its_own_pods_and_all_agree_on_the_founders(self) -> None:
         found = manifests_with({"zones": ["east", 2], "addedZones": ["new"], "pausedZones": [2], "founders": 1})
         domain = f"{RELEASE}-nodes.{NAMESPACE}.svc.cluster.local"

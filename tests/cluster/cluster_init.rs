@@ -253,3 +253,15 @@ async fn second_of_two_concatenated_revocation_lists_is_not_skipped() {
         assert!(refusal.contains("is revoked"), "{refusal}");
     }
 }
+
+#[tokio::test]
+async fn only_a_node_with_its_own_machine_gets_an_automatic_cache() {
+    let folder =
+        initialized("cluster init n1=a.example n2=b.example n3=b.example --out cluster").await;
+    for (node, size) in [("n1", "auto"), ("n2", "32MiB"), ("n3", "32MiB")] {
+        let line = format!("--json serve --check --config cluster/{node}/rejoin.toml");
+        let (printed, _) = succeeds(&mut rejoin(folder.path(), &line)).await;
+        let effective: Value = serde_json::from_str(&printed).expect("JSON");
+        assert_eq!(effective["cache_bytes"], size, "{node}");
+    }
+}

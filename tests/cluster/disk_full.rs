@@ -8,6 +8,7 @@
 
 use crate::harness::{Node, converged, error_info, getting, putting, rejoin_binary, texts, until};
 use crate::metrics::ask;
+use rand::distr::{Alphanumeric, SampleString as _};
 use rejoin_server::config::StorageEngine;
 use rejoin_storage::space::{CRITICAL_BYTES, FULL_BYTES, Space};
 use rejoin_testkit::local::{ClusterPlan, LocalCluster, Wiring};
@@ -358,7 +359,7 @@ async fn below_the_critical_mark_a_node_writes_nothing_whatever_the_others_repai
         for round in 0..3 {
             for (turn, key) in keys.iter().enumerate() {
                 let other = &scene.nodes[1 + turn % 2];
-                let value = "x".repeat(20_000);
+                let value = noise(20_000);
                 let asked = putting("notes", key, &value);
                 other.try_put(asked).await.expect("two disks are enough");
                 let delete = format!("gone-{round}-{turn}");
@@ -392,10 +393,15 @@ async fn below_the_critical_mark_a_node_writes_nothing_whatever_the_others_repai
     }
 }
 
+/// Text that compression shrinks by only a quarter.
+fn noise(bytes: usize) -> String {
+    Alphanumeric.sample_string(&mut rand::rng(), bytes)
+}
+
 /// Writes to all three nodes until the first is full; the keys that it has stored.
 async fn fill(node: &Node, bucket: &str) -> Vec<String> {
     let mut keys = Vec::new();
-    let value = "v".repeat(250_000);
+    let value = noise(250_000);
     for turn in 0..2_000 {
         let key = format!("key-{turn}");
         let stored = node
@@ -465,7 +471,7 @@ async fn put_on(
         let key = format!("{name}-{turn}");
         let asked = proto::PutRequest {
             ack: proto::Ack::Durable.into(),
-            ..putting("notes", &key, &"value".repeat(1_000))
+            ..putting("notes", &key, &noise(5_000))
         };
         match nodes[turn % nodes.len()].try_put(asked).await {
             Ok(_) => {

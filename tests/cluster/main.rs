@@ -24,6 +24,7 @@ mod client_calls;
 mod client_zones;
 mod cluster_init;
 mod command_line;
+mod compression;
 mod conditions;
 mod config_warnings;
 mod connections;

@@ -11,7 +11,7 @@ use std::process::Command;
 /// However small its cache, sled keeps 256 pages of about ten keys each.
 const KEYS: usize = 8_000;
 
-/// Distinct, and too random to be compressed.
+/// Distinct, and too random to shrink by much more than half.
 fn value(number: usize) -> String {
     let words = (0..25u64)
         .map(|word| xxhash_rust::xxh3::xxh3_64_with_seed(&word.to_le_bytes(), number as u64));

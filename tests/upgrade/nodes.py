@@ -113,13 +113,13 @@ class Node:
     def log(self) -> Path:
         return self.folder / f"{self.name}.log"
 
-    def start(self, binary: Path) -> None:
+    def start(self, binary: Path, variables: Mapping[str, str] | None = None) -> None:
         self.binary = binary
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(
                 [binary, "serve", "--with-parent", "--config", self.config],
                 cwd=self.folder,
-                env=environment(),
+                env=environment(variables),
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,

@@ -164,6 +164,20 @@ def check_downgrade(cluster: Cluster, old: Path, new: Path) -> None:
     require(texts(read.stdout) == ["7"], f"after the attempts, the key reads {read.stdout}{read.stderr}")
 
 
+def is_compressed(cluster: Cluster, node: Node) -> bool:
+    return (cluster.folder / node.name / "marker").read_text().startswith("rejoin-storage-format 3\n")
+
+
+def check_compressed_folder(cluster: Cluster, old: Path) -> None:
+    """The old release would take compressed values for damaged ones, so it must not start on them."""
+    first = cluster.nodes[0]
+    until("the upgraded cluster compresses", lambda: is_compressed(cluster, first))
+    first.stop()
+    first.start(old)
+    until("the old release ends", lambda: first.process and first.process.poll() is not None)
+    require("format 3, this release" in first.log.read_text(errors="replace"), "it ended for another reason")
+
+
 def upgrade(cluster: Cluster, old: Path, new: Path, engine: str) -> None:
     first, _, last = cluster.nodes
     cluster.configure(old, engine)
@@ -188,12 +202,14 @@ def upgrade(cluster: Cluster, old: Path, new: Path, engine: str) -> None:
         for node in cluster.nodes:
             node.stop()
             writer.wait_for_writes()
-            node.start(new)
+            # The last node's folder stays one that the old release would open, but for its catalog.
+            node.start(new, {"REJOIN_COMPRESSION": "none"} if node is last else None)
             node.wait_until_up()
             cluster.settle()
             writer.wait_for_writes()
             if node is first:
                 check_backup(cluster, new)
+                require(not is_compressed(cluster, first), "a node compresses beside the old release")
                 if typed:
                     check_new_type(cluster, new)
                     check_plugin_upgrade(cluster, new, is_dry_run=True)
@@ -225,7 +241,8 @@ def upgrade(cluster: Cluster, old: Path, new: Path, engine: str) -> None:
         typed.check(last)
     else:
         check_downgrade(cluster, old, new)
-    for node in cluster.nodes:
+    check_compressed_folder(cluster, old)
+    for node in cluster.nodes[1:]:
         node.stop()
     print(
         f"{engine}: from protocol {version_before} to {members['cluster_version']}, {len(writer.keys)} keys, none lost"

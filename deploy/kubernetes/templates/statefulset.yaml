@@ -142,6 +142,10 @@ spec:
             {{- end }}
             {{- end }}
             {{- end }}
+            {{- if and ($resources.limits).memory (not (hasKey $env "REJOIN_CACHE_BYTES")) }}
+            # Without a limit, it would follow the memory of the machine.
+            - { name: REJOIN_CACHE_BYTES, value: auto }
+            {{- end }}
             {{- range $name, $value := $env }}
             {{- if not (kindIs "invalid" $value) }}
             - { name: {{ $name }}, value: {{ include "rejoin.text" $value | quote }} }

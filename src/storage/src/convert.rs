@@ -6,6 +6,7 @@
 //! Invariant: at every moment the folder has one whole database and starts with it, or has both and starts with neither until the
 //! conversion is run again.
 
+use crate::engine_guard::EngineGuard;
 use crate::folder::{self, FolderError};
 use crate::marker::{EngineName, Marker, ParsedMarker};
 use crate::open::{EngineOptions, History, OnLoss, OpenError};
@@ -130,6 +131,9 @@ pub(crate) fn copy_verified(
         damaged => return Err(ConvertError::Damaged(damaged)),
     }
     let mut copy = AnyEngine::open(scratch, engine, options)?;
+    if original.guard().is_marked_compressed() {
+        copy.guard().start_compressing()?;
+    }
     let (mut count, mut synced) = (ItemCount::default(), 0);
     for item in original.items() {
         let (key, value) = item?;
@@ -250,6 +254,13 @@ impl AnyEngine {
         match self {
             Self::Sled(sled) => sled,
             Self::Redb(redb) => redb,
+        }
+    }
+
+    pub(crate) fn guard(&self) -> &EngineGuard {
+        match self {
+            Self::Sled(sled) => sled.guard(),
+            Self::Redb(redb) => redb.guard(),
         }
     }
 

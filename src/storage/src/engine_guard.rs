@@ -16,13 +16,16 @@ use bytes::Bytes;
 use rejoin_core::replica::storage::StorageError;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The hold of a process on its database. Dropped last: the lock outlives the database.
 #[derive(Debug)]
 pub struct EngineGuard {
     folder: DataFolder,
-    marker: Marker,
+    /// Locked while the file is replaced.
+    marker: Mutex<Marker>,
+    is_compressing: AtomicBool,
     witness: Witness,
     reusable: ReusableSpace,
     summary: Mutex<Vec<Bytes>>,
@@ -42,7 +45,8 @@ impl EngineGuard {
     ) -> Self {
         Self {
             folder,
-            marker,
+            marker: Mutex::new(marker),
+            is_compressing: AtomicBool::new(false),
             witness,
             reusable,
             summary: Mutex::new(summary),
@@ -54,6 +58,26 @@ impl EngineGuard {
     /// Whether a sync was proved to survive power loss.
     pub fn is_durable(&self) -> bool {
         self.durable
+    }
+
+    /// Whether the database may hold compressed values.
+    pub fn is_marked_compressed(&self) -> bool {
+        self.marker().is_compressed
+    }
+
+    /// Whether new values are compressed.
+    pub fn is_compressing(&self) -> bool {
+        self.is_compressing.load(Ordering::Acquire)
+    }
+
+    /// Compresses new values until the database is closed. The first time, it blocks to mark the folder, which earlier releases then
+    /// refuse.
+    pub fn start_compressing(&self) -> Result<(), FolderError> {
+        if !self.is_marked_compressed() {
+            self.change_marker(|marker| marker.is_compressed = true)?;
+        }
+        self.is_compressing.store(true, Ordering::Release);
+        Ok(())
     }
 
     pub(crate) fn witness(&self) -> &Witness {
@@ -80,7 +104,7 @@ impl EngineGuard {
     /// Call it after the last sync has succeeded.
     pub fn save_summary(&self, parts: &[Bytes]) -> io::Result<()> {
         self.check().map_err(io::Error::other)?;
-        summary::save(self.folder(), &self.marker, self.witness.syncs(), parts)
+        summary::save(self.folder(), &self.marker(), self.witness.syncs(), parts)
     }
 
     /// The data folder.
@@ -122,11 +146,20 @@ impl EngineGuard {
 
     /// Has the next start put this database aside.
     pub fn condemn(&self, reason: &str) -> Result<(), FolderError> {
-        let marker = Marker {
-            condemned: Some(reason.to_owned()),
-            ..self.marker.clone()
-        };
-        self.folder.mark(&marker)
+        self.change_marker(|marker| marker.condemned = Some(reason.to_owned()))
+    }
+
+    fn change_marker(&self, change: impl FnOnce(&mut Marker)) -> Result<(), FolderError> {
+        let mut marker = self.marker();
+        let mut changed = marker.clone();
+        change(&mut changed);
+        self.folder.mark(&changed)?;
+        *marker = changed;
+        Ok(())
+    }
+
+    fn marker(&self) -> MutexGuard<'_, Marker> {
+        self.marker.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

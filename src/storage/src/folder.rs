@@ -334,6 +334,7 @@ mod tests {
                 generation: 1,
                 session: 1,
                 condemned: None,
+                is_compressed: false,
             };
             let marked = DataFolder::claim(&folder, EngineName::Sled);
             let marked = marked.and_then(|claimed| claimed.mark(&marker));

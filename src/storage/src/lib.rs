@@ -11,6 +11,7 @@ mod buffer;
 mod callback;
 pub mod changes;
 pub mod compact;
+pub mod compression;
 pub mod convert;
 pub mod durability;
 pub mod engine_guard;

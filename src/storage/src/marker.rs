@@ -4,6 +4,7 @@
 //! there was a database and which one, so that an empty one is seen to be a loss and never a fresh node.
 //! Some lines of text, so that a person can read them; the last is a checksum over the others. Format 1
 //! is of the time when there was one engine, and still that of its folders; format 2 names the engine.
+//! Format 3 has the same lines, and keeps out the releases that would take a compressed value for a damaged one.
 //!
 //! Invariant: a marker that was cut, changed or written by a newer release is never read as valid.
 
@@ -11,7 +12,8 @@ use std::fmt;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The newest format of a data folder that this release knows.
-pub const FORMAT: u32 = 2;
+pub const FORMAT: u32 = 3;
+const FORMAT_COMPRESSED: u32 = 3;
 const TITLE: &str = "rejoin-storage-format";
 
 /// Whose files a data folder holds.
@@ -55,6 +57,8 @@ pub struct Marker {
     pub session: u64,
     /// Why the database must not be opened again, once that was found out.
     pub condemned: Option<String>,
+    /// The database may hold compressed values.
+    pub is_compressed: bool,
 }
 
 /// What reading the marker's bytes gave.
@@ -84,7 +88,11 @@ impl Marker {
             None => "live".to_owned(),
             Some(reason) => format!("condemned {}", reason.replace(['\n', '\r'], " ")),
         };
-        let format = self.engine.format();
+        let format = if self.is_compressed {
+            FORMAT_COMPRESSED
+        } else {
+            self.engine.format()
+        };
         let engine = match format {
             1 => String::new(),
             _ => format!("engine {}\n", self.engine.as_str()),
@@ -126,6 +134,7 @@ fn parse(format: u32, text: &str) -> Option<Marker> {
         generation: u64::from_str_radix(generation, 16).ok()?,
         session: session.parse().ok()?,
         condemned: state.strip_prefix("condemned ").map(str::to_owned),
+        is_compressed: format >= FORMAT_COMPRESSED,
     };
     (marker.to_string() == text).then_some(marker)
 }
@@ -138,17 +147,18 @@ mod tests {
     proptest! {
         #[test]
         fn a_marker_survives_the_trip(
-            redb: bool, generation: u64, session: u64, condemned in proptest::option::of("[a-z :]{0,40}")
+            redb: bool, is_compressed: bool, generation: u64, session: u64,
+            condemned in proptest::option::of("[a-z :]{0,40}")
         ) {
             let engine = EngineName::ALL[usize::from(redb)];
-            let marker = Marker { engine, generation, session, condemned };
+            let marker = Marker { engine, generation, session, condemned, is_compressed };
             prop_assert_eq!(Marker::read(marker.to_string().as_bytes()), ParsedMarker::Valid(marker));
         }
 
         #[test]
-        fn any_flipped_bit_is_noticed(redb: bool, generation: u64, at: usize, bit in 0..8u8) {
+        fn any_flipped_bit_is_noticed(redb: bool, is_compressed: bool, generation: u64, at: usize, bit in 0..8u8) {
             let engine = EngineName::ALL[usize::from(redb)];
-            let marker = Marker { engine, generation, session: 1, condemned: None };
+            let marker = Marker { engine, generation, session: 1, condemned: None, is_compressed };
             let mut bytes = marker.to_string().into_bytes();
             let at = at % bytes.len();
             bytes[at] ^= 1 << bit;
@@ -168,14 +178,24 @@ mod tests {
             generation: 7,
             session: 1,
             condemned: None,
+            is_compressed: false,
         }
         .to_string();
         assert_eq!(
             Marker::read(&text.as_bytes()[..text.len() - 1]),
             ParsedMarker::Damaged
         );
-        let newer = text.replacen("format 1", "format 3", 1);
-        assert_eq!(Marker::read(newer.as_bytes()), ParsedMarker::Newer(3));
+        let newer = text.replacen("format 1", "format 4", 1);
+        assert_eq!(Marker::read(newer.as_bytes()), ParsedMarker::Newer(4));
+    }
+
+    #[test]
+    fn golden_marker_of_a_compressed_folder_is_read() {
+        let text = "rejoin-storage-format 3\nengine sled\ngeneration 0000000000000007\nsession 3\nstate live\ncheck 544e29a74cf8cce0\n";
+        let ParsedMarker::Valid(marker) = Marker::read(text.as_bytes()) else {
+            panic!("it is not valid");
+        };
+        assert!(marker.is_compressed && marker.engine == EngineName::Sled);
     }
 
     #[test]
@@ -187,6 +207,7 @@ mod tests {
             generation: 7,
             session: 3,
             condemned: None,
+            is_compressed: false,
         };
         assert_eq!(Marker::read(text.as_bytes()), ParsedMarker::Valid(marker));
     }

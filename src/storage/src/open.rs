@@ -319,6 +319,7 @@ fn create<D: Database>(
                 generation: rand::random(),
                 session: 0,
                 condemned: None,
+                is_compressed: false,
             };
             let found = Found {
                 database,
@@ -364,6 +365,7 @@ fn identify<D: Database>(
         generation,
         session,
         condemned: None,
+        is_compressed: marker.is_some_and(|marker| marker.is_compressed),
     };
     Ok(Found {
         database,

@@ -2,6 +2,7 @@
 //!
 //! Invariant: every default is within the bounds that `check` demands.
 
+use super::quantities::CacheSize;
 use rejoin_core::limits::disk::SYNC_TIMEOUT_MS;
 use rejoin_core::limits::resolving::AUDIT_ONE_IN;
 use rejoin_core::limits::{
@@ -54,8 +55,8 @@ pub fn foreground_p99() -> Duration {
     Duration::from_millis(FOREGROUND_P99_MS_DEFAULT)
 }
 
-pub fn cache_bytes() -> usize {
-    32 * 1024 * 1024
+pub fn cache_bytes() -> CacheSize {
+    CacheSize::Bytes(32 * 1024 * 1024)
 }
 
 pub fn suspect() -> Duration {

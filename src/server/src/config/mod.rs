@@ -17,8 +17,10 @@ mod tables;
 mod unknown_variables;
 
 pub use error::ConfigError;
+pub use quantities::CacheSize;
 pub use tables::{
     AccessConfig, LogFormat, MemberConfig, OtlpConfig, PlainTextMode, StorageEngine, TlsConfig,
+    ValueCompression,
 };
 
 use bytes::Bytes;
@@ -140,8 +142,10 @@ pub struct Config {
     #[serde(default = "defaults::plugin_bytes", with = "size")]
     pub plugin_bytes_max: usize,
     /// Bytes of database pages and records kept in memory.
-    #[serde(default = "defaults::cache_bytes", with = "size")]
-    pub cache_bytes: usize,
+    #[serde(default = "defaults::cache_bytes")]
+    pub cache_bytes: CacheSize,
+    #[serde(default)]
+    pub compression: ValueCompression,
     /// If the database cannot be opened, set it aside and continue with an empty one.
     #[serde(default = "defaults::yes")]
     pub quarantine: bool,
@@ -243,6 +247,7 @@ impl Config {
             guest_threads: 0,
             plugin_bytes_max: defaults::plugin_bytes(),
             cache_bytes: defaults::cache_bytes(),
+            compression: ValueCompression::default(),
             quarantine: defaults::yes(),
             anti_entropy_interval: defaults::anti_entropy_interval(),
             foreground_p99: defaults::foreground_p99(),
@@ -529,6 +534,11 @@ impl Config {
     /// The number of shards and request threads.
     pub fn shards(&self) -> usize {
         ProcessLimits::get().shards(self.shards)
+    }
+
+    /// The memory for pages and records.
+    pub fn cache_bytes(&self) -> usize {
+        ProcessLimits::get().cache_bytes(self.cache_bytes)
     }
 
     /// The settings of a shard with this share.

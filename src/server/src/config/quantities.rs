@@ -5,9 +5,40 @@
 //! Invariant: a duration is a whole number of milliseconds, which is what the core counts in.
 
 use super::error::ConfigError;
-use rejoin_system::units::{format_bytes, format_duration, parse_duration};
+use rejoin_system::units::{format_bytes, format_duration, parse_bytes, parse_duration};
+use serde::{Deserialize, Serialize};
 use std::ops::RangeInclusive;
 use std::time::Duration;
+
+/// A size, or `"auto"` for a share of the node's memory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub enum CacheSize {
+    Auto,
+    Bytes(u64),
+}
+
+impl TryFrom<String> for CacheSize {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        if text.trim().eq_ignore_ascii_case("auto") {
+            return Ok(Self::Auto);
+        }
+        parse_bytes(&text)
+            .map(Self::Bytes)
+            .map_err(|error| format!("{error}, or `auto`"))
+    }
+}
+
+impl From<CacheSize> for String {
+    fn from(size: CacheSize) -> Self {
+        match size {
+            CacheSize::Auto => "auto".to_owned(),
+            CacheSize::Bytes(bytes) => format_bytes(bytes),
+        }
+    }
+}
 
 /// The check that a setting lies within its bounds.
 pub struct RangeCheck {

@@ -2,6 +2,7 @@
 //!
 //! Invariant: a number that the operator has chosen is not lowered here, except to `THREADS_MAX`.
 
+use super::quantities::CacheSize;
 use rejoin_system::platform;
 use std::sync::OnceLock;
 
@@ -11,12 +12,17 @@ pub const THREADS_MAX: usize = 64;
 const MEMORY_PER_THREAD: u64 = 512 * 1024 * 1024;
 /// A small limit still allows two threads, so that one long call does not hold up all others.
 const THREADS_MIN: u64 = 2;
+/// An automatic cache takes this fraction of the memory. Requests, plugins and the system's own cache of files need the rest.
+const AUTO_CACHE_DIVISOR: u64 = 4;
+/// An automatic cache where the size of the memory is unknown.
+const AUTO_CACHE_FALLBACK_BYTES: u64 = 32 * 1024 * 1024;
 
 /// What a container or a service manager leaves to this process.
 #[derive(Debug, Clone, Copy)]
 pub struct ProcessLimits {
     cores: usize,
     memory_bytes: Option<u64>,
+    machine_bytes: Option<u64>,
 }
 
 impl ProcessLimits {
@@ -27,6 +33,7 @@ impl ProcessLimits {
             // This heeds the CPU quota of the control group.
             cores: std::thread::available_parallelism().map_or(1, usize::from),
             memory_bytes: platform::memory_limit(),
+            machine_bytes: platform::physical_memory(),
         })
     }
 
@@ -38,6 +45,25 @@ impl ProcessLimits {
     /// The number of guest threads for this setting.
     pub fn guest_threads(self, setting: u16) -> usize {
         self.threads(setting, self.cores)
+    }
+
+    /// The size of the cache for this setting.
+    pub fn cache_bytes(self, setting: CacheSize) -> usize {
+        let bytes = match setting {
+            CacheSize::Bytes(bytes) => bytes,
+            CacheSize::Auto => {
+                // Version 1 of control groups gives "no limit" as a huge number.
+                let memory = self
+                    .memory_bytes
+                    .into_iter()
+                    .chain(self.machine_bytes)
+                    .min();
+                memory.map_or(AUTO_CACHE_FALLBACK_BYTES, |bytes| {
+                    bytes / AUTO_CACHE_DIVISOR
+                })
+            }
+        };
+        usize::try_from(bytes).unwrap_or(usize::MAX)
     }
 
     fn threads(self, setting: u16, by_cores: usize) -> usize {
@@ -65,6 +91,7 @@ mod tests {
             let limits = ProcessLimits {
                 cores,
                 memory_bytes: mib.map(|mib| mib << 20),
+                machine_bytes: None,
             };
             (limits.shards(setting), limits.guest_threads(setting))
         };
@@ -73,5 +100,22 @@ mod tests {
         assert_eq!(pools(64, Some(100), 0), (2, 2));
         assert_eq!(pools(1, Some(4096), 0), (1, 1));
         assert_eq!(pools(64, Some(100), 20), (20, 20));
+    }
+
+    #[test]
+    fn automatic_cache_follows_the_smaller_of_the_limit_and_the_machine() {
+        let mib = |limit: Option<u64>, machine: Option<u64>, setting| {
+            let limits = ProcessLimits {
+                cores: 1,
+                memory_bytes: limit.map(|mib| mib << 20),
+                machine_bytes: machine.map(|mib| mib << 20),
+            };
+            limits.cache_bytes(setting) >> 20
+        };
+        assert_eq!(mib(None, Some(16_384), CacheSize::Auto), 4_096);
+        assert_eq!(mib(Some(512), Some(16_384), CacheSize::Auto), 128);
+        assert_eq!(mib(Some(1 << 43), Some(16_384), CacheSize::Auto), 4_096);
+        assert_eq!(mib(None, None, CacheSize::Auto), 32);
+        assert_eq!(mib(Some(512), None, CacheSize::Bytes(1 << 30)), 1_024);
     }
 }

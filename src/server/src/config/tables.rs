@@ -213,6 +213,29 @@ impl TryFrom<String> for LogFormat {
     }
 }
 
+/// How new values are stored. A node reads both forms, whatever it writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase", try_from = "String")]
+pub enum ValueCompression {
+    #[default]
+    Zstd,
+    None,
+}
+
+impl TryFrom<String> for ValueCompression {
+    type Error = String;
+
+    fn try_from(name: String) -> Result<Self, String> {
+        match name.as_str() {
+            "zstd" => Ok(Self::Zstd),
+            "none" => Ok(Self::None),
+            _ => Err(format!(
+                "`compression` is {name:?}; give \"zstd\" or \"none\""
+            )),
+        }
+    }
+}
+
 /// Where a node without certificates may listen besides loopback.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", try_from = "String")]

@@ -124,6 +124,7 @@ pub async fn counters(host: &PluginHost) -> Vec<(&'static Metric, u64)> {
             &metric::COPY_REMAINING,
             copying.remaining_ms(now).unwrap_or(0).div_ceil(1_000),
         ),
+        (&metric::CACHE_LIMIT, node.config.cache_bytes() as u64),
         (&metric::STORAGE_SYNCS, health.syncs),
         (&metric::STORAGE_CORRUPT_ITEMS, health.corrupt_items),
         (&metric::EDITS_OVERRULED, node.membership.edits_overruled()),

@@ -106,6 +106,11 @@ impl Store {
         }
     }
 
+    /// Compresses new values from now on. The first time for a folder, it blocks for a sync.
+    pub fn start_compressing(&self) -> Result<(), FolderError> {
+        self.guard().map_or(Ok(()), EngineGuard::start_compressing)
+    }
+
     /// Has the next start put the database aside.
     pub fn condemn(&self, reason: &str) -> Result<(), FolderError> {
         match self {
@@ -199,12 +204,12 @@ impl Store {
 /// Writes and scans need the engine's pages, so those get most of a small cache. Half of what is beyond it holds records.
 fn record_cache_bytes(config: &Config) -> usize {
     const SMALL_BYTES: usize = 32 * 1024 * 1024;
-    config.cache_bytes / 4 + config.cache_bytes.saturating_sub(SMALL_BYTES) / 4
+    config.cache_bytes() / 4 + config.cache_bytes().saturating_sub(SMALL_BYTES) / 4
 }
 
 fn options(config: &Config) -> EngineOptions {
     EngineOptions {
-        cache_bytes: (config.cache_bytes - record_cache_bytes(config)) as u64,
+        cache_bytes: (config.cache_bytes() - record_cache_bytes(config)) as u64,
         shards: config.shards(),
         durability: durability(config),
         on_loss: match config.quarantine {

@@ -1,15 +1,18 @@
 //! Monitors the node's disk: whether syncs complete, whether the engine works, and how much space is left.
+//! It also turns compression on, because that takes a write to the disk which may have to be repeated.
 //!
 //! Repairs nothing, and decides nothing about requests: it reports the disk space to the shards.
 //!
 //! Invariant: a disk that cannot be synced ends the node; a full disk only stops writes.
 
 use super::commit::Committing;
+use crate::config::ValueCompression;
 use crate::node::Node;
 use crate::runtime::failure::NodeFailure;
 use crate::runtime::inbox::Input;
 use rejoin_core::limits::disk::{DISK_LOOK_MS, DISK_LOOK_NEAR_MS};
 use rejoin_core::replica::storage::StorageError;
+use rejoin_storage::compression::COMPRESSION_SINCE;
 use rejoin_storage::space::Watermark;
 use rejoin_system::running_time::RunningTime;
 use rejoin_system::supervisor::blocking;
@@ -75,7 +78,12 @@ pub async fn watch_disk(
         }
         let (store, data) = (node.store.clone(), node.config.data.clone());
         let looked = looking.get_or_insert_with(|| {
+            let may_compress = may_compress(&node);
             blocking("a look at the disk", move || {
+                // Until it succeeds, values are stored as they are.
+                if may_compress && let Err(error) = store.start_compressing() {
+                    tracing::debug!(%error, "cannot mark the data folder for compression yet");
+                }
                 (store.check(), store.watermark(&data))
             })
         });
@@ -98,6 +106,12 @@ pub async fn watch_disk(
             noted.await;
         }
     }
+}
+
+/// Compression rules out a downgrade, so it waits until the last node has been upgraded.
+fn may_compress(node: &Node) -> bool {
+    node.config.compression == ValueCompression::Zstd
+        && node.membership.peek().cluster_version() >= COMPRESSION_SINCE
 }
 
 /// A nearly full disk is checked more often, because it may be full soon.

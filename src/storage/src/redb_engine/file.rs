@@ -8,8 +8,9 @@
 //! Invariant: what `write` was given is there as a whole or not at all, whenever the power fails.
 
 use crate::changes::Changes;
+use crate::compression::compress;
 use crate::durability::NotDurable;
-use crate::envelope;
+use crate::envelope::{self, Packing};
 use crate::marker::EngineName;
 use crate::open::{Database, EngineOptions};
 use crate::reusable::{self, ReusableSpace, item_bytes};
@@ -88,13 +89,14 @@ impl RedbFile {
         lanes: &[Arc<Changes>],
         number: u64,
         space: &ReusableSpace,
+        is_compressing: bool,
     ) -> Result<(), redb::Error> {
         let transaction = self.database.begin_write()?;
         {
             let mut table = transaction.open_table(ITEMS)?;
             let mut growth = 0;
             for (key, value) in lanes.iter().flat_map(|changes| changes.iter()) {
-                let new = value.as_ref().map(|value| envelope::seal(key, &[value]));
+                let new = value.as_ref().map(|value| seal(key, value, is_compressing));
                 let old = match &new {
                     Some(new) => table.insert(&key[..], &new[..])?,
                     None => table.remove(&key[..])?,
@@ -130,6 +132,13 @@ impl View {
     /// The items of a range, in order.
     pub fn range(&self, range: std::ops::Range<&[u8]>) -> Result<Range, redb::Error> {
         Ok(self.table.range::<&[u8]>(range)?)
+    }
+}
+
+fn seal(key: &[u8], value: &[u8], is_compressing: bool) -> Vec<u8> {
+    match is_compressing.then(|| compress(value)).flatten() {
+        Some(frame) => envelope::seal_packed(key, Packing::Zstd, &[&frame]),
+        None => envelope::seal(key, &[value]),
     }
 }
 

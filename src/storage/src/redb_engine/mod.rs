@@ -13,6 +13,7 @@ mod file;
 
 use crate::buffer::{self, Buffer, Layered, Syncer};
 use crate::changes::{Changes, last_changes};
+use crate::compression::unpack;
 use crate::engine_guard::{EngineGuard, corrupt};
 use crate::envelope;
 use crate::fault::Fault;
@@ -172,7 +173,7 @@ impl RedbStorage {
                 return Err(engine.engine_guard.halted(Fault::Broken(text)));
             }
             // Its repair may wait in the buffer, or be newer than the view.
-            let is_good = envelope::open(&key, &stored).is_ok()
+            let is_good = open_item(&key, &stored).is_ok()
                 || match self.get(&key) {
                     Err(StorageError::Corrupt(_)) => false,
                     found => found.map(|_| true)?,
@@ -298,10 +299,10 @@ impl Engine {
         }
         let witness = self.engine_guard.witness();
         let number = witness.syncs() + 1;
-        self.engine_guard.call(|| {
-            self.file
-                .write(&changes, number, self.engine_guard.reusable())
-        })?;
+        let space = self.engine_guard.reusable();
+        let is_compressing = self.engine_guard.is_compressing();
+        self.engine_guard
+            .call(|| self.file.write(&changes, number, space, is_compressing))?;
         witness.advance(number);
         for mut lane in self.lanes.lock_each() {
             lane.buffer.written(); // `changes` still holds them, so they are freed without a lock.
@@ -310,14 +311,18 @@ impl Engine {
     }
 
     fn believe(&self, key: &[u8], stored: &Bytes) -> Result<Bytes, StorageError> {
-        match envelope::open(key, stored) {
-            Ok(value) => Ok(stored.slice_ref(value)),
-            Err(error) => {
-                self.counters.corrupt_item(key);
-                Err(corrupt(key, &error.to_string()))
-            }
-        }
+        open_item(key, stored).map_err(|why| {
+            self.counters.corrupt_item(key);
+            corrupt(key, &why)
+        })
     }
+}
+
+/// The value of an item, or why it is damaged.
+fn open_item(key: &[u8], stored: &Bytes) -> Result<Bytes, String> {
+    let (packing, content) =
+        envelope::open_packed(key, stored).map_err(|error| error.to_string())?;
+    unpack(packing, stored.slice_ref(content))
 }
 
 impl AsMut<Buffer> for Lane {
@@ -379,5 +384,17 @@ impl From<redb::Error> for Fault {
             }
             _ => Self::Broken(text),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn golden_compressed_item_is_read() {
+        let golden = "d702d257211a054fab9728b52ffd60f400650000286d696c6b2c0100ec508b16";
+        let stored = hex::decode(golden).unwrap().into();
+        assert_eq!(open_item(b"cart", &stored).unwrap(), "milk,".repeat(100));
     }
 }

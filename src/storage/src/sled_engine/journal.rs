@@ -13,9 +13,10 @@
 //! and no chunk that nothing refers to.
 
 use super::extent::{CHUNK_BYTES, Extent};
-use super::queue::{Change, QueuedValue};
+use super::queue::{self, Change, QueuedValue};
 use super::stored::Stored;
-use crate::envelope;
+use crate::compression::compress;
+use crate::envelope::{self, Packing};
 use crate::reusable::item_bytes;
 use bytes::Bytes;
 use rejoin_core::codec::{DecodeError, Reader, Writer};
@@ -61,6 +62,8 @@ struct Plan {
     fresh: Vec<(Extent, Bytes)>,
     /// Runs that nothing will refer to.
     stale: Vec<Extent>,
+    /// By compression.
+    saved_bytes: usize,
 }
 
 impl Identities {
@@ -85,16 +88,28 @@ impl Identities {
     }
 }
 
-/// Applies the changes, and returns by how many bytes the data has grown. The caller keeps other writers away from these keys until it returns.
-pub fn apply(trees: &Trees, identities: &Identities, changes: &[Change]) -> sled::Result<i64> {
-    let plan = Plan::new(trees, identities, changes)?;
-    if let ([(key, head)], [], []) = (&plan.heads[..], &plan.fresh[..], &plan.stale[..]) {
-        return set_head(trees, key, head.as_ref());
-    }
-    if plan.heads.is_empty() {
-        return Ok(0);
-    }
-    commit(trees, identities, plan)
+/// What a batch has done to the stored data.
+pub struct BatchSize {
+    /// Its keys and values, after compression.
+    pub bytes: usize,
+    pub growth: i64,
+}
+
+/// Applies the changes. The caller keeps other writers away from these keys until it returns.
+pub fn apply(
+    trees: &Trees,
+    identities: &Identities,
+    changes: &[Change],
+    is_compressing: bool,
+) -> sled::Result<BatchSize> {
+    let plan = Plan::new(trees, identities, changes, is_compressing)?;
+    let bytes = queue::bytes(changes) - plan.saved_bytes;
+    let growth = match (&plan.heads[..], &plan.fresh[..], &plan.stale[..]) {
+        ([(key, head)], [], []) => set_head(trees, key, head.as_ref())?,
+        ([], ..) => 0,
+        _ => commit(trees, identities, plan)?,
+    };
+    Ok(BatchSize { bytes, growth })
 }
 
 /// Finishes or undoes what a crash interrupted; leaves the journal empty.
@@ -107,7 +122,12 @@ pub fn recover(trees: &Trees) -> Result<(), RecoveryError> {
 }
 
 impl Plan {
-    fn new(trees: &Trees, identities: &Identities, changes: &[Change]) -> sled::Result<Self> {
+    fn new(
+        trees: &Trees,
+        identities: &Identities,
+        changes: &[Change],
+        is_compressing: bool,
+    ) -> sled::Result<Self> {
         let mut plan = Self::default();
         for Change { key, value, .. } in changes {
             // Whoever stored a run under this key has set the flag before it let go of the key.
@@ -116,22 +136,34 @@ impl Plan {
             }
             let head = value
                 .as_ref()
-                .map(|value| plan.head(identities, key, value));
+                .map(|value| plan.head(identities, key, value, is_compressing));
             plan.heads.push((key.clone(), head));
         }
         Ok(plan)
     }
 
-    fn head(&mut self, identities: &Identities, key: &[u8], value: &QueuedValue) -> IVec {
-        match value {
-            QueuedValue::Inline(sealed) => sealed.clone(),
-            QueuedValue::Long(value) => {
-                identities.has_long_values.store(true, Relaxed);
-                let run = identities.run(value);
-                self.fresh.push((run, value.clone()));
-                Stored::Run(run).seal(key).into()
-            }
-        }
+    fn head(
+        &mut self,
+        identities: &Identities,
+        key: &[u8],
+        value: &QueuedValue,
+        is_compressing: bool,
+    ) -> IVec {
+        let content = value.content();
+        let frame = is_compressing.then(|| compress(&content)).flatten();
+        self.saved_bytes += frame
+            .as_ref()
+            .map_or(0, |frame| content.len() - frame.len());
+        let (packing, long) = match (frame, value) {
+            (None, QueuedValue::Inline(sealed)) => return sealed.clone(),
+            (None, QueuedValue::Long(_)) => (Packing::Plain, content),
+            (Some(frame), _) if frame.len() > CHUNK_BYTES => (Packing::Zstd, frame.into()),
+            (Some(frame), _) => return Stored::Inline(&frame).seal(key, Packing::Zstd).into(),
+        };
+        identities.has_long_values.store(true, Relaxed);
+        let run = identities.run(&long);
+        self.fresh.push((run, long));
+        Stored::Run(run).seal(key, packing).into()
     }
 
     fn redo(&self, trees: &Trees) -> sled::Result<i64> {
@@ -289,7 +321,7 @@ fn set_head(trees: &Trees, key: &[u8], head: Option<&IVec>) -> sled::Result<i64>
 fn run_under(trees: &Trees, key: &[u8]) -> sled::Result<Option<Extent>> {
     let stored = trees.items.get(key)?;
     Ok(stored.and_then(|stored| match Stored::open(key, &stored) {
-        Ok(Stored::Run(run)) => Some(run),
+        Ok((Stored::Run(run), _)) => Some(run),
         _ => None,
     }))
 }

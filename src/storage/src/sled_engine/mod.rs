@@ -29,6 +29,7 @@ mod sync_counter;
 
 use crate::buffer::{BufferedWrite, Syncer};
 use crate::changes::last_changes;
+use crate::compression::unpack;
 use crate::engine_guard::{EngineGuard, corrupt};
 use crate::fault::Fault;
 use crate::folder::FolderError;
@@ -379,10 +380,11 @@ impl Engine {
                 tidy,
                 ..
             } = &engine.started;
-            let growth = journal::apply(trees, identities, changes)?;
-            engine.engine_guard.reusable().on_growth(growth);
+            let is_compressing = engine.engine_guard.is_compressing();
+            let stored = journal::apply(trees, identities, changes, is_compressing)?;
+            engine.engine_guard.reusable().on_growth(stored.growth);
             engine.syncs.on_write();
-            tidy.after(count, bytes, growth)
+            tidy.after(count, stored.bytes, stored.growth)
         })?;
         garbage::after(count, bytes);
         self.batches_written.fetch_add(1, Relaxed);
@@ -418,13 +420,20 @@ impl Engine {
         key: &[u8],
         stored: &sled::IVec,
     ) -> Result<Option<Result<Bytes, StorageError>>, StorageError> {
-        let run = match Stored::open(key, stored) {
-            Ok(Stored::Inline(_)) => return Ok(Some(Ok(stored::inline_value(stored.clone())))),
-            Ok(Stored::Run(run)) => run,
+        let unpacked =
+            |packing, content| unpack(packing, content).map_err(|why| corrupt(key, &why));
+        let (run, packing) = match Stored::open(key, stored) {
+            Ok((Stored::Inline(_), packing)) => {
+                return Ok(Some(unpacked(
+                    packing,
+                    stored::inline_value(stored.clone()),
+                )));
+            }
+            Ok((Stored::Run(run), packing)) => (run, packing),
             Err(error) => return Ok(Some(Err(corrupt(key, &error.to_string())))),
         };
         match self.call(|engine| run.read(&engine.started.trees.chunks))? {
-            Ok(value) => Ok(Some(Ok(value))),
+            Ok(content) => Ok(Some(unpacked(packing, content))),
             Err(why) => {
                 let now = self.call(|engine| engine.started.trees.items.get(key))?;
                 Ok((now.as_ref() == Some(stored)).then(|| Err(corrupt(key, &why))))

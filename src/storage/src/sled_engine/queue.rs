@@ -9,6 +9,7 @@ use super::extent::CHUNK_BYTES;
 use super::stored::{self, Stored};
 use crate::buffer::bytes_of;
 use crate::changes::newest_per_key;
+use crate::envelope::Packing;
 use bytes::Bytes;
 
 /// What a change costs sled beside its own bytes: a page of the tree.
@@ -111,11 +112,20 @@ impl Queue {
     }
 }
 
+impl QueuedValue {
+    pub fn content(&self) -> Bytes {
+        match self {
+            Self::Inline(sealed) => stored::inline_value(sealed.clone()),
+            Self::Long(value) => value.clone(),
+        }
+    }
+}
+
 impl Change {
     pub fn new(key: Bytes, value: Option<Bytes>) -> Self {
         let value = value.map(|value| {
             if value.len() <= CHUNK_BYTES {
-                QueuedValue::Inline(Stored::Inline(&value).seal(&key).into())
+                QueuedValue::Inline(Stored::Inline(&value).seal(&key, Packing::Plain).into())
             } else {
                 QueuedValue::Long(value)
             }
@@ -129,10 +139,7 @@ impl Change {
 
     /// What a read of the key returns after this change.
     pub fn content(&self) -> Option<Bytes> {
-        self.value.as_ref().map(|value| match value {
-            QueuedValue::Inline(sealed) => stored::inline_value(sealed.clone()),
-            QueuedValue::Long(value) => value.clone(),
-        })
+        self.value.as_ref().map(QueuedValue::content)
     }
 
     fn value_bytes(&self) -> Option<usize> {

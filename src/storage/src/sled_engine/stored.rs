@@ -1,11 +1,12 @@
 //! What stands under a key in sled: the value itself, or where its run is.
 //!
-//! Both are wrapped in an envelope. Knows nothing of trees.
+//! Both are wrapped in an envelope, whose packing is that of the value: a long one is compressed before it is cut into chunks.
+//! Knows nothing of trees.
 //!
 //! Invariant: any bytes decode to a value, a run or an error.
 
 use super::extent::{CHUNK_BYTES, Extent};
-use crate::envelope::{self, EnvelopeError};
+use crate::envelope::{self, EnvelopeError, Packing};
 use bytes::{Buf as _, Bytes};
 use rejoin_core::codec::{DecodeError, Reader, Writer};
 
@@ -30,36 +31,37 @@ pub enum Unbelievable {
 
 impl<'a> Stored<'a> {
     /// Opens what stands under `key`.
-    pub fn open(key: &[u8], stored: &'a [u8]) -> Result<Self, Unbelievable> {
-        match envelope::open(key, stored)?.split_first() {
-            Some((&INLINE, value)) => Ok(Self::Inline(value)),
+    pub fn open(key: &[u8], stored: &'a [u8]) -> Result<(Self, Packing), Unbelievable> {
+        let (packing, content) = envelope::open_packed(key, stored)?;
+        match content.split_first() {
+            Some((&INLINE, value)) => Ok((Self::Inline(value), packing)),
             Some((&RUN, rest)) => {
                 let mut reader = Reader::new(Bytes::copy_from_slice(rest));
                 let run = Extent::decode(&mut reader)?;
                 reader.finish()?;
-                Ok(Self::Run(run))
+                Ok((Self::Run(run), packing))
             }
             _ => Err(DecodeError::Malformed("the kind of a stored item").into()),
         }
     }
 
     /// The bytes to store under `key`.
-    pub fn seal(&self, key: &[u8]) -> Vec<u8> {
+    pub fn seal(&self, key: &[u8], packing: Packing) -> Vec<u8> {
         match self {
             Self::Inline(value) => {
                 assert!(value.len() <= CHUNK_BYTES, "larger values are runs");
-                envelope::seal(key, &[&[INLINE], value])
+                envelope::seal_packed(key, packing, &[&[INLINE], value])
             }
             Self::Run(run) => {
                 let mut writer = Writer::default();
                 run.encode(&mut writer);
-                envelope::seal(key, &[&[RUN], &writer.finish()])
+                envelope::seal_packed(key, packing, &[&[RUN], &writer.finish()])
             }
         }
     }
 }
 
-/// The value of an item that is known to be inline and sound. It shares sled's bytes.
+/// The content of an item that is known to be inline and sound. It shares sled's bytes.
 pub fn inline_value(stored: sled::IVec) -> Bytes {
     let mut value = Bytes::from_owner(stored);
     value.advance(envelope::OVERHEAD_BYTES + size_of_val(&INLINE));
@@ -71,12 +73,23 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
+    #[test]
+    fn golden_compressed_item_is_read() {
+        let golden = "d702101a8e6e4bbb33670028b52ffd60f400650000286d696c6b2c0100ec508b16";
+        let stored = hex::decode(golden).unwrap();
+        let Ok((Stored::Inline(frame), packing)) = Stored::open(b"cart", &stored) else {
+            panic!("it does not open as an inline value");
+        };
+        let value = crate::compression::unpack(packing, Bytes::copy_from_slice(frame));
+        assert_eq!(value.unwrap(), "milk,".repeat(100));
+    }
+
     proptest! {
         #[test]
         fn runs_and_values_survive_the_trip(key: Vec<u8>, value: Vec<u8>, id: u64, bytes: u64) {
             for item in [Stored::Inline(&value), Stored::Run(Extent { id, bytes })] {
-                let sealed = item.seal(&key);
-                prop_assert_eq!(Stored::open(&key, &sealed), Ok(item));
+                let sealed = item.seal(&key, Packing::Zstd);
+                prop_assert_eq!(Stored::open(&key, &sealed), Ok((item, Packing::Zstd)));
             }
         }
 

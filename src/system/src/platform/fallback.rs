@@ -29,6 +29,11 @@ pub fn memory_limit() -> Option<u64> {
     None
 }
 
+/// `None`: it is unknown.
+pub fn physical_memory() -> Option<u64> {
+    None
+}
+
 /// Does nothing: elsewhere a nice value is that of the whole process.
 pub fn lower_thread_priority() {}
 

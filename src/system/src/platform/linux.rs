@@ -123,6 +123,16 @@ pub fn memory_limit() -> Option<u64> {
     lowest_memory_limit(Path::new("/sys/fs/cgroup"), &groups)
 }
 
+/// The memory of the machine.
+pub fn physical_memory() -> Option<u64> {
+    let text = fs::read_to_string("/proc/meminfo").ok()?;
+    let total = text
+        .lines()
+        .find_map(|line| line.strip_prefix("MemTotal:"))?;
+    let kib: u64 = total.split_whitespace().next()?.parse().ok()?;
+    kib.checked_mul(1024)
+}
+
 /// A limit may be set on any group above the process's own. A container may see only the top of its path.
 fn lowest_memory_limit(mount: &Path, groups: &str) -> Option<u64> {
     let limits = groups.lines().filter_map(|line| {

@@ -29,6 +29,8 @@ pub struct NodeLayout {
     pub name: NodeId,
     pub host: String,
     zone: Option<String>,
+    /// An automatic cache takes its share of the whole machine, so it suits only a node that has one to itself.
+    has_own_machine: bool,
     client_port: u16,
     peer_port: u16,
     metrics_port: u16,
@@ -62,6 +64,10 @@ impl NodeLayout {
                 name: name.clone(),
                 host: host.clone(),
                 zone: zone.clone(),
+                has_own_machine: arguments
+                    .nodes
+                    .iter()
+                    .all(|other| other.name == *name || machine(&other.host) != machine(host)),
                 client_port: take_port(arguments.client_port)?,
                 peer_port: take_port(arguments.peer_port)?,
                 metrics_port: take_port(arguments.metrics_port)?,
@@ -107,6 +113,9 @@ impl NodeLayout {
             setting("join_token_file", JOIN_TOKEN),
             setting("metrics", &listener(self.metrics_port)),
         ];
+        if self.has_own_machine {
+            lines.push(setting("cache_bytes", "auto"));
+        }
         if !self.is_local() {
             lines.push(setting("metrics_token_file", METRICS_TOKEN));
             lines.push("metrics_tls = true".to_owned());

@@ -398,6 +398,9 @@ metrics! {
         CACHED = Gauge "cached" in Bytes:
             "Memory that the record cache holds";
             alert "(informational)";
+        CACHE_LIMIT = Gauge "cache_limit" in Bytes:
+            "The size that `cache_bytes` stands for on this node, for pages and records together";
+            alert "(informational)";
         DISK_WAITING = Gauge "disk_waiting":
             "Requests that wait for a read of the disk";
             alert "it stays in the hundreds: the disk is too slow for the load";
