@@ -3,9 +3,11 @@
 use crate::arguments::Server;
 use crate::output::Format;
 use crate::plugin_names::PluginNames;
+use rejoin_client::pipeline::CallPipeline;
 use rejoin_client::tls::{Tls, endpoint};
 use rejoin_client::token::{Bearer, BearerToken, Known};
 use rejoin_core::limits::GET_BYTES_MAX;
+use rejoin_wire::pipeline::UnaryRequest;
 use rejoin_wire::proto::v1::backups_client::BackupsClient;
 use rejoin_wire::proto::v1::buckets_client::BucketsClient;
 use rejoin_wire::proto::v1::cluster_client::ClusterClient;
@@ -14,9 +16,12 @@ use rejoin_wire::proto::v1::kv_client::KvClient;
 use rejoin_wire::proto::v1::plugins_client::PluginsClient;
 use rejoin_wire::proto::v1::{ListPluginsRequest, RingRequest};
 use std::time::Duration;
+use tonic::client::Grpc;
+use tonic::codegen::http::uri::PathAndQuery;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
+use tonic_prost::ProstCodec;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const BINDING_TIMEOUT: Duration = Duration::from_secs(60);
@@ -167,6 +172,24 @@ impl Connection {
             errln!("{}", step.to_str().unwrap_or_default());
         }
         answer.map(Response::into_inner)
+    }
+
+    /// Makes one call of `Kv`.
+    pub async fn unary<Q: UnaryRequest>(&self, message: Q) -> Result<Q::Response, Status> {
+        let mut grpc = Grpc::new(self.known()).max_decoding_message_size(DECODED_BYTES_MAX);
+        grpc.ready()
+            .await
+            .map_err(|error| Status::from_error(error.into()))?;
+        let path = PathAndQuery::from_static(Q::PATH);
+        self.shown(
+            grpc.unary(self.request(message), path, ProstCodec::default())
+                .await,
+        )
+    }
+
+    /// Lets concurrent calls of `Kv` share a stream of this connection.
+    pub fn pipeline(&self) -> CallPipeline {
+        CallPipeline::new(self.known())
     }
 
     /// The names that the text of an answer needs. If the node does not give them, the text has digests.

@@ -50,7 +50,9 @@ pub mod listing;
 mod liveness;
 mod membership;
 mod nodes;
-mod pipeline;
+// For the command line, which sends its calls to one address. Not part of the interface.
+#[doc(hidden)]
+pub mod pipeline;
 pub mod placement;
 pub mod resolver;
 pub mod retry;

@@ -21,6 +21,7 @@ use rejoin_system::supervisor;
 use std::collections::VecDeque;
 use std::io::{self, IsTerminal as _};
 use std::path::Path;
+use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tonic::Status;
@@ -28,10 +29,12 @@ use tonic_types::StatusExt as _;
 
 /// Enough requests in flight to share the nodes' disk syncs.
 const WINDOW_LINES: usize = 64;
+/// A job that allows a larger window widens it while lines end within this time, and otherwise narrows it again.
+const QUICK_LINE: Duration = Duration::from_millis(200);
 /// Well below what a node admits from one connection. A longer line is sent alone.
 const WINDOW_BYTES: usize = 4 * 1024 * 1024;
-/// Lines that are read ahead of the window.
-const READ_AHEAD_LINES: usize = 4;
+/// Batches of lines that are read ahead of the window. One has a buffer's worth, after a first line of any length.
+const READ_AHEAD_BATCHES: usize = 4;
 
 /// The reasons for which a node refuses one line, and may accept the next.
 const LINE_REASONS: &[&str] = &[
@@ -71,7 +74,9 @@ impl From<Status> for LineError {
 /// A job that goes through the lines of one input.
 pub struct LineJob {
     name: String,
-    lines: mpsc::Receiver<InputLine>,
+    batches: mpsc::Receiver<VecDeque<InputLine>>,
+    lines: VecDeque<InputLine>,
+    window_max: usize,
     reader: JoinHandle<io::Result<()>>,
     format: Format,
     skipped: u64,
@@ -94,11 +99,15 @@ impl LineJob {
         if path == Path::new("-") && io::stdin().is_terminal() {
             format.note("reading lines from the terminal; end them with Ctrl-D");
         }
-        let (sender, lines) = mpsc::channel(READ_AHEAD_LINES);
+        let (sender, batches) = mpsc::channel(READ_AHEAD_BATCHES);
         let reader = supervisor::blocking("the reader of lines", move || {
             let mut reader = LineReader::new(source)?;
             while let Some(line) = reader.next_line()? {
-                if sender.blocking_send(line).is_err() {
+                let mut batch = VecDeque::from([line]);
+                while reader.has_buffered_line() {
+                    batch.extend(reader.next_line()?);
+                }
+                if sender.blocking_send(batch).is_err() {
                     break;
                 }
             }
@@ -106,13 +115,20 @@ impl LineJob {
         });
         Ok(Self {
             name,
-            lines,
+            batches,
+            lines: VecDeque::new(),
+            window_max: WINDOW_LINES,
             reader,
             format,
             skipped: 0,
             last_line: 0,
             stopped_by: None,
         })
+    }
+
+    /// For a `send` that can have more requests in flight than one connection takes.
+    pub fn with_window_max(self, window_max: usize) -> Self {
+        Self { window_max, ..self }
     }
 
     /// Runs to the end of the input, or until a line stops the job and the requests in flight have ended.
@@ -129,32 +145,37 @@ impl LineJob {
         let mut window = VecDeque::new();
         let mut waiting: Option<(WindowEntry, Result<Q, String>)> = None;
         let mut has_more = true;
+        let mut lines_max = WINDOW_LINES;
         loop {
             if self.stopped_by.is_some() {
                 has_more = false;
                 waiting = None;
             }
-            if let Some((entry, request)) = waiting.take_if(|(entry, _)| entry.fits(&window)) {
+            if let Some((entry, request)) =
+                waiting.take_if(|(entry, _)| entry.fits(&window, lines_max))
+            {
                 let number = entry.number;
                 self.last_line = number;
                 window.push_back(entry);
+                let sent_at = Instant::now();
                 in_flight.push_back(async move {
                     let outcome = match request {
                         Ok(request) => send(request).await,
                         Err(message) => Err(LineError::Skip(anyhow::Error::msg(message))),
                     };
-                    (number, outcome)
+                    (number, sent_at, outcome)
                 });
             }
             tokio::select! {
-                Some((number, outcome)) = in_flight.next() => {
+                Some((number, sent_at, outcome)) = in_flight.next() => {
                     window.pop_front();
+                    lines_max = next_window(lines_max, sent_at.elapsed(), self.window_max);
                     match outcome {
                         Ok(result) => succeeded(number, result),
                         Err(error) => self.report(number, error),
                     }
                 }
-                line = self.lines.recv(), if has_more && waiting.is_none() => match line {
+                line = self.next_line(), if has_more && waiting.is_none() => match line {
                     Some(line) => waiting = Some(WindowEntry::parse(line, &parse)),
                     None => has_more = false,
                 },
@@ -184,6 +205,14 @@ impl LineJob {
             return Err(FailureKind::Skipped.error(format!("skipped {lines} of {}", self.name)));
         }
         Ok(())
+    }
+
+    /// Loses no line if it is cancelled.
+    async fn next_line(&mut self) -> Option<InputLine> {
+        if self.lines.is_empty() {
+            self.lines = self.batches.recv().await?;
+        }
+        self.lines.pop_front()
     }
 
     fn report(&mut self, number: u64, error: LineError) {
@@ -219,12 +248,22 @@ impl WindowEntry {
         (entry, parsed.map(|(_, request)| request))
     }
 
-    fn fits(&self, window: &VecDeque<Self>) -> bool {
+    fn fits(&self, window: &VecDeque<Self>, lines_max: usize) -> bool {
         let bytes: usize = window.iter().map(|entry| entry.bytes).sum();
-        let has_room = window.len() < WINDOW_LINES && bytes + self.bytes <= WINDOW_BYTES;
+        let has_room = window.len() < lines_max && bytes + self.bytes <= WINDOW_BYTES;
         let is_key_busy = self.key.is_some() && window.iter().any(|entry| entry.key == self.key);
         window.is_empty() || (has_room && !is_key_busy)
     }
+}
+
+/// The window after a line that took this long. On a slow cluster, more lines in flight would only wait, and time out.
+fn next_window(lines: usize, taken: Duration, lines_max: usize) -> usize {
+    let next = if taken <= QUICK_LINE {
+        lines + 1
+    } else {
+        lines - 1
+    };
+    next.min(lines_max).max(WINDOW_LINES)
 }
 
 views! {
@@ -236,4 +275,19 @@ views! {
         #[serde(skip)]
         text: String = one_line(&failure.text).into_owned(),
     } => "line {line}: {text}"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn window_widens_only_while_lines_end_quickly() {
+        let after = |lines, taken, lines_max| {
+            (0..500).fold(lines, |lines, _| next_window(lines, taken, lines_max))
+        };
+        assert_eq!(after(WINDOW_LINES, QUICK_LINE, 192), 192);
+        assert_eq!(after(192, 2 * QUICK_LINE, 192), WINDOW_LINES);
+        assert_eq!(after(WINDOW_LINES, QUICK_LINE, WINDOW_LINES), WINDOW_LINES);
+    }
 }

@@ -11,6 +11,8 @@ use std::io::{self, BufRead as _, BufReader, Cursor, ErrorKind, Read};
 
 /// Room for the largest key with all its siblings, even if every byte is escaped.
 const LINE_BYTES_MAX: usize = 3 * OBJECT_BYTES_MAX;
+/// The lines in so many bytes can be handed over together.
+const BUFFER_BYTES: usize = 64 * 1024;
 /// How much UTF-16 is converted at a time.
 const CHUNK_BYTES: u64 = 8 * 1024;
 /// Enough to recognise every format below.
@@ -65,7 +67,7 @@ impl LineReader {
             });
         }
         Ok(Self {
-            source: BufReader::new(source),
+            source: BufReader::with_capacity(BUFFER_BYTES, source),
             number: 0,
             is_after_cr: false,
         })
@@ -81,6 +83,16 @@ impl LineReader {
             }
         }
         Ok(None)
+    }
+
+    /// Whether `next_line` has a line without reading more, which could wait for a pipe.
+    pub fn has_buffered_line(&self) -> bool {
+        let mut text = self
+            .source
+            .buffer()
+            .iter()
+            .skip_while(|byte| !byte.is_ascii_graphic());
+        text.any(|byte| matches!(byte, b'\n' | b'\r'))
     }
 
     /// Keeps at most one byte more than the limit.

@@ -11,7 +11,7 @@ use crate::arguments::Server;
 use crate::arguments::bucket::quorum_choice;
 use crate::arguments::data::{IfExists, ImportArgs};
 use crate::bucket;
-use crate::connection::Connection;
+use crate::call_pool::{CallPool, POOLED_CALLS_MAX};
 use crate::failure::CommandEffect;
 use crate::lines::{LineError, LineJob};
 use crate::progress::ProgressLine;
@@ -34,20 +34,18 @@ const RACES_MAX: usize = 3;
 
 pub async fn run(import: ImportArgs, server: &Server) -> anyhow::Result<()> {
     let format = server.format();
-    let connection = Connection::open(server)
-        .await?
-        .with_trace(import.write.trace);
-    let properties = bucket::fetch_properties(&import.bucket, &connection).await?;
+    let pool = CallPool::open(server, import.write.trace).await?;
+    let properties = bucket::fetch_properties(&import.bucket, pool.first()).await?;
     anyhow::ensure!(
         properties.r#type.is_empty() || import.if_exists != Some(IfExists::Replace),
         "--if-exists replace needs a bucket without a type, because states are always merged; import into an empty bucket instead"
     );
     let importer = Importer {
-        connection: &connection,
+        pool: &pool,
         arguments: &import,
         properties,
     };
-    let mut job = LineJob::open(&import.file, format)?;
+    let mut job = LineJob::open(&import.file, format)?.with_window_max(POOLED_CALLS_MAX);
     let mut summary = ImportView {
         bucket: import.bucket.clone(),
         ..ImportView::default()
@@ -76,7 +74,7 @@ pub async fn run(import: ImportArgs, server: &Server) -> anyhow::Result<()> {
 }
 
 struct Importer<'a> {
-    connection: &'a Connection,
+    pool: &'a CallPool,
     arguments: &'a ImportArgs,
     properties: proto::Properties,
 }
@@ -244,31 +242,28 @@ impl Importer<'_> {
 
     /// An unknown outcome is retried too: each put has a condition or a request id, or is a state.
     async fn put(&self, request: proto::PutRequest) -> Result<proto::PutResponse, Status> {
-        let connection = self.connection;
-        let attempt = async || {
-            let request = connection.request(request.clone());
-            connection.shown(connection.kv().put(request).await)
-        };
-        let reply = retrying(CommandEffect::Reads, attempt).await?;
+        let reply = retrying(CommandEffect::Reads, async || {
+            self.pool.call(&request).await
+        })
+        .await?;
         check_zones(request.write_zones, &reply.zones, &reply.coordinator)
             .map_err(|error| Status::unknown(error.to_string()))?;
         Ok(reply)
     }
 
     async fn get(&self, key: &Bytes) -> Result<proto::GetResponse, Status> {
-        let connection = self.connection;
-        let attempt = async || {
-            let request = connection.request(proto::GetRequest {
-                bucket: self.arguments.bucket.clone(),
-                key: key.clone(),
-                with_siblings: true,
-                raw: true,
-                quorum: quorum_choice(self.arguments.write.quorum).into(),
-                ..proto::GetRequest::default()
-            });
-            connection.shown(connection.kv().get(request).await)
+        let request = proto::GetRequest {
+            bucket: self.arguments.bucket.clone(),
+            key: key.clone(),
+            with_siblings: true,
+            raw: true,
+            quorum: quorum_choice(self.arguments.write.quorum).into(),
+            ..proto::GetRequest::default()
         };
-        retrying(CommandEffect::Reads, attempt).await
+        retrying(CommandEffect::Reads, async || {
+            self.pool.call(&request).await
+        })
+        .await
     }
 }
 

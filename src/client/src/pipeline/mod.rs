@@ -22,7 +22,7 @@ use tonic::Status;
 
 /// The pipelined calls of one connection.
 #[derive(Debug)]
-pub(crate) struct CallPipeline {
+pub struct CallPipeline {
     channel: Known,
     /// The latest stream. Earlier ones may still be receiving replies.
     latest: Mutex<Option<SharedLedger>>,
