@@ -238,6 +238,9 @@ async fn serve_typed(client: &Client, request: &Request) -> anyhow::Result<Json>
             json!(client.counter(bucket).increment_by(key, amount).await?.view)
         }
         ("set", "get") => json!(client.set(bucket).get(key).await?),
+        ("set", "contains") => json!(client.set(bucket).contains(key, first).await?),
+        ("set", "size") => json!(client.set(bucket).size(key).await?),
+        ("map", "fields") => json!(client.map(bucket).fields(key, [name]).await?),
         ("set", "add") => json!(client.set(bucket).add(key, [first]).await?.view),
         ("set", "remove") => json!(client.set(bucket).remove(key, [first]).await?.view),
         ("map", "get") => json!(client.map(bucket).get(key).await?),

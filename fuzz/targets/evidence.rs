@@ -48,7 +48,7 @@ impl GuestRunner for Longest {
                 };
                 Answer::Judged { judgement, fuel: 5 }
             }
-            Ask::Apply { .. } | Ask::View(_) | Ask::Parse(_) => {
+            Ask::Apply { .. } | Ask::View(_) | Ask::Query { .. } | Ask::Parse(_) => {
                 Answer::Failed(GuestFailure::WrongRole {
                     digest: question.binding.digest,
                     role: "updater",

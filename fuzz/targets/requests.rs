@@ -178,6 +178,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         ..proto::DeleteRequest::default()
     };
     let get = proto::GetRequest {
+        query: None,
         bucket: carts(),
         key,
         r: Some(2),

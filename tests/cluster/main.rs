@@ -81,6 +81,7 @@ mod printing;
 mod private_files;
 mod probes;
 mod processes;
+mod queries;
 mod quorums;
 mod raw_http;
 mod reaping;

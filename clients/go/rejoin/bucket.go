@@ -27,6 +27,20 @@ func (b *Bucket) Get(ctx context.Context, key string, options ...GetOption) (Rea
 	return readOf(reply), nil
 }
 
+// Query returns the answer of the bucket's type to a query, instead of the view. A missing key has no answer, and is no
+// error. A node before 0.3.0 cannot answer, which is refused with CLUSTER_VERSION.
+func (b *Bucket) Query(ctx context.Context, key string, query []byte, options ...GetOption) (Read, error) {
+	withQuery := func(request *rejoinpb.GetRequest) { request.Query = append([]byte{}, query...) }
+	reply, err := b.get(ctx, key, append([]GetOption{withQuery}, options...))
+	if err != nil {
+		return Read{}, err
+	}
+	if !reply.IsQueryAnswer {
+		return Read{}, &Error{ErrRefused, "CLUSTER_VERSION", "the node ignored the query; upgrade it to 0.3.0 or later"}
+	}
+	return readOf(reply), nil
+}
+
 func (b *Bucket) get(ctx context.Context, key string, options []GetOption) (*rejoinpb.GetResponse, error) {
 	request := b.getRequest(key, options)
 	reply, err := callKey(ctx, b, reads, key, func(ctx context.Context, n *node) (*rejoinpb.GetResponse, error) {

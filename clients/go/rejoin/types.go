@@ -78,6 +78,23 @@ func (h Handle[V]) ApplyDetailed(ctx context.Context, key string, operation any,
 	return AppliedView[V]{applied, view}, err
 }
 
+// query returns the type's answer; that for a missing key is the zero A.
+func query[A any](ctx context.Context, bucket *Bucket, key string, question object, options []GetOption) (A, error) {
+	var none A
+	encoded, err := json.Marshal(question)
+	if err != nil {
+		return none, &Error{Class: ErrRefused, Message: "the query has no form in JSON: " + err.Error()}
+	}
+	read, err := bucket.Query(ctx, key, encoded, options...)
+	if err != nil || len(read.Values) == 0 {
+		return none, err
+	}
+	if answer, ok := decodeView[A](read.Values[0].Data); ok {
+		return answer, nil
+	}
+	return none, &Error{ErrRefused, "NO_VIEW", fmt.Sprintf("the bucket %s has another type", bucket.name)}
+}
+
 func decodeView[V any](data []byte) (V, bool) {
 	var view, none V
 	decoder := json.NewDecoder(bytes.NewReader(data))
@@ -116,6 +133,18 @@ func (c *Client) Set(bucket string) Set {
 	return Set{Handle[[]any]{c.Bucket(bucket)}}
 }
 
+// Contains reports whether the set has a member. The set is not downloaded.
+func (s Set) Contains(ctx context.Context, key string, member any, options ...GetOption) (bool, error) {
+	answer, err := query[struct{ Contains [1]bool }](ctx, s.Bucket, key, object{"contains": []any{member}}, options)
+	return answer.Contains[0], err
+}
+
+// Size returns the number of members.
+func (s Set) Size(ctx context.Context, key string, options ...GetOption) (int, error) {
+	answer, err := query[struct{ Size int }](ctx, s.Bucket, key, object{"size": true}, options)
+	return answer.Size, err
+}
+
 // Add adds a member.
 func (s Set) Add(ctx context.Context, key string, member any, options ...WriteOption) ([]any, error) {
 	return s.Apply(ctx, key, object{"add": []any{member}}, options...)
@@ -137,6 +166,11 @@ type Map struct{ Handle[map[string]any] }
 // Map returns a handle to a bucket of the type map or lww-map.
 func (c *Client) Map(bucket string) Map {
 	return Map{Handle[map[string]any]{c.Bucket(bucket)}}
+}
+
+// Fields returns those of the named fields that the map has.
+func (m Map) Fields(ctx context.Context, key string, names []string, options ...GetOption) (map[string]any, error) {
+	return query[map[string]any](ctx, m.Bucket, key, object{"fields": append([]string{}, names...)}, options)
 }
 
 // Set sets a field.

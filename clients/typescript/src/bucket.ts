@@ -217,8 +217,16 @@ export class Bucket<T> {
     throw new RefusedError({ reason: "NO_VIEW", message });
   }
 
-  async #get(key: Key, options: GetOptions & RawOption): Promise<kv.GetResponse> {
-    const request = { ...this.#getRequest(key, options), raw: options.raw ?? false };
+  /** The answer of the bucket's type to a query, instead of the view. A missing key has none. */
+  async query(key: Key, query: object | string | Uint8Array, options: GetOptions = {}): Promise<T | undefined> {
+    const response = await this.#get(key, options, encodeOperation(query));
+    if (response.isQueryAnswer) return readViewOf(response, this.#codec).view;
+    const message = "the node ignored the query; upgrade it to 0.3.0 or later";
+    throw new RefusedError({ reason: "CLUSTER_VERSION", message });
+  }
+
+  async #get(key: Key, options: GetOptions & RawOption, query?: Uint8Array): Promise<kv.GetResponse> {
+    const request = { ...this.#getRequest(key, options), raw: options.raw ?? false, query };
     const response = await this.#call("idempotent", request.key, this.#nodes.deadline(options), (channel, attempt) =>
       channel.kv.get(request, attempt),
     );

@@ -63,6 +63,16 @@ export class CounterHandle extends Handle<number> {
 
 /** Its view has the members in order. */
 export class SetHandle<Member extends Json = Json> extends Handle<Member[]> {
+  /** The set is not downloaded. */
+  async contains(key: Key, member: Member, options?: GetOptions): Promise<boolean> {
+    const found = fieldsOf(await this.bucket.query(key, { contains: [member] }, options))?.contains;
+    return Array.isArray(found) && found[0] === true;
+  }
+
+  async size(key: Key, options?: GetOptions): Promise<number> {
+    return Number(fieldsOf(await this.bucket.query(key, { size: true }, options))?.size ?? 0);
+  }
+
   add(key: Key, members: readonly Member[], options?: ApplyOptions): Promise<Member[] | undefined> {
     return this.apply(key, { add: members }, options);
   }
@@ -86,6 +96,11 @@ type Fields = Record<string, Json>;
 
 /** For the types `map` and `lww-map`. */
 export class MapHandle extends Handle<Fields> {
+  /** Those of the named fields that the map has. */
+  async fields(key: Key, names: readonly string[], options?: GetOptions): Promise<Fields> {
+    return fieldsOf(await this.bucket.query(key, { fields: names }, options)) ?? {};
+  }
+
   set(key: Key, field: string, value: Json, options?: ApplyOptions): Promise<Fields | undefined> {
     return this.apply(key, { set: { [field]: value } }, options);
   }

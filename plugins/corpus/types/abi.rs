@@ -130,3 +130,7 @@ unsafe extern "C" fn operations(params: *const u8, length: usize) -> &'static Li
     );
     Box::leak(Box::new(List::of(lists.leak())))
 }
+
+#[cfg(answers_queries)]
+#[path = "queries.rs"]
+mod queries;

@@ -1,3 +1,3 @@
 //! The plugin `lww-map`.
 
-types::export_type!(types::map::LwwMap);
+types::export_queried_type!(types::map::LwwMap);

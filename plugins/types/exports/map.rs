@@ -1,3 +1,3 @@
 //! The plugin `map`.
 
-types::export_type!(types::map::Map);
+types::export_queried_type!(types::map::Map);

@@ -1,3 +1,3 @@
 //! The plugin `set`.
 
-types::export_type!(types::set::Set);
+types::export_queried_type!(types::set::Set);

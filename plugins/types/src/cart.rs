@@ -3,7 +3,7 @@
 //! Invariant: a removal takes out exactly the quantity that it saw. A concurrent addition survives with its own quantity.
 
 use crate::entries::{Entries, Value};
-use crate::fields::{self, Edit, Path};
+use crate::fields::{self, Edit, Path, Scope};
 use crate::{DataType, Delta, Refusal, Writer, operation};
 
 const KIND: u8 = b'k';
@@ -22,6 +22,7 @@ impl DataType for Cart {
         r#"{"set":{"eggs":0}}"#,
         r#"{"clear":true}"#,
     ];
+    const IS_DELTA_WHOLE: bool = true;
 
     fn join(one: &[u8], other: &[u8]) -> Result<Vec<u8>, Refusal> {
         Entries::join(KIND, one, other)
@@ -30,11 +31,15 @@ impl DataType for Cart {
     fn apply(state: Option<&[u8]>, operation: &[u8], by: Writer) -> Result<Delta, Refusal> {
         let [add, remove, set, clear] =
             operation::read(operation, ["add", "remove", "set", "clear"])?;
+        let scope = match clear {
+            Some(_) => Scope::all(),
+            None => Scope::fields([&add, &remove, &set]),
+        };
         let add = operation::members("add", add)?;
         let set = operation::members("set", set)?;
         operation::check_distinct(&[&add, &set])?;
         let cart = Path::default();
-        Edit::run(KIND, state, by, |edit| {
+        Edit::run(KIND, state, by, scope, |edit| {
             if operation::flag("clear", clear)? {
                 edit.clear(&cart);
             }

@@ -37,6 +37,15 @@ impl Encoder {
         Self(vec![MAGIC, kind, format as u8])
     }
 
+    pub fn reserve(&mut self, bytes: usize) {
+        self.0.reserve(bytes);
+    }
+
+    /// Appends what another encoder wrote.
+    pub fn raw(&mut self, bytes: &[u8]) {
+        self.0.extend_from_slice(bytes);
+    }
+
     pub fn number(&mut self, mut number: u64) {
         while number >= 0x80 {
             self.0.push(number as u8 | 0x80);
@@ -77,7 +86,27 @@ impl<'a> Decoder<'a> {
         self.0.is_empty()
     }
 
+    pub fn rest(&self) -> &'a [u8] {
+        self.0
+    }
+
+    /// Inlined, like `bytes`, because skipping the entries of a large state consists of little else.
+    #[inline(always)]
     pub fn number(&mut self) -> Option<u64> {
+        match *self.0 {
+            [only @ ..0x80, ref rest @ ..] => {
+                self.0 = rest;
+                Some(only.into())
+            }
+            [low, high @ 1..0x80, ref rest @ ..] => {
+                self.0 = rest;
+                Some(u64::from(high) << 7 | u64::from(low & 0x7F))
+            }
+            _ => self.long_number(),
+        }
+    }
+
+    fn long_number(&mut self) -> Option<u64> {
         let mut number = 0;
         let mut shift = 0;
         loop {
@@ -107,11 +136,19 @@ impl<'a> Decoder<'a> {
         Some(if low & 1 == 0 { total } else { -total })
     }
 
+    #[inline(always)]
     pub fn bytes(&mut self) -> Option<&'a [u8]> {
         let length = usize::try_from(self.number()?).ok()?;
         let (bytes, rest) = self.0.split_at_checked(length)?;
         self.0 = rest;
         Some(bytes)
+    }
+}
+
+impl<'a> From<&'a [u8]> for Decoder<'a> {
+    /// Continues in the middle of a state.
+    fn from(rest: &'a [u8]) -> Self {
+        Self(rest)
     }
 }
 

@@ -7,7 +7,7 @@
 
 use crate::codec::{Decoder, Encoder, Format, incremented, write_integer};
 use crate::entries::{Count, Entries, Entry, Tally, Value, join_by_actor};
-use crate::fields::{Edit, Path};
+use crate::fields::{Edit, Path, Scope};
 use crate::{DataType, Delta, Dot, Refusal, Writer, operation};
 use std::borrow::Cow;
 
@@ -61,7 +61,7 @@ impl DataType for Counter {
             (amount, is_reset, state.map(Format::of))
         else {
             let field = only_field()?;
-            return Edit::run(KIND, Some(&as_entries(state)?), by, |edit| {
+            return Edit::run(KIND, Some(&as_entries(state)?), by, Scope::all(), |edit| {
                 if is_reset {
                     edit.remove(&field);
                 }
@@ -131,7 +131,7 @@ fn as_entries(state: Option<&[u8]>) -> Result<Cow<'_, [u8]>, Refusal> {
     });
     let context = shares.iter().map(|share| share.last).collect();
     Ok(Entries::new(context, entries.collect(), Format::Second)
-        .encode(KIND, &[])
+        .encode(KIND)
         .into())
 }
 

@@ -26,6 +26,8 @@ pub trait DataType {
     const USAGE: &'static str;
     /// Typical operations, for the law check.
     const OPERATIONS: &'static [&'static str];
+    /// Every delta is the whole new state, so a node need not merge it.
+    const IS_DELTA_WHOLE: bool = false;
 
     /// Must be commutative, associative and idempotent.
     fn join(one: &[u8], other: &[u8]) -> Result<Vec<u8>, Refusal>;
@@ -34,6 +36,17 @@ pub trait DataType {
 
     /// The JSON that a reader sees.
     fn view(state: &[u8]) -> Result<Vec<u8>, Refusal>;
+}
+
+/// A type that can show a part of its view without making all of it.
+pub trait Queried: DataType {
+    /// The valid queries, for the message of a refusal.
+    const QUERY_USAGE: &'static str;
+    /// Typical queries, for the law check.
+    const QUERIES: &'static [&'static str];
+
+    /// The answer is JSON, and follows from the view.
+    fn query(state: &[u8], query: &[u8]) -> Result<Vec<u8>, Refusal>;
 }
 
 /// Names one operation for ever. The counters of one actor only grow.
@@ -110,5 +123,15 @@ impl Refusal {
             ],
         };
         parts.concat()
+    }
+
+    /// The code and the message if a query is refused.
+    pub fn for_query<T: Queried>(&self) -> (&'static str, String) {
+        let (code, why, ending) = match self {
+            Self::Unknown(name) => ("unknown-query", name, " is not a query; valid queries: "),
+            Self::Malformed(why) => ("malformed-query", why, "; valid queries: "),
+            _ => return (self.code(), self.message::<T>()),
+        };
+        (code, [why, ending, T::QUERY_USAGE].concat())
     }
 }

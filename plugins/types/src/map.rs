@@ -4,9 +4,9 @@
 //!
 //! Invariant: an operation is applied whole or refused whole, and removes or replaces only what it saw.
 
-use crate::entries::Entries;
-use crate::fields::{self, Edit, Path};
-use crate::{DataType, Delta, Refusal, Writer, operation};
+use crate::entries::{Entries, Entry};
+use crate::fields::{self, Edit, Path, Scope};
+use crate::{DataType, Delta, Queried, Refusal, Writer, operation};
 use mergeable::json::Json;
 
 const PARTS: [&str; 7] = [
@@ -47,6 +47,7 @@ impl<const IS_TIMED: bool> DataType for FieldMap<IS_TIMED> {
         r#"{"set":{"visits":100}}"#,
         r#"{"clear":true}"#,
     ];
+    const IS_DELTA_WHOLE: bool = true;
 
     fn join(one: &[u8], other: &[u8]) -> Result<Vec<u8>, Refusal> {
         Entries::join(Self::KIND, one, other)
@@ -54,7 +55,11 @@ impl<const IS_TIMED: bool> DataType for FieldMap<IS_TIMED> {
 
     fn apply(state: Option<&[u8]>, operation: &[u8], by: Writer) -> Result<Delta, Refusal> {
         let parts = operation::read(operation, PARTS)?;
-        Edit::run(Self::KIND, state, by, |edit| {
+        let scope = match &parts {
+            [None, named @ ..] => Scope::fields(named),
+            _clear => Scope::all(),
+        };
+        Edit::run(Self::KIND, state, by, scope, |edit| {
             if IS_TIMED {
                 edit.time_values(by.now_ms);
             }
@@ -63,16 +68,50 @@ impl<const IS_TIMED: bool> DataType for FieldMap<IS_TIMED> {
     }
 
     fn view(state: &[u8]) -> Result<Vec<u8>, Refusal> {
-        let entries = fields::decode(Self::KIND, state)?.entries;
-        for entry in &entries {
-            if fields::check(entry)? == 0 {
-                return Err(Refusal::InvalidState);
-            }
-        }
-        let mut view = Vec::with_capacity(state.len());
-        fields::write_map(&entries, 0, &mut view)?;
-        Ok(view)
+        object(&fields::decode(Self::KIND, state)?.entries, state.len())
     }
+}
+
+impl<const IS_TIMED: bool> Queried for FieldMap<IS_TIMED> {
+    const QUERY_USAGE: &'static str = r#"{"fields": ["FIELD", ...]}"#;
+    const QUERIES: &'static [&'static str] = &[
+        r#"{"fields":["name","visits"]}"#,
+        r#"{"fields":["address","tags"]}"#,
+    ];
+
+    fn query(state: &[u8], query: &[u8]) -> Result<Vec<u8>, Refusal> {
+        let [names] = operation::read_query(query, ["fields"])?;
+        let scope = Scope::fields([&names]);
+        let mut paths = Vec::new();
+        for name in operation::elements("fields", names)? {
+            let Json::String(name) = name else {
+                return Err(operation::needs("fields", "an array of strings"));
+            };
+            paths.push(Path::default().field(&name)?);
+        }
+        paths.sort_unstable_by(|one, other| one.key().cmp(other.key()));
+        let mut entries = fields::decode_scope(Self::KIND, state, &scope)?;
+        // A scope of very many names holds other fields too.
+        entries.retain(|entry| {
+            let later = paths.partition_point(|path| *path.key() <= *entry.key);
+            paths[..later]
+                .last()
+                .is_some_and(|path| entry.key.starts_with(path.key()))
+        });
+        object(&entries, 0)
+    }
+}
+
+/// The JSON of the fields that these entries belong to.
+fn object(entries: &[Entry], expected_bytes: usize) -> Result<Vec<u8>, Refusal> {
+    for entry in entries {
+        if fields::check(entry)? == 0 {
+            return Err(Refusal::InvalidState);
+        }
+    }
+    let mut text = Vec::with_capacity(expected_bytes);
+    fields::write_map(entries, 0, &mut text)?;
+    Ok(text)
 }
 
 /// Applies the parts of an operation to the map at a path. Removals come first, so that one operation can replace a field.

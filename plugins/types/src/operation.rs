@@ -1,4 +1,4 @@
-//! Reads the JSON of an operation, and says what is wrong with it.
+//! Reads the JSON of an operation or a query, and says what is wrong with it.
 //!
 //! Invariant: a message quotes a bounded part of what the client sent.
 
@@ -12,10 +12,15 @@ pub fn read<'a, const N: usize>(
     text: &'a [u8],
     names: [&str; N],
 ) -> Result<[Option<Json<'a>>; N], Refusal> {
-    let operation = Json::parse(text).map_err(|fault| {
-        Refusal::Malformed(["the operation is not JSON: ", &fault.to_string()].concat())
-    })?;
-    parts(operation, names)
+    parts(parse("the operation", text)?, names)
+}
+
+/// The same for a query.
+pub fn read_query<'a, const N: usize>(
+    text: &'a [u8],
+    names: [&str; N],
+) -> Result<[Option<Json<'a>>; N], Refusal> {
+    named_members("the query", parse("the query", text)?, names)
 }
 
 /// The same for an operation that is parsed already.
@@ -23,13 +28,26 @@ pub fn parts<'a, const N: usize>(
     operation: Json<'a>,
     names: [&str; N],
 ) -> Result<[Option<Json<'a>>; N], Refusal> {
-    let Json::Object(members) = operation else {
+    named_members("the operation", operation, names)
+}
+
+fn parse<'a>(what: &str, text: &'a [u8]) -> Result<Json<'a>, Refusal> {
+    Json::parse(text)
+        .map_err(|fault| Refusal::Malformed([what, " is not JSON: ", &fault.to_string()].concat()))
+}
+
+fn named_members<'a, const N: usize>(
+    what: &str,
+    object: Json<'a>,
+    names: [&str; N],
+) -> Result<[Option<Json<'a>>; N], Refusal> {
+    let Json::Object(members) = object else {
         return Err(Refusal::Malformed(
-            ["the operation is ", operation.kind(), ", not an object"].concat(),
+            [what, " is ", object.kind(), ", not an object"].concat(),
         ));
     };
     if members.is_empty() {
-        return Err(Refusal::Malformed("the operation is empty".into()));
+        return Err(Refusal::Malformed([what, " is empty"].concat()));
     }
     let mut parts = [const { None }; N];
     for (name, value) in members {

@@ -1,11 +1,12 @@
-//! Answers the plugin contract and its `updater` export with a [`DataType`].
+//! Answers the plugin contract and its exports `updater` and `querier` with a [`DataType`].
 //!
 //! Invariant: the key and the params play no part in an answer.
 
-use crate::{DataType, Dot};
+use crate::{DataType, Dot, Queried};
 use bindings::exports::rejoin::updater::updater::{Applied, Guest, Refusal, Shown, Writer};
 use contract::exports::rejoin::plugin::{about, resolver};
 use contract::{Merge, Plugin, Sample};
+use query_bindings::exports::rejoin::query::querier;
 use std::marker::PhantomData;
 
 pub mod bindings {
@@ -14,6 +15,15 @@ pub mod bindings {
         world: "updater-plugin",
         pub_export_macro: true,
         export_macro_name: "export_updater",
+    });
+}
+
+pub mod query_bindings {
+    wit_bindgen::generate!({
+        path: "../../wit/query-v1",
+        world: "querier-plugin",
+        pub_export_macro: true,
+        export_macro_name: "export_querier",
     });
 }
 
@@ -31,6 +41,22 @@ macro_rules! export_type {
             type Updater = $crate::plugin::TypePlugin<$type>;
             contract::export!(Updater with_types_in contract);
             bindings::export_updater!(Updater with_types_in bindings);
+        }
+    };
+}
+
+/// The same for a type that is [`Queried`].
+#[macro_export]
+macro_rules! export_queried_type {
+    ($type:ty) => {
+        $crate::export_type!($type);
+
+        #[cfg(target_family = "wasm")]
+        mod exported_queries {
+            use $crate::plugin::query_bindings;
+
+            type Querier = $crate::plugin::TypePlugin<$type>;
+            query_bindings::export_querier!(Querier with_types_in query_bindings);
         }
     };
 }
@@ -82,7 +108,14 @@ impl<T: DataType> Merge for TypePlugin<T> {
 
 impl<T: DataType> about::Guest for TypePlugin<T> {
     fn describe() -> about::Description {
-        Plugin::<Self>::describe()
+        let mut description = Plugin::<Self>::describe();
+        description
+            .extras
+            .extend(T::IS_DELTA_WHOLE.then(|| about::Extra {
+                name: "whole-state".into(),
+                value: Vec::new(),
+            }));
+        description
     }
 
     fn check_params(params: Vec<u8>) -> Result<(), String> {
@@ -132,11 +165,37 @@ impl<T: DataType> Guest for TypePlugin<T> {
     }
 
     fn operations(_params: Vec<u8>) -> Vec<Vec<u8>> {
-        T::OPERATIONS
-            .iter()
-            .map(|operation| operation.as_bytes().to_vec())
-            .collect()
+        as_bytes(T::OPERATIONS)
     }
+}
+
+impl<T: Queried> querier::Guest for TypePlugin<T> {
+    fn query(
+        _key: Vec<u8>,
+        state: Vec<u8>,
+        query: Vec<u8>,
+        _params: Vec<u8>,
+    ) -> Result<querier::Answer, querier::Refusal> {
+        let value = T::query(&state, &query).map_err(|refusal| {
+            let (code, message) = refusal.for_query::<T>();
+            querier::Refusal {
+                code: code.into(),
+                message,
+            }
+        })?;
+        Ok(querier::Answer {
+            value,
+            content_type: "application/json".into(),
+        })
+    }
+
+    fn queries(_params: Vec<u8>) -> Vec<Vec<u8>> {
+        as_bytes(T::QUERIES)
+    }
+}
+
+fn as_bytes(texts: &[&str]) -> Vec<Vec<u8>> {
+    texts.iter().map(|text| text.as_bytes().to_vec()).collect()
 }
 
 /// Joins halves, so that many siblings do not cost quadratic time.

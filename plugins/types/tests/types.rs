@@ -5,7 +5,7 @@ use types::counter::Counter;
 use types::extreme::{Max, Min};
 use types::map::Map;
 use types::set::Set;
-use types::{DataType, Dot, Refusal, Writer};
+use types::{DataType, Dot, Queried, Refusal, Writer};
 
 type State = Option<Vec<u8>>;
 
@@ -31,7 +31,10 @@ fn try_apply<T: DataType>(
             now_ms: 0,
         },
     )?;
-    Ok(join::<T>(state, &Some(delta.state)))
+    let delta = Some(delta.state);
+    let joined = join::<T>(state, &delta);
+    assert!(!T::IS_DELTA_WHOLE || joined == delta, "{operation}");
+    Ok(joined)
 }
 
 fn apply<T: DataType>(state: &State, operation: &str, actor: &str, counter: u64) -> State {
@@ -370,4 +373,107 @@ fn simple_members_are_sorted_like_any_others() {
         shown::<Set>(&[add, r#"{"add":[-1]}"#]),
         format!("[-1,{sorted}]")
     );
+}
+
+fn answer<T: Queried>(state: &State, query: &str) -> Result<String, &'static str> {
+    T::query(state.as_ref().unwrap(), query.as_bytes())
+        .map(|answer| String::from_utf8(answer).unwrap())
+        .map_err(|refusal| refusal.for_query::<T>().0)
+}
+
+#[test]
+fn set_answers_by_value_and_counts_concurrent_additions_once() {
+    let base = sequence::<Set>(&[
+        r#"{"add":[1,10,"gone",{"b":1,"a":2}]}"#,
+        r#"{"remove":["gone"]}"#,
+    ]);
+    let add = r#"{"add":["x"]}"#;
+    let set = join::<Set>(
+        &apply::<Set>(&base, add, "a", 9),
+        &apply::<Set>(&base, add, "b", 2),
+    );
+    let query = r#"{"size":true,"contains":[1.0,"1",100,"gone",{"a":2,"b":1},"x",1]}"#;
+    assert_eq!(
+        answer::<Set>(&set, query).unwrap(),
+        r#"{"contains":[true,false,false,false,true,true,true],"size":4}"#
+    );
+    assert_eq!(
+        answer::<Set>(&set, r#"{"contains":[]}"#).unwrap(),
+        r#"{"contains":[]}"#
+    );
+    assert_eq!(answer::<Set>(&set, r#"{"has":[1]}"#), Err("unknown-query"));
+    for bad in ["", "{}", "[1]", r#"{"contains":"x"}"#, r#"{"size":false}"#] {
+        assert_eq!(answer::<Set>(&set, bad), Err("malformed-query"), "{bad}");
+    }
+}
+
+#[test]
+fn map_answers_with_the_named_fields_however_many_are_named() {
+    let map = sequence::<Map>(&[
+        r#"{"set":{"a":{"b":1},"ab":2,"a\"":3,"z":4},"add":{"tags":["x"]},"increment":{"n":5}}"#,
+        r#"{"remove":["z"]}"#,
+    ]);
+    for absent in [0, 2_000] {
+        let others: String = (0..absent)
+            .map(|number| format!(r#","{number}""#))
+            .collect();
+        let query = format!(r#"{{"fields":["tags","a","z","n","a","b"{others}]}}"#);
+        assert_eq!(
+            answer::<Map>(&map, &query).unwrap(),
+            r#"{"a":{"b":1},"n":5,"tags":["x"]}"#
+        );
+    }
+    assert_eq!(
+        answer::<Map>(&map, r#"{"fields":[1]}"#),
+        Err("malformed-query")
+    );
+}
+
+/// An operation with very many names decodes the whole state, so padding it with names that change nothing gives the reference.
+fn check_skipping<T: DataType>(operation: impl Fn(usize, usize, &str) -> String) {
+    let padding: String = (0..1_001)
+        .map(|number| format!(r#","absent {number}""#))
+        .collect();
+    let mut seed = 1_u64;
+    let mut below = |bound: usize| {
+        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        (seed >> 33) as usize % bound
+    };
+    for _ in 0..3 {
+        let mut replicas: [State; 3] = Default::default();
+        for step in 2..80 {
+            let here = below(3);
+            // Some writers are those of an exact bucket.
+            let (actor, counter) = match below(4) {
+                0 => (format!("{} {step}", below(9)), 1),
+                _ => ((3 * here).to_string(), step),
+            };
+            let names = [below(12), below(12)];
+            let after = ["", &padding].map(|padding| {
+                apply::<T>(
+                    &replicas[here],
+                    &operation(names[0], names[1], padding),
+                    &actor,
+                    counter,
+                )
+            });
+            assert_eq!(after[0], after[1], "step {step}");
+            replicas[here] = join::<T>(&after[0], &replicas[below(3)]);
+        }
+    }
+}
+
+#[test]
+fn skipping_entries_gives_the_bytes_that_decoding_all_gives() {
+    check_skipping::<Set>(|one, other, padding| {
+        format!(r#"{{"add":[{one}],"remove":[{other}{padding}]}}"#)
+    });
+    check_skipping::<Map>(|one, other, padding| {
+        let change = match one % 3 {
+            0 => format!(r#""increment":{{"{one}":1}}"#),
+            1 => format!(r#""set":{{"{one}":{{"x":{other}}}}}"#),
+            _ => format!(r#""add":{{"{one}":[{other}]}}"#),
+        };
+        format!(r#"{{{change},"remove":["{other}"{padding}]}}"#)
+    });
 }

@@ -11,7 +11,7 @@ use crate::readable::count;
 use crate::streams;
 use anyhow::Context as _;
 use bytes::Bytes;
-use rejoin_client::retry::check_zones;
+use rejoin_client::retry::{QUERY_IGNORED, check_zones};
 use rejoin_core::causality::context::Context;
 use rejoin_core::escape::{escape, one_line, printable_bytes};
 use rejoin_core::limits::PAGE_KEYS_MAX;
@@ -80,6 +80,7 @@ impl Display for PreviewView {
 }
 
 pub async fn get(get: GetArgs, server: &Server) -> anyhow::Result<()> {
+    let query = get.query.as_deref().map(input::value).transpose()?;
     let connection = Connection::open(server).await?.with_trace(get.trace);
     let request = proto::GetRequest {
         bucket: get.bucket.clone(),
@@ -89,9 +90,13 @@ pub async fn get(get: GetArgs, server: &Server) -> anyhow::Result<()> {
         quorum: quorum_choice(get.quorum).into(),
         with_siblings: get.siblings,
         raw: get.raw,
+        query: query.map(input::normalise_json),
     };
     let reply = connection.kv().get(connection.request(request)).await;
     let reply = connection.shown(reply)?;
+    if get.query.is_some() && !reply.is_query_answer {
+        return Err(FailureKind::Refused.error(QUERY_IGNORED));
+    }
     let format = server.format();
     let names = names_for(&reply.resolved, &reply.siblings, &connection, format).await;
     let view = GetView::new(&reply, &names);

@@ -11,7 +11,7 @@ use crate::listing::KeyListing;
 use crate::membership::Fresh;
 use crate::nodes::NodeChannel;
 use crate::resolver::{ResolverModule, download};
-use crate::retry::check_zones;
+use crate::retry::{QUERY_IGNORED, check_zones};
 use crate::session_contexts::{Seen, SessionContexts, covers};
 use crate::value::{DetailedRead, Fetched, OpaqueContext, Read, Written, Zoned};
 use crate::write_options::write_option_setters;
@@ -50,6 +50,7 @@ pub struct Get {
     pr: Option<u32>,
     quorum: proto::Quorum,
     is_raw: bool,
+    query: Option<Bytes>,
 }
 
 /// A put request; await it to send it.
@@ -80,6 +81,7 @@ impl Bucket {
             pr: None,
             quorum: proto::Quorum::Unspecified,
             is_raw: false,
+            query: None,
         }
     }
 
@@ -239,6 +241,13 @@ impl Get {
         self
     }
 
+    /// In a bucket that has a type: the type's answer to this query instead of its view. A node before 0.3.0 cannot answer, which
+    /// is refused with `CLUSTER_VERSION`.
+    pub fn query(mut self, query: impl Into<Bytes>) -> Self {
+        self.query = Some(query.into());
+        self
+    }
+
     /// Ends the options, and adds the zones that answered to the result.
     pub fn with_zones(self) -> RequestFuture<Zoned<Read>> {
         Box::pin(async move {
@@ -272,7 +281,9 @@ impl Get {
             pr,
             quorum,
             is_raw,
+            query,
         } = self;
+        let has_query = query.is_some();
         let end = bucket.end();
         let key = bucket.key(&key)?;
         let asked = proto::GetRequest {
@@ -282,6 +293,7 @@ impl Get {
             pr,
             quorum: quorum.into(),
             raw: is_raw,
+            query,
             ..proto::GetRequest::default()
         };
         let seen = bucket.seen(&key);
@@ -292,6 +304,12 @@ impl Get {
         };
         let placed = bucket.description(end).await.placed_as(&key);
         let fetched = calls::get(&bucket.fresh.membership, &placed, asked, end, wanted).await?;
+        if has_query && !fetched.is_query_answer {
+            return Err(Error::Refused {
+                reason: "CLUSTER_VERSION".to_owned(),
+                message: QUERY_IGNORED.to_owned(),
+            });
+        }
         if fetched.is_view {
             bucket.descriptions.on_view(&bucket.name);
         }

@@ -13,6 +13,9 @@ use std::time::Duration;
 use tonic::{Code, ConnectError, Status};
 use tonic_types::StatusExt as _;
 
+/// What to tell a caller whose query was answered with the whole value.
+pub const QUERY_IGNORED: &str = "the node ignored the query; upgrade it to 0.3.0 or later";
+
 /// The decision about a failed attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Judged {

@@ -3,7 +3,7 @@
 //! Invariant: a handle never computes a state. An operation that was applied is never reported as failed because of its view.
 
 use crate::apply::Apply;
-use crate::bucket::Bucket;
+use crate::bucket::{Bucket, Get};
 use crate::error::Error;
 use crate::value::Found;
 use serde::Deserialize;
@@ -38,6 +38,13 @@ pub struct CartItems {
     pub items: BTreeMap<String, u64>,
 }
 
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct SetAnswer {
+    contains: Vec<bool>,
+    size: u64,
+}
+
 impl<V: DeserializeOwned + Default> TypedHandle<V> {
     /// A handle for any type, also one of your own. The bucket is not checked until the first request.
     pub fn new(bucket: Bucket) -> Self {
@@ -54,9 +61,23 @@ impl<V: DeserializeOwned + Default> TypedHandle<V> {
 
     /// The view of a key. A missing key reads as zero, empty or `None`. Refused with `NO_VIEW` if the key has no such view.
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<V, Error> {
-        let fetched = self.bucket.get(key).fetch().await?;
+        self.read(self.bucket.get(key)).await
+    }
+
+    /// The type's answer to a query, or the default for a missing key.
+    pub async fn query<A: DeserializeOwned + Default>(
+        &self,
+        key: impl AsRef<[u8]>,
+        query: &Json,
+    ) -> Result<A, Error> {
+        self.read(self.bucket.get(key).query(query.to_string()))
+            .await
+    }
+
+    async fn read<T: DeserializeOwned + Default>(&self, get: Get) -> Result<T, Error> {
+        let fetched = get.fetch().await?;
         let cause = match fetched.read.found {
-            Found::Nothing => return Ok(V::default()),
+            Found::Nothing => return Ok(T::default()),
             Found::One(value) if fetched.is_view => match serde_json::from_slice(&value.bytes) {
                 Ok(view) => return Ok(view),
                 Err(error) => format!("it has another type: {error}"),
@@ -99,6 +120,24 @@ impl CounterHandle {
 }
 
 impl SetHandle {
+    /// Whether the set has a member. The set is not downloaded.
+    pub async fn contains(
+        &self,
+        key: impl AsRef<[u8]>,
+        member: impl Into<Json>,
+    ) -> Result<bool, Error> {
+        let answer: SetAnswer = self
+            .query(key, &json!({"contains": array([member])}))
+            .await?;
+        Ok(answer.contains == [true])
+    }
+
+    /// The number of members.
+    pub async fn size(&self, key: impl AsRef<[u8]>) -> Result<u64, Error> {
+        let answer: SetAnswer = self.query(key, &json!({"size": true})).await?;
+        Ok(answer.size)
+    }
+
     /// Removes all members that its coordinator has seen.
     pub fn clear(&self, key: impl AsRef<[u8]>) -> Apply<Vec<Json>> {
         self.apply(key, &json!({"clear": true}))
@@ -124,6 +163,16 @@ impl SetHandle {
 }
 
 impl MapHandle {
+    /// Those of the named fields that the map has.
+    pub async fn fields(
+        &self,
+        key: impl AsRef<[u8]>,
+        names: impl IntoIterator<Item: Into<String>>,
+    ) -> Result<serde_json::Map<String, Json>, Error> {
+        let names: Vec<String> = names.into_iter().map(Into::into).collect();
+        self.query(key, &json!({"fields": names})).await
+    }
+
     /// Removes all fields that its coordinator has seen.
     pub fn clear(&self, key: impl AsRef<[u8]>) -> Apply<serde_json::Map<String, Json>> {
         self.apply(key, &json!({"clear": true}))

@@ -308,6 +308,11 @@ impl Library {
         self.call_type(question, |caller| caller.operations())
     }
 
+    /// The same for its typical queries.
+    pub fn queries(&self, question: &Question) -> TypeCall<Vec<Bytes>> {
+        self.call_type(question, |caller| caller.queries())
+    }
+
     /// The fingerprint of a value, under the key and binding of a question, on this thread.
     pub fn fingerprint(&self, question: &Question, value: &Bytes) -> TypeCall<Bytes> {
         self.call_library(question, |caller| caller.fingerprint(value))
@@ -625,6 +630,7 @@ impl Library {
             native_bytes: native.len(),
             is_upcaster: plugin.upgrade.is_some(),
             is_updater: plugin.updater.is_some(),
+            has_queries: plugin.querier.is_some(),
             has_equality: plugin.fingerprint.is_some(),
             is_editor: plugin.editor.is_some(),
         };

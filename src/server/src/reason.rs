@@ -102,7 +102,8 @@ reasons! {
         RefusedByValidator = "REFUSED_BY_VALIDATOR", [FailedPrecondition], [NotStored], "The bucket's validator refused the value.", "Fix the value; the message has the validator's code.";
         ValidatorFailed = "VALIDATOR_FAILED", [FailedPrecondition], [NotStored], "The validator could not be run.", "See [failed plugin calls](#failed-plugin-calls).";
         OperationRefused = "OPERATION_REFUSED", [InvalidArgument], [NotStored], "The bucket's type refused the operation.", "Fix the operation; the message has the plugin's code and text.";
-        BucketNotTyped = "BUCKET_NOT_TYPED", [FailedPrecondition], [NotStored], "An operation was sent to a bucket that has no type.", "Use a put, or a bucket created with `--type`.";
+        QueryRefused = "QUERY_REFUSED", [InvalidArgument], [NotStored], "The bucket's type refused the query of a get, or the query exceeds 64 KiB or came with `raw`.", "Fix the query; the message has the plugin's code and text.";
+        BucketNotTyped = "BUCKET_NOT_TYPED", [FailedPrecondition], [NotStored], "An operation or a query was sent to a bucket that has no type.", "Use a put or a plain get, or a bucket created with `--type`.";
         ViewFailed = "VIEW_FAILED", [FailedPrecondition, Unavailable], [NotStored], "The bucket's type could not make the view of a key.", "Retry if it is `UNAVAILABLE`. Otherwise fix or resume the plugin; a raw get returns the state.";
         InvalidState = "INVALID_STATE", [InvalidArgument], [NotStored], "The value of a put is not a state of the bucket's type, or the bucket's resolver cannot parse it.", "Apply an operation, or put what the library's client or a raw get returned.";
         RequestIdReused = "REQUEST_ID_REUSED", [InvalidArgument], [NotStored], "The request id was already used for a different write to this key.", "Use a new id for each write, and repeat it only in retries.";

@@ -185,6 +185,7 @@ pub fn encode_get(key: &Key, reply: GetReply, with_siblings: bool) -> proto::Get
         zones: reply.zones,
         ring_hash: 0, // The service knows its ring.
         is_view: false,
+        is_query_answer: false,
     }
 }
 

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use rejoin_core::bucket::Scaling;
 use rejoin_core::limits::VALUE_BYTES_MAX;
 use rejoin_core::reconcile::answer::Answer;
-use rejoin_core::reconcile::question::Question;
-use rejoin_core::reconcile::update::UpdateOutcome;
+use rejoin_core::reconcile::question::{Ask, Question};
+use rejoin_core::reconcile::update::{UpdateOutcome, WantedView};
 use rejoin_sandbox::laws::admission::examine_upload;
 use rejoin_sandbox::library::{Origin, digest_of};
 use rejoin_server::plugins::shipped::{SHIPPED, ShippedPlugin};
@@ -86,6 +86,32 @@ fn applied(temp: &TempLibrary, mut question: Question) -> (Bytes, u64) {
         Answer::Applied { outcomes, .. } => panic!("{outcomes:?}"),
         other => panic!("{other:?}"),
     }
+}
+
+/// Decoding and encoding the set costs about 1,500 fuel for each member, and a merge more than that.
+#[tokio::test]
+async fn adding_to_a_large_set_only_skims_its_members() {
+    const MEMBERS: u64 = 10_000;
+    let mut settings = settings();
+    settings.guest_wall_ms = PATIENT_MS;
+    let temp = TempLibrary::with(settings);
+    let set = SHIPPED
+        .iter()
+        .find(|plugin| plugin.name == "set")
+        .expect("it is shipped");
+    let digest = temp.admit(set.bytes.to_vec()).await;
+    let fill = serde_json::json!({"add": Vec::from_iter(0..MEMBERS)}).to_string();
+    let (state, _) = applied(&temp, applying(digest, &[], &[&fill]));
+    let mut question = applying(digest, &[&state], &[r#"{"add":["x"],"remove":[7]}"#]);
+    if let Ask::Apply { operations, .. } = &mut question.ask {
+        // The actor that filled the set. A new one would renumber all entries.
+        operations[0].by.actor = "n0".to_owned();
+        operations[0].by.counter += 10;
+        operations[0].view = WantedView::None;
+    }
+    let (changed, fuel) = applied(&temp, question);
+    println!("{} fuel for each member", fuel / MEMBERS);
+    assert!(changed != state && fuel < 400 * MEMBERS, "{fuel}");
 }
 
 #[tokio::test]

@@ -156,6 +156,7 @@ fn the_corpus_is_that_of_the_checksums_and_none_of_it_is_left_out() {
     let mut tested: Vec<&str> = tested.chain(subtle()).collect();
     tested.extend(good);
     tested.push("data-types"); // By `operation_laws`.
+    tested.push("queried-types"); // By `operation_laws`.
     tested.push("edit-log"); // By `editing`.
     tested.sort_unstable();
     let mut listed = Vec::new();

@@ -35,10 +35,12 @@ struct Corpus {
 
 impl Corpus {
     async fn open() -> Self {
+        Self::of("corpus/bin/data-types.wasm").await
+    }
+
+    async fn of(file: &str) -> Self {
         let temp = TempLibrary::open();
-        let digest = temp
-            .admit(binary("corpus/bin/data-types.wasm").to_vec())
-            .await;
+        let digest = temp.admit(binary(file).to_vec()).await;
         let admitted = temp.library.admitted(digest).expect("it is loaded");
         Self { temp, admitted }
     }
@@ -178,6 +180,28 @@ async fn data_type_may_disclaim_the_law_serial_and_no_other() {
         ["counter-stores-the-sum", "unfit", "anonymous"],
     ];
     corpus.grades_as_listed(expected.into_iter());
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn answers_to_queries_must_follow_from_the_view() {
+    let expected = [
+        ["set", "lawful", "replay"],
+        ["set-counts-additions", "unfit", "query"],
+        ["set-finds-removed-members", "unfit", "query"],
+        ["set-traps-when-empty", "unfit", "query"],
+        ["set-lists-no-queries", "unfit", "query"],
+    ];
+    let corpus = Corpus::of("corpus/bin/queried-types.wasm").await;
+    corpus.grades_as_listed(expected.into_iter());
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn data_type_whose_deltas_are_partial_may_not_claim_whole_states() {
+    let mut corpus = Corpus::open().await;
+    corpus.admitted.description.is_delta_whole = true;
+    corpus.grades_as_listed([["set", "unfit", "whole-state"]].into_iter());
 }
 
 #[tokio::test]

@@ -586,7 +586,7 @@ fn answer(mood: &str, question: &Question) -> Answer {
             judgement: Judgement::Accepted,
             fuel: 1,
         },
-        (_, Ask::Apply { .. } | Ask::View(_) | Ask::Parse(_)) => {
+        (_, Ask::Apply { .. } | Ask::View(_) | Ask::Query { .. } | Ask::Parse(_)) => {
             Answer::Failed(GuestFailure::WrongRole {
                 digest,
                 role: "updater",

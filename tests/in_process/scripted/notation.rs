@@ -80,7 +80,7 @@ impl Names {
                 self.versions(siblings)
             ),
             Ask::Parse(_) => "the resolver to parse a value".to_owned(),
-            Ask::View(_) => "the type for a view".to_owned(),
+            Ask::View(_) | Ask::Query { .. } => "the type for a view".to_owned(),
         }
     }
 

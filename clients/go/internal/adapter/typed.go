@@ -20,6 +20,12 @@ func serveTyped(client *rejoin.Client, r request) (any, error) {
 		return client.Counter(r.Bucket).Increment(ctx, key, int64(arguments[0].(float64)))
 	case "set.get":
 		return client.Set(r.Bucket).Get(ctx, key)
+	case "set.contains":
+		return client.Set(r.Bucket).Contains(ctx, key, arguments[0])
+	case "set.size":
+		return client.Set(r.Bucket).Size(ctx, key)
+	case "map.fields":
+		return client.Map(r.Bucket).Fields(ctx, key, []string{name})
 	case "set.add":
 		return client.Set(r.Bucket).Add(ctx, key, arguments[0])
 	case "set.remove":

@@ -198,6 +198,7 @@ class Counter(_Handle[aio.Counter]):
 
     get = _blocking(aio.Counter.get)
     get_detailed = _blocking(aio.Counter.get_detailed)
+    query = _blocking(aio.Counter.query)
     apply = _blocking(aio.Counter.apply)
     apply_detailed = _blocking(aio.Counter.apply_detailed)
     increment = _blocking(aio.Counter.increment)
@@ -209,6 +210,9 @@ class Set(_Handle[aio.Set]):
 
     get = _blocking(aio.Set.get)
     get_detailed = _blocking(aio.Set.get_detailed)
+    query = _blocking(aio.Set.query)
+    contains = _blocking(aio.Set.contains)
+    size = _blocking(aio.Set.size)
     apply = _blocking(aio.Set.apply)
     apply_detailed = _blocking(aio.Set.apply_detailed)
     add = _blocking(aio.Set.add)
@@ -221,6 +225,8 @@ class Map(_Handle[aio.Map]):
 
     get = _blocking(aio.Map.get)
     get_detailed = _blocking(aio.Map.get_detailed)
+    query = _blocking(aio.Map.query)
+    fields = _blocking(aio.Map.fields)
     apply = _blocking(aio.Map.apply)
     apply_detailed = _blocking(aio.Map.apply_detailed)
     set = _blocking(aio.Map.set)
@@ -236,6 +242,7 @@ class Cart(_Handle[aio.Cart]):
 
     get = _blocking(aio.Cart.get)
     get_detailed = _blocking(aio.Cart.get_detailed)
+    query = _blocking(aio.Cart.query)
     apply = _blocking(aio.Cart.apply)
     apply_detailed = _blocking(aio.Cart.apply_detailed)
     add = _blocking(aio.Cart.add)
@@ -249,6 +256,7 @@ class Extreme(_Handle[aio.Extreme]):
 
     get = _blocking(aio.Extreme.get)
     get_detailed = _blocking(aio.Extreme.get_detailed)
+    query = _blocking(aio.Extreme.query)
     apply = _blocking(aio.Extreme.apply)
     apply_detailed = _blocking(aio.Extreme.apply_detailed)
     offer = _blocking(aio.Extreme.offer)

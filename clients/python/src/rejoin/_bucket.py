@@ -88,15 +88,22 @@ class Bucket:
         pr: int | None = None,
         quorum: Quorum | None = None,
         raw: bool = False,
+        query: Mapping[str, Any] | str | bytes | None = None,
         timeout: float | None = None,
     ) -> Read:
         """The value of a key, or its siblings, with the context for a put that follows.
 
         `r` and `pr` override the bucket's quorums. In a bucket that has a type the value is a view, unless `raw` asks
-        for the stored state. With `quorum="local"`, only the replicas in the zone of the queried node count.
+        for the stored state, or `query` for the type's answer to it. With `quorum="local"`, only the replicas in the
+        zone of the queried node count.
         """
         request = kv_pb2.GetRequest(bucket=self.name, key=as_bytes(key), r=r, pr=pr, raw=raw, quorum=as_quorum(quorum))
-        return Read._of(await self._get(request, timeout))
+        if query is not None:
+            request.query = as_document(query)
+        reply = await self._get(request, timeout)
+        if query is not None and not reply.is_query_answer:
+            raise RefusedError("the node ignored the query; upgrade it to 0.3.0 or later", "CLUSTER_VERSION")
+        return Read._of(reply)
 
     async def _get(self, request: kv_pb2.GetRequest, timeout: float | None) -> kv_pb2.GetResponse:
         async def send(node: Node, timeout: float) -> kv_pb2.GetResponse:

@@ -37,6 +37,23 @@ class Handle(Generic[View]):
         read = await self.bucket.get(key, r=r, quorum=quorum, timeout=timeout)
         return ReadView(self._view_of(read), read.context, read.zones, read.is_unconfirmed)
 
+    async def query(
+        self,
+        key: str | bytes,
+        query: Mapping[str, Any],
+        *,
+        r: int | None = None,
+        quorum: Quorum | None = None,
+        timeout: float | None = None,
+    ) -> dict[str, Any]:
+        """The type's answer to a query, which is a JSON object. That for a missing key is empty."""
+        read = await self.bucket.get(key, query=query, r=r, quorum=quorum, timeout=timeout)
+        try:
+            answer: dict[str, Any] = _expect(json.loads(read.values[0].data), dict) if read.values else {}
+        except ValueError as error:
+            raise RefusedError(f"the bucket {self.bucket.name} has another type", "NO_VIEW") from error
+        return answer
+
     def _view_of(self, read: Read) -> View:
         if not read.values:
             return self._missing()
@@ -96,6 +113,16 @@ class Set(Handle[list[Any]]):
     processes, so pass `*sorted(members)`.
     """
 
+    async def contains(self, key: str | bytes, member: object) -> bool:
+        """Whether the set has a member. The set is not downloaded."""
+        answer = await self.query(key, {"contains": [member]})
+        return answer.get("contains") == [True]
+
+    async def size(self, key: str | bytes) -> int:
+        """The number of members."""
+        answer = await self.query(key, {"size": True})
+        return int(answer.get("size", 0))
+
     async def add(self, key: str | bytes, *members: object, **options: Unpack[ApplyOptions]) -> list[Any] | None:
         """Adds members."""
         return await self.apply(key, {"add": members}, **options)
@@ -114,6 +141,10 @@ class Set(Handle[list[Any]]):
 
 class Map(Handle[dict[str, Any]]):
     """A bucket of the type `map` or `lww-map`."""
+
+    async def fields(self, key: str | bytes, *names: str) -> dict[str, Any]:
+        """Those of the named fields that the map has."""
+        return await self.query(key, {"fields": names})
 
     async def set(
         self, key: str | bytes, field: str, value: object, **options: Unpack[ApplyOptions]

@@ -20,42 +20,127 @@ const TAG_MASK: u64 = 3;
 const ALL_REMOVED: u64 = 4;
 const TIMED: u64 = 8;
 const REPLACED: u64 = 16;
+/// Room for what a typical operation adds, so that a large state is not copied to grow.
+const SPARE_BYTES: usize = 256;
 
-impl<'a> Entries<'a> {
-    pub fn decode(kind: u8, state: &'a [u8]) -> Result<Self, Refusal> {
-        Self::read(kind, state).ok_or(Refusal::InvalidState)
+/// Reads the entries of a state one after the other.
+pub(super) struct EntryReader<'h, 'a> {
+    head: &'h Entries<'a>,
+    decoder: Decoder<'a>,
+    last: Option<(&'a [u8], Dot<'a>)>,
+}
+
+/// Writes a state from its head, and entries in their order.
+pub(super) struct EntryWriter<'h, 'a> {
+    head: &'h Entries<'a>,
+    encoder: Encoder,
+    /// Only kept in the second format.
+    last_key: Vec<u8>,
+}
+
+impl<'h, 'a> EntryReader<'h, 'a> {
+    pub fn new(head: &'h Entries<'a>, entries: &'a [u8]) -> Self {
+        Self {
+            head,
+            decoder: Decoder::from(entries),
+            last: None,
+        }
     }
 
-    /// Writes the state with these further entries, which must be sorted.
-    pub fn encode(&self, kind: u8, added: &[Entry]) -> Vec<u8> {
-        let mut encoder = Encoder::new(kind, self.format);
-        encoder.number(self.context.len() as u64);
-        for last in &self.context {
+    pub fn next_entry(&mut self) -> Result<Option<Entry<'a>>, Refusal> {
+        if self.decoder.is_done() {
+            return Ok(None);
+        }
+        self.read().map(Some).ok_or(Refusal::InvalidState)
+    }
+
+    pub fn for_each(mut self, mut take: impl FnMut(Entry<'a>)) -> Result<(), Refusal> {
+        while let Some(entry) = self.next_entry()? {
+            take(entry);
+        }
+        Ok(())
+    }
+
+    fn read(&mut self) -> Option<Entry<'a>> {
+        let repeatable = self.last.filter(|_| self.head.format == Format::Second);
+        let key = match (self.decoder.bytes()?, repeatable) {
+            ([], before) => before?.0,
+            (key, Some((before, _))) if before == key => return None,
+            (key, _) => key,
+        };
+        let entry = self.head.read_entry(key, &mut self.decoder)?;
+        let before = self.last.replace((key, entry.dot));
+        (before < self.last).then_some(entry)
+    }
+}
+
+impl<'h, 'a> EntryWriter<'h, 'a> {
+    pub fn new(head: &'h Entries<'a>, kind: u8, expected_bytes: usize) -> Self {
+        let mut encoder = Encoder::new(kind, head.format);
+        encoder.reserve(expected_bytes + SPARE_BYTES);
+        encoder.number(head.context.len() as u64);
+        for last in &head.context {
             encoder.bytes(last.actor);
             encoder.number(last.counter);
         }
-        if self.format == Format::Second {
-            encoder.number(self.attempts.len() as u64);
-            for attempt in &self.attempts {
-                encoder.number(self.number_of(attempt.actor));
+        if head.format == Format::Second {
+            encoder.number(head.attempts.len() as u64);
+            for attempt in &head.attempts {
+                encoder.number(head.number_of(attempt.actor));
                 encoder.number(attempt.stamp);
                 encoder.number(attempt.place);
             }
         }
-        let mut key = &[][..];
-        let mut added = added.iter().peekable();
-        for entry in self
-            .entries
-            .iter()
-            .filter(|entry| entry.status != Status::Removed)
-        {
-            while let Some(new) = added.next_if(|new| new.id() < entry.id()) {
-                self.write_entry(new, &mut key, &mut encoder);
-            }
-            self.write_entry(entry, &mut key, &mut encoder);
+        Self {
+            head,
+            encoder,
+            last_key: Vec::new(),
         }
-        added.for_each(|new| self.write_entry(new, &mut key, &mut encoder));
-        encoder.finish()
+    }
+
+    pub fn write(&mut self, entry: &Entry) {
+        let is_repeated = *self.last_key == *entry.key;
+        if self.head.format == Format::Second {
+            (*entry.key).clone_into(&mut self.last_key);
+        }
+        self.encoder
+            .bytes(if is_repeated { &[] } else { &entry.key });
+        self.head.write_entry(entry, &mut self.encoder);
+    }
+
+    /// Appends entries that were written under the same actors and format. The next entry must have another key.
+    pub fn copy(&mut self, entries: &[u8]) {
+        self.encoder.raw(entries);
+    }
+
+    pub fn finish(self) -> Vec<u8> {
+        self.encoder.finish()
+    }
+}
+
+impl<'a> Entries<'a> {
+    pub fn decode(kind: u8, state: &'a [u8]) -> Result<Self, Refusal> {
+        let (head, body) = Self::read_head(kind, state)?;
+        let mut entries = Vec::new();
+        EntryReader::new(&head, body).for_each(|entry| entries.push(entry))?;
+        Ok(Self { entries, ..head })
+    }
+
+    /// Passes the entries of a state to `take`, and keeps none.
+    pub fn visit(kind: u8, state: &'a [u8], take: impl FnMut(Entry<'a>)) -> Result<(), Refusal> {
+        let (head, body) = Self::read_head(kind, state)?;
+        EntryReader::new(&head, body).for_each(take)
+    }
+
+    pub fn encode(&self, kind: u8) -> Vec<u8> {
+        let mut writer = EntryWriter::new(self, kind, 0);
+        self.entries.iter().for_each(|entry| writer.write(entry));
+        writer.finish()
+    }
+
+    /// The state without its entries, and their bytes.
+    pub(super) fn read_head(kind: u8, state: &'a [u8]) -> Result<(Self, &'a [u8]), Refusal> {
+        Self::read(kind, state).ok_or(Refusal::InvalidState)
     }
 
     fn number_of(&self, actor: &[u8]) -> u64 {
@@ -84,10 +169,8 @@ impl<'a> Entries<'a> {
             | (REPLACED * u64::from(entry.was_replaced()))
     }
 
-    fn write_entry<'e>(&self, entry: &'e Entry, last_key: &mut &'e [u8], encoder: &mut Encoder) {
-        let is_repeated = self.format == Format::Second && **last_key == *entry.key;
-        *last_key = &entry.key;
-        encoder.bytes(if is_repeated { &[] } else { &entry.key });
+    /// All but its key.
+    fn write_entry(&self, entry: &Entry, encoder: &mut Encoder) {
         let tag = self.tag_of(entry);
         encoder.number(self.number_of(entry.dot.actor) << 2 | tag.min(FLAGGED));
         if tag >= FLAGGED {
@@ -113,7 +196,7 @@ impl<'a> Entries<'a> {
         }
     }
 
-    fn read(kind: u8, state: &'a [u8]) -> Option<Self> {
+    fn read(kind: u8, state: &'a [u8]) -> Option<(Self, &'a [u8])> {
         let mut read = Self {
             format: Format::of(state),
             ..Self::default()
@@ -136,18 +219,7 @@ impl<'a> Entries<'a> {
         if read.format == Format::Second {
             read.read_attempts(&mut decoder)?;
         }
-        while !decoder.is_done() {
-            let entry = read.read_entry(&mut decoder)?;
-            if read
-                .entries
-                .last()
-                .is_some_and(|before| before.id() >= entry.id())
-            {
-                return None;
-            }
-            read.entries.push(entry);
-        }
-        Some(read)
+        Some((read, decoder.rest()))
     }
 
     fn read_attempts(&mut self, decoder: &mut Decoder) -> Option<()> {
@@ -172,13 +244,9 @@ impl<'a> Entries<'a> {
         Some(())
     }
 
-    fn read_entry(&self, decoder: &mut Decoder<'a>) -> Option<Entry<'a>> {
+    /// All that follows its key.
+    fn read_entry(&self, key: &'a [u8], decoder: &mut Decoder<'a>) -> Option<Entry<'a>> {
         let is_second = self.format == Format::Second;
-        let key = match (decoder.bytes()?, self.entries.last().filter(|_| is_second)) {
-            ([], before) => before?.key.clone(),
-            (key, Some(before)) if *before.key == *key => return None,
-            (key, _) => key.into(),
-        };
         let tagged = decoder.number()?;
         let last = self.actor_at(tagged >> 2)?;
         let tag = match tagged & TAG_MASK {
@@ -206,7 +274,7 @@ impl<'a> Entries<'a> {
             _ => return None,
         };
         let mut entry = Entry::new(
-            key,
+            key.into(),
             Dot {
                 actor: last.actor,
                 counter,
@@ -227,6 +295,47 @@ impl<'a> Entries<'a> {
         }
         (!is_second || self.tag_of(&entry) == tag).then_some(entry)
     }
+}
+
+/// Passes over an entry and those that leave out its key. Returns the key, and whether one is a removed count of the actor with this index.
+#[inline(always)]
+pub(super) fn skim<'a>(
+    decoder: &mut Decoder<'a>,
+    format: Format,
+    actor: Option<u64>,
+) -> Option<(&'a [u8], bool)> {
+    let key = decoder.bytes().filter(|key| !key.is_empty())?;
+    let mut has_removed_count = false;
+    loop {
+        let tagged = decoder.number()?;
+        let tag = match tagged & TAG_MASK {
+            FLAGGED => decoder.number()?,
+            tag => tag,
+        };
+        decoder.number()?;
+        if tag != ELEMENT {
+            has_removed_count |= skim_value(decoder, tag)? && actor == Some(tagged >> 2);
+        }
+        match decoder.rest() {
+            [0, rest @ ..] if format == Format::Second => *decoder = Decoder::from(rest),
+            _ => return Some((key, has_removed_count)),
+        }
+    }
+}
+
+/// Passes over what follows an entry's counter. Returns whether it is a removed count.
+fn skim_value(decoder: &mut Decoder, tag: u64) -> Option<bool> {
+    let mut is_removed = false;
+    if tag & TAG_MASK == PLAIN {
+        decoder.bytes()?;
+    } else if tag & TAG_MASK == COUNT {
+        let latest = read_tally(decoder)?;
+        is_removed = tag & ALL_REMOVED != 0 || read_tally(decoder)?.counter == latest.counter;
+    }
+    for _ in 0..u8::from(tag & TIMED != 0) + 2 * u8::from(tag & REPLACED != 0) {
+        decoder.number()?;
+    }
+    Some(is_removed)
 }
 
 fn write_tally(tally: Tally, encoder: &mut Encoder) {

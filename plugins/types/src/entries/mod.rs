@@ -5,11 +5,15 @@
 //!
 //! Invariant: entries are sorted by key and dot, and the context covers every counter in them.
 
+mod excerpt;
 mod format;
 mod retries;
 
+pub use excerpt::Excerpt;
+
 use crate::codec::Format;
 use crate::{Dot, Refusal};
+use format::{EntryReader, EntryWriter};
 use retries::{Attempt, Replaced};
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -83,31 +87,11 @@ impl<'a> Entries<'a> {
         }
     }
 
+    /// Holds one entry of each state at a time.
     pub fn join(kind: u8, one: &'a [u8], other: &'a [u8]) -> Result<Vec<u8>, Refusal> {
-        let mut one = Self::decode(kind, one)?;
-        let mut other = Self::decode(kind, other)?;
-        let mut entries = Vec::with_capacity(one.entries.len().max(other.entries.len()));
-        let mut others = std::mem::take(&mut other.entries).into_iter().peekable();
-        for mut entry in std::mem::take(&mut one.entries) {
-            while let Some(only) = others.next_if(|other| other.id() < entry.id()) {
-                if !one.covers(only.dot) {
-                    entries.push(only);
-                }
-            }
-            if let Some(same) = others.next_if(|other| other.id() == entry.id()) {
-                entry.value = match one.stamp(entry.dot).cmp(&other.stamp(entry.dot)) {
-                    Ordering::Less => same.value,
-                    Ordering::Equal => entry.value.join(same.value),
-                    Ordering::Greater => entry.value,
-                };
-                entry.set_at_ms = entry.set_at_ms.max(same.set_at_ms);
-                entry.replaced = entry.replaced.max(same.replaced);
-            } else if other.covers(entry.dot) {
-                continue;
-            }
-            entries.push(entry);
-        }
-        entries.extend(others.filter(|only| !one.covers(only.dot)));
+        let expected_bytes = one.len().max(other.len());
+        let (one, one_body) = Self::read_head(kind, one)?;
+        let (other, other_body) = Self::read_head(kind, other)?;
         let joined = Entries {
             context: join_by_actor(&one.context, &other.context, |last| last.actor, Dot::max),
             attempts: join_by_actor(
@@ -116,10 +100,42 @@ impl<'a> Entries<'a> {
                 |attempt| attempt.actor,
                 Attempt::join,
             ),
-            entries,
+            entries: Vec::new(),
             format: one.format.max(other.format),
         };
-        Ok(joined.encode(kind, &[]))
+        let mut writer = EntryWriter::new(&joined, kind, expected_bytes);
+        let mut ones = EntryReader::new(&one, one_body);
+        let mut others = EntryReader::new(&other, other_body);
+        let mut left = ones.next_entry()?;
+        let mut right = others.next_entry()?;
+        loop {
+            let order = match (&left, &right) {
+                (Some(left), Some(right)) => left.id().cmp(&right.id()),
+                (Some(_), None) => Ordering::Less,
+                (None, Some(_)) => Ordering::Greater,
+                (None, None) => return Ok(writer.finish()),
+            };
+            let entry = match (
+                left.take_if(|_| order.is_le()),
+                right.take_if(|_| order.is_ge()),
+            ) {
+                (Some(entry), Some(same)) => {
+                    let stamps = one.stamp(entry.dot).cmp(&other.stamp(entry.dot));
+                    Some(entry.join(same, stamps))
+                }
+                (Some(only), None) => Some(only).filter(|only| !other.covers(only.dot)),
+                (None, only) => only.filter(|only| !one.covers(only.dot)),
+            };
+            if let Some(entry) = &entry {
+                writer.write(entry);
+            }
+            if order.is_le() {
+                left = ones.next_entry()?;
+            }
+            if order.is_ge() {
+                right = others.next_entry()?;
+            }
+        }
     }
 
     /// Whether the state has seen this operation.
@@ -157,6 +173,18 @@ impl<'a> Entry<'a> {
 
     pub fn is_visible(&self) -> bool {
         self.status == Status::Visible
+    }
+
+    /// `stamps` compares the attempts that the two come from; see `retries`.
+    fn join(mut self, same: Self, stamps: Ordering) -> Self {
+        self.value = match stamps {
+            Ordering::Less => same.value,
+            Ordering::Equal => self.value.join(same.value),
+            Ordering::Greater => self.value,
+        };
+        self.set_at_ms = self.set_at_ms.max(same.set_at_ms);
+        self.replaced = self.replaced.max(same.replaced);
+        self
     }
 
     fn id(&self) -> (&[u8], Dot<'_>) {

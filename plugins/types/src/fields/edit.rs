@@ -5,9 +5,9 @@
 //! Invariant: which entries an operation makes does not depend on other actors' entries. So a retry on another replica makes
 //! the same ones, and the two results merge to one application.
 
-use super::{Holding, MEMBER, OBJECT, Path, decode, holding};
+use super::{Holding, OBJECT, Path, Scope, hide_outdated, holding, member_key};
 use crate::codec::{Format, incremented};
-use crate::entries::{Count, Entries, Entry, Status, Tally, Value};
+use crate::entries::{Count, Entries, Entry, Excerpt, Status, Tally, Value};
 use crate::operation::{self, quoted};
 use crate::{Delta, Dot, Refusal, Writer};
 use mergeable::json::Json;
@@ -18,7 +18,9 @@ const ADDED_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// An operation in progress.
 pub struct Edit<'a> {
+    /// Has only the entries of `scope`.
     state: Entries<'a>,
+    scope: Scope,
     by: Dot<'a>,
     /// Of the values that it sets; 0 unless `time_values` was called.
     set_at_ms: u64,
@@ -30,15 +32,20 @@ pub struct Edit<'a> {
 
 impl<'a> Edit<'a> {
     /// Makes the changes, unless the state has this operation already. The delta is the whole new state, because a context
-    /// speaks for all entries.
+    /// speaks for all entries. The changes must stay within `scope`.
     pub fn run(
         kind: u8,
         state: Option<&'a [u8]>,
         by: Writer<'a>,
+        scope: Scope,
         changes: impl FnOnce(&mut Self) -> Result<(), Refusal>,
     ) -> Result<Delta, Refusal> {
+        let read = |state| Excerpt::read(kind, state, scope.ranges(), Some(by.dot.actor));
+        let mut excerpt = state.map(read).transpose()?.unwrap_or_default();
+        hide_outdated(&mut excerpt.state.entries);
         let mut edit = Self {
-            state: state.map_or(Ok(Entries::default()), |state| decode(kind, state))?,
+            state: std::mem::take(&mut excerpt.state),
+            scope,
             by: by.dot,
             set_at_ms: 0,
             has_added: false,
@@ -53,8 +60,9 @@ impl<'a> Edit<'a> {
             }
             edit.finish();
         }
+        excerpt.state = edit.state;
         Ok(Delta {
-            state: edit.state.encode(kind, &edit.added),
+            state: excerpt.encode(kind, &edit.added)?,
             needs_latest: edit.needs_latest,
         })
     }
@@ -227,6 +235,13 @@ impl<'a> Edit<'a> {
     }
 
     fn start(&self, key: &[u8]) -> usize {
+        debug_assert!(
+            self.scope
+                .ranges()
+                .iter()
+                .any(|range| range.contains(&key.to_vec())),
+            "the key is outside the operation's scope"
+        );
         self.state
             .entries
             .partition_point(|entry| *entry.key < *key)
@@ -250,10 +265,6 @@ impl<'a> Edit<'a> {
             ..start
                 + self.state.entries[start..].partition_point(|entry| entry.key.starts_with(path))
     }
-}
-
-fn member_key(path: &Path, member: &Json) -> Result<Vec<u8>, Refusal> {
-    Ok([&path.key[..], &[MEMBER], &operation::canonical(member)?].concat())
 }
 
 fn wrong_type(name: &str, wanted: &str) -> Refusal {

@@ -6,13 +6,15 @@
 //! Invariant: what a field holds depends only on its entries, never on the order in which they arrived.
 
 mod edit;
+mod scope;
 mod view;
 
 pub use edit::Edit;
+pub use scope::Scope;
 pub use view::{write_map, write_set};
 
 use crate::Refusal;
-use crate::entries::{Entries, Entry, Status, Value};
+use crate::entries::{Entries, Entry, Excerpt, Status, Value};
 use mergeable::json::Json;
 
 /// Follows a name.
@@ -82,7 +84,34 @@ impl Path {
 /// Reads a state, and hides what is stored but no longer counts: removed increments, and values that lost to a concurrent one.
 pub fn decode(kind: u8, state: &[u8]) -> Result<Entries<'_>, Refusal> {
     let mut state = Entries::decode(kind, state)?;
-    let entries = &mut state.entries[..];
+    hide_outdated(&mut state.entries);
+    Ok(state)
+}
+
+/// The same for the entries of a scope alone.
+pub fn decode_scope<'a>(
+    kind: u8,
+    state: &'a [u8],
+    scope: &Scope,
+) -> Result<Vec<Entry<'a>>, Refusal> {
+    let mut entries = Excerpt::read(kind, state, scope.ranges(), None)?
+        .state
+        .entries;
+    hide_outdated(&mut entries);
+    Ok(entries)
+}
+
+/// The key of a member of the set at a path.
+pub fn member_key(path: &Path, member: &Json) -> Result<Vec<u8>, Refusal> {
+    Ok([
+        &path.key[..],
+        &[MEMBER],
+        &crate::operation::canonical(member)?,
+    ]
+    .concat())
+}
+
+fn hide_outdated(entries: &mut [Entry]) {
     // The best plain value so far of the field at hand.
     let mut best: Option<usize> = None;
     for index in 0..entries.len() {
@@ -103,7 +132,6 @@ pub fn decode(kind: u8, state: &[u8]) -> Result<Entries<'_>, Refusal> {
             _ => {}
         }
     }
-    Ok(state)
 }
 
 /// Of concurrent values the later wins if they have times, then the longer text, and then the greater: for quantities, the larger

@@ -206,6 +206,9 @@ pub struct GetArgs {
     /// are unresolved siblings.
     #[arg(long)]
     pub raw: bool,
+    /// Print the type's answer to this query, such as '{"size": true}', instead of the view; `-` reads it from standard input.
+    #[arg(long, value_name = "QUERY", conflicts_with = "raw")]
+    pub query: Option<String>,
     /// Write the bytes of the value to this file. Fails if there are unresolved siblings.
     #[arg(long, value_name = "FILE")]
     pub out: Option<PathBuf>,

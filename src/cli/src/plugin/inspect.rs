@@ -60,6 +60,8 @@ views! {
         #[serde(skip_serializing_if = "std::ops::Not::not")]
         is_updater: bool,
         #[serde(skip_serializing_if = "std::ops::Not::not")]
+        has_queries: bool,
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
         has_equality: bool,
         #[serde(skip_serializing_if = "std::ops::Not::not")]
         is_editor: bool,
@@ -85,6 +87,12 @@ impl Display for FileView {
         ];
         if self.is_updater {
             more.push(("data type", "yes, with operations and a view".to_owned()));
+        }
+        if self.has_queries {
+            more.push((
+                "queries",
+                "yes, a get can ask for part of the view".to_owned(),
+            ));
         }
         if self.has_equality {
             more.push(("equality", "yes, the laws compare fingerprints".to_owned()));

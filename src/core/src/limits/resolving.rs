@@ -47,6 +47,12 @@ pub const UPDATE_BATCH_BYTES: usize = 256 * 1024;
 pub const UPDATE_BATCH_FUEL: u64 = 50_000_000;
 /// Typical operations of a data type that the law check uses.
 pub const TYPICAL_OPERATIONS_MAX: usize = 32;
+/// Typical queries that the law check uses. Each is asked of several states in every history.
+pub const TYPICAL_QUERIES_MAX: usize = 8;
+/// The query of one get: some thousand members or names.
+pub const QUERY_BYTES_MAX: usize = 64 * 1024;
+/// From this cluster version on, every node's law check knows queries and the extra `whole-state`.
+pub const QUERIES_SINCE: u32 = 8;
 /// What a data type may hand over at a time. It is above the limit of a value so that a key whose siblings are too large together
 /// can still be read and shrunk, and below the 4 MiB that gRPC clients accept by default.
 pub const TYPE_OUTPUT_BYTES_MAX: usize = 3 * 1024 * 1024;

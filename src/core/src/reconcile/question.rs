@@ -45,6 +45,8 @@ pub enum Ask {
     },
     /// What a reader sees of a state. Also tells whether these bytes are a state at all.
     View(Bytes),
+    /// The type's answer to a reader's query about a state. Answered like `View`.
+    Query { state: Bytes, query: Bytes },
     /// Whether a client could have written this value, by the resolver's `editor`. Answered like `Validate`.
     Parse(Bytes),
 }
@@ -60,7 +62,11 @@ impl Question {
         match &self.ask {
             // Resolving the siblings and showing the state are steps too.
             Ask::Apply { operations, .. } => operations.len() + 2,
-            Ask::Resolve(_) | Ask::Validate(_) | Ask::View(_) | Ask::Parse(_) => 1,
+            Ask::Resolve(_)
+            | Ask::Validate(_)
+            | Ask::View(_)
+            | Ask::Query { .. }
+            | Ask::Parse(_) => 1,
         }
     }
 
@@ -82,6 +88,7 @@ impl Question {
                 input_bytes(siblings) + sizes.sum::<usize>()
             }
             Ask::View(value) | Ask::Parse(value) => value.len(),
+            Ask::Query { state, query } => state.len() + query.len(),
         }
     }
 

@@ -24,6 +24,8 @@ impl Caller<'_> {
             ),
             Ask::View(state) => Ok(TypeCaller::new(self, question)
                 .map_or_else(CallReport::failed, |caller| caller.view(state))),
+            Ask::Query { state, query } => Ok(TypeCaller::new(self, question)
+                .map_or_else(CallReport::failed, |caller| caller.query(state, query))),
         };
         let digest = self.plugin.digest;
         answered.unwrap_or_else(|role| CallReport::failed(GuestFailure::WrongRole { digest, role }))

@@ -94,6 +94,7 @@ pub(super) fn introduce(
     }
     .describe()?;
     plugin.is_three_way = description.is_three_way;
+    plugin.is_delta_whole = description.is_delta_whole;
     plugin.limits = description.limits;
     Ok((plugin, description))
 }

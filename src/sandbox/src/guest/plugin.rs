@@ -8,7 +8,7 @@ use super::declared_limits::DeclaredLimits;
 use super::host::{self, Host};
 use super::report::Description;
 use super::wit_types::{
-    ApplyGiven, ApplyTaken, DescriptionTaken, EditGiven, RefusalTaken, ResolutionTaken,
+    ApplyGiven, ApplyTaken, DescriptionTaken, EditGiven, QueryGiven, RefusalTaken, ResolutionTaken,
     ResolveGiven, ValidateGiven, ValueGiven, ViewGiven, ViewTaken,
 };
 use crate::engine::GuestEngine;
@@ -27,6 +27,12 @@ pub(crate) struct UpdaterExports {
     pub(super) apply: ComponentExportIndex,
     pub(super) view: ComponentExportIndex,
     pub(super) operations: ComponentExportIndex,
+}
+
+/// The functions of a data type that answers queries.
+pub(crate) struct QuerierExports {
+    pub(super) query: ComponentExportIndex,
+    pub(super) queries: ComponentExportIndex,
 }
 
 /// The functions of a plugin that can play a client.
@@ -49,6 +55,8 @@ pub struct Admitted {
     pub is_upcaster: bool,
     /// It defines a data type: operations and a view.
     pub is_updater: bool,
+    /// As a data type it answers queries.
+    pub has_queries: bool,
     /// Its laws are checked on fingerprints.
     pub has_equality: bool,
     /// It parses each put, and makes the values that its laws are checked on.
@@ -80,12 +88,15 @@ pub(crate) struct Plugin {
     pub(super) validate: Option<ComponentExportIndex>,
     pub(crate) upgrade: Option<ComponentExportIndex>,
     pub(crate) updater: Option<UpdaterExports>,
+    pub(crate) querier: Option<QuerierExports>,
     pub(crate) fingerprint: Option<ComponentExportIndex>,
     pub(crate) editor: Option<EditorExports>,
     /// From its description.
     pub(crate) limits: DeclaredLimits,
     /// From its description. Other plugins get no ancestor, because their laws were not checked with one.
     pub(crate) is_three_way: bool,
+    /// From its description.
+    pub(crate) is_delta_whole: bool,
 }
 
 impl Plugin {
@@ -125,6 +136,19 @@ impl Plugin {
                 });
             }
         };
+        let querier = match ["query", "queries"].map(|name| find("query/querier", name)) {
+            [None, None] => None,
+            [Some(query), Some(queries)] if updater.is_some() => {
+                Some(QuerierExports { query, queries })
+            }
+            _ => {
+                return Err(UploadError::WrongShape {
+                    function: "querier",
+                    message: "a querier must export `query` and `queries`, and an updater"
+                        .to_owned(),
+                });
+            }
+        };
         let editor = match ["parse", "edit"].map(|name| find("library/editor", name)) {
             [None, None] => None,
             [Some(parse), Some(edit)] if resolve.is_some() => Some(EditorExports { parse, edit }),
@@ -144,10 +168,12 @@ impl Plugin {
             validate: find("plugin/validator", "validate"),
             upgrade: find("upcaster/upcaster", "upgrade"),
             updater,
+            querier,
             fingerprint: find("library/equality", "fingerprint"),
             editor,
             limits: DeclaredLimits::default(),
             is_three_way: false,
+            is_delta_whole: false,
         })
     }
 
@@ -179,6 +205,10 @@ impl Plugin {
             at = shape::<ApplyGiven, ApplyTaken>(at, &updater.apply, "updater.apply")?;
             at = shape::<ViewGiven, ViewTaken>(at, &updater.view, "updater.view")?;
             at = shape::<(&[u8],), (Vec<Vec<u8>>,)>(at, &updater.operations, "updater.operations")?;
+        }
+        if let Some(querier) = &self.querier {
+            at = shape::<QueryGiven, ViewTaken>(at, &querier.query, "querier.query")?;
+            at = shape::<(&[u8],), (Vec<Vec<u8>>,)>(at, &querier.queries, "querier.queries")?;
         }
         if let Some(fingerprint) = &self.fingerprint {
             at = shape::<ValueGiven, (Vec<u8>,)>(at, fingerprint, "equality.fingerprint")?;

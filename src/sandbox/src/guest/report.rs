@@ -89,6 +89,8 @@ pub struct Description {
     pub is_three_way: bool,
     /// As a data type it keeps the law `serial`, unless it has the extra `not-serial`.
     pub is_serial: bool,
+    /// As a data type it has the extra `whole-state`: every delta is the new state, and needs no merge.
+    pub is_delta_whole: bool,
     /// From the extra `limits`; none if that is missing or malformed.
     pub limits: DeclaredLimits,
     /// What is wrong with that extra. It refuses only a new upload (invariant 10).
@@ -144,6 +146,7 @@ impl From<DescriptionTaken> for Description {
             limits_error: limits.and_then(Result::err),
             is_three_way: taken.extras.iter().any(|extra| extra.name == "three-way"),
             is_serial: !taken.extras.iter().any(|extra| extra.name == "not-serial"),
+            is_delta_whole: taken.extras.iter().any(|extra| extra.name == "whole-state"),
             name: taken.name,
             version: taken.version,
             laws: Laws {

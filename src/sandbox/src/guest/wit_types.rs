@@ -153,6 +153,8 @@ pub(crate) struct AppliedTaken {
 /// `updater.view`: key, state, params.
 pub(crate) type ViewGiven<'a> = (&'a [u8], &'a [u8], &'a [u8]);
 pub(crate) type ViewTaken = (Result<ShownTaken, RefusalTaken>,);
+/// The key, the state, the query and the params. The result has the shape of a view's.
+pub(crate) type QueryGiven<'a> = (&'a [u8], &'a [u8], &'a [u8], &'a [u8]);
 
 #[derive(ComponentType, Lift)]
 #[component(record)]

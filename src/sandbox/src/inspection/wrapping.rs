@@ -15,6 +15,7 @@ use wit_parser::Resolve;
 const CONTRACT: &str = include_str!("../../wit/v1/plugin.wit");
 const UPCASTER: &str = include_str!("../../wit/upcaster-v1/plugin.wit");
 const UPDATER: &str = include_str!("../../wit/updater-v1/plugin.wit");
+const QUERY: &str = include_str!("../../wit/query-v1/plugin.wit");
 const LIBRARY: &str = include_str!("../../wit/library-v1/plugin.wit");
 /// The contract's mangled names, and those that wit-bindgen's Rust emits today.
 const MANGLED: [&str; 2] = ["cm32p2|rejoin:plugin/", "rejoin:plugin/"];
@@ -29,6 +30,9 @@ pub(super) fn wrap(module: &[u8]) -> Result<Vec<u8>, UploadError> {
     }
     if exports.iter().any(|name| name.contains("rejoin:updater/")) {
         worlds.push((UPDATER, "updater-plugin"));
+    }
+    if exports.iter().any(|name| name.contains("rejoin:query/")) {
+        worlds.push((QUERY, "querier-plugin"));
     }
     worlds.extend(library_world(&exports).map(|world| (LIBRARY, world)));
     let plain = without_world(module)?;

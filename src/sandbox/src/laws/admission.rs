@@ -14,6 +14,7 @@ use super::check::{check, confirm};
 use super::editing::check_edits;
 use super::examiner::{Candidate, CheckAbort, Frame, GuestRunner, PluginTraits, call_cost};
 use super::operations::OperationCheck;
+use super::operations::law::OperationLaw;
 use super::report::LawReport;
 use super::rng::SplitMix64;
 use super::search::{Search, SearchOptions, SearchResult};
@@ -103,6 +104,11 @@ impl GuestRunner for Library {
     fn operations(&self, question: &Question) -> TypeCall<Vec<Bytes>> {
         self.turns.pass();
         Library::operations(self, question)
+    }
+
+    fn queries(&self, question: &Question) -> TypeCall<Vec<Bytes>> {
+        self.turns.pass();
+        Library::queries(self, question)
     }
 
     fn traits(&self, digest: Digest) -> PluginTraits {
@@ -294,8 +300,8 @@ fn check_fixed(
             && !edits.as_ref().is_some_and(|edits| edits.takes_updates)
             && let Some(params) = params.clone()
         {
-            let is_serial = admitted.description.is_serial;
-            let checked = OperationCheck::new(library, candidate, key, params, is_serial).run()?;
+            let laws = OperationLaw::claimed_by(admitted);
+            let checked = OperationCheck::new(library, candidate, key, params, laws).run()?;
             seeds.extend(
                 checked
                     .reached

@@ -50,6 +50,11 @@ pub trait GuestRunner {
         lacks(question, "updater")
     }
 
+    /// The same for its typical queries.
+    fn queries(&self, question: &Question) -> TypeCall<Vec<Bytes>> {
+        lacks(question, "querier")
+    }
+
     /// What a plugin brings that changes how it is examined.
     fn traits(&self, _: Digest) -> PluginTraits {
         PluginTraits::default()
@@ -370,6 +375,15 @@ impl<'a> Examiner<'a> {
     ) -> Result<Result<Vec<Bytes>, GuestFailure>, CheckAbort> {
         self.spend(0)?;
         self.account_type_call(self.guests.operations(&self.question(frame, Vec::new())))
+    }
+
+    /// The same for its typical queries.
+    pub fn queries(
+        &mut self,
+        frame: &Frame,
+    ) -> Result<Result<Vec<Bytes>, GuestFailure>, CheckAbort> {
+        self.spend(0)?;
+        self.account_type_call(self.guests.queries(&self.question(frame, Vec::new())))
     }
 
     /// Why the plugin's editor would not let a client put this value; `None` if it would.

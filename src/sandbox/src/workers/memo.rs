@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, HashMap};
 pub struct Name([u8; 32]);
 
 impl Name {
-    /// None for what is not remembered: a validation, an operation, or a question that is too long to be worth it.
+    /// None for what is not remembered: a validation, an operation, a query, or a question that is too long to be worth it.
     pub fn of(question: &Question) -> Option<Self> {
         let (kind, siblings, state) = match &question.ask {
             Ask::Resolve(siblings) => (b'r', &siblings[..], &[][..]),
@@ -27,7 +27,9 @@ impl Name {
                 siblings,
                 operations,
             } if operations.is_empty() => (b'a', &siblings[..], &[][..]),
-            Ask::Apply { .. } | Ask::Validate(_) | Ask::Parse(_) => return None,
+            Ask::Apply { .. } | Ask::Query { .. } | Ask::Validate(_) | Ask::Parse(_) => {
+                return None;
+            }
         };
         let bytes = input_bytes(siblings) + state.len();
         if bytes > MEMO_QUESTION_BYTES_MAX {

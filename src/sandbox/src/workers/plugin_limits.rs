@@ -52,7 +52,7 @@ struct Known {
     /// Of the whole bucket: for a plugin that fails on whatever it is given.
     breaker: Breaker,
     /// Of merges, and of all other calls: a key that is too large to merge must still be shown and shrunk.
-    keys: [KeyBreakers; 2],
+    keys: [KeyBreakers; 3],
     /// The plugin works in this bucket, so its failures are caused by the data of single keys.
     has_answered: bool,
     budget: Budget,
@@ -96,7 +96,7 @@ impl Tenants {
             Ask::Apply { operations, .. } => {
                 !operations.is_empty() && rate != GUEST_FUEL_PER_SECOND_DEFAULT
             }
-            Ask::Validate(_) | Ask::View(_) | Ask::Parse(_) => false,
+            Ask::Validate(_) | Ask::View(_) | Ask::Query { .. } | Ask::Parse(_) => false,
         };
         if !known.budget.admit(rate, now_ms) && is_limited {
             return Err(GuestFailure::OverBudget {
@@ -133,7 +133,8 @@ impl Tenants {
         match &report.answer {
             Answer::Failed(failure) if is_plugins_fault(failure, question) => {
                 let is_new_key = known.keys[kind_of(question)].on_failure(key, now_ms, number);
-                if is_new_key && !is_large && !known.has_answered {
+                let is_query = matches!(question.ask, Ask::Query { .. });
+                if is_new_key && !is_large && !is_query && !known.has_answered {
                     known.breaker.on_failure(now_ms, number);
                 } else {
                     known.breaker.on_nothing(now_ms, number);
@@ -195,8 +196,13 @@ fn charge(question: &Question, report: &CallReport) -> u64 {
     }
 }
 
+/// Queries have breakers of their own, or a reader's failing query would stop the writes of its key.
 fn kind_of(question: &Question) -> usize {
-    usize::from(!matches!(question.ask, Ask::Resolve(_)))
+    match question.ask {
+        Ask::Resolve(_) => 0,
+        Ask::Validate(_) | Ask::Apply { .. } | Ask::View(_) | Ask::Parse(_) => 1,
+        Ask::Query { .. } => 2,
+    }
 }
 
 /// Whether asking the plugin again is likely to fail again, on whatever node.
@@ -277,6 +283,27 @@ mod tests {
         assert_eq!(tenants.admit(0, &bad), Err(rests));
         assert!(tenants.admit(0, &good).is_ok());
         assert!(tenants.admit(BREAKER_REST_MS, &bad).is_ok());
+    }
+
+    #[test]
+    fn failing_queries_stop_no_operation_of_their_key_or_bucket() {
+        let mut tenants = Tenants::default();
+        let state = Bytes::new();
+        for number in 0..2 * BREAKER_FAILURES {
+            let ask = Ask::Query {
+                state: state.clone(),
+                query: state.clone(),
+            };
+            let mut query = question("b", ask);
+            if number > 0 {
+                query.key =
+                    Key::new(query.key.bucket().clone(), number.to_string().into()).unwrap();
+            }
+            tenants.admit(0, &query).unwrap();
+            fail(&mut tenants, &query, trap(), BREAKER_FAILURES);
+            assert!(tenants.admit(0, &query).is_err());
+        }
+        assert!(tenants.admit(0, &question("b", Ask::View(state))).is_ok());
     }
 
     #[test]

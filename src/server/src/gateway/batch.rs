@@ -51,6 +51,11 @@ struct GetLine {
     /// In a bucket that has a type: the stored state instead of its view.
     #[serde(default)]
     raw: bool,
+    /// In a bucket that has a type: a query, as in `{"size": true}`, whose answer replaces the view.
+    #[schema(value_type = Option<Object>)]
+    query: Option<Box<RawValue>>,
+    /// A query that is not JSON.
+    query_base64: Option<String>,
 }
 
 with_write_options! {
@@ -215,6 +220,7 @@ impl RequestLine for GetLine {
     type Reply = proto::BatchGetResponse;
 
     fn into_request(self, bucket: String, _: bool) -> Result<proto::GetRequest, Status> {
+        let query = self.query.map(|query| query.get().to_owned());
         Ok(proto::GetRequest {
             bucket,
             key: required("key", self.key, self.key_base64)?,
@@ -223,6 +229,7 @@ impl RequestLine for GetLine {
             quorum: quorum_number(self.quorum),
             with_siblings: false,
             raw: self.raw,
+            query: decode_bytes("query", query, self.query_base64)?,
         })
     }
 }

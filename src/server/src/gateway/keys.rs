@@ -45,6 +45,8 @@ pub struct ReadQuery {
     quorum: Option<QuorumJson>,
     /// In a bucket that has a type: the stored state instead of its view.
     raw: Option<bool>,
+    /// In a bucket that has a type: a query, as in `{"size": true}`, whose answer replaces the view.
+    query: Option<String>,
 }
 
 /// Get the value of a key
@@ -83,6 +85,7 @@ pub async fn get(
         quorum: quorum_number(query.quorum),
         with_siblings: false,
         raw: query.raw.unwrap_or_default(),
+        query: query.query.map(Into::into),
     };
     let answered: Answered<proto::GetResponse> = call.ask("Kv/Get", request).await?;
     let Answered {

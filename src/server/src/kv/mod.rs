@@ -64,20 +64,27 @@ impl KvService {
 
     async fn try_get(
         &self,
-        request: proto::GetRequest,
+        mut request: proto::GetRequest,
         timeout_ms: u64,
     ) -> Result<proto::GetResponse, Status> {
         let with_siblings = request.with_siblings;
         let is_raw = request.raw;
+        let query = request.query.take();
+        view::check_query(query.as_deref(), is_raw)?;
         let request = wire::decode_get(request).map_err(status::of_request)?;
         let key = request.key.clone();
         let begun = Instant::now();
         let reply = self.node.shards.get(request, timeout_ms).await;
         let mut reply = reply.map_err(|error| lookup::of_get(&self.node, error))?;
-        let viewer = if is_raw {
-            None
-        } else {
-            Viewer::new(&self.node, key.bucket()).map(Box::new)
+        let is_query_answer = query.is_some();
+        let viewer = match query {
+            Some(query) => Some(Box::new(Viewer::for_query(
+                &self.node,
+                key.bucket(),
+                query,
+            )?)),
+            None if is_raw => None,
+            None => Viewer::new(&self.node, key.bucket()).map(Box::new),
         };
         if let Some(viewer) = &viewer {
             let left_ms = timeout_ms.saturating_sub(begun.elapsed().as_millis() as u64);
@@ -94,6 +101,7 @@ impl KvService {
         }
         Ok(proto::GetResponse {
             is_view: viewer.is_some(),
+            is_query_answer,
             ring_hash: self.node.ring_hash(),
             ..wire::encode_get(&key, *reply, with_siblings)
         })

@@ -1,4 +1,4 @@
-//! Replaces the state of a key in a typed bucket by its view, for gets and scans.
+//! Replaces the state of a key in a typed bucket by its view, for gets and scans, or by the answer to a query.
 //!
 //! Views are made here, after the read, so the core and the peers only ever see states.
 //!
@@ -6,15 +6,20 @@
 
 use crate::node::Node;
 use crate::plugins::host::PluginHost;
+use crate::plugins::upgrades;
 use crate::reason::{Outcome, Reason};
 use crate::status;
+use bytes::Bytes;
 use rejoin_core::bucket::{Binding, Properties};
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::Resolved;
+use rejoin_core::limits::resolving::QUERY_BYTES_MAX;
 use rejoin_core::names::{BucketName, Key};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure};
 use rejoin_core::reconcile::question::{Ask, Question, canonical};
+use rejoin_core::reconcile::update::TypeRefusal;
 use rejoin_core::reconcile::verdict::merged_version;
+use std::time::Instant;
 use tonic::{Code, Status};
 
 /// Makes the views of one bucket.
@@ -22,6 +27,7 @@ pub struct Viewer {
     binding: Binding,
     stored_name: BucketName,
     properties: Properties,
+    query: Option<Bytes>,
 }
 
 impl Viewer {
@@ -37,6 +43,27 @@ impl Viewer {
             binding,
             stored_name: properties.stored_name(bucket),
             properties,
+            query: None,
+        })
+    }
+
+    /// Shows the answer to this query instead of the view.
+    #[allow(clippy::result_large_err)] // Its caller returns it as it is.
+    pub fn for_query(node: &Node, bucket: &BucketName, query: Bytes) -> Result<Self, Status> {
+        let Some(viewer) = Self::new(node, bucket) else {
+            let error = format!(
+                "the bucket {bucket} has no type; a query needs a bucket that was created with a type"
+            );
+            return Err(status::new(
+                Code::FailedPrecondition,
+                Reason::BucketNotTyped,
+                Some(Outcome::NotStored),
+                error,
+            ));
+        };
+        Ok(Self {
+            query: Some(query),
+            ..viewer
         })
     }
 
@@ -68,39 +95,50 @@ impl Viewer {
         {
             return Err(failed(key, Code::FailedPrecondition, &why));
         }
+        let begun = Instant::now();
+        let ask = async |ask| {
+            let question = Question {
+                key: key.clone().within(self.stored_name.clone()),
+                binding: self.binding.clone(),
+                ask,
+            };
+            let left_ms = timeout_ms.saturating_sub(begun.elapsed().as_millis() as u64);
+            host.guests.ask(question, left_ms).await
+        };
         // The read leaves siblings if the resolver is over its budget, or if together they exceed the limit of a value.
-        let ask = if needs_merge {
-            Ask::Apply {
-                siblings: states.clone(),
-                operations: Vec::new(),
-            }
+        let mut answer = if needs_merge {
+            let siblings = states.clone();
+            let operations = Vec::new();
+            ask(Ask::Apply {
+                siblings,
+                operations,
+            })
+            .await
         } else {
-            Ask::View(first.clone())
+            ask(self.about(first.clone())).await
         };
-        let question = Question {
-            key: key.clone().within(self.stored_name.clone()),
-            binding: self.binding.clone(),
-            ask,
-        };
-        let answer = host.guests.ask(question, timeout_ms).await;
-        let used = answer.fuel().unwrap_or(0);
-        let view = match answer {
-            Answer::Viewed { view: Ok(view), .. } => view,
-            Answer::Applied {
-                view: Some(view),
-                fuel,
-                ..
-            } => {
-                let by = Some(self.binding.digest);
-                *resolved = Resolved::Merged { by, fuel };
-                view
+        let mut used = answer.fuel().unwrap_or(0);
+        if let Answer::Applied {
+            state: Some(state),
+            fuel,
+            ..
+        } = &answer
+        {
+            let by = Some(self.binding.digest);
+            *resolved = Resolved::Merged { by, fuel: *fuel };
+            if self.query.is_some() {
+                answer = ask(self.about(state.clone())).await;
+                used += answer.fuel().unwrap_or(0);
             }
+        }
+        let view = match answer {
+            Answer::Viewed { view: Ok(view), .. }
+            | Answer::Applied {
+                view: Some(view), ..
+            } => view,
             Answer::Viewed {
                 view: Err(refusal), ..
-            } => {
-                let why = format!("the type refuses the stored state ({refusal})");
-                return Err(failed(key, Code::FailedPrecondition, &why));
-            }
+            } => return Err(self.of_refusal(key, &refusal)),
             Answer::Failed(failure) => return Err(of_failure(key, &failure)),
             _ => {
                 return Err(status::internal(
@@ -120,6 +158,41 @@ impl Viewer {
         *values = vec![shown];
         Ok(used)
     }
+
+    fn about(&self, state: Bytes) -> Ask {
+        match self.query.clone() {
+            Some(query) => Ask::Query { state, query },
+            None => Ask::View(state),
+        }
+    }
+
+    fn of_refusal(&self, key: &Key, refusal: &TypeRefusal) -> Status {
+        if self.query.is_none() {
+            let why = format!("the type refuses the stored state ({refusal})");
+            return failed(key, Code::FailedPrecondition, &why);
+        }
+        let mut error = format!("the type refused the query: {refusal}");
+        if upgrades::available(&self.properties)
+            .iter()
+            .any(|upgrade| !upgrade.is_validator)
+        {
+            error += "; `rejoin plugin upgrade` activates a newer version of this type";
+        }
+        status::invalid(Reason::QueryRefused, error)
+    }
+}
+
+/// Refuses a query that no type could answer.
+#[allow(clippy::result_large_err)] // Its caller returns it as it is.
+pub fn check_query(query: Option<&[u8]>, is_raw: bool) -> Result<(), Status> {
+    let error = match query.map(<[u8]>::len) {
+        Some(_) if is_raw => "a get has either a query or `raw`; leave one out".to_owned(),
+        Some(bytes) if bytes > QUERY_BYTES_MAX => {
+            format!("the query has {bytes} bytes, and the limit is {QUERY_BYTES_MAX}; split it")
+        }
+        _ => return Ok(()),
+    };
+    Err(status::invalid(Reason::QueryRefused, error))
 }
 
 fn of_failure(key: &Key, failure: &GuestFailure) -> Status {

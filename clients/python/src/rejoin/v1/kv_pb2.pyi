@@ -158,6 +158,7 @@ class GetRequest(_message.Message):
     WITH_SIBLINGS_FIELD_NUMBER: _builtins.int
     PR_FIELD_NUMBER: _builtins.int
     RAW_FIELD_NUMBER: _builtins.int
+    QUERY_FIELD_NUMBER: _builtins.int
     QUORUM_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.bytes
@@ -170,6 +171,10 @@ class GetRequest(_message.Message):
     """How many of the answers must come from the key's N primaries, in place of the bucket's PR."""
     raw: _builtins.bool
     """In a bucket that has a type: return the stored state instead of its view."""
+    query: _builtins.bytes
+    """In a bucket that has a type: return the type's answer to this query, of at most 64 KiB, instead of the view. A key without a
+    value has no answer. Nodes before 0.3.0 ignore it, so check `is_query_answer`.
+    """
     quorum: Global___Quorum.ValueType
     """In place of the bucket's."""
     def __init__(
@@ -181,18 +186,23 @@ class GetRequest(_message.Message):
         with_siblings: _builtins.bool = ...,
         pr: _builtins.int | None = ...,
         raw: _builtins.bool = ...,
+        query: _builtins.bytes | None = ...,
         quorum: Global___Quorum.ValueType = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_pr", b"_pr", "_r", b"_r", "pr", b"pr", "r", b"r"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_pr", b"_pr", "_query", b"_query", "_r", b"_r", "pr", b"pr", "query", b"query", "r", b"r"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_pr", b"_pr", "_r", b"_r", "bucket", b"bucket", "key", b"key", "pr", b"pr", "quorum", b"quorum", "r", b"r", "raw", b"raw", "with_siblings", b"with_siblings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_pr", b"_pr", "_query", b"_query", "_r", b"_r", "bucket", b"bucket", "key", b"key", "pr", b"pr", "query", b"query", "quorum", b"quorum", "r", b"r", "raw", b"raw", "with_siblings", b"with_siblings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__pr: _TypeAlias = _typing.Literal["pr"]  # noqa: Y015
     _WhichOneofArgType__pr: _TypeAlias = _typing.Literal["_pr", b"_pr"]  # noqa: Y015
+    _WhichOneofReturnType__query: _TypeAlias = _typing.Literal["query"]  # noqa: Y015
+    _WhichOneofArgType__query: _TypeAlias = _typing.Literal["_query", b"_query"]  # noqa: Y015
     _WhichOneofReturnType__r: _TypeAlias = _typing.Literal["r"]  # noqa: Y015
     _WhichOneofArgType__r: _TypeAlias = _typing.Literal["_r", b"_r"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__pr) -> _WhichOneofReturnType__pr | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__query) -> _WhichOneofReturnType__query | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__r) -> _WhichOneofReturnType__r | None: ...
 
@@ -332,6 +342,7 @@ class GetResponse(_message.Message):
     RING_HASH_FIELD_NUMBER: _builtins.int
     ANCESTOR_FIELD_NUMBER: _builtins.int
     IS_VIEW_FIELD_NUMBER: _builtins.int
+    IS_QUERY_ANSWER_FIELD_NUMBER: _builtins.int
     ZONES_FIELD_NUMBER: _builtins.int
     IS_UNCONFIRMED_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
@@ -345,6 +356,8 @@ class GetResponse(_message.Message):
     """With `siblings`: the value that all the live ones were made from, if the bucket has retained it."""
     is_view: _builtins.bool
     """`values` has the view of a data type, not its state. A view cannot be put back."""
+    is_query_answer: _builtins.bool
+    """`values` has the answer to the request's query, and `is_view` is set too."""
     is_unconfirmed: _builtins.bool
     """No value was found, but no owner with the whole partition answered, so the key may exist. Never set before 0.3.0."""
     @_builtins.property
@@ -373,12 +386,13 @@ class GetResponse(_message.Message):
         ring_hash: _builtins.int = ...,
         ancestor: _builtins.bytes | None = ...,
         is_view: _builtins.bool = ...,
+        is_query_answer: _builtins.bool = ...,
         zones: _abc.Iterable[_builtins.str] | None = ...,
         is_unconfirmed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_ancestor", b"_ancestor", "ancestor", b"ancestor", "resolved", b"resolved"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ancestor", b"_ancestor", "ancestor", b"ancestor", "context", b"context", "is_unconfirmed", b"is_unconfirmed", "is_view", b"is_view", "primaries_answered", b"primaries_answered", "replicas_answered", b"replicas_answered", "resolved", b"resolved", "ring_hash", b"ring_hash", "siblings", b"siblings", "values", b"values", "zones", b"zones"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ancestor", b"_ancestor", "ancestor", b"ancestor", "context", b"context", "is_query_answer", b"is_query_answer", "is_unconfirmed", b"is_unconfirmed", "is_view", b"is_view", "primaries_answered", b"primaries_answered", "replicas_answered", b"replicas_answered", "resolved", b"resolved", "ring_hash", b"ring_hash", "siblings", b"siblings", "values", b"values", "zones", b"zones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__ancestor: _TypeAlias = _typing.Literal["ancestor"]  # noqa: Y015
     _WhichOneofArgType__ancestor: _TypeAlias = _typing.Literal["_ancestor", b"_ancestor"]  # noqa: Y015

@@ -71,7 +71,9 @@ fn union(question: &Question) -> Answer {
             judgement: Judgement::Accepted,
             fuel: 1,
         },
-        Ask::Apply { .. } | Ask::View(_) | Ask::Parse(_) => panic!("the bucket has no type"),
+        Ask::Apply { .. } | Ask::View(_) | Ask::Query { .. } | Ask::Parse(_) => {
+            panic!("the bucket has no type")
+        }
     }
 }
 

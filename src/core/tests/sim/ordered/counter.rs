@@ -133,7 +133,9 @@ impl CounterType {
                 view: Ok(Counter::merged([&Version::value(state.clone(), 0)]).view()),
                 fuel: 1,
             },
-            Ask::Validate(_) | Ask::Parse(_) => panic!("the bucket has no validator and no editor"),
+            Ask::Validate(_) | Ask::Parse(_) | Ask::Query { .. } => {
+                panic!("the bucket has no validator, editor or queries")
+            }
         }
     }
 

@@ -276,6 +276,9 @@ impl Steps<'_> {
             Err(refusal) => return self.end_step().map(|()| Err(refusal)),
         };
         let delta = Version::value(made.delta, update.by.now_ms);
+        if self.guest.caller.plugin.is_delta_whole {
+            return self.end_step().map(|()| Ok((delta, made.needs_latest)));
+        }
         let both = canonical(state.into_iter().cloned().chain([delta]).collect());
         Ok(Ok((
             self.resolve(&both).await?.expect("there is a delta"),

@@ -1,4 +1,4 @@
-//! The calls of a data type: `apply`, `view` and `operations` of `wit/updater-v1`.
+//! The calls of a data type: `apply`, `view` and `operations` of `wit/updater-v1`, and those of `wit/query-v1`.
 //!
 //! `batch` strings them together.
 
@@ -8,12 +8,14 @@ use super::call_types::{TypeCall, UpdateDelta};
 use super::host::{Budget, Host};
 use super::plugin::UpdaterExports;
 use super::wit_types::{
-    ApplyGiven, ApplyTaken, ResolutionTaken, ViewGiven, ViewTaken, WriterGiven,
+    ApplyGiven, ApplyTaken, QueryGiven, ResolutionTaken, ViewGiven, ViewTaken, WriterGiven,
 };
 use super::{CallReport, Caller, Ran};
 use bytes::Bytes;
 use rejoin_core::causality::version::Version;
-use rejoin_core::limits::resolving::{TYPE_OUTPUT_BYTES_MAX, TYPICAL_OPERATIONS_MAX};
+use rejoin_core::limits::resolving::{
+    TYPE_OUTPUT_BYTES_MAX, TYPICAL_OPERATIONS_MAX, TYPICAL_QUERIES_MAX,
+};
 use rejoin_core::limits::{CONTENT_TYPE_BYTES_MAX, DESCRIPTION_BYTES_MAX};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure};
 use rejoin_core::reconcile::question::Question;
@@ -72,6 +74,30 @@ impl<'a> TypeCaller<'a> {
         ran.report(|view, fuel| Answer::Viewed { view, fuel })
     }
 
+    /// Answers `Ask::Query`. A type without queries refuses every one: that is the reader's mistake, not a failure.
+    pub(super) fn query(&self, state: &Bytes, query: &Bytes) -> CallReport {
+        let ran = self.caller.run(&self.budget, async |store, instance| {
+            let Some(exports) = &self.caller.plugin.querier else {
+                return Ok(Err(TypeRefusal {
+                    code: "no-queries".to_owned(),
+                    message: "this type answers no queries".to_owned(),
+                }));
+            };
+            let state = self.upgrade_in(store, instance, state).await?;
+            store.set_hostcall_fuel(TYPE_OUTPUT_BYTES_MAX);
+            let function =
+                instance.get_typed_func::<QueryGiven, ViewTaken>(&mut *store, &exports.query)?;
+            let given = (
+                &self.question.key.bytes()[..],
+                &state[..],
+                &query[..],
+                &self.question.binding.params[..],
+            );
+            checked_view(function.call_async(store, given).await?)
+        });
+        ran.report(|view, fuel| Answer::Viewed { view, fuel })
+    }
+
     /// Calls `apply` alone.
     pub(crate) fn delta(
         &self,
@@ -86,18 +112,31 @@ impl<'a> TypeCaller<'a> {
 
     /// The first `TYPICAL_OPERATIONS_MAX` operations that the plugin calls typical.
     pub(crate) fn operations(&self) -> TypeCall<Vec<Bytes>> {
+        self.typical(&self.exports.operations, TYPICAL_OPERATIONS_MAX)
+    }
+
+    /// The same for queries.
+    pub(crate) fn queries(&self) -> TypeCall<Vec<Bytes>> {
+        match &self.caller.plugin.querier {
+            Some(exports) => self.typical(&exports.queries, TYPICAL_QUERIES_MAX),
+            None => TypeCall::failed(GuestFailure::WrongRole {
+                digest: self.caller.plugin.digest,
+                role: "querier",
+            }),
+        }
+    }
+
+    fn typical(&self, export: &ComponentExportIndex, count_max: usize) -> TypeCall<Vec<Bytes>> {
         let ran = self.caller.run(&self.budget, async |store, instance| {
             store.set_hostcall_fuel(DESCRIPTION_BYTES_MAX);
-            let function = instance.get_typed_func::<(&[u8],), (Vec<Vec<u8>>,)>(
-                &mut *store,
-                &self.exports.operations,
-            )?;
-            let (operations,) = function
+            let function =
+                instance.get_typed_func::<(&[u8],), (Vec<Vec<u8>>,)>(&mut *store, export)?;
+            let (listed,) = function
                 .call_async(store, (&self.question.binding.params[..],))
                 .await?;
-            Ok(operations
+            Ok(listed
                 .into_iter()
-                .take(TYPICAL_OPERATIONS_MAX)
+                .take(count_max)
                 .map(Bytes::from)
                 .collect::<Vec<_>>())
         });
@@ -193,23 +232,27 @@ impl<'a> TypeCaller<'a> {
             &state[..],
             &self.question.binding.params[..],
         );
-        let shown = match function.call_async(store, given).await?.0 {
-            Ok(shown) => shown,
-            Err(refusal) => return Ok(Err(refusal.into())),
-        };
-        // The content type becomes an HTTP header.
-        let is_printable = shown
-            .content_type
-            .bytes()
-            .all(|byte| (b' '..=b'~').contains(&byte));
-        if shown.content_type.len() > CONTENT_TYPE_BYTES_MAX || !is_printable {
-            wasmtime::bail!(
-                "the content type of a view must be at most {CONTENT_TYPE_BYTES_MAX} bytes of printable ASCII"
-            );
-        }
-        Ok(Ok(StateView {
-            value: shown.value.into(),
-            content_type: shown.content_type,
-        }))
+        checked_view(function.call_async(store, given).await?)
     }
+}
+
+fn checked_view((taken,): ViewTaken) -> wasmtime::Result<Result<StateView, TypeRefusal>> {
+    let shown = match taken {
+        Ok(shown) => shown,
+        Err(refusal) => return Ok(Err(refusal.into())),
+    };
+    // The content type becomes an HTTP header.
+    let is_printable = shown
+        .content_type
+        .bytes()
+        .all(|byte| (b' '..=b'~').contains(&byte));
+    if shown.content_type.len() > CONTENT_TYPE_BYTES_MAX || !is_printable {
+        wasmtime::bail!(
+            "the content type of a view must be at most {CONTENT_TYPE_BYTES_MAX} bytes of printable ASCII"
+        );
+    }
+    Ok(Ok(StateView {
+        value: shown.value.into(),
+        content_type: shown.content_type,
+    }))
 }

@@ -2,6 +2,7 @@
 //!
 //! Names and explanations only; `trial` tries them. They compare views with each other, so they need no specification of the type.
 
+use crate::guest::Admitted;
 use serde::{Deserialize, Serialize};
 
 /// What is asked of `apply` and `view`, in addition to the laws of `resolve`.
@@ -10,6 +11,8 @@ use serde::{Deserialize, Serialize};
 pub enum OperationLaw {
     /// No call fails, all states merge, and every delta and state has a view.
     Total,
+    /// Merging a delta into its state gives the delta. Only for a type that claims it, because a node then skips that merge.
+    WholeState,
     /// Operations give the same state in one instance as in a fresh instance each.
     Deterministic,
     /// A sequence of operations shows the same under one actor as under a new actor for each.
@@ -20,21 +23,36 @@ pub enum OperationLaw {
     NeedsLatest,
     /// Replicas show the same in whichever order they merge, and an earlier state of their own changes nothing.
     Convergent,
+    /// No query fails, and states that show the same give the same answers. Only for a type that has queries.
+    Query,
     /// An operation that is applied again by the same writer shows as applied once. Only `exact` needs it.
     Replay,
 }
 
 impl OperationLaw {
     /// In the order in which they are tried.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 9] = [
         Self::Total,
+        Self::WholeState,
         Self::Deterministic,
         Self::Anonymous,
         Self::Serial,
         Self::NeedsLatest,
         Self::Convergent,
+        Self::Query,
         Self::Replay,
     ];
+
+    /// The laws that a type is checked for.
+    pub fn claimed_by(admitted: &Admitted) -> Vec<Self> {
+        let is_claimed = |law: &Self| match law {
+            Self::WholeState => admitted.description.is_delta_whole,
+            Self::Serial => admitted.description.is_serial,
+            Self::Query => admitted.has_queries,
+            _ => true,
+        };
+        Self::ALL.into_iter().filter(is_claimed).collect()
+    }
 
     pub fn name(self) -> &'static str {
         match self {
@@ -44,6 +62,8 @@ impl OperationLaw {
             Self::Serial => "serial",
             Self::NeedsLatest => "needs-latest",
             Self::Convergent => "convergent",
+            Self::WholeState => "whole-state",
+            Self::Query => "query",
             Self::Replay => "replay",
         }
     }
@@ -61,6 +81,8 @@ impl OperationLaw {
             Self::Convergent => {
                 "replicas that have merged the same operations show different values"
             }
+            Self::WholeState => "a delta is not the whole new state",
+            Self::Query => "a query fails, or its answer does not follow from the view",
             Self::Replay => "a retry does not count as the same operation",
         }
     }
@@ -81,6 +103,12 @@ impl OperationLaw {
             Self::NeedsLatest => "set `needs-latest` for this operation",
             Self::Convergent => {
                 "let `resolve` forget nothing that an older state could bring back, however large or old the state is"
+            }
+            Self::WholeState => {
+                "return the bytes that `resolve` makes of the state and the delta, or remove the extra `whole-state` from `describe`"
+            }
+            Self::Query => {
+                "list typical queries, refuse bad ones instead of trapping, and ignore what `view` ignores, such as removed and repeated entries"
             }
             Self::Replay => {
                 "record the writer of every operation in the state, and change nothing if it is already there; two operations must not be able to remove each other"

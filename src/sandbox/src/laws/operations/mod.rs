@@ -12,6 +12,7 @@ mod growth;
 mod history;
 pub mod law;
 mod parts;
+mod queries;
 mod replicas;
 pub mod report;
 mod retries;
@@ -63,12 +64,10 @@ impl<'a> OperationCheck<'a> {
         candidate: &Candidate,
         key: Bytes,
         params: Bytes,
-        is_serial: bool,
+        laws: Vec<OperationLaw>,
     ) -> Self {
         let mut examiner = Examiner::new(guests, candidate.clone());
         examiner.grant(u64::MAX, OPERATION_FUEL_MAX);
-        let mut laws = OperationLaw::ALL.to_vec();
-        laws.retain(|law| is_serial || *law != OperationLaw::Serial);
         Self {
             examiner,
             frame: Frame {

@@ -5,6 +5,7 @@
 
 use super::law::OperationLaw;
 use super::parts::interleavings;
+use super::queries::query;
 use super::replicas::{HistoryRun, ModelReplica, TrialEnd, alternatives};
 use super::retries::replay;
 use super::views::{is_among, is_same, printed};
@@ -18,6 +19,8 @@ pub(super) fn try_law(
     let [a, b, c] = run.set_up()?;
     match law {
         OperationLaw::Total => return total(run, [a, b, c]),
+        OperationLaw::WholeState => whole_state(run, a, b)?,
+        OperationLaw::Query => query(run, a, b)?,
         OperationLaw::Deterministic => deterministic(run, a)?,
         OperationLaw::Anonymous => anonymous(run, a)?,
         OperationLaw::Serial => serial(run, a, b)?,
@@ -58,6 +61,35 @@ fn total(
     run.merge(&mut a, &b)?;
     run.merge(&mut a, &c)?;
     Ok(reached)
+}
+
+/// Each operation is applied twice, because a retry has a delta too.
+fn whole_state(
+    run: &mut HistoryRun<'_, '_>,
+    mut a: ModelReplica,
+    b: ModelReplica,
+) -> Result<(), TrialEnd> {
+    run.merge(&mut a, &b)?;
+    for index in 0..run.history.operations.len() {
+        let update = run.update(&mut a, index);
+        for _ in 0..2 {
+            let before = a.clone();
+            run.accept(&mut a, &update)?;
+            let mut delta = before.clone();
+            delta.state = Some(run.delta(&before, &a, &update)?);
+            let mut merged = before;
+            run.merge(&mut merged, &delta)?;
+            if merged.bytes() != delta.bytes() {
+                let problem = format!(
+                    "The last delta is {}, but merging it into the state gives {}",
+                    printed(delta.bytes()),
+                    printed(merged.bytes())
+                );
+                return Err(run.broken(OperationLaw::WholeState, &a, problem));
+            }
+        }
+    }
+    Ok(())
 }
 
 fn deterministic(run: &mut HistoryRun<'_, '_>, before: ModelReplica) -> Result<(), TrialEnd> {

@@ -99,7 +99,7 @@ fn role(question: &Question) -> &'static str {
         Ask::Resolve(_) => "resolver",
         Ask::Validate(_) => "validator",
         Ask::Parse(_) => "editor",
-        Ask::Apply { .. } | Ask::View(_) => "updater",
+        Ask::Apply { .. } | Ask::View(_) | Ask::Query { .. } => "updater",
     }
 }
 

@@ -12,6 +12,7 @@ use super::shipped::ShippedPlugin;
 use crate::peers::client::client;
 use bytes::Bytes;
 use rejoin_core::limits::FUEL_DEFAULT;
+use rejoin_core::limits::resolving::QUERIES_SINCE;
 use rejoin_core::limits::versions::{STAGE_TIMEOUT_MS, UPLOAD_STAGE_MS_MAX};
 use rejoin_core::metadata::row::{LIBRARIES_SINCE, PluginFacts};
 use rejoin_core::metadata::versions::SHIPPED_AUTHOR;
@@ -239,6 +240,12 @@ impl Plugins {
         if admitted.is_graded_as_library() {
             let what = "a resolver with `equality`, `editor` or declared limits";
             self.membership.snapshot().require(what, LIBRARIES_SINCE)?;
+        }
+        // A shipped type has its recorded grade on every node.
+        let has_later_laws = admitted.has_queries || admitted.description.is_delta_whole;
+        if has_later_laws && ShippedPlugin::by_any_version(admitted.digest).is_none() {
+            let what = "a data type with queries or the extra `whole-state`";
+            self.membership.snapshot().require(what, QUERIES_SINCE)?;
         }
         Ok(())
     }

@@ -233,6 +233,41 @@ impl<'a, 'b> HistoryRun<'a, 'b> {
         Ok(Version::value(delta, update.by.now_ms))
     }
 
+    /// The type's typical queries. A failure is told with this replica's events.
+    pub fn queries(&mut self, replica: &ModelReplica) -> Result<Vec<Bytes>, TrialEnd> {
+        let problem = match self.examiner.queries(self.frame)? {
+            Ok(queries) if !queries.is_empty() => return Ok(queries),
+            Ok(_) => "`queries` is empty, so no query could be checked".to_owned(),
+            Err(failure) => format!("`queries` fails: {failure}"),
+        };
+        Err(self.broken(OperationLaw::Query, replica, problem))
+    }
+
+    /// The answer to a query, or the code of its refusal.
+    pub fn query(
+        &mut self,
+        replica: &ModelReplica,
+        query: &Bytes,
+    ) -> Result<Result<Bytes, String>, TrialEnd> {
+        let ask = Ask::Query {
+            state: replica.bytes().ok_or(TrialEnd::Undecided)?.clone(),
+            query: query.clone(),
+        };
+        match self
+            .examiner
+            .ask(self.frame, self.examiner.binding(self.frame), ask)?
+        {
+            Answer::Viewed { view, .. } => {
+                Ok(view.map(|view| view.value).map_err(|refusal| refusal.code))
+            }
+            Answer::Failed(failure) if !(self.history.is_extreme() && is_limit(&failure)) => {
+                let problem = format!("The query {} fails: {failure}", printed(Some(query)));
+                Err(self.broken(OperationLaw::Query, replica, problem))
+            }
+            _ => Err(TrialEnd::Undecided),
+        }
+    }
+
     /// Merges another replica's state into this one's.
     pub fn merge(
         &mut self,
