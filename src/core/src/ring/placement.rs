@@ -297,6 +297,13 @@ impl Placement {
         self.mandates.min(u64::from(u32::MAX)) << 32 | version
     }
 
+    /// The precedence that a coordinator claims in a request about these partitions. If one is undecided, a replica may know of
+    /// later owners under the same change, so the request counts as coming from an earlier view.
+    pub fn precedence_in(&self, partitions: impl IntoIterator<Item = PartitionId>) -> u64 {
+        let is_certain = partitions.into_iter().all(|it| self.is_decided(it));
+        self.precedence().saturating_sub(u64::from(!is_certain))
+    }
+
     /// The change that this placement belongs to.
     pub fn change(&self) -> ChangeId {
         self.switchover.change()

@@ -370,6 +370,14 @@ fn no_page_misses_an_acknowledged_write_while_members_and_quorums_change() {
 }
 
 #[test]
+fn former_owner_counts_for_no_put_of_a_coordinator_that_has_not_heard_of_the_switch() {
+    let world = run(23, Weather::Changing, Mutant::None, Trace::hashed());
+    if let Some(first) = world.history.violations.first() {
+        panic!("{first}");
+    }
+}
+
+#[test]
 fn replicas_that_drop_tombstones_before_the_merge_are_caught() {
     assert_caught(Mutant::ScansNoTombstones, Weather::Lossy, Check::Missed);
 }

@@ -349,13 +349,15 @@ fn send_reads(cx: &mut ShardContext, request_id: RequestId, get: &mut GetCoordin
     }
     let own = get.reply_of(cx.view.me()).filter(|own| !own.is_empty());
     let known = own.map(Object::clock_hash);
+    let partition = cx.view.partition_of(&get.request.key);
+    let placement_version = cx.view.placement().precedence_in([partition]);
     for ReplicaRequest { to, hint_for } in replica_requests {
         cx.activity.fallbacks += u64::from(hint_for.is_some());
         let message = Message::Read {
             request_id,
             key: get.request.key.clone(),
             hint_for,
-            placement_version: cx.view.placement().precedence(),
+            placement_version,
             known,
         };
         cx.outbox.send(to, message);

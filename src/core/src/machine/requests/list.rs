@@ -125,7 +125,10 @@ fn send_lists(cx: &mut ShardContext, request_id: RequestId, listing: &mut Listin
             request_id,
             key_range: listing.key_range.clone(),
             hint_for,
-            placement_version: cx.view.placement().precedence(),
+            placement_version: cx
+                .view
+                .placement()
+                .precedence_in([listing.key_range.partition]),
         };
         cx.outbox.send(to, message);
     }

@@ -259,6 +259,7 @@ fn send_writes(
             continue;
         }
         cx.activity.fallbacks += u64::from(hint_for.is_some());
+        let partition = cx.view.partition_of(&put.request().key);
         let message = Message::Write {
             request_id,
             key: put.request().key.clone(),
@@ -266,7 +267,7 @@ fn send_writes(
             replaced: stored.replaced.as_slice().to_vec(),
             ack: put.replication().ack_of(&to),
             hint_for,
-            placement_version: cx.view.placement().precedence(),
+            placement_version: cx.view.placement().precedence_in([partition]),
             is_new: put.is_new_value(),
             passes_on: false,
             is_from_hint: false,

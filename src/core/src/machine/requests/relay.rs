@@ -125,6 +125,7 @@ impl Relays {
                 ack,
                 is_new,
             } = open.write.clone();
+            let partition = cx.view.partition_of(&key);
             let message = Message::Write {
                 request_id: id,
                 key,
@@ -132,7 +133,7 @@ impl Relays {
                 replaced,
                 ack,
                 hint_for: None,
-                placement_version: cx.view.placement().precedence(),
+                placement_version: cx.view.placement().precedence_in([partition]),
                 is_new,
                 passes_on: open.crosses_zones,
                 is_from_hint: false,

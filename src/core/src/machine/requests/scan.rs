@@ -248,6 +248,8 @@ fn send_queries(cx: &mut ShardContext, request_id: RequestId, page: &mut ScanCoo
         let fallbacks = parts.iter().filter(|part| part.hint_for.is_some());
         cx.activity.fallbacks += fallbacks.count() as u64;
         let is_own_shard = parts.iter().all(|part| cx.view.holds(part.partition));
+        let partitions = parts.iter().map(|part| part.partition);
+        let placement_version = cx.view.placement().precedence_in(partitions);
         let bucket = page.request().bucket.clone();
         let query = Box::new(ScanQuery {
             spread: match bucket.separator() {
@@ -258,7 +260,7 @@ fn send_queries(cx: &mut ShardContext, request_id: RequestId, page: &mut ScanCoo
             span: page.rest(),
             parts,
             keys: page.plan().keys,
-            placement_version: cx.view.placement().precedence(),
+            placement_version,
         });
         let message = Message::Scan { request_id, query };
         if is_own_shard {
