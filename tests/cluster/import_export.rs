@@ -2,7 +2,7 @@
 
 use super::command_line::{Shell, exit};
 use super::data_commands::{shell_with, stderr, stdout, words};
-use super::harness::{Node, putting, texts, until};
+use super::harness::{Harness, Node, putting, texts, until};
 use super::shared;
 use bytes::Bytes;
 use flate2::Compression;
@@ -12,6 +12,7 @@ use rejoin_wire::proto::v1 as proto;
 use serde_json::Value;
 use std::io::Write as _;
 use std::process::{Output, Stdio};
+use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 
 /// Imports a file with this content.
@@ -251,5 +252,35 @@ async fn killed_import_is_completed_by_the_next_one() {
     let summary = imported(&shell, "many --require-first-primary", &all).await;
     assert!(summary.contains("already there"), "{summary}");
     assert!(shell.text(&words("export many")).await == all);
+    harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn replacing_import_warns_of_a_put_that_got_no_answer() {
+    let harness = Harness::of(3).await;
+    harness.edit("bucket create notes").await;
+    let line = |value| format!("{{\"key\":\"k\",\"value\":\"{value}\"}}\n");
+    let mut command = harness.command(0, "import notes --if-exists replace --timeout 2s");
+    let piped = command.stdin(Stdio::piped()).stderr(Stdio::piped());
+    let mut import = piped.spawn().unwrap();
+    let mut input = import.stdin.take().unwrap();
+    input.write_all(line("early").as_bytes()).await.unwrap();
+    let node = harness.node(0).await;
+    until("the first line is stored", async || {
+        !node.get("notes", "k").await.values.is_empty()
+    })
+    .await;
+
+    harness.pause(0).await;
+    input.write_all(line("late").as_bytes()).await.unwrap();
+    drop(input);
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    harness.cluster.resume(0);
+
+    let output = import.wait_with_output().await.unwrap();
+    assert!(output.status.success(), "{output:?}");
+    assert!(stderr(&output).contains("got no answer"), "{output:?}");
+    assert!(texts(&node.get("notes", "k").await).contains(&"late".to_owned()));
     harness.end().await;
 }

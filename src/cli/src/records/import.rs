@@ -12,7 +12,7 @@ use crate::arguments::bucket::quorum_choice;
 use crate::arguments::data::{IfExists, ImportArgs};
 use crate::bucket;
 use crate::call_pool::{CallPool, POOLED_CALLS_MAX};
-use crate::failure::CommandEffect;
+use crate::failure::{CommandEffect, FailureKind, kind_of_status};
 use crate::lines::{LineError, LineJob};
 use crate::progress::ProgressLine;
 use crate::readable::count;
@@ -25,6 +25,7 @@ use rejoin_security::rfc3339::now_ms;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::write_options::WriteMessage as _;
 use serde::Serialize;
+use std::cell::Cell;
 use std::fmt::{self, Display, Formatter};
 use tonic::Status;
 use tonic_types::StatusExt as _;
@@ -44,6 +45,7 @@ pub async fn run(import: ImportArgs, server: &Server) -> anyhow::Result<()> {
         pool: &pool,
         arguments: &import,
         properties,
+        has_unanswered_put: Cell::new(false),
     };
     let mut job = LineJob::open(&import.file, format)?.with_window_max(POOLED_CALLS_MAX);
     let mut summary = ImportView {
@@ -70,6 +72,11 @@ pub async fn run(import: ImportArgs, server: &Server) -> anyhow::Result<()> {
     drop(progress);
     summary.skipped = job.skipped();
     format.print(&summary);
+    if importer.has_unanswered_put.get() && import.if_exists == Some(IfExists::Replace) {
+        errln!(
+            "warning: some puts got no answer and were sent again, so a key that is on several lines may have kept an earlier value as a sibling; repeat the import to replace it"
+        );
+    }
     job.finish("it is safe to repeat the import").await
 }
 
@@ -77,6 +84,8 @@ struct Importer<'a> {
     pool: &'a CallPool,
     arguments: &'a ImportArgs,
     properties: proto::Properties,
+    /// Such a put can still take effect after a later line has replaced its value.
+    has_unanswered_put: Cell<bool>,
 }
 
 enum RecordOutcome {
@@ -243,7 +252,11 @@ impl Importer<'_> {
     /// An unknown outcome is retried too: each put has a condition or a request id, or is a state.
     async fn put(&self, request: proto::PutRequest) -> Result<proto::PutResponse, Status> {
         let reply = retrying(CommandEffect::Reads, async || {
-            self.pool.call(&request).await
+            self.pool.call(&request).await.inspect_err(|status| {
+                if kind_of_status(status, CommandEffect::Writes) == FailureKind::UnknownOutcome {
+                    self.has_unanswered_put.set(true);
+                }
+            })
         })
         .await?;
         check_zones(request.write_zones, &reply.zones, &reply.coordinator)
