@@ -223,6 +223,20 @@ async fn every_mistake_gets_a_problem_with_its_reason_and_stores_nothing() {
             "BAD_QUERY",
         ),
         (
+            "GET /v1/buckets/notes/keys?prefix=%FF",
+            None,
+            "",
+            400,
+            "BAD_QUERY",
+        ),
+        (
+            "GET /v1/buckets/notes/keys/k?query=%22%FF%22",
+            None,
+            "",
+            400,
+            "BAD_QUERY",
+        ),
+        (
             "PUT /v1/buckets/notes/keys/k?tll=1h",
             None,
             "",

@@ -39,6 +39,16 @@ impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for QueryString<T> {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
+        // The parser would put U+FFFD in place of such bytes.
+        let mut pairs = parts.uri.query().unwrap_or_default().split('&');
+        let is_binary = |pair: &&str| percent_decode(pair.as_bytes()).decode_utf8().is_err();
+        if let Some(pair) = pairs.find(is_binary) {
+            let name = pair.split_once('=').map_or(pair, |(name, _)| name);
+            let error = format!(
+                "the query parameter `{name}` is not UTF-8; send other bytes in a field whose name ends in `_base64`"
+            );
+            return Err(status::invalid(Reason::BadQuery, error).into());
+        }
         match Query::try_from_uri(&parts.uri) {
             Ok(Query(query)) => Ok(Self(query)),
             Err(error) => Err(status::invalid(Reason::BadQuery, error.body_text()).into()),
