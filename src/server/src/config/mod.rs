@@ -306,6 +306,7 @@ impl Config {
         let file_text = file.map(|file| file.text).unwrap_or_default();
         warnings.extend(conversions::warnings(&given, &used, &file_text));
         warnings.extend(config.unused_settings());
+        warnings.extend(ProcessLimits::get().cache_warning(config.cache_bytes));
         Ok(Self { warnings, ..config })
     }
 

@@ -16,6 +16,8 @@ const THREADS_MIN: u64 = 2;
 const AUTO_CACHE_DIVISOR: u64 = 4;
 /// An automatic cache where the size of the memory is unknown.
 const AUTO_CACHE_FALLBACK_BYTES: u64 = 32 * 1024 * 1024;
+/// Anything smaller was probably meant to have a unit.
+const USEFUL_CACHE_BYTES_MIN: u64 = 16 * 1024;
 
 /// What a container or a service manager leaves to this process.
 #[derive(Debug, Clone, Copy)]
@@ -51,19 +53,39 @@ impl ProcessLimits {
     pub fn cache_bytes(self, setting: CacheSize) -> usize {
         let bytes = match setting {
             CacheSize::Bytes(bytes) => bytes,
-            CacheSize::Auto => {
-                // Version 1 of control groups gives "no limit" as a huge number.
-                let memory = self
-                    .memory_bytes
-                    .into_iter()
-                    .chain(self.machine_bytes)
-                    .min();
-                memory.map_or(AUTO_CACHE_FALLBACK_BYTES, |bytes| {
+            CacheSize::Auto => self
+                .usable_bytes()
+                .map_or(AUTO_CACHE_FALLBACK_BYTES, |bytes| {
                     bytes / AUTO_CACHE_DIVISOR
-                })
-            }
+                }),
         };
         usize::try_from(bytes).unwrap_or(usize::MAX)
+    }
+
+    /// A warning about a size of the cache that is probably a slip.
+    pub fn cache_warning(self, setting: CacheSize) -> Option<String> {
+        let CacheSize::Bytes(bytes) = setting else {
+            return None;
+        };
+        if (1..USEFUL_CACHE_BYTES_MIN).contains(&bytes) {
+            return Some(format!(
+                "`cache_bytes` is only {bytes} bytes; add a unit, as in \"256MiB\""
+            ));
+        }
+        let usable = self.usable_bytes().filter(|usable| bytes >= *usable)?;
+        Some(format!(
+            "`cache_bytes` is {} MiB, but this process has only {} MiB of memory; lower it, or use \"auto\"",
+            bytes >> 20,
+            usable >> 20
+        ))
+    }
+
+    fn usable_bytes(self) -> Option<u64> {
+        // Version 1 of control groups gives "no limit" as a huge number.
+        self.memory_bytes
+            .into_iter()
+            .chain(self.machine_bytes)
+            .min()
     }
 
     fn threads(self, setting: u16, by_cores: usize) -> usize {
@@ -117,5 +139,19 @@ mod tests {
         assert_eq!(mib(Some(1 << 43), Some(16_384), CacheSize::Auto), 4_096);
         assert_eq!(mib(None, None, CacheSize::Auto), 32);
         assert_eq!(mib(Some(512), None, CacheSize::Bytes(1 << 30)), 1_024);
+    }
+
+    #[test]
+    fn cache_beyond_the_memory_or_without_a_unit_gets_a_warning() {
+        let limits = ProcessLimits {
+            cores: 1,
+            memory_bytes: Some(512 << 20),
+            machine_bytes: Some(16 << 30),
+        };
+        let warning = |bytes| limits.cache_warning(CacheSize::Bytes(bytes));
+        assert!(warning(1 << 30).unwrap().contains("only 512 MiB"));
+        assert!(warning(64).unwrap().contains("add a unit"));
+        assert_eq!(warning(256 << 20), None);
+        assert_eq!(limits.cache_warning(CacheSize::Auto), None);
     }
 }
