@@ -58,13 +58,13 @@ macro_rules! shipped {
 /// All of them. `rejoin plugin test FILE` prints the figures.
 #[rustfmt::skip]
 pub static SHIPPED: [ShippedPlugin; 20] = [
-    shipped!("counter", Some("counter"), Some((8_321, 14_000, 280_000))),
-    shipped!("set", Some("set"), Some((7_630, 26_000, 447_000))),
-    shipped!("map", Some("map"), Some((6_941, 42_000, 781_000))),
-    shipped!("lww-map", Some("lww-map"), Some((6_790, 46_000, 626_000))),
-    shipped!("cart", Some("cart"), Some((8_002, 26_000, 342_000))),
-    shipped!("max-type", Some("max"), Some((10_552, 12_000, 77_000))),
-    shipped!("min", Some("min"), Some((10_356, 10_000, 87_000))),
+    shipped!("counter", Some("counter"), Some((8_155, 13_000, 202_000))),
+    shipped!("set", Some("set"), Some((7_406, 25_000, 283_000))),
+    shipped!("map", Some("map"), Some((6_629, 28_000, 369_000))),
+    shipped!("lww-map", Some("lww-map"), Some((6_731, 30_000, 292_000))),
+    shipped!("cart", Some("cart"), Some((8_106, 21_000, 156_000))),
+    shipped!("max-type", Some("max"), Some((10_229, 12_000, 66_000))),
+    shipped!("min", Some("min"), Some((10_464, 11_000, 66_000))),
     shipped!("yjs", Some("yjs"), Some((57, 85_256, 435_743))),
     shipped!("automerge", Some("automerge"), Some((39, 746_344, 7_512_254))),
     shipped!("loro", Some("loro"), Some((57, 373_596, 2_077_757))),
