@@ -78,7 +78,9 @@ const operations: Record<string, (request: Request) => Promise<object | void>> =
     return applyReply(await bucketOf(request).apply(latin1.encode(request.key), request.operation, options));
   },
   async typed({ client, bucket, key, type, method, arguments: given = [] }) {
-    const takesMembers = ["set.add", "set.remove", "map.add", "map.discard", "map.fields"].includes(`${type}.${method}`);
+    const takesMembers = ["set.add", "set.remove", "map.add", "map.discard", "map.fields"].includes(
+      `${type}.${method}`,
+    );
     const values = takesMembers ? [...given.slice(0, -1), given.slice(-1)] : given;
     const handle: Request = clients.get(client)![type as "counter"](bucket);
     return { view: (await handle[method](key, ...values)) ?? null };

@@ -113,14 +113,24 @@ class Set(Handle[list[Any]]):
     processes, so pass `*sorted(members)`.
     """
 
-    async def contains(self, key: str | bytes, member: object) -> bool:
+    async def contains(
+        self,
+        key: str | bytes,
+        member: object,
+        *,
+        r: int | None = None,
+        quorum: Quorum | None = None,
+        timeout: float | None = None,
+    ) -> bool:
         """Whether the set has a member. The set is not downloaded."""
-        answer = await self.query(key, {"contains": [member]})
+        answer = await self.query(key, {"contains": [member]}, r=r, quorum=quorum, timeout=timeout)
         return answer.get("contains") == [True]
 
-    async def size(self, key: str | bytes) -> int:
+    async def size(
+        self, key: str | bytes, *, r: int | None = None, quorum: Quorum | None = None, timeout: float | None = None
+    ) -> int:
         """The number of members."""
-        answer = await self.query(key, {"size": True})
+        answer = await self.query(key, {"size": True}, r=r, quorum=quorum, timeout=timeout)
         return int(answer.get("size", 0))
 
     async def add(self, key: str | bytes, *members: object, **options: Unpack[ApplyOptions]) -> list[Any] | None:
@@ -142,9 +152,16 @@ class Set(Handle[list[Any]]):
 class Map(Handle[dict[str, Any]]):
     """A bucket of the type `map` or `lww-map`."""
 
-    async def fields(self, key: str | bytes, *names: str) -> dict[str, Any]:
+    async def fields(
+        self,
+        key: str | bytes,
+        *names: str,
+        r: int | None = None,
+        quorum: Quorum | None = None,
+        timeout: float | None = None,
+    ) -> dict[str, Any]:
         """Those of the named fields that the map has."""
-        return await self.query(key, {"fields": names})
+        return await self.query(key, {"fields": names}, r=r, quorum=quorum, timeout=timeout)
 
     async def set(
         self, key: str | bytes, field: str, value: object, **options: Unpack[ApplyOptions]
