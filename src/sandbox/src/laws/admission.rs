@@ -300,7 +300,7 @@ fn check_fixed(
             && !edits.as_ref().is_some_and(|edits| edits.takes_updates)
             && let Some(params) = params.clone()
         {
-            let laws = OperationLaw::claimed_by(admitted);
+            let laws = claimed_laws(admitted);
             let checked = OperationCheck::new(library, candidate, key, params, laws).run()?;
             seeds.extend(
                 checked
@@ -493,4 +493,15 @@ pub fn refused(report: &LawReport) -> Option<UploadError> {
         true => UploadError::Unlawful { message },
         false => UploadError::Sample { message },
     })
+}
+
+/// The laws that a type is checked for.
+fn claimed_laws(admitted: &Admitted) -> Vec<OperationLaw> {
+    let is_claimed = |law: &OperationLaw| match law {
+        OperationLaw::WholeState => admitted.description.is_delta_whole,
+        OperationLaw::Serial => admitted.description.is_serial,
+        OperationLaw::Query => admitted.has_queries,
+        _ => true,
+    };
+    OperationLaw::ALL.into_iter().filter(is_claimed).collect()
 }

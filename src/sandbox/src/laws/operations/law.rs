@@ -2,7 +2,6 @@
 //!
 //! Names and explanations only; `trial` tries them. They compare views with each other, so they need no specification of the type.
 
-use crate::guest::Admitted;
 use serde::{Deserialize, Serialize};
 
 /// What is asked of `apply` and `view`, in addition to the laws of `resolve`.
@@ -42,17 +41,6 @@ impl OperationLaw {
         Self::Query,
         Self::Replay,
     ];
-
-    /// The laws that a type is checked for.
-    pub fn claimed_by(admitted: &Admitted) -> Vec<Self> {
-        let is_claimed = |law: &Self| match law {
-            Self::WholeState => admitted.description.is_delta_whole,
-            Self::Serial => admitted.description.is_serial,
-            Self::Query => admitted.has_queries,
-            _ => true,
-        };
-        Self::ALL.into_iter().filter(is_claimed).collect()
-    }
 
     pub fn name(self) -> &'static str {
         match self {
