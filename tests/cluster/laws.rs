@@ -44,6 +44,8 @@ async fn the_command_line_says_of_the_whole_corpus_what_a_node_says() {
     let mut files: Vec<PathBuf> = files
         .filter(|file| file.extension().is_some_and(|e| e == "wasm"))
         .collect();
+    // It has the name and version of `data-types`, so a node takes only one of the two.
+    files.retain(|file| !file.ends_with("queried-types.wasm"));
     files.sort();
     files.push(corpus().join("../../bin/shopping-cart.wasm"));
     assert!(files.len() > 20);

@@ -17,6 +17,7 @@ mod backups;
 mod bad_input;
 mod batches;
 mod benchmarks;
+mod changes;
 #[path = "../checker/mod.rs"]
 mod checker;
 mod client;

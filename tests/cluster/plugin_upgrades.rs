@@ -1,6 +1,8 @@
 //! Newer versions of shipped plugins reach existing buckets, and a type changes only to a version that reads its states.
 
+use crate::changes::follow;
 use crate::harness::{Harness, Node, getting, texts};
+use crate::http_client::Http;
 use crate::typed_buckets::{add, apply, reason, shipped_version};
 use crate::written_plugins::{chooser, greatest_type};
 use bytes::Bytes;
@@ -173,6 +175,35 @@ async fn rollback_to_a_version_that_cannot_read_a_stored_state_needs_force() {
     assert_eq!(reason(&failed.expect_err("too long")), "VIEW_FAILED");
     harness.edit("plugin rollback words").await;
     assert_eq!(texts(&get().await.expect("the view")), [long]);
+    harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn key_whose_view_fails_is_an_event_of_the_feed_beside_the_others() {
+    let harness = Harness::of(1).await;
+    let node = harness.node(0).await;
+    node.push(greatest_type("1.0.0", 100)).await;
+    node.push(greatest_type("2.0.0", 200)).await;
+    create_typed(&harness, "words", "greatest@1.0.0").await;
+    harness.edit("bucket set words --changes 1h").await;
+    harness.edit("plugin activate words greatest@2.0.0").await;
+    let long = "z".repeat(150);
+    apply(&node, "words", "short", "a").await.expect("it fits");
+    apply(&node, "words", "long", &long).await.expect("it fits");
+    let http = Http::at(harness.cluster.url(0));
+    let mut cursor = String::new();
+    let (changes, _) = follow(&http, "words/changes?wait=0", &mut cursor).await;
+    assert_eq!(changes["long"]["value"], long);
+
+    harness.edit("plugin rollback words --force").await;
+    let (changes, _) = follow(&http, "words/changes?wait=0", &mut cursor).await;
+    assert_eq!(changes["short"]["value"], "a");
+    let failed = &changes["long"];
+    assert!(
+        failed["error"].is_string() && failed["deleted"].is_null(),
+        "{failed}"
+    );
     harness.end().await;
 }
 

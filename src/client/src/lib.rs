@@ -27,7 +27,8 @@
 //! | read keys in order, with their values | [`Bucket::scan`] |
 //! | get, merge, change and put | [`Bucket::update`] |
 //! | send many requests | [`batch`], [`batch_apply`] |
-//! | list keys, or follow their changes | [`Bucket::keys`], [`Client::watch`] |
+//! | list keys, or be told when they change | [`Bucket::keys`], [`Client::watch`] |
+//! | keep a copy of a bucket up to date | [`Bucket::changes`] |
 //! | set a cluster up | [`Client::push_plugin`], [`Client::create_bucket`] |
 //! | decide whether to send a request again | [`Error::is_retry_safe`] |
 //!
@@ -42,6 +43,7 @@
 mod apply;
 pub mod bucket;
 mod calls;
+mod changes;
 pub mod cluster;
 mod coverage;
 mod descriptions;
@@ -69,6 +71,7 @@ mod write_options;
 
 pub use apply::{AppliedView, Apply, FailedApply, batch_apply};
 pub use bucket::{Bucket, Delete, Get, Put, batch};
+pub use changes::{ChangePage, FeedChange, FeedReader};
 pub use cluster::{CallRouting, Client, Options, Session};
 pub use error::Error;
 pub use listing::KeyListing;

@@ -30,10 +30,10 @@ const START_TIMEOUT: Duration = Duration::from_millis(2 * CLIENT_RING_TIMEOUT_MS
 /// An event of a watch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WatchEvent {
-    /// A replica of this key changed. The other replicas follow; a get may not show the change yet.
+    /// A replica of this key changed. A get shows the change after the last event for the key.
     Changed {
         key: Bytes,
-        /// The versions in that replica now, including tombstones; at most 64.
+        /// The versions in that replica now, including tombstones; at most 64. Empty if a get may not show them yet.
         dots: Vec<String>,
         /// The total number of versions.
         standing: u32,

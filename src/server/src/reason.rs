@@ -122,15 +122,18 @@ reasons! {
         BadPrefix = "BAD_PREFIX", [InvalidArgument], [NotStored], "A prefix or a bound is longer than a key can be, or a scan's `start` is greater than its `end`.", "Shorten it, or swap the bounds.";
         BadPageSize = "BAD_PAGE_SIZE", [InvalidArgument], [NotStored], "The page size is out of range.", "Use 1 to 1,000.";
         BadPageToken = "BAD_PAGE_TOKEN", [InvalidArgument], [NotStored], "The page token is damaged, or belongs to another listing.", "Start again without a token.";
+        BadCursor = "BAD_CURSOR", [InvalidArgument], [NotStored], "The cursor of a change feed is damaged, or belongs to another bucket, slice or cluster.", "Pass the cursor of a page unchanged, or start again without one.";
+        BadSlice = "BAD_SLICE", [InvalidArgument], [NotStored], "The slice of a change feed does not exist, or its cursor would be too long.", "Count slices from 0, and use at most one for each partition.";
         BatchIdle = "BATCH_IDLE", [Cancelled], [NotStored, Unknown], "A batch received no request for 30 s.", "Open a new batch.";
         BadPosition = "BAD_POSITION", [InvalidArgument], [NotStored], "The position of a watch is malformed.", "Watch without one, and list the keys.";
-        TooManyWatchers = "TOO_MANY_WATCHERS", [ResourceExhausted], [NotStored], "The node has reached its limit of watchers.", "Close watches that you do not need.";
+        TooManyWatchers = "TOO_MANY_WATCHERS", [ResourceExhausted], [NotStored], "The node has reached its limit of watchers, or of requests for changes.", "Close watches that you do not need.";
     }
     "Buckets" {
         NoSuchBucket = "NO_SUCH_BUCKET", [NotFound], [NotStored], "The bucket does not exist.", "`rejoin bucket create`.";
         BucketExists = "BUCKET_EXISTS", [AlreadyExists], [NotStored], "The bucket exists already.", "Change it with `rejoin bucket set`.";
         BucketNotEmpty = "BUCKET_NOT_EMPTY", [FailedPrecondition], [NotStored], "The bucket to remove still has keys.", "Delete them, or force the removal.";
-        BucketRemoved = "BUCKET_REMOVED", [NotFound], [NotStored], "The watched bucket was removed.", "Stop, or start a new watch without a position.";
+        BucketRemoved = "BUCKET_REMOVED", [NotFound], [NotStored], "The bucket of a watch or a cursor was removed.", "Stop, or start again without a position or cursor.";
+        NoFeed = "NO_FEED", [FailedPrecondition], [NotStored], "The bucket has no [change feed](changes.md).", "`rejoin bucket set BUCKET --changes 7d`.";
         BadProperties = "BAD_PROPERTIES", [InvalidArgument], [NotStored], "The bucket's settings are invalid, or do not fit the cluster.", "Fix the setting that the message names.";
         Overtaken = "OVERTAKEN", [Aborted], [NotStored, Unknown], "Another edit of the same bucket or of the members came first, or won.", "Look at the current state, and retry.";
         MetadataFull = "METADATA_FULL", [ResourceExhausted], [NotStored], "The catalog has reached its limit of buckets, plugins, nodes or bytes.", "Remove unused plugins; reuse the name of a removed bucket.";

@@ -4,6 +4,7 @@ use crate::guests;
 use crate::proto::v1 as proto;
 use rejoin_core::bucket::activation::Retention;
 use rejoin_core::bucket::check_binding;
+use rejoin_core::bucket::feed::FeedLimits;
 use rejoin_core::bucket::zones::{QuorumScope, Zoning};
 use rejoin_core::bucket::{
     Ack, Binding, DataType, GuestLimits, Policy, Properties, PropertiesError,
@@ -11,6 +12,7 @@ use rejoin_core::bucket::{
 use rejoin_core::collection::{Separator, SeparatorError};
 use rejoin_core::coordinator::request::ZoneTerms;
 use rejoin_core::limits::FUEL_DEFAULT;
+use rejoin_core::limits::feeds::FEED_BYTES_DEFAULT;
 use rejoin_core::names::Digest;
 use rejoin_core::owned_bytes::OwnedBytes;
 
@@ -30,6 +32,10 @@ pub enum PropertiesDecodeError {
     Separator(#[from] SeparatorError),
     #[error("request_ids must be `{SHARED_IDS}` or `{CALLER_IDS}`")]
     RequestIds,
+    #[error(
+        "the size of the change feed is given, but the bucket has no feed; say for how long it keeps its changes"
+    )]
+    FeedWithoutAge,
     #[error("{name} is {found}; give a whole number from 1 to 255")]
     Number { name: &'static str, found: u32 },
     #[error("{name} is {found}, which this release does not know; give {fix}")]
@@ -116,6 +122,7 @@ pub fn decode(properties: proto::Properties) -> Result<Properties, PropertiesDec
         data_type: decode_type(&properties)?,
         zoning: decode_zoning(&properties)?,
         retention: decode_retention(&properties),
+        feed: decode_feed(&properties)?,
         ancestors: number("ancestors", properties.ancestors)?.unwrap_or(defaults.ancestors),
         ..Properties::default()
     };
@@ -137,6 +144,19 @@ fn decode_type(properties: &proto::Properties) -> Result<Option<DataType>, Prope
         name => Ok(Some(DataType {
             name: name.to_owned(),
             is_exact,
+        })),
+    }
+}
+
+fn decode_feed(
+    properties: &proto::Properties,
+) -> Result<Option<FeedLimits>, PropertiesDecodeError> {
+    match (properties.changes_ms(), properties.changes_bytes) {
+        (0, None) => Ok(None),
+        (0, Some(_)) => Err(PropertiesDecodeError::FeedWithoutAge),
+        (age_ms, bytes) => Ok(Some(FeedLimits {
+            age_ms,
+            bytes: bytes.unwrap_or(FEED_BYTES_DEFAULT),
         })),
     }
 }
@@ -183,6 +203,8 @@ pub fn encode(properties: &Properties) -> proto::Properties {
         retain_ms: Some(properties.retention.age_ms),
         ancestors: Some(u32::from(properties.ancestors)),
         retain_bytes: Some(properties.retention.bytes as u64),
+        changes_ms: Some(properties.feed.map_or(0, |feed| feed.age_ms)),
+        changes_bytes: properties.feed.map(|feed| feed.bytes),
         request_ids: if properties.has_caller_ids {
             CALLER_IDS
         } else {

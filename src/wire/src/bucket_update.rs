@@ -65,6 +65,9 @@ pub fn update(
             return Err(PropertiesDecodeError::StillBound);
         }
     }
+    if wanted.changes_ms() == 0 && !names("changes_bytes") {
+        wanted.changes_bytes = None;
+    }
     if wanted.resolver.is_none() {
         wanted.resolver_limits = None;
     }
@@ -118,6 +121,8 @@ fn take(wanted: &mut proto::Properties, given: &proto::Properties, path: &str) -
         "ttl_ms" => wanted.ttl_ms = given.ttl_ms,
         "retain_merges" => wanted.retain_merges = given.retain_merges,
         "ancestors" => wanted.ancestors = given.ancestors,
+        "changes_ms" => wanted.changes_ms = given.changes_ms,
+        "changes_bytes" => wanted.changes_bytes = given.changes_bytes,
         "retain_ms" => wanted.retain_ms = given.retain_ms,
         "retain_bytes" => wanted.retain_bytes = given.retain_bytes,
         "collection_separator" => wanted.collection_separator = given.collection_separator.clone(),

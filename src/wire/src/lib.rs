@@ -9,6 +9,8 @@ pub mod activation;
 mod attestation;
 pub mod bucket;
 pub mod bucket_update;
+pub mod feed_cursor;
+mod feed_query;
 pub mod fingerprints;
 mod guests;
 pub mod inspection;

@@ -7,7 +7,7 @@ use crate::key_value::{RequestDecodeError, decode_condition, decode_request_id, 
 use crate::objects::{decode_object, decode_replaced, decode_version};
 use crate::proto::peer as proto;
 use crate::scan_query::{self, decode_standing, encode_standing};
-use crate::{keys, put_error, repair, resolved, warning};
+use crate::{feed_query, keys, put_error, repair, resolved, warning};
 use bytes::Bytes;
 use proto::envelope::Body;
 use rejoin_core::bucket::Ack;
@@ -117,6 +117,21 @@ pub fn decode(envelope: proto::Envelope) -> Decoded<Message> {
                 None => Ok(Box::new(scan_query::decode_answer(reply)?)),
             },
         }),
+        Body::Feed(query) => Ok(Message::Feed {
+            request_id,
+            query: Box::new(feed_query::decode_query(query)?),
+        }),
+        Body::FeedReply(reply) => Ok(Message::FeedReply {
+            request_id,
+            outcome: match reply.failure {
+                Some(failure) => Err(decode_failure(failure)),
+                None => Ok(feed_query::decode_answers(reply.parts)?),
+            },
+        }),
+        Body::FeedChanged(bucket) => Ok(Message::FeedChanged {
+            request_id,
+            bucket: BucketName::stored(&bucket)?,
+        }),
         Body::Repair(repair) => Ok(repair::decode_ask(request_id, repair)?),
         Body::Repaired(repaired) => Ok(repair::decode_answer(request_id, repaired)?),
         Body::Ping(_) => Ok(Message::Ping { request_id }),
@@ -207,6 +222,15 @@ fn encode_body(message: &Message) -> Body {
                 ..proto::ScanReply::default()
             },
         }),
+        Message::Feed { query, .. } => Body::Feed(feed_query::encode_query(query)),
+        Message::FeedReply { outcome, .. } => Body::FeedReply(proto::FeedReply {
+            parts: outcome
+                .as_deref()
+                .map(feed_query::encode_answers)
+                .unwrap_or_default(),
+            failure: outcome.as_ref().err().map(encode_failure),
+        }),
+        Message::FeedChanged { bucket, .. } => Body::FeedChanged(bucket.as_str().to_owned()),
         Message::Repair {
             partition, n, ask, ..
         } => Body::Repair(repair::encode_ask(*partition, *n, ask)),

@@ -101,14 +101,27 @@ pub fn encode(told: WatchItem, position: &Position, wall_ms: u64) -> proto::Watc
         event: Some(match told {
             WatchItem::Reached => Event::Reached(proto::Reached {}),
             WatchItem::Resync => Event::Resync(proto::Resync {}),
-            WatchItem::Changed(change) => Event::Changed(proto::Changed {
-                key: change.key.bytes().clone(),
-                dots: change.dots.iter().map(ToString::to_string).collect(),
-                standing: change.standing as u32,
-                is_live: change.is_live(wall_ms),
-                live_until_ms: change.expires_at_ms(),
-            }),
+            WatchItem::Changed(change) => Event::Changed(encode_change(&change, wall_ms)),
         }),
+    }
+}
+
+fn encode_change(change: &KeyChange, wall_ms: u64) -> proto::Changed {
+    let dots_if = |is_named: bool| {
+        change
+            .dots
+            .iter()
+            .filter(|_| is_named)
+            .map(ToString::to_string)
+            .collect()
+    };
+    proto::Changed {
+        key: change.key.bytes().clone(),
+        dots: dots_if(change.is_settled),
+        unsettled_dots: dots_if(!change.is_settled),
+        standing: change.standing as u32,
+        is_live: change.is_live(wall_ms),
+        live_until_ms: change.expires_at_ms(),
     }
 }
 

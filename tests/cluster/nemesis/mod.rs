@@ -9,6 +9,7 @@ mod disk;
 mod doors;
 mod faults;
 mod flood;
+mod follower;
 mod history;
 mod membership;
 mod operations;

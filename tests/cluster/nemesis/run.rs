@@ -12,6 +12,7 @@ use super::checker::{
 use super::combinations::{self, Combinations};
 use super::disk::{self, SmallDisk};
 use super::faults::Faults;
+use super::follower::{FOLLOWED, Follower};
 use super::history::{self, History, Record};
 use super::report;
 use super::schedule::{Fault, Kind, NODES, SMALL_DISK, Window, drawn};
@@ -163,14 +164,17 @@ pub async fn run(faults: &mut Faults, windows: &[Window], clients: Clients, time
     let crowd = Arc::new(Crowd::new(doors, history, clients.teams));
     let combinations = Combinations::start(faults, &crowd, clients.seed, clients.teams).await;
     let clients = workloads::start(&crowd, clients.seed);
+    let follower = Follower::start(Arc::clone(&faults.doors), Arc::clone(&crowd));
     let outcome = play(faults, windows, time).await;
     crowd.stopping.store(true, Ordering::Relaxed);
     clients.join_all().await;
     let keys = combinations.join().await;
+    let follower = follower.await.expect("the consumer ends well");
     match outcome {
         Ok(()) => {
             look_back(faults).await;
             combinations::look_back(keys).await;
+            follower.check(&faults.doors).await;
         }
         Err(why) => faults.history.write(Record::Unsettled { why }),
     }
@@ -231,6 +235,14 @@ pub async fn create_buckets(faults: &mut Faults, base: &proto::Properties) {
     for bucket in [SIBLINGS, DELETES] {
         node.create(bucket, base.clone()).await;
     }
+    node.create(
+        FOLLOWED,
+        proto::Properties {
+            changes_ms: Some(20_000),
+            ..base.clone()
+        },
+    )
+    .await;
     for bucket in [LAST_WRITE, BLIND, FLOOD] {
         let properties = proto::Properties {
             policy: proto::Policy::LastWriteWins.into(),

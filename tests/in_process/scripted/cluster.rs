@@ -487,7 +487,7 @@ impl<S: Storage> ScriptedCluster<S> {
                 }
                 self.told.push(self.names.got(&outcome));
             }
-            Effect::ReplyScan { .. } => unreachable!("no script scans"),
+            Effect::ReplyScan { .. } | Effect::ReplyFeed { .. } => unreachable!("no script scans"),
             Effect::ReplyUnmerge { .. } => unreachable!("no script undoes merges"),
             Effect::ReplyList { outcome, .. } => self.told.push(listed(&outcome)),
             Effect::ReplyPut { client, outcome } => {

@@ -221,6 +221,9 @@ impl Names {
             },
             Message::Ping { .. } => "ping".to_owned(),
             Message::Scan { .. } | Message::ScanReply { .. } => unreachable!("no script scans"),
+            Message::Feed { .. } | Message::FeedReply { .. } | Message::FeedChanged { .. } => {
+                unreachable!("no script follows a feed")
+            }
             Message::Pong { .. } => "pong".to_owned(),
         }
     }

@@ -156,6 +156,12 @@ pub struct BucketProperties {
     /// Earlier values that each version retains for three-way merges, 0 to 8 [default: 0].
     #[arg(long, value_name = "COUNT")]
     pub ancestors: Option<u32>,
+    /// Give the bucket a change feed that keeps its history for this long [default: 0, no feed].
+    #[arg(long = "changes", value_name = "DURATION", value_parser = millis)]
+    pub changes_ms: Option<u64>,
+    /// Disk space for that history in each copy of the bucket [default: 1GiB].
+    #[arg(long, value_name = "SIZE", value_parser = bytes)]
+    pub changes_bytes: Option<u64>,
 }
 
 /// One limit on the calls of a plugin.
@@ -197,7 +203,7 @@ impl GuestLimit {
 }
 
 /// The options that `--reset` takes, with their paths in `Properties` of buckets.proto.
-const PROPERTY_PATHS: [(&str, &str); 26] = [
+const PROPERTY_PATHS: [(&str, &str); 28] = [
     ("n", "n"),
     ("r", "r"),
     ("w", "w"),
@@ -224,6 +230,8 @@ const PROPERTY_PATHS: [(&str, &str); 26] = [
     ("retain", "retain_ms"),
     ("retain-bytes", "retain_bytes"),
     ("ancestors", "ancestors"),
+    ("changes", "changes_ms"),
+    ("changes-bytes", "changes_bytes"),
 ];
 
 fn property_path() -> impl TypedValueParser<Value = String> {

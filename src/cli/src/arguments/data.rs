@@ -150,6 +150,33 @@ pub struct ExportArgs {
     pub out: Option<PathBuf>,
     #[command(flatten)]
     pub range: RangeArgs,
+    #[command(flatten)]
+    pub follow: FollowArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct FollowArgs {
+    /// Print the bucket's content and then its changes, until the command is stopped. The bucket needs a change feed.
+    #[arg(long, conflicts_with_all = ["out", "RangeArgs"])]
+    pub follow: bool,
+    /// Resume at the cursor in this file, and keep it up to date.
+    #[arg(long, value_name = "FILE", requires = "follow")]
+    pub cursor_file: Option<PathBuf>,
+    /// Follow one of several equal parts of the bucket, counted from 0, as in 0/4.
+    #[arg(long, value_name = "I/N", value_parser = slice, requires = "follow")]
+    pub slice: Option<(u32, u32)>,
+    /// Stop once the feed has caught up.
+    #[arg(long, requires = "follow")]
+    pub until_caught_up: bool,
+}
+
+fn slice(text: &str) -> Result<(u32, u32), String> {
+    let numbers = text
+        .split_once('/')
+        .and_then(|(slice, slices)| slice.parse().ok().zip(slices.parse().ok()));
+    numbers
+        .filter(|(slice, slices)| slice < slices)
+        .ok_or_else(|| "write it as I/N, with I from 0 to N - 1".to_owned())
 }
 
 #[derive(Debug, Args)]

@@ -105,6 +105,7 @@ pub enum Command {
     /// Write the keys and values of a bucket as JSON Lines.
     #[command(example = "rejoin export carts --out carts.jsonl.gz")]
     #[command(example = "rejoin export feed --prefix anna/ > anna.jsonl")]
+    #[command(example = "rejoin export posts --follow --cursor-file posts.cursor")]
     Export(ExportArgs),
     /// Store the records of a JSON Lines file in a bucket. Safe to repeat.
     ///

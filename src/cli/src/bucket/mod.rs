@@ -214,6 +214,8 @@ impl SetBucket {
             retain_ms,
             retain_bytes,
             ancestors,
+            changes_ms,
+            changes_bytes,
         } = &self.properties;
         let given = [
             ("n", n.is_some()),
@@ -244,6 +246,8 @@ impl SetBucket {
             ("retain_ms", retain_ms.is_some()),
             ("retain_bytes", retain_bytes.is_some()),
             ("ancestors", ancestors.is_some()),
+            ("changes_ms", changes_ms.is_some()),
+            ("changes_bytes", changes_bytes.is_some()),
         ];
         let given = given.into_iter().filter(|(_, is_given)| *is_given);
         let mut paths: Vec<String> = given.map(|(path, _)| path.to_owned()).collect();
@@ -345,6 +349,8 @@ async fn properties(
         retain_ms: create.retain_ms,
         retain_bytes: create.retain_bytes,
         ancestors: create.ancestors,
+        changes_ms: create.changes_ms,
+        changes_bytes: create.changes_bytes,
         ..proto::Properties::default()
     })
 }

@@ -77,6 +77,8 @@ views! {
         retain_ms: u64 = properties.retain_ms(),
         retain_bytes: u64 = properties.retain_bytes(),
         ancestors: u32 = properties.ancestors(),
+        changes_ms: u64 = properties.changes_ms(),
+        changes_bytes: Option<u64>,
         resolver_limits: Option<LimitsView> = properties.resolver_limits.as_ref().map(LimitsView::new),
         validator_limits: Option<LimitsView> = properties.validator_limits.as_ref().map(LimitsView::new),
         validator_warns: bool = properties.validator_mode() == proto::ValidatorMode::Warn,
@@ -347,6 +349,8 @@ impl PropertiesView {
             ("retain-merges", text(&self.retain_merges)),
             ("retain-bytes", Some(format_bytes(self.retain_bytes))),
             ("ancestors", text(&self.ancestors)),
+            ("changes", unless_zero(self.changes_ms, millis)),
+            ("changes-bytes", self.changes_bytes.map(format_bytes)),
         ];
         let settings = settings.map(|(option, value)| (option.to_owned(), value));
         let settings = settings

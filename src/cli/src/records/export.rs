@@ -2,7 +2,7 @@
 //!
 //! Invariant: a file gets its name only when the export is complete, and replaces no other file.
 
-use super::line;
+use super::{follow, line};
 use crate::arguments::Server;
 use crate::arguments::data::ExportArgs;
 use crate::bucket;
@@ -28,6 +28,9 @@ use std::path::Path;
 use tonic::Status;
 
 pub async fn run(export: ExportArgs, server: &Server) -> anyhow::Result<()> {
+    if export.follow.follow {
+        return follow::run(export.bucket, export.follow, server).await;
+    }
     let request = range_request(export.bucket, export.range)?;
     let connection = Connection::open(server).await?;
     let properties = bucket::fetch_properties(&request.bucket, &connection).await?;

@@ -148,8 +148,46 @@ pub fn write(item: &proto::ScanItem, data_type: &str, view: Option<&[u8]>) -> St
         fields.push(field("type", &data_type));
         fields.extend(view.map(view_field));
     }
-    let mut values = Vec::from_iter(item.values.iter().map(|it| value_fields(content, it)));
-    if values.len() == 1 {
+    with_values(fields, content, &item.values)
+}
+
+/// The lines of a page of a change feed, in the order in which they are to be applied.
+pub fn write_changes(page: &proto::ChangesResponse) -> String {
+    let marks = |name: &str, partitions: &[u32]| {
+        String::from_iter(
+            partitions
+                .iter()
+                .map(|partition| format!("{{{}}}\n", field(name, partition))),
+        )
+    };
+    marks("reset", &page.resets)
+        + &String::from_iter(page.changes.iter().map(write_change))
+        + &marks("reset_done", &page.resets_done)
+}
+
+fn write_change(change: &proto::FeedChange) -> String {
+    let mut fields = vec![
+        bytes_field("key", &change.key),
+        field("partition", &change.partition),
+    ];
+    fields.extend(change.deleted.then(|| field("deleted", &true)));
+    fields.extend((!change.error.is_empty()).then(|| field("error", &change.error)));
+    fields.extend(change.stale_at_ms.map(|at_ms| field("stale_at_ms", &at_ms)));
+    match &change.values[..] {
+        [view] if change.is_view => {
+            fields.extend([
+                view_field(&view.value),
+                field("expires_at_ms", &view.expires_at_ms),
+            ]);
+            with_values(fields, "view", &[])
+        }
+        values => with_values(fields, "value", values),
+    }
+}
+
+fn with_values(mut fields: Vec<String>, name: &str, values: &[proto::Value]) -> String {
+    let mut values = Vec::from_iter(values.iter().map(|it| value_fields(name, it)));
+    if values.len() <= 1 {
         fields.append(&mut values);
     } else {
         // Their stored order depends on which nodes wrote them.

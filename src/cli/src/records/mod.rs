@@ -4,5 +4,6 @@
 //! history, so any cluster or program can take it.
 
 pub mod export;
+mod follow;
 pub mod import;
 mod line;

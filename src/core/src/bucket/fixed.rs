@@ -1,4 +1,4 @@
-//! The properties that are fixed when a bucket is created, and their encoding, which the zone settings share.
+//! The properties that are fixed when a bucket is created, and their encoding, which the zone settings and the change feed share.
 //!
 //! A release that does not know them would misread the bucket's keys. So a row that has one gets a tag of its own
 //! (`metadata::row`), which such a release keeps and passes on without seeing a bucket in it.
@@ -6,6 +6,7 @@
 //! Invariant: a bucket without these properties is encoded as in earlier releases.
 
 use super::data_type::DataType;
+use super::feed::{FEEDS_SINCE, FeedLimits};
 use super::zones::{ZONES_SINCE, Zoning};
 use super::{Properties, PropertiesError};
 use crate::causality::lifetime::with_shared_expiry;
@@ -27,7 +28,8 @@ const EXACT: u8 = 2;
 const COLLECTIONS: u8 = 4;
 const ZONED: u8 = 8;
 const CALLER_IDS: u8 = 16;
-const KNOWN: u8 = TYPED | EXACT | COLLECTIONS | ZONED | CALLER_IDS;
+const FEED: u8 = 32;
+const KNOWN: u8 = TYPED | EXACT | COLLECTIONS | ZONED | CALLER_IDS | FEED;
 
 impl Properties {
     /// Whether the bucket has a type with exact operations.
@@ -64,6 +66,9 @@ impl Properties {
         if self.has_caller_ids {
             return CALLER_IDS_SINCE;
         }
+        if self.feed.is_some() {
+            return FEEDS_SINCE;
+        }
         if self.uses_zones() {
             return ZONES_SINCE;
         }
@@ -81,6 +86,9 @@ impl Properties {
         }
         if self.zoning != Zoning::default() {
             self.zoning.encode(writer);
+        }
+        if let Some(feed) = self.feed {
+            feed.encode(writer);
         }
     }
 
@@ -102,6 +110,9 @@ impl Properties {
         }
         if flags & ZONED != 0 {
             self.zoning = Zoning::decode(reader)?;
+        }
+        if flags & FEED != 0 {
+            self.feed = Some(FeedLimits::decode(reader)?);
         }
         self.has_caller_ids = flags & CALLER_IDS != 0;
         if flags == 0 || flags != self.fixed_flags() || self.check().is_err() {
@@ -126,5 +137,6 @@ impl Properties {
             | bit(self.collection_separator.is_some(), COLLECTIONS)
             | bit(self.zoning != Zoning::default(), ZONED)
             | bit(self.has_caller_ids, CALLER_IDS)
+            | bit(self.feed.is_some(), FEED)
     }
 }

@@ -18,6 +18,7 @@ pub mod activation;
 pub mod allowance;
 pub mod binding;
 mod data_type;
+pub mod feed;
 pub mod fixed;
 mod grants;
 mod guests;
@@ -35,6 +36,7 @@ pub use data_type::DataType;
 
 use activation::{Activation, Retention, RetentionError};
 use binding::decode_flag;
+use feed::{FeedLimitError, FeedLimits};
 use transition::Transition;
 use zones::{ZoneError, Zoning};
 
@@ -92,6 +94,8 @@ pub struct Properties {
     pub collection_separator: Option<Separator>,
     /// Each caller has request ids of its own. Fixed when the bucket is created.
     pub has_caller_ids: bool,
+    /// None: the bucket has no change feed.
+    pub feed: Option<FeedLimits>,
     /// The resolver has to parse each value that a client puts. Derived from the plugin's row on each node, and never stored.
     pub parses_puts: bool,
 }
@@ -123,6 +127,7 @@ impl Default for Properties {
             data_type: None,
             collection_separator: None,
             has_caller_ids: false,
+            feed: None,
             parses_puts: false,
         }
     }
@@ -178,6 +183,8 @@ pub enum PropertiesError {
     Retention(#[from] RetentionError),
     #[error(transparent)]
     Zones(#[from] ZoneError),
+    #[error(transparent)]
+    Feed(#[from] FeedLimitError),
 }
 
 /// Flags in the byte that once held only the acknowledgement mode; flagged fields are encoded at the end. All bits are used.
@@ -224,6 +231,7 @@ impl Properties {
             return Err(PropertiesError::NothingToMerge);
         }
         self.retention.check()?;
+        self.feed.map(FeedLimits::check).transpose()?;
         if self.ancestors > ANCESTORS_MAX {
             return Err(PropertiesError::Ancestors(self.ancestors));
         }
@@ -372,6 +380,7 @@ impl Properties {
             data_type: None,
             collection_separator: None,
             has_caller_ids: false,
+            feed: None,
             parses_puts: false,
         };
         if tag & TAG_GRANTS != 0 {

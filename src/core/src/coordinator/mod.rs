@@ -7,6 +7,7 @@
 
 pub mod condition;
 pub mod durable;
+pub mod feed;
 pub mod forward;
 pub mod get;
 pub mod guest_deadline;

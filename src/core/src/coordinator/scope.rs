@@ -194,6 +194,38 @@ impl ReplicaScope {
         earlier.chain([present]).collect()
     }
 
+    /// The primaries of all zones.
+    pub fn primaries(&self) -> impl Iterator<Item = &NodeId> {
+        self.list
+            .primaries
+            .iter()
+            .chain(self.remote.iter().flatten())
+    }
+
+    /// Whether these primaries, each with the whole partition, would do for a default read.
+    pub fn is_read_quorum(&self, properties: &Properties, is_in: impl Fn(&NodeId) -> bool) -> bool {
+        let primaries = &self.list.primaries;
+        let slots: u32 = primaries
+            .iter()
+            .enumerate()
+            .filter(|(_, node)| is_in(node))
+            .map(|(index, _)| 1 << index)
+            .sum();
+        let needed = self.read_quorum(properties, None, None);
+        let widened = needed.widened(properties, primaries.len());
+        let suffice = |slots: u32, answers: u8, primaries: u8| {
+            slots.count_ones() >= answers.max(primaries).into()
+        };
+        suffice(slots, widened.answers, widened.primaries)
+            && self
+                .read_groups(properties, needed)
+                .iter()
+                .all(|group| suffice(slots & group.slots, group.answers, group.primaries))
+            && primaries
+                .iter()
+                .any(|node| is_in(node) && !self.added.contains(node))
+    }
+
     fn raised(&self, quorum: u8) -> u8 {
         if quorum == 0 {
             0

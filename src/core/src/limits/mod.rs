@@ -7,6 +7,7 @@
 
 pub mod access;
 pub mod disk;
+pub mod feeds;
 pub mod gossip;
 mod guest;
 pub mod links;

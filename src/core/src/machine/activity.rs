@@ -66,6 +66,8 @@ pub struct Activity {
     pub cached_bytes: u64,
     /// Requests that wait for the disk now.
     pub disk_waiting: u64,
+    /// What the journals of change feeds take now.
+    pub journal_bytes: u64,
     /// Reads for which the shard itself waited.
     pub blocking_reads: u64,
 }

@@ -1,6 +1,7 @@
 //! The effects that a shard asks the shell to perform.
 
 use super::message::Message;
+use crate::coordinator::feed::page::FeedPage;
 use crate::coordinator::listing::LiveKeys;
 use crate::coordinator::request::{GetError, GetReply, PutError, PutReply};
 use crate::coordinator::restore::RestoreError;
@@ -20,7 +21,7 @@ use crate::ring::refill::Refilled;
 /// One action that the shell performs for a shard, in the order given.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
-    /// Send it. If it certainly cannot leave, hand `Message::undelivered` back as an event. The messages of a scan may be
+    /// Send it. If it certainly cannot leave, hand `Message::undelivered` back as an event. The messages of a scan or a feed may be
     /// addressed to this node itself, for its other shards.
     Send { to: NodeId, message: Message },
     /// Send it after everything applied so far is synced. May be addressed to this node itself.
@@ -48,6 +49,10 @@ pub enum Effect {
     ReplyScan {
         client: ClientId,
         outcome: Result<Box<ScannedPage>, GetError>,
+    },
+    ReplyFeed {
+        client: ClientId,
+        outcome: Result<Box<FeedPage>, GetError>,
     },
     /// The result of restoring a backup record to its owners.
     ReplyRestore {

@@ -3,10 +3,11 @@
 use super::message::Message;
 use crate::bucket::BucketTable;
 use crate::bucket::removed::RemovedBuckets;
+use crate::coordinator::feed::FeedRequest;
 use crate::coordinator::request::{GetRequest, PutRequest};
 use crate::coordinator::scan::ScanRequest;
 use crate::coordinator::unmerge::UnmergeRequest;
-use crate::names::{ClientId, Millis, NodeId, RequestId};
+use crate::names::{BucketName, ClientId, Millis, NodeId, RequestId};
 use crate::reconcile::answer::Answer;
 use crate::repair::admission::ClientWork;
 use crate::repair::settings::RepairSettings;
@@ -43,6 +44,14 @@ pub enum Event {
         request: Box<ScanRequest>,
         timeout_ms: u64,
     },
+    /// One page of a change feed; any shard takes it.
+    Feed {
+        client: ClientId,
+        request: Box<FeedRequest>,
+        timeout_ms: u64,
+    },
+    /// The bucket with this stored name has a watcher. Holds for `WATCHED_MS`.
+    Watched(BucketName),
     /// Bring a record of a backup back to its owners.
     Restore {
         client: ClientId,

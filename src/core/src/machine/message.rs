@@ -7,10 +7,11 @@
 
 use crate::bucket::Ack;
 use crate::causality::object::{ClockHash, Object};
+use crate::coordinator::feed::query::{FeedQuery, JournalAnswer};
 use crate::coordinator::replica_slot::Standing;
 use crate::coordinator::request::{PutError, PutReply, PutRequest};
 use crate::coordinator::scan::query::{ScanAnswer, ScanQuery};
-use crate::names::{Key, NodeId, RequestId};
+use crate::names::{BucketName, Key, NodeId, RequestId};
 use crate::repair::admission::ClientWork;
 use crate::repair::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
 use crate::replica::key_range::{KeyRange, Listed};
@@ -100,6 +101,20 @@ pub enum Message {
         request_id: RequestId,
         outcome: Result<Box<ScanAnswer>, ReplicaFailure>,
     },
+    /// Asks about the journals of some partitions. It is split and answered like a `Scan`.
+    Feed {
+        request_id: RequestId,
+        query: Box<FeedQuery>,
+    },
+    FeedReply {
+        request_id: RequestId,
+        outcome: Result<Vec<JournalAnswer>, ReplicaFailure>,
+    },
+    /// A record of the bucket has changed since the `Feed` that asked to be told.
+    FeedChanged {
+        request_id: RequestId,
+        bucket: BucketName,
+    },
     /// A probe of the failure detector (4.8.3).
     Ping {
         request_id: RequestId,
@@ -163,6 +178,7 @@ impl Message {
             Self::Repair { partition, .. } => Some(Route::Partition(*partition)),
             Self::List { key_range, .. } => Some(Route::Partition(key_range.partition)),
             Self::Scan { query, .. } => Some(Route::Partition(query.parts.first()?.partition)),
+            Self::Feed { query, .. } => Some(Route::Partition(query.parts.first()?.partition)),
             _ => self.key().map(Route::Key),
         }
     }
@@ -175,6 +191,7 @@ impl Message {
             Self::ReadReply { .. } | Self::WriteReply { .. } | Self::ForwardReply { .. } => None,
             Self::List { .. } | Self::ListReply { .. } => None,
             Self::Scan { .. } | Self::ScanReply { .. } => None,
+            Self::Feed { .. } | Self::FeedReply { .. } | Self::FeedChanged { .. } => None,
             Self::Repair { .. } | Self::Repaired { .. } => None,
             Self::Ping { .. } | Self::Pong { .. } | Self::ReadMatch { .. } => None,
         }
@@ -188,7 +205,8 @@ impl Message {
             Self::List { request_id, .. } | Self::ListReply { request_id, .. } => *request_id,
             Self::Repair { request_id, .. } | Self::Repaired { request_id, .. } => *request_id,
             Self::Scan { request_id, .. } | Self::ScanReply { request_id, .. } => *request_id,
-            Self::ReadMatch { request_id } => *request_id,
+            Self::Feed { request_id, .. } | Self::FeedReply { request_id, .. } => *request_id,
+            Self::ReadMatch { request_id } | Self::FeedChanged { request_id, .. } => *request_id,
             Self::Ping { request_id } | Self::Pong { request_id } => *request_id,
         }
     }
@@ -204,7 +222,9 @@ impl Message {
 
     /// Whether it proves a round trip to its sender. A failure does not, because this node's shell may have made it up.
     pub fn is_sign_of_life(&self) -> bool {
-        self.place().is_none() && !self.is_failure() && !matches!(self, Self::Ping { .. })
+        self.place().is_none()
+            && !self.is_failure()
+            && !matches!(self, Self::Ping { .. } | Self::FeedChanged { .. })
     }
 
     /// Whether it only says that a request failed.
@@ -214,6 +234,7 @@ impl Message {
             Self::WriteReply { outcome, .. } => outcome.is_err(),
             Self::ListReply { outcome, .. } => outcome.is_err(),
             Self::ScanReply { outcome, .. } => outcome.is_err(),
+            Self::FeedReply { outcome, .. } => outcome.is_err(),
             Self::ForwardReply { outcome, .. } => outcome.is_err(),
             Self::Repaired { answer, .. } => matches!(**answer, TreeAnswer::Refused(_)),
             _ => false,
@@ -251,6 +272,10 @@ impl Message {
                 request_id,
                 outcome: Err(failure),
             }),
+            Self::Feed { .. } => Some(Self::FeedReply {
+                request_id,
+                outcome: Err(failure),
+            }),
             Self::Repair { .. } => Some(Self::Repaired {
                 request_id,
                 holding: Holding::default(),
@@ -261,7 +286,7 @@ impl Message {
                 })),
             }),
             Self::ReadReply { .. } | Self::WriteReply { .. } | Self::ForwardReply { .. } => None,
-            Self::Repaired { .. } => None,
+            Self::Repaired { .. } | Self::FeedReply { .. } | Self::FeedChanged { .. } => None,
             Self::ListReply { .. } | Self::ScanReply { .. } | Self::ReadMatch { .. } => None,
             Self::Ping { .. } | Self::Pong { .. } => None, // The next probe will tell.
         }
@@ -282,6 +307,10 @@ impl Message {
                 standing: *standing,
             }),
             Self::ScanReply { .. } => Some(Self::ScanReply {
+                request_id,
+                outcome: Err(overloaded),
+            }),
+            Self::FeedReply { .. } => Some(Self::FeedReply {
                 request_id,
                 outcome: Err(overloaded),
             }),
@@ -320,6 +349,10 @@ impl Message {
                 outcome: Ok(answer),
                 ..
             } => answer.size_bytes(),
+            Self::Feed { query, .. } => query.size_bytes(),
+            Self::FeedReply {
+                outcome: Ok(parts), ..
+            } => parts.iter().map(JournalAnswer::size_bytes).sum(),
             Self::Repair { ask, .. } => ask.size_bytes(),
             Self::Repaired { answer, .. } => answer.size_bytes(),
             _ => 0,

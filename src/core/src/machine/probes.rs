@@ -5,6 +5,7 @@
 use super::background::Background;
 use super::context::ShardContext;
 use super::context::disk_queue::{DeferredWork, WaitingWork};
+use super::feed_replica;
 use super::message::Message;
 use super::replica;
 use crate::limits::SHARD_TURN_BYTES;
@@ -84,6 +85,7 @@ fn class_of(background: &Background, message: &Message) -> Option<ReadClass> {
         } if background.hints.awaits(*request_id) => Some(ReadClass::Bulk),
         Message::List { .. }
         | Message::Scan { .. }
+        | Message::Feed { .. }
         | Message::Repair { .. }
         | Message::Repaired { .. } => Some(ReadClass::Bulk),
         _ => None,
@@ -104,6 +106,9 @@ fn probe(cx: &ShardContext, background: &Background, work: &DeferredWork) {
 }
 
 fn probe_message(cx: &ShardContext, background: &Background, from: &NodeId, message: &Message) {
+    if let Message::Feed { request_id, query } = message {
+        return feed_replica::probe(cx, from, *request_id, query);
+    }
     replica::probe(cx, from, message);
     background.probe(cx, message);
 }

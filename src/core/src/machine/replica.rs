@@ -6,7 +6,6 @@
 
 use super::context::ShardContext;
 use super::context::view::ShardView;
-use super::effect::Effect;
 use super::message::{Message, ReplicaFailure, ReplicaWrite};
 use crate::bucket::Properties;
 use crate::causality::object::Object;
@@ -117,13 +116,23 @@ pub fn serve(cx: &mut ShardContext, from: NodeId, message: Message) -> Option<Re
 }
 
 pub fn reply(cx: &mut ShardContext, to: NodeId, message: Message) {
-    match message {
-        // Even if it is for this node, it is for another shard.
-        Message::ScanReply { request_id, .. } if request_id.life != cx.store.incarnation().0 => {
-            cx.outbox.push(Effect::Send { to, message })
-        }
-        _ => cx.outbox.send(to, message),
-    }
+    let is_own_shard = message.request_id().life == cx.store.incarnation().0;
+    cx.outbox.send_to_shards(to, message, is_own_shard);
+}
+
+/// Whether this shard has all of a bucket's keys in a partition, and the coordinator may count it as a primary.
+pub fn is_whole_owner(
+    cx: &ShardContext,
+    from: &NodeId,
+    partition: PartitionId,
+    bucket: &BucketName,
+    placement_version: u64,
+) -> bool {
+    partition.0 < cx.view.placement().partitions().count()
+        && cx.view.holds(partition)
+        && cx.view.keeps(partition, bucket)
+        && ReplicaCall::new(cx, from, None, placement_version).standing(cx, partition, bucket)
+            == Standing::Asked
 }
 
 /// Tries the reads of `serve`.
@@ -163,7 +172,7 @@ pub fn probe(cx: &ShardContext, from: &NodeId, message: &Message) {
     }
 }
 
-fn is_shed(cx: &ShardContext, from: &NodeId) -> bool {
+pub fn is_shed(cx: &ShardContext, from: &NodeId) -> bool {
     from != cx.view.me() && cx.in_flight.is_backlogged()
 }
 

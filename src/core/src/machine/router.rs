@@ -11,11 +11,13 @@ use super::context::ShardContext;
 use super::context::disk_queue::DeferredWork;
 use super::effect::Effect;
 use super::event::Event;
+use super::feed_replica;
 use super::lookup::ShardLookup;
 use super::message::{Message, ReplicaFailure};
 use super::probes;
 use super::replica;
 use super::requests::ClientRequests;
+use super::watch_checks::WatchChecks;
 use crate::causality::dot::Incarnation;
 use crate::causality::object::Object;
 use crate::codec::DecodeError;
@@ -49,6 +51,7 @@ pub struct Machine<S> {
 struct Router {
     requests: ClientRequests,
     background: Background,
+    watch_checks: WatchChecks,
 }
 
 impl<S: Storage> Machine<S> {
@@ -63,6 +66,7 @@ impl<S: Storage> Machine<S> {
             router: Router {
                 requests: ClientRequests::default(),
                 background: Background::new(incarnation.0),
+                watch_checks: WatchChecks::default(),
             },
             cx: ShardContext::new(me, incarnation, storage, placement),
         }
@@ -70,7 +74,7 @@ impl<S: Storage> Machine<S> {
 
     /// From now on, what is not in memory is read through `Effect::Read`. Call it once, after `Event::Settings`.
     pub fn read_asynchronously(&mut self, settings: ReadSettings) {
-        self.router.background.hints.index(&mut self.cx);
+        self.router.load(&mut self.cx);
         self.cx.store.disk_mut().read_asynchronously(settings);
     }
 
@@ -171,6 +175,13 @@ impl<S: Storage> Machine<S> {
             hints_pending: hints.count as u64,
             hint_bytes: hints.bytes as u64,
             cached_bytes: self.cx.store.disk().cached_bytes() as u64,
+            journal_bytes: self
+                .cx
+                .store
+                .journals()
+                .iter()
+                .map(|(.., journal)| journal.bytes())
+                .sum(),
             disk_waiting: self.disk_waiting() as u64,
             blocking_reads: self.blocking_reads(),
             ..self.cx.activity
@@ -321,7 +332,7 @@ impl Router {
         self.background.rounds.arm(now);
         // The settings say which partitions, and so which hints, are this shard's.
         if !matches!(event, Event::Settings(_)) {
-            self.background.hints.index(cx);
+            self.load(cx);
         }
         if let Some(work) = event.client_work() {
             cx.rate.on_request(now, work);
@@ -330,7 +341,31 @@ impl Router {
         self.settle(cx);
         start_reads(cx, effects);
         effects.extend(cx.outbox.drain_effects());
-        effects.extend(cx.store.take_changes().into_iter().map(Effect::Changed));
+    }
+
+    /// Reads what the shard keeps in memory of its hints and journals, once.
+    fn load(&mut self, cx: &mut ShardContext) {
+        self.background.hints.index(cx);
+        let share = cx.view.settings().share;
+        drop(cx.store.load_journals(|partition| share.holds(partition))); // Until it succeeds, writes fail.
+    }
+
+    /// Tells watchers and waiting pages of the records that have changed.
+    fn report_changes(&mut self, cx: &mut ShardContext) {
+        for change in cx.store.take_changes() {
+            let bucket = change.key.bucket();
+            for (to, request_id) in cx.feed_listeners.take(bucket) {
+                replica::reply(
+                    cx,
+                    to,
+                    Message::FeedChanged {
+                        request_id,
+                        bucket: bucket.clone(),
+                    },
+                );
+            }
+            self.watch_checks.on_change(cx, change);
+        }
     }
 
     fn on_event(&mut self, cx: &mut ShardContext, event: Event) {
@@ -340,6 +375,7 @@ impl Router {
             | Event::Put { .. }
             | Event::List { .. }
             | Event::Scan { .. }
+            | Event::Feed { .. }
             | Event::Restore { .. }
             | Event::Unmerge { .. }
             | Event::Answered { .. } => self.requests.on_event(cx, event),
@@ -357,6 +393,7 @@ impl Router {
                 self.background.hints.on_peer_up(&node, now);
             }
             Event::Peer { node, .. } => cx.peers.on_disconnected(&cx.view, &node, now),
+            Event::Watched(bucket) => self.watch_checks.on_watched(bucket, now),
             Event::Read(job) => cx.store.disk_mut().on_finished(job),
             Event::Damaged(key) => cx.store.disk_mut().on_damage(&key),
             Event::Witnessed(time) => cx.store.attestations().on_witnessed(time),
@@ -407,8 +444,18 @@ impl Router {
                 request_id,
                 outcome,
             } if hints.awaits(request_id) => hints.on_reply(cx, request_id, &from, outcome),
+            Message::Feed { request_id, query } => {
+                feed_replica::serve(cx, from, request_id, &query)
+            }
+            Message::ReadReply { request_id, .. } | Message::ReadMatch { request_id }
+                if self.watch_checks.awaits(request_id) =>
+            {
+                self.watch_checks.on_reply(cx, from, &message)
+            }
             Message::ReadReply { .. }
             | Message::ReadMatch { .. }
+            | Message::FeedReply { .. }
+            | Message::FeedChanged { .. }
             | Message::WriteReply { .. }
             | Message::ListReply { .. }
             | Message::ScanReply { .. }
@@ -433,6 +480,7 @@ impl Router {
             self.background.take_notices(cx);
         }
         self.requests.on_tick(cx);
+        self.watch_checks.report(cx);
         let detected = cx.peers.detector.on_time(now);
         for to in detected.probes {
             let request_id = cx.in_flight.next_id();
@@ -456,7 +504,11 @@ impl Router {
                 let me = cx.view.me().clone();
                 self.on_message(cx, me, message);
             } else if !self.requests.advance_queue(cx) && !self.advance_disk_queue(cx) {
-                return self.background.catch_up(cx);
+                self.background.catch_up(cx);
+                self.report_changes(cx);
+                if !cx.outbox.has_loopback() {
+                    return;
+                }
             }
         }
     }
@@ -500,6 +552,7 @@ impl Router {
             cx.disk_queue.next_deadline(cx.now.monotonic),
             cx.peers.next_deadline(),
             cx.store.wakes_at(),
+            self.watch_checks.next_deadline(),
             self.background.next_deadline(cx),
         ];
         deadlines.into_iter().flatten().min()

@@ -22,7 +22,7 @@ const ROWS_END: &[u8] = b"m/row0";
 /// Precedes the full copy while a bucket has a type, collections or an editor. Earlier releases take it for a newer format and do not
 /// start, instead of treating that bucket's keys as damaged.
 const FORMAT_GUARDED: u8 = 3;
-/// The same for release 0.2.0, while a bucket has request ids per caller.
+/// The same for release 0.2.0, while a bucket has request ids per caller or a change feed.
 const FORMAT_CALLER_IDS: u8 = 4;
 
 /// What is to be done under a key: a value to put there, or none to delete it.
@@ -123,7 +123,7 @@ impl CatalogJournal {
 
 fn guard_for(catalog: &Catalog) -> Option<u8> {
     let guards = catalog.buckets().filter_map(|(_, properties)| {
-        if properties.has_caller_ids {
+        if properties.has_caller_ids || properties.feed.is_some() {
             return Some(FORMAT_CALLER_IDS);
         }
         (properties.protocol_needed() > 0 || catalog.parses_puts(properties))

@@ -41,6 +41,7 @@ pub enum WorkKind {
     Misplaced,
     Removal,
     Clearing,
+    Journals,
     Merges,
     Hints,
 }

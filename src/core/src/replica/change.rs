@@ -5,7 +5,7 @@
 //! Invariant: a change names at most `CHANGE_DOTS_MAX` dots, however many siblings there are.
 
 use crate::causality::dot::Dot;
-use crate::causality::object::Object;
+use crate::causality::object::{ClockHash, Object};
 use crate::limits::CHANGE_DOTS_MAX;
 use crate::names::Key;
 use crate::owned_bytes::ALLOCATION_BYTES;
@@ -20,6 +20,9 @@ pub struct KeyChange {
     pub standing: usize,
     /// Until when one of them holds a value that is shown; 0: none does.
     pub live_until_ms: u64,
+    pub clock: ClockHash,
+    /// Enough owners are known to have these versions for any default get to show them.
+    pub is_settled: bool,
 }
 
 impl KeyChange {
@@ -36,6 +39,8 @@ impl KeyChange {
             dots,
             standing,
             live_until_ms: expiries.max().unwrap_or(0),
+            clock: object.clock_hash(),
+            is_settled: false,
         }
     }
 

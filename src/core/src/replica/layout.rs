@@ -17,6 +17,7 @@ const KIND_OBJECT: u8 = b'o';
 const KIND_RETAINED: u8 = b'r';
 const KIND_HINT: u8 = b'h';
 const KIND_CANDIDATE: u8 = b'x';
+const KIND_JOURNAL: u8 = b'j';
 /// A dot at the end of the storage key of a merge log entry.
 const DOT_BYTES: usize = 24;
 
@@ -61,7 +62,10 @@ fn place(kind: u8, partition: PartitionId, bucket: &BucketName, room: usize) -> 
 /// The partition of a record's storage key, and the prefix that says so: all keys with that prefix are of this partition.
 pub fn partition_prefix(stored: &[u8]) -> Option<(PartitionId, &[u8])> {
     let start = match *stored {
-        [KIND_OBJECT | KIND_RETAINED | KIND_CANDIDATE, ..] => 1,
+        [
+            KIND_OBJECT | KIND_RETAINED | KIND_CANDIDATE | KIND_JOURNAL,
+            ..,
+        ] => 1,
         [KIND_HINT, home_bytes, ..] => 2 + usize::from(home_bytes),
         _ => return None,
     };
@@ -170,6 +174,38 @@ pub fn candidate_at(place: &Bytes) -> Option<(PartitionId, (u8, u64), Key)> {
         PartitionId(u16::from_be_bytes([high, low])),
         (class, u64::from_be_bytes(time)),
         key_from(place, 12)?,
+    ))
+}
+
+/// Where an entry of a change feed's journal is stored.
+pub fn journal_key(partition: PartitionId, bucket: &BucketName, number: u64) -> Bytes {
+    let mut place = place(KIND_JOURNAL, partition, bucket, 8);
+    place.extend_from_slice(&number.to_be_bytes());
+    place.into()
+}
+
+pub fn journal_range(
+    partition: PartitionId,
+    bucket: &BucketName,
+    numbers: Range<u64>,
+) -> Range<Bytes> {
+    journal_key(partition, bucket, numbers.start)..journal_key(partition, bucket, numbers.end)
+}
+
+/// All journals of the node.
+pub fn journals_range() -> Range<Bytes> {
+    Bytes::from_static(&[KIND_JOURNAL])..Bytes::from_static(&[KIND_JOURNAL + 1])
+}
+
+/// The journal that has an entry here.
+pub fn journal_at(place: &Bytes) -> Option<(PartitionId, BucketName)> {
+    let [KIND_JOURNAL, high, low, ..] = place[..] else {
+        return None;
+    };
+    let key = key_from(place, 3).filter(|key| key.bytes().len() == 8)?;
+    Some((
+        PartitionId(u16::from_be_bytes([high, low])),
+        key.bucket().clone(),
     ))
 }
 

@@ -160,6 +160,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         for replaced in self.retained(partition, key)? {
             batch.delete(super::layout::retained_key(partition, key, replaced.dot));
         }
+        self.journal_change(partition, key, 0)?;
         self.attestations.strike(partition, key);
         let applied = self.storage.apply(batch);
         if applied.is_ok() {

@@ -10,6 +10,7 @@ pub mod bucket_gc;
 mod candidate_index;
 pub mod candidates;
 pub mod change;
+pub mod change_journal;
 pub mod conflicts;
 pub mod counters;
 pub mod disk;

@@ -6,6 +6,7 @@
 use super::attestations::Attestations;
 use super::candidates::{Removable, RemovalCandidate};
 use super::change::KeyChange;
+use super::change_journal::ends::Journals;
 use super::counters::ReplicaCounters;
 use super::disk::ShardDisk;
 use super::disk_space::DiskSpace;
@@ -66,6 +67,7 @@ pub struct ReplicaStore<S: ?Sized> {
     /// Updates for the hash trees; the store's owner takes them at every turn.
     pub(super) noted: Vec<TreeUpdate>,
     pub(super) attestations: Attestations,
+    pub(super) journals: Journals,
     /// The merge log retention of the buckets that set one.
     pub(super) retentions: BTreeMap<BucketName, Retention>,
     guard: WriteGuard,
@@ -94,6 +96,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             usage: UsageCounts::default(),
             noted: Vec::new(),
             attestations: Attestations::new(incarnation),
+            journals: Journals::default(),
             guard: WriteGuard::new(),
             retentions: BTreeMap::new(),
             walked: Cell::default(),
@@ -326,6 +329,9 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             self.index(&candidate)?;
         }
         let bytes = record.encode();
+        if *place == ReplicaRole::Home {
+            self.journal_change(partition, key, bytes.len())?;
+        }
         let hint = self.admit_hint(place, partition, key, bytes.len())?;
         let mut batch = Batch::default();
         batch.put(place.storage_key(partition, key), bytes);

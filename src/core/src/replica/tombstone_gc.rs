@@ -129,6 +129,10 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         let is_whole = candidate.removable != Removable::IdleActors;
         let mut retired = 0;
         if is_whole {
+            // A consumer has had an event for each tombstone, but none for an expiry.
+            if !is_deleted(&record.object) {
+                self.journal_change(partition, key, 0)?;
+            }
             batch.delete(place);
             for replaced in self.retained(partition, key)? {
                 batch.delete(retained_key(partition, key, replaced.dot));

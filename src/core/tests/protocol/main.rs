@@ -13,6 +13,8 @@
 
 mod causality;
 mod collections;
+#[path = "../sim/consumer.rs"]
+mod consumer;
 mod gossip_bytes;
 mod gossip_network;
 mod late_reads;

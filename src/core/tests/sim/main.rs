@@ -17,9 +17,11 @@
 mod clean_stops;
 mod clients;
 mod clocks;
+mod consumer;
 mod converging;
 mod defects;
 mod disk;
+mod following;
 mod guests;
 mod history;
 mod marks;

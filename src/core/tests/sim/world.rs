@@ -24,7 +24,8 @@ use rejoin_core::bucket::{Ack, BucketTable, Policy};
 use rejoin_core::causality::dot::Dot;
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
-use rejoin_core::coordinator::request::{GetRequest, PutRequest, WriteOptions};
+use rejoin_core::coordinator::feed::page::FeedPage;
+use rejoin_core::coordinator::request::{GetError, GetRequest, PutRequest, WriteOptions};
 use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
@@ -155,6 +156,7 @@ pub struct World {
     pub network: Network,
     pub clients: Clients,
     pub scanners: Scanners,
+    pub feed_reply: Option<Result<Box<FeedPage>, GetError>>,
     pub slips: super::slips::Slips,
     pub history: History,
     pub trace: Trace,
@@ -262,6 +264,7 @@ impl World {
             ),
             clients: Clients::new(plan),
             scanners: Scanners::default(),
+            feed_reply: None,
             slips: Default::default(),
             history: History::new(
                 plan.nodes.len(),
@@ -722,6 +725,7 @@ impl World {
                 self.check_whole_page(outcome)
             }
             Effect::ReplyScan { client, outcome } => self.on_scan_reply(client, outcome),
+            Effect::ReplyFeed { outcome, .. } => self.feed_reply = Some(outcome),
             Effect::ReplyUnmerge { .. } => unreachable!("nobody undoes merges here"),
             Effect::Progress {
                 change,
@@ -1057,6 +1061,9 @@ fn feed(message: &Message) -> Vec<u8> {
         Message::Pong { .. } => bytes.push(9),
         Message::List { .. } | Message::ListReply { .. } => bytes.push(10),
         Message::Scan { .. } | Message::ScanReply { .. } => bytes.push(20),
+        Message::Feed { .. } | Message::FeedReply { .. } | Message::FeedChanged { .. } => {
+            bytes.push(21)
+        }
     }
     bytes
 }

@@ -142,6 +142,7 @@ function propertiesCard({ n, r, w, pr, pw, ...properties }) {
       ["Value size limit", size(properties.value_bytes_max)],
       ["Time to live", Number(properties.ttl_ms) > 0 ? duration(properties.ttl_ms) : "no expiry"],
       ["Merge log", `${plural(properties.retain_merges, "merge")} per key, for ${duration(properties.retain_ms)}`],
+      ["Change feed", Number(properties.changes_ms) > 0 ? `for ${duration(properties.changes_ms)}` : "none"],
       ["Ancestors", properties.ancestors || "none"],
     ]),
   );

@@ -270,6 +270,7 @@ impl BucketsService {
                     after.collection_separator =
                         after.collection_separator.or(before.collection_separator);
                     after.has_caller_ids |= before.has_caller_ids;
+                    after.feed = after.feed.or(before.feed);
                     check_fixed(&before, &after)?;
                     protection::check_refills(&self.node.snapshot().placement, &before, &after)?;
                     self.host

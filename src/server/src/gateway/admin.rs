@@ -17,6 +17,7 @@ use futures_util::{StreamExt as _, stream};
 use http::StatusCode;
 use prost::Message;
 use prost_reflect::DynamicMessage;
+use rejoin_system::units::parse_duration;
 use rejoin_wire::proto::v1::{self as proto, push_request::Part};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -110,6 +111,24 @@ fn properties(body: &[u8]) -> Result<proto::Properties, Status> {
         && let Ok(short) = QuorumJson::deserialize(&*quorum)
     {
         *quorum = quorum_number(Some(short)).into();
+    }
+    if let Some(age) = properties.remove("changes") {
+        let age = String::deserialize(age).map_err(json::bad_json)?;
+        let age = parse_duration(&age).map_err(|error| {
+            status::invalid(Reason::BadProperties, format!("`changes`: {error}"))
+        })?;
+        if properties
+            .insert(
+                "changes_ms".to_owned(),
+                age.as_micros().div_ceil(1_000).to_string().into(),
+            )
+            .is_some()
+        {
+            return Err(status::invalid(
+                Reason::BadProperties,
+                "give `changes` or `changes_ms`, not both",
+            ));
+        }
     }
     let properties = DynamicMessage::deserialize(rpc::descriptor("Properties"), properties);
     let properties = properties.map_err(json::bad_json)?;

@@ -75,7 +75,7 @@ struct PageJson {
 /// A key, alone or with what a get would return.
 #[derive(Serialize, ToSchema)]
 #[serde(untagged)]
-enum PageItemJson {
+pub enum PageItemJson {
     Value {
         #[serde(flatten)]
         key: KeyJson,
@@ -95,7 +95,7 @@ enum PageItemJson {
 }
 
 #[derive(Serialize, ToSchema)]
-struct ScanResultJson {
+pub struct ScanResultJson {
     /// For the put or delete that follows.
     context: String,
     #[serde(flatten)]

@@ -11,6 +11,7 @@ mod batch;
 mod batch_replies;
 mod body;
 mod call;
+mod changes;
 mod console;
 mod entity_tag;
 mod headers;

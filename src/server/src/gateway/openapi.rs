@@ -137,6 +137,8 @@ impl Schemas {
         if let Some(names) = schema["properties"]["quorum"]["enum"].as_array_mut() {
             names.extend([json!("global"), json!("local")]);
         }
+        schema["properties"]["changes"] =
+            json!({ "type": "string", "description": "`changes_ms` as a duration, such as `7d`" });
         self.0.insert("NewBucket".into(), schema);
     }
 

@@ -4,7 +4,7 @@
 
 use super::call::Backend;
 use super::ignored::{warning, warning_for};
-use super::{admin, apply, batch, keys, listing, rpc, watch};
+use super::{admin, apply, batch, changes, keys, listing, rpc, watch};
 use axum::routing::post;
 use serde_json::json;
 use utoipa_axum::router::OpenApiRouter;
@@ -18,6 +18,7 @@ pub fn api() -> OpenApiRouter<Backend> {
         routes!(batch::get),
         routes!(batch::put),
         routes!(batch::apply),
+        routes!(changes::get, changes::post),
         routes!(watch::watch),
         routes!(admin::list_buckets),
         routes!(

@@ -3,6 +3,7 @@
 //! Decides nothing about keys.
 
 pub mod batch;
+mod changes;
 mod condition;
 pub mod listing;
 pub(crate) mod pipeline;
@@ -22,6 +23,7 @@ use crate::status;
 use crate::telemetry::Instruments;
 use crate::telemetry::metrics::label::{Operation, RequestOutcome};
 use rejoin_core::limits::BATCHES_MAX;
+use rejoin_core::limits::feeds::FEED_REQUESTS_MAX;
 use rejoin_core::names::BucketName;
 use rejoin_security::roles::Role;
 use rejoin_wire::key_value as wire;
@@ -40,6 +42,8 @@ pub struct KvService {
     host: Arc<PluginHost>,
     /// Permits for batches.
     batches: Arc<Semaphore>,
+    /// Permits for requests of change feeds.
+    feeds: Arc<Semaphore>,
 }
 
 impl KvService {
@@ -49,6 +53,7 @@ impl KvService {
             node,
             host,
             batches,
+            feeds: Arc::new(Semaphore::new(FEED_REQUESTS_MAX)),
         }
     }
 

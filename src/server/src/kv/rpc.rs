@@ -4,13 +4,15 @@
 
 use super::batch::{BatchItem, Replies, Scale, answer_all};
 use super::watch::{self, WatchEvents};
-use super::{KvService, listing, preview, unary};
-use crate::admission::budget::ConnectionBudget;
+use super::{KvService, changes, listing, preview, unary};
+use crate::admission::budget::{ConnectionBudget, of_unread};
 use crate::admission::deadline::{Deadline, asked_ms, timeout_ms};
 use crate::admission::pauses::Arrival;
 use crate::admission::permission::Permission;
+use crate::reason::Reason;
 use crate::status;
 use prost::Message;
+use rejoin_core::limits::feeds::FEED_REQUESTS_MAX;
 use rejoin_wire::keys::decode_page;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::proto::v1::kv_server::Kv;
@@ -66,6 +68,29 @@ impl Kv for KvService {
         request: Request<proto::DeleteRequest>,
     ) -> Result<Response<proto::DeleteResponse>, Status> {
         unary::serve_request(self, request).await
+    }
+
+    async fn changes(
+        &self,
+        request: Request<proto::ChangesRequest>,
+    ) -> Result<Response<proto::ChangesResponse>, Status> {
+        let Ok(_place) = self.feeds.try_acquire() else {
+            let error = format!(
+                "this node already serves {FEED_REQUESTS_MAX} requests for changes; use fewer consumers, or another node"
+            );
+            return Err(status::too_many(Reason::TooManyWatchers, error));
+        };
+        let call_ms = asked_ms(request.metadata())?;
+        let budget = ConnectionBudget::of(&request);
+        let mut response =
+            Response::new(changes::page(&self.host, request.into_inner(), call_ms).await?);
+        if let Some(budget) = budget {
+            let reservation = budget
+                .try_reserve(response.get_ref().encoded_len())
+                .map_err(of_unread)?;
+            response.extensions_mut().insert(Arc::new(reservation));
+        }
+        Ok(response)
     }
 
     type WatchStream = WatchEvents;

@@ -10,8 +10,10 @@ use crate::node::lookup::known_bucket;
 use crate::reason::Reason;
 use crate::runtime::change_feed::watcher::Watcher;
 use crate::runtime::clock::Clock;
+use crate::runtime::shard_router::ShardRouter;
 use crate::status;
 use rejoin_core::bucket::read_policy::ReadPolicy;
+use rejoin_core::limits::feeds::WATCHED_MS;
 use rejoin_core::limits::{KEY_BYTES_MAX, WATCHERS_MAX};
 use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::names::{BucketId, BucketName};
@@ -21,7 +23,9 @@ use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::watch::{Position, encode};
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::watch::Receiver;
+use tokio::time::{Interval, MissedTickBehavior};
 use tokio_stream::Stream;
 use tonic::Status;
 
@@ -35,6 +39,9 @@ struct Subscription {
     /// Tells when buckets are changed or removed.
     snapshots: Receiver<Arc<Snapshot>>,
     clock: Clock,
+    shards: ShardRouter,
+    /// When to tell the shards again that the bucket is watched.
+    reminders: Interval,
 }
 
 /// Opens a stream of changes.
@@ -58,11 +65,16 @@ pub fn watch(node: &Node, asked: proto::WatchRequest) -> Result<WatchEvents, Sta
         let error = format!("this node already has {WATCHERS_MAX} watchers; close some of them");
         return Err(status::too_many(Reason::TooManyWatchers, error));
     };
+    let mut reminders = tokio::time::interval(Duration::from_millis(WATCHED_MS / 3));
+    reminders.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    node.shards.tell_watched(&stored);
     let subscription = Subscription {
         bucket: BucketId::from_stored(stored),
         watcher: watcher.with_prefix(OwnedBytes::from(asked.prefix).into()),
         snapshots,
         clock: node.clock,
+        shards: node.shards.clone(),
+        reminders,
     };
     let events = futures_util::stream::unfold(Some(subscription), |subscription| async move {
         let mut subscription = subscription?;
@@ -85,6 +97,7 @@ impl Subscription {
                         return Some(Err(error));
                     }
                 }
+                _ = self.reminders.tick() => self.shards.tell_watched(self.bucket.stored()),
                 told = self.watcher.next() => {
                     let (told, position) = told?;
                     let wall_ms = self.clock.now().wall_ms;

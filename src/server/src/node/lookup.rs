@@ -8,6 +8,7 @@
 use super::Node;
 use crate::reason::{Outcome, Reason};
 use crate::status;
+use rejoin_core::bucket::feed::FEEDS_SINCE;
 use rejoin_core::bucket::fixed::{CALLER_IDS_SINCE, DATA_TYPES_SINCE};
 use rejoin_core::bucket::zones::{QuorumScope, ZONES_SINCE, Zoning};
 use rejoin_core::bucket::{Ack, Properties};
@@ -246,6 +247,11 @@ pub fn check_version(node: &Node, properties: &Properties) -> Result<(), Status>
     if properties.has_caller_ids {
         node.snapshot()
             .require("a bucket with request ids per caller", CALLER_IDS_SINCE)
+            .map_err(status::of_too_early)?;
+    }
+    if properties.feed.is_some() {
+        node.snapshot()
+            .require("a change feed", FEEDS_SINCE)
             .map_err(status::of_too_early)?;
     }
     match properties.ancestors {

@@ -15,7 +15,7 @@ use std::sync::atomic::Ordering::Relaxed;
 type Count = fn(&Activity) -> u64;
 
 /// Per-shard counters; the node reports their sums.
-static SUMS: [(&Metric, Count); 38] = [
+static SUMS: [(&Metric, Count); 39] = [
     (&metric::GETS, |shard| shard.gets),
     (&metric::PUTS, |shard| shard.puts),
     (&metric::LISTS, |shard| shard.lists),
@@ -57,6 +57,7 @@ static SUMS: [(&Metric, Count); 38] = [
     (&metric::CACHE_HITS, |shard| shard.cache_hits),
     (&metric::CACHE_MISSES, |shard| shard.cache_misses),
     (&metric::CACHED, |shard| shard.cached_bytes),
+    (&metric::FEED_HISTORY, |shard| shard.journal_bytes),
     (&metric::DISK_WAITING, |shard| shard.disk_waiting),
     (&metric::BLOCKING_READS, |shard| shard.blocking_reads),
     (&metric::REAPS_REFUSED, |shard| shard.reaps_refused),

@@ -30,6 +30,7 @@ pub enum Asked {
     Forward,
     List,
     Scan,
+    Feed,
     Repair,
 }
 
@@ -76,7 +77,8 @@ pub fn asked(message: &Message) -> Option<Asked> {
         Message::List { .. } => Some(Asked::List),
         Message::Scan { .. } => Some(Asked::Scan),
         Message::Repair { .. } => Some(Asked::Repair),
-        Message::Repaired { .. } => None,
+        Message::Feed { .. } => Some(Asked::Feed),
+        Message::Repaired { .. } | Message::FeedReply { .. } | Message::FeedChanged { .. } => None,
         Message::ReadReply { .. } | Message::WriteReply { .. } | Message::ForwardReply { .. } => {
             None
         }
@@ -104,6 +106,10 @@ pub fn broken(request_id: RequestId, kind: Asked) -> Message {
             standing: Standing::Asked,
         },
         Asked::Scan => Message::ScanReply {
+            request_id,
+            outcome: Err(unreachable),
+        },
+        Asked::Feed => Message::FeedReply {
             request_id,
             outcome: Err(unreachable),
         },

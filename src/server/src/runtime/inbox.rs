@@ -9,6 +9,8 @@ use bytes::Bytes;
 use rejoin_core::bucket::BucketTable;
 use rejoin_core::bucket::removed::RemovedBuckets;
 use rejoin_core::causality::object::Object;
+use rejoin_core::coordinator::feed::FeedRequest;
+use rejoin_core::coordinator::feed::page::FeedPage;
 use rejoin_core::coordinator::listing::LiveKeys;
 use rejoin_core::coordinator::request::{
     GetError, GetReply, GetRequest, PutError, PutReply, PutRequest,
@@ -50,6 +52,7 @@ pub type Inbox = mpsc::Sender<Input>;
 pub type GetOutcome = Result<Box<GetReply>, GetError>;
 pub type ListOutcome = Result<Box<LiveKeys>, GetError>;
 pub type ScanOutcome = Result<Box<ScannedPage>, GetError>;
+pub type FeedOutcome = Result<Box<FeedPage>, GetError>;
 pub type UnmergeOutcome = Result<Unmerged, UnmergeError>;
 pub type PutOutcome = Result<Box<PutReply>, PutError>;
 pub type RestoreOutcome = Result<(), RestoreError>;
@@ -114,6 +117,15 @@ pub enum Input {
         reply: oneshot::Sender<ScanOutcome>,
         trace: Option<Arc<Trace>>,
     },
+    Feed {
+        request: Box<FeedRequest>,
+        timeout_ms: u64,
+        /// When the timeout began.
+        since: Instant,
+        reply: oneshot::Sender<FeedOutcome>,
+    },
+    /// The bucket with this stored name has a watcher.
+    Watched(BucketName),
     /// Restore a backup record to its owners.
     Restore {
         saved: Box<BackupRecord>,

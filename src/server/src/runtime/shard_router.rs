@@ -3,13 +3,15 @@
 //! Invariant: a key always goes to the same shard, so one shard alone writes its record. A request gets an answer or a timeout.
 
 use super::inbox::{
-    GetOutcome, INBOX_MAX, Inbox, Input, Inspection, ListOutcome, PutOutcome, RestoreOutcome,
-    ScanOutcome,
+    FeedOutcome, GetOutcome, INBOX_MAX, Inbox, Input, Inspection, ListOutcome, PutOutcome,
+    RestoreOutcome, ScanOutcome,
 };
 use super::wake_batches::woken_in_batches;
 use crate::telemetry::traces::Trace;
 use arc_swap::ArcSwap;
 use rejoin_core::bucket::BucketTable;
+use rejoin_core::coordinator::feed::FeedRequest;
+use rejoin_core::coordinator::feed::query::FeedQuery;
 use rejoin_core::coordinator::request::{GetError, GetRequest, PutError, PutRequest, UnknownCause};
 use rejoin_core::coordinator::restore::RestoreError;
 use rejoin_core::coordinator::scan::ScanRequest;
@@ -202,6 +204,30 @@ impl ShardRouter {
         read(inbox, input, outcome, timeout_ms).await
     }
 
+    /// One page of a change feed, coordinated by any shard.
+    pub async fn feed(&self, request: FeedRequest, timeout_ms: u64) -> FeedOutcome {
+        let (reply, outcome) = oneshot::channel();
+        let input = Input::Feed {
+            request: Box::new(request),
+            timeout_ms,
+            since: Instant::now(),
+            reply,
+        };
+        read(
+            self.of_partition(PartitionId(rand::random())),
+            input,
+            outcome,
+            timeout_ms,
+        )
+        .await
+    }
+
+    /// Has the shards check a bucket's changes for its watchers. One whose inbox is full reports them as unsettled.
+    pub fn tell_watched(&self, stored: &BucketName) {
+        self.all()
+            .for_each(|inbox| drop(inbox.try_send(Input::Watched(stored.clone()))));
+    }
+
     /// Restores a backup record to all its owners.
     pub async fn restore(
         &self,
@@ -270,7 +296,7 @@ impl ShardRouter {
 
     /// The same for a message that has been in flight since the given time.
     pub async fn deliver_since(&self, from: &NodeId, message: Message, since: Instant) {
-        if let Message::Scan { .. } = message {
+        if let Message::Scan { .. } | Message::Feed { .. } = message {
             for message in self.split(message) {
                 self.deliver_one(from, message, since).await;
             }
@@ -300,26 +326,54 @@ impl ShardRouter {
 
     /// One message for each shard that has to answer it.
     fn split(&self, message: Message) -> Vec<Message> {
-        let Message::Scan {
-            request_id,
-            mut query,
-        } = message
-        else {
-            return vec![message];
-        };
-        let mut by_shard: BTreeMap<usize, Vec<_>> = BTreeMap::new();
-        for part in std::mem::take(&mut query.parts) {
-            let shard = usize::from(part.partition.0) % self.shards.len();
-            by_shard.entry(shard).or_default().push(part);
+        match message {
+            Message::Scan {
+                request_id,
+                mut query,
+            } => {
+                let groups = self.by_shard(std::mem::take(&mut query.parts), |part| part.partition);
+                groups
+                    .map(|parts| Message::Scan {
+                        request_id,
+                        query: Box::new(ScanQuery {
+                            parts,
+                            ..ScanQuery::clone(&query)
+                        }),
+                    })
+                    .collect()
+            }
+            Message::Feed {
+                request_id,
+                mut query,
+            } => {
+                let groups = self.by_shard(std::mem::take(&mut query.parts), |part| part.partition);
+                groups
+                    .map(|parts| Message::Feed {
+                        request_id,
+                        query: Box::new(FeedQuery {
+                            parts,
+                            ..FeedQuery::clone(&query)
+                        }),
+                    })
+                    .collect()
+            }
+            message => vec![message],
         }
-        let for_shard = |parts| Message::Scan {
-            request_id,
-            query: Box::new(ScanQuery {
-                parts,
-                ..ScanQuery::clone(&query)
-            }),
-        };
-        by_shard.into_values().map(for_shard).collect()
+    }
+
+    fn by_shard<T>(
+        &self,
+        parts: Vec<T>,
+        partition: fn(&T) -> PartitionId,
+    ) -> impl Iterator<Item = Vec<T>> {
+        let mut groups: BTreeMap<usize, Vec<T>> = BTreeMap::new();
+        for part in parts {
+            groups
+                .entry(usize::from(partition(&part).0) % self.shards.len())
+                .or_default()
+                .push(part);
+        }
+        groups.into_values()
     }
 
     fn of_message(&self, message: &Message) -> Option<&Inbox> {
@@ -359,7 +413,8 @@ impl ShardRouter {
         self.tell_all(input).await;
     }
 
-    fn of_reply(&self, message: &Message) -> Option<&Inbox> {
+    /// The shard whose request this answers.
+    pub fn of_reply(&self, message: &Message) -> Option<&Inbox> {
         let life = message.request_id().life;
         let line = self.shards.iter().find(|line| line.life == life)?;
         Some(&line.inbox)

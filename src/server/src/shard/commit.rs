@@ -30,7 +30,7 @@ const LINGER_MAX: Duration = Duration::from_millis(2);
 pub struct Release {
     pub to: NodeId,
     pub message: Message,
-    /// The inbox of the sending shard, for messages addressed to this node.
+    /// The inbox of the shard that has asked, for messages addressed to this node.
     pub inbox: Inbox,
 }
 

@@ -340,6 +340,20 @@ impl Shard {
                     timeout_ms: self.clock.left_ms(timeout_ms, since),
                 });
             }
+            Input::Feed {
+                request,
+                timeout_ms,
+                since,
+                reply,
+            } => {
+                let client = self.clients.add(reply);
+                self.step(Event::Feed {
+                    client,
+                    request,
+                    timeout_ms: self.clock.left_ms(timeout_ms, since),
+                });
+            }
+            Input::Watched(bucket) => self.step(Event::Watched(bucket)),
             Input::Restore {
                 saved,
                 timeout_ms,
@@ -469,11 +483,15 @@ impl Shard {
                     self.undelivered.push_back(Event::Message { from, message });
                 }
             }
-            Effect::SendOnceSynced { to, message } => releases.push(Release {
-                to,
-                message,
-                inbox: self.io.inbox.clone(),
-            }),
+            Effect::SendOnceSynced { to, message } => {
+                let asker = self
+                    .siblings
+                    .as_ref()
+                    .filter(|_| to == *self.io.peers.me())
+                    .and_then(|siblings| siblings.of_reply(&message));
+                let inbox = asker.unwrap_or(&self.io.inbox).clone();
+                releases.push(Release { to, message, inbox });
+            }
             Effect::Ask {
                 request_id,
                 question,
@@ -498,6 +516,7 @@ impl Shard {
             Effect::ReplyUnmerge { client, outcome } => self.clients.reply(client, outcome),
             Effect::ReplyList { client, outcome } => self.clients.reply(client, outcome),
             Effect::ReplyScan { client, outcome } => self.clients.reply(client, outcome),
+            Effect::ReplyFeed { client, outcome } => self.clients.reply(client, outcome),
             Effect::ReplyRestore { client, outcome } => self.clients.reply(client, outcome),
             Effect::ReplyPut { client, outcome } => self.clients.reply(client, outcome),
             Effect::Changed(change) => self.io.tail.push(change),

@@ -10,6 +10,7 @@ mod bucket_gc;
 mod exchanges;
 mod handoff;
 mod hints;
+mod journal_gc;
 mod merges;
 mod refill;
 pub mod summary;
@@ -36,6 +37,7 @@ use bucket_gc::BucketGc;
 use exchanges::{EndedExchange, ExchangeProgress, ExchangePurpose, Exchanges};
 use handoff::Handoff;
 use hints::HintDelivery;
+use journal_gc::JournalGc;
 use merges::BackgroundMerges;
 use refill::Refills;
 use std::sync::Arc;
@@ -56,6 +58,7 @@ pub struct Background {
     pub tombstones: TombstoneGc,
     transitions: QuorumTransitions,
     pub buckets: BucketGc,
+    journals: JournalGc,
     /// From the previous process, until the buckets are known.
     pub summary: Option<ShardSummary>,
     next_turn: Option<Millis>,
@@ -74,6 +77,7 @@ impl Background {
             tombstones: TombstoneGc::new(seed),
             transitions: QuorumTransitions::default(),
             buckets: BucketGc::default(),
+            journals: JournalGc::default(),
             summary: None,
             next_turn: None,
         }
@@ -200,14 +204,17 @@ impl Background {
     }
 
     pub fn on_tick(&mut self, cx: &mut ShardContext, requests: &mut ClientRequests) {
-        if self.turn_due_at().is_some_and(|at| at <= cx.now.monotonic) {
+        if self
+            .turn_due_at(cx)
+            .is_some_and(|at| at <= cx.now.monotonic)
+        {
             self.turn(cx, requests);
         }
     }
 
     pub fn next_deadline(&self, cx: &ShardContext) -> Option<Millis> {
         let deadline = self
-            .turn_due_at()
+            .turn_due_at(cx)
             .into_iter()
             .chain(self.hints.next_deadline(cx))
             .min();
@@ -262,12 +269,13 @@ impl Background {
         self.refills.on_view(cx, &mut self.exchanges);
     }
 
-    fn turn_due_at(&self) -> Option<Millis> {
+    fn turn_due_at(&self, cx: &ShardContext) -> Option<Millis> {
         let times = [
             self.next_turn,
             self.rounds.wakes_at(),
             self.tombstones.next_scan(),
             self.merges.next_deadline(),
+            self.journals.next_deadline(cx),
         ];
         times.into_iter().flatten().min()
     }
@@ -289,6 +297,7 @@ impl Background {
             swept,
             self.tombstones.turn(cx),
             self.buckets.turn(cx, &self.hints),
+            self.journals.turn(cx),
             self.merge(cx, requests),
             self.exchange(cx),
             self.handoff

@@ -21,6 +21,7 @@ pub enum InFlightKind {
     Relay,
     List,
     Scan,
+    Feed,
     Restore,
     HintDelivery,
     Queued,

@@ -5,6 +5,7 @@
 //! Invariant: components write records only through the store, and cause effects only through the outbox.
 
 pub mod disk_queue;
+pub mod feed_listeners;
 pub mod in_flight;
 pub mod outbox;
 pub mod peer_health;
@@ -37,6 +38,7 @@ use crate::replica::store::ReplicaStore;
 use crate::replica::store::WriteError;
 use crate::ring::placement::Placement;
 use disk_queue::{DeferredWork, DiskQueue, MissedWrite};
+use feed_listeners::FeedListeners;
 use in_flight::RequestTable;
 use outbox::{Notice, Outbox};
 use peer_health::PeerHealth;
@@ -59,6 +61,7 @@ pub struct ShardContext<S: ?Sized = dyn Storage> {
     pub hint_inflow: HintInflow,
     pub zone_gaps: ZoneGaps,
     pub dead_keys: Backlogs,
+    pub feed_listeners: FeedListeners,
     /// Last, so that the components are compiled once for all storage engines.
     pub store: ReplicaStore<S>,
 }
@@ -87,6 +90,7 @@ impl<S: Storage> ShardContext<S> {
             hint_inflow: HintInflow::default(),
             zone_gaps: ZoneGaps::default(),
             dead_keys: Backlogs::default(),
+            feed_listeners: FeedListeners::default(),
             store: ReplicaStore::new(storage, incarnation),
         }
     }
@@ -171,7 +175,7 @@ impl ShardContext {
         let now = self.now.monotonic;
         let until = match &work {
             DeferredWork::Message {
-                message: Message::Scan { .. } | Message::List { .. },
+                message: Message::Scan { .. } | Message::List { .. } | Message::Feed { .. },
                 ..
             } => now.after(DEADLINE_MAX_MS),
             _ => now.after(DISK_WAIT_MS),

@@ -56,6 +56,15 @@ impl Outbox {
         }
     }
 
+    /// The same for a message that may concern other shards, to which the shell has to pass it even within this node.
+    pub fn send_to_shards(&mut self, to: NodeId, message: Message, is_own_shard: bool) {
+        if is_own_shard {
+            self.send(to, message);
+        } else {
+            self.push(Effect::Send { to, message });
+        }
+    }
+
     /// Sends a reply. A durable one waits for the disk, unless it reports a failure.
     pub fn acknowledge(&mut self, to: NodeId, message: Message, ack: Ack) {
         match ack == Ack::Durable && !message.is_failure() {
@@ -77,6 +86,10 @@ impl Outbox {
 
     pub fn next_loopback(&mut self) -> Option<Message> {
         self.loopback.pop_front()
+    }
+
+    pub fn has_loopback(&self) -> bool {
+        !self.loopback.is_empty()
     }
 
     pub fn next_notice(&mut self) -> Option<Notice> {

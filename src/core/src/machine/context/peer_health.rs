@@ -88,6 +88,7 @@ impl PeerHealth {
             Message::WriteReply { outcome, .. } => outcome.as_ref().err(),
             Message::ListReply { outcome, .. } => outcome.as_ref().err(),
             Message::ScanReply { outcome, .. } => outcome.as_ref().err(),
+            Message::FeedReply { outcome, .. } => outcome.as_ref().err(),
             Message::Repaired { answer, .. } => match **answer {
                 TreeAnswer::Refused(TreeRefusal::Unreachable) => Some(&ReplicaFailure::Unreachable),
                 _ => None,
@@ -111,6 +112,8 @@ impl PeerHealth {
             | Message::Forward { .. }
             | Message::List { .. }
             | Message::Scan { .. }
+            | Message::Feed { .. }
+            | Message::FeedChanged { .. }
             | Message::Repair { .. }
             | Message::Ping { .. } => {
                 self.detector.on_sign(from, now);

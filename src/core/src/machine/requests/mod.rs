@@ -5,6 +5,7 @@
 //! Invariant: a shard under load refuses or queues only new requests; one that has started is answered.
 
 mod consultation;
+mod feed;
 mod forward;
 mod get;
 mod heavy_keys;
@@ -31,6 +32,7 @@ use crate::coordinator::request::{GetError, PutError};
 use crate::limits::SHARD_TURN_BYTES;
 use crate::names::{Key, Millis, NodeId, RequestId};
 use crate::reconcile::answer::Answer;
+use feed::Feeds;
 use get::Gets;
 use list::Listings;
 use put::Puts;
@@ -45,6 +47,7 @@ pub struct ClientRequests {
     puts: Puts,
     listings: Listings,
     scans: Scans,
+    feeds: Feeds,
     restores: Restores,
 }
 
@@ -102,6 +105,14 @@ impl ClientRequests {
                 };
                 self.submit(cx, request, deadline);
             }
+            Event::Feed {
+                client,
+                request,
+                timeout_ms,
+            } => {
+                let deadline = cx.deadline(timeout_ms);
+                self.feeds.start(cx, client, *request, deadline);
+            }
             Event::Restore {
                 client,
                 saved,
@@ -138,6 +149,8 @@ impl ClientRequests {
                 outcome, standing, ..
             } => self.listings.on_reply(cx, id, &from, outcome, standing),
             Message::ScanReply { outcome, .. } => self.scans.on_reply(cx, id, &from, outcome),
+            Message::FeedReply { outcome, .. } => self.feeds.on_reply(cx, id, &from, outcome),
+            Message::FeedChanged { bucket, .. } => self.feeds.on_changed(cx, &bucket),
             Message::WriteReply { outcome, .. } => match cx.in_flight.kind(id) {
                 Some(InFlightKind::Restore) => self.restores.on_reply(cx, id, &from, outcome),
                 _ => self.puts.on_reply(cx, id, &from, outcome),
@@ -154,6 +167,7 @@ impl ClientRequests {
             Some(InFlightKind::Relay) => self.puts.relays_mut().advance(cx, id),
             Some(InFlightKind::List) => self.listings.on_timer(cx, id),
             Some(InFlightKind::Scan) => self.scans.on_timer(cx, id),
+            Some(InFlightKind::Feed) => self.feeds.on_timer(cx, id),
             Some(InFlightKind::Restore) => self.restores.on_timer(cx, id),
             Some(InFlightKind::Queued) => {
                 if let Some((request, _)) = cx.in_flight.dequeue(id) {
@@ -211,6 +225,7 @@ impl ClientRequests {
     pub fn on_peer_down(&mut self, cx: &mut ShardContext, peer: &NodeId) {
         self.scans
             .step_rounds(cx, |round| round.on_failure(peer, false));
+        self.feeds.on_peer_down(cx, peer);
         self.puts.relays_mut().on_peer_down(cx, peer);
         let waiting = self
             .gets

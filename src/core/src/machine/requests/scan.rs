@@ -262,12 +262,7 @@ fn send_queries(cx: &mut ShardContext, request_id: RequestId, page: &mut ScanCoo
             keys: page.plan().keys,
             placement_version,
         });
-        let message = Message::Scan { request_id, query };
-        if is_own_shard {
-            cx.outbox.send(to, message);
-        } else {
-            // Even if it is for this node, the shell has to pass it to the other shards.
-            cx.outbox.push(Effect::Send { to, message });
-        }
+        cx.outbox
+            .send_to_shards(to, Message::Scan { request_id, query }, is_own_shard);
     }
 }

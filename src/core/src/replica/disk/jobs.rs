@@ -138,6 +138,7 @@ impl JobLane {
         }
         let (partitions, reads_max) = match first {
             DiskRead::Span(span) => (span.partitions(), 1),
+            DiskRead::Feed(_) => (0, 1),
             _ => (0, READS_PER_JOB),
         };
         self.running.insert(id, (now, partitions));

@@ -12,6 +12,7 @@ use crate::limits::reads::{
 };
 use crate::limits::{SLICE_BYTES, SLICE_ITEMS_MAX};
 use crate::names::Millis;
+use crate::replica::change_journal::read::{FeedItems, FeedRead};
 use crate::replica::span_read::{SpanItems, SpanRead};
 use crate::replica::storage::{Item, ReadLimit, StorageError};
 use bytes::Bytes;
@@ -297,6 +298,28 @@ impl LoadedData {
             _ => Err(StorageError::NotLoaded),
         }));
         Ok(span.join(parts.into_iter().collect::<Result<_, _>>()?))
+    }
+
+    /// The same for a change feed. The first probe of a request decides what is read.
+    pub fn feed(&mut self, feed: &FeedRead) -> Result<FeedItems, StorageError> {
+        let is_part = |id: &WindowId| matches!(&self.windows[id].window.read, DiskRead::Feed(part) if part.request_id == feed.request_id);
+        let mut ids = Vec::from_iter(self.ranges.iter().copied().filter(is_part));
+        if ids.is_empty() {
+            for part in feed.split() {
+                ids.push(self.open(DiskRead::Feed(Box::new(part)), None)?);
+            }
+        }
+        let is_probing = self.is_probing();
+        let parts = Vec::from_iter(ids.into_iter().map(|id| match self.hold(id)?.content()? {
+            Stretch::Feed(found) if !is_probing => Ok(found.clone()),
+            _ => Err(StorageError::NotLoaded),
+        }));
+        Ok(parts
+            .into_iter()
+            .collect::<Result<Vec<_>, _>>()?
+            .into_iter()
+            .flatten()
+            .collect())
     }
 
     pub fn on_finished(&mut self, job: FinishedJob) {

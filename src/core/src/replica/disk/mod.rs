@@ -13,6 +13,7 @@ mod recent;
 pub mod waiter;
 mod window;
 
+use super::change_journal::read::{FeedItems, FeedRead};
 use super::layout::is_merge_log;
 use super::span_read::{SpanItems, SpanRead};
 use super::storage::{Batch, Item, KeyOrder, Mutation, ReadLimit, Storage, StorageError};
@@ -142,6 +143,10 @@ impl<S: Storage + ?Sized> ShardDisk<S> {
 
     pub fn read_span(&self, span: &SpanRead) -> Result<SpanItems, StorageError> {
         self.read(|loaded| loaded.span(span), || span.run(&self.engine))
+    }
+
+    pub fn read_feed(&self, feed: &FeedRead) -> Result<FeedItems, StorageError> {
+        self.read(|loaded| loaded.feed(feed), || feed.run(&self.engine))
     }
 
     fn read<T>(

@@ -19,6 +19,7 @@ pub enum DiskWaiter {
     Census,
     Sweep,
     Clearing,
+    Journals,
     Conflicts,
     Merge,
 }

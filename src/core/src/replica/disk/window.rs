@@ -4,6 +4,7 @@
 
 use crate::limits::versions::RETAINED_MERGES_READ_MAX;
 use crate::owned_bytes::ALLOCATION_BYTES;
+use crate::replica::change_journal::read::{FeedItems, FeedRead, PartItems};
 use crate::replica::layout::{behind, merge_log_prefix};
 use crate::replica::span_read::{SpanItems, SpanRead};
 use crate::replica::storage::{Item, KeyOrder, ReadLimit, Storage, StorageError};
@@ -19,6 +20,8 @@ pub enum DiskRead {
     Range(Range<Bytes>, ReadLimit),
     /// Serves one request, which has arrived before the read began. So it need not be kept current.
     Span(Box<SpanRead>),
+    /// The same holds for this.
+    Feed(Box<FeedRead>),
 }
 
 /// What the disk has.
@@ -28,6 +31,7 @@ pub enum Stretch {
     /// All items of a range, in order.
     Items(Vec<Item>),
     Span(Box<SpanItems>),
+    Feed(FeedItems),
 }
 
 #[derive(Debug)]
@@ -50,6 +54,7 @@ impl DiskRead {
                 .scan_from(range.clone(), KeyOrder::Ascending, *limit)
                 .map(Stretch::Items),
             Self::Span(span) => span.run(storage).map(Box::new).map(Stretch::Span),
+            Self::Feed(feed) => feed.run(storage).map(Stretch::Feed),
         }
     }
 
@@ -57,7 +62,7 @@ impl DiskRead {
     pub fn name(&self) -> Option<&Bytes> {
         match self {
             Self::Item(name) | Self::Log(Range { start: name, .. }) => Some(name),
-            Self::Range(..) | Self::Span(_) => None,
+            Self::Range(..) | Self::Span(_) | Self::Feed(_) => None,
         }
     }
 
@@ -90,7 +95,7 @@ impl Stretch {
     pub fn items_from(&self, start: &[u8]) -> &[Item] {
         match self {
             Self::Items(items) => &items[items.partition_point(|(key, _)| key < start)..],
-            Self::Item(_) | Self::Span(_) => &[],
+            Self::Item(_) | Self::Span(_) | Self::Feed(_) => &[],
         }
     }
 
@@ -105,7 +110,7 @@ impl Stretch {
                     (Err(_), None) => {}
                 }
             }
-            Self::Span(_) => {}
+            Self::Span(_) | Self::Feed(_) => {}
         }
     }
 
@@ -122,6 +127,11 @@ impl Stretch {
                 })
                 .sum(),
             Self::Span(span) => span.size_bytes(),
+            Self::Feed(parts) => parts
+                .iter()
+                .filter_map(|(_, found)| found.as_ref())
+                .map(PartItems::size_bytes)
+                .sum(),
         }
     }
 }

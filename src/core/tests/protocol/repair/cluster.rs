@@ -11,6 +11,7 @@ use rejoin_core::bucket::{Ack, BucketTable, Properties};
 use rejoin_core::causality::dot::Incarnation;
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
+use rejoin_core::coordinator::feed::page::FeedPage;
 use rejoin_core::coordinator::request::{
     GetError, GetReply, GetRequest, PutError, PutReply, PutRequest, Ttl, WriteOptions,
 };
@@ -25,6 +26,7 @@ use rejoin_core::reconcile::question::Question;
 use rejoin_core::repair::backfill::Reported;
 use rejoin_core::repair::settings::RepairSettings;
 use rejoin_core::repair::transfer::TransferStage;
+use rejoin_core::replica::change::KeyChange;
 use rejoin_core::replica::disk::ReadSettings;
 use rejoin_core::replica::disk::jobs::FinishedJob;
 use rejoin_core::replica::key_range::{KeyFilter, KeyRange};
@@ -48,6 +50,16 @@ pub struct Disk {
     memory: Rc<RefCell<Memory>>,
     pub records_read: Rc<Cell<usize>>,
     pub is_read_only: Rc<Cell<bool>>,
+}
+
+impl Disk {
+    /// Another disk with what this one holds now.
+    pub fn image(&self) -> Self {
+        Self {
+            memory: Rc::new(RefCell::clone(&self.memory)),
+            ..Self::default()
+        }
+    }
 }
 
 impl Storage for Disk {
@@ -114,6 +126,9 @@ pub struct Cluster {
     pub put_outcome: Option<Result<Box<PutReply>, PutError>>,
     /// The answer to the last unmerge.
     pub unmerged: Option<Result<Unmerged, UnmergeError>>,
+    pub feed_page: Option<Box<FeedPage>>,
+    /// What was reported to watchers.
+    pub changes: Vec<KeyChange>,
     /// How many keys the last listing named; none: it failed.
     pub listed: Option<usize>,
     /// By how much the wall clocks of some nodes are ahead.
@@ -221,6 +236,8 @@ impl Cluster {
             got: None,
             put_outcome: None,
             unmerged: None,
+            feed_page: None,
+            changes: Vec::new(),
             listed: None,
             ahead_ms: BTreeMap::new(),
             deaf: BTreeSet::new(),
@@ -578,7 +595,10 @@ impl Cluster {
                 }
                 Effect::Refilled(_) => unreachable!("no placement here has a refill"),
                 Effect::Reported { reported, .. } => self.on_reported(id, &reported),
-                Effect::Changed(_) => {}
+                Effect::ReplyFeed { outcome, .. } => {
+                    self.feed_page = Some(outcome.expect("a page"))
+                }
+                Effect::Changed(change) => self.changes.push(change),
             }
         }
     }

@@ -18,6 +18,7 @@ mod contact;
 mod converging;
 mod deadlines;
 mod empty_contexts;
+mod feed;
 mod frozen;
 mod heavy_keys;
 mod hedging;

@@ -1,4 +1,4 @@
-//! The change feed: keeps the latest changes of this node's replicas for watchers.
+//! Keeps the latest changes of this node's replicas for watchers.
 //!
 //! Not in the paper. One `shard_log` for each shard, each of bounded length; a `watcher` reads at its own pace and
 //! is never waited for.
@@ -71,6 +71,11 @@ impl ChangeFeed {
         ))
     }
 
+    /// Whether the node is going down.
+    pub fn is_closed(&self) -> bool {
+        self.notifier.borrow().is_closed
+    }
+
     /// Ends all watchers: the node is going down, and nothing waits for them.
     pub fn close(&self) {
         self.notifier
@@ -83,6 +88,7 @@ mod tests {
     use super::shard_log::TAKEN_MAX;
     use super::watcher::PASSED_MAX;
     use super::*;
+    use rejoin_core::causality::object::ClockHash;
     use rejoin_core::limits::{WATCH_BYTES_MAX, WATCH_EVENTS_MAX};
     use rejoin_core::names::Key;
     use rejoin_core::replica::change::KeyChange;
@@ -105,6 +111,8 @@ mod tests {
             dots: Vec::new(),
             standing: 0,
             live_until_ms: 0,
+            clock: ClockHash(0),
+            is_settled: true,
         }
     }
 

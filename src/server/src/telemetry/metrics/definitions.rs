@@ -401,6 +401,9 @@ metrics! {
         CACHE_LIMIT = Gauge "cache_limit" in Bytes:
             "The size that `cache_bytes` stands for on this node, for pages and records together";
             alert "(informational)";
+        FEED_HISTORY = Gauge "feed_history" in Bytes:
+            "Disk space of the journals of change feeds";
+            alert "(informational)";
         DISK_WAITING = Gauge "disk_waiting":
             "Requests that wait for a read of the disk";
             alert "it stays in the hundreds: the disk is too slow for the load";

@@ -1,0 +1,365 @@
+//! One page of a change feed (`docs/design.md#change-feeds`).
+//!
+//! Not in the paper. It asks all owners where their journals end. Then, for some partitions at a time, it asks for keys and for the
+//! objects of those keys. Nothing is kept between two pages, and no record is written.
+//!
+//! Invariant: a page ends by its deadline with what it has, and a partition without a quorum holds up no other.
+
+pub mod cursor;
+pub mod page;
+mod part;
+pub mod query;
+pub mod round;
+mod selection;
+
+use super::quorum::WaitRound;
+use super::scope::ReplicaScope;
+use crate::bucket::Properties;
+use crate::limits::feeds::{
+    FEED_PAGE_BYTES, FEED_PART_KEYS_MAX, FEED_SCAN_KEYS_MIN, FEED_SCANS_MAX,
+};
+use crate::names::{BucketName, Millis, NodeId};
+use crate::replica::storage::ReadLimit;
+use crate::ring::partition::PartitionId;
+use cursor::{FeedCursor, PartCursor, PartStage};
+use page::FeedPage;
+use part::{FeedPart, PartSetback};
+use query::PartQuery;
+use round::{FeedRound, Questions};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+/// A consumer's request for one page.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FeedRequest {
+    /// The stored name.
+    pub bucket: BucketName,
+    /// Of partitions that the ring has.
+    pub cursor: FeedCursor,
+    pub keys_max: usize,
+    /// How long to wait if there is nothing to deliver.
+    pub wait_ms: u64,
+}
+
+/// What the router has to do next.
+#[derive(Debug)]
+pub enum FeedStep {
+    Wait,
+    /// Send these under a new request id, and call `on_asked`. With the flag, the owners are to report the next change.
+    Ask(Questions, bool),
+    /// Call `finish`.
+    End,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum FeedPhase {
+    Heads,
+    Waiting,
+    Keys,
+    Objects,
+}
+
+/// A page in flight.
+#[derive(Debug)]
+pub struct FeedCoordinator {
+    pub bucket: BucketName,
+    properties: Properties,
+    /// One for each part of the cursor.
+    scopes: Vec<Arc<ReplicaScope>>,
+    page: FeedPage,
+    phase: FeedPhase,
+    pub round: FeedRound,
+    /// Partitions that have something to deliver, and those that the present rounds are about.
+    queue: VecDeque<FeedPart>,
+    pass: Vec<FeedPart>,
+    /// What the page still has room for.
+    left: ReadLimit,
+    /// Partitions that the next pass may scan. It grows while they turn out to be small.
+    scan_width: usize,
+    /// A change was reported after the owners were asked.
+    pub is_woken: bool,
+    wakes_at: Millis,
+    wait: WaitRound,
+    /// When the present round goes on with whoever has answered.
+    gives_up_at: Millis,
+    wait_until: Millis,
+    deadline: Millis,
+}
+
+impl FeedCoordinator {
+    pub fn new(
+        request: FeedRequest,
+        properties: Properties,
+        scopes: Vec<Arc<ReplicaScope>>,
+        now: Millis,
+        deadline: Millis,
+    ) -> Self {
+        Self {
+            bucket: request.bucket,
+            properties,
+            scopes,
+            page: FeedPage {
+                cursor: request.cursor,
+                parts: Vec::new(),
+                due: Vec::new(),
+                ends: BTreeMap::new(),
+                lacks_quorum: false,
+                has_lost_history: false,
+            },
+            phase: FeedPhase::Waiting,
+            round: FeedRound::default(),
+            queue: VecDeque::new(),
+            pass: Vec::new(),
+            left: ReadLimit {
+                items: request.keys_max,
+                bytes: FEED_PAGE_BYTES,
+            },
+            scan_width: FEED_SCANS_MAX,
+            is_woken: true,
+            wakes_at: now,
+            wait: WaitRound::starting(now, 0),
+            gives_up_at: now,
+            wait_until: now.after(request.wait_ms.min(deadline.since(now) / 2)),
+            deadline,
+        }
+    }
+
+    /// When `on_timer` is due.
+    pub fn wakes_at(&self) -> Millis {
+        self.wakes_at
+    }
+
+    /// The bytes that it holds, roughly.
+    pub fn held_bytes(&self) -> usize {
+        FEED_PAGE_BYTES - self.left.bytes + self.round.bytes()
+    }
+
+    pub fn finish(self) -> FeedPage {
+        self.page
+    }
+
+    pub fn on_asked(&mut self, questions: &Questions, wait: WaitRound, now: Millis) {
+        self.round = FeedRound::new(questions);
+        self.gives_up_at = now.after(self.deadline.since(now) / 2);
+        self.wait = wait;
+        self.wakes_at = wait.ends_at().min(self.gives_up_at);
+    }
+
+    /// Stops waiting for the nodes that no quorum needs, and at last for all. Returns them.
+    pub fn on_timer(&mut self, now: Millis) -> Vec<NodeId> {
+        let is_needless =
+            |partition: &PartitionId| now >= self.gives_up_at || self.has_quorum(*partition);
+        let awaited = self.round.awaited().iter();
+        let silent = Vec::from_iter(
+            awaited
+                .filter(|(_, partitions)| partitions.iter().all(is_needless))
+                .map(|(node, _)| node.clone()),
+        );
+        silent.iter().for_each(|node| self.round.on_failure(node));
+        self.wait.restart(now);
+        self.wakes_at = self.wait.ends_at().min(self.gives_up_at);
+        silent
+    }
+
+    /// Goes on until it needs something from outside.
+    pub fn advance(&mut self, now: Millis) -> FeedStep {
+        if !self.round.awaited().is_empty() {
+            return FeedStep::Wait;
+        }
+        match self.phase {
+            FeedPhase::Heads => self.on_heads(),
+            FeedPhase::Keys => return self.on_keys(),
+            FeedPhase::Objects => self.on_objects(),
+            FeedPhase::Waiting if self.is_woken => return self.ask_for_heads(now),
+            FeedPhase::Waiting => {}
+        }
+        if self.page.due.is_empty() && !self.page.has_lost_history && now < self.wait_until {
+            self.phase = FeedPhase::Waiting;
+            self.wakes_at = self.wait_until;
+            return if self.is_woken {
+                self.ask_for_heads(now)
+            } else {
+                FeedStep::Wait
+            };
+        }
+        // A page that has something leaves most of its time to the resolvers.
+        let is_late = !self.page.parts.is_empty()
+            && now
+                >= self
+                    .wait_until
+                    .after(self.deadline.since(self.wait_until) / 4);
+        if self.queue.is_empty() || self.left.is_reached(0, 0) || is_late || now >= self.deadline {
+            return FeedStep::End;
+        }
+        self.ask_for_keys()
+    }
+
+    fn ask_for_heads(&mut self, now: Millis) -> FeedStep {
+        self.phase = FeedPhase::Heads;
+        self.is_woken = false;
+        let mut questions = Questions::new();
+        for (index, (scope, part)) in self.scopes.iter().zip(&self.page.cursor.parts).enumerate() {
+            for node in scope.primaries() {
+                let query = PartQuery {
+                    partition: self.page.cursor.partition(index),
+                    position: part.journals.get(node).copied(),
+                    ask: None,
+                };
+                questions.entry(node.clone()).or_default().push(query);
+            }
+        }
+        FeedStep::Ask(questions, now < self.wait_until)
+    }
+
+    fn on_heads(&mut self) {
+        let count = self.scopes.len();
+        self.page.lacks_quorum = false;
+        for offset in 0..count {
+            let index = (self.page.cursor.turn + offset) % count;
+            let partition = self.page.cursor.partition(index);
+            let answers = self.round.take_answers(partition);
+            match FeedPart::begin(
+                index,
+                partition,
+                &mut self.page.cursor.parts[index],
+                &self.scopes[index],
+                &self.properties,
+                &answers,
+            ) {
+                Ok(part) if part.is_scan() || part.backlog() > 0 => {
+                    self.page.ends.insert(index, part.ends());
+                    self.queue.push_back(part);
+                }
+                Ok(_) => {}
+                Err(setback) => self.on_setback(index, setback),
+            }
+        }
+        let stage = |part: &FeedPart| &self.page.cursor.parts[part.index].stage;
+        if self
+            .queue
+            .iter()
+            .filter(|part| matches!(stage(part), PartStage::Scanning(_)))
+            .count()
+            >= FEED_SCANS_MAX
+        {
+            self.queue.retain(|part| *stage(part) != PartStage::Unread);
+        }
+        self.page.due = self.queue.iter().map(|part| part.index).collect();
+    }
+
+    fn ask_for_keys(&mut self) -> FeedStep {
+        self.phase = FeedPhase::Keys;
+        let mut questions = Questions::new();
+        let mut entries_left = self.left.items;
+        let mut scans_left = self.scan_width;
+        while entries_left > 0
+            && scans_left > 0
+            && let Some(mut part) = self.queue.pop_front()
+        {
+            let mut limit = ReadLimit {
+                items: FEED_PART_KEYS_MAX.min(entries_left),
+                bytes: (2 * self.left.bytes / self.scan_width).max(1),
+            };
+            if part.is_scan() {
+                limit.items = limit
+                    .items
+                    .min((2 * self.left.items / self.scan_width).max(FEED_SCAN_KEYS_MIN));
+                scans_left -= 1;
+            } else {
+                limit.items = limit.items.min(part.backlog());
+                entries_left -= limit.items;
+            }
+            part.ask_for_keys(limit, &mut questions);
+            self.pass.push(part);
+        }
+        FeedStep::Ask(questions, false)
+    }
+
+    fn on_keys(&mut self) -> FeedStep {
+        self.phase = FeedPhase::Objects;
+        let mut questions = Questions::new();
+        let mut unfinished_scans = 0;
+        for mut part in std::mem::take(&mut self.pass) {
+            let (answers, is_quorum) = self.take_answers(part.index);
+            if let Err(setback) = part.on_keys(answers, is_quorum) {
+                self.on_setback(part.index, setback);
+                continue;
+            }
+            let is_leading = self.page.parts.is_empty() && self.pass.is_empty();
+            let is_whole = self.make_room(&mut part, is_leading);
+            if part.is_last || !part.keys.is_empty() {
+                unfinished_scans += usize::from(part.is_scan() && !part.is_last);
+                part.ask_for_objects(is_leading, &mut questions);
+                self.pass.push(part);
+            }
+            if !is_whole || unfinished_scans >= FEED_SCANS_MAX {
+                self.queue.clear();
+                break;
+            }
+        }
+        if unfinished_scans > 0 {
+            self.queue.retain(|part| !part.is_scan());
+        }
+        self.scan_width = self
+            .scan_width
+            .saturating_mul(4)
+            .min(self.scopes.len().max(FEED_SCANS_MAX));
+        FeedStep::Ask(questions, false)
+    }
+
+    /// Keeps the keys that fit the page. Returns whether all do.
+    fn make_room(&mut self, part: &mut FeedPart, is_leading: bool) -> bool {
+        let mut count = 0;
+        for named in part.keys.iter().take(FEED_PART_KEYS_MAX) {
+            let bytes = named.key.len() + named.record_bytes;
+            if self.left.items == 0 || (bytes > self.left.bytes && !(is_leading && count == 0)) {
+                part.is_last = false;
+                part.keys.truncate(count);
+                return false;
+            }
+            self.left = ReadLimit {
+                items: self.left.items - 1,
+                bytes: self.left.bytes.saturating_sub(bytes),
+            };
+            count += 1;
+        }
+        part.is_last &= count == part.keys.len();
+        part.keys.truncate(count);
+        true
+    }
+
+    fn on_objects(&mut self) {
+        for part in std::mem::take(&mut self.pass) {
+            let index = part.index;
+            let (answers, is_quorum) = self.take_answers(index);
+            match part.on_objects(answers, is_quorum) {
+                Ok(part) if part.is_last || !part.keys.is_empty() => self.page.parts.push(part),
+                Ok(_) => {}
+                Err(setback) => self.on_setback(index, setback),
+            }
+        }
+    }
+
+    fn on_setback(&mut self, index: usize, setback: PartSetback) {
+        match setback {
+            PartSetback::NoQuorum => self.page.lacks_quorum = true,
+            PartSetback::HistoryGone => {
+                self.page.cursor.parts[index] = PartCursor::default();
+                self.page.has_lost_history = true;
+            }
+        }
+    }
+
+    fn take_answers(&mut self, index: usize) -> (part::Answers, bool) {
+        let partition = self.page.cursor.partition(index);
+        let is_quorum = self.has_quorum(partition);
+        (self.round.take_answers(partition), is_quorum)
+    }
+
+    fn has_quorum(&self, partition: PartitionId) -> bool {
+        let scope = &self.scopes[usize::from(partition.0 - self.page.cursor.first.0)];
+        scope.is_read_quorum(&self.properties, |node| {
+            self.round.has_answered(partition, node)
+        })
+    }
+}

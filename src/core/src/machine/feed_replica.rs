@@ -1,0 +1,108 @@
+//! The shard as an owner of journals: answers the queries of change feeds.
+//!
+//! Invariant: whatever a consumer may remember is on the disk before it is sent, so a crash takes none of it back.
+
+use super::context::ShardContext;
+use super::effect::Effect;
+use super::message::{Message, ReplicaFailure};
+use super::replica;
+use crate::coordinator::feed::query::{FeedQuery, JournalAnswer, PartQuery};
+use crate::names::{NodeId, RequestId};
+use crate::replica::change_journal::read::{FeedRead, PartAsk, PartItems, PartRead};
+use crate::ring::partition::PartitionId;
+use std::collections::BTreeMap;
+
+pub fn serve(cx: &mut ShardContext, from: NodeId, request_id: RequestId, query: &FeedQuery) {
+    let outcome = answer(cx, &from, request_id, query);
+    let is_remembered = |(part, answer): (&PartQuery, &JournalAnswer)| {
+        answer.head.is_some()
+            && match part.ask {
+                None => part.position.is_none() || answer.found.is_none(),
+                Some(PartAsk::Entries(_)) => false,
+                Some(_) => true,
+            }
+    };
+    let waits_for_disk = outcome
+        .as_ref()
+        .is_ok_and(|answers| query.parts.iter().zip(answers).any(is_remembered));
+    if query.listens {
+        cx.feed_listeners
+            .add(&query.bucket, &from, request_id, cx.now.monotonic);
+    }
+    let message = Message::FeedReply {
+        request_id,
+        outcome,
+    };
+    if waits_for_disk {
+        cx.outbox.push(Effect::SendOnceSynced { to: from, message });
+    } else {
+        replica::reply(cx, from, message);
+    }
+}
+
+/// Tries the reads of `serve`.
+pub fn probe(cx: &ShardContext, from: &NodeId, request_id: RequestId, query: &FeedQuery) {
+    if !replica::is_shed(cx, from) {
+        drop(cx.store.disk().read_feed(&reads(cx, request_id, query)));
+    }
+}
+
+fn answer(
+    cx: &mut ShardContext,
+    from: &NodeId,
+    request_id: RequestId,
+    query: &FeedQuery,
+) -> Result<Vec<JournalAnswer>, ReplicaFailure> {
+    if replica::is_shed(cx, from) {
+        return Err(ReplicaFailure::Overloaded);
+    }
+    let found = cx.store.disk().read_feed(&reads(cx, request_id, query));
+    let mut found: BTreeMap<PartitionId, Option<PartItems>> = found
+        .map_err(|error| ReplicaFailure::Storage(error.to_string()))?
+        .into_iter()
+        .collect();
+    let has_feed = cx
+        .view
+        .buckets()
+        .get(&query.bucket)
+        .is_some_and(|bucket| bucket.feed.is_some());
+    let answer = |part: &PartQuery| {
+        let partition = part.partition;
+        let is_owner = has_feed
+            && replica::is_whole_owner(cx, from, partition, &query.bucket, query.placement_version);
+        let journal = is_owner
+            .then(|| cx.store.open_journal(&query.bucket, partition).ok())
+            .flatten();
+        let continues = journal.is_some_and(|journal| {
+            part.position
+                .is_none_or(|position| journal.may_continue(position))
+        });
+        let found = match part.ask {
+            _ if !continues => None,
+            None => Some(PartItems::default()),
+            Some(_) => found.remove(&partition).flatten(),
+        };
+        JournalAnswer {
+            partition,
+            head: journal.map(|journal| journal.head),
+            found,
+        }
+    };
+    Ok(query.parts.iter().map(answer).collect())
+}
+
+fn reads(cx: &ShardContext, request_id: RequestId, query: &FeedQuery) -> FeedRead {
+    let read = |part: &PartQuery| {
+        Some(PartRead {
+            partition: part.partition,
+            ask: part.ask.clone()?,
+            position: part.position?,
+            head: cx.store.journals().get(&query.bucket, part.partition)?.head,
+        })
+    };
+    FeedRead {
+        request_id,
+        bucket: query.bucket.clone(),
+        parts: query.parts.iter().filter_map(read).collect(),
+    }
+}

@@ -1,0 +1,82 @@
+//! A consumer of a change feed that keeps a copy of the values, as the manual describes it.
+
+use bytes::Bytes;
+use rejoin_core::causality::dot::Dot;
+use rejoin_core::causality::object::Object;
+use rejoin_core::coordinator::feed::FeedRequest;
+use rejoin_core::coordinator::feed::cursor::FeedCursor;
+use rejoin_core::coordinator::feed::page::{FeedPage, FeedProgress};
+use rejoin_core::names::BucketName;
+use rejoin_core::ring::partition::PartitionId;
+use std::collections::{BTreeMap, BTreeSet};
+
+pub struct Consumer {
+    pub cursor: FeedCursor,
+    rows: BTreeMap<Bytes, (PartitionId, Vec<Dot>)>,
+    stale: BTreeSet<Bytes>,
+    pub resets: usize,
+    pub events: usize,
+}
+
+/// What an export shows of an object, expiry aside.
+pub fn values(object: &Object) -> Vec<Dot> {
+    object
+        .versions()
+        .filter(|(_, version)| !version.is_tombstone())
+        .map(|(dot, _)| dot)
+        .collect()
+}
+
+impl Consumer {
+    pub fn new(partitions: u16) -> Self {
+        Self {
+            cursor: FeedCursor::new(0..partitions),
+            rows: BTreeMap::new(),
+            stale: BTreeSet::new(),
+            resets: 0,
+            events: 0,
+        }
+    }
+
+    pub fn request(&self, bucket: &BucketName, keys_max: usize, wait_ms: u64) -> Box<FeedRequest> {
+        Box::new(FeedRequest {
+            bucket: bucket.clone(),
+            cursor: self.cursor.clone(),
+            keys_max,
+            wait_ms,
+        })
+    }
+
+    /// Applies the first keys of a page. The caller saves the cursor.
+    pub fn apply(&mut self, page: &FeedPage, shown: usize) -> FeedProgress {
+        let progress = page.clone().finish(shown);
+        self.resets += progress.reset.len();
+        self.stale.extend(
+            self.rows
+                .iter()
+                .filter(|(_, (partition, _))| progress.reset.contains(partition))
+                .map(|(key, _)| key.clone()),
+        );
+        for found in page.keys().take(shown) {
+            let values = values(found.object);
+            if values.is_empty() && !found.has_changed {
+                continue;
+            }
+            self.events += 1;
+            self.stale.remove(found.key);
+            self.rows
+                .insert(found.key.clone(), (found.partition, values));
+        }
+        self.rows.retain(|key, (partition, _)| {
+            !(progress.reset_done.contains(partition) && self.stale.remove(key))
+        });
+        progress
+    }
+
+    pub fn values_of(&self, key: &[u8]) -> Vec<Dot> {
+        self.rows
+            .get(key)
+            .map(|(_, values)| values.clone())
+            .unwrap_or_default()
+    }
+}
