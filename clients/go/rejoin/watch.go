@@ -28,7 +28,7 @@ const (
 // ErrWatchClosed is what [Watch.Next] returns once the watch or its client is closed.
 var ErrWatchClosed = errors.New("rejoin: the watch is closed")
 
-// Event says that a replica of a key changed. The other replicas follow, so a get may not show the change yet.
+// Event says that a replica of a key changed. A get shows the change after the last event for the key.
 type Event struct {
 	// Resync is set in place of all other fields if changes may have been missed, or the bucket's resolver changed:
 	// list the keys. Later changes are reported.

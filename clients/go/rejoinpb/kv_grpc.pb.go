@@ -37,6 +37,7 @@ const (
 	Kv_BatchGet_FullMethodName   = "/rejoin.v1.Kv/BatchGet"
 	Kv_BatchPut_FullMethodName   = "/rejoin.v1.Kv/BatchPut"
 	Kv_BatchApply_FullMethodName = "/rejoin.v1.Kv/BatchApply"
+	Kv_Changes_FullMethodName    = "/rejoin.v1.Kv/Changes"
 	Kv_Watch_FullMethodName      = "/rejoin.v1.Kv/Watch"
 )
 
@@ -72,6 +73,9 @@ type KvClient interface {
 	BatchPut(ctx context.Context, opts ...grpc.CallOption) (Kv_BatchPutClient, error)
 	// Many operations, each independent, as in `BatchPut`.
 	BatchApply(ctx context.Context, opts ...grpc.CallOption) (Kv_BatchApplyClient, error)
+	// A page of the bucket's change feed, at any node. Whoever applies every page ends with the bucket's content. Changes may repeat,
+	// intermediate values may be skipped, and there is no order between keys. The bucket needs `changes_ms`. See docs/changes.md.
+	Changes(ctx context.Context, in *ChangesRequest, opts ...grpc.CallOption) (*ChangesResponse, error)
 	// Changes of the queried node's own copies of the keys of a bucket, as they happen.
 	//
 	// Guaranteed: while the stream is up, every change of a copy that this node keeps is reported at least once, by a `changed`
@@ -81,6 +85,8 @@ type KvClient interface {
 	// key. A watcher that is slow, or comes back after a long time, is not waited for: it gets a `resync`. So does every watcher
 	// when the bucket's policy, its resolver or the resolver's settings change, or the resolver is paused: keys with siblings may
 	// read differently although nothing was written.
+	//
+	// After the last event for a key from all nodes, a default get shows the write, also if events with known `dots` were dropped.
 	//
 	// When the bucket is removed the stream ends with NOT_FOUND, `BUCKET_REMOVED`; its positions get the same error, even if a new
 	// bucket has the same name.
@@ -261,6 +267,16 @@ func (x *kvBatchApplyClient) Recv() (*BatchApplyResponse, error) {
 	return m, nil
 }
 
+func (c *kvClient) Changes(ctx context.Context, in *ChangesRequest, opts ...grpc.CallOption) (*ChangesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangesResponse)
+	err := c.cc.Invoke(ctx, Kv_Changes_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *kvClient) Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (Kv_WatchClient, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Kv_ServiceDesc.Streams[3], Kv_Watch_FullMethodName, cOpts...)
@@ -326,6 +342,9 @@ type KvServer interface {
 	BatchPut(Kv_BatchPutServer) error
 	// Many operations, each independent, as in `BatchPut`.
 	BatchApply(Kv_BatchApplyServer) error
+	// A page of the bucket's change feed, at any node. Whoever applies every page ends with the bucket's content. Changes may repeat,
+	// intermediate values may be skipped, and there is no order between keys. The bucket needs `changes_ms`. See docs/changes.md.
+	Changes(context.Context, *ChangesRequest) (*ChangesResponse, error)
 	// Changes of the queried node's own copies of the keys of a bucket, as they happen.
 	//
 	// Guaranteed: while the stream is up, every change of a copy that this node keeps is reported at least once, by a `changed`
@@ -335,6 +354,8 @@ type KvServer interface {
 	// key. A watcher that is slow, or comes back after a long time, is not waited for: it gets a `resync`. So does every watcher
 	// when the bucket's policy, its resolver or the resolver's settings change, or the resolver is paused: keys with siblings may
 	// read differently although nothing was written.
+	//
+	// After the last event for a key from all nodes, a default get shows the write, also if events with known `dots` were dropped.
 	//
 	// When the bucket is removed the stream ends with NOT_FOUND, `BUCKET_REMOVED`; its positions get the same error, even if a new
 	// bucket has the same name.
@@ -375,6 +396,9 @@ func (UnimplementedKvServer) BatchPut(Kv_BatchPutServer) error {
 }
 func (UnimplementedKvServer) BatchApply(Kv_BatchApplyServer) error {
 	return status.Errorf(codes.Unimplemented, "method BatchApply not implemented")
+}
+func (UnimplementedKvServer) Changes(context.Context, *ChangesRequest) (*ChangesResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method Changes not implemented")
 }
 func (UnimplementedKvServer) Watch(*WatchRequest, Kv_WatchServer) error {
 	return status.Errorf(codes.Unimplemented, "method Watch not implemented")
@@ -596,6 +620,24 @@ func (x *kvBatchApplyServer) Recv() (*ApplyRequest, error) {
 	return m, nil
 }
 
+func _Kv_Changes_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ChangesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KvServer).Changes(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Kv_Changes_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KvServer).Changes(ctx, req.(*ChangesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Kv_Watch_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(WatchRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -651,6 +693,10 @@ var Kv_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Scan",
 			Handler:    _Kv_Scan_Handler,
+		},
+		{
+			MethodName: "Changes",
+			Handler:    _Kv_Changes_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

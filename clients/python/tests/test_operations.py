@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Callable, Iterator
+from datetime import timedelta
 from typing import Any
 from unittest import mock
 from uuid import uuid4
@@ -113,3 +114,16 @@ def test_the_replies_of_an_older_node_are_understood(db: rejoin.Client) -> None:
         assert bucket.apply("k", "{}").is_view_later
         with pytest.raises(rejoin.UnknownOutcomeError, match="without its condition"):
             bucket.apply("k", "{}", condition="if-absent")
+
+
+def test_a_feed_begins_with_the_content_and_resumes_at_its_cursor(db: rejoin.Client) -> None:
+    posts = db.bucket(create(db, changes=timedelta(hours=1)))
+    posts.put("a", "milk")
+    changes = []
+    for page in posts.changes():
+        changes += [(change.key, change.read.value) for change in page.changes]
+        if page.caught_up:
+            break
+    assert changes == [(b"a", b"milk")]
+    posts.delete("a")
+    assert [(change.key, change.deleted) for change in next(posts.changes(page.cursor)).changes] == [(b"a", True)]

@@ -6,6 +6,7 @@ import { create } from "@bufbuild/protobuf";
 import { createClient } from "@connectrpc/connect";
 import { conditionError, randomRequestId, sendOperation } from "./apply.js";
 import { type BatchResult, runBatch } from "./batch.js";
+import { type ChangePage, type ChangesOptions, changePages } from "./changes.js";
 import type { Attempt, Channel } from "./channel.js";
 import type { Codec } from "./codec.js";
 import { Descriptions } from "./descriptions.js";
@@ -389,6 +390,14 @@ export class Bucket<T> {
       left -= page.items.length;
       request.pageToken = page.nextPageToken;
     }
+  }
+
+  /**
+   * The pages of the change feed. Whoever applies them all ends with the bucket's content. It ends only with an error;
+   * resume with the last cursor. Once it has caught up, a page waits for a part of `timeoutMs`, and may be empty.
+   */
+  changes(options: ChangesOptions = {}): AsyncGenerator<ChangePage<T>, void> {
+    return changePages(this.#nodes, this.name, this.#codec, options);
   }
 
   /** Lists the keys, in no order, a page at a time. A key that is not UTF-8 comes as bytes. Reads all under the prefix. */

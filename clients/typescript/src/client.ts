@@ -48,6 +48,8 @@ export interface BucketOptions extends ReadQuorum, WriteQuorum, RequestOptions {
   ancestors?: number;
   /** The time to live of puts that set none. */
   ttlMs?: number;
+  /** Gives the bucket a change feed that keeps its history for this long. */
+  changesMs?: number;
   /** Succeed if the bucket exists, whatever its properties are. */
   ifAbsent?: boolean;
 }
@@ -141,6 +143,7 @@ export class Client {
       quorum: encodeQuorum(options.quorum),
       ack: ack && ACKS[ack],
       ttlMs: ttlMs === undefined ? undefined : BigInt(Math.ceil(ttlMs)),
+      changesMs: options.changesMs === undefined ? undefined : BigInt(Math.ceil(options.changesMs)),
       policy: options.lastWriteWins ? Policy.LAST_WRITE_WINS : undefined,
       resolver: await this.#bind(resolver, options),
       validator: await this.#bind(validator, options),

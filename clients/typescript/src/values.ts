@@ -169,7 +169,7 @@ export function encodeContext(context: Context): Uint8Array {
   }
 }
 
-export function readOf<T>(response: kv.GetResponse | kv.ScanItem, codec: Codec<T>): Read<T> {
+export function readOf<T>(response: kv.GetResponse | kv.ScanItem | kv.FeedChange, codec: Codec<T>): Read<T> {
   const { values, resolved } = response;
   const siblings = values.map((value) => versionOf(value, codec));
   const [first] = siblings;

@@ -23,7 +23,7 @@ const EVENTS_MAX = 256;
 const DOTS_MAX = 65_536;
 
 export type WatchEvent =
-  /** A replica of the key changed. The others follow, so a get may not show the change yet. */
+  /** A replica of the key changed. A get shows the change after the last event for the key. */
   | { kind: "changed"; key: Key; dots: string[]; isLive: boolean; /** No event marks it. */ expiresAt?: Date }
   /** Changes were missed, or the resolver changed: read again what you hold. Later changes are reported. */
   | { kind: "resync" };

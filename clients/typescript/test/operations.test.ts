@@ -38,6 +38,25 @@ for (const [transport, client] of Object.entries(clients)) {
   describe(`operations over ${transport}`, { timeout: 300_000 }, () => {
     after(() => client.close());
 
+    test("a feed resumes at its cursor, and passes a value that the codec cannot read", async () => {
+      const name = await newBucket({ changesMs: 3_600_000 });
+      const posts = client.bucket(name, rejoin.json());
+      let cursor: Uint8Array | undefined;
+      for (const [key, text, kind] of [
+        ["a", "1", "value"],
+        ["b", "{", "error"],
+      ] as const) {
+        await client.bucket(name, rejoin.text).put(key, text);
+        const changes = [];
+        for await (const page of posts.changes({ cursor })) {
+          changes.push(...page.changes.map((change) => [change.key, change.kind]));
+          cursor = page.cursor;
+          if (page.caughtUp) break;
+        }
+        assert.deepEqual(changes, [[key, kind]]);
+      }
+    });
+
     for (const way of ["handle", "batch"]) {
       const newKey = async () => {
         const counts = client.counter(await newBucket({ type: "counter" }));

@@ -6,6 +6,7 @@ and stubs are in `rejoin.v1`.
 
 from rejoin import _fork  # noqa: F401 - it must come before anything imports gRPC
 from rejoin._blocking import Bucket, Cart, Client, Counter, Extreme, Listing, Map, Session, Set, Watch, connect
+from rejoin._changes import ChangePage, FeedChange
 from rejoin._connection import Tls
 from rejoin._errors import RefusedError, RejoinError, SiblingsError, UnavailableError, UnknownOutcomeError
 from rejoin._values import (
@@ -29,10 +30,12 @@ __all__ = [
     "Bucket",
     "Cart",
     "Change",
+    "ChangePage",
     "Client",
     "Counter",
     "Entry",
     "Extreme",
+    "FeedChange",
     "Item",
     "Listing",
     "Map",

@@ -113,6 +113,16 @@ def _iterating(
     return call
 
 
+def _following(
+    method: Callable[Concatenate[Inner, P], AsyncIterator[T]],
+) -> Callable[Concatenate[_Wrapper[Inner], P], Generator[T, None, None]]:
+    @functools.wraps(method)
+    def call(self: _Wrapper[Inner], /, *args: P.args, **kwargs: P.kwargs) -> Generator[T, None, None]:
+        return _items_of(method(self._inner, *args, **kwargs))
+
+    return call
+
+
 class Watch(_Wrapper[aio.Watch]):
     """An iterator of `Change` and `Resync`. Close it, or use it in `with`; closing ends a loop in another thread."""
 
@@ -142,6 +152,7 @@ class Bucket(_Wrapper[aio.Bucket]):
     delete = _blocking(aio.Bucket.delete)
     apply = _blocking(aio.Bucket.apply)
     scan = _iterating(aio.Bucket.scan)
+    changes = _following(aio.Bucket.changes)
     batch_get = _blocking(aio.Bucket.batch_get)
     batch_put = _blocking(aio.Bucket.batch_put)
     batch_apply = _blocking(aio.Bucket.batch_apply)

@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mappin
 from dataclasses import replace
 from typing import Any, TypeVar, Unpack
 
-from rejoin import _batch, _pipeline
+from rejoin import _batch, _changes, _pipeline
 from rejoin._cluster import ATTEMPTS_MAX, Cluster, Send, backoff
 from rejoin._contexts import Contexts
 from rejoin._descriptions import Descriptions
@@ -366,6 +366,26 @@ class Bucket:
                 request.page_token = page.next_page_token
 
         return Listing(pages())
+
+    def changes(
+        self,
+        cursor: bytes = b"",
+        *,
+        slice: int = 0,
+        slices: int = 0,
+        page_size: int | None = None,
+        raw: bool = False,
+        timeout: float | None = None,
+    ) -> AsyncIterator[_changes.ChangePage]:
+        """The pages of the change feed after a cursor; without one, it begins with the bucket's present content.
+
+        It ends only with an error; resume with the last cursor. Once it has caught up, a page waits for a change for a
+        part of `timeout`, and may be empty. `slice` is one of `slices` equal parts of the bucket, counted from 0.
+        """
+        request = kv_pb2.ChangesRequest(
+            bucket=self.name, cursor=cursor, slice=slice, slices=slices, page_size=page_size, raw=raw
+        )
+        return _changes.pages(self._cluster, request, timeout)
 
     async def batch_get(
         self, keys: Iterable[str | bytes], *, quorum: Quorum | None = None, timeout: float | None = None

@@ -120,7 +120,7 @@ class Read:
         return self.values[0].data if self.values else None
 
     @classmethod
-    def _of(cls, reply: kv_pb2.GetResponse | kv_pb2.ScanItem) -> Read:
+    def _of(cls, reply: kv_pb2.GetResponse | kv_pb2.ScanItem | kv_pb2.FeedChange) -> Read:
         is_merged = reply.resolved.resolution == kv_pb2.RESOLUTION_MERGED
         zones = tuple(reply.zones) if isinstance(reply, kv_pb2.GetResponse) else ()
         is_unconfirmed = isinstance(reply, kv_pb2.GetResponse) and reply.is_unconfirmed

@@ -1161,6 +1161,148 @@ class ScanItem(_message.Message):
 Global___ScanItem: _TypeAlias = ScanItem  # noqa: Y015
 
 @_typing.final
+class ChangesRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    CURSOR_FIELD_NUMBER: _builtins.int
+    PAGE_SIZE_FIELD_NUMBER: _builtins.int
+    WAIT_MS_FIELD_NUMBER: _builtins.int
+    SLICE_FIELD_NUMBER: _builtins.int
+    SLICES_FIELD_NUMBER: _builtins.int
+    RAW_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    cursor: _builtins.bytes
+    """That of the previous page. Opaque. Empty: begin with the bucket's present content."""
+    page_size: _builtins.int
+    """The most changes of the page, 1 to 1000; none: 1000."""
+    wait_ms: _builtins.int
+    """How long to wait if there is no change. It is cut to 30 s, and ends before the call's deadline."""
+    slice: _builtins.int
+    """Which of `slices` equal parts of the bucket to read, counted from 0. A cursor remembers its slice."""
+    slices: _builtins.int
+    """At most the number of partitions; 0: the whole bucket, or the cursor's slice."""
+    raw: _builtins.bool
+    """As in GetRequest."""
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        cursor: _builtins.bytes = ...,
+        page_size: _builtins.int | None = ...,
+        wait_ms: _builtins.int = ...,
+        slice: _builtins.int = ...,
+        slices: _builtins.int = ...,
+        raw: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_page_size", b"_page_size", "page_size", b"page_size"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_page_size", b"_page_size", "bucket", b"bucket", "cursor", b"cursor", "page_size", b"page_size", "raw", b"raw", "slice", b"slice", "slices", b"slices", "wait_ms", b"wait_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__page_size: _TypeAlias = _typing.Literal["page_size"]  # noqa: Y015
+    _WhichOneofArgType__page_size: _TypeAlias = _typing.Literal["_page_size", b"_page_size"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__page_size) -> _WhichOneofReturnType__page_size | None: ...
+
+Global___ChangesRequest: _TypeAlias = ChangesRequest  # noqa: Y015
+
+@_typing.final
+class ChangesResponse(_message.Message):
+    """Apply `resets`, `changes` and `resets_done` in this order, and then save the cursor."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CHANGES_FIELD_NUMBER: _builtins.int
+    CURSOR_FIELD_NUMBER: _builtins.int
+    CAUGHT_UP_FIELD_NUMBER: _builtins.int
+    RESETS_FIELD_NUMBER: _builtins.int
+    RESETS_DONE_FIELD_NUMBER: _builtins.int
+    cursor: _builtins.bytes
+    caught_up: _builtins.bool
+    """Nothing is left that the owners had stored when this page began."""
+    @_builtins.property
+    def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___FeedChange]: ...
+    @_builtins.property
+    def resets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """These partitions are delivered again in full, because their history is gone or was never read. Mark your keys of them as stale."""
+
+    @_builtins.property
+    def resets_done(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """All keys of these partitions have now been delivered. Drop those that are still stale."""
+
+    def __init__(
+        self,
+        *,
+        changes: _abc.Iterable[Global___FeedChange] | None = ...,
+        cursor: _builtins.bytes = ...,
+        caught_up: _builtins.bool = ...,
+        resets: _abc.Iterable[_builtins.int] | None = ...,
+        resets_done: _abc.Iterable[_builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["caught_up", b"caught_up", "changes", b"changes", "cursor", b"cursor", "resets", b"resets", "resets_done", b"resets_done"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ChangesResponse: _TypeAlias = ChangesResponse  # noqa: Y015
+
+@_typing.final
+class FeedChange(_message.Message):
+    """The present state of one key."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEY_FIELD_NUMBER: _builtins.int
+    PARTITION_FIELD_NUMBER: _builtins.int
+    DELETED_FIELD_NUMBER: _builtins.int
+    VALUES_FIELD_NUMBER: _builtins.int
+    CONTEXT_FIELD_NUMBER: _builtins.int
+    RESOLVED_FIELD_NUMBER: _builtins.int
+    IS_VIEW_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    STALE_AT_MS_FIELD_NUMBER: _builtins.int
+    key: _builtins.bytes
+    partition: _builtins.int
+    deleted: _builtins.bool
+    """The key has no value."""
+    context: _builtins.bytes
+    is_view: _builtins.bool
+    error: _builtins.str
+    """Why the key's view could not be made, or why the resolver could not be asked. In the second case `values` has the siblings.
+    Get the key later.
+    """
+    stale_at_ms: _builtins.int
+    """Get the key again at this wall-clock time: one of the siblings behind its merged value expires, and no change reports that."""
+    @_builtins.property
+    def values(self) -> _containers.RepeatedCompositeFieldContainer[Global___Value]:
+        """These four as in GetResponse. Hide a value from its `expires_at_ms` on; its removal is a later change."""
+
+    @_builtins.property
+    def resolved(self) -> Global___Resolved: ...
+    def __init__(
+        self,
+        *,
+        key: _builtins.bytes = ...,
+        partition: _builtins.int = ...,
+        deleted: _builtins.bool = ...,
+        values: _abc.Iterable[Global___Value] | None = ...,
+        context: _builtins.bytes = ...,
+        resolved: Global___Resolved | None = ...,
+        is_view: _builtins.bool = ...,
+        error: _builtins.str = ...,
+        stale_at_ms: _builtins.int | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_stale_at_ms", b"_stale_at_ms", "resolved", b"resolved", "stale_at_ms", b"stale_at_ms"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_stale_at_ms", b"_stale_at_ms", "context", b"context", "deleted", b"deleted", "error", b"error", "is_view", b"is_view", "key", b"key", "partition", b"partition", "resolved", b"resolved", "stale_at_ms", b"stale_at_ms", "values", b"values"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__stale_at_ms: _TypeAlias = _typing.Literal["stale_at_ms"]  # noqa: Y015
+    _WhichOneofArgType__stale_at_ms: _TypeAlias = _typing.Literal["_stale_at_ms", b"_stale_at_ms"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__stale_at_ms) -> _WhichOneofReturnType__stale_at_ms | None: ...
+
+Global___FeedChange: _TypeAlias = FeedChange  # noqa: Y015
+
+@_typing.final
 class BatchApplyResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1440,6 +1582,7 @@ class Changed(_message.Message):
     STANDING_FIELD_NUMBER: _builtins.int
     IS_LIVE_FIELD_NUMBER: _builtins.int
     LIVE_UNTIL_MS_FIELD_NUMBER: _builtins.int
+    UNSETTLED_DOTS_FIELD_NUMBER: _builtins.int
     key: _builtins.bytes
     standing: _builtins.int
     """How many there are in all."""
@@ -1451,7 +1594,13 @@ class Changed(_message.Message):
     """
     @_builtins.property
     def dots(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The key's current versions, deletes included; the first 64 of them."""
+        """The key's current versions, deletes included; the first 64 of them. Empty unless enough owners are known to have them for any
+        default get to show them, so that an event with known dots can be dropped.
+        """
+
+    @_builtins.property
+    def unsettled_dots(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The versions, if `dots` is empty."""
 
     def __init__(
         self,
@@ -1461,10 +1610,11 @@ class Changed(_message.Message):
         standing: _builtins.int = ...,
         is_live: _builtins.bool = ...,
         live_until_ms: _builtins.int | None = ...,
+        unsettled_dots: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_live_until_ms", b"_live_until_ms", "live_until_ms", b"live_until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_live_until_ms", b"_live_until_ms", "dots", b"dots", "is_live", b"is_live", "key", b"key", "live_until_ms", b"live_until_ms", "standing", b"standing"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_live_until_ms", b"_live_until_ms", "dots", b"dots", "is_live", b"is_live", "key", b"key", "live_until_ms", b"live_until_ms", "standing", b"standing", "unsettled_dots", b"unsettled_dots"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__live_until_ms: _TypeAlias = _typing.Literal["live_until_ms"]  # noqa: Y015
     _WhichOneofArgType__live_until_ms: _TypeAlias = _typing.Literal["_live_until_ms", b"_live_until_ms"]  # noqa: Y015

@@ -64,6 +64,11 @@ class KvStub(object):
                 request_serializer=rejoin_dot_v1_dot_kv__pb2.ApplyRequest.SerializeToString,
                 response_deserializer=rejoin_dot_v1_dot_kv__pb2.BatchApplyResponse.FromString,
                 )
+        self.Changes = channel.unary_unary(
+                '/rejoin.v1.Kv/Changes',
+                request_serializer=rejoin_dot_v1_dot_kv__pb2.ChangesRequest.SerializeToString,
+                response_deserializer=rejoin_dot_v1_dot_kv__pb2.ChangesResponse.FromString,
+                )
         self.Watch = channel.unary_stream(
                 '/rejoin.v1.Kv/Watch',
                 request_serializer=rejoin_dot_v1_dot_kv__pb2.WatchRequest.SerializeToString,
@@ -152,6 +157,14 @@ class KvServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Changes(self, request, context):
+        """A page of the bucket's change feed, at any node. Whoever applies every page ends with the bucket's content. Changes may repeat,
+        intermediate values may be skipped, and there is no order between keys. The bucket needs `changes_ms`. See docs/changes.md.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def Watch(self, request, context):
         """Changes of the queried node's own copies of the keys of a bucket, as they happen.
 
@@ -162,6 +175,8 @@ class KvServicer(object):
         key. A watcher that is slow, or comes back after a long time, is not waited for: it gets a `resync`. So does every watcher
         when the bucket's policy, its resolver or the resolver's settings change, or the resolver is paused: keys with siblings may
         read differently although nothing was written.
+
+        After the last event for a key from all nodes, a default get shows the write, also if events with known `dots` were dropped.
 
         When the bucket is removed the stream ends with NOT_FOUND, `BUCKET_REMOVED`; its positions get the same error, even if a new
         bucket has the same name.
@@ -222,6 +237,11 @@ def add_KvServicer_to_server(servicer, server):
                     servicer.BatchApply,
                     request_deserializer=rejoin_dot_v1_dot_kv__pb2.ApplyRequest.FromString,
                     response_serializer=rejoin_dot_v1_dot_kv__pb2.BatchApplyResponse.SerializeToString,
+            ),
+            'Changes': grpc.unary_unary_rpc_method_handler(
+                    servicer.Changes,
+                    request_deserializer=rejoin_dot_v1_dot_kv__pb2.ChangesRequest.FromString,
+                    response_serializer=rejoin_dot_v1_dot_kv__pb2.ChangesResponse.SerializeToString,
             ),
             'Watch': grpc.unary_stream_rpc_method_handler(
                     servicer.Watch,
@@ -405,6 +425,23 @@ class Kv(object):
         return grpc.experimental.stream_stream(request_iterator, target, '/rejoin.v1.Kv/BatchApply',
             rejoin_dot_v1_dot_kv__pb2.ApplyRequest.SerializeToString,
             rejoin_dot_v1_dot_kv__pb2.BatchApplyResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def Changes(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/rejoin.v1.Kv/Changes',
+            rejoin_dot_v1_dot_kv__pb2.ChangesRequest.SerializeToString,
+            rejoin_dot_v1_dot_kv__pb2.ChangesResponse.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
 

@@ -72,6 +72,10 @@ class KvStub:
     """
     BatchApply: _grpc.StreamStreamMultiCallable[_kv_pb2.ApplyRequest, _kv_pb2.BatchApplyResponse]
     """Many operations, each independent, as in `BatchPut`."""
+    Changes: _grpc.UnaryUnaryMultiCallable[_kv_pb2.ChangesRequest, _kv_pb2.ChangesResponse]
+    """A page of the bucket's change feed, at any node. Whoever applies every page ends with the bucket's content. Changes may repeat,
+    intermediate values may be skipped, and there is no order between keys. The bucket needs `changes_ms`. See docs/changes.md.
+    """
     Watch: _grpc.UnaryStreamMultiCallable[_kv_pb2.WatchRequest, _kv_pb2.WatchResponse]
     """Changes of the queried node's own copies of the keys of a bucket, as they happen.
 
@@ -82,6 +86,8 @@ class KvStub:
     key. A watcher that is slow, or comes back after a long time, is not waited for: it gets a `resync`. So does every watcher
     when the bucket's policy, its resolver or the resolver's settings change, or the resolver is paused: keys with siblings may
     read differently although nothing was written.
+
+    After the last event for a key from all nodes, a default get shows the write, also if events with known `dots` were dropped.
 
     When the bucket is removed the stream ends with NOT_FOUND, `BUCKET_REMOVED`; its positions get the same error, even if a new
     bucket has the same name.
@@ -124,6 +130,10 @@ class KvAsyncStub(KvStub):
     """
     BatchApply: _aio.StreamStreamMultiCallable[_kv_pb2.ApplyRequest, _kv_pb2.BatchApplyResponse]  # type: ignore[assignment]
     """Many operations, each independent, as in `BatchPut`."""
+    Changes: _aio.UnaryUnaryMultiCallable[_kv_pb2.ChangesRequest, _kv_pb2.ChangesResponse]  # type: ignore[assignment]
+    """A page of the bucket's change feed, at any node. Whoever applies every page ends with the bucket's content. Changes may repeat,
+    intermediate values may be skipped, and there is no order between keys. The bucket needs `changes_ms`. See docs/changes.md.
+    """
     Watch: _aio.UnaryStreamMultiCallable[_kv_pb2.WatchRequest, _kv_pb2.WatchResponse]  # type: ignore[assignment]
     """Changes of the queried node's own copies of the keys of a bucket, as they happen.
 
@@ -134,6 +144,8 @@ class KvAsyncStub(KvStub):
     key. A watcher that is slow, or comes back after a long time, is not waited for: it gets a `resync`. So does every watcher
     when the bucket's policy, its resolver or the resolver's settings change, or the resolver is paused: keys with siblings may
     read differently although nothing was written.
+
+    After the last event for a key from all nodes, a default get shows the write, also if events with known `dots` were dropped.
 
     When the bucket is removed the stream ends with NOT_FOUND, `BUCKET_REMOVED`; its positions get the same error, even if a new
     bucket has the same name.
@@ -235,6 +247,16 @@ class KvServicer(metaclass=_abc_1.ABCMeta):
         """Many operations, each independent, as in `BatchPut`."""
 
     @_abc_1.abstractmethod
+    def Changes(
+        self,
+        request: _kv_pb2.ChangesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_kv_pb2.ChangesResponse, _abc.Awaitable[_kv_pb2.ChangesResponse]]:
+        """A page of the bucket's change feed, at any node. Whoever applies every page ends with the bucket's content. Changes may repeat,
+        intermediate values may be skipped, and there is no order between keys. The bucket needs `changes_ms`. See docs/changes.md.
+        """
+
+    @_abc_1.abstractmethod
     def Watch(
         self,
         request: _kv_pb2.WatchRequest,
@@ -249,6 +271,8 @@ class KvServicer(metaclass=_abc_1.ABCMeta):
         key. A watcher that is slow, or comes back after a long time, is not waited for: it gets a `resync`. So does every watcher
         when the bucket's policy, its resolver or the resolver's settings change, or the resolver is paused: keys with siblings may
         read differently although nothing was written.
+
+        After the last event for a key from all nodes, a default get shows the write, also if events with known `dots` were dropped.
 
         When the bucket is removed the stream ends with NOT_FOUND, `BUCKET_REMOVED`; its positions get the same error, even if a new
         bucket has the same name.

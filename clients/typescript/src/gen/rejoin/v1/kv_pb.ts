@@ -19,7 +19,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file rejoin/v1/kv.proto.
  */
 export const file_rejoin_v1_kv: GenFile = /*@__PURE__*/
-  fileDesc("ChJyZWpvaW4vdjEva3YucHJvdG8SCXJlam9pbi52MSK8AQoKR2V0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg4KAXIYAyABKA1IAIgBARIVCg13aXRoX3NpYmxpbmdzGAQgASgIEg8KAnByGAUgASgNSAGIAQESCwoDcmF3GAYgASgIEhIKBXF1ZXJ5GAcgASgMSAKIAQESIQoGcXVvcnVtGB4gASgOMhEucmVqb2luLnYxLlF1b3J1bUIECgJfckIFCgNfcHJCCAoGX3F1ZXJ5ItQBCgVWYWx1ZRINCgV2YWx1ZRgBIAEoDBIUCgxjb250ZW50X3R5cGUYAiABKAkSMAoIbWV0YWRhdGEYAyADKAsyHi5yZWpvaW4udjEuVmFsdWUuTWV0YWRhdGFFbnRyeRIVCg13cml0dGVuX2F0X21zGAQgASgEEhoKDWV4cGlyZXNfYXRfbXMYBSABKARIAIgBARovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCEAoOX2V4cGlyZXNfYXRfbXMiXQoHU2libGluZxILCgNkb3QYASABKAkSHwoFdmFsdWUYAiABKAsyEC5yZWpvaW4udjEuVmFsdWUSEQoJdG9tYnN0b25lGAMgASgIEhEKCW1lcmdlZF9ieRgEIAEoCSJjCghSZXNvbHZlZBIpCgpyZXNvbHV0aW9uGAEgASgOMhUucmVqb2luLnYxLlJlc29sdXRpb24SDgoGcGx1Z2luGAIgASgJEgwKBGZ1ZWwYAyABKAQSDgoGcmVhc29uGAQgASgJIswCCgtHZXRSZXNwb25zZRIgCgZ2YWx1ZXMYASADKAsyEC5yZWpvaW4udjEuVmFsdWUSDwoHY29udGV4dBgCIAEoDBIlCghyZXNvbHZlZBgDIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIkCghzaWJsaW5ncxgEIAMoCzISLnJlam9pbi52MS5TaWJsaW5nEhkKEXJlcGxpY2FzX2Fuc3dlcmVkGAUgASgNEhoKEnByaW1hcmllc19hbnN3ZXJlZBgGIAEoDRIRCglyaW5nX2hhc2gYFCABKAYSFQoIYW5jZXN0b3IYFSABKAxIAIgBARIPCgdpc192aWV3GBYgASgIEhcKD2lzX3F1ZXJ5X2Fuc3dlchgXIAEoCBINCgV6b25lcxgeIAMoCRIWCg5pc191bmNvbmZpcm1lZBgfIAEoCEILCglfYW5jZXN0b3IitQQKClB1dFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBINCgV2YWx1ZRgDIAEoDBIPCgdjb250ZXh0GAQgASgMEhQKDGNvbnRlbnRfdHlwZRgFIAEoCRI1CghtZXRhZGF0YRgGIAMoCzIjLnJlam9pbi52MS5QdXRSZXF1ZXN0Lk1ldGFkYXRhRW50cnkSDgoBdxgHIAEoDUgAiAEBEhsKA2FjaxgIIAEoDjIOLnJlam9pbi52MS5BY2sSDwoCcHcYCSABKA1IAYgBARITCgZ0dGxfbXMYCiABKARIAogBARInCgljb25kaXRpb24YCyABKA4yFC5yZWpvaW4udjEuQ29uZGl0aW9uEg8KAmR3GBQgASgNSAOIAQESGgoNZXhwaXJlc19hdF9tcxgVIAEoBEgEiAEBEhIKCnJlcXVlc3RfaWQYFiABKAwSHQoVcmVxdWlyZV9maXJzdF9wcmltYXJ5GBcgASgIEhIKCm9taXRfdmFsdWUYGCABKAgSIQoGcXVvcnVtGB4gASgOMhEucmVqb2luLnYxLlF1b3J1bRIYCgt3cml0ZV96b25lcxgfIAEoDUgFiAEBGi8KDU1ldGFkYXRhRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIECgJfd0IFCgNfcHdCCQoHX3R0bF9tc0IFCgNfZHdCEAoOX2V4cGlyZXNfYXRfbXNCDgoMX3dyaXRlX3pvbmVzIrICCgtQdXRSZXNwb25zZRIPCgdjb250ZXh0GAEgASgMEhAKCHNpYmxpbmdzGAIgASgNEiUKCHJlc29sdmVkGAMgASgLMhMucmVqb2luLnYxLlJlc29sdmVkEhkKEXJlcGxpY2FzX2Fuc3dlcmVkGAQgASgNEhoKEnByaW1hcmllc19hbnN3ZXJlZBgFIAEoDRITCgtjb29yZGluYXRvchgGIAEoCRILCgNkb3QYByABKAkSIAoGbWVyZ2VkGAggASgLMhAucmVqb2luLnYxLlZhbHVlEhEKCXJpbmdfaGFzaBgUIAEoBhIQCgh3YXJuaW5ncxgJIAMoCRIYChBkdXJhYmxlX2Fuc3dlcmVkGBUgASgNEhAKCHJlcGxheWVkGBYgASgIEg0KBXpvbmVzGB4gAygJIo8DCgxBcHBseVJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIRCglvcGVyYXRpb24YAyABKAwSEgoKcmVxdWVzdF9pZBgEIAEoDBIOCgF3GAUgASgNSACIAQESGwoDYWNrGAYgASgOMg4ucmVqb2luLnYxLkFjaxIPCgJwdxgHIAEoDUgBiAEBEg8KAmR3GAggASgNSAKIAQESEwoGdHRsX21zGAkgASgESAOIAQESHQoVcmVxdWlyZV9maXJzdF9wcmltYXJ5GAogASgIEhIKCm9taXRfdmFsdWUYCyABKAgSJwoJY29uZGl0aW9uGAwgASgOMhQucmVqb2luLnYxLkNvbmRpdGlvbhIPCgdjb250ZXh0GA0gASgMEiEKBnF1b3J1bRgeIAEoDjIRLnJlam9pbi52MS5RdW9ydW0SGAoLd3JpdGVfem9uZXMYHyABKA1IBIgBAUIECgJfd0IFCgNfcHdCBQoDX2R3QgkKB190dGxfbXNCDgoMX3dyaXRlX3pvbmVzIrICCg1BcHBseVJlc3BvbnNlEh4KBHZpZXcYASABKAsyEC5yZWpvaW4udjEuVmFsdWUSDwoHY29udGV4dBgCIAEoDBIQCghyZXBsYXllZBgDIAEoCBIZChFyZXBsaWNhc19hbnN3ZXJlZBgEIAEoDRIaChJwcmltYXJpZXNfYW5zd2VyZWQYBSABKA0SEwoLY29vcmRpbmF0b3IYBiABKAkSCwoDZG90GAcgASgJEhAKCHdhcm5pbmdzGAkgAygJEhQKB2NoYW5nZWQYCiABKAhIAIgBARIVCg12aWV3X2lzX2xhdGVyGAsgASgIEhEKCXJpbmdfaGFzaBgUIAEoBhIYChBkdXJhYmxlX2Fuc3dlcmVkGBUgASgNEg0KBXpvbmVzGB4gAygJQgoKCF9jaGFuZ2VkIpUBCg9QcmV2aWV3UmVzcG9uc2USFQoNaXNfY29uY3VycmVudBgBIAEoCBIQCghzaWJsaW5ncxgCIAEoDRIlCghyZXNvbHZlZBgDIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIgCgZtZXJnZWQYBCABKAsyEC5yZWpvaW4udjEuVmFsdWUSEAoId2FybmluZ3MYBSADKAkitQIKDURlbGV0ZVJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIPCgdjb250ZXh0GAMgASgMEg4KAXcYBCABKA1IAIgBARIbCgNhY2sYBSABKA4yDi5yZWpvaW4udjEuQWNrEg8KAnB3GAYgASgNSAGIAQESDwoCZHcYFCABKA1IAogBARInCgljb25kaXRpb24YFSABKA4yFC5yZWpvaW4udjEuQ29uZGl0aW9uEh0KFXJlcXVpcmVfZmlyc3RfcHJpbWFyeRgWIAEoCBIhCgZxdW9ydW0YHiABKA4yES5yZWpvaW4udjEuUXVvcnVtEhgKC3dyaXRlX3pvbmVzGB8gASgNSAOIAQFCBAoCX3dCBQoDX3B3QgUKA19kd0IOCgxfd3JpdGVfem9uZXMi7QEKDkRlbGV0ZVJlc3BvbnNlEg8KB2NvbnRleHQYASABKAwSEAoIc2libGluZ3MYAiABKA0SGQoRcmVwbGljYXNfYW5zd2VyZWQYAyABKA0SGgoScHJpbWFyaWVzX2Fuc3dlcmVkGAQgASgNEhMKC2Nvb3JkaW5hdG9yGAUgASgJEgsKA2RvdBgGIAEoCRIRCglzdXJ2aXZvcnMYByABKA0SEAoId2FybmluZ3MYCCADKAkSEQoJcmluZ19oYXNoGBQgASgGEhgKEGR1cmFibGVfYW5zd2VyZWQYFSABKA0SDQoFem9uZXMYHiADKAkiggEKD0xpc3RLZXlzUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcHJlZml4GAIgASgMEhYKCXBhZ2Vfc2l6ZRgDIAEoDUgAiAEBEhIKCnBhZ2VfdG9rZW4YBCABKAwSFQoNYWxsb3dfcGFydGlhbBgFIAEoCEIMCgpfcGFnZV9zaXplIk0KEExpc3RLZXlzUmVzcG9uc2USDAoEa2V5cxgBIAMoDBIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAwSEgoKaXNfcGFydGlhbBgDIAEoCCKfAgoLU2NhblJlcXVlc3QSDgoGYnVja2V0GAEgASgJEg4KBnByZWZpeBgCIAEoDBINCgVzdGFydBgDIAEoDBILCgNlbmQYBCABKAwSEgoKZGVzY2VuZGluZxgFIAEoCBIWCglwYWdlX3NpemUYBiABKA1IAIgBARISCgpwYWdlX3Rva2VuGAcgASgMEhEKCWtleXNfb25seRgIIAEoCBILCgNyYXcYCSABKAgSDgoBchgKIAEoDUgBiAEBEg8KAnByGAsgASgNSAKIAQESIQoGcXVvcnVtGB4gASgOMhEucmVqb2luLnYxLlF1b3J1bRIVCg1hbGxvd19wYXJ0aWFsGB8gASgIQgwKCl9wYWdlX3NpemVCBAoCX3JCBQoDX3ByInIKDFNjYW5SZXNwb25zZRIiCgVpdGVtcxgBIAMoCzITLnJlam9pbi52MS5TY2FuSXRlbRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAwSEQoJcmluZ19oYXNoGBQgASgGEhIKCmlzX3BhcnRpYWwYAyABKAgiggEKCFNjYW5JdGVtEgsKA2tleRgBIAEoDBIgCgZ2YWx1ZXMYAiADKAsyEC5yZWpvaW4udjEuVmFsdWUSDwoHY29udGV4dBgDIAEoDBIlCghyZXNvbHZlZBgEIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIPCgdpc192aWV3GAUgASgIIoMBChJCYXRjaEFwcGx5UmVzcG9uc2USDQoFaW5kZXgYASABKAQSLAoIcmVzcG9uc2UYAiABKAsyGC5yZWpvaW4udjEuQXBwbHlSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAQgkKB291dGNvbWUifwoQQmF0Y2hHZXRSZXNwb25zZRINCgVpbmRleBgBIAEoBBIqCghyZXNwb25zZRgCIAEoCzIWLnJlam9pbi52MS5HZXRSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAQgkKB291dGNvbWUifwoQQmF0Y2hQdXRSZXNwb25zZRINCgVpbmRleBgBIAEoBBIqCghyZXNwb25zZRgCIAEoCzIWLnJlam9pbi52MS5QdXRSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAQgkKB291dGNvbWUigAEKDUJhdGNoR2V0UmVwbHkSDQoFaW5kZXgYASABKAQSKgoIcmVzcG9uc2UYAiABKAsyFi5yZWpvaW4udjEuR2V0UmVzcG9uc2VIABIlCgVlcnJvchgDIAEoCzIULnJlam9pbi52MS5JdGVtRXJyb3JIADoCGAFCCQoHb3V0Y29tZSKAAQoNQmF0Y2hQdXRSZXBseRINCgVpbmRleBgBIAEoBBIqCghyZXNwb25zZRgCIAEoCzIWLnJlam9pbi52MS5QdXRSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAOgIYAUIJCgdvdXRjb21lIksKCUl0ZW1FcnJvchIMCgRjb2RlGAEgASgFEg8KB21lc3NhZ2UYAiABKAkSDgoGcmVhc29uGAMgASgJEg8KB291dGNvbWUYBCABKAkiQAoMV2F0Y2hSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIQCghwb3NpdGlvbhgCIAEoDBIOCgZwcmVmaXgYAyABKAwinQEKDVdhdGNoUmVzcG9uc2USEAoIcG9zaXRpb24YASABKAwSJQoHcmVhY2hlZBgCIAEoCzISLnJlam9pbi52MS5SZWFjaGVkSAASJQoHY2hhbmdlZBgDIAEoCzISLnJlam9pbi52MS5DaGFuZ2VkSAASIwoGcmVzeW5jGAQgASgLMhEucmVqb2luLnYxLlJlc3luY0gAQgcKBWV2ZW50IgkKB1JlYWNoZWQidQoHQ2hhbmdlZBILCgNrZXkYASABKAwSDAoEZG90cxgCIAMoCRIQCghzdGFuZGluZxgDIAEoDRIPCgdpc19saXZlGAQgASgIEhoKDWxpdmVfdW50aWxfbXMYBSABKARIAIgBAUIQCg5fbGl2ZV91bnRpbF9tcyIICgZSZXN5bmMqRQoGUXVvcnVtEhYKElFVT1JVTV9VTlNQRUNJRklFRBAAEhEKDVFVT1JVTV9HTE9CQUwQARIQCgxRVU9SVU1fTE9DQUwQAipvCgpSZXNvbHV0aW9uEhoKFlJFU09MVVRJT05fVU5TUEVDSUZJRUQQABIVChFSRVNPTFVUSU9OX1NJTkdMRRABEhUKEVJFU09MVVRJT05fTUVSR0VEEAISFwoTUkVTT0xVVElPTl9TSUJMSU5HUxADKj0KA0FjaxITCg9BQ0tfVU5TUEVDSUZJRUQQABIQCgxBQ0tfQlVGRkVSRUQQARIPCgtBQ0tfRFVSQUJMRRACKnMKCUNvbmRpdGlvbhIZChVDT05ESVRJT05fVU5TUEVDSUZJRUQQABIXChNDT05ESVRJT05fSUZfQUJTRU5UEAESGAoUQ09ORElUSU9OX0lGX0NPTlRFWFQQAhIYChRDT05ESVRJT05fSUZfUFJFU0VOVBADMpIGCgJLdhI8CgNHZXQSFS5yZWpvaW4udjEuR2V0UmVxdWVzdBoWLnJlam9pbi52MS5HZXRSZXNwb25zZSIG6uAYAhgBEjwKA1B1dBIVLnJlam9pbi52MS5QdXRSZXF1ZXN0GhYucmVqb2luLnYxLlB1dFJlc3BvbnNlIgbq4BgCGAISQgoFQXBwbHkSFy5yZWpvaW4udjEuQXBwbHlSZXF1ZXN0GhgucmVqb2luLnYxLkFwcGx5UmVzcG9uc2UiBurgGAIYAhJHCgdQcmV2aWV3EhUucmVqb2luLnYxLlB1dFJlcXVlc3QaGi5yZWpvaW4udjEuUHJldmlld1Jlc3BvbnNlIgnq4BgFMgECGAESRQoGRGVsZXRlEhgucmVqb2luLnYxLkRlbGV0ZVJlcXVlc3QaGS5yZWpvaW4udjEuRGVsZXRlUmVzcG9uc2UiBurgGAIYAhJLCghMaXN0S2V5cxIaLnJlam9pbi52MS5MaXN0S2V5c1JlcXVlc3QaGy5yZWpvaW4udjEuTGlzdEtleXNSZXNwb25zZSIG6uAYAhgBEj8KBFNjYW4SFi5yZWpvaW4udjEuU2NhblJlcXVlc3QaFy5yZWpvaW4udjEuU2NhblJlc3BvbnNlIgbq4BgCGAESSgoIQmF0Y2hHZXQSFS5yZWpvaW4udjEuR2V0UmVxdWVzdBobLnJlam9pbi52MS5CYXRjaEdldFJlc3BvbnNlIgbq4BgCGAEoATABEkoKCEJhdGNoUHV0EhUucmVqb2luLnYxLlB1dFJlcXVlc3QaGy5yZWpvaW4udjEuQmF0Y2hQdXRSZXNwb25zZSIG6uAYAhgCKAEwARJQCgpCYXRjaEFwcGx5EhcucmVqb2luLnYxLkFwcGx5UmVxdWVzdBodLnJlam9pbi52MS5CYXRjaEFwcGx5UmVzcG9uc2UiBurgGAIYAigBMAESRAoFV2F0Y2gSFy5yZWpvaW4udjEuV2F0Y2hSZXF1ZXN0GhgucmVqb2luLnYxLldhdGNoUmVzcG9uc2UiBurgGAIYATABYgZwcm90bzM", [file_rejoin_v1_access]);
+  fileDesc("ChJyZWpvaW4vdjEva3YucHJvdG8SCXJlam9pbi52MSK8AQoKR2V0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg4KAXIYAyABKA1IAIgBARIVCg13aXRoX3NpYmxpbmdzGAQgASgIEg8KAnByGAUgASgNSAGIAQESCwoDcmF3GAYgASgIEhIKBXF1ZXJ5GAcgASgMSAKIAQESIQoGcXVvcnVtGB4gASgOMhEucmVqb2luLnYxLlF1b3J1bUIECgJfckIFCgNfcHJCCAoGX3F1ZXJ5ItQBCgVWYWx1ZRINCgV2YWx1ZRgBIAEoDBIUCgxjb250ZW50X3R5cGUYAiABKAkSMAoIbWV0YWRhdGEYAyADKAsyHi5yZWpvaW4udjEuVmFsdWUuTWV0YWRhdGFFbnRyeRIVCg13cml0dGVuX2F0X21zGAQgASgEEhoKDWV4cGlyZXNfYXRfbXMYBSABKARIAIgBARovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCEAoOX2V4cGlyZXNfYXRfbXMiXQoHU2libGluZxILCgNkb3QYASABKAkSHwoFdmFsdWUYAiABKAsyEC5yZWpvaW4udjEuVmFsdWUSEQoJdG9tYnN0b25lGAMgASgIEhEKCW1lcmdlZF9ieRgEIAEoCSJjCghSZXNvbHZlZBIpCgpyZXNvbHV0aW9uGAEgASgOMhUucmVqb2luLnYxLlJlc29sdXRpb24SDgoGcGx1Z2luGAIgASgJEgwKBGZ1ZWwYAyABKAQSDgoGcmVhc29uGAQgASgJIswCCgtHZXRSZXNwb25zZRIgCgZ2YWx1ZXMYASADKAsyEC5yZWpvaW4udjEuVmFsdWUSDwoHY29udGV4dBgCIAEoDBIlCghyZXNvbHZlZBgDIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIkCghzaWJsaW5ncxgEIAMoCzISLnJlam9pbi52MS5TaWJsaW5nEhkKEXJlcGxpY2FzX2Fuc3dlcmVkGAUgASgNEhoKEnByaW1hcmllc19hbnN3ZXJlZBgGIAEoDRIRCglyaW5nX2hhc2gYFCABKAYSFQoIYW5jZXN0b3IYFSABKAxIAIgBARIPCgdpc192aWV3GBYgASgIEhcKD2lzX3F1ZXJ5X2Fuc3dlchgXIAEoCBINCgV6b25lcxgeIAMoCRIWCg5pc191bmNvbmZpcm1lZBgfIAEoCEILCglfYW5jZXN0b3IitQQKClB1dFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBINCgV2YWx1ZRgDIAEoDBIPCgdjb250ZXh0GAQgASgMEhQKDGNvbnRlbnRfdHlwZRgFIAEoCRI1CghtZXRhZGF0YRgGIAMoCzIjLnJlam9pbi52MS5QdXRSZXF1ZXN0Lk1ldGFkYXRhRW50cnkSDgoBdxgHIAEoDUgAiAEBEhsKA2FjaxgIIAEoDjIOLnJlam9pbi52MS5BY2sSDwoCcHcYCSABKA1IAYgBARITCgZ0dGxfbXMYCiABKARIAogBARInCgljb25kaXRpb24YCyABKA4yFC5yZWpvaW4udjEuQ29uZGl0aW9uEg8KAmR3GBQgASgNSAOIAQESGgoNZXhwaXJlc19hdF9tcxgVIAEoBEgEiAEBEhIKCnJlcXVlc3RfaWQYFiABKAwSHQoVcmVxdWlyZV9maXJzdF9wcmltYXJ5GBcgASgIEhIKCm9taXRfdmFsdWUYGCABKAgSIQoGcXVvcnVtGB4gASgOMhEucmVqb2luLnYxLlF1b3J1bRIYCgt3cml0ZV96b25lcxgfIAEoDUgFiAEBGi8KDU1ldGFkYXRhRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIECgJfd0IFCgNfcHdCCQoHX3R0bF9tc0IFCgNfZHdCEAoOX2V4cGlyZXNfYXRfbXNCDgoMX3dyaXRlX3pvbmVzIrICCgtQdXRSZXNwb25zZRIPCgdjb250ZXh0GAEgASgMEhAKCHNpYmxpbmdzGAIgASgNEiUKCHJlc29sdmVkGAMgASgLMhMucmVqb2luLnYxLlJlc29sdmVkEhkKEXJlcGxpY2FzX2Fuc3dlcmVkGAQgASgNEhoKEnByaW1hcmllc19hbnN3ZXJlZBgFIAEoDRITCgtjb29yZGluYXRvchgGIAEoCRILCgNkb3QYByABKAkSIAoGbWVyZ2VkGAggASgLMhAucmVqb2luLnYxLlZhbHVlEhEKCXJpbmdfaGFzaBgUIAEoBhIQCgh3YXJuaW5ncxgJIAMoCRIYChBkdXJhYmxlX2Fuc3dlcmVkGBUgASgNEhAKCHJlcGxheWVkGBYgASgIEg0KBXpvbmVzGB4gAygJIo8DCgxBcHBseVJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIRCglvcGVyYXRpb24YAyABKAwSEgoKcmVxdWVzdF9pZBgEIAEoDBIOCgF3GAUgASgNSACIAQESGwoDYWNrGAYgASgOMg4ucmVqb2luLnYxLkFjaxIPCgJwdxgHIAEoDUgBiAEBEg8KAmR3GAggASgNSAKIAQESEwoGdHRsX21zGAkgASgESAOIAQESHQoVcmVxdWlyZV9maXJzdF9wcmltYXJ5GAogASgIEhIKCm9taXRfdmFsdWUYCyABKAgSJwoJY29uZGl0aW9uGAwgASgOMhQucmVqb2luLnYxLkNvbmRpdGlvbhIPCgdjb250ZXh0GA0gASgMEiEKBnF1b3J1bRgeIAEoDjIRLnJlam9pbi52MS5RdW9ydW0SGAoLd3JpdGVfem9uZXMYHyABKA1IBIgBAUIECgJfd0IFCgNfcHdCBQoDX2R3QgkKB190dGxfbXNCDgoMX3dyaXRlX3pvbmVzIrICCg1BcHBseVJlc3BvbnNlEh4KBHZpZXcYASABKAsyEC5yZWpvaW4udjEuVmFsdWUSDwoHY29udGV4dBgCIAEoDBIQCghyZXBsYXllZBgDIAEoCBIZChFyZXBsaWNhc19hbnN3ZXJlZBgEIAEoDRIaChJwcmltYXJpZXNfYW5zd2VyZWQYBSABKA0SEwoLY29vcmRpbmF0b3IYBiABKAkSCwoDZG90GAcgASgJEhAKCHdhcm5pbmdzGAkgAygJEhQKB2NoYW5nZWQYCiABKAhIAIgBARIVCg12aWV3X2lzX2xhdGVyGAsgASgIEhEKCXJpbmdfaGFzaBgUIAEoBhIYChBkdXJhYmxlX2Fuc3dlcmVkGBUgASgNEg0KBXpvbmVzGB4gAygJQgoKCF9jaGFuZ2VkIpUBCg9QcmV2aWV3UmVzcG9uc2USFQoNaXNfY29uY3VycmVudBgBIAEoCBIQCghzaWJsaW5ncxgCIAEoDRIlCghyZXNvbHZlZBgDIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIgCgZtZXJnZWQYBCABKAsyEC5yZWpvaW4udjEuVmFsdWUSEAoId2FybmluZ3MYBSADKAkitQIKDURlbGV0ZVJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIPCgdjb250ZXh0GAMgASgMEg4KAXcYBCABKA1IAIgBARIbCgNhY2sYBSABKA4yDi5yZWpvaW4udjEuQWNrEg8KAnB3GAYgASgNSAGIAQESDwoCZHcYFCABKA1IAogBARInCgljb25kaXRpb24YFSABKA4yFC5yZWpvaW4udjEuQ29uZGl0aW9uEh0KFXJlcXVpcmVfZmlyc3RfcHJpbWFyeRgWIAEoCBIhCgZxdW9ydW0YHiABKA4yES5yZWpvaW4udjEuUXVvcnVtEhgKC3dyaXRlX3pvbmVzGB8gASgNSAOIAQFCBAoCX3dCBQoDX3B3QgUKA19kd0IOCgxfd3JpdGVfem9uZXMi7QEKDkRlbGV0ZVJlc3BvbnNlEg8KB2NvbnRleHQYASABKAwSEAoIc2libGluZ3MYAiABKA0SGQoRcmVwbGljYXNfYW5zd2VyZWQYAyABKA0SGgoScHJpbWFyaWVzX2Fuc3dlcmVkGAQgASgNEhMKC2Nvb3JkaW5hdG9yGAUgASgJEgsKA2RvdBgGIAEoCRIRCglzdXJ2aXZvcnMYByABKA0SEAoId2FybmluZ3MYCCADKAkSEQoJcmluZ19oYXNoGBQgASgGEhgKEGR1cmFibGVfYW5zd2VyZWQYFSABKA0SDQoFem9uZXMYHiADKAkiggEKD0xpc3RLZXlzUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcHJlZml4GAIgASgMEhYKCXBhZ2Vfc2l6ZRgDIAEoDUgAiAEBEhIKCnBhZ2VfdG9rZW4YBCABKAwSFQoNYWxsb3dfcGFydGlhbBgFIAEoCEIMCgpfcGFnZV9zaXplIk0KEExpc3RLZXlzUmVzcG9uc2USDAoEa2V5cxgBIAMoDBIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAwSEgoKaXNfcGFydGlhbBgDIAEoCCKfAgoLU2NhblJlcXVlc3QSDgoGYnVja2V0GAEgASgJEg4KBnByZWZpeBgCIAEoDBINCgVzdGFydBgDIAEoDBILCgNlbmQYBCABKAwSEgoKZGVzY2VuZGluZxgFIAEoCBIWCglwYWdlX3NpemUYBiABKA1IAIgBARISCgpwYWdlX3Rva2VuGAcgASgMEhEKCWtleXNfb25seRgIIAEoCBILCgNyYXcYCSABKAgSDgoBchgKIAEoDUgBiAEBEg8KAnByGAsgASgNSAKIAQESIQoGcXVvcnVtGB4gASgOMhEucmVqb2luLnYxLlF1b3J1bRIVCg1hbGxvd19wYXJ0aWFsGB8gASgIQgwKCl9wYWdlX3NpemVCBAoCX3JCBQoDX3ByInIKDFNjYW5SZXNwb25zZRIiCgVpdGVtcxgBIAMoCzITLnJlam9pbi52MS5TY2FuSXRlbRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAwSEQoJcmluZ19oYXNoGBQgASgGEhIKCmlzX3BhcnRpYWwYAyABKAgiggEKCFNjYW5JdGVtEgsKA2tleRgBIAEoDBIgCgZ2YWx1ZXMYAiADKAsyEC5yZWpvaW4udjEuVmFsdWUSDwoHY29udGV4dBgDIAEoDBIlCghyZXNvbHZlZBgEIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIPCgdpc192aWV3GAUgASgIIpMBCg5DaGFuZ2VzUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGY3Vyc29yGAIgASgMEhYKCXBhZ2Vfc2l6ZRgDIAEoDUgAiAEBEg8KB3dhaXRfbXMYBCABKA0SDQoFc2xpY2UYBSABKA0SDgoGc2xpY2VzGAYgASgNEgsKA3JhdxgHIAEoCEIMCgpfcGFnZV9zaXplIoEBCg9DaGFuZ2VzUmVzcG9uc2USJgoHY2hhbmdlcxgBIAMoCzIVLnJlam9pbi52MS5GZWVkQ2hhbmdlEg4KBmN1cnNvchgCIAEoDBIRCgljYXVnaHRfdXAYAyABKAgSDgoGcmVzZXRzGAQgAygNEhMKC3Jlc2V0c19kb25lGAUgAygNIuEBCgpGZWVkQ2hhbmdlEgsKA2tleRgBIAEoDBIRCglwYXJ0aXRpb24YAiABKA0SDwoHZGVsZXRlZBgDIAEoCBIgCgZ2YWx1ZXMYBCADKAsyEC5yZWpvaW4udjEuVmFsdWUSDwoHY29udGV4dBgFIAEoDBIlCghyZXNvbHZlZBgGIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIPCgdpc192aWV3GAcgASgIEg0KBWVycm9yGAggASgJEhgKC3N0YWxlX2F0X21zGAkgASgESACIAQFCDgoMX3N0YWxlX2F0X21zIoMBChJCYXRjaEFwcGx5UmVzcG9uc2USDQoFaW5kZXgYASABKAQSLAoIcmVzcG9uc2UYAiABKAsyGC5yZWpvaW4udjEuQXBwbHlSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAQgkKB291dGNvbWUifwoQQmF0Y2hHZXRSZXNwb25zZRINCgVpbmRleBgBIAEoBBIqCghyZXNwb25zZRgCIAEoCzIWLnJlam9pbi52MS5HZXRSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAQgkKB291dGNvbWUifwoQQmF0Y2hQdXRSZXNwb25zZRINCgVpbmRleBgBIAEoBBIqCghyZXNwb25zZRgCIAEoCzIWLnJlam9pbi52MS5QdXRSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAQgkKB291dGNvbWUigAEKDUJhdGNoR2V0UmVwbHkSDQoFaW5kZXgYASABKAQSKgoIcmVzcG9uc2UYAiABKAsyFi5yZWpvaW4udjEuR2V0UmVzcG9uc2VIABIlCgVlcnJvchgDIAEoCzIULnJlam9pbi52MS5JdGVtRXJyb3JIADoCGAFCCQoHb3V0Y29tZSKAAQoNQmF0Y2hQdXRSZXBseRINCgVpbmRleBgBIAEoBBIqCghyZXNwb25zZRgCIAEoCzIWLnJlam9pbi52MS5QdXRSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAOgIYAUIJCgdvdXRjb21lIksKCUl0ZW1FcnJvchIMCgRjb2RlGAEgASgFEg8KB21lc3NhZ2UYAiABKAkSDgoGcmVhc29uGAMgASgJEg8KB291dGNvbWUYBCABKAkiQAoMV2F0Y2hSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIQCghwb3NpdGlvbhgCIAEoDBIOCgZwcmVmaXgYAyABKAwinQEKDVdhdGNoUmVzcG9uc2USEAoIcG9zaXRpb24YASABKAwSJQoHcmVhY2hlZBgCIAEoCzISLnJlam9pbi52MS5SZWFjaGVkSAASJQoHY2hhbmdlZBgDIAEoCzISLnJlam9pbi52MS5DaGFuZ2VkSAASIwoGcmVzeW5jGAQgASgLMhEucmVqb2luLnYxLlJlc3luY0gAQgcKBWV2ZW50IgkKB1JlYWNoZWQijQEKB0NoYW5nZWQSCwoDa2V5GAEgASgMEgwKBGRvdHMYAiADKAkSEAoIc3RhbmRpbmcYAyABKA0SDwoHaXNfbGl2ZRgEIAEoCBIaCg1saXZlX3VudGlsX21zGAUgASgESACIAQESFgoOdW5zZXR0bGVkX2RvdHMYBiADKAlCEAoOX2xpdmVfdW50aWxfbXMiCAoGUmVzeW5jKkUKBlF1b3J1bRIWChJRVU9SVU1fVU5TUEVDSUZJRUQQABIRCg1RVU9SVU1fR0xPQkFMEAESEAoMUVVPUlVNX0xPQ0FMEAIqbwoKUmVzb2x1dGlvbhIaChZSRVNPTFVUSU9OX1VOU1BFQ0lGSUVEEAASFQoRUkVTT0xVVElPTl9TSU5HTEUQARIVChFSRVNPTFVUSU9OX01FUkdFRBACEhcKE1JFU09MVVRJT05fU0lCTElOR1MQAyo9CgNBY2sSEwoPQUNLX1VOU1BFQ0lGSUVEEAASEAoMQUNLX0JVRkZFUkVEEAESDwoLQUNLX0RVUkFCTEUQAipzCglDb25kaXRpb24SGQoVQ09ORElUSU9OX1VOU1BFQ0lGSUVEEAASFwoTQ09ORElUSU9OX0lGX0FCU0VOVBABEhgKFENPTkRJVElPTl9JRl9DT05URVhUEAISGAoUQ09ORElUSU9OX0lGX1BSRVNFTlQQAzLcBgoCS3YSPAoDR2V0EhUucmVqb2luLnYxLkdldFJlcXVlc3QaFi5yZWpvaW4udjEuR2V0UmVzcG9uc2UiBurgGAIYARI8CgNQdXQSFS5yZWpvaW4udjEuUHV0UmVxdWVzdBoWLnJlam9pbi52MS5QdXRSZXNwb25zZSIG6uAYAhgCEkIKBUFwcGx5EhcucmVqb2luLnYxLkFwcGx5UmVxdWVzdBoYLnJlam9pbi52MS5BcHBseVJlc3BvbnNlIgbq4BgCGAISRwoHUHJldmlldxIVLnJlam9pbi52MS5QdXRSZXF1ZXN0GhoucmVqb2luLnYxLlByZXZpZXdSZXNwb25zZSIJ6uAYBTIBAhgBEkUKBkRlbGV0ZRIYLnJlam9pbi52MS5EZWxldGVSZXF1ZXN0GhkucmVqb2luLnYxLkRlbGV0ZVJlc3BvbnNlIgbq4BgCGAISSwoITGlzdEtleXMSGi5yZWpvaW4udjEuTGlzdEtleXNSZXF1ZXN0GhsucmVqb2luLnYxLkxpc3RLZXlzUmVzcG9uc2UiBurgGAIYARI/CgRTY2FuEhYucmVqb2luLnYxLlNjYW5SZXF1ZXN0GhcucmVqb2luLnYxLlNjYW5SZXNwb25zZSIG6uAYAhgBEkoKCEJhdGNoR2V0EhUucmVqb2luLnYxLkdldFJlcXVlc3QaGy5yZWpvaW4udjEuQmF0Y2hHZXRSZXNwb25zZSIG6uAYAhgBKAEwARJKCghCYXRjaFB1dBIVLnJlam9pbi52MS5QdXRSZXF1ZXN0GhsucmVqb2luLnYxLkJhdGNoUHV0UmVzcG9uc2UiBurgGAIYAigBMAESUAoKQmF0Y2hBcHBseRIXLnJlam9pbi52MS5BcHBseVJlcXVlc3QaHS5yZWpvaW4udjEuQmF0Y2hBcHBseVJlc3BvbnNlIgbq4BgCGAIoATABEkgKB0NoYW5nZXMSGS5yZWpvaW4udjEuQ2hhbmdlc1JlcXVlc3QaGi5yZWpvaW4udjEuQ2hhbmdlc1Jlc3BvbnNlIgbq4BgCGAESRAoFV2F0Y2gSFy5yZWpvaW4udjEuV2F0Y2hSZXF1ZXN0GhgucmVqb2luLnYxLldhdGNoUmVzcG9uc2UiBurgGAIYATABYgZwcm90bzM", [file_rejoin_v1_access]);
 
 /**
  * @generated from message rejoin.v1.GetRequest
@@ -1188,6 +1188,178 @@ export const ScanItemSchema: GenMessage<ScanItem> = /*@__PURE__*/
   messageDesc(file_rejoin_v1_kv, 16);
 
 /**
+ * @generated from message rejoin.v1.ChangesRequest
+ */
+export type ChangesRequest = Message<"rejoin.v1.ChangesRequest"> & {
+  /**
+   * @generated from field: string bucket = 1;
+   */
+  bucket: string;
+
+  /**
+   * That of the previous page. Opaque. Empty: begin with the bucket's present content.
+   *
+   * @generated from field: bytes cursor = 2;
+   */
+  cursor: Uint8Array;
+
+  /**
+   * The most changes of the page, 1 to 1000; none: 1000.
+   *
+   * @generated from field: optional uint32 page_size = 3;
+   */
+  pageSize?: number | undefined;
+
+  /**
+   * How long to wait if there is no change. It is cut to 30 s, and ends before the call's deadline.
+   *
+   * @generated from field: uint32 wait_ms = 4;
+   */
+  waitMs: number;
+
+  /**
+   * Which of `slices` equal parts of the bucket to read, counted from 0. A cursor remembers its slice.
+   *
+   * @generated from field: uint32 slice = 5;
+   */
+  slice: number;
+
+  /**
+   * At most the number of partitions; 0: the whole bucket, or the cursor's slice.
+   *
+   * @generated from field: uint32 slices = 6;
+   */
+  slices: number;
+
+  /**
+   * As in GetRequest.
+   *
+   * @generated from field: bool raw = 7;
+   */
+  raw: boolean;
+};
+
+/**
+ * Describes the message rejoin.v1.ChangesRequest.
+ * Use `create(ChangesRequestSchema)` to create a new message.
+ */
+export const ChangesRequestSchema: GenMessage<ChangesRequest> = /*@__PURE__*/
+  messageDesc(file_rejoin_v1_kv, 17);
+
+/**
+ * Apply `resets`, `changes` and `resets_done` in this order, and then save the cursor.
+ *
+ * @generated from message rejoin.v1.ChangesResponse
+ */
+export type ChangesResponse = Message<"rejoin.v1.ChangesResponse"> & {
+  /**
+   * @generated from field: repeated rejoin.v1.FeedChange changes = 1;
+   */
+  changes: FeedChange[];
+
+  /**
+   * @generated from field: bytes cursor = 2;
+   */
+  cursor: Uint8Array;
+
+  /**
+   * Nothing is left that the owners had stored when this page began.
+   *
+   * @generated from field: bool caught_up = 3;
+   */
+  caughtUp: boolean;
+
+  /**
+   * These partitions are delivered again in full, because their history is gone or was never read. Mark your keys of them as stale.
+   *
+   * @generated from field: repeated uint32 resets = 4;
+   */
+  resets: number[];
+
+  /**
+   * All keys of these partitions have now been delivered. Drop those that are still stale.
+   *
+   * @generated from field: repeated uint32 resets_done = 5;
+   */
+  resetsDone: number[];
+};
+
+/**
+ * Describes the message rejoin.v1.ChangesResponse.
+ * Use `create(ChangesResponseSchema)` to create a new message.
+ */
+export const ChangesResponseSchema: GenMessage<ChangesResponse> = /*@__PURE__*/
+  messageDesc(file_rejoin_v1_kv, 18);
+
+/**
+ * The present state of one key.
+ *
+ * @generated from message rejoin.v1.FeedChange
+ */
+export type FeedChange = Message<"rejoin.v1.FeedChange"> & {
+  /**
+   * @generated from field: bytes key = 1;
+   */
+  key: Uint8Array;
+
+  /**
+   * @generated from field: uint32 partition = 2;
+   */
+  partition: number;
+
+  /**
+   * The key has no value.
+   *
+   * @generated from field: bool deleted = 3;
+   */
+  deleted: boolean;
+
+  /**
+   * These four as in GetResponse. Hide a value from its `expires_at_ms` on; its removal is a later change.
+   *
+   * @generated from field: repeated rejoin.v1.Value values = 4;
+   */
+  values: Value[];
+
+  /**
+   * @generated from field: bytes context = 5;
+   */
+  context: Uint8Array;
+
+  /**
+   * @generated from field: rejoin.v1.Resolved resolved = 6;
+   */
+  resolved?: Resolved | undefined;
+
+  /**
+   * @generated from field: bool is_view = 7;
+   */
+  isView: boolean;
+
+  /**
+   * Why the key's view could not be made, or why the resolver could not be asked. In the second case `values` has the siblings.
+   * Get the key later.
+   *
+   * @generated from field: string error = 8;
+   */
+  error: string;
+
+  /**
+   * Get the key again at this wall-clock time: one of the siblings behind its merged value expires, and no change reports that.
+   *
+   * @generated from field: optional uint64 stale_at_ms = 9;
+   */
+  staleAtMs?: bigint | undefined;
+};
+
+/**
+ * Describes the message rejoin.v1.FeedChange.
+ * Use `create(FeedChangeSchema)` to create a new message.
+ */
+export const FeedChangeSchema: GenMessage<FeedChange> = /*@__PURE__*/
+  messageDesc(file_rejoin_v1_kv, 19);
+
+/**
  * @generated from message rejoin.v1.BatchApplyResponse
  */
 export type BatchApplyResponse = Message<"rejoin.v1.BatchApplyResponse"> & {
@@ -1221,7 +1393,7 @@ export type BatchApplyResponse = Message<"rejoin.v1.BatchApplyResponse"> & {
  * Use `create(BatchApplyResponseSchema)` to create a new message.
  */
 export const BatchApplyResponseSchema: GenMessage<BatchApplyResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 17);
+  messageDesc(file_rejoin_v1_kv, 20);
 
 /**
  * @generated from message rejoin.v1.BatchGetResponse
@@ -1257,7 +1429,7 @@ export type BatchGetResponse = Message<"rejoin.v1.BatchGetResponse"> & {
  * Use `create(BatchGetResponseSchema)` to create a new message.
  */
 export const BatchGetResponseSchema: GenMessage<BatchGetResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 18);
+  messageDesc(file_rejoin_v1_kv, 21);
 
 /**
  * @generated from message rejoin.v1.BatchPutResponse
@@ -1293,7 +1465,7 @@ export type BatchPutResponse = Message<"rejoin.v1.BatchPutResponse"> & {
  * Use `create(BatchPutResponseSchema)` to create a new message.
  */
 export const BatchPutResponseSchema: GenMessage<BatchPutResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 19);
+  messageDesc(file_rejoin_v1_kv, 22);
 
 /**
  * Deprecated: use `BatchGetResponse`, which has the same encoding.
@@ -1332,7 +1504,7 @@ export type BatchGetReply = Message<"rejoin.v1.BatchGetReply"> & {
  * @deprecated
  */
 export const BatchGetReplySchema: GenMessage<BatchGetReply> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 20);
+  messageDesc(file_rejoin_v1_kv, 23);
 
 /**
  * Deprecated: use `BatchPutResponse`, which has the same encoding.
@@ -1371,7 +1543,7 @@ export type BatchPutReply = Message<"rejoin.v1.BatchPutReply"> & {
  * @deprecated
  */
 export const BatchPutReplySchema: GenMessage<BatchPutReply> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 21);
+  messageDesc(file_rejoin_v1_kv, 24);
 
 /**
  * The status that the request alone would have ended with.
@@ -1411,7 +1583,7 @@ export type ItemError = Message<"rejoin.v1.ItemError"> & {
  * Use `create(ItemErrorSchema)` to create a new message.
  */
 export const ItemErrorSchema: GenMessage<ItemError> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 22);
+  messageDesc(file_rejoin_v1_kv, 25);
 
 /**
  * @generated from message rejoin.v1.WatchRequest
@@ -1443,7 +1615,7 @@ export type WatchRequest = Message<"rejoin.v1.WatchRequest"> & {
  * Use `create(WatchRequestSchema)` to create a new message.
  */
 export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 23);
+  messageDesc(file_rejoin_v1_kv, 26);
 
 /**
  * @generated from message rejoin.v1.WatchResponse
@@ -1485,7 +1657,7 @@ export type WatchResponse = Message<"rejoin.v1.WatchResponse"> & {
  * Use `create(WatchResponseSchema)` to create a new message.
  */
 export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 24);
+  messageDesc(file_rejoin_v1_kv, 27);
 
 /**
  * All changes of this bucket up to the position have been sent. The first event of a stream, and one from time to time while only
@@ -1501,7 +1673,7 @@ export type Reached = Message<"rejoin.v1.Reached"> & {
  * Use `create(ReachedSchema)` to create a new message.
  */
 export const ReachedSchema: GenMessage<Reached> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 25);
+  messageDesc(file_rejoin_v1_kv, 28);
 
 /**
  * This node's copy of a key changed.
@@ -1515,7 +1687,8 @@ export type Changed = Message<"rejoin.v1.Changed"> & {
   key: Uint8Array;
 
   /**
-   * The key's current versions, deletes included; the first 64 of them.
+   * The key's current versions, deletes included; the first 64 of them. Empty unless enough owners are known to have them for any
+   * default get to show them, so that an event with known dots can be dropped.
    *
    * @generated from field: repeated string dots = 2;
    */
@@ -1542,6 +1715,13 @@ export type Changed = Message<"rejoin.v1.Changed"> & {
    * @generated from field: optional uint64 live_until_ms = 5;
    */
   liveUntilMs?: bigint | undefined;
+
+  /**
+   * The versions, if `dots` is empty.
+   *
+   * @generated from field: repeated string unsettled_dots = 6;
+   */
+  unsettledDots: string[];
 };
 
 /**
@@ -1549,7 +1729,7 @@ export type Changed = Message<"rejoin.v1.Changed"> & {
  * Use `create(ChangedSchema)` to create a new message.
  */
 export const ChangedSchema: GenMessage<Changed> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 26);
+  messageDesc(file_rejoin_v1_kv, 29);
 
 /**
  * Unknown changes were missed: list the keys. Later changes are reported.
@@ -1564,7 +1744,7 @@ export type Resync = Message<"rejoin.v1.Resync"> & {
  * Use `create(ResyncSchema)` to create a new message.
  */
 export const ResyncSchema: GenMessage<Resync> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 27);
+  messageDesc(file_rejoin_v1_kv, 30);
 
 /**
  * Which replicas count towards R and W. See docs/zones.md.
@@ -1838,6 +2018,17 @@ export const Kv: GenService<{
     output: typeof BatchApplyResponseSchema;
   },
   /**
+   * A page of the bucket's change feed, at any node. Whoever applies every page ends with the bucket's content. Changes may repeat,
+   * intermediate values may be skipped, and there is no order between keys. The bucket needs `changes_ms`. See docs/changes.md.
+   *
+   * @generated from rpc rejoin.v1.Kv.Changes
+   */
+  changes: {
+    methodKind: "unary";
+    input: typeof ChangesRequestSchema;
+    output: typeof ChangesResponseSchema;
+  },
+  /**
    * Changes of the queried node's own copies of the keys of a bucket, as they happen.
    *
    * Guaranteed: while the stream is up, every change of a copy that this node keeps is reported at least once, by a `changed`
@@ -1847,6 +2038,8 @@ export const Kv: GenService<{
    * key. A watcher that is slow, or comes back after a long time, is not waited for: it gets a `resync`. So does every watcher
    * when the bucket's policy, its resolver or the resolver's settings change, or the resolver is paused: keys with siblings may
    * read differently although nothing was written.
+   *
+   * After the last event for a key from all nodes, a default get shows the write, also if events with known `dots` were dropped.
    *
    * When the bucket is removed the stream ends with NOT_FOUND, `BUCKET_REMOVED`; its positions get the same error, even if a new
    * bucket has the same name.
