@@ -181,6 +181,16 @@ async def test_a_watch_ends_with_its_bucket() -> None:
                 pass
 
 
+def test_an_existing_bucket_of_another_type_is_accepted_with_a_warning(recwarn: pytest.WarningsRecorder) -> None:
+    with rejoin.connect(NODES, tls=TLS, timeout=10) as client:
+        name = uuid4().hex
+        client.create_bucket(name, type="counter")
+        client.create_bucket(name, type="counter", exist_ok=True)
+        assert not [warning for warning in recwarn if name in str(warning.message)]
+        with pytest.warns(UserWarning, match="type='counter', not 'set'"):
+            client.create_bucket(name, type="set", exist_ok=True)
+
+
 def test_closing_the_client_ends_a_loop_over_its_watch_in_another_thread() -> None:
     with ThreadPoolExecutor() as pool:
         with rejoin.connect(NODES, tls=TLS, timeout=10) as client:

@@ -12,6 +12,7 @@ import hashlib
 import os
 import random
 import re
+import warnings
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
 from typing import Literal, Self
@@ -169,7 +170,8 @@ class Client:
 
         `type` is a data type, such as `counter`. A plugin is given as `push_plugin` returned it, or by its name,
         `name@version` or digest; its params become JSON if they are a mapping. An existing bucket is never changed:
-        the call is refused with `BUCKET_EXISTS`, unless `exist_ok` is set.
+        the call is refused with `BUCKET_EXISTS`, unless `exist_ok` is set. Then a `UserWarning` says if its type,
+        `exact` or `collection_separator` is another, since those can never change.
         """
         request = buckets_pb2.CreateBucketRequest(bucket=name, properties=properties)
         named = buckets_pb2.Properties(
@@ -209,6 +211,26 @@ class Client:
         except RefusedError as error:
             if not (exist_ok and error.reason == "BUCKET_EXISTS"):
                 raise
+            await self._warn_of_differences(name, merged, timeout)
+
+    async def _warn_of_differences(self, name: str, wanted: buckets_pb2.Properties, timeout: float | None) -> None:
+        request = buckets_pb2.DescribeBucketRequest(bucket=name)
+
+        async def send(node: Node, timeout: float) -> buckets_pb2.DescribeBucketResponse:
+            return await node.buckets.Describe(request, timeout=timeout, metadata=node.metadata)
+
+        try:
+            found = (await self._cluster.call(Effect.READ, send, timeout)).bucket.properties
+        except (RefusedError, UnavailableError):
+            return
+        is_its_plugin = bool(found.type) and wanted.type == found.resolver.plugin
+        for field, asked, actual in [
+            ("type", found.type if is_its_plugin else wanted.type.partition("@")[0], found.type),
+            ("exact", wanted.exact, found.exact),
+            ("collection_separator", wanted.collection_separator, found.collection_separator),
+        ]:
+            if asked and asked != actual:
+                warnings.warn(f"the bucket {name} exists with {field}={actual!r}, not {asked!r}", stacklevel=3)
 
     async def push_plugin(self, wasm: bytes, *, timeout: float = _PLUGIN_TIMEOUT_S) -> Plugin:
         """Uploads a resolver or validator, and waits while the nodes compile and check it. Safe to repeat."""
