@@ -1,6 +1,6 @@
 //! Change feeds over HTTP, the Rust client and `rejoin export --follow`; and what a get shows after a watch's event.
 
-use super::harness::{Harness, WAIT_MAX, putting};
+use super::harness::{Harness, WAIT_MAX, getting, putting, rejoin_binary};
 use super::http_client::Http;
 use crate::shared;
 use rejoin_client::{Client, Found, WatchEvent};
@@ -10,6 +10,8 @@ use std::collections::BTreeMap;
 use std::process::Stdio;
 use std::time::Instant;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::net::{TcpSocket, TcpStream};
+use tokio::process::Command;
 
 /// Reads until the feed has caught up. Returns the last change of each key, and the number of resets.
 pub async fn follow(
@@ -248,39 +250,37 @@ async fn a_watcher_is_told_again_when_the_owners_that_it_reads_get_the_write() {
     let node = harness.node(0).await;
     let written = node.try_put(putting("notes", "k", "milk")).await.unwrap();
     assert!(next_dots().await.is_empty());
-    assert!(
-        harness
-            .node(1)
-            .await
-            .get("notes", "k")
-            .await
-            .values
-            .is_empty()
-    );
+    let reader = harness.node(1).await;
+    let get = async || reader.try_get(getting("notes", "k")).await.unwrap().values;
+    assert!(get().await.is_empty());
     (1..3).for_each(|other| harness.cluster.links().heal(0, other));
     while !next_dots().await.contains(&written.dot) {}
-    assert_eq!(
-        harness.node(1).await.get("notes", "k").await.values.len(),
-        1
-    );
+    assert_eq!(get().await.len(), 1);
     harness.end().await;
 }
 
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn export_waits_for_a_node_that_is_down_when_it_starts() {
-    let mut harness = Harness::of(1).await;
+    let harness = Harness::of(1).await;
     harness.edit("bucket create posts --n 1 --changes 1h").await;
     let node = harness.node(0).await;
     node.try_put(putting("posts", "kept", "1")).await.unwrap();
-    let mut command = harness.command(0, "export posts --follow");
-    harness.kill(0).await;
+    // Bound but not listening, so connections are refused.
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let url = format!("http://{}", socket.local_addr().unwrap());
+    let mut command = Command::new(rejoin_binary());
+    command.args(["--server", &url, "export", "posts", "--follow"]);
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut export = command.kill_on_drop(true).spawn().unwrap();
     let mut notes = BufReader::new(export.stderr.take().unwrap()).lines();
     let note = notes.next_line().await.unwrap().unwrap();
     assert!(note.contains("waiting for the cluster"), "{note}");
-    harness.restart(0).await;
+    let (mut near, _) = socket.listen(1).unwrap().accept().await.unwrap();
+    let address = harness.cluster.url(0).replace("http://", "");
+    let mut far = TcpStream::connect(address).await.unwrap();
+    tokio::spawn(async move { tokio::io::copy_bidirectional(&mut near, &mut far).await });
     let mut lines = BufReader::new(export.stdout.take().unwrap()).lines();
     let found = async { while !lines.next_line().await.unwrap().unwrap().contains("kept") {} };
     tokio::time::timeout(WAIT_MAX, found).await.unwrap();
