@@ -345,6 +345,8 @@ export class Bucket<T> {
         omitValue: false, // The result is the merged value, if there is one.
         requestId: undefined, // Each round puts another value.
       });
+      const originals = response.values.map((version) => version.value);
+      request.value = this.#codec.restore?.(request.value, originals) ?? request.value;
       if (versions.length > 0 && options.ttlMs === undefined) Object.assign(request, expiryOf(versions));
       try {
         const stored = await this.#put(request, this.#nodes.deadline(options));

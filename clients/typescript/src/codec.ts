@@ -1,11 +1,15 @@
 // How the values of a program become the bytes that a bucket stores.
 
+import { restoreNumbers } from "./numbers.js";
+
 export interface Codec<T> {
   /** Stored with each value, unless a put names another. */
   readonly contentType: string;
   encode(value: T): Uint8Array;
   /** May throw; the request then rejects with that error. */
   decode(bytes: Uint8Array): T;
+  /** For `update`: puts back into `encoded` what `decode` has lost of the values that were read. */
+  restore?(encoded: Uint8Array, originals: Uint8Array[]): Uint8Array;
 }
 
 const encoder = new TextEncoder();
@@ -31,7 +35,10 @@ export const text: Codec<string> = {
   decode: (stored) => decoder.decode(stored),
 };
 
-/** JSON. Pass `parse` to check what is read; without it, `T` is taken on trust. */
+/**
+ * JSON. Pass `parse` to check what is read; without it, `T` is taken on trust. A number with more than 15 digits may be
+ * read rounded. `update` stores it as it was, or fails with a `RangeError` if two such numbers are read as the same.
+ */
 export function json<T>(parse = (value: unknown) => value as T): Codec<T> {
   return {
     contentType: "application/json",
@@ -41,5 +48,6 @@ export function json<T>(parse = (value: unknown) => value as T): Codec<T> {
       return text.encode(encoded);
     },
     decode: (stored) => parse(JSON.parse(text.decode(stored))),
+    restore: (encoded, originals) => text.encode(restoreNumbers(text.decode(encoded), originals.map(text.decode))),
   };
 }

@@ -38,6 +38,26 @@ for (const [transport, client] of Object.entries(clients)) {
   describe(`operations over ${transport}`, { timeout: 300_000 }, () => {
     after(() => client.close());
 
+    test("an update keeps the numbers that JavaScript rounds, or stores nothing", async () => {
+      const name = await newBucket();
+      const texts = client.bucket(name, rejoin.text);
+      const orders = client.bucket(name, rejoin.json<object>());
+      const pay = (key: string) => orders.update(key, (order) => ({ paid: 1, ...order }));
+      const stored = async (key: string) => {
+        const read = await texts.get(key);
+        return read.kind === "value" && read.value;
+      };
+      const kept = '"id":9007199254740993,"rates":[-0.12345678901234567890123,1.5,1.5],"note":"9007199254740992"}';
+      await texts.put("kept", `{${kept}`);
+      await pay("kept");
+      assert.equal(await stored("kept"), `{"paid":1,${kept}`);
+      for (const refused of ['{"ids":[9007199254740992,9007199254740993]}', '{"far":1e400}', '{"near":1e-400}']) {
+        await texts.put(refused, refused);
+        await assert.rejects(pay(refused), RangeError);
+        assert.equal(await stored(refused), refused);
+      }
+    });
+
     test("a feed resumes at its cursor, and passes a value that the codec cannot read", async () => {
       const name = await newBucket({ changesMs: 3_600_000 });
       const posts = client.bucket(name, rejoin.json());
