@@ -207,6 +207,12 @@ class Chart(unittest.TestCase):
             with self.assertRaisesRegex(AssertionError, "zone"):
                 manifests_with(values)
 
+    def test_a_name_for_which_kubernetes_makes_no_pods_is_refused(self) -> None:
+        zone = "z" * (52 - len(f"{RELEASE}-"))
+        self.assertIn(("StatefulSet", f"{RELEASE}-{zone}"), manifests_with({"zones": [zone]}))
+        with self.assertRaisesRegex(AssertionError, "more than 52 characters"):
+            manifests_with({"zones": [f"{zone}z"]})
+
     def test_all_nodes_can_be_stopped_but_not_some_founders(self):
         self.assertEqual(manifests_with({"replicas": 0})["StatefulSet", RELEASE]["spec"]["replicas"], 0)
         with self.assertRaisesRegex(AssertionError, "at least `founders`"):

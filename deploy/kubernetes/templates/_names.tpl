@@ -30,5 +30,12 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 {{- $sets = append $sets (dict "name" (printf "%s-%s" $.Release.Name (lower .)) "zone" . "founds" (has . $founding)) }}
 {{- end }}
-{{- $sets | default (list (dict "name" .Release.Name "zone" "" "founds" true)) | toJson }}
+{{- $sets = $sets | default (list (dict "name" .Release.Name "zone" "" "founds" true)) }}
+{{- range $sets }}
+{{- /* Each pod has a label of at most 63 characters with this name and a hash of 10. */}}
+{{- if gt (len .name) 52 }}
+{{- fail (printf "Kubernetes makes no pods for a StatefulSet whose name has more than 52 characters, as %q does; use a shorter release name" .name) }}
+{{- end }}
+{{- end }}
+{{- toJson $sets }}
 {{- end }}
