@@ -40,7 +40,7 @@ export const text: Codec<string> = {
  * read rounded. `update` stores it as it was, or fails with a `RangeError` if two such numbers are read as the same.
  */
 export function json<T>(parse = (value: unknown) => value as T): Codec<T> {
-  return {
+  const codec: Codec<T> = {
     contentType: "application/json",
     encode(value) {
       const encoded: string | undefined = JSON.stringify(value);
@@ -48,6 +48,12 @@ export function json<T>(parse = (value: unknown) => value as T): Codec<T> {
       return text.encode(encoded);
     },
     decode: (stored) => parse(JSON.parse(text.decode(stored))),
-    restore: (encoded, originals) => text.encode(restoreNumbers(text.decode(encoded), originals.map(text.decode))),
+    restore(encoded, originals) {
+      // A codec that is spread from this one, with an `encode` or a `decode` of its own, may not store JSON text.
+      if (this.encode !== encode || this.decode !== decode) return encoded;
+      return text.encode(restoreNumbers(text.decode(encoded), originals.map(text.decode)));
+    },
   };
+  const { encode, decode } = codec;
+  return codec;
 }

@@ -58,6 +58,18 @@ for (const [transport, client] of Object.entries(clients)) {
       }
     });
 
+    test("an update works with a codec that is spread from the JSON codec and stores other bytes", async () => {
+      const plain = rejoin.json<number>();
+      const flip = (bytes: Uint8Array) => bytes.map((byte) => ~byte);
+      const flipped = client.bucket(await newBucket(), {
+        ...plain,
+        encode: (value: number) => flip(plain.encode(value)),
+        decode: (bytes: Uint8Array) => plain.decode(flip(bytes)),
+      });
+      await flipped.put("k", 1);
+      assert.equal((await flipped.update("k", (count = 0) => count + 1)).value, 2);
+    });
+
     test("a feed resumes at its cursor, and passes a value that the codec cannot read", async () => {
       const name = await newBucket({ changesMs: 3_600_000 });
       const posts = client.bucket(name, rejoin.json());
