@@ -191,6 +191,44 @@ test("the_browser_lists_by_prefix_and_shows_a_merge_on_read_as_it_happens", asyn
   assert.deepEqual(await markedLines(page.locator(".result")), ['B"milk":4,', 'C"tea":2']);
 });
 
+test("json_is_compared_by_meaning_without_rounding_its_numbers", async (t) => {
+  const resolver = { plugin: await cluster.upload("bin/shopping-cart") };
+  await cluster.call("Buckets/Create", { bucket: "escaped", properties: { resolver, merge_on_put: false } });
+  await cluster.call("Buckets/Create", { bucket: "spelled" });
+  await cluster.put("escaped", "cart", '{ "items": {"K\\u00f6ln": 1} }', '{"items":{"Bonn":2}}');
+  const page = await open(t, "keys?bucket=escaped&key=cart");
+  await see(page.locator(".result"), '"Köln": 1');
+  await see(page.locator(".siblings"), '"K\\u00f6ln": 1');
+  assert.deepEqual(await page.locator("del").allTextContents(), []);
+  assert.deepEqual(await markedLines(page.locator(".result")), ['B"Bonn":2,', 'A"Köln":1']);
+  await checkPage(page, "meaning");
+
+  const marked = async (key, ...values) => {
+    await cluster.put("spelled", key, ...values);
+    await page.goto(new URL(`#/inbox?bucket=spelled&key=${key}`, page.url()).href);
+    await see(page.locator(".detail h2"), key);
+    await see(page, "Sibling B");
+    return markedLines(page);
+  };
+  const spellings = [
+    '{"\\u0061":{"s":"\\/\\ud83d\\ude00"},"n":[1.0,-0,1E2,0.50,12345678901234567890,1e400]}',
+    '{ "n": [1, 0, 100, 5e-1, 1234567890123456789e1, 10e399],\n "a": {"s": "/😀"} }',
+  ];
+  assert.deepEqual(await marked("same", ...spellings), []);
+  assert.deepEqual(await marked("string", '"K\\u00f6ln"', '"Köln"'), []);
+  assert.deepEqual(await marked("lines", "1.5", "1.5\n2"), ["B2"]);
+  const renamed = await marked("paths", '{"a":{"n":1}}', '{"b":{"n":1}}');
+  assert.deepEqual(renamed, ['A"a":{', 'A"n":1', "A}", 'B"b":{', 'B"n":1', "B}"]);
+  for (const [key, a, b] of [
+    ["ids", "9007199254740992", "9007199254740993"],
+    ["fractions", "0.10000000000000000001", "0.1"],
+    ["huge", "1e400", "1e401"],
+    ["signs", "-1", "1"],
+    ["kinds", '"1"', "1"],
+  ])
+    assert.deepEqual(await marked(key, `[${a}]`, `[${b}]`), [`A${a}`, `B${b}`]);
+});
+
 test("a_value_that_is_typed_keeps_the_type_metadata_and_expiry_of_those_it_replaces", async (t) => {
   await cluster.call("Buckets/Create", { bucket: "dressed", properties: { w: 3 } });
   const target = { bucket: "dressed", key: base64("note") };

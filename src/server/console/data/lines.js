@@ -1,19 +1,28 @@
 // Splits values into lines, and finds which siblings have each line.
 //
-// A line of JSON is identified by its path and its text, so the order of fields and the spacing are no difference. Siblings are
-// compared as sets of lines, in linear time: a line that has only moved is not marked.
+// A line of JSON is identified by its path and its meaning, so the order of fields, spacing, escapes and the notation of a number
+// are no difference. Siblings are compared as sets of lines, in linear time: a line that has only moved is not marked.
 
 import { bytesOf, hex, textOf } from "./bytes.js";
+import { meaningOf, tokensOf } from "./json.js";
 
 const BYTES_PER_LINE = 8;
 /** Deeper JSON is shown as it was written: its indentation would grow with the square of the depth. */
 const DEPTH_MAX = 32;
 
-/** The lines of a value, each as `{ text, id }`, and its `format`: JSON, text or binary. */
-export function linesOf(base64) {
+/**
+ * The lines of a value, each as `{ text, id }`, and its `format`: JSON, text or binary.
+ *
+ * @param {string} base64
+ * @param {Map<string, number>} pathIds Numbers the paths, which may be long. Values that are compared must share it.
+ */
+export function linesOf(base64, pathIds = new Map()) {
   const text = textOf(base64);
   if (text === undefined) return { format: "binary", lines: numbered(hexLines(bytesOf(base64))) };
-  const json = jsonLines(text);
+  const tokens = tokensOf(text);
+  // A lone string or number may be plain text too, and then equals a line of a longer text.
+  if (tokens?.length === 1) return { format: "text", lines: numbered([{ text, id: meaningOf(tokens[0]) }]) };
+  const json = tokens && jsonLines(tokens, pathIds);
   if (json) return { format: "JSON", lines: numbered(json) };
   return { format: "text", lines: numbered(text.split("\n").map((line) => ({ text: line, id: line }))) };
 }
@@ -42,21 +51,26 @@ function hexLines(bytes) {
   });
 }
 
-/** Indents the tokens as they were written. Parsing and printing would round large numbers and drop repeated fields. */
-function jsonLines(text) {
-  if (!isJsonCollection(text)) return undefined;
+/**
+ * Indents the tokens as they were written.
+ *
+ * @param {string[]} tokens
+ * @param {Map<string, number>} pathIds
+ */
+function jsonLines(tokens, pathIds) {
   const lines = [];
   const paths = [0];
-  const pathIds = new Map();
   let line = "";
+  let meaning = "";
   const endLine = () => {
-    if (line) lines.push({ text: "  ".repeat(paths.length - 1) + line, id: `${paths.at(-1)} ${line}` });
-    line = "";
+    if (line) lines.push({ text: "  ".repeat(paths.length - 1) + line, id: `${paths.at(-1)} ${meaning}` });
+    line = meaning = "";
   };
-  for (const [token] of text.matchAll(/"[^"\\]*(?:\\.[^"\\]*)*"|[{}[\],:]|[^\s{}[\],:"]+/g)) {
+  for (const token of tokens) {
     if (token === "}" || token === "]") {
       endLine();
-      paths.pop();
+      // A closing bracket belongs to what it closes, wherever that field stands.
+      meaning = `${paths.pop()}`;
     }
     if (token === ",") {
       endLine();
@@ -64,6 +78,7 @@ function jsonLines(text) {
       continue;
     }
     line += token === ":" ? ": " : token;
+    meaning += meaningOf(token);
     if (token === "{" || token === "[") {
       if (paths.length > DEPTH_MAX) return undefined;
       endLine();
@@ -74,12 +89,4 @@ function jsonLines(text) {
   }
   endLine();
   return lines;
-}
-
-function isJsonCollection(text) {
-  try {
-    return JSON.parse(text) instanceof Object;
-  } catch {
-    return false;
-  }
 }

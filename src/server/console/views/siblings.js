@@ -41,7 +41,7 @@ export function siblingsView(siblings, action) {
 /** `by` describes the resolver. `result` is a `Sibling`, or undefined if the merge's result is no longer stored. */
 export function mergeView({ siblings, by, result }) {
   const comparison = compare(siblings);
-  const value = result && parse(result);
+  const value = result && parse(result, comparison.pathIds);
   const inResult = value && sourcesIn([value]);
   const markOf = (line) => {
     const sources = comparison.sourcesOf(line);
@@ -67,17 +67,18 @@ export function resolverText(digest) {
   return digest ? pluginLink(digest) : "last write wins";
 }
 
-function parse(sibling) {
-  return sibling.tombstone ? { format: "delete", lines: [] } : linesOf(sibling.value?.value ?? "");
+function parse(sibling, pathIds) {
+  return sibling.tombstone ? { format: "delete", lines: [] } : linesOf(sibling.value?.value ?? "", pathIds);
 }
 
 function compare(siblings) {
   const shown = siblings.slice(0, SIBLINGS_MAX);
-  const values = shown.map(parse);
+  const pathIds = new Map();
+  const values = shown.map((sibling) => parse(sibling, pathIds));
   const sourcesOf = sourcesIn(values);
   const liveCount = shown.filter((sibling) => !sibling.tombstone).length;
   const isCommon = (line) => sourcesOf(line).length === liveCount;
-  return { shown, values, sourcesOf, isCommon, liveCount, leftOut: siblings.length - shown.length };
+  return { shown, values, pathIds, sourcesOf, isCommon, liveCount, leftOut: siblings.length - shown.length };
 }
 
 function siblingCards({ shown, values, isCommon }, { action, isDropped }) {
@@ -94,7 +95,7 @@ function remarks({ values, isCommon, liveCount, leftOut }) {
   return [
     liveCount > 1 &&
       values.every(({ lines }) => lines.every(isCommon)) &&
-      hint("The siblings have the same lines; their order or spacing may differ."),
+      hint("The siblings have the same lines; their order, spacing or notation may differ."),
     leftOut > 0 &&
       hint(`Not shown: ${plural(leftOut, "more sibling")}. `, code("rejoin get --siblings"), " prints them all."),
   ];
