@@ -43,6 +43,8 @@ test("a_token_is_asked_for_and_a_missing_role_is_named", async (t) => {
   await see(page, "Your token is no longer accepted");
   await signIn(admin.token);
   await see(page, "secrets");
+  await page.goto(new URL("#/plugins?bucket=secrets", page.url()).href);
+  await page.getByLabel("Source").fill("// A draft, which signing out removes.");
   await press(page, "Sign out");
   await page.getByLabel("Token").waitFor();
   assert.equal(await page.evaluate(() => sessionStorage.length), 0);

@@ -13,6 +13,7 @@ import { nodesPage } from "./pages/nodes.js";
 import { overviewPage } from "./pages/overview.js";
 import { pluginPage } from "./pages/plugin.js";
 import { pluginsPage } from "./pages/plugins.js";
+import { scriptPage } from "./pages/script.js";
 import { signInPage } from "./pages/sign-in.js";
 import { tourPage } from "./pages/tour.js";
 import { h, patch } from "./views/dom.js";
@@ -31,7 +32,7 @@ const SECTIONS = [
   {
     path: "plugins",
     label: "Plugins",
-    page: (params, signal) => (params.digest ? pluginPage : pluginsPage)(params, signal),
+    page: (params, signal) => (params.digest ? pluginPage : params.bucket ? scriptPage : pluginsPage)(params, signal),
   },
   { path: "tour", label: "Tour", page: tourPage },
 ];

@@ -2,7 +2,8 @@
 //
 // Invariant: every unary request has a deadline, and every failure is a `Problem`.
 
-const TOKEN_KEY = "rejoin-token";
+const KEY_PREFIX = "rejoin-";
+const TOKEN_KEY = `${KEY_PREFIX}token`;
 /** A node ends an ordinary request after 5 s. */
 const TIMEOUT_MS = 8_000;
 /** For requests that compile, check or replay a plugin. */
@@ -23,7 +24,10 @@ export class Problem extends Error {
   }
 }
 
-/** The caller's token, kept for the life of the tab. A change reloads the page, so that no data of another caller remains. */
+/**
+ * The caller's token and drafts, kept for the life of the tab. A change of the token reloads the page, so that no data of another
+ * caller remains on it. Drafts outlive a token that has expired, but not signing out.
+ */
 export const session = {
   onUnauthenticated: () => {},
   hasToken: () => sessionStorage.getItem(TOKEN_KEY) !== null,
@@ -33,9 +37,13 @@ export const session = {
     location.reload();
   },
   signOut() {
-    sessionStorage.removeItem(TOKEN_KEY);
+    for (const key of Object.keys(sessionStorage)) if (key.startsWith(KEY_PREFIX)) sessionStorage.removeItem(key);
     location.reload();
   },
+  /** @type {(name: string, value: unknown) => void} */
+  keep: (name, value) => sessionStorage.setItem(KEY_PREFIX + name, JSON.stringify(value)),
+  /** @type {(name: string) => any} */
+  recall: (name) => JSON.parse(sessionStorage.getItem(KEY_PREFIX + name)),
 };
 
 /** Calls a unary method, such as `Cluster/Status`. Options: `base` (another member), `signal`, `timeoutMs`, `token`. */
@@ -46,6 +54,17 @@ export function call(method, request = {}, options = {}) {
 /** Uploads a plugin, and returns the `PushResponse` once the nodes have checked and compiled it. */
 export function upload(bytes) {
   return exchange("v1/plugins", bytes, "application/wasm", { timeoutMs: PLUGIN_TIMEOUT_MS });
+}
+
+/**
+ * The same for a script, which the node packs into a plugin that is named after the file.
+ *
+ * @param {string} fileName
+ * @param {string} source
+ */
+export function uploadScript(fileName, source) {
+  const path = `v1/plugins?script=${encodeURIComponent(fileName)}`;
+  return exchange(path, source, "text/javascript", { timeoutMs: PLUGIN_TIMEOUT_MS });
 }
 
 /** The messages of a server stream. `EventSource` is not used, because it cannot send a token. */

@@ -116,6 +116,7 @@ function pluginsCard(described) {
       ["Epoch", activation?.epoch],
     ]),
     row(
+      link("Write a script", "plugins", { bucket }, "button"),
       cluster.plugins.length > 0
         ? button("Activate a plugin", () => activate({ bucket }))
         : link("Upload a plugin", "plugins", {}, "button"),

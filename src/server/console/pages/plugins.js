@@ -7,7 +7,7 @@ import { confirm, inform } from "../views/actions.js";
 import { gradeBadge } from "../views/bindings.js";
 import { h } from "../views/dom.js";
 import { short, size } from "../views/format.js";
-import { lawReport } from "../views/laws.js";
+import { uploadReport } from "../views/laws.js";
 import {
   badge,
   bucketLink,
@@ -17,6 +17,7 @@ import {
   field,
   heading,
   hint,
+  link,
   live,
   pluginLink,
   row,
@@ -26,15 +27,12 @@ import {
 
 export function pluginsPage(_params, signal) {
   const none = () =>
-    empty(
-      "No plugins",
-      ["Write one with ", code("rejoin plugin new"), ", or let the tour upload a resolver for shopping carts."],
-      tourLink(),
-    );
+    empty("No plugins", "Write a script, or let the tour upload a resolver for shopping carts.", tourLink());
   const content = [
     heading(
       "Plugins",
-      "Plugins are WebAssembly modules. Resolvers merge siblings, and validators check values.",
+      "Plugins are scripts or WebAssembly modules. Resolvers merge siblings, and validators check values.",
+      button("Write a script", askForBucket),
       button("Upload a plugin", askForFile),
     ),
     live(signal, () => (cluster.plugins.length > 0 ? pluginTable() : none())),
@@ -78,16 +76,10 @@ function askForFile() {
   });
 }
 
-/** A node sends the evidence files only once, in this reply. */
-function uploadReport({ plugin, evidence, coverage }) {
-  const download = ({ file_name, json }) =>
-    h("a", { download: file_name, href: `data:application/json,${encodeURIComponent(json)}` }, file_name);
-  return [
-    lawReport(plugin),
-    coverage && hint(`Search coverage: ${coverage}.`),
-    evidence.length > 0 && [
-      hint("Save the counterexamples for ", code("rejoin plugin replay"), ":"),
-      row(evidence.map(download)),
-    ],
-  ];
+function askForBucket() {
+  const links = cluster.buckets.map(({ bucket }) => link(bucket, "plugins", { bucket }, "button"));
+  inform(
+    "Write a script for which bucket?",
+    links.length > 0 ? row(links) : hint("There are no buckets yet. ", link("Create one", "buckets"), " first."),
+  );
 }

@@ -44,10 +44,11 @@ export function paramsField(help) {
   return field("Params (optional)", h("input", { name: "params", autocomplete: "off", spellcheck: "false" }), help);
 }
 
-/** `given` has the `bucket` or the `plugin`; the dialog asks for the other. */
+/** `given` has the `bucket`, the `plugin` or both, and perhaps a `role`. The dialog asks for the one that is missing. */
 export function activate(given) {
+  const name = given.plugin ? pluginName(given.plugin) : "a plugin";
   confirm({
-    title: given.plugin ? `Activate ${pluginName(given.plugin)}?` : `Activate a plugin in ${given.bucket}?`,
+    title: given.bucket ? `Activate ${name} in ${given.bucket}?` : `Activate ${name}?`,
     fields: [
       hint(
         "Every member first runs the plugin's samples, and all must get the same results. You can roll back afterwards.",
@@ -156,7 +157,7 @@ export function togglePause({ bucket, activation }) {
 }
 
 function choice(given, plugins) {
-  if (given.bucket) return pluginField(plugins);
+  if (given.bucket) return !given.plugin && pluginField(plugins);
   return field(
     "Bucket",
     select(

@@ -5,7 +5,7 @@
 
 import { PLUGIN_TIMEOUT_MS, call } from "../data/api.js";
 import { keptAttributes } from "../data/attributes.js";
-import { base64OfText, keyOfText, textOf } from "../data/bytes.js";
+import { base64OfText, keyOfText, textOf, textOfKey } from "../data/bytes.js";
 import { coalesce } from "../data/schedule.js";
 import { announce, confirm, form } from "./actions.js";
 import { paramsField, pluginField, resolvers } from "./bindings.js";
@@ -133,8 +133,9 @@ function valueEditor(replaced) {
 }
 
 function trial(target, editor) {
+  const write = link("Write a script", "plugins", { bucket: target.bucket, key: textOfKey(target.key) });
   if (resolvers().length === 0)
-    return hint("There is no resolver yet. ", link("Upload one", "plugins"), " to try it on these siblings.");
+    return hint("There is no resolver yet. ", write, " or ", link("upload a plugin", "plugins"), ".");
   const outcome = h("div", { role: "status" });
   async function run({ plugin, params }) {
     outcome.replaceChildren();
@@ -146,7 +147,7 @@ function trial(target, editor) {
     );
   }
   const fields = [pluginField(resolvers()), paramsField("A dry run stores nothing.")];
-  return [form({ fields, submit: "Try resolver", kind: "", run }), outcome];
+  return [form({ fields, submit: "Try resolver", kind: "", buttons: write, run }), outcome];
 }
 
 function confirmDelete(resolving, onResolved) {

@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 import { names, plural } from "./format.js";
-import { badge, code, facts, hint, message, notice } from "./widgets.js";
+import { badge, code, facts, hint, message, notice, row } from "./widgets.js";
 
 /** By grade. */
 const STEPS = [
@@ -32,6 +32,21 @@ export function lawReport({ law_check, laws }) {
       `Tested, not proved, on ${plural(cases, "case")}. `,
       laws.length > 0 && message(`The author claims: ${names(laws)}.`),
     ),
+  ];
+}
+
+/** A node sends the evidence files only once, in this reply. */
+export function uploadReport({ plugin, evidence, coverage, remarks }) {
+  const download = ({ file_name, json }) =>
+    h("a", { download: file_name, href: `data:application/json,${encodeURIComponent(json)}` }, file_name);
+  return [
+    lawReport(plugin),
+    remarks.map((remark) => hint(message(remark))),
+    coverage && hint(`Search coverage: ${coverage}.`),
+    evidence.length > 0 && [
+      hint("Save the counterexamples for ", code("rejoin plugin replay"), ":"),
+      row(evidence.map(download)),
+    ],
   ];
 }
 
