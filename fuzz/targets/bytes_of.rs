@@ -156,6 +156,7 @@ pub fn catalog() -> Catalog {
         graded: None,
         fuel: FUEL_DEFAULT,
         is_editor: false,
+        sight: Default::default(),
     };
     let gone = BucketName::new("gone").expect("a good name");
     let incident = Incident {

@@ -1,11 +1,15 @@
-//! What clients hand back as a context, a page token or a position.
+//! What clients hand back as a context, a page token, a position or the cursor of a feed.
 
 use super::bytes_of;
 use bytes::Bytes;
 use rejoin_core::bucket::Properties;
 use rejoin_core::bucket::read_policy::ReadPolicy;
 use rejoin_core::causality::context::Context;
+use rejoin_core::coordinator::feed::cursor::FeedCursor;
 use rejoin_core::limits::{ACTORS_MAX, CONTEXT_BYTES_MAX};
+use rejoin_core::names::NodeId;
+use rejoin_core::replica::change_journal::entry::{JournalMark, JournalPosition};
+use rejoin_wire::feed_cursor::SavedCursor;
 use rejoin_wire::keys::Cursor;
 use rejoin_wire::watch::Position;
 use xxhash_rust::xxh3::Xxh3;
@@ -23,6 +27,10 @@ pub fn run(bytes: &[u8]) {
         hasher.update(&1u64.to_be_bytes());
         hasher.update(b"p");
     }));
+    if let Ok(saved) = SavedCursor::decode(&sealed(bytes, |_| {})) {
+        let again = SavedCursor::decode(&saved.encode());
+        assert_eq!(again.ok(), Some(saved), "a cursor survives the trip");
+    }
     if let Ok(Some(position)) = Position::decode(given.clone()) {
         assert_eq!(position.encode(), given, "a position has one encoding");
     }
@@ -40,7 +48,20 @@ pub fn seeds() -> Vec<Vec<u8>> {
         counts: vec![(7, 3), (u64::MAX, 300)],
     };
     let position = position.encode();
-    let bodies = [&context, &cursor].map(|whole| whole[..whole.len() - 8].to_vec());
+    let mut feed = FeedCursor::new(2..5);
+    let seen = JournalMark { end: 300, life: 7 };
+    let node = NodeId::new("n1").expect("a name");
+    feed.parts[1]
+        .journals
+        .extend([(node, JournalPosition::at(seen))]);
+    let feed = SavedCursor {
+        bucket: bytes_of::bucket(),
+        reading: ReadPolicy::of(&Properties::default()),
+        partitions: 8,
+        cursor: feed,
+    };
+    let feed = feed.encode();
+    let bodies = [&context, &cursor, &feed].map(|whole| whole[..whole.len() - 8].to_vec());
     [context, cursor, position]
         .into_iter()
         .map(Vec::from)

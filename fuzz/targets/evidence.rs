@@ -48,12 +48,14 @@ impl GuestRunner for Longest {
                 };
                 Answer::Judged { judgement, fuel: 5 }
             }
-            Ask::Apply { .. } | Ask::View(_) | Ask::Query { .. } | Ask::Parse(_) => {
-                Answer::Failed(GuestFailure::WrongRole {
-                    digest: question.binding.digest,
-                    role: "updater",
-                })
-            }
+            Ask::Apply { .. }
+            | Ask::View(_)
+            | Ask::Query { .. }
+            | Ask::Parse(_)
+            | Ask::Review(_) => Answer::Failed(GuestFailure::WrongRole {
+                digest: question.binding.digest,
+                role: "updater",
+            }),
         };
         (answer, 5)
     }

@@ -813,6 +813,7 @@ fn start(size_bytes: usize, sha256: &str) -> Option<Part> {
     Some(Part::Start(proto::PushStart {
         size_bytes: size_bytes as u64,
         sha256: sha256.to_owned(),
+        ..Default::default()
     }))
 }
 

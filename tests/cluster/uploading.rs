@@ -28,7 +28,7 @@ fn parts(bytes: &Bytes) -> impl tokio_stream::Stream<Item = proto::PushRequest> 
     use proto::push_request::Part;
     let start = Part::Start(proto::PushStart {
         size_bytes: bytes.len() as u64,
-        sha256: String::new(),
+        ..Default::default()
     });
     let chunks: Vec<_> = bytes.chunks(500_000).map(Bytes::copy_from_slice).collect();
     let parts = std::iter::once(start).chain(chunks.into_iter().map(Part::Chunk));

@@ -29,6 +29,10 @@ CONFIRMS_SINCE = 5
 # The protocol of the first release with data types and zones.
 TYPES_SINCE = 7
 CREATE_TYPED = "bucket create likes --type counter --collection-separator / --resolver-limit wall=2s"
+TAGS = """export const examples = [["a"], ["b", "c"]];
+export const merge = (a, b) => [...new Set([...a, ...b])].sort();
+"""
+FORWARDS = "export function validate(next, { previous }) { if (next < previous) throw 'backwards'; }"
 
 
 class Writer(threading.Thread):
@@ -107,6 +111,40 @@ def check_new_type(cluster: Cluster, new: Path) -> None:
         node.lines('apply likes anna/1 {"increment":1} --w 3')
         read = node.run("get likes anna/1")
         require(texts(read.stdout) == [str(count)], f"{count} increments read {read.stdout}{read.stderr}")
+
+
+def check_script(cluster: Cluster, new: Path) -> None:
+    """Nodes of the old release run a script that the upgraded node has packed. What they cannot enforce has to wait."""
+    first = dataclasses.replace(cluster.nodes[0], command=new)
+    (cluster.folder / "tags.js").write_text(TAGS)
+    (cluster.folder / "forwards.js").write_text(FORWARDS)
+    first.lines("plugin push tags.js")
+    first.lines("bucket create tags --resolver tags --resolver-limit wall=2s")
+    cluster.settle()
+    for node in cluster.nodes:
+        node.lines(f'put tags k ["{node.name}"] --w 3')
+    require_tags(cluster)
+    for line in ("plugin push forwards.js", "bucket set notes --changes 1d"):
+        early = first.run(line)
+        require("upgrade them first" in early.stderr, f"`{line}` in a mixed cluster gives: {early.stderr}")
+
+
+def require_tags(cluster: Cluster) -> None:
+    for node in cluster.nodes:
+        read = texts(node.run("get tags k").stdout)
+        require(read == ['["n1","n2","n3"]'], f"{node.name} shows the script's merge as {read}")
+
+
+def check_new_features(cluster: Cluster, new: Path, keys: list[str]) -> None:
+    """A feed begins with what the old release stored, and a validator sees it as the previous value."""
+    first = dataclasses.replace(cluster.nodes[0], command=new)
+    first.lines("bucket set notes --changes 1d")
+    first.lines("plugin push forwards.js")
+    first.lines("plugin activate scores forwards")
+    cluster.settle()
+    followed = {line.get("key") for line in first.lines("export notes --follow --until-caught-up --cursor-file cursor")}
+    require(followed >= set(keys), f"the feed lacks {set(keys) - followed}")
+    require("backwards" in first.run("put scores highest 0").stderr, "the validator did not see the previous value")
 
 
 def check_plugin_upgrade(cluster: Cluster, new: Path, *, is_dry_run: bool) -> None:
@@ -212,6 +250,7 @@ def upgrade(cluster: Cluster, old: Path, new: Path, engine: str) -> None:
                 require(not is_compressed(cluster, first), "a node compresses beside the old release")
                 if typed:
                     check_new_type(cluster, new)
+                    check_script(cluster, new)
                     check_plugin_upgrade(cluster, new, is_dry_run=True)
                 else:
                     check_ignored_zones(dataclasses.replace(last, command=new))
@@ -239,6 +278,8 @@ def upgrade(cluster: Cluster, old: Path, new: Path, engine: str) -> None:
     require(len(highest) == 1 and int(highest[0]) >= writer.highest, f"{writer.highest} was merged into {highest}")
     if typed:
         typed.check(last)
+        require_tags(cluster)
+        check_new_features(cluster, new, writer.keys)
     else:
         check_downgrade(cluster, old, new)
     check_compressed_folder(cluster, old)

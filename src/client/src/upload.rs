@@ -38,7 +38,7 @@ pub async fn push(membership: &Membership, wasm: Bytes) -> Result<proto::Plugin,
 fn parts(wasm: &Bytes) -> Vec<proto::PushRequest> {
     let start = Part::Start(proto::PushStart {
         size_bytes: wasm.len() as u64,
-        sha256: String::new(),
+        ..proto::PushStart::default()
     });
     let chunks = wasm.chunks(CHUNK_BYTES);
     let chunks = chunks.map(|chunk| Part::Chunk(wasm.slice_ref(chunk)));

@@ -19,6 +19,7 @@ use crate::guest::updater::TypeCaller;
 use crate::guest::{CallReport, Caller, ParamsError};
 use crate::inspection::{StructureLimits, inspect};
 use crate::instrument::{CodeMap, instrument};
+use crate::native_cache::NativeCache;
 use crate::plugin_store::PluginStore;
 use crate::turns::Turns;
 use crate::upload_error::UploadError;
@@ -54,6 +55,8 @@ pub struct LibrarySettings {
     pub guest_wall_ms: u64,
     /// Of the thread that interrupts guests.
     pub supervisor: Supervisor,
+    /// A private folder in which an author's commands share the native code of uploads. A node has none.
+    pub native_cache: Option<PathBuf>,
 }
 
 impl LibrarySettings {
@@ -69,6 +72,7 @@ impl LibrarySettings {
             concurrency,
             guest_wall_ms: GUEST_WALL_MS_MAX,
             supervisor: Supervisor::of_library(),
+            native_cache: None,
         }
     }
 }
@@ -589,9 +593,29 @@ impl Library {
         };
         let inspected = move || Ok(inspect(&bytes, &limits)?.into_owned());
         let component = apart(inspected).await?;
-        let native = self.compile(&component, origin).await?;
         let library = Arc::clone(self);
-        apart(move || Ok((library.load(digest, &native, size_bytes, origin)?, native))).await
+        let cached = apart(move || Ok(library.native_cache().and_then(|cache| cache.get(digest))));
+        let native = match cached.await? {
+            Some(native) => native,
+            None => self.compile(&component, origin).await?,
+        };
+        let library = Arc::clone(self);
+        apart(move || {
+            let loaded = library.load(digest, &native, size_bytes, origin)?;
+            if let Some(cache) = library.native_cache() {
+                drop(cache.put(digest, &native)); // The next command compiles it again.
+            }
+            Ok((loaded, native))
+        })
+        .await
+    }
+
+    fn native_cache(&self) -> Option<NativeCache<'_>> {
+        Some(NativeCache {
+            folder: self.settings.native_cache.as_deref()?,
+            engine: &self.engine,
+            plugin_bytes: self.settings.structure.plugin_bytes,
+        })
     }
 
     async fn compile(&self, component: &[u8], origin: Origin) -> Result<Vec<u8>, UploadError> {
@@ -615,7 +639,7 @@ impl Library {
         // Sound native code that does not load wants more instances or tables than the pool has.
         let component = component.map_err(|message| UploadError::CompileRefused { message })?;
         let (plugin, description) = introduce(&self.engine, digest, &component)?;
-        if let (Some(message), Origin::Upload) = (description.limits_error.clone(), origin) {
+        if let (Some(message), Origin::Upload) = (description.extras_error.clone(), origin) {
             return Err(UploadError::Description { message });
         }
         if description.samples_ignored > 0 {

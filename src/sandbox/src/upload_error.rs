@@ -18,7 +18,7 @@ pub enum UploadError {
     )]
     TooLarge { found: usize, limit: usize },
     #[error(
-        "P003 the wrong file was sent: this is text, not WebAssembly; build it with `rejoin plugin build`, or convert WAT with `wasm-tools parse`"
+        "P003 the wrong file was sent: this is text, not WebAssembly; build it with `rejoin plugin build`, convert WAT with `wasm-tools parse`, or name a script NAME.js (over HTTP, add ?script=NAME.js)"
     )]
     Text,
     #[error(
@@ -132,6 +132,8 @@ pub enum UploadError {
         "P071 the law check did not finish on this node: {message}; this is not the plugin's fault, and a retry is safe"
     )]
     LawsUnchecked { message: String },
+    #[error("P080 the script was refused: {message}")]
+    Script { message: String },
 }
 
 impl UploadError {
@@ -169,6 +171,7 @@ impl UploadError {
             Self::Missing { .. } => "P062",
             Self::Unlawful { .. } => "P070",
             Self::LawsUnchecked { .. } => "P071",
+            Self::Script { .. } => "P080",
         }
     }
 

@@ -79,7 +79,7 @@ pub fn decode_put(request: proto::PutRequest) -> Decoded<PutRequest> {
             kind: WriteKind::Version,
             condition: decode_condition(request.condition)?,
             request_id: decode_request_id(&request.request_id)?,
-            omits_view: false,
+            ..WriteTerms::default()
         },
     })
 }

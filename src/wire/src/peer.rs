@@ -379,6 +379,7 @@ fn encode_forward(request: &PutRequest, timeout_ms: u64) -> proto::Forward {
         condition: encode_condition(request.terms.condition).into(),
         request_id: request.terms.request_id.clone(),
         omits_view: request.terms.omits_view,
+        caller: request.terms.caller.as_deref().map(str::to_owned),
         require_first_primary,
         is_local: zones.quorum.map(|scope| scope == QuorumScope::Local),
         write_zones: zones.write_zones.map(u32::from),
@@ -418,6 +419,7 @@ fn decode_forward(request_id: RequestId, forward: proto::Forward) -> Decoded<Mes
         ttl: Ttl::of(forward.ttl_ms)?,
         terms: WriteTerms {
             omits_view: forward.omits_view,
+            caller: forward.caller.map(Into::into),
             kind: if forward.is_operation {
                 WriteKind::Operation
             } else {

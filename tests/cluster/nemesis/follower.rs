@@ -122,6 +122,7 @@ impl Follower {
             self.changes,
             copy.len()
         );
+        assert!(self.changes > 0, "a run without changes proves nothing");
         assert_eq!(copy, stored);
     }
 }

@@ -111,6 +111,7 @@ async fn what_was_acknowledged_survives_every_fault_of_a_schedule() {
     let history = Arc::new(History::create(kept.file()));
     let kinds = chosen_kinds();
     let mut faults = set_up(&history, &kinds).await;
+    bind_script(&faults.harness).await;
     let windows = drawn(seed, WINDOWS_MAX, &kinds);
     let clients = Clients { seed, teams };
     run(&mut faults, &windows, clients, Duration::from_secs(seconds)).await;
@@ -213,6 +214,19 @@ async fn set_up(history: &Arc<History>, kinds: &[Kind]) -> Faults {
     create_buckets(&mut faults, &proto::Properties::default()).await;
     faults.harness.all_agree().await;
     faults
+}
+
+/// Has a script merge the sets of `UNION`, and judge each of their writes.
+async fn bind_script(harness: &Harness) {
+    const SOURCE: &str = r#"export const examples = [["a"], ["b", "c"]];
+        export const merge = (a, b) => [...new Set([...a, ...b])].sort();
+        export function validate(next, { previous }) {
+          if (!Array.isArray(next) || !Array.isArray(previous ?? [])) throw new Error("not a set");
+        }"#;
+    crate::scripts::push(harness, "union.js", SOURCE).await;
+    harness
+        .edit(&format!("plugin activate {UNION} union --role both"))
+        .await;
 }
 
 /// Each bucket has the replicas and quorums of `base`.

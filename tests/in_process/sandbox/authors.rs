@@ -107,6 +107,33 @@ impl Workdir {
 }
 
 #[test]
+fn test_builds_a_changed_project_again_and_reads_every_fixture() {
+    let workdir = Workdir::new();
+    workdir.project("lines");
+    workdir.done(&["plugin", "build", "lines"]);
+    let json = r#"{"siblings": [{"value": {"a": 1}}, {"value": {"a": 1}}], "expect": {"merged": {"a": 2}}}"#;
+    workdir.write("lines/fixtures/WRONG.JSON", json);
+    workdir.write("lines/fixtures/other.json.txt", json);
+    let error = workdir.error(&["plugin", "test", "lines"]);
+    assert!(
+        error.contains("P053 1 of") && error.contains("other.json.txt is skipped"),
+        "{error}"
+    );
+    assert!(!error.contains("building again"), "{error}");
+
+    workdir.write("lines/translated.wasm", "broken");
+    let warning = workdir
+        .rejoin(&["plugin", "test", "lines/build/lines.wasm"])
+        .stderr;
+    assert!(String::from_utf8_lossy(&warning).contains("the sources have changed"));
+    let error = workdir.error(&["plugin", "test", "lines"]);
+    assert!(
+        error.contains("building again") && error.contains("P003"),
+        "{error}"
+    );
+}
+
+#[test]
 fn a_new_project_carries_its_name_the_contract_and_fixtures_in_every_language() {
     let workdir = Workdir::new();
     for lang in LANGUAGES {

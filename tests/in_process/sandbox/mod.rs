@@ -22,6 +22,7 @@ mod plugin_test;
 mod plugins;
 mod refusals;
 mod running;
+mod scripts;
 mod shipped;
 mod stored;
 mod structured_faults;

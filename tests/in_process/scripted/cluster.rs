@@ -586,12 +586,13 @@ fn answer(mood: &str, question: &Question) -> Answer {
             judgement: Judgement::Accepted,
             fuel: 1,
         },
-        (_, Ask::Apply { .. } | Ask::View(_) | Ask::Query { .. } | Ask::Parse(_)) => {
-            Answer::Failed(GuestFailure::WrongRole {
-                digest,
-                role: "updater",
-            })
-        }
+        (
+            _,
+            Ask::Apply { .. } | Ask::View(_) | Ask::Query { .. } | Ask::Parse(_) | Ask::Review(_),
+        ) => Answer::Failed(GuestFailure::WrongRole {
+            digest,
+            role: "updater",
+        }),
         (_, Ask::Resolve(siblings)) => {
             let values = siblings.iter().filter_map(Version::bytes);
             let words: Vec<_> = values.map(|bytes| String::from_utf8_lossy(bytes)).collect();

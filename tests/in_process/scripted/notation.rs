@@ -80,6 +80,7 @@ impl Names {
                 self.versions(siblings)
             ),
             Ask::Parse(_) => "the resolver to parse a value".to_owned(),
+            Ask::Review(write) => format!("the validator about a {}", write.action.name()),
             Ask::View(_) | Ask::Query { .. } => "the type for a view".to_owned(),
         }
     }

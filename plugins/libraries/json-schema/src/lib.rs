@@ -29,10 +29,16 @@ impl about::Guest for JsonSchema {
             version: env!("CARGO_PKG_VERSION").into(),
             laws: Laws::empty(),
             samples: Vec::new(),
-            extras: vec![Extra {
-                name: "limits".into(),
-                value: LIMITS.into(),
-            }],
+            extras: vec![
+                Extra {
+                    name: "limits".into(),
+                    value: LIMITS.into(),
+                },
+                Extra {
+                    name: "validates".into(),
+                    value: "views".into(),
+                },
+            ],
         }
     }
 

@@ -102,7 +102,7 @@ impl Language {
 /// Arguments of `rejoin plugin test`.
 #[derive(Debug, Args)]
 pub struct TestPlugin {
-    /// A .wasm file, or a folder with `rejoin-plugin.toml`.
+    /// A .js or .wasm file, or a folder with `rejoin-plugin.toml`, which is built again if its sources have changed.
     pub path: PathBuf,
     /// Folder of fixtures [default: `fixtures` beside the file].
     #[arg(long, value_name = "FOLDER")]

@@ -355,10 +355,11 @@ pub enum BucketCommand {
 
 #[derive(Debug, Subcommand)]
 pub enum PluginCommand {
-    /// Upload a WebAssembly component (or a core module with the contract's export names).
+    /// Upload a JavaScript file, a WebAssembly component, or a core module with the contract's export names.
+    #[command(example = "rejoin plugin push tags.js")]
     #[command(example = "rejoin plugin push my-list/build/my-list.wasm")]
     Push {
-        /// The .wasm file.
+        /// The .js or .wasm file.
         file: PathBuf,
     },
     /// Show all plugins.

@@ -7,8 +7,8 @@
 
 use super::list::role_names;
 use super::manifest::Manifest;
-use super::offline::read;
-use super::recipe;
+use super::offline::{OfflineLibrary, read, script_name};
+use super::{freshness, recipe};
 use crate::arguments::author::BuildPlugin;
 use crate::output::Format;
 use crate::progress::ProgressLine;
@@ -16,17 +16,36 @@ use crate::readable::{duration, size};
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
 use rejoin_core::limits::{PLUGIN_BYTES_DEFAULT, PLUGIN_BYTES_MAX};
-use rejoin_sandbox::inspection::{Names, inspect};
-use rejoin_sandbox::library::{Admitted, Library, LibrarySettings};
+use rejoin_sandbox::inspection::{Names, StructureLimits, inspect};
+use rejoin_sandbox::library::Admitted;
 use rejoin_sandbox::stubbing::stub_imports;
 use rejoin_sandbox::upload_error::UploadError;
 use std::borrow::Cow;
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Instant;
 
 pub async fn run(build: &BuildPlugin, format: Format) -> anyhow::Result<()> {
+    let view = make(build, format).await?;
+    format.print(&view);
+    format.note(format_args!("next: rejoin plugin push {}", view.file));
+    Ok(())
+}
+
+/// Builds a project again, and prints no result.
+pub async fn refresh(project: &Path, format: Format) -> anyhow::Result<()> {
+    let build = BuildPlugin {
+        path: project.to_owned(),
+        out: None,
+    };
+    make(&build, format).await.map(drop)
+}
+
+async fn make(build: &BuildPlugin, format: Format) -> anyhow::Result<BuildView> {
+    ensure!(
+        script_name(&build.path).is_none(),
+        "a script needs no build; give it to `rejoin plugin test` or `rejoin plugin push`"
+    );
     let is_module = build.path.is_file();
     let (built, default, manifest) = match is_module {
         true => (
@@ -53,9 +72,10 @@ pub async fn run(build: &BuildPlugin, format: Format) -> anyhow::Result<()> {
     }
     let out = build.out.clone().unwrap_or(default);
     write(&out, &component.bytes)?;
-    format.print(&BuildView::new(&component, &component.admitted, &out));
-    format.note(format_args!("next: rejoin plugin push {}", out.display()));
-    Ok(())
+    if manifest.is_some() && build.out.is_none() {
+        freshness::record(&build.path)?;
+    }
+    Ok(BuildView::new(&component, &component.admitted, &out))
 }
 
 fn write(out: &Path, component: &[u8]) -> anyhow::Result<()> {
@@ -86,11 +106,9 @@ async fn check_with_progress(bytes: &[u8], format: Format) -> anyhow::Result<Com
 
 /// Tries the default limit first, and then larger ones as long as a limit is what is wrong.
 async fn check(bytes: &[u8]) -> anyhow::Result<Component> {
-    let compiler = std::env::current_exe().context("finding this program")?;
     let mut limit = PLUGIN_BYTES_DEFAULT;
     loop {
-        let settings = LibrarySettings::new(compiler.clone(), 1, limit);
-        match check_with(bytes, settings).await {
+        match check_with(bytes, limit).await {
             Err(error) if is_a_limit(&error) && limit < PLUGIN_BYTES_MAX => {
                 limit = (2 * limit).min(PLUGIN_BYTES_MAX);
             }
@@ -107,14 +125,16 @@ fn is_a_limit(error: &anyhow::Error) -> bool {
     )
 }
 
-async fn check_with(bytes: &[u8], settings: LibrarySettings) -> anyhow::Result<Component> {
-    let plugin_bytes_max = settings.structure.plugin_bytes;
-    let component: Bytes = inspect(bytes, &settings.structure)?.into_owned().into();
+async fn check_with(bytes: &[u8], plugin_bytes_max: usize) -> anyhow::Result<Component> {
+    let limits = StructureLimits {
+        plugin_bytes: plugin_bytes_max,
+        ..StructureLimits::default()
+    };
+    let component: Bytes = inspect(bytes, &limits)?.into_owned().into();
     let names = Names::read(&component)?;
-    let folder = tempfile::tempdir().context("making a temporary folder")?;
-    let library = Arc::new(Library::open(folder.path(), settings)?);
+    let offline = OfflineLibrary::for_project(plugin_bytes_max)?;
     let begun = Instant::now();
-    let admitted = library.admit(component.clone()).await?;
+    let admitted = offline.library.admit(component.clone()).await?;
     Ok(Component {
         bytes: component,
         admitted,

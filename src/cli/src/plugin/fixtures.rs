@@ -14,6 +14,7 @@ use rejoin_core::escape::printable_bytes;
 use rejoin_core::names::{BucketName, Digest, Key};
 use rejoin_core::reconcile::answer::{Answer, Judgement, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question, canonical};
+use rejoin_core::reconcile::review::{ReviewedWrite, WriteAction};
 use rejoin_core::reconcile::update::{Update, UpdateOutcome, UpdateWriter};
 use rejoin_sandbox::laws::outcome::{first_difference, shown};
 use rejoin_sandbox::laws::written::{JsonBytes, WrittenSibling};
@@ -27,16 +28,21 @@ use std::path::{Path, PathBuf};
 struct Fixture {
     name: Option<String>,
     key: Option<JsonBytes>,
-    params: Option<JsonBytes>,
-    ancestor: Option<JsonBytes>,
-    siblings: Option<Vec<WrittenSibling>>,
-    incoming: Option<WrittenSibling>,
+    params: Option<Document>,
+    ancestor: Option<Document>,
+    siblings: Option<Vec<WrittenSibling<Document>>>,
+    incoming: Option<WrittenSibling<Document>>,
+    /// With it, `incoming` is a write for a validator that sees whole writes, and so are the next three.
+    action: Option<String>,
+    caller: Option<String>,
+    previous: Option<Document>,
+    operation: Option<Document>,
     /// Applied in order by one actor, to the merged `siblings` if there are any.
     operations: Option<Vec<Document>>,
     expect: Expect,
 }
 
-/// An operation or a view: a string is its text and `{"base64": ".."}` its bytes; any other JSON stands for itself.
+/// A value, an operation or a view: a string is its text and `{"base64": ".."}` its bytes; any other JSON stands for itself.
 #[derive(Debug, Deserialize)]
 #[serde(from = "Value")]
 enum Document {
@@ -75,7 +81,7 @@ impl Document {
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Expect {
-    Merged(JsonBytes),
+    Merged(Document),
     Deleted(bool),
     /// The place in the file's own list of siblings.
     Pick(usize),
@@ -105,11 +111,17 @@ pub fn files(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in std::fs::read_dir(folder).with_context(context)? {
         let path = entry.with_context(context)?.path();
-        if path
-            .extension()
-            .is_some_and(|extension| extension == "json")
-        {
+        let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
+        let is_hidden = path
+            .file_name()
+            .is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
+        if extension == "json" && !is_hidden {
             files.push(path);
+        } else if extension != "md" && !is_hidden {
+            errln!(
+                "warning: {} is skipped, because it is no .json file",
+                path.display()
+            );
         }
     }
     files.sort();
@@ -137,10 +149,12 @@ pub fn try_file(library: &Library, plugin: &Binding, file: &Path) -> anyhow::Res
 /// What is asked, and the siblings as the file lists them.
 fn question(fixture: &Fixture, plugin: &Binding) -> anyhow::Result<(Question, Vec<Version>)> {
     let bytes = |written: &JsonBytes| written.bytes().map_err(anyhow::Error::msg);
-    let version = |written: &WrittenSibling| written.version().map_err(anyhow::Error::msg);
+    let version = |written: &WrittenSibling<Document>| {
+        anyhow::Ok(written.version_with(written.value.bytes()?))
+    };
     let mut binding = plugin.clone();
     if let Some(params) = &fixture.params {
-        binding.params = bytes(params)?;
+        binding.params = params.bytes()?;
     }
     let key = match &fixture.key {
         Some(key) => bytes(key)?,
@@ -160,12 +174,17 @@ fn question(fixture: &Fixture, plugin: &Binding) -> anyhow::Result<(Question, Ve
                 siblings.iter().map(version).collect::<Result<_, _>>()?;
             assume_ancestor(
                 &mut listed,
-                fixture.ancestor.as_ref().map(bytes).transpose()?.as_ref(),
+                fixture
+                    .ancestor
+                    .as_ref()
+                    .map(Document::bytes)
+                    .transpose()?
+                    .as_ref(),
             );
             anyhow::ensure!(listed.len() >= 2, "a resolver needs at least two siblings");
             (Ask::Resolve(canonical(listed.clone())), listed)
         }
-        (None, Some(incoming), None) => (Ask::Validate(version(incoming)?), Vec::new()),
+        (None, Some(incoming), None) => (validation(fixture, version(incoming)?)?, Vec::new()),
         _ => {
             anyhow::bail!(
                 "give either `siblings` (for a resolver), `incoming` (for a validator) or `operations` (for a data type)"
@@ -174,6 +193,33 @@ fn question(fixture: &Fixture, plugin: &Binding) -> anyhow::Result<(Question, Ve
     };
     let key = Key::new(BucketName::new("fixture")?, key)?;
     Ok((Question { key, binding, ask }, listed))
+}
+
+fn validation(fixture: &Fixture, next: Version) -> anyhow::Result<Ask> {
+    let Some(action) = &fixture.action else {
+        let has_parts =
+            fixture.caller.is_some() || fixture.previous.is_some() || fixture.operation.is_some();
+        anyhow::ensure!(
+            !has_parts,
+            "`caller`, `previous` and `operation` need an `action`, such as \"put\""
+        );
+        return Ok(Ask::Validate(next));
+    };
+    let found = WriteAction::ALL
+        .into_iter()
+        .find(|known| known.name() == action);
+    let names = WriteAction::ALL.map(WriteAction::name).join(", ");
+    Ok(Ask::Review(Box::new(ReviewedWrite {
+        action: found.with_context(|| format!("`action` must be one of {names}"))?,
+        caller: fixture.caller.as_deref().map(Into::into),
+        operation: fixture
+            .operation
+            .as_ref()
+            .map(Document::bytes)
+            .transpose()?,
+        previous: fixture.previous.as_ref().map(Document::bytes).transpose()?,
+        next,
+    })))
 }
 
 fn updates(operations: &[Document]) -> anyhow::Result<Vec<Update>> {
@@ -201,10 +247,13 @@ fn compare(
     answer: &Answer,
 ) -> anyhow::Result<Option<String>> {
     let is_as_expected = match (expect, answer) {
-        (Expect::Merged(value), Answer::Resolved { resolution, .. }) => {
-            let value = value.bytes().map_err(anyhow::Error::msg)?;
-            *resolution == Resolution::Merged(value)
-        }
+        (
+            Expect::Merged(wanted),
+            Answer::Resolved {
+                resolution: Resolution::Merged(merged),
+                ..
+            },
+        ) => wanted.matches(merged)?,
         (Expect::Deleted(true), Answer::Resolved { resolution, .. }) => {
             *resolution == Resolution::Deleted
         }
@@ -253,8 +302,7 @@ fn compare(
             ..
         },
     ) = (expect, answer)
-        && let Some(difference) =
-            first_difference(&wanted.bytes().map_err(anyhow::Error::msg)?, merged)
+        && let Some(difference) = first_difference(&wanted.bytes()?, merged)
     {
         got += &format!("; {difference}");
     }
@@ -269,9 +317,9 @@ fn picked<'a>(question: &'a Question, resolution: &Resolution) -> Option<&'a Ver
 }
 
 fn wanted(expect: &Expect) -> String {
-    let text = |written: &JsonBytes| match written.bytes() {
+    let text = |written: &Document| match written.bytes() {
         Ok(bytes) => shown(&Version::value(bytes, 0)),
-        Err(error) => error,
+        Err(error) => error.to_string(),
     };
     match expect {
         Expect::Merged(value) => format!("merged {}", text(value)),
@@ -279,7 +327,7 @@ fn wanted(expect: &Expect) -> String {
         Expect::Pick(place) => format!("sibling {place} of the file"),
         Expect::KeepSiblings(_) => "the siblings to be kept".to_owned(),
         Expect::Ok(_) => "acceptance".to_owned(),
-        Expect::View(Document::Bytes(view)) => format!("the view {}", text(view)),
+        Expect::View(view @ Document::Bytes(_)) => format!("the view {}", text(view)),
         Expect::View(Document::Json(view)) => format!("the view {view}"),
         Expect::Refused(code) => format!("a refusal with the code {code:?}"),
     }

@@ -143,7 +143,7 @@ views! {
     pub struct PluginView from (plugin: &proto::Plugin) {
         pub digest: String,
         pub name: String,
-        version: String,
+        pub version: String,
         #[serde(skip)]
         reference: String = reference(plugin),
         size_bytes: u64,

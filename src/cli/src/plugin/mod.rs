@@ -7,6 +7,7 @@
 mod activation;
 mod build;
 mod fixtures;
+mod freshness;
 mod inspect;
 pub(crate) mod list;
 mod manifest;

@@ -182,14 +182,14 @@ impl Tool {
                 return Ok(found);
             }
         }
-        let candidates: Vec<String> = self
-            .candidates
-            .iter()
-            .map(|words| words.join(" "))
-            .collect();
+        let looked = if self.candidates.iter().any(|words| words[0].contains('/')) {
+            "in the project or on the PATH"
+        } else {
+            "on the PATH"
+        };
         bail!(
-            "{} was not found; get it with {install}, or set your own command in {}",
-            candidates.join(" and no "),
+            "{} was not found {looked}; get it with {install}, or set your own command in {}",
+            self.name,
             self.variable
         )
     }

@@ -4,8 +4,9 @@
 //!
 //! Invariant: it ends when the node has been silent for `SILENCE_TIMEOUT`, however long the work may take.
 
+use super::freshness;
 use super::list::PluginView;
-use super::offline::read;
+use super::offline::{read, script_name};
 use crate::connection::Connection;
 use crate::output::{Format, each};
 use crate::progress::ProgressLine;
@@ -14,6 +15,7 @@ use bytes::Bytes;
 use proto::push_request::Part;
 use rejoin_core::escape::one_line;
 use rejoin_sandbox::library::{Origin, digest_of};
+use rejoin_sandbox::script::FIRST_VERSION;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::upload::RESTORED_HEADER;
 use std::fmt::{self, Display, Formatter};
@@ -31,7 +33,7 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Uploads a plugin.
 pub async fn push(bytes: Bytes, connection: &Connection) -> anyhow::Result<proto::PushResponse> {
-    upload(bytes, Origin::Upload, connection, |_| {}).await
+    upload(bytes, None, Origin::Upload, connection, |_| {}).await
 }
 
 /// The same for a plugin from a backup, to which the rules for new uploads do not apply.
@@ -39,21 +41,36 @@ pub async fn push_restored(
     bytes: Bytes,
     connection: &Connection,
 ) -> anyhow::Result<proto::PushResponse> {
-    upload(bytes, Origin::Stored, connection, |_| {}).await
+    upload(bytes, None, Origin::Stored, connection, |_| {}).await
 }
 
 /// Uploads a file, and says on standard error how far it is.
 pub async fn run(file: &Path, connection: &Connection, format: Format) -> anyhow::Result<()> {
     let bytes = read(file)?;
+    freshness::warn_if_stale(file);
+    let script_name = script_name(file);
     let mut progress = ProgressLine::new(format);
     progress.show("sending the plugin");
-    let pushed = upload(bytes, Origin::Upload, connection, move |update| {
-        progress.show(&line(update))
-    })
+    let pushed = upload(
+        bytes,
+        script_name.as_deref(),
+        Origin::Upload,
+        connection,
+        move |update| progress.show(&line(update)),
+    )
     .await?;
     let view = PushView::new(&pushed);
     format.print(&view);
-    let PluginView { name, roles, .. } = &view.plugin;
+    let PluginView {
+        name,
+        version,
+        roles,
+        ..
+    } = &view.plugin;
+    if script_name.is_some() && version != FIRST_VERSION {
+        format.note(format_args!("next: rejoin plugin activate BUCKET {name}"));
+        return Ok(());
+    }
     let is_type = view
         .remarks
         .iter()
@@ -101,15 +118,22 @@ impl Display for PushView {
 
 async fn upload(
     bytes: Bytes,
+    script_name: Option<&str>,
     origin: Origin,
     connection: &Connection,
     mut on_progress: impl FnMut(&proto::UploadProgress),
 ) -> anyhow::Result<proto::PushResponse> {
-    let begun = connection.plugins().upload(parts(&bytes, origin)).await;
+    let begun = connection
+        .plugins()
+        .upload(parts(&bytes, script_name, origin))
+        .await;
     let mut updates = match begun {
         Ok(updates) => updates.into_inner(),
         Err(status) if status.code() == Code::Unimplemented => {
-            let pushed = connection.plugins().push(parts(&bytes, origin)).await;
+            let pushed = connection
+                .plugins()
+                .push(parts(&bytes, script_name, origin))
+                .await;
             return Ok(pushed?.into_inner());
         }
         Err(status) => return Err(status.into()),
@@ -129,11 +153,13 @@ async fn upload(
 
 fn parts(
     bytes: &Bytes,
+    script_name: Option<&str>,
     origin: Origin,
 ) -> Request<impl tokio_stream::Stream<Item = proto::PushRequest> + use<>> {
     let start = Part::Start(proto::PushStart {
         size_bytes: bytes.len() as u64,
         sha256: digest_of(bytes).to_string(),
+        script_name: script_name.unwrap_or_default().to_owned(),
     });
     let chunks = (0..bytes.len()).step_by(CHUNK_BYTES).map(|start| {
         let end = bytes.len().min(start + CHUNK_BYTES);

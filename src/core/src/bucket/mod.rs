@@ -27,12 +27,14 @@ mod quorums;
 pub mod read_policy;
 pub mod removed;
 mod replication;
+mod sight;
 pub mod transition;
 pub mod zones;
 
 pub use allowance::Allowance;
 pub use binding::{Binding, Policy, Scaling};
 pub use data_type::DataType;
+pub use sight::{SIGHT_SINCE, ValidatorSight};
 
 use activation::{Activation, Retention, RetentionError};
 use binding::decode_flag;
@@ -98,6 +100,8 @@ pub struct Properties {
     pub feed: Option<FeedLimits>,
     /// The resolver has to parse each value that a client puts. Derived from the plugin's row on each node, and never stored.
     pub parses_puts: bool,
+    /// Likewise derived, from the validator's row.
+    pub validator_sight: ValidatorSight,
 }
 
 impl Default for Properties {
@@ -129,6 +133,7 @@ impl Default for Properties {
             has_caller_ids: false,
             feed: None,
             parses_puts: false,
+            validator_sight: ValidatorSight::Stored,
         }
     }
 }
@@ -382,6 +387,7 @@ impl Properties {
             has_caller_ids: false,
             feed: None,
             parses_puts: false,
+            validator_sight: ValidatorSight::Stored,
         };
         if tag & TAG_GRANTS != 0 {
             properties.grant(Granted::decode(reader)?);

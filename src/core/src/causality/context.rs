@@ -2,7 +2,8 @@
 //!
 //! Opaque to clients: versioned, bounded, checksummed bytes that are bound to their key, so a context
 //! of another key is refused instead of silently covering nothing. It is not signed; a client that
-//! forges one can hide versions from readers of a bucket that it may write anyway.
+//! forges one can hide versions from readers of a bucket that it may write anyway. Where a validator decides
+//! who may write, the coordinator restricts it to what the validator was shown.
 //!
 //! Invariant: a context that is too long for its bound covers less, never more; siblings may
 //! remain, none is lost.
@@ -101,6 +102,14 @@ impl Context {
             let mine = self.clock.entry(actor).or_insert(0);
             *mine = n.max(*mine);
         }
+    }
+
+    /// Covers only what `other` covers too.
+    pub fn restrict_to(&mut self, other: &Context) {
+        self.clock.retain(|actor, count| {
+            *count = other.count_of(*actor).min(*count);
+            *count > 0
+        });
     }
 
     /// The bytes for a client of `key`, at most `CONTEXT_BYTES_MAX`.

@@ -15,6 +15,7 @@ use crate::causality::version::{Version, VersionError};
 use crate::limits::{SHARD_WAITING_MAX, TTL_MS_MAX};
 use crate::names::{BucketName, Digest, Key, NodeId};
 use bytes::Bytes;
+use std::sync::Arc;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// `get(key)`.
@@ -74,6 +75,8 @@ pub struct WriteTerms {
     pub request_id: Bytes,
     /// Nobody will see the view of this operation.
     pub omits_view: bool,
+    /// Who writes. Set only for a bucket whose validator sees whole writes.
+    pub caller: Option<Arc<str>>,
 }
 
 /// What the coordinator does with a request's version.
@@ -450,7 +453,7 @@ pub enum PutError {
     Unheard { cause: UnknownCause, reason: String },
 }
 
-/// The read for a condition failed.
+/// The read for a condition or a validator failed.
 impl From<GetError> for PutError {
     fn from(error: GetError) -> Self {
         let kind = match error {
@@ -462,7 +465,7 @@ impl From<GetError> for PutError {
             _ => Rejection::TooFewReplicas,
         };
         kind.error(format!(
-            "nothing was stored, because the condition could not be checked: {error}"
+            "nothing was stored, because the key could not be read for its condition or its validator: {error}"
         ))
     }
 }

@@ -46,6 +46,8 @@ pub const DIGEST_PREFIX_MIN: usize = 6;
 pub const STAGE_TIMEOUT_MS: u64 = 30_000;
 /// Uploads that one node has in progress; each holds its bytes, up to 64 MiB, and they are compiled one after the other.
 pub const UPLOADS_MAX: usize = 4;
+/// Versions of a script that stay although no bucket uses them: enough to compare a few edits.
+pub const SCRIPT_VERSIONS_KEPT: usize = 4;
 /// How long an upload waits for the other nodes: longer than the largest plugin may be compiled for.
 pub const UPLOAD_STAGE_MS_MAX: u64 = 600_000;
 

@@ -115,9 +115,11 @@ impl Snapshot {
         }
     }
 
-    /// Adds to a bucket what follows from the rows of its plugins: whether puts are parsed, and which limits grow.
+    /// Adds to a bucket what follows from the rows of its plugins: whether puts are parsed, what the validator sees, and which
+    /// limits grow.
     pub fn apply_plugin_facts(&self, bucket: &mut Properties) {
         bucket.parses_puts = self.catalog.parses_puts(bucket);
+        bucket.validator_sight = self.catalog.validator_sight(bucket);
         if let Policy::Resolver(resolver) = &mut bucket.policy {
             self.scale(resolver);
         }

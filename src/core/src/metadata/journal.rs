@@ -7,6 +7,7 @@
 //! full copy changes nothing: it loses to the row in the current one, or equals it.
 
 use super::catalog::Catalog;
+use crate::bucket::ValidatorSight;
 use crate::codec::DecodeError;
 use crate::limits::CATALOG_WHOLE_BYTES_MAX;
 use bytes::Bytes;
@@ -123,7 +124,8 @@ impl CatalogJournal {
 
 fn guard_for(catalog: &Catalog) -> Option<u8> {
     let guards = catalog.buckets().filter_map(|(_, properties)| {
-        if properties.has_caller_ids || properties.feed.is_some() {
+        let sees_more = catalog.validator_sight(properties) != ValidatorSight::Stored;
+        if properties.has_caller_ids || properties.feed.is_some() || sees_more {
             return Some(FORMAT_CALLER_IDS);
         }
         (properties.protocol_needed() > 0 || catalog.parses_puts(properties))

@@ -11,6 +11,7 @@ use super::first_disks::FirstDisks;
 use super::grade::Graded;
 use super::overruled::Overruled;
 use crate::bucket::Properties;
+use crate::bucket::ValidatorSight;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::operations::UNKNOWN_ROW_BYTES_MAX;
 use crate::limits::{
@@ -102,6 +103,8 @@ pub struct PluginFacts {
     pub fuel: u64,
     /// It exports `editor`, so its grade holds only for values that its `parse` accepts.
     pub is_editor: bool,
+    /// What it sees as a validator. `Stored` for every plugin until the cluster has reached `SIGHT_SINCE`.
+    pub sight: ValidatorSight,
 }
 
 /// A plugin that was removed. What was known of it stays for a while: merges that it made can still be undone under its
@@ -423,14 +426,13 @@ impl Fact {
                 writer.number(*generation);
             }
             Self::Plugin(facts) => {
-                // An earlier release would merge without parsing, so it must see no plugin in such a row.
-                writer.byte(if facts.is_editor { b'e' } else { b'p' });
+                facts.encode_kind(writer, *b"peV");
                 facts.encode(writer);
                 facts.encode_more(writer);
             }
             Self::RemovedPlugin(removed) => {
                 // An earlier release keeps it as it is, and has no such plugin.
-                writer.byte(if removed.facts.is_editor { b'z' } else { b'x' });
+                removed.facts.encode_kind(writer, *b"xzW");
                 writer.number(removed.number);
                 removed.facts.encode(writer);
                 removed.facts.encode_more(writer);
@@ -534,17 +536,17 @@ impl Fact {
             b'r' => Ok(Self::Removed {
                 generation: reader.number()?,
             }),
-            kind @ (b'p' | b'e') => Ok(Self::Plugin(PluginFacts {
-                is_editor: kind == b'e',
-                ..PluginFacts::decode(reader)?
-            })),
-            kind @ (b'x' | b'z') => Ok(Self::RemovedPlugin(RemovedPlugin {
-                number: reader.number()?,
-                facts: PluginFacts {
-                    is_editor: kind == b'z',
-                    ..PluginFacts::decode(reader)?
-                },
-            })),
+            kind @ (b'p' | b'e' | b'V') => {
+                let needs = PluginFacts::decode_needs(kind, reader)?;
+                Ok(Self::Plugin(PluginFacts::decode(reader, needs)?))
+            }
+            kind @ (b'x' | b'z' | b'W') => {
+                let needs = PluginFacts::decode_needs(kind, reader)?;
+                Ok(Self::RemovedPlugin(RemovedPlugin {
+                    number: reader.number()?,
+                    facts: PluginFacts::decode(reader, needs)?,
+                }))
+            }
             b'n' => Ok(Self::Node(NodeFacts::decode(reader)?)),
             b'c' => Ok(Self::Change(Box::new(RingChange::decode(reader)?))),
             b'g' => Ok(Self::Progress(ChangeProgress::decode(reader)?)),
@@ -575,6 +577,28 @@ impl Fact {
 }
 
 impl PluginFacts {
+    /// An earlier release would store writes without parsing them, or without showing them to the validator. So such plugins have
+    /// kinds of rows in which it sees no plugin.
+    fn encode_kind(&self, writer: &mut Writer, [plain, editor, sighted]: [u8; 3]) {
+        if self.sight == ValidatorSight::Stored {
+            writer.byte(if self.is_editor { editor } else { plain });
+        } else {
+            writer.raw(&[sighted, self.sight as u8, u8::from(self.is_editor)]);
+        }
+    }
+
+    /// The rest of what `encode_kind` wrote. Returns `sight` and `is_editor`.
+    fn decode_needs(kind: u8, reader: &mut Reader) -> Result<(ValidatorSight, bool), DecodeError> {
+        if !matches!(kind, b'V' | b'W') {
+            return Ok((ValidatorSight::Stored, matches!(kind, b'e' | b'z')));
+        }
+        match (reader.byte()?, reader.byte()?) {
+            (1, editor @ (0 | 1)) => Ok((ValidatorSight::Views, editor == 1)),
+            (2, editor @ (0 | 1)) => Ok((ValidatorSight::Writes, editor == 1)),
+            _ => Err(DecodeError::Malformed("what a validator sees")),
+        }
+    }
+
     fn encode(&self, writer: &mut Writer) {
         writer.bytes(self.name.as_bytes());
         writer.bytes(self.version.as_bytes());
@@ -594,7 +618,10 @@ impl PluginFacts {
         }
     }
 
-    fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
+    fn decode(
+        reader: &mut Reader,
+        (sight, is_editor): (ValidatorSight, bool),
+    ) -> Result<Self, DecodeError> {
         let name = reader.text("a plugin's name", TEXT_BYTES_MAX)?;
         let version = reader.text("a plugin's version", TEXT_BYTES_MAX)?;
         let size_bytes = reader.number_max("a plugin's size", PLUGIN_BYTES_MAX)?;
@@ -618,7 +645,8 @@ impl PluginFacts {
                 _ => Some(Graded::decode(reader)?),
             },
             fuel: FUEL_DEFAULT,
-            is_editor: false,
+            is_editor,
+            sight,
         })
     }
 
@@ -657,6 +685,7 @@ mod tests {
             graded,
             fuel: FUEL_DEFAULT,
             is_editor: false,
+            sight: Default::default(),
         }
     }
 
@@ -672,7 +701,10 @@ mod tests {
         let old = Bytes::from_static(b"\x03max\x051.0.0\x07\x01\x00");
         assert_eq!(encoded(&facts(None)), old);
         let mut reader = Reader::new(old);
-        assert_eq!(PluginFacts::decode(&mut reader), Ok(facts(None)));
+        assert_eq!(
+            PluginFacts::decode(&mut reader, Default::default()),
+            Ok(facts(None))
+        );
     }
 
     #[test]
@@ -700,6 +732,22 @@ mod tests {
             let read = Row::decode(&mut Reader::new(writer.finish()), &subject);
             assert_eq!(read, Ok(row));
         }
+    }
+
+    #[test]
+    fn stored_form_of_a_validator_that_sees_writes_stays_as_it_is() {
+        let fact = Fact::Plugin(PluginFacts {
+            name: "v".to_owned(),
+            version: "1".to_owned(),
+            is_validator: true,
+            sight: ValidatorSight::Writes,
+            ..facts(None)
+        });
+        let golden = Bytes::from_static(b"V\x02\0\x01v\x011\x07\x03\0");
+        let mut writer = Writer::default();
+        fact.encode(&mut writer);
+        assert_eq!(writer.finish(), golden);
+        assert_eq!(Fact::decode(&mut Reader::new(golden)), Ok(fact));
     }
 
     #[test]
@@ -738,7 +786,10 @@ mod tests {
             finding: "not associative".to_owned(),
         }));
         let mut reader = Reader::new(encoded(&graded));
-        assert_eq!(PluginFacts::decode(&mut reader), Ok(graded));
+        assert_eq!(
+            PluginFacts::decode(&mut reader, Default::default()),
+            Ok(graded)
+        );
         assert_eq!(reader.finish(), Ok(()));
     }
 }

@@ -44,10 +44,9 @@ impl Catalog {
         if named.iter().any(|(digest, _)| !self.is_shipped(*digest)) {
             named.retain(|(digest, _)| !self.is_shipped(*digest));
         }
-        let author = |digest| self.fact(&Subject::Author(digest));
         let has_one_author = named
             .windows(2)
-            .all(|pair| author(pair[0].0).is_some() && author(pair[0].0) == author(pair[1].0));
+            .all(|pair| self.have_one_author(pair[0].0, pair[1].0));
         let active = named
             .iter()
             .filter(|(digest, _)| self.incident(*digest, IncidentScope::Quarantine).is_none());
@@ -55,6 +54,34 @@ impl Catalog {
             Some((digest, _)) if has_one_author => Ok(*digest),
             _ => self.find_plugin(wanted),
         }
+    }
+
+    /// The uploaded plugins of a name, the newest first.
+    pub fn versions_of(&self, name: &str) -> Vec<Digest> {
+        let mut named: Vec<_> = self
+            .plugins()
+            .filter(|(digest, facts)| facts.name == name && !self.is_shipped(*digest))
+            .collect();
+        named.sort_by_key(|(digest, facts)| (Reverse(precedence(&facts.version)), *digest));
+        named.into_iter().map(|(digest, _)| digest).collect()
+    }
+
+    /// A version above all that an upload of this name has, or had before it was removed.
+    pub fn next_version(&self, name: &str) -> String {
+        let removed = self
+            .removals()
+            .map(|(digest, removed)| (digest, &removed.facts));
+        let majors = self
+            .plugins()
+            .chain(removed)
+            .filter(|(digest, facts)| facts.name == name && !self.is_shipped(*digest))
+            .filter_map(|(_, facts)| facts.version.split('.').next()?.parse::<u64>().ok());
+        format!("{}.0.0", u128::from(majors.max().unwrap_or(0)) + 1)
+    }
+
+    pub fn have_one_author(&self, first: Digest, second: Digest) -> bool {
+        let author = self.fact(&Subject::Author(first));
+        author.is_some() && author == self.fact(&Subject::Author(second))
     }
 
     /// Whether a node took this plugin from its own binary.
@@ -156,6 +183,7 @@ mod tests {
                 graded: None,
                 fuel: FUEL_DEFAULT,
                 is_editor: false,
+                sight: Default::default(),
             };
             let subject = Subject::Plugin(Digest([*digest; 32]));
             let by = NodeId::new("a").expect("a good name");

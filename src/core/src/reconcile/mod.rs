@@ -8,5 +8,6 @@
 pub mod answer;
 mod failure;
 pub mod question;
+pub mod review;
 pub mod update;
 pub mod verdict;

@@ -3,6 +3,7 @@
 //! Invariant: siblings are values in canonical order, so two nodes that hold the same siblings ask the
 //! same question, byte for byte (law 7).
 
+use super::review::ReviewedWrite;
 use super::update::Update;
 use crate::bucket::allowance::input_bytes;
 use crate::bucket::{Allowance, Binding, GuestLimits, Policy, Scaling, check_binding};
@@ -35,6 +36,8 @@ pub enum Ask {
     Resolve(Vec<Version>),
     /// A value that a client writes, or that a resolver merged.
     Validate(Version),
+    /// The same for a validator that sees whole writes. Answered like `Validate`.
+    Review(Box<ReviewedWrite>),
     /// In one instance: resolve the siblings to one state, apply each operation and resolve its delta into the state, then
     /// show the state. The state may grow to `limits.output_bytes` of the binding.
     Apply {
@@ -64,6 +67,7 @@ impl Question {
             Ask::Apply { operations, .. } => operations.len() + 2,
             Ask::Resolve(_)
             | Ask::Validate(_)
+            | Ask::Review(_)
             | Ask::View(_)
             | Ask::Query { .. }
             | Ask::Parse(_) => 1,
@@ -80,6 +84,7 @@ impl Question {
         match &self.ask {
             Ask::Resolve(siblings) => input_bytes(siblings),
             Ask::Validate(version) => version.size_bytes(),
+            Ask::Review(write) => write.size_bytes(),
             Ask::Apply {
                 siblings,
                 operations,

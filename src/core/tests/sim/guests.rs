@@ -96,7 +96,7 @@ pub fn answer(question: &Question, timeout_ms: u64, rng: &mut ChaCha8Rng) -> Opt
     let answer = match &question.ask {
         Ask::Resolve(siblings) => resolve(guest, digest, siblings),
         Ask::Validate(version) => judge(guest, digest, version),
-        Ask::Apply { .. } | Ask::View(_) | Ask::Query { .. } | Ask::Parse(_) => {
+        Ask::Apply { .. } | Ask::View(_) | Ask::Query { .. } | Ask::Parse(_) | Ask::Review(_) => {
             Answer::Failed(wrong_role(digest, "updater"))
         }
     };

@@ -4,15 +4,25 @@ use super::Caller;
 use super::library_calls::LibraryCaller;
 use super::report::CallReport;
 use super::updater::TypeCaller;
+use super::wit_types::ExtraGiven;
+use rejoin_core::bucket::ValidatorSight;
 use rejoin_core::reconcile::answer::GuestFailure;
 use rejoin_core::reconcile::question::{Ask, Question};
+use rejoin_core::reconcile::review::WriteAction;
 
 impl Caller<'_> {
     /// Puts a question of the core.
     pub(crate) fn answer(&self, question: &Question) -> CallReport {
         let answered = match &question.ask {
             Ask::Resolve(siblings) => self.resolve(question, siblings),
-            Ask::Validate(incoming) => self.validate(question, incoming),
+            Ask::Validate(incoming) => {
+                let action = ExtraGiven::action(WriteAction::Check);
+                let extras = (self.plugin.sight == ValidatorSight::Writes).then_some(action);
+                self.validate(question, incoming, extras.as_slice())
+            }
+            Ask::Review(write) => {
+                self.validate(question, &write.next, &ExtraGiven::of_write(write))
+            }
             Ask::Parse(value) => LibraryCaller::new(self, question).parse(value),
             Ask::Apply {
                 siblings,

@@ -23,8 +23,8 @@ pub use host::{GuestLog, LogLine};
 pub use report::{CallReport, Description, Laws, ParamsError, ReportSource, Sample};
 pub use wit_types::Level;
 
-pub(crate) use plugin::Plugin;
 pub use plugin::{Admitted, Roles};
+pub(crate) use plugin::{Plugin, check_name};
 
 use crate::guest::wit_types::{ExtraGiven, UpgradeGiven};
 use bytes::Bytes;
@@ -96,6 +96,7 @@ pub(super) fn introduce(
     plugin.is_three_way = description.is_three_way;
     plugin.is_delta_whole = description.is_delta_whole;
     plugin.limits = description.limits;
+    plugin.sight = description.sight;
     Ok((plugin, description))
 }
 
@@ -229,6 +230,7 @@ impl Caller<'_> {
         &self,
         question: &Question,
         incoming: &Version,
+        extras: &[ExtraGiven],
     ) -> Result<CallReport, &'static str> {
         let function = self.plugin.validate.as_ref().ok_or("validator")?;
         let params = &question.binding.params;
@@ -239,7 +241,7 @@ impl Caller<'_> {
                 function,
             )?;
             let incoming = SiblingGiven::of(incoming);
-            let given = (&question.key.bytes()[..], incoming, &[][..], &params[..]);
+            let given = (&question.key.bytes()[..], incoming, extras, &params[..]);
             Ok(validate.call_async(store, given).await?.0)
         });
         Ok(ran.report(|taken, fuel| Answer::Judged {

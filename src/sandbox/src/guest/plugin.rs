@@ -14,6 +14,7 @@ use super::wit_types::{
 use crate::engine::GuestEngine;
 use crate::guest::wit_types::UpgradeGiven;
 use crate::upload_error::UploadError;
+use rejoin_core::bucket::ValidatorSight;
 use rejoin_core::limits::PLUGIN_NAME_BYTES_MAX;
 use rejoin_core::names::Digest;
 use rejoin_system::opaque::Opaque;
@@ -97,6 +98,8 @@ pub(crate) struct Plugin {
     pub(crate) is_three_way: bool,
     /// From its description.
     pub(crate) is_delta_whole: bool,
+    /// From its description.
+    pub(crate) sight: ValidatorSight,
 }
 
 impl Plugin {
@@ -174,6 +177,7 @@ impl Plugin {
             limits: DeclaredLimits::default(),
             is_three_way: false,
             is_delta_whole: false,
+            sight: ValidatorSight::Stored,
         })
     }
 
@@ -245,7 +249,7 @@ where
 }
 
 /// Names stand in listings, metric labels and command lines.
-pub(super) fn check_name(name: &str) -> Result<(), UploadError> {
+pub(crate) fn check_name(name: &str) -> Result<(), UploadError> {
     let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     let sane = (1..=PLUGIN_NAME_BYTES_MAX).contains(&name.len())
         && name.starts_with(|c: char| c.is_ascii_lowercase())

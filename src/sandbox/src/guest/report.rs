@@ -7,10 +7,11 @@
 use super::declared_limits::DeclaredLimits;
 use super::host::GuestLog;
 use super::wit_types::{DescriptionTaken, LawsTaken, SampleTaken};
+use rejoin_core::bucket::ValidatorSight;
 use rejoin_core::causality::version::Version;
 use rejoin_core::limits::DESCRIPTION_SAMPLES_MAX;
 use rejoin_core::names::Digest;
-use rejoin_core::reconcile::answer::{Answer, GuestFailure};
+use rejoin_core::reconcile::answer::{Answer, GuestFailure, shown};
 
 /// What one call came to.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -93,8 +94,12 @@ pub struct Description {
     pub is_delta_whole: bool,
     /// From the extra `limits`; none if that is missing or malformed.
     pub limits: DeclaredLimits,
-    /// What is wrong with that extra. It refuses only a new upload (invariant 10).
-    pub limits_error: Option<String>,
+    /// As a validator, from the extra `validates`.
+    pub sight: ValidatorSight,
+    /// What is wrong with one of those two extras. It refuses only a new upload (invariant 10).
+    pub extras_error: Option<String>,
+    /// For a packed script, from the extra `script`: the file and line of its main function.
+    pub script: Option<String>,
 }
 
 /// Laws of a resolver.
@@ -139,11 +144,22 @@ pub enum ParamsError {
 
 impl From<DescriptionTaken> for Description {
     fn from(taken: DescriptionTaken) -> Self {
-        let limits = taken.extras.iter().find(|extra| extra.name == "limits");
-        let limits = limits.map(|extra| DeclaredLimits::parse(&extra.value));
+        let extra = |name: &str| {
+            let found = taken.extras.iter().find(|extra| extra.name == name);
+            found.map(|extra| &extra.value[..])
+        };
+        let limits = extra("limits").map(DeclaredLimits::parse);
+        let sight = match extra("validates") {
+            None => Ok(ValidatorSight::Stored),
+            Some(b"views") => Ok(ValidatorSight::Views),
+            Some(b"writes") => Ok(ValidatorSight::Writes),
+            Some(_) => Err("its extra `validates` is neither `views` nor `writes`".to_owned()),
+        };
         Self {
             limits: limits.clone().and_then(Result::ok).unwrap_or_default(),
-            limits_error: limits.and_then(Result::err),
+            sight: sight.clone().unwrap_or_default(),
+            extras_error: limits.and_then(Result::err).or(sight.err()),
+            script: extra("script").map(|place| shown(&String::from_utf8_lossy(place))),
             is_three_way: taken.extras.iter().any(|extra| extra.name == "three-way"),
             is_serial: !taken.extras.iter().any(|extra| extra.name == "not-serial"),
             is_delta_whole: taken.extras.iter().any(|extra| extra.name == "whole-state"),

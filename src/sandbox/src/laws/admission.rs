@@ -6,13 +6,15 @@
 
 use super::bounds::{
     INTERPRETER_BYTES, LIVE_CASES_MAX, MUTATED_CASES, REACHED_SEEDS_MAX, SEARCH_FUEL,
-    SEARCH_INTERPRETER_FUEL,
+    SEARCH_INTERPRETER_FUEL, SEARCH_SCRIPT_FUEL,
 };
 use super::case::{Case, CaseOrigin};
 use super::check::first_violation;
 use super::check::{check, confirm};
 use super::editing::check_edits;
-use super::examiner::{Candidate, CheckAbort, Frame, GuestRunner, PluginTraits, call_cost};
+use super::examiner::{
+    Candidate, CheckAbort, Examiner, Frame, GuestRunner, PluginTraits, call_cost,
+};
 use super::operations::OperationCheck;
 use super::operations::law::OperationLaw;
 use super::report::LawReport;
@@ -26,13 +28,13 @@ use crate::laws::report::Counterexample;
 use crate::library::{Admitted, Library};
 use crate::upload_error::UploadError;
 use bytes::Bytes;
-use rejoin_core::bucket::Binding;
+use rejoin_core::bucket::{Binding, ValidatorSight};
 use rejoin_core::causality::version::Version;
 use rejoin_core::limits::VALUE_BYTES_MAX;
 use rejoin_core::metadata::grade::Grade;
 use rejoin_core::names::Digest;
-use rejoin_core::reconcile::answer::Answer;
-use rejoin_core::reconcile::question::Question;
+use rejoin_core::reconcile::answer::{Answer, Resolution};
+use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_core::reconcile::update::{TypeRefusal, Update};
 
 /// Siblings that stand beside each other in a bucket: a key, and its values.
@@ -171,7 +173,9 @@ pub fn examine_upload_with(
     let own = sampled(samples, |sample| sample.params.clone().into());
     let params = params_for_generic(library, digest, samples)?;
     let fuel = admitted.description.limits.fuel_or_default();
-    let validator = admitted.roles.validator.then(|| Binding {
+    // The law check has states, which a validator of views never gets.
+    let sees_views = admitted.is_updater && admitted.description.sight != ValidatorSight::Stored;
+    let validator = (admitted.roles.validator && !sees_views).then(|| Binding {
         fuel,
         ..Binding::new(digest)
     });
@@ -199,7 +203,8 @@ pub fn examine_upload_with(
             all_params.push(sample.params.clone().into());
         }
     }
-    search(library, admitted, &candidate, &all_params, options, checked)
+    let report = search(library, admitted, &candidate, &all_params, options, checked)?;
+    Ok(with_script_places(library, admitted, report))
 }
 
 /// Grades a resolver under the terms of a bucket, also on siblings that stand there.
@@ -216,17 +221,40 @@ pub fn examine_binding(
     let checked = check_terms(library, &admitted, terms, live)?;
     let params = terms.resolver.params.clone();
     if params.is_empty() && terms.grade_at_upload == Some(Grade::Lawful) {
-        return Ok(checked.report); // The upload made this very search, and found nothing.
+        // The upload made this very search, and found nothing.
+        return Ok(with_script_places(library, &admitted, checked.report));
     }
     let candidate = terms.candidate(&admitted);
-    search(
-        library,
-        &admitted,
-        &candidate,
-        &[params],
-        &SearchOptions::default(),
-        checked,
-    )
+    let options = SearchOptions::default();
+    let report = search(library, &admitted, &candidate, &[params], &options, checked)?;
+    Ok(with_script_places(library, &admitted, report))
+}
+
+/// Points each counterexample of a script to its `merge`, or to the error by which one order of the siblings was kept.
+fn with_script_places(library: &Library, admitted: &Admitted, mut report: LawReport) -> LawReport {
+    let Some(place) = &admitted.description.script else {
+        return report;
+    };
+    for failure in &mut report.failures {
+        let examiner = Examiner::new(library, failure.candidate.clone());
+        let sorted = examiner.question(&failure.frame, failure.siblings.clone());
+        let given = Question {
+            ask: Ask::Resolve(failure.siblings.clone()),
+            ..sorted.clone()
+        };
+        let error =
+            [sorted, given]
+                .iter()
+                .find_map(|question| match library.answer(question).answer {
+                    Answer::Resolved {
+                        resolution: Resolution::KeepSiblings(reason),
+                        ..
+                    } => Some(reason),
+                    _ => None,
+                });
+        failure.script_place = Some(error.unwrap_or_else(|| place.clone()));
+    }
+    report
 }
 
 /// The same without the search, which takes most of the time. For measuring what the rest finds.
@@ -435,9 +463,10 @@ fn search(
     let plugin = library
         .instrumented(candidate.digest)
         .map_err(|error| unchecked(error.to_string()))?;
-    let mut fuel = match admitted.size_bytes < INTERPRETER_BYTES {
-        true => SEARCH_FUEL,
-        false => SEARCH_INTERPRETER_FUEL,
+    let mut fuel = match (&admitted.description.script, admitted.size_bytes) {
+        (Some(_), _) => SEARCH_SCRIPT_FUEL,
+        (None, ..INTERPRETER_BYTES) => SEARCH_FUEL,
+        (None, _) => SEARCH_INTERPRETER_FUEL,
     };
     for params in all_params {
         let mut samples = sampled(&admitted.description.samples, |_| params.clone());

@@ -27,6 +27,10 @@ pub const SEARCH_FUEL: u64 = 4_000_000_000;
 pub const INTERPRETER_BYTES: usize = 1024 * 1024;
 /// Fuel of one search of such a plugin.
 pub const SEARCH_INTERPRETER_FUEL: u64 = 12_000_000_000;
+/// Fuel of one search of a script, which was also searched from the inside when it was packed.
+pub const SEARCH_SCRIPT_FUEL: u64 = 2_500_000_000;
+/// Of a script's value in a message, so many bytes are shown.
+pub const SHOWN_JSON_BYTES_MAX: usize = 120;
 /// Fuel of one call on a large case, unless the samples show that the plugin needs more.
 pub const SEARCH_CALL_FUEL: u64 = 12_000_000;
 /// A list of up to so many siblings is tried in every order, and so in every grouping.

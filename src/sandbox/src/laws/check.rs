@@ -292,6 +292,7 @@ impl<'a> Check<'a> {
             expected: small.expected,
             got: small.got,
             edits: None,
+            script_place: None,
         });
         Ok(())
     }

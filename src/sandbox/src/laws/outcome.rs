@@ -2,7 +2,7 @@
 //!
 //! Invariant: two outcomes are equal exactly if a node would store, or show, the same bytes.
 
-use super::bounds::SHOWN_BYTES_MAX;
+use super::bounds::{SHOWN_BYTES_MAX, SHOWN_JSON_BYTES_MAX};
 use rejoin_core::causality::version::Version;
 
 /// What one question, or several of them, came to.
@@ -27,7 +27,7 @@ impl TrialOutcome {
         first_difference(self.value()?, got.value()?)
     }
 
-    fn value(&self) -> Option<&[u8]> {
+    pub(super) fn value(&self) -> Option<&[u8]> {
         match self {
             Self::One(version) => version.bytes().map(|bytes| &bytes[..]),
             Self::Priced(outcome, _) => outcome.value(),
@@ -96,6 +96,17 @@ pub fn first_difference(expected: &[u8], got: &[u8]) -> Option<String> {
     Some(format!(
         "first difference at offset {common}: expected {expected}, got {got}"
     ))
+}
+
+/// A value that is meant to be JSON, without quotes around it.
+pub(super) fn shown_json(version: &Version) -> String {
+    let Some(Ok(text)) = version.bytes().map(|bytes| std::str::from_utf8(bytes)) else {
+        return shown(version);
+    };
+    match text.floor_char_boundary(SHOWN_JSON_BYTES_MAX) {
+        end if end < text.len() => format!("{}… ({} bytes)", &text[..end], text.len()),
+        _ => text.to_owned(),
+    }
 }
 
 /// A version in a few words: the value, and whatever else it has.

@@ -2,13 +2,13 @@
 //!
 //! Invariant: the grade follows from the failures and from what was checked; nobody sets it.
 
-use super::bounds::SHOWN_BYTES_MAX;
+use super::bounds::{SHOWN_BYTES_MAX, SHOWN_JSON_BYTES_MAX};
 use super::case::CaseOrigin;
 use super::editing::report::{EditCoverage, FailedEdits};
 use super::examiner::{Candidate, Frame};
 use super::law::Law;
 use super::operations::report::{OperationReport, TypeGrade};
-use super::outcome::{TrialOutcome, shown};
+use super::outcome::{TrialOutcome, shown, shown_json};
 use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::limits::{FUEL_DEFAULT, FUEL_GRANTED_MAX, FUEL_TIMES_MOST};
 use rejoin_core::metadata::grade::{Grade, Graded};
@@ -29,6 +29,8 @@ pub struct Counterexample {
     pub got: TrialOutcome,
     /// The history that made the siblings, if it takes one to break the law.
     pub edits: Option<FailedEdits>,
+    /// Where to look in the plugin's source, if it is a script.
+    pub script_place: Option<String>,
 }
 
 /// What one check came to.
@@ -280,6 +282,7 @@ impl Counterexample {
             expected: TrialOutcome::Accepted,
             got: TrialOutcome::Failed(edits.problem.clone()),
             edits: Some(edits),
+            script_place: None,
         }
     }
 
@@ -290,8 +293,58 @@ impl Counterexample {
     }
 }
 
+impl Counterexample {
+    /// A script sees only JSON and the key, so nothing else is shown. The place comes early, because a finding is cut to length.
+    fn fmt_for_script(&self, place: &str, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let outcome = |outcome: &TrialOutcome| match outcome {
+            TrialOutcome::One(version) => shown_json(version),
+            other => other.to_string(),
+        };
+        let list: Vec<String> = self.siblings.iter().map(shown_json).collect();
+        write!(
+            f,
+            "not {}: {}; see {place}. ",
+            self.law.name(),
+            self.law.broken()
+        )?;
+        write!(f, "Siblings: [{}]; ", list.join(", "))?;
+        if self.law != Law::Total {
+            write!(f, "expected: {}; ", outcome(&self.expected))?;
+        }
+        write!(f, "got: {}", outcome(&self.got))?;
+        let is_cut = self
+            .expected
+            .value()
+            .is_some_and(|value| value.len() > SHOWN_JSON_BYTES_MAX);
+        if let Some(difference) = self.expected.first_difference(&self.got).filter(|_| is_cut) {
+            write!(f, "; {difference}")?;
+        }
+        let key = &self.frame.key;
+        if key != "key" {
+            write!(
+                f,
+                "; key: \"{}\"",
+                key[..key.len().min(SHOWN_BYTES_MAX)].escape_ascii()
+            )?;
+        }
+        // The samples of a script include what the search at packing has found.
+        let origin = match self.origin {
+            CaseOrigin::Sample(_) => "its examples and constants".to_owned(),
+            other => other.to_string(),
+        };
+        write!(
+            f,
+            " (from {origin}). Its author should fix it: {}",
+            self.law.fix()
+        )
+    }
+}
+
 impl std::fmt::Display for Counterexample {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        if let Some(place) = &self.script_place {
+            return self.fmt_for_script(place, f);
+        }
         let list: Vec<String> = self.siblings.iter().map(shown).collect();
         let list = list.join(", ");
         let (law, broken) = (self.law.name(), self.law.broken());

@@ -27,8 +27,8 @@ pub struct Base64 {
 /// One sibling.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct WrittenSibling {
-    pub value: JsonBytes,
+pub struct WrittenSibling<V = JsonBytes> {
+    pub value: V,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub content_type: String,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -89,10 +89,17 @@ impl WrittenSibling {
     }
 
     pub fn version(&self) -> Result<Version, String> {
-        Ok(Version {
+        Ok(self.version_with(self.value.bytes()?))
+    }
+}
+
+impl<V> WrittenSibling<V> {
+    /// The version, given the bytes that `value` stands for.
+    pub fn version_with(&self, value: Bytes) -> Version {
+        Version {
             content_type: self.content_type.clone(),
             metadata: self.metadata.clone(),
-            ..Version::value(self.value.bytes()?, self.written_at_ms)
-        })
+            ..Version::value(value, self.written_at_ms)
+        }
     }
 }

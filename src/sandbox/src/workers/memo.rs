@@ -27,7 +27,11 @@ impl Name {
                 siblings,
                 operations,
             } if operations.is_empty() => (b'a', &siblings[..], &[][..]),
-            Ask::Apply { .. } | Ask::Query { .. } | Ask::Validate(_) | Ask::Parse(_) => {
+            Ask::Apply { .. }
+            | Ask::Query { .. }
+            | Ask::Validate(_)
+            | Ask::Review(_)
+            | Ask::Parse(_) => {
                 return None;
             }
         };

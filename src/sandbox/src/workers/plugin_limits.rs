@@ -96,7 +96,11 @@ impl Tenants {
             Ask::Apply { operations, .. } => {
                 !operations.is_empty() && rate != GUEST_FUEL_PER_SECOND_DEFAULT
             }
-            Ask::Validate(_) | Ask::View(_) | Ask::Query { .. } | Ask::Parse(_) => false,
+            Ask::Validate(_)
+            | Ask::Review(_)
+            | Ask::View(_)
+            | Ask::Query { .. }
+            | Ask::Parse(_) => false,
         };
         if !known.budget.admit(rate, now_ms) && is_limited {
             return Err(GuestFailure::OverBudget {
@@ -200,7 +204,7 @@ fn charge(question: &Question, report: &CallReport) -> u64 {
 fn kind_of(question: &Question) -> usize {
     match question.ask {
         Ask::Resolve(_) => 0,
-        Ask::Validate(_) | Ask::Apply { .. } | Ask::View(_) | Ask::Parse(_) => 1,
+        Ask::Validate(_) | Ask::Review(_) | Ask::Apply { .. } | Ask::View(_) | Ask::Parse(_) => 1,
         Ask::Query { .. } => 2,
     }
 }

@@ -5,12 +5,13 @@
 //! Invariant: it stores nothing, and one node makes one dry run at a time.
 
 use crate::kv::listing;
+use crate::kv::view::Viewer;
 use crate::node::lookup;
 use crate::plugins::host::PluginHost;
 use crate::reason::{Outcome, Reason};
 use crate::status;
 use bytes::Bytes;
-use rejoin_core::bucket::Binding;
+use rejoin_core::bucket::{Binding, ValidatorSight};
 use rejoin_core::causality::version::Version;
 use rejoin_core::limits::DRY_RUN_SHOWN_MAX;
 use rejoin_core::names::Key;
@@ -112,7 +113,26 @@ async fn judge(
     let node = &host.node;
     let found = lookup::get(node, &key, left.as_millis().max(1) as u64).await?;
     let versions = found.siblings.into_iter().map(|(_, version)| version);
-    for version in versions.filter(|version| !version.is_tombstone()) {
+    let mut versions: Vec<Version> = versions.filter(|version| !version.is_tombstone()).collect();
+    let admitted = host.plugins.library().admitted(binding.digest);
+    if admitted.is_ok_and(|admitted| admitted.description.sight != ValidatorSight::Stored)
+        && let Some(viewer) = Viewer::new(node, key.bucket())
+    {
+        versions = found.versions;
+        let mut resolved = found.resolved;
+        let left_ms = left.as_millis() as u64;
+        if let Err(status) = viewer
+            .show(host, &key, &mut versions, &mut resolved, left_ms)
+            .await
+        {
+            return Ok(Word::Bad(proto::DryRunFinding {
+                key: key.bytes().clone(),
+                code: String::new(),
+                message: status.message().to_owned(),
+            }));
+        }
+    }
+    for version in versions {
         if let Some((code, message)) = refusal(host, binding, &key, version, turn).await {
             let key = key.bytes().clone();
             return Ok(Word::Bad(proto::DryRunFinding { key, code, message }));

@@ -7,8 +7,10 @@
 pub mod claims;
 
 use crate::admission::deadline::Deadline;
+use crate::admission::permission::Permission;
 use crate::kv::listing;
 use crate::kv::watch::watch;
+use crate::kv::write::name_caller;
 use crate::node::{Node, lookup};
 use crate::peers::client::client;
 use crate::plugins::host::PluginHost;
@@ -177,6 +179,7 @@ impl Inbox for InboxService {
         &self,
         request: Request<proto::InboxResolveRequest>,
     ) -> Result<Response<proto::InboxResolveResponse>, Status> {
+        let caller = Permission::of(&request)?.caller_name().to_owned();
         let (node, deadline, request) = (
             &self.node,
             Deadline::of_write(&request)?,
@@ -186,7 +189,14 @@ impl Inbox for InboxService {
         let key = decode_key(&request.bucket, request.key).map_err(status::of_request)?;
         let binding = self.resolver(&request.resolver.unwrap_or_default()).await?;
         let found = lookup::get(node, &key, deadline.left_ms()).await?;
-        let siblings = Some(canonical(found.versions))
+        let mut versions = found.versions;
+        // Another resolver can be tried on siblings that the bucket's own merges on each read.
+        if request.dry_run && versions.len() == 1 {
+            let wall_ms = node.clock.now().wall_ms;
+            let stored = found.siblings.into_iter().map(|(_, version)| version);
+            versions = stored.filter(|version| version.is_live(wall_ms)).collect();
+        }
+        let siblings = Some(canonical(versions))
             .filter(|siblings| siblings.len() > 1)
             .ok_or_else(no_conflict)?;
         let question = Question {
@@ -214,10 +224,11 @@ impl Inbox for InboxService {
                         .clamp(1, TTL_MS_MAX),
                 )
             });
-            let put = PutRequest {
+            let mut put = PutRequest {
                 ttl,
                 ..PutRequest::new(key, found.context, version.clone())
             };
+            name_caller(node, &mut put, &caller);
             node.shards
                 .put(put, deadline.instant())
                 .await

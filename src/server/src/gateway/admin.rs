@@ -168,14 +168,25 @@ pub async fn list_plugins(call: GrpcCall) -> Result<Response, Problem> {
     Ok(respond("ListPluginsResponse", asking.await?)?)
 }
 
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct PushQuery {
+    /// If the body is a script, the name of its file, such as `tags.js`.
+    script: Option<String>,
+}
+
 /// Upload a plugin
 ///
 /// Answers when the plugin is compiled and checked, which can take a minute. Uploading it again changes nothing.
-#[utoipa::path(post, path = "/v1/plugins", tag = "plugins",
-    request_body(content = String, content_type = "application/wasm", description = "The module, with its `Content-Length`"),
+#[utoipa::path(post, path = "/v1/plugins", tag = "plugins", params(PushQuery),
+    request_body(content = String, content_type = "application/wasm", description = "The module or the script, with its `Content-Length`"),
     responses((status = 200, description = "The plugin and its law check", body = ref("#/components/schemas/PushResponse"))),
 )]
-pub async fn push_plugin(call: GrpcCall, body: BodyReader) -> Result<Response, Problem> {
+pub async fn push_plugin(
+    call: GrpcCall,
+    QueryString(query): QueryString<PushQuery>,
+    body: BodyReader,
+) -> Result<Response, Problem> {
     let Some(length) = body.length() else {
         let error = "send the plugin with a Content-Length, as `curl --data-binary @FILE` does";
         return Err(status::invalid(Reason::LengthRequired, error).into());
@@ -183,6 +194,7 @@ pub async fn push_plugin(call: GrpcCall, body: BodyReader) -> Result<Response, P
     let start = Part::Start(proto::PushStart {
         size_bytes: length as u64,
         sha256: String::new(),
+        script_name: query.script.unwrap_or_default(),
     });
     let chunks = body.chunks().map(|chunk| chunk.map(Part::Chunk));
     let parts = stream::iter([Ok(start)]).chain(chunks);

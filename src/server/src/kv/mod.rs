@@ -11,9 +11,9 @@ mod preview;
 mod rpc;
 mod scan;
 mod unary;
-mod view;
+pub(crate) mod view;
 pub mod watch;
-mod write;
+pub(crate) mod write;
 
 use crate::admission::deadline::Deadline;
 use crate::admission::permission::Permission;
@@ -145,10 +145,13 @@ impl KvService {
         &self,
         request: proto::DeleteRequest,
         deadline: Deadline,
+        caller: &str,
     ) -> Result<proto::DeleteResponse, Status> {
         let timer = RequestTimer::new(&request.bucket, Operation::Delete);
-        self.timed(timer, || write::delete(&self.node, request, deadline))
-            .await
+        self.timed(timer, || {
+            write::delete(&self.node, request, deadline, caller)
+        })
+        .await
     }
 
     async fn scan_one(

@@ -11,12 +11,14 @@ use rejoin_core::coordinator::put::preview::{PreviewReply, PreviewStep, PutPrevi
 use rejoin_core::coordinator::request::{PutError, Resolved};
 use rejoin_wire::key_value as wire;
 use rejoin_wire::proto::v1 as proto;
+use std::sync::Arc;
 use tonic::Status;
 
 pub async fn preview(
     host: &PluginHost,
     request: proto::PutRequest,
     deadline: Deadline,
+    caller: Arc<str>,
 ) -> Result<proto::PreviewResponse, Status> {
     let node = &host.node;
     let (name, properties) = lookup::known_bucket(node, &request.bucket)?;
@@ -24,6 +26,7 @@ pub async fn preview(
     node.snapshot().apply_plugin_facts(&mut properties);
     let omit_value = request.omit_value;
     let mut request = wire::decode_put(request).map_err(status::of_request)?;
+    request.terms.caller = Some(caller);
     let found = lookup::get_within(
         node,
         &request.key,

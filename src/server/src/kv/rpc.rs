@@ -58,7 +58,8 @@ impl Kv for KvService {
         request: Request<proto::PutRequest>,
     ) -> Result<Response<proto::PreviewResponse>, Status> {
         let deadline = Deadline::of(&request)?;
-        preview::preview(&self.host, request.into_inner(), deadline)
+        let caller = Permission::of(&request)?.caller_name().into();
+        preview::preview(&self.host, request.into_inner(), deadline, caller)
             .await
             .map(Response::new)
     }

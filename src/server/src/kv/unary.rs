@@ -168,8 +168,8 @@ impl Method for proto::DeleteRequest {
         self,
         kv: &KvService,
         deadline: Deadline,
-        _: &Permission,
+        permission: &Permission,
     ) -> impl Future<Output = Result<Self::Response, Status>> + Send {
-        kv.delete_one(self, deadline)
+        kv.delete_one(self, deadline, permission.caller_name())
     }
 }

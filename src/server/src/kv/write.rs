@@ -10,7 +10,7 @@ use crate::node::{Node, lookup};
 use crate::plugins::upgrades;
 use crate::reason::Reason;
 use crate::status;
-use rejoin_core::bucket::Ack;
+use rejoin_core::bucket::{Ack, ValidatorSight};
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::trail::ORDERED_WRITES_SINCE;
 use rejoin_core::coordinator::condition::CONDITIONAL_OPERATIONS_SINCE;
@@ -32,7 +32,7 @@ pub async fn put(
     let mut request = wire::decode_put(request).map_err(status::of_request)?;
     scope_request_id(node, &mut request, caller)?;
     let key = request.key.clone();
-    let mut reply = store(node, request, deadline).await?;
+    let mut reply = store(node, request, deadline, caller).await?;
     if omit_value {
         reply.merged = None; // The context of a put never covers what a merge took in.
     }
@@ -60,7 +60,7 @@ pub async fn apply(
             CONDITIONAL_OPERATIONS_SINCE,
         )?;
     }
-    let mut reply = store(node, request, deadline).await?;
+    let mut reply = store(node, request, deadline, caller).await?;
     if omit_value {
         omit_view(&mut reply);
     }
@@ -76,10 +76,11 @@ pub async fn delete(
     node: &Node,
     request: proto::DeleteRequest,
     deadline: Deadline,
+    caller: &str,
 ) -> Result<proto::DeleteResponse, Status> {
     let request = wire::decode_delete(request).map_err(status::of_request)?;
     let key = request.key.clone();
-    let reply = store(node, request, deadline).await?;
+    let reply = store(node, request, deadline, caller).await?;
     let survivors = (reply.siblings > 0).then(|| survivors_warning(node, &key).to_owned());
     let unconfirmed = reply
         .warnings
@@ -128,6 +129,15 @@ fn scope_request_id(node: &Node, request: &mut PutRequest, caller: &str) -> Resu
     Ok(())
 }
 
+/// Adds the caller to a write, if the bucket's validator sees it.
+pub(crate) fn name_caller(node: &Node, request: &mut PutRequest, caller: &str) {
+    let catalog = &node.membership.peek().catalog;
+    let bucket = catalog.bucket(request.key.bucket());
+    if bucket.is_some_and(|bucket| catalog.validator_sight(bucket) == ValidatorSight::Writes) {
+        request.terms.caller = Some(caller.into());
+    }
+}
+
 /// The context of an operation covers its view, so it goes with the view (invariant 9).
 fn omit_view(reply: &mut PutReply) {
     reply.view = None;
@@ -140,7 +150,9 @@ async fn store(
     node: &Node,
     mut request: PutRequest,
     deadline: Deadline,
+    caller: &str,
 ) -> Result<PutReply, Status> {
+    name_caller(node, &mut request, caller);
     let is_durable =
         request.options.ack == Some(Ack::Durable) || request.options.dw.is_some_and(|dw| dw > 0);
     if is_durable && !node.store.is_durable() {

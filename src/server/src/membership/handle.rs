@@ -416,6 +416,15 @@ impl MembershipHandle {
             )
             .await?;
         }
+        self.set_plugin(digest, facts).await
+    }
+
+    /// Replaces what is known of a plugin, and tells all nodes. Returns how many know it now.
+    pub async fn set_plugin(
+        &self,
+        digest: Digest,
+        facts: PluginFacts,
+    ) -> Result<usize, MembershipError> {
         let fact = Fact::Plugin(facts);
         self.edit(Subject::Plugin(digest), fact, Expected::Anything)
             .await?;

@@ -568,6 +568,7 @@ pub(crate) mod tests {
             graded: None,
             fuel: FUEL_DEFAULT,
             is_editor: false,
+            sight: Default::default(),
         };
         membership
             .add_plugin(digest, facts, "")

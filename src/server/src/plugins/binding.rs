@@ -8,10 +8,11 @@ use super::stored_sample::StoredSample;
 use crate::node::{Node, lookup};
 use crate::reason::Reason;
 use crate::status;
-use rejoin_core::bucket::{Binding, Policy, Properties};
+use rejoin_core::bucket::{Binding, Policy, Properties, ValidatorSight};
 use rejoin_core::limits::versions::STAGE_TIMEOUT_MS;
 use rejoin_core::metadata::facts::LINEAGE_SINCE;
 use rejoin_core::metadata::grade::Action;
+use rejoin_core::metadata::row::PluginFacts;
 use rejoin_core::names::{BucketName, Digest};
 use rejoin_core::reconcile::answer::GuestFailure;
 use rejoin_sandbox::guest::ParamsError;
@@ -47,10 +48,10 @@ impl BindingChecks<'_> {
             self.check_binding("resolver", binding).await?;
         }
         self.check_type(properties)?;
-        match &properties.validator {
-            Some(binding) => self.check_binding("validator", binding).await,
-            None => Ok(()),
+        if let Some(binding) = &properties.validator {
+            self.check_binding("validator", binding).await?;
         }
+        self.check_validator(properties)
     }
 
     /// Enables merge on put only for a lawful resolver, and only if the operator has not disabled it.
@@ -131,7 +132,7 @@ impl BindingChecks<'_> {
         let is_as_shipped = ShippedPlugin::by_any_version(resolver.digest).is_some_and(|shipped| {
             shipped.type_name.is_some() && resolver.fuel >= catalog.fuel_for(resolver.digest, None)
         }) && resolver.params.is_empty()
-            && properties.validator.is_none();
+            && self.validator_of_states(properties).is_none();
         if !is_as_shipped {
             let report = match self.check_resolver(bucket, properties).await {
                 Ok(report) => report,
@@ -231,6 +232,15 @@ impl BindingChecks<'_> {
                 );
                 return Err(status::invalid(Reason::WrongRole, error));
             }
+            // It was uploaded before all nodes could read such a row.
+            let sight = self.plugins.usable_sight(&admitted);
+            if sight != facts.sight && sight != ValidatorSight::Stored {
+                let facts = PluginFacts {
+                    sight,
+                    ..facts.clone()
+                };
+                self.node.membership.set_plugin(digest, facts).await?;
+            }
         }
         // An earlier release would merge without upgrading, and get other bytes (law 7).
         if library
@@ -264,6 +274,13 @@ impl BindingChecks<'_> {
         }
     }
 
+    /// The validator, unless it sees views, which the law check does not make.
+    fn validator_of_states<'a>(&self, properties: &'a Properties) -> Option<&'a Binding> {
+        let sight = self.node.membership.catalog().validator_sight(properties);
+        let sees_states = properties.data_type.is_none() || sight == ValidatorSight::Stored;
+        properties.validator.as_ref().filter(|_| sees_states)
+    }
+
     /// Grades the resolver of a bucket under its terms; none without a resolver. The plugins have to be ready here.
     async fn check_resolver(
         &self,
@@ -287,7 +304,7 @@ impl BindingChecks<'_> {
             grade_at_upload: graded.map(|graded| graded.grade),
             is_typed,
             resolver,
-            validator: properties.validator.clone(),
+            validator: self.validator_of_states(properties).cloned(),
             value_bytes_max: properties.value_bytes_max,
         };
         let stored = StoredSample::new(self.node, bucket);

@@ -55,6 +55,8 @@ pub struct Plugins {
     staging: Mutex<()>,
     /// Held from the check of a name and version until the catalog has them.
     pub(crate) naming: Mutex<()>,
+    /// Held from the choice of a script's version until the catalog has it.
+    pub(crate) versioning: Mutex<()>,
     law_checks: LawCheckRunner,
 }
 
@@ -99,6 +101,7 @@ impl Plugins {
             arriving: RwLock::default(),
             staging: Mutex::default(),
             naming: Mutex::default(),
+            versioning: Mutex::default(),
             law_checks,
         }
     }
@@ -380,6 +383,7 @@ mod tests {
             graded: None,
             fuel: rejoin_core::limits::FUEL_DEFAULT,
             is_editor: false,
+            sight: Default::default(),
         };
         let added = membership.add_plugin(digest_of(b"cart"), facts, "");
         added.await.expect("within bounds");

@@ -9,13 +9,16 @@ use super::binding::BindingChecks;
 use super::shipped::{SHIPPED, ShippedPlugin, find};
 use crate::reason::Reason;
 use crate::status;
-use rejoin_core::bucket::{Binding, Properties};
+use rejoin_core::bucket::{Binding, Properties, SIGHT_SINCE, ValidatorMode, ValidatorSight};
 use rejoin_core::limits::PLUGIN_NAME_BYTES_MAX;
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::names::{BucketName, Digest};
 use rejoin_wire::bucket::PropertiesDecodeError;
 use rejoin_wire::proto::v1 as proto;
 use tonic::Status;
+
+/// The shipped types whose views are not JSON.
+const DOCUMENT_TYPES: [&str; 3] = ["yjs", "automerge", "loro"];
 
 impl BindingChecks<'_> {
     /// Replaces the name of a plugin in a request by its digest. Decoding refuses what is neither.
@@ -67,7 +70,7 @@ impl BindingChecks<'_> {
             return Ok(());
         };
         if self.is_updater(resolver.digest) {
-            return check_validator(properties);
+            return Ok(());
         }
         let error = format!(
             "the plugin {} defines no operations, so a bucket of the type `{}` cannot use it; give one that exports `rejoin:updater`",
@@ -86,7 +89,9 @@ impl BindingChecks<'_> {
         if before.data_type != wanted.data_type {
             return Err(status::of_properties(PropertiesDecodeError::TypeIsFixed));
         }
-        check_validator(wanted)?;
+        if before.validator != wanted.validator {
+            self.check_validator(wanted)?;
+        }
         let (Some(data_type), Some(old), Some(new)) = (
             &before.data_type,
             before.policy.resolver(),
@@ -114,6 +119,44 @@ impl BindingChecks<'_> {
                 Err(status::invalid(Reason::BadProperties, error))
             }
         }
+    }
+
+    /// Refuses a validator for a typed bucket if it could not do its job there. The plugins have to be ready.
+    #[allow(clippy::result_large_err)] // Its callers return it as it is.
+    pub(super) fn check_validator(&self, properties: &Properties) -> Result<(), Status> {
+        let Some((data_type, validator)) = properties
+            .data_type
+            .as_ref()
+            .zip(properties.validator.as_ref())
+        else {
+            return Ok(());
+        };
+        let admitted = self.plugins.library().admitted(validator.digest);
+        let sees_views =
+            admitted.is_ok_and(|admitted| admitted.description.sight != ValidatorSight::Stored);
+        if sees_views {
+            let snapshot = self.node.snapshot();
+            let ready = snapshot.require("a validator of views", SIGHT_SINCE);
+            ready.map_err(status::of_too_early)?;
+        }
+        let shipped = |binding: &Binding| ShippedPlugin::by_any_version(binding.digest);
+        let has_shipped_type = properties.policy.resolver().and_then(shipped).is_some();
+        let Some(validator) = shipped(validator).filter(|_| has_shipped_type && !self.is_restored)
+        else {
+            return Ok(());
+        };
+        let why = if DOCUMENT_TYPES.contains(&data_type.name.as_str()) {
+            "its documents are binary"
+        } else if !sees_views && properties.validator_mode == ValidatorMode::Enforce {
+            "it would see the stored state, which is binary; use the current `json-schema` or a script, which see views"
+        } else {
+            return Ok(());
+        };
+        let error = format!(
+            "`{}` would refuse every write to a bucket of the type `{}`: {why}",
+            validator.name, data_type.name
+        );
+        Err(status::invalid(Reason::BadProperties, error))
     }
 
     /// An uploaded plugin wins only if it is a type: a plain resolver may well be called `max` or `counter`.
@@ -155,23 +198,6 @@ impl BindingChecks<'_> {
     fn is_updater(&self, digest: Digest) -> bool {
         let admitted = self.plugins.library().admitted(digest);
         admitted.is_ok_and(|admitted| admitted.is_updater)
-    }
-}
-
-/// A validator sees states, so `json-schema` would refuse every write to a bucket of a shipped type.
-#[allow(clippy::result_large_err)] // Its callers return it as it is.
-fn check_validator(properties: &Properties) -> Result<(), Status> {
-    let shipped = |binding: &Binding| ShippedPlugin::by_any_version(binding.digest);
-    let resolver = properties.policy.resolver().and_then(shipped);
-    let validator = properties.validator.as_ref().and_then(shipped);
-    match (resolver.and_then(|plugin| plugin.type_name), validator) {
-        (Some(name), Some(validator)) if validator.name == "json-schema" => {
-            let error = format!(
-                "a validator sees the stored state, which is binary for the type `{name}`, so `json-schema` would refuse every write; omit the validator"
-            );
-            Err(status::invalid(Reason::BadProperties, error))
-        }
-        _ => Ok(()),
     }
 }
 

@@ -99,19 +99,25 @@ class PushStart(_message.Message):
 
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
     SHA256_FIELD_NUMBER: _builtins.int
+    SCRIPT_NAME_FIELD_NUMBER: _builtins.int
     size_bytes: _builtins.int
     """Bytes that follow."""
     sha256: _builtins.str
     """SHA-256 of the bytes, 64 hexadecimal digits, if the client wants it checked; else empty."""
+    script_name: _builtins.str
+    """If set, the bytes are the source of a JavaScript file of this name, such as `tags.js`. The node packs it into the next version of
+    the plugin `tags`, unless the newest version has the same source.
+    """
     def __init__(
         self,
         *,
         size_bytes: _builtins.int = ...,
         sha256: _builtins.str = ...,
+        script_name: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["sha256", b"sha256", "size_bytes", b"size_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["script_name", b"script_name", "sha256", b"sha256", "size_bytes", b"size_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -48,6 +48,11 @@ impl ApplyAttempt {
         updates_per_call(&self.siblings)
     }
 
+    /// The live values that were read, in canonical order.
+    pub fn siblings(&self) -> &[Version] {
+        &self.siblings
+    }
+
     /// Covers the versions that were read.
     pub fn context(&self) -> Context {
         self.base.context()

@@ -13,11 +13,12 @@ mod preparation;
 pub mod preview;
 pub mod receipts;
 pub mod replication;
+mod review;
 pub mod step;
 mod validation;
 
 use super::merge::Merge;
-use super::request::{PutError, PutRequest, WriteKind};
+use super::request::{GetError, PutError, PutRequest, WriteKind};
 use crate::causality::dot::Dot;
 use crate::causality::object::Object;
 use crate::names::{Millis, NodeId};
@@ -36,6 +37,8 @@ pub struct PutCoordinator {
     replication: Replication,
     /// It had to read the key, and no whole replica answered.
     pub is_unconfirmed: bool,
+    /// Its validator must be shown the caller and the previous value.
+    needs_previous: bool,
 }
 
 #[derive(Debug)]
@@ -51,6 +54,7 @@ enum Work {
 impl PutCoordinator {
     /// A write that this node coordinates between now and its deadline.
     pub fn start(write: ClientWrite, me: NodeId, route: PutRoute, wall_ms: u64) -> Self {
+        let needs_previous = route.properties.needs_previous();
         let work = match write.request.terms.kind {
             WriteKind::Version => {
                 Work::Value(Preparation::new(write, route.properties, me, wall_ms))
@@ -62,6 +66,7 @@ impl PutCoordinator {
         Self {
             work,
             is_unconfirmed: false,
+            needs_previous,
             replication: Replication::new(
                 route.tracker,
                 route.owners,
@@ -115,6 +120,10 @@ impl PutCoordinator {
         if let Err(error) = self.replication.check_possible() {
             return PutStep::Fail(error);
         }
+        if self.needs_previous && !self.is_background() && self.request().terms.caller.is_none() {
+            let why = "the node that was asked does not know the bucket's validator yet";
+            return PutStep::Fail(PutError::NotStored(why.to_owned()));
+        }
         match &mut self.work {
             Work::Value(value) => value.begin(),
             Work::Operations(batch) => batch.begin(),
@@ -150,6 +159,7 @@ impl PutCoordinator {
             work: Work::Operations(batch.take_overflow()?),
             replication: self.replication.clone(),
             is_unconfirmed: self.is_unconfirmed,
+            needs_previous: self.needs_previous,
         })
     }
 
@@ -231,6 +241,10 @@ impl PutCoordinator {
 
     /// The replicas were read, and the local copy has what they hold.
     pub fn on_replicas(&mut self, found: &Object) -> PutStep {
+        // Otherwise the validator would take the key for a new one (invariant 17).
+        if self.needs_previous && self.is_unconfirmed {
+            return PutStep::Fail(GetError::NoWholeReplica.into());
+        }
         match &mut self.work {
             Work::Value(value) => value.on_replicas(found),
             Work::Operations(batch) => batch.on_replicas(),

@@ -8,8 +8,9 @@ use super::answers::{FirstAnswer, OwnAnswer};
 use super::attempt::ApplyAttempt;
 use super::receipts::RecentReceipts;
 use super::replication::Acknowledgements;
+use super::review::Review;
 use super::step::{ClientWrite, LocalCopy, PutConclusion, PutOrigin, PutStep, ReadPurpose};
-use super::validation::{check_outcome, type_failure, validate, weigh};
+use super::validation::{check_outcome, type_failure, weigh};
 use crate::bucket::{Binding, Properties};
 use crate::causality::context::Context;
 use crate::causality::dot::Dot;
@@ -68,7 +69,7 @@ enum Phase {
     /// With the number of members when the guest was asked.
     Applying(ApplyAttempt, usize),
     ReadingReplicas,
-    Validating(Box<PendingWrite>, Shown),
+    Validating(Box<Review>, Box<PendingWrite>, Shown),
     Prepared(Shown),
 }
 
@@ -219,6 +220,7 @@ impl OperationBatch {
         self.has_read_replicas = true;
         self.phase = Phase::ReadingReplicas;
         PutStep::ReadReplicas(match self.template.terms.condition {
+            _ if self.properties.needs_previous() => ReadPurpose::Previous,
             Some(_) => ReadPurpose::Condition,
             None => ReadPurpose::Latest,
         })
@@ -303,7 +305,12 @@ impl OperationBatch {
                         .error("nothing was stored: the bucket's plugin answered another question"),
                 ),
             },
-            Phase::Validating(write, mut shown) => {
+            Phase::Validating(mut review, write, mut shown) => {
+                let Some(answer) = review.on_answer(answer) else {
+                    let question = review.question();
+                    self.phase = Phase::Validating(review, write, shown);
+                    return PutStep::Ask(question);
+                };
                 match weigh(answer, self.properties.validator_mode) {
                     Ok(warning) => {
                         shown.warnings.extend(warning);
@@ -509,7 +516,7 @@ impl OperationBatch {
         let fresh = self.members.iter().filter(|it| it.replayed.is_none());
         write.requests = fresh.filter_map(|member| member.tag).collect();
         write.parts = applied.parts;
-        self.store(write)
+        self.store(write, attempt)
     }
 
     /// Gives each new operation its answer or its error. Returns the last time to live that an accepted one names.
@@ -552,11 +559,13 @@ impl OperationBatch {
         ttl
     }
 
-    fn store(&mut self, mut write: PendingWrite) -> PutStep {
+    fn store(&mut self, mut write: PendingWrite, attempt: &ApplyAttempt) -> PutStep {
         let state_bytes = write.version.bytes().map_or(0, Bytes::len);
-        let validator = self.properties.validator.as_ref();
-        let validation =
-            validator.map(|validator| validate(&self.template.key, validator, &write.version));
+        // With a validator, the template is the batch's only request.
+        let review = self.properties.validator.as_ref().and_then(|_| {
+            let state = write.version.clone();
+            Review::of_client(&self.template, state, attempt.siblings(), &self.properties)
+        });
         if let Some(part) = write.parts.pop() {
             write.version.content = Content::Value(part);
         }
@@ -570,12 +579,13 @@ impl OperationBatch {
             context,
             warnings: Warning::of(&self.properties, state_bytes, 1),
         };
-        let Some(step) = validation else {
+        let Some(review) = review else {
             self.phase = Phase::Prepared(shown);
             return PutStep::Store(Box::new(write));
         };
-        self.phase = Phase::Validating(Box::new(write), shown);
-        step
+        let question = review.question();
+        self.phase = Phase::Validating(review, Box::new(write), shown);
+        PutStep::Ask(question)
     }
 }
 

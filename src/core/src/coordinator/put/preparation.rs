@@ -7,6 +7,7 @@
 //! that what is left is enough to store and replicate without it.
 
 use super::replication::Acknowledgements;
+use super::review::Review;
 use super::step::{ClientWrite, LocalCopy, PutOrigin, PutStep, ReadPurpose};
 use super::validation::{check_parsed, check_state, validate, weigh};
 use crate::bucket::{Policy, Properties};
@@ -23,7 +24,7 @@ use crate::coordinator::request::{GetError, PutError, PutReply, Resolved};
 use crate::coordinator::warning::Warning;
 use crate::names::{Millis, NodeId};
 use crate::reconcile::answer::Answer;
-use crate::reconcile::question::{Ask, Question};
+use crate::reconcile::question::{Ask, Question, canonical_siblings};
 use crate::replica::store::{Coordinated, PendingWrite};
 use bytes::Bytes;
 
@@ -44,6 +45,8 @@ pub struct Preparation {
     resolved: Resolved,
     /// From a validator in warn mode.
     warning: Option<Warning>,
+    /// A question of the review may still be answered, and that answer must not be taken for the merge.
+    is_review_late: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -57,9 +60,12 @@ enum Phase {
     ReadingLocal,
     /// Waits for another write of this node to the same key.
     InLine,
+    /// The validator judges the write beside this copy of the key.
+    Reviewing(Box<Review>, Box<Object>),
     Merging(Merge),
     /// The merged version waits for the bucket's validator.
     ValidatingMerged {
+        review: Box<Review>,
         store: Box<PendingWrite>,
         fuel: u64,
     },
@@ -89,6 +95,7 @@ impl Preparation {
             phase: Phase::Validating,
             resolved: Resolved::Single,
             warning: None,
+            is_review_late: false,
         }
     }
 
@@ -112,11 +119,11 @@ impl Preparation {
         self.phase == Phase::InLine
     }
 
-    /// Whether the put is merging, so that other puts wait for its result.
+    /// Whether the put is being merged or reviewed, so that other puts wait for its result.
     pub fn is_merging(&self) -> bool {
         matches!(
             self.phase,
-            Phase::Merging(_) | Phase::ValidatingMerged { .. }
+            Phase::Reviewing(..) | Phase::Merging(_) | Phase::ValidatingMerged { .. }
         )
     }
 
@@ -135,7 +142,15 @@ impl Preparation {
     /// The delete of a typed key waits for the write in progress, which would otherwise store the deleted state again.
     fn is_ordered(&self) -> bool {
         let is_delete = self.version().is_tombstone() && self.write.origin.is_client();
-        self.write.request.is_ordered() || (is_delete && self.properties.data_type.is_some())
+        self.write.request.is_ordered()
+            || self.is_reviewed()
+            || (is_delete && self.properties.data_type.is_some())
+    }
+
+    /// Whether the validator judges the write only once the key has been read.
+    fn is_reviewed(&self) -> bool {
+        let needs_view = self.properties.sees_views() && !self.version().is_tombstone();
+        self.write.origin.is_client() && (needs_view || self.properties.sees_writes())
     }
 
     pub fn begin(&mut self) -> PutStep {
@@ -213,6 +228,31 @@ impl Preparation {
                 Err(failure) => return self.fail(failure.into()),
             }
         }
+        if self.is_reviewed() {
+            self.review(object)
+        } else {
+            self.decide(object)
+        }
+    }
+
+    fn review(&mut self, object: &Object) -> PutStep {
+        if self.properties.sees_writes() && !self.context.is_absent() {
+            self.context.restrict_to(&object.context());
+            self.context.fastest = Some(self.me.clone()); // If nothing is left of it, it is still not blind.
+        }
+        let live = canonical_siblings(object, self.version().written_at_ms);
+        let next = self.version().clone();
+        match Review::of_client(&self.write.request, next, &live, &self.properties) {
+            Some(review) => {
+                let question = review.question();
+                self.phase = Phase::Reviewing(review, Box::new(object.clone()));
+                PutStep::Ask(question)
+            }
+            None => self.decide(object),
+        }
+    }
+
+    fn decide(&mut self, object: &Object) -> PutStep {
         if self.version().is_tombstone() {
             // A delete without a context deletes what this node holds; a concurrent write survives it.
             let is_blind = self.context.is_absent();
@@ -272,11 +312,27 @@ impl Preparation {
                 Err(error) => self.fail(error),
             },
             Phase::Merging(merge) => self.on_merged(merge, answer),
-            Phase::ValidatingMerged { store, fuel } => match self.weigh(answer) {
-                Ok(()) => self.store_merged(*store, fuel),
-                Err(error) => {
+            Phase::Reviewing(mut review, object) => {
+                match review.on_answer(answer).map(|answer| self.weigh(answer)) {
+                    Some(Ok(())) => self.decide(&object),
+                    Some(Err(error)) => self.fail(error),
+                    None => {
+                        let question = review.question();
+                        self.phase = Phase::Reviewing(review, object);
+                        PutStep::Ask(question)
+                    }
+                }
+            }
+            Phase::ValidatingMerged {
+                mut review,
+                store,
+                fuel,
+            } => match review.on_answer(answer).map(|answer| self.weigh(answer)) {
+                Some(Ok(())) => self.store_merged(*store, fuel),
+                Some(Err(error)) => {
                     self.keep_siblings(format!("the merged value was not taken: {error}"))
                 }
+                None => self.review_merged(review, store, fuel),
             },
             later => {
                 self.phase = later; // It answered after its time.
@@ -296,11 +352,12 @@ impl Preparation {
 
     /// A late resolver cancels the merge; a late validator or type leaves the value without a verdict.
     pub fn on_timer(&mut self) -> PutStep {
+        self.is_review_late |= matches!(self.phase, Phase::Reviewing(..));
         let guest = match self.phase {
             Phase::Parsing | Phase::CheckingState | Phase::Merging(_) => {
                 self.properties.policy.resolver()
             }
-            Phase::Validating | Phase::ValidatingMerged { .. } => {
+            Phase::Validating | Phase::Reviewing(..) | Phase::ValidatingMerged { .. } => {
                 self.properties.validator.as_ref()
             }
             Phase::InLine if !self.is_ordered() => {
@@ -452,7 +509,7 @@ impl Preparation {
     fn validate(&mut self) -> PutStep {
         self.phase = Phase::Validating;
         match &self.properties.validator {
-            Some(validator) if !self.version().is_tombstone() => {
+            Some(validator) if !self.version().is_tombstone() && !self.is_reviewed() => {
                 validate(&self.write.request.key, validator, self.version())
             }
             _ => self.read(),
@@ -472,9 +529,15 @@ impl Preparation {
         let terms = &self.write.request.terms;
         // A merge in the background has such a request too.
         let is_blind = self.version().is_tombstone() && self.context.is_absent();
-        let purpose = if terms.condition.is_some() {
+        let purpose = if self.is_reviewed() && self.properties.needs_previous() {
+            ReadPurpose::Previous
+        } else if terms.condition.is_some() {
             ReadPurpose::Condition
-        } else if is_blind || self.properties.data_type.is_some() || !terms.request_id.is_empty() {
+        } else if is_blind
+            || self.is_reviewed()
+            || self.properties.data_type.is_some()
+            || !terms.request_id.is_empty()
+        {
             ReadPurpose::Latest
         } else if self.may_merge() {
             ReadPurpose::Merge
@@ -502,6 +565,9 @@ impl Preparation {
     fn merge(&mut self, local: &Object, uncovered: &Object) -> PutStep {
         if let Some(reason) = self.properties.paused() {
             return self.keep_siblings(reason);
+        }
+        if self.is_review_late {
+            return self.keep_siblings("the validation took too long");
         }
         let merge = Merge::of(self.own_version(), &self.context, local, uncovered);
         self.apply_policy(merge, local)
@@ -540,15 +606,28 @@ impl Preparation {
     }
 
     fn check_merged(&mut self, store: PendingWrite, fuel: u64) -> PutStep {
-        match &self.properties.validator {
-            Some(validator) if !store.version.is_tombstone() => {
-                let step = validate(&self.write.request.key, validator, &store.version);
-                let store = Box::new(store);
-                self.phase = Phase::ValidatingMerged { store, fuel };
-                step
-            }
-            _ => self.store_merged(store, fuel),
+        // The view that a typed put was judged by is that of this merge.
+        let is_judged = self.is_reviewed() && self.properties.sees_views();
+        let review = Review::of_merge(&self.write.request.key, &store.version, &self.properties);
+        match review.filter(|_| !is_judged && !store.version.is_tombstone()) {
+            Some(review) => self.review_merged(review, Box::new(store), fuel),
+            None => self.store_merged(store, fuel),
         }
+    }
+
+    fn review_merged(
+        &mut self,
+        review: Box<Review>,
+        store: Box<PendingWrite>,
+        fuel: u64,
+    ) -> PutStep {
+        let question = review.question();
+        self.phase = Phase::ValidatingMerged {
+            review,
+            store,
+            fuel,
+        };
+        PutStep::Ask(question)
     }
 
     /// A client's write is kept beside the siblings that it could not be merged with.

@@ -39,6 +39,8 @@ pub enum PutStep {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReadPurpose {
     Condition,
+    /// The validator must see the previous value, from R primaries.
+    Previous,
     /// What it stores depends on the key's latest state.
     Latest,
     /// The same, but only if the local copy has a value to merge with.

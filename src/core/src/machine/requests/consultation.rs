@@ -1,6 +1,6 @@
 //! Plans the read by which a write learns what its coordinator has missed (`docs/design.md#consulting-the-replicas`).
 //!
-//! Invariant: only a condition needs more answers than its write needs acknowledgements (law 2).
+//! Invariant: only a condition or a validator needs more answers than its write needs acknowledgements (law 2).
 
 use super::put_plan::PutPlan;
 use crate::bucket::zones::QuorumScope;
@@ -20,7 +20,7 @@ pub struct Consultation {
     pub write: RequestId,
     pub request: GetRequest,
     pub until: Millis,
-    /// With so many answers the write goes on although the read has failed. None for a condition.
+    /// With so many answers the write goes on although the read has failed. None for a condition or a validator.
     pub enough: Option<Needed>,
     pub next: Option<Box<Self>>,
     /// The read has ended without an answer from a whole replica.
@@ -59,7 +59,10 @@ impl Consultation {
         let patient = judge_by(cx.now.monotonic, put.deadline());
         let brief = patient.min(cx.now.monotonic.after(LATEST_READ_MS));
         let primaries = &scope.list.primaries;
-        if purpose != ReadPurpose::Condition {
+        if purpose == ReadPurpose::Previous {
+            let needed = scope.read_quorum(cx.view.properties(&request.key)?, None, None);
+            own.request.pr = Some(needed.answers.max(needed.primaries));
+        } else if purpose != ReadPurpose::Condition {
             let properties = cx.view.properties(&request.key)?;
             let replicas = (primaries.len() as u8).min(
                 if properties.zoning.is_per_zone && scope.remote.is_empty() {

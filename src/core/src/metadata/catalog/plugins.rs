@@ -5,7 +5,7 @@
 //! Invariant: a plugin that a bucket uses exists, even if a node that did not know of that use removed it.
 
 use super::Catalog;
-use crate::bucket::{Binding, Properties, Scaling};
+use crate::bucket::{Binding, Properties, Scaling, ValidatorSight};
 use crate::limits::{FUEL_DEFAULT, PLUGINS_REMOVED_MAX};
 use crate::metadata::row::{Fact, PluginFacts, RemovedPlugin, Subject};
 use crate::names::{BucketName, Digest};
@@ -120,6 +120,12 @@ impl Catalog {
             .is_some_and(|facts| facts.is_editor)
     }
 
+    pub fn validator_sight(&self, bucket: &Properties) -> ValidatorSight {
+        let validator = bucket.validator.as_ref();
+        let facts = validator.and_then(|validator| self.plugin(validator.digest));
+        facts.map(|facts| facts.sight).unwrap_or_default()
+    }
+
     /// Whether the plugin was removed, and no bucket uses it.
     pub fn has_removed_plugin(&self, digest: Digest) -> bool {
         let fact = self.fact(&Subject::Plugin(digest));
@@ -221,6 +227,7 @@ mod tests {
             graded: None,
             fuel: FUEL_DEFAULT,
             is_editor: false,
+            sight: Default::default(),
         }
     }
 

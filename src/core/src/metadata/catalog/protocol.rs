@@ -6,13 +6,14 @@
 //! Invariant: a catalog without such a bucket accepts every version.
 
 use super::Catalog;
+use crate::bucket::{SIGHT_SINCE, ValidatorSight};
 use crate::metadata::row::LIBRARIES_SINCE;
 use crate::names::{BucketName, NodeId};
 
 /// A node cannot take part, because it would not understand one of the buckets.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "node {node} speaks version {found} of the peer protocol, and the bucket {bucket} needs version {needed} for its type, collections, zones, request ids, feed or resolver; upgrade the node, or remove every such bucket"
+    "node {node} speaks version {found} of the peer protocol, and the bucket {bucket} needs version {needed} for its type, collections, zones, request ids, feed, resolver or validator; upgrade the node, or remove every such bucket"
 )]
 pub struct NodeTooOld {
     pub node: NodeId,
@@ -28,6 +29,9 @@ impl Catalog {
             let mut needed = properties.protocol_needed();
             if self.parses_puts(properties) {
                 needed = needed.max(LIBRARIES_SINCE);
+            }
+            if self.validator_sight(properties) != ValidatorSight::Stored {
+                needed = needed.max(SIGHT_SINCE);
             }
             if found < needed {
                 return Err(NodeTooOld {

@@ -67,7 +67,7 @@ fn union(question: &Question) -> Answer {
                 fuel: 1,
             }
         }
-        Ask::Validate(_) => Answer::Judged {
+        Ask::Validate(_) | Ask::Review(_) => Answer::Judged {
             judgement: Judgement::Accepted,
             fuel: 1,
         },

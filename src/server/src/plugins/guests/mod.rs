@@ -97,7 +97,7 @@ impl Guests {
 fn role(question: &Question) -> &'static str {
     match question.ask {
         Ask::Resolve(_) => "resolver",
-        Ask::Validate(_) => "validator",
+        Ask::Validate(_) | Ask::Review(_) => "validator",
         Ask::Parse(_) => "editor",
         Ask::Apply { .. } | Ask::View(_) | Ask::Query { .. } => "updater",
     }

@@ -6,11 +6,13 @@
 //! Invariant: at most `UPLOADS_MAX` are under way, and each ends.
 
 pub(crate) mod rpc;
+mod script;
 
 use super::distribution::{Plugins, PushError};
 use super::shipped::ShippedPlugin;
 use crate::peers::client::client;
 use bytes::Bytes;
+use rejoin_core::bucket::{SIGHT_SINCE, ValidatorSight};
 use rejoin_core::limits::FUEL_DEFAULT;
 use rejoin_core::limits::resolving::QUERIES_SINCE;
 use rejoin_core::limits::versions::{STAGE_TIMEOUT_MS, UPLOAD_STAGE_MS_MAX};
@@ -72,6 +74,14 @@ pub struct Uploader {
     pub origin: Origin,
 }
 
+/// What a client has sent.
+pub struct Received {
+    pub bytes: Bytes,
+    /// The name of the file, if the bytes are a script's source.
+    pub script_name: Option<String>,
+    pub permit: OwnedSemaphorePermit,
+}
+
 /// An upload that goes on when this is dropped.
 pub struct Upload {
     pub progress: watch::Receiver<UploadProgress>,
@@ -86,16 +96,21 @@ impl Plugins {
     }
 
     /// Starts processing a client's plugin.
-    pub fn upload(
-        self: &Arc<Self>,
-        (bytes, place): (Bytes, OwnedSemaphorePermit),
-        uploader: Uploader,
-    ) -> Upload {
+    pub fn upload(self: &Arc<Self>, received: Received, uploader: Uploader) -> Upload {
         let (told, progress) = watch::channel(UploadProgress::default());
         let plugins = Arc::clone(self);
         let end = for_request("an upload", async move {
-            let _place = place;
-            plugins.take_in(bytes, &uploader, &told).await
+            let _permit = received.permit;
+            let accepted = match &received.script_name {
+                Some(name) => {
+                    plugins
+                        .take_in_script(name, &received.bytes, &uploader, &told)
+                        .await?
+                }
+                None => plugins.take_in(received.bytes, &uploader, &told).await?,
+            };
+            plugins.spread(accepted, &told).await;
+            Ok(())
         });
         Upload { progress, end }
     }
@@ -112,33 +127,36 @@ impl Plugins {
                 origin: Origin::Stored,
             };
             let told = watch::Sender::default();
-            plugins
-                .take_in(Bytes::from_static(shipped.bytes), &uploader, &told)
-                .await
+            let bytes = Bytes::from_static(shipped.bytes);
+            let accepted = plugins.take_in(bytes, &uploader, &told).await?;
+            plugins.spread(accepted, &told).await;
+            Ok(())
         })
     }
 
-    /// Checks a plugin and its laws, makes it known, and waits for the nodes that can be reached.
+    /// Checks a plugin and its laws, and makes it known.
     async fn take_in(
         &self,
         bytes: Bytes,
         uploader: &Uploader,
         told: &watch::Sender<UploadProgress>,
-    ) -> Result<(), PushError> {
-        let arriving = self.arriving.read().await;
+    ) -> Result<Accepted, PushError> {
+        let _arriving = self.arriving.read().await;
         let was_here = self.library().has(name_of(&bytes).await?).await?;
         let admitted = self.library().admit_from(bytes, uploader.origin).await?;
-        let digest = admitted.digest;
         told.send_modify(|progress| progress.phase = Phase::Checking);
-        let accepted = Arc::new(self.accept(&admitted, uploader, was_here).await?);
-        drop(arriving); // The catalog names it now.
+        self.accept(&admitted, uploader, was_here).await
+    }
+
+    /// Waits for the nodes that can be reached.
+    async fn spread(&self, accepted: Accepted, told: &watch::Sender<UploadProgress>) {
+        let digest = accepted.digest;
         told.send_modify(|progress| {
             progress.phase = Phase::Staging;
             progress.nodes_ready = 1;
-            progress.accepted = Some(accepted);
+            progress.accepted = Some(Arc::new(accepted));
         });
         self.stage_at_peers(digest, told).await;
-        Ok(())
     }
 
     async fn accept(
@@ -198,7 +216,7 @@ impl Plugins {
             self.forget(digest).await?;
         }
         let report = graded?;
-        let mut facts = facts(admitted, report.as_ref());
+        let mut facts = facts(admitted, report.as_ref(), self.usable_sight(admitted));
         if let Some(shipped) = shipped {
             facts.graded = shipped.graded();
             facts.fuel = admitted.description.limits.fuel.unwrap_or(shipped.fuel());
@@ -247,7 +265,20 @@ impl Plugins {
             let what = "a data type with queries or the extra `whole-state`";
             self.membership.snapshot().require(what, QUERIES_SINCE)?;
         }
+        if admitted.description.sight == ValidatorSight::Writes {
+            let what = "a validator that sees whole writes";
+            self.membership.snapshot().require(what, SIGHT_SINCE)?;
+        }
         Ok(())
+    }
+
+    /// What a plugin's row may say that it sees.
+    pub(super) fn usable_sight(&self, admitted: &Admitted) -> ValidatorSight {
+        if self.membership.snapshot().cluster_version() >= SIGHT_SINCE {
+            admitted.description.sight
+        } else {
+            ValidatorSight::Stored
+        }
     }
 
     /// A name and version name one plugin for good.
@@ -310,7 +341,7 @@ async fn stage_until(channel: Channel, digest: Digest, end: Instant) -> Result<(
     ))
 }
 
-fn facts(admitted: &Admitted, report: Option<&LawReport>) -> PluginFacts {
+fn facts(admitted: &Admitted, report: Option<&LawReport>, sight: ValidatorSight) -> PluginFacts {
     PluginFacts {
         name: admitted.description.name.clone(),
         version: admitted.description.version.clone(),
@@ -325,5 +356,6 @@ fn facts(admitted: &Admitted, report: Option<&LawReport>) -> PluginFacts {
             .fuel
             .unwrap_or_else(|| report.map_or(FUEL_DEFAULT, LawReport::fuel_granted)),
         is_editor: admitted.is_editor,
+        sight,
     }
 }

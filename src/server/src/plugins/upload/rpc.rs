@@ -4,7 +4,7 @@
 //!
 //! Invariant: an incomplete upload leaves nothing behind.
 
-use super::{Phase, Upload, UploadProgress, Uploader};
+use super::{Phase, Received, Upload, UploadProgress, Uploader};
 use crate::admission::permission::Permission;
 use crate::node::Node;
 use crate::plugins::distribution::PushError;
@@ -24,7 +24,6 @@ use rejoin_wire::upload::RESTORED_HEADER;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinError;
 use tokio_stream::Stream;
 use tonic::{Request, Status, Streaming};
@@ -37,9 +36,6 @@ const RECEIVE_TIMEOUT: Duration = Duration::from_secs(300);
 const PUSH_PATIENCE: Duration = Duration::from_secs(50);
 /// How often `Upload` reports progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The received bytes, and their upload permit.
-pub type Received = (Bytes, OwnedSemaphorePermit);
 
 /// The progress stream of `Upload`.
 pub type UploadEvents = Pin<Box<dyn Stream<Item = Result<proto::UploadProgress, Status>> + Send>>;
@@ -181,10 +177,17 @@ pub async fn receive(
         Origin::Upload => host.node.config.plugin_bytes_max,
         Origin::Stored => PLUGIN_BYTES_MAX,
     };
-    let place = host.plugins.place()?;
+    let permit = host.plugins.place()?;
     let received = tokio::time::timeout(RECEIVE_TIMEOUT, receive_parts(parts, limit)).await;
     match received {
-        Ok(received) => Ok((received?, place)),
+        Ok(received) => {
+            let (script_name, bytes) = received?;
+            Ok(Received {
+                bytes,
+                script_name: Some(script_name).filter(|name| !name.is_empty()),
+                permit,
+            })
+        }
         Err(_) => {
             let error = format!(
                 "the upload took more than {} s to arrive, and nothing was stored; push again over a faster connection",
@@ -195,10 +198,11 @@ pub async fn receive(
     }
 }
 
+/// Returns `script_name` and the bytes.
 async fn receive_parts(
     mut parts: Streaming<proto::PushRequest>,
     limit: usize,
-) -> Result<Bytes, Status> {
+) -> Result<(String, Bytes), Status> {
     let Some(Part::Start(start)) = next(&mut parts).await? else {
         let error = "the first message must be `start`, with the size of the plugin";
         return Err(status::invalid(Reason::NoStart, error));
@@ -224,7 +228,8 @@ async fn receive_parts(
         }
         bytes.extend_from_slice(&chunk);
     }
-    check_complete(&start, bytes.freeze()).await
+    let bytes = check_complete(&start, bytes.freeze()).await?;
+    Ok((start.script_name, bytes))
 }
 
 async fn next(parts: &mut Streaming<proto::PushRequest>) -> Result<Option<Part>, Status> {

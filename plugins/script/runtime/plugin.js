@@ -1,0 +1,140 @@
+// The plugin contract for one script. engine/contract.c calls these exports, and reads each answer as [case, text, text].
+//
+// Invariant: whatever a script throws keeps the siblings or refuses the write.
+
+import { prepare } from "./environment.js";
+import { native } from "./native.js";
+import { nearestNumber } from "./numbers.js";
+import { Script, UnfitValue } from "./script.js";
+
+/** @typedef {[number, string, string]} Answer */
+
+/**
+ * What the analysis has found out about a script.
+ * @typedef {object} Plan
+ * @property {import("./script.js").Domain} domain
+ * @property {string[][]} samples Each is a key, followed by its siblings.
+ * @property {string[]} operations
+ * @property {[string, string][]} extras Of `describe`.
+ */
+
+const OK = 0;
+const REFUSED = 1;
+const KEEP_SIBLINGS = 3;
+
+/** @type {Script} */
+let script;
+/** @type {Plan} */
+let plan;
+/** @type {[string, string]} */
+let identity;
+
+/**
+ * Runs the script's top level, before the snapshot.
+ * @param {string} request
+ * @returns {string}
+ */
+export function install(request) {
+  const { name, version, file, source, plan: planText } = JSON.parse(request);
+  plan = JSON.parse(planText);
+  identity = [name, version];
+  prepare(plan.domain.inherited);
+  script = new Script(file, native.evaluate(file, source), plan.domain);
+  return "{}";
+}
+
+/** @returns {[string, string, string[][], string[][], boolean]} */
+export function describe() {
+  return [...identity, plan.samples, plan.extras, Boolean(script.module.merge)];
+}
+
+/** @returns {string[]} */
+export function operations() {
+  return plan.operations;
+}
+
+/** @type {(params: ArrayBuffer) => Answer} */
+export function checkParams(params) {
+  try {
+    call("", params);
+    return [OK, "", ""];
+  } catch (error) {
+    return [REFUSED, script.explain(error), ""];
+  }
+}
+
+/** @type {(key: string, siblings: ArrayBuffer[], params: ArrayBuffer) => Answer} */
+export function resolve(key, siblings, params) {
+  try {
+    return [OK, script.merge(siblings, call(key, params)), ""];
+  } catch (error) {
+    // A misspelt name is no decision to keep the siblings, and the law check has to see it.
+    if (error instanceof ReferenceError) throw script.explain(error);
+    return [KEEP_SIBLINGS, script.explain(error), ""];
+  }
+}
+
+/** @type {(key: string, value: ArrayBuffer, extras: Record<string, ArrayBuffer | undefined>, params: ArrayBuffer) => Answer} */
+export function validate(key, value, extras, params) {
+  return refusing("", () => {
+    const action = extras.action && native.text(extras.action);
+    script.validate(action === "delete" ? undefined : value, {
+      ...call(key, params),
+      action,
+      caller: extras.caller && native.text(extras.caller),
+      previous: extras.previous && jsonOrText(extras.previous),
+      operation: extras.operation && jsonOrText(extras.operation),
+    });
+    return "";
+  });
+}
+
+/**
+ * @type {(key: string, state: ArrayBuffer | undefined, operation: ArrayBuffer, actor: string, counter: number, now: number,
+ *   params: ArrayBuffer) => Answer}
+ */
+export function apply(key, state, operation, actor, counter, now, params) {
+  return refusing("", () => script.apply(state, operation, { ...call(key, params), actor, counter, now }));
+}
+
+/** @type {(key: string, state: ArrayBuffer, params: ArrayBuffer) => Answer} */
+export function view(key, state, params) {
+  return refusing("application/json", () => script.view(state, call(key, params)));
+}
+
+/**
+ * @param {string} key
+ * @param {ArrayBuffer} params
+ * @returns {import("./script.js").Call}
+ */
+function call(key, params) {
+  return { key, params: params.byteLength ? script.read(params, "the params", { any: true }, "") : {} };
+}
+
+/**
+ * A value from before the validator may be anything, and a write that replaces it must still be possible.
+ * @param {ArrayBuffer} bytes
+ * @returns {unknown}
+ */
+function jsonOrText(bytes) {
+  try {
+    return native.parse(bytes, nearestNumber);
+  } catch {
+    return native.text(bytes);
+  }
+}
+
+/**
+ * @param {string} contentType
+ * @param {() => string} work
+ * @returns {Answer}
+ */
+function refusing(contentType, work) {
+  try {
+    return [OK, work(), contentType];
+  } catch (error) {
+    const { code } = Object(error);
+    const usual = error instanceof UnfitValue ? "unfit-value" : "refused";
+    return [REFUSED, typeof code === "string" && /^[ -~]+$/.test(code) ? code : usual, script.explain(error)];
+  }
+}

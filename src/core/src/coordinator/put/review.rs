@@ -1,0 +1,248 @@
+//! Asks a bucket's validator about one write, after working out what that validator wants to see.
+//!
+//! The previous and the next value are those that a get would show, so the bucket's resolver may be asked first. `validation` says
+//! what the verdict means.
+//!
+//! Invariant: a write is accepted only if it was accepted beside each previous value.
+
+use crate::bucket::{Binding, Policy, Properties, ValidatorSight};
+use crate::causality::version::{Content, Version};
+use crate::coordinator::request::{PutRequest, WriteKind};
+use crate::names::Key;
+use crate::reconcile::answer::{Answer, Judgement};
+use crate::reconcile::question::{Ask, Question, canonical};
+use crate::reconcile::review::{ReviewedWrite, WriteAction};
+use crate::reconcile::verdict::{Verdict, believe, last_write_wins};
+use bytes::Bytes;
+
+/// The questions about one write.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Review {
+    key: Key,
+    validator: Binding,
+    sight: ValidatorSight,
+    write: ReviewedWrite,
+    /// Those that have not been judged yet.
+    previous: Vec<Version>,
+    /// What the resolver still has to be asked; the last comes first.
+    pending: Vec<(Side, Question)>,
+    value_bytes_max: usize,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Side {
+    Previous,
+    Next,
+}
+
+impl Review {
+    /// A client's write to a key with these live values, in canonical order. For an operation, `next` is the new state. None
+    /// without a validator.
+    pub fn of_client(
+        request: &PutRequest,
+        mut next: Version,
+        live: &[Version],
+        properties: &Properties,
+    ) -> Option<Box<Self>> {
+        let (action, states) = match request.terms.kind {
+            WriteKind::Operation => (WriteAction::Apply, vec![next.clone()]),
+            WriteKind::Version if next.is_tombstone() => (WriteAction::Delete, Vec::new()),
+            // A put to a typed key is merged into its state.
+            WriteKind::Version => (WriteAction::Put, [live, &[next.clone()]].concat()),
+        };
+        if action == WriteAction::Delete {
+            next.content = Content::Value(Bytes::new());
+        }
+        let operation = request.version.bytes();
+        let write = ReviewedWrite {
+            caller: request.terms.caller.clone(),
+            operation: operation.filter(|_| action == WriteAction::Apply).cloned(),
+            ..ReviewedWrite::new(action, next)
+        };
+        let mut review = Self::new(&request.key, write, states, properties)?;
+        if properties.sees_writes() {
+            review.show_previous(live, properties);
+        }
+        Some(review)
+    }
+
+    /// The result of a merge. None without a validator.
+    pub fn of_merge(key: &Key, merged: &Version, properties: &Properties) -> Option<Box<Self>> {
+        let write = ReviewedWrite::new(WriteAction::Merge, merged.clone());
+        Self::new(key, write, vec![merged.clone()], properties)
+    }
+
+    /// What to ask now.
+    pub fn question(&self) -> Box<Question> {
+        if let Some((_, question)) = self.pending.last() {
+            return Box::new(question.clone());
+        }
+        let ask = match self.sight {
+            ValidatorSight::Stored | ValidatorSight::Views => {
+                Ask::Validate(self.write.next.clone())
+            }
+            ValidatorSight::Writes => Ask::Review(Box::new(ReviewedWrite {
+                previous: self.previous.last().and_then(Version::bytes).cloned(),
+                ..self.write.clone()
+            })),
+        };
+        Box::new(Question {
+            key: self.key.clone(),
+            binding: self.validator.clone(),
+            ask,
+        })
+    }
+
+    /// Returns the answer that decides; none if there is another question.
+    pub fn on_answer(&mut self, answer: Answer) -> Option<Answer> {
+        let Some((side, question)) = self.pending.pop() else {
+            self.previous.pop();
+            let is_accepted = matches!(
+                answer,
+                Answer::Judged {
+                    judgement: Judgement::Accepted,
+                    ..
+                }
+            );
+            return (!is_accepted || self.previous.is_empty()).then_some(answer);
+        };
+        match (question.ask, answer) {
+            (Ask::Resolve(siblings), answer) => {
+                let verdict = believe(answer, &question.binding, &siblings, self.value_bytes_max);
+                if let Verdict::One { version, .. } = verdict {
+                    self.previous = vec![version];
+                }
+            }
+            (
+                _,
+                Answer::Applied {
+                    view: Some(view), ..
+                },
+            ) => match side {
+                Side::Previous => self.previous = vec![Version::value(view.value, 0)],
+                Side::Next => {
+                    self.write.next.content = Content::Value(view.value);
+                    self.write.next.content_type = view.content_type;
+                }
+            },
+            (_, failure) => return Some(failure),
+        }
+        None
+    }
+
+    fn new(
+        key: &Key,
+        write: ReviewedWrite,
+        states: Vec<Version>,
+        properties: &Properties,
+    ) -> Option<Box<Self>> {
+        let mut review = Box::new(Self {
+            key: key.clone(),
+            validator: properties.validator.clone()?,
+            sight: properties.validator_sight,
+            write,
+            previous: Vec::new(),
+            pending: Vec::new(),
+            value_bytes_max: properties.value_bytes_max,
+        });
+        if properties.sees_views() && !states.is_empty() {
+            review.ask_resolver(Side::Next, view_of(canonical(states)), properties);
+        }
+        Some(review)
+    }
+
+    fn show_previous(&mut self, live: &[Version], properties: &Properties) {
+        self.previous = live.to_vec();
+        self.previous.dedup_by(|a, b| a.content == b.content);
+        if properties.sees_views() && !live.is_empty() {
+            self.ask_resolver(Side::Previous, view_of(live.to_vec()), properties);
+        } else if properties.policy == Policy::LastWriteWins {
+            self.previous = Vec::from_iter(last_write_wins(live, self.write.next.written_at_ms));
+        } else if live.len() > 1 && properties.paused().is_none() {
+            self.ask_resolver(Side::Previous, Ask::Resolve(live.to_vec()), properties);
+        }
+    }
+
+    fn ask_resolver(&mut self, side: Side, ask: Ask, properties: &Properties) {
+        if let Some(binding) = properties.policy.resolver() {
+            let question = Question {
+                key: self.key.clone(),
+                binding: binding.clone(),
+                ask,
+            };
+            self.pending.push((side, question));
+        }
+    }
+}
+
+fn view_of(siblings: Vec<Version>) -> Ask {
+    Ask::Apply {
+        siblings,
+        operations: Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::preparation::Preparation;
+    use super::super::receipts::RecentReceipts;
+    use super::super::step::{ClientWrite, LocalCopy, PutOrigin, PutStep};
+    use super::*;
+    use crate::bucket::ValidatorMode;
+    use crate::causality::context::Context;
+    use crate::causality::dot::{Actor, Incarnation};
+    use crate::causality::object::Object;
+    use crate::names::{BucketName, ClientId, Digest, Millis, NodeId, Now};
+    use crate::reconcile::answer::Resolution;
+
+    /// The resolver's answer about the previous value lacks the client's value, which would be lost.
+    #[test]
+    fn late_answer_about_the_previous_value_is_not_taken_for_the_merge() {
+        let properties = Properties {
+            policy: Policy::Resolver(Binding::new(Digest([1; 32]))),
+            merge_on_put: true,
+            validator: Some(Binding::new(Digest([2; 32]))),
+            validator_sight: ValidatorSight::Writes,
+            validator_mode: ValidatorMode::Warn,
+            ..Properties::default()
+        };
+        let key = Key::new(BucketName::new("b").unwrap(), "k".into()).unwrap();
+        let write = ClientWrite {
+            origin: PutOrigin::Client(ClientId(0)),
+            request: PutRequest::new(key, Context::default(), Version::value("new", 0)),
+            deadline: Millis(1_000),
+        };
+        let mut object = Object::default();
+        for (number, value) in [(1, "a"), (2, "b")] {
+            let actor = Actor {
+                incarnation: Incarnation(number),
+                epoch: 1,
+            };
+            object.event(actor, Version::value(value, 1));
+        }
+        let mut put = Preparation::new(write, properties, NodeId::new("n").unwrap(), 2);
+        put.begin();
+        let first = put.on_local(LocalCopy {
+            object: &object,
+            recent: &RecentReceipts::default(),
+            now: Now {
+                monotonic: Millis(0),
+                wall_ms: 2,
+            },
+        });
+        assert!(matches!(first, PutStep::Ask(question) if matches!(question.ask, Ask::Resolve(_))));
+        put.on_timer();
+        let last = match put.on_timer() {
+            PutStep::Ask(_) => put.on_answer(Answer::Resolved {
+                resolution: Resolution::Merged("a+b".into()),
+                fuel: 1,
+            }),
+            step => step,
+        };
+        let PutStep::Store(stored) = last else {
+            panic!("{last:?}");
+        };
+        assert_eq!(stored.version.bytes(), Some(&Bytes::from("new")));
+        assert!(stored.context.is_empty());
+    }
+}

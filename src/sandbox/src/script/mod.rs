@@ -1,0 +1,148 @@
+//! Packs one JavaScript file into an ordinary plugin (`docs/scripts.md`).
+//!
+//! The engine of `plugins/script` first analyses the script. A second instance then runs its top level, and its memory becomes the
+//! data of the plugin. Nothing after that knows of scripts: the result is inspected, compiled and graded like any upload.
+//!
+//! Invariant: a release packs the same file and version into the same bytes on every node.
+
+mod engine;
+mod snapshot;
+
+use crate::guest::check_name;
+use crate::upload_error::UploadError;
+use bytes::Bytes;
+use engine::{ANALYSIS_MODULES, PLUGIN_MODULES, ScriptEngine};
+use serde::Deserialize;
+use serde_json::json;
+
+pub use snapshot::source_of;
+
+/// The version of a script's first push, and of one that is only tested.
+pub const FIRST_VERSION: &str = "1.0.0";
+/// Larger programs want packages and a bundler.
+const SOURCE_BYTES_MAX: usize = 128 * 1024;
+/// The file's name stands in error messages.
+const FILE_NAME_BYTES_MAX: usize = 80;
+/// Fuel for reading the source, running its top level and trying its examples: about two seconds.
+const LOAD_FUEL: u64 = 3_000_000_000;
+/// Fuel of the search for a counterexample: about two seconds, or two thousand small cases.
+const SEARCH_FUEL: u64 = 3_000_000_000;
+
+/// A script's source, with its name.
+#[derive(Debug, Clone)]
+pub struct Script {
+    /// Of the plugin.
+    pub name: String,
+    /// With line feeds, and without a byte order mark.
+    pub source: String,
+    file: String,
+}
+
+/// An answer of `analysis/analysis.js`.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Finding {
+    problem: Option<String>,
+    plan: Option<String>,
+    #[serde(default)]
+    functions: Vec<String>,
+    #[serde(default)]
+    is_done: bool,
+}
+
+/// The name of a script's file without its extension; none for another file.
+pub fn script_stem(file: &str) -> Option<&str> {
+    let (stem, extension) = file.rsplit_once('.')?;
+    let is_script = ["js", "mjs"]
+        .iter()
+        .any(|known| extension.eq_ignore_ascii_case(known));
+    is_script.then_some(stem)
+}
+
+impl Script {
+    /// The file's name may lack its extension.
+    pub fn new(file: &str, bytes: &[u8]) -> Result<Self, UploadError> {
+        let stem = script_stem(file).unwrap_or(file);
+        let name = stem.to_ascii_lowercase().replace(['_', ' ', '.'], "-");
+        if check_name(&name).is_err() {
+            let file = &file[..file.floor_char_boundary(FILE_NAME_BYTES_MAX)];
+            return Err(refused(format!(
+                "a plugin is named after its file, and {file:?} gives no name; use up to 64 letters, digits and `-`, starting with a letter"
+            )));
+        }
+        if bytes.starts_with(b"\0asm") {
+            return Err(refused(format!(
+                "{file} is WebAssembly; name it {name}.wasm"
+            )));
+        }
+        let source = rejoin_system::text::decode(bytes)
+            .map_err(|error| refused(format!("{file}: {error}")))?;
+        let source = source.replace("\r\n", "\n").replace('\r', "\n");
+        if source.len() > SOURCE_BYTES_MAX {
+            return Err(refused(format!(
+                "{file} has {} bytes, and the limit is {SOURCE_BYTES_MAX}; for a larger program, see `rejoin plugin new --lang js`",
+                source.len()
+            )));
+        }
+        Ok(Self {
+            file: format!("{name}.js"),
+            name,
+            source,
+        })
+    }
+
+    /// The plugin, as a core module. Blocks for seconds.
+    pub fn pack(&self, version: &str) -> Result<Bytes, UploadError> {
+        let (plan, functions) = self.analyse()?;
+        let mut engine = ScriptEngine::start(&PLUGIN_MODULES)?;
+        let request = json!({
+            "name": self.name,
+            "version": version,
+            "file": self.file,
+            "source": self.source,
+            "plan": plan,
+        });
+        engine.call("install", &request.to_string(), LOAD_FUEL)?;
+        snapshot::plugin(engine.settled_memory()?, &functions, &self.source)
+    }
+
+    /// Returns the plan for `runtime/plugin.js`, and the functions that the script exports.
+    fn analyse(&self) -> Result<(String, Vec<String>), UploadError> {
+        let mut engine = ScriptEngine::start(&ANALYSIS_MODULES)?;
+        let request = json!({ "file": self.file, "source": self.source });
+        let first = Finding::parse(&engine.call("analyze", &request.to_string(), LOAD_FUEL)?)?;
+        let mut plan = first.plan.unwrap_or_default();
+        let mut fuel = if first.is_done { 0 } else { SEARCH_FUEL };
+        // A trap ends the search, and is no verdict: the case may have been far larger than real values.
+        while fuel > 0
+            && let Ok(answer) = engine.call("search", "", fuel)
+        {
+            let finding = Finding::parse(&answer)?;
+            plan = finding.plan.unwrap_or(plan);
+            fuel = if finding.is_done {
+                0
+            } else {
+                engine.fuel_left()
+            };
+        }
+        Ok((plan, first.functions))
+    }
+}
+
+impl Finding {
+    fn parse(answer: &str) -> Result<Self, UploadError> {
+        let finding: Self = serde_json::from_str(answer).map_err(|error| {
+            refused(format!("it has changed `JSON` or another global: {error}"))
+        })?;
+        match finding.problem {
+            Some(problem) => Err(refused(problem)),
+            None => Ok(finding),
+        }
+    }
+}
+
+fn refused(message: String) -> UploadError {
+    UploadError::Script {
+        message: rejoin_core::reconcile::answer::shown(&message),
+    }
+}
