@@ -238,3 +238,36 @@ async fn json_schema_judges_the_views_of_a_typed_bucket() {
     harness.run(0, "delete tags k").await.unwrap();
     harness.end().await;
 }
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn type_is_its_own_validator_in_each_version_and_refuses_no_retry() {
+    const SEATS: &str = r#"export const operations = [{ take: 1 }];
+        export const apply = (state, { take }, { actor, counter }) => ({ [`${actor}/${counter}`]: take });
+        export const merge = (a, b) => Object.fromEntries(Object.keys({ ...a, ...b }).map((id) => [id, Math.max(a[id] ?? 0, b[id] ?? 0)]));
+        export const view = (state) => Object.values(state).reduce((sum, taken) => sum + taken, 0);
+        export function validate(next, { previous = 0, operation }) {
+          if (operation && previous + operation.take > 40) throw new Error("sold out");
+        }"#;
+    let mut harness = Harness::of(1).await;
+    push(&harness, "seats.js", SEATS).await;
+    harness.edit(&format!("bucket create seats --n 1 --r 1 --w 1 --type seats --exact {PATIENT} --validator-limit wall=2s")).await;
+    let take = |id: usize| format!(r#"apply seats k {{"take":1}} --request-id {id}"#);
+    for id in 0..40 {
+        harness.run(0, &take(id)).await.unwrap();
+    }
+    assert!(refusal(&harness, 0, &take(40)).await.contains("sold out"));
+    // Only the state remembers the first operation now.
+    harness.kill(0).await;
+    harness.restart(0).await;
+    until("the retry is acknowledged", async || {
+        harness.run(0, &take(0)).await.is_ok()
+    })
+    .await;
+
+    push(&harness, "seats.js", &SEATS.replace("40", "41")).await;
+    harness.edit("plugin activate seats seats").await;
+    harness.run(0, &take(40)).await.unwrap();
+    assert!(refusal(&harness, 0, &take(41)).await.contains("sold out"));
+    harness.end().await;
+}

@@ -9,7 +9,7 @@ import { exactNumber } from "../runtime/numbers.js";
 import { explain, Script, UnfitValue } from "../runtime/script.js";
 import { declaredShape, inferredShape } from "./inference.js";
 import { Search } from "./search.js";
-import { forbiddenUse, lineOf, vocabularyOf } from "./source.js";
+import { forbiddenUse, lineOf, seesWrites, vocabularyOf } from "./source.js";
 import { reads, tokenize } from "./tokens.js";
 
 /** @typedef {import("../runtime/plugin.js").Plan} Plan */
@@ -17,8 +17,6 @@ import { reads, tokenize } from "./tokens.js";
 /** @typedef {{ plan?: string, functions?: string[], isDone?: boolean }} Finding */
 
 const FUNCTIONS = ["merge", "validate", "apply", "view"];
-/** A validator that names one of these is shown each write, at the price of reading the key first. */
-const WRITE_PARTS = ["previous", "caller", "action", "operation"];
 const EXAMPLES_MAX = 32;
 const SHOWN_MAX = 200;
 const CALL = { key: "key", params: {} };
@@ -101,6 +99,7 @@ function examine(source) {
     plan.samples.push([CALL.key, ...[0, 1, 2].map((offset) => examples[(index + offset) % examples.length] ?? "")]);
   }
   searcher = new Search(script, parsed, vocabulary);
+  if (module.merge && !domain.isDeclared) searcher.excludeNegatives();
   // The views and operations of a data type would need such a trial too.
   if (module.merge && !module.apply && !domain.isDeclared) searcher.admitLargeIntegers();
   return { plan: JSON.stringify(plan), functions, isDone: !module.merge };
@@ -180,21 +179,11 @@ function texts(module, name) {
  * @returns {[string, string][]}
  */
 function extras(module, tokens) {
-  const seesWrites = tokens.some(({ text }) => WRITE_PARTS.includes(text)) && takesCall(module.validate);
   /** @type {[string, string][]} */
   const all = [["script", `${file}:${lineOf(tokens, module.merge ? "merge" : "validate")}`]];
-  if (module.validate) all.push(["validates", seesWrites ? "writes" : "views"]);
+  if (module.validate) all.push(["validates", seesWrites(module.validate) ? "writes" : "views"]);
   if (module.serial === false) all.push(["not-serial", ""]);
   return all;
-}
-
-/**
- * Whether a function may look at its second argument.
- * @param {unknown} validate
- * @returns {boolean}
- */
-function takesCall(validate) {
-  return !/^(function\s*\w*\s*)?(\(\s*\w*\s*\)|\w+\s*=>)/.test(String(validate)) || String(validate).includes("arguments");
 }
 
 /**

@@ -123,6 +123,7 @@ export class Generator {
       case "items":
         return this.repeat(place, () => this.value(/** @type {Place} */ (place.items)));
       case "string":
+      case "date":
         return this.string(place.strings, this.words);
       case "words":
         return this.pick(place.shape.words ?? []);
@@ -131,6 +132,8 @@ export class Generator {
         return this.number(place, kind === "integer");
       case "bigint":
         return this.pick(LARGE_INTEGERS);
+      case "negative":
+        return -1 - this.below(2);
       case "boolean":
         return this.oneIn(2);
       case "null":

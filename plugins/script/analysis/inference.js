@@ -2,6 +2,8 @@
 //
 // Invariant: an inferred shape fits every example, and has a field only if an example has it or the object is a map.
 
+import { isDate } from "../runtime/shape.js";
+
 /** @typedef {import("../runtime/shape.js").Shape} Shape */
 /** @typedef {import("./source.js").Vocabulary} Vocabulary */
 
@@ -53,6 +55,7 @@ export function inferredShape(values, vocabulary) {
   const shape = objects.length ? objectShape(objects, vocabulary) : {};
   if (arrays.length) shape.items = inferredShape(arrays.flat(), vocabulary);
   if (lists.length) shape.words = [...new Set(lists.flat())];
+  else if (strings.length && vocabulary.usesDates && strings.every(isDate)) shape.date = true;
   else if (strings.length) shape.string = true;
   if (values.some((value) => typeof value === "number")) shape.number = true;
   if (values.some((value) => typeof value === "bigint")) Object.assign(shape, { number: true, bigint: true });

@@ -11,8 +11,8 @@ import { Generator, Place } from "./generator.js";
 /** The samples that are kept for the node's own search, which learns the script's words from them. */
 const SEEDS_MAX = 4;
 const SEED_BYTES_MAX = 400;
-/** Cases with large integers at one place, and the places that get them. */
-const PROBES = 24;
+/** Cases with unusual numbers at one place, and the places that get them. */
+const PROBES = 32;
 const PROBED_PLACES_MAX = 12;
 
 export class Search {
@@ -29,15 +29,39 @@ export class Search {
     this.seedCount = 0;
   }
 
+  /** Excludes negative numbers where no example has one, and the script was not written for them. */
+  excludeNegatives() {
+    for (const place of this.numericPlaces()) {
+      if (place.numbers.every((number) => number >= 0) && !this.survives(place, "negative")) place.shape.unsigned = true;
+    }
+  }
+
   /** Lets large integers, such as 64-bit ids, stand wherever the script handles them as it does other numbers. */
   admitLargeIntegers() {
-    const places = this.root.all().filter(({ shape }) => shape.number && !shape.bigint);
-    for (const { shape, kinds } of places.slice(0, PROBED_PLACES_MAX)) {
-      shape.bigint = true;
-      kinds.push("bigint");
-      for (let probe = 0; shape.bigint && probe < PROBES; probe++) shape.bigint = this.survivesCase();
-      kinds.pop();
+    for (const place of this.numericPlaces().filter(({ shape }) => !shape.bigint)) {
+      place.shape.bigint = true;
+      place.shape.bigint = this.survives(place, "bigint");
     }
+  }
+
+  /** @returns {Place[]} */
+  numericPlaces() {
+    const places = this.root.all().filter(({ shape }) => shape.number);
+    return places.slice(0, PROBED_PLACES_MAX);
+  }
+
+  /**
+   * Whether the laws hold in a few cases that have one more kind of value at a place.
+   * @param {Place} place
+   * @param {string} kind
+   * @returns {boolean}
+   */
+  survives(place, kind) {
+    place.kinds.push(kind);
+    let probes = 0;
+    while (probes < PROBES && this.survivesCase()) probes++;
+    place.kinds.pop();
+    return probes === PROBES;
   }
 
   /** @returns {boolean} */

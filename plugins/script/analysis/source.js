@@ -1,7 +1,7 @@
 // What the text of a script says about it: what it may not use, and the words and numbers that it treats specially.
 
 import { impurity } from "../runtime/environment.js";
-import { reads } from "./tokens.js";
+import { reads, tokenize } from "./tokens.js";
 
 /** @typedef {import("./tokens.js").Token} Token */
 
@@ -12,6 +12,7 @@ import { reads } from "./tokens.js";
  * @property {Set<string>} methods The names that follow a dot.
  * @property {string[]} words What a string of a value may be compared with.
  * @property {number[]} numbers
+ * @property {boolean} usesDates
  * @property {string[][]} lists The strings and keys of each array and object.
  */
 
@@ -51,6 +52,26 @@ export function forbiddenUse(tokens) {
     }
   }
   return undefined;
+}
+
+/**
+ * Whether a validator may use more of its second argument than `key` and `params`. In doubt it does, so that no rule goes unenforced.
+ * @param {Function} validate
+ * @returns {boolean}
+ */
+export function seesWrites(validate) {
+  const tokens = tokenize(String(validate));
+  if (tokens.some(({ text }) => text === "arguments" || text === "native")) return true;
+  if (reads(tokens, 1, "=", ">")) return false;
+  const first = tokens.findIndex((_, index) => reads(tokens, index, "(")) + 1;
+  const end = closing(tokens, first - 1);
+  let comma = first;
+  while (comma < end && !reads(tokens, comma, ",")) comma = closing(tokens, comma) + 1;
+  const second = tokens.slice(comma + 1, end);
+  const isPlain = (/** @type {Token | undefined} */ token) => token?.text === "key" || token?.text === "params";
+  if (reads(tokens, first, "...") || reads(second, 0, "...")) return true;
+  if (reads(second, 0, "{")) return second.some((token, index) => /^[{,]$/.test(second[index - 1]?.text ?? "") && token.text !== "}" && !isPlain(token));
+  return tokens.some(({ text }, index) => index > end && text === second[0]?.text && !(reads(tokens, index + 1, ".") && isPlain(tokens[index + 2])));
 }
 
 /**
@@ -101,7 +122,8 @@ export function vocabularyOf(all) {
       if (reads(tokens, index + 1, ":") && /number|string/.test(tokens[index + 2]?.kind ?? "")) words.add(text);
     }
   }
-  return { fields, methods, words: [...words], numbers: [...numbers].filter(Number.isFinite), lists };
+  const usesDates = tokens.some((_, index) => reads(tokens, index, "Date"));
+  return { usesDates, fields, methods, words: [...words], numbers: [...numbers].filter(Number.isFinite), lists };
 }
 
 /**

@@ -134,7 +134,7 @@ function refusing(contentType, work) {
     return [OK, work(), contentType];
   } catch (error) {
     const { code } = Object(error);
-    const usual = error instanceof UnfitValue ? "unfit-value" : "refused";
+    const usual = error instanceof UnfitValue ? "unfit-value" : "rule";
     return [REFUSED, typeof code === "string" && /^[ -~]+$/.test(code) ? code : usual, script.explain(error)];
   }
 }

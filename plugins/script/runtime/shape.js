@@ -9,7 +9,9 @@
  * @property {boolean} [integer]
  * @property {boolean} [number]
  * @property {boolean} [bigint] Integers beyond 2^53.
+ * @property {boolean} [unsigned] Excludes negative numbers.
  * @property {boolean} [string]
+ * @property {boolean} [date] Strings that begin with an ISO 8601 date, and that `Date` reads.
  * @property {string[]} [words] Only these strings.
  * @property {Shape} [items] Arrays.
  * @property {Record<string, Shape>} [fields] Objects.
@@ -30,13 +32,14 @@ export function misfit(value, shape) {
   if (shape.any) return undefined;
   switch (typeof value) {
     case "string":
-      if (shape.string || shape.words?.includes(value)) return undefined;
+      if (shape.string || shape.words?.includes(value) || (shape.date && isDate(value))) return undefined;
       break;
     case "number":
+      if (shape.unsigned && value < 0) return { path: "", problem: `is ${value}, and no example is negative` };
       if (shape.number || (shape.integer && Number.isInteger(value))) return undefined;
       break;
     case "bigint":
-      if (shape.bigint) return undefined;
+      if (shape.bigint && !(shape.unsigned && value < 0)) return undefined;
       if (shape.number || shape.integer) return { path: "", problem: `is ${brief(value)}, which takes the shape "bigint"` };
       break;
     case "boolean":
@@ -52,6 +55,14 @@ export function misfit(value, shape) {
       }
   }
   return { path: "", problem: `is ${brief(value)}, not ${expected(shape)}` };
+}
+
+/**
+ * @param {string} text
+ * @returns {boolean}
+ */
+export function isDate(text) {
+  return /^\d{4}-\d\d-\d\d/.test(text) && !Number.isNaN(Date.parse(text));
 }
 
 /**
@@ -104,6 +115,7 @@ function expected(shape) {
     shape.fields && "an object",
     shape.items && "an array",
     shape.string && "a string",
+    shape.date && "a date",
     shape.number && "a number",
     shape.integer && "an integer",
     shape.bigint && "an integer beyond 2^53",

@@ -157,7 +157,7 @@ fn same_script_is_packed_into_the_same_bytes_however_it_was_saved() {
 }
 
 #[tokio::test]
-#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+#[ignore = "long"]
 async fn value_that_a_script_was_not_written_for_stays_a_sibling() {
     let tags = Loaded::new(TAGS).await;
     let other = r#"{"tags":["z"]}"#;
@@ -240,7 +240,6 @@ fn awkward(rng: &mut ChaCha8Rng, depth: u32) -> String {
 }
 
 #[tokio::test]
-#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn what_a_script_does_not_touch_keeps_its_value() {
     let union = Loaded::new(
         r#"export const shape = { "*": "any" };
@@ -282,7 +281,7 @@ async fn what_a_script_does_not_touch_keeps_its_value() {
 }
 
 #[tokio::test]
-#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+#[ignore = "long"]
 async fn large_id_is_copied_and_a_runaway_call_ends_within_its_budget() {
     let script = Loaded::new(
         r#"export const examples = [{ id: 1, likes: 2 }];
@@ -323,7 +322,6 @@ async fn large_id_is_copied_and_a_runaway_call_ends_within_its_budget() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn fault_behind_a_constant_of_the_source_is_found() {
     let script = Loaded::new(
         r#"export const examples = [{ milk: 1 }, { eggs: 2 }];
@@ -345,11 +343,11 @@ async fn fault_behind_a_constant_of_the_source_is_found() {
 }
 
 #[tokio::test]
-#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+#[ignore = "long"]
 async fn validator_sees_writes_only_if_it_asks_for_them() {
     for (parameters, body, sight) in [
         (
-            "next",
+            "next, { params }",
             "if (!next.action) throw 'no action';",
             ValidatorSight::Views,
         ),
@@ -366,4 +364,34 @@ async fn validator_sees_writes_only_if_it_asks_for_them() {
         assert_eq!(script.admitted.description.sight, sight);
         assert!(!script.admitted.roles.resolver);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn script_is_not_blamed_for_negative_counts_or_malformed_dates() {
+    let script = Loaded::new(
+        r#"export const examples = [{ at: "2026-01-01T10:00:00Z", views: { ann: 1 } }, { at: "2026-02-01T10:00:00Z", views: { bo: 2 } }];
+        export function merge(a, b) {
+          const views = { ...a.views };
+          for (const name in b.views) views[name] = Math.max(views[name] ?? 0, b.views[name]);
+          const later = new Date(a.at) - new Date(b.at) || a.at.localeCompare(b.at);
+          return { at: later > 0 ? a.at : b.at, views };
+        }"#,
+    )
+    .await;
+    let report = tokio::task::block_in_place(|| examine_upload(&script.library, &script.admitted));
+    assert_eq!(report.unwrap().finding(), None);
+    let usual = r#"{"at":"2026-01-01","views":{}}"#;
+    assert!(
+        script
+            .merge(r#"{"at":"soon","views":{}}"#, usual)
+            .unwrap_err()
+            .contains("not a date")
+    );
+    assert!(
+        script
+            .merge(r#"{"at":"2026-01-01","views":{"ann":-1}}"#, usual)
+            .unwrap_err()
+            .contains("negative")
+    );
 }

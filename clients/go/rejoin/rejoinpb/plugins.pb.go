@@ -84,7 +84,7 @@ func (UploadStage) EnumDescriptor() ([]byte, []int) {
 type PluginRole int32
 
 const (
-	// What the plugin exports; if it exports both, resolver.
+	// What the plugin exports; if it exports both, resolver, except for a script.
 	PluginRole_PLUGIN_ROLE_UNSPECIFIED PluginRole = 0
 	PluginRole_PLUGIN_ROLE_RESOLVER    PluginRole = 1
 	PluginRole_PLUGIN_ROLE_VALIDATOR   PluginRole = 2

@@ -92,7 +92,7 @@ pub struct Activate {
     pub bucket: String,
     /// `name@version`, the name for its newest version, or the first digits of the digest.
     pub plugin: String,
-    /// Role to bind the plugin in [default: the role that it exports; resolver if it exports both].
+    /// Role to bind the plugin in [default: the role that it exports; if it exports both, resolver, except for a script].
     #[arg(long)]
     pub role: Option<RoleChoice>,
     /// File passed to the plugin with every call [default: the current params].

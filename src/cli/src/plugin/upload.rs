@@ -14,6 +14,7 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use proto::push_request::Part;
 use rejoin_core::escape::one_line;
+use rejoin_core::metadata::grade::Grade;
 use rejoin_sandbox::library::{Origin, digest_of};
 use rejoin_sandbox::script::FIRST_VERSION;
 use rejoin_wire::proto::v1 as proto;
@@ -67,6 +68,22 @@ pub async fn run(file: &Path, connection: &Connection, format: Format) -> anyhow
         roles,
         ..
     } = &view.plugin;
+    let is_unfit = view
+        .remarks
+        .iter()
+        .any(|remark| remark.starts_with("type: may not"));
+    let is_unlawful = pushed
+        .plugin
+        .as_ref()
+        .and_then(|plugin| plugin.law_check.as_ref())
+        .is_some_and(|check| check.grade < u32::from(Grade::Lawful.number()));
+    if script_name.is_some() && (is_unfit || is_unlawful) {
+        format.note(format_args!(
+            "next: correct {}, and push it again",
+            file.display()
+        ));
+        return Ok(());
+    }
     if script_name.is_some() && version != FIRST_VERSION {
         format.note(format_args!("next: rejoin plugin activate BUCKET {name}"));
         return Ok(());

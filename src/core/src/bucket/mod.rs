@@ -270,6 +270,23 @@ impl Properties {
         Ok(())
     }
 
+    /// Whether the validator is shown views instead of states.
+    pub fn sees_views(&self) -> bool {
+        self.validator.is_some()
+            && self.data_type.is_some()
+            && self.validator_sight != ValidatorSight::Stored
+    }
+
+    /// Whether the validator is shown whole writes.
+    pub fn sees_writes(&self) -> bool {
+        self.validator.is_some() && self.validator_sight == ValidatorSight::Writes
+    }
+
+    /// Whether a write fails unless R primaries tell the key's previous value: the one exception to invariant 2 that a bucket can choose.
+    pub fn needs_previous(&self) -> bool {
+        self.sees_writes() && self.validator_mode == ValidatorMode::Enforce
+    }
+
     /// The plugins that a node must have to serve this bucket.
     pub fn plugins(&self) -> impl Iterator<Item = Digest> {
         let bound = self.policy.resolver().into_iter().chain(&self.validator);

@@ -351,6 +351,7 @@ fn check_fixed(
             }
         };
         report.declared_fuel = admitted.description.limits.fuel;
+        report.sees_writes = admitted.description.sight == ValidatorSight::Writes;
         if let Some((operations, fuels)) = operations {
             report.operations = Some(operations);
             report.fuels.extend(fuels);

@@ -179,6 +179,7 @@ impl<'a> Check<'a> {
             unchecked: None,
             keeps_growing: false,
             declared_fuel: None,
+            sees_writes: false,
         };
         Self {
             examiner,

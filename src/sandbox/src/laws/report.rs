@@ -69,6 +69,8 @@ pub struct LawReport {
     pub keeps_growing: bool,
     /// From the plugin's extra `limits`.
     pub declared_fuel: Option<u64>,
+    /// From its extra `validates`.
+    pub sees_writes: bool,
 }
 
 /// How much of a plugin a search has seen. The totals include code that `resolve` cannot reach, such as `describe`.
@@ -206,6 +208,9 @@ impl LawReport {
             };
             remarks.push(format!("warning: the resolver discards data: every merge of the check gave {result}, whatever the siblings were"));
         }
+        if self.sees_writes {
+            remarks.push("validator: it sees whole writes, deletes included, so a write to its bucket needs R primaries".to_owned());
+        }
         if self.keeps_growing {
             remarks.push("warning: a value grows each time that it is merged with itself, so keys will fill up; drop what is there twice".to_owned());
         }
@@ -334,7 +339,7 @@ impl Counterexample {
         };
         write!(
             f,
-            " (from {origin}). Its author should fix it: {}",
+            " (from {origin}). Its author should fix it: {}; or, if such a value cannot occur, throw an error for it",
             self.law.fix()
         )
     }

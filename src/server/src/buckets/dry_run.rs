@@ -13,6 +13,7 @@ use crate::status;
 use bytes::Bytes;
 use rejoin_core::bucket::{Binding, ValidatorSight};
 use rejoin_core::causality::version::Version;
+use rejoin_core::coordinator::request::Resolved;
 use rejoin_core::limits::DRY_RUN_SHOWN_MAX;
 use rejoin_core::names::Key;
 use rejoin_core::reconcile::answer::{Answer, Judgement, shown};
@@ -131,6 +132,8 @@ async fn judge(
                 message: status.message().to_owned(),
             }));
         }
+    } else if matches!(found.resolved, Resolved::Merged { .. }) {
+        versions.extend(found.versions); // What gets show can break a rule that each sibling keeps.
     }
     for version in versions {
         if let Some((code, message)) = refusal(host, binding, &key, version, turn).await {

@@ -220,7 +220,7 @@ impl BucketsService {
         mut asked: proto::Properties,
         is_restored: bool,
     ) -> Result<Properties, Status> {
-        let checks = self.host.checks();
+        let checks = self.host.checks().restoring(is_restored);
         // A restore names the type's plugin, and turns merging off if today's check faults it. The bucket then serves reads and
         // refuses operations (invariant 10).
         let names_plugin = asked
@@ -231,6 +231,7 @@ impl BucketsService {
         checks.name_to_digest(asked.resolver.as_mut())?;
         checks.name_to_digest(asked.validator.as_mut())?;
         checks.bind_type(&mut asked).await?;
+        checks.bind_own_validator(&mut asked).await?;
         let mut properties = wire::decode(asked.clone()).map_err(status::of_properties)?;
         lookup::check_durability(&self.node, &properties)?;
         lookup::check_version(&self.node, &properties)?;
@@ -242,7 +243,6 @@ impl BucketsService {
         checks.check(&properties).await?;
         if !is_restored_unchecked {
             checks
-                .restoring(is_restored)
                 .check_laws(name, asked.merge_on_put, &mut properties)
                 .await?;
         }

@@ -23,13 +23,18 @@ use tonic::Status;
 /// Binds a plugin to a bucket, once all members have it and their sample runs agree.
 pub async fn activate(
     host: &PluginHost,
-    request: proto::ActivateRequest,
+    mut request: proto::ActivateRequest,
 ) -> Result<proto::ActivateResponse, Status> {
     let node = &host.node;
     let (name, before) = known_bucket(node, &request.bucket)?;
     let digest = find(host, &request.plugin).await?;
-    let mut wanted = bound(node, &request, digest, &before)?;
     let checks = host.checks();
+    if request.role == i32::from(proto::PluginRole::Unspecified)
+        && checks.is_validating_script(digest).await?
+    {
+        request.set_role(role_of_script(node, digest, &before));
+    }
+    let mut wanted = bound(node, &request, digest, &before)?;
     checks.check(&wanted).await?;
     checks.check_same_type(&name, &before, &wanted).await?;
     // A lawful version of a type turns merge on put back on.
@@ -61,6 +66,23 @@ pub async fn activate(
         nodes_total: node.nodes_total() as u32,
         dry_run: request.dry_run,
     })
+}
+
+/// A script that validates takes the roles of its earlier version. In a bucket without a validator, it takes all that it exports.
+fn role_of_script(node: &Node, digest: Digest, bucket: &Properties) -> proto::PluginRole {
+    let catalog = node.membership.catalog();
+    let name = |digest| catalog.plugin(digest).map(|facts| &facts.name);
+    let is_same = |bound: &Binding| name(bound.digest) == name(digest);
+    let resolves = catalog
+        .plugin(digest)
+        .is_some_and(|facts| facts.is_resolver);
+    let was_resolver = bucket.policy.resolver().is_some_and(is_same);
+    match bucket.validator.as_ref().map(is_same) {
+        _ if !resolves => proto::PluginRole::Validator,
+        Some(true) if !was_resolver => proto::PluginRole::Validator,
+        Some(false) => proto::PluginRole::Resolver,
+        Some(true) | None => proto::PluginRole::Both,
+    }
 }
 
 /// The bucket's properties with the plugin bound; what the request leaves out stays as it is.

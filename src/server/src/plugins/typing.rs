@@ -59,6 +59,31 @@ impl BindingChecks<'_> {
         Ok(())
     }
 
+    /// Makes a script that also exports `validate` the validator of a new bucket that names no other.
+    pub async fn bind_own_validator(&self, asked: &mut proto::Properties) -> Result<(), Status> {
+        if let Some(resolver) = &asked.resolver
+            && let Some(digest) = Digest::parse(&resolver.plugin)
+            && asked.validator.is_none()
+            && !self.is_restored
+            && self.is_validating_script(digest).await?
+        {
+            asked.validator = Some(resolver.clone());
+        }
+        Ok(())
+    }
+
+    pub(super) async fn is_validating_script(&self, digest: Digest) -> Result<bool, Status> {
+        let catalog = self.node.membership.catalog();
+        if !catalog
+            .plugin(digest)
+            .is_some_and(|facts| facts.is_validator)
+        {
+            return Ok(false);
+        }
+        self.stage(digest).await?;
+        Ok(self.plugins.is_script(digest))
+    }
+
     /// Refuses a plugin without operations as the resolver of a typed bucket. The plugin has to be ready.
     #[allow(clippy::result_large_err)] // Its callers return it as it is.
     pub fn check_type(&self, properties: &Properties) -> Result<(), Status> {
@@ -141,10 +166,10 @@ impl BindingChecks<'_> {
         }
         let shipped = |binding: &Binding| ShippedPlugin::by_any_version(binding.digest);
         let has_shipped_type = properties.policy.resolver().and_then(shipped).is_some();
-        let Some(validator) = shipped(validator).filter(|_| has_shipped_type && !self.is_restored)
-        else {
+        let reads_json = shipped(validator).is_some() || self.plugins.is_script(validator.digest);
+        if !has_shipped_type || !reads_json || self.is_restored {
             return Ok(());
-        };
+        }
         let why = if DOCUMENT_TYPES.contains(&data_type.name.as_str()) {
             "its documents are binary"
         } else if !sees_views && properties.validator_mode == ValidatorMode::Enforce {
@@ -153,8 +178,8 @@ impl BindingChecks<'_> {
             return Ok(());
         };
         let error = format!(
-            "`{}` would refuse every write to a bucket of the type `{}`: {why}",
-            validator.name, data_type.name
+            "this validator would refuse every write to a bucket of the type `{}`: {why}",
+            data_type.name
         );
         Err(status::invalid(Reason::BadProperties, error))
     }

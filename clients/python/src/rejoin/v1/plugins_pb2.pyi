@@ -54,7 +54,7 @@ class _PluginRole:
 class _PluginRoleEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_PluginRole.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     PLUGIN_ROLE_UNSPECIFIED: _PluginRole.ValueType  # 0
-    """What the plugin exports; if it exports both, resolver."""
+    """What the plugin exports; if it exports both, resolver, except for a script."""
     PLUGIN_ROLE_RESOLVER: _PluginRole.ValueType  # 1
     PLUGIN_ROLE_VALIDATOR: _PluginRole.ValueType  # 2
     PLUGIN_ROLE_BOTH: _PluginRole.ValueType  # 3
@@ -62,7 +62,7 @@ class _PluginRoleEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_PluginRole
 class PluginRole(_PluginRole, metaclass=_PluginRoleEnumTypeWrapper): ...
 
 PLUGIN_ROLE_UNSPECIFIED: PluginRole.ValueType  # 0
-"""What the plugin exports; if it exports both, resolver."""
+"""What the plugin exports; if it exports both, resolver, except for a script."""
 PLUGIN_ROLE_RESOLVER: PluginRole.ValueType  # 1
 PLUGIN_ROLE_VALIDATOR: PluginRole.ValueType  # 2
 PLUGIN_ROLE_BOTH: PluginRole.ValueType  # 3

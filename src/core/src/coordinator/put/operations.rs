@@ -562,10 +562,17 @@ impl OperationBatch {
     fn store(&mut self, mut write: PendingWrite, attempt: &ApplyAttempt) -> PutStep {
         let state_bytes = write.version.bytes().map_or(0, Bytes::len);
         // With a validator, the template is the batch's only request.
-        let review = self.properties.validator.as_ref().and_then(|_| {
-            let state = write.version.clone();
-            Review::of_client(&self.template, state, attempt.siblings(), &self.properties)
-        });
+        // A retry that the state already holds was judged the first time, and must not be reported as refused.
+        let is_new = !self.members.iter().all(Member::is_replay);
+        let review = self
+            .properties
+            .validator
+            .as_ref()
+            .filter(|_| is_new)
+            .and_then(|_| {
+                let state = write.version.clone();
+                Review::of_client(&self.template, state, attempt.siblings(), &self.properties)
+            });
         if let Some(part) = write.parts.pop() {
             write.version.content = Content::Value(part);
         }

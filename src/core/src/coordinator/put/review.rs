@@ -184,14 +184,14 @@ fn view_of(siblings: Vec<Version>) -> Ask {
 
 #[cfg(test)]
 mod tests {
-    use super::super::preparation::Preparation;
-    use super::super::receipts::RecentReceipts;
-    use super::super::step::{ClientWrite, LocalCopy, PutOrigin, PutStep};
     use super::*;
     use crate::bucket::ValidatorMode;
     use crate::causality::context::Context;
     use crate::causality::dot::{Actor, Incarnation};
     use crate::causality::object::Object;
+    use crate::coordinator::put::preparation::Preparation;
+    use crate::coordinator::put::receipts::RecentReceipts;
+    use crate::coordinator::put::step::{ClientWrite, LocalCopy, PutOrigin, PutStep};
     use crate::names::{BucketName, ClientId, Digest, Millis, NodeId, Now};
     use crate::reconcile::answer::Resolution;
 

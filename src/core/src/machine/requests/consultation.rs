@@ -9,7 +9,7 @@ use crate::coordinator::guest_deadline::judge_by;
 use crate::coordinator::put::PutCoordinator;
 use crate::coordinator::put::step::ReadPurpose;
 use crate::coordinator::quorum::Needed;
-use crate::coordinator::request::{GetError, GetRequest, PutError};
+use crate::coordinator::request::{GetError, GetRequest, PutError, Rejection};
 use crate::limits::writes::{CATCH_UP_MS, CATCH_UP_NEW_KEYS_MS, LATEST_READ_MS};
 use crate::machine::context::ShardContext;
 use crate::names::{Millis, NodeId, RequestId};
@@ -129,6 +129,11 @@ impl Consultation {
                         && primaries >= enough.primaries.into()) =>
             {
                 Ok(found.clone())
+            }
+            (None, GetError::TooFewPrimaries { answered, needed, .. }) if self.request.pr.is_some() => {
+                Err(Rejection::TooFewPrimaries.error(format!(
+                    "nothing was stored: the bucket's validator needs the key's value from {needed} primaries, and {answered} answered; retry"
+                )))
             }
             (None, error)
             | (_, error @ (GetError::Overloaded { .. } | GetError::NoSuchBucket(_))) => {

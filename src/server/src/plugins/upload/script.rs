@@ -87,7 +87,8 @@ impl Plugins {
         removed
     }
 
-    fn is_script(&self, digest: Digest) -> bool {
+    /// False for a plugin that is not ready.
+    pub(crate) fn is_script(&self, digest: Digest) -> bool {
         let library = self.library();
         library.is_loaded(digest)
             && library

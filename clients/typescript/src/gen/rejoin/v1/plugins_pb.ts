@@ -1463,7 +1463,7 @@ export const UploadStageSchema: GenEnum<UploadStage> = /*@__PURE__*/
  */
 export enum PluginRole {
   /**
-   * What the plugin exports; if it exports both, resolver.
+   * What the plugin exports; if it exports both, resolver, except for a script.
    *
    * @generated from enum value: PLUGIN_ROLE_UNSPECIFIED = 0;
    */
