@@ -25,7 +25,7 @@ typedef struct {
     JSValueConst on_number;
 } Parser;
 
-static int compare_fields(const void *left, const void *right) {
+static int compare_fields(const void *left, const void *right, void *opaque) {
     const Field *a = left, *b = right;
     int order = memcmp(a->name, b->name, a->length < b->length ? a->length : b->length);
     return order ? order : (a->length > b->length) - (a->length < b->length);
@@ -42,7 +42,13 @@ static void add_field(JSContext *js, DynBuf *fields, JSAtom atom, JSValue value)
 
 static size_t sort_fields(DynBuf *fields) {
     size_t count = fields->size / sizeof(Field);
-    qsort(fields->buf, count, sizeof(Field), compare_fields);
+    const Field *all = (const Field *)fields->buf;
+    for (size_t i = 1; i < count; i++) {
+        if (compare_fields(&all[i - 1], &all[i], NULL) > 0) {
+            rqsort(fields->buf, count, sizeof(Field), compare_fields, NULL);
+            break;
+        }
+    }
     return count;
 }
 
@@ -117,12 +123,16 @@ static JSValue parse_token(Parser *parser, const uint8_t *first) {
 static JSValue parse_string(Parser *parser) {
     const uint8_t *first = parser->at - 1;
     bool has_escapes = false;
-    while (!take(parser, '"')) {
-        has_escapes |= take(parser, '\\');
-        if (peek(parser) < ' ') {
-            return unexpected(parser);
+    const uint8_t *at = parser->at;
+    for (; at < parser->end && *at != '"' && *at >= ' '; at++) {
+        if (*at == '\\' && at + 1 < parser->end) {
+            has_escapes = true;
+            at++;
         }
-        parser->at++;
+    }
+    parser->at = at;
+    if (!take(parser, '"')) {
+        return unexpected(parser);
     }
     if (has_escapes) {
         return parse_token(parser, first);

@@ -41,8 +41,10 @@ export class Script {
     let merged = this.value(siblings[0] ?? "", "a sibling");
     let text = "";
     for (let index = 1; index < siblings.length; index++) {
-      text = written(this.module.merge(merged, this.value(siblings[index] ?? "", "a sibling"), call), "merge");
-      merged = this.value(text, "the result of `merge`");
+      const result = this.module.merge(merged, this.value(siblings[index] ?? "", "a sibling"), call);
+      text = written(result, "merge");
+      // The next merge gets what another node would read. After the last one, reading it again serves only to report a misfit.
+      if (index + 1 < siblings.length || misfit(result, this.domain.values)) merged = this.value(text, "the result of `merge`");
     }
     return text;
   }

@@ -95,9 +95,12 @@ function itemMisfit(items, shape) {
  */
 function fieldMisfit(object, fields, { required = [], rest }) {
   for (const name in object) {
-    const field = Object.hasOwn(fields, name) ? fields[name] : rest;
+    const field = fields[name] ?? rest;
     if (!field) return { path: "", problem: `has the unknown field ${brief(name)}` };
-    const found = misfit(object[name], field);
+    const value = object[name];
+    // Most values are these, and a call costs more than the check.
+    if (typeof value === "number" ? field.number && value >= 0 : typeof value === "string" && field.string) continue;
+    const found = misfit(value, field);
     if (found) return { ...found, path: `.${name.slice(0, SHOWN_MAX)}${found.path}` };
   }
   for (let index = 0; index < required.length; index++) {
