@@ -251,7 +251,14 @@ async fn type_is_its_own_validator_in_each_version_and_refuses_no_retry() {
         }"#;
     let mut harness = Harness::of(1).await;
     push(&harness, "seats.js", SEATS).await;
-    harness.edit(&format!("bucket create seats --n 1 --r 1 --w 1 --type seats --exact {PATIENT} --validator-limit wall=2s")).await;
+    harness
+        .edit(&format!(
+            "bucket create seats --n 1 --r 1 --w 1 --type seats --exact {PATIENT}"
+        ))
+        .await;
+    harness
+        .edit("bucket set seats --validator-limit wall=2s")
+        .await;
     let take = |id: usize| format!(r#"apply seats k {{"take":1}} --request-id {id}"#);
     for id in 0..40 {
         harness.run(0, &take(id)).await.unwrap();

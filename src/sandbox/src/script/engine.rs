@@ -4,7 +4,7 @@
 //!
 //! Invariant: every call is bounded by fuel and memory, and its outcome depends on nothing but its arguments.
 
-use super::refused;
+use super::refusal::refused;
 use crate::engine::tunables;
 use crate::upload_error::UploadError;
 use rejoin_core::limits::GUEST_MEMORY_BYTES_MAX;

@@ -6,12 +6,14 @@
 //! Invariant: a release packs the same file and version into the same bytes on every node.
 
 mod engine;
+mod refusal;
 mod snapshot;
 
 use crate::guest::check_name;
 use crate::upload_error::UploadError;
 use bytes::Bytes;
 use engine::{ANALYSIS_MODULES, PLUGIN_MODULES, ScriptEngine};
+use refusal::refused;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -138,11 +140,5 @@ impl Finding {
             Some(problem) => Err(refused(problem)),
             None => Ok(finding),
         }
-    }
-}
-
-fn refused(message: String) -> UploadError {
-    UploadError::Script {
-        message: rejoin_core::reconcile::answer::shown(&message),
     }
 }
