@@ -10,7 +10,7 @@ founders: 3
 zones: []
 # Zones that were added after the installation. Their pods join.
 addedZones: []
-# Zones whose pods a rollout leaves alone. It restarts one pod in each of the others at a time.
+# Zones whose pods a rollout leaves alone. With `guardRollouts`, it updates the others one after another.
 pausedZones: []
 
 image:
@@ -49,7 +49,8 @@ resources:
 # With REJOIN_METRICS_TLS: true, the metrics token is not sent in plain text, and the probes use HTTPS.
 env: {}
 
-# Holds a rollout back while a pod is unavailable. Installing it takes the right to create ValidatingAdmissionPolicies.
+# Holds a rollout back while a pod is unavailable, and updates one zone at a time. Installing it takes the right to create
+# ValidatingAdmissionPolicies. Without it, list all zones but one in `pausedZones` for each upgrade.
 guardRollouts: true
 
 clusterDomain: cluster.local

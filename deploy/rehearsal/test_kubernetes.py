@@ -198,14 +198,33 @@ class Chart(unittest.TestCase):
             self.assertIn({"name": "REJOIN_ZONE", "value": zone}, pod["spec"]["containers"][0]["env"])
             self.assertIn({"name": "REJOIN_MEMBERS", "value": founders}, pod["spec"]["containers"][0]["env"])
             self.assertEqual("updateStrategy" in spec, zone == "2")
-            guard = found["ValidatingAdmissionPolicyBinding", f"{RELEASE}-{zone}.{NAMESPACE}.rollout-guard"]["spec"]
-            self.assertEqual(guard["paramRef"]["name"], f"{RELEASE}-{zone}")
-            for selector in (spec["selector"], guard["matchResources"]["objectSelector"]):
-                self.assertEqual(selector["matchLabels"]["rejoin/zone"], zone)
-                self.assertLessEqual(selector["matchLabels"].items(), pod["metadata"]["labels"].items())
+            self.assertEqual(spec["selector"]["matchLabels"]["rejoin/zone"], zone)
+            self.assertLessEqual(spec["selector"]["matchLabels"].items(), pod["metadata"]["labels"].items())
         for values in ({"zones": ["a", "a"]}, {"addedZones": ["a"]}, {"zones": ["a,b"]}):
             with self.assertRaisesRegex(AssertionError, "zone"):
                 manifests_with(values)
+
+    def test_the_guard_sees_every_zone_and_helm_updates_them_in_its_order(self) -> None:
+        found = manifests_with({"zones": ["West", "east"], "addedZones": ["north"]})
+        sets = [manifest["metadata"] for (kind, _), manifest in found.items() if kind == "StatefulSet"]
+        self.assertEqual([each["name"] for each in sets], [f"{RELEASE}-{zone}" for zone in ("east", "north", "west")])
+        [binding] = [manifest["spec"] for (kind, _), manifest in found.items() if kind.endswith("PolicyBinding")]
+        self.assertNotIn("matchResources", binding)
+        for each in sets:
+            self.assertLessEqual(binding["paramRef"]["selector"]["matchLabels"].items(), each["labels"].items())
+
+    def test_the_upgrade_that_installs_the_guard_updates_only_one_zone(self) -> None:
+        def updated(*options: str) -> list[str]:
+            sets = [found for found in yaml.safe_load_all(render(*options)) if found["kind"] == "StatefulSet"]
+            return [found["metadata"]["name"] for found in sets if "updateStrategy" not in found["spec"]]
+
+        # Without a cluster, Helm finds no installed guard.
+        upgrade = ("--is-upgrade", "--set=zones={a,b,c}")
+        self.assertEqual(updated(*upgrade), [f"{RELEASE}-a"])
+        self.assertEqual(updated(*upgrade, "--set=pausedZones={a}"), [f"{RELEASE}-b"])
+        self.assertEqual(len(updated(*upgrade, "--set=guardRollouts=false")), 3)
+        self.assertEqual(len(updated("--set=zones={a,b,c}")), 3)
+        self.assertEqual(updated("--is-upgrade"), [RELEASE])
 
     def test_a_name_for_which_kubernetes_makes_no_pods_is_refused(self) -> None:
         zone = "z" * (52 - len(f"{RELEASE}-"))

@@ -79,28 +79,27 @@ class Rollout(unittest.TestCase):
     def wait_for_tags(self, *tags: str) -> None:
         eventually(lambda: self.assertEqual(self.tags(), list(tags)))
 
-    def report(self, ordinal: int, ready: bool) -> None:
+    def report(self, pod: int | str, ready: bool) -> None:
         # A time long ago stands for `minReadySeconds`.
         condition = {"type": "Ready", "status": str(ready), "lastTransitionTime": "2020-01-01T00:00:00Z"}
         status = {"status": {"phase": "Running", "conditions": [condition]}}
-        self.call("PATCH", f"{PODS}/rejoin-{ordinal}/status", status)
+        self.call("PATCH", f"{PODS}/rejoin-{pod}/status", status)
 
     def wait_for_available(self, count: int) -> None:
         eventually(lambda: self.assertEqual(self.call("GET", STATEFUL_SET)["status"].get("availableReplicas"), count))
 
-    def wait_until_guarded(self, ordinal: int) -> None:
+    def assert_guarded(self, pod: int | str) -> None:
+        with self.assertRaisesRegex(OSError, "422"):
+            self.call("DELETE", f"{PODS}/rejoin-{pod}?dryRun=All", user=CONTROLLER)
+
+    def wait_until_guarded(self, pod: int | str) -> None:
         """The API server loads a policy and its parameters some time after they are stored."""
+        eventually(lambda: self.assert_guarded(pod))
 
-        def is_refused() -> None:
-            with self.assertRaisesRegex(OSError, "422"):
-                self.call("DELETE", f"{PODS}/rejoin-{ordinal}?dryRun=All", user=CONTROLLER)
-
-        eventually(is_refused)
-
-    def wait_for_refusal(self, ordinal: int) -> None:
+    def wait_for_refusal(self, pod: int | str) -> None:
         def was_refused() -> None:
             messages = [event["message"] for event in self.call("GET", EVENTS)["items"]]
-            self.assertTrue(any(f"rejoin-{ordinal} " in text and "the rollout waits" in text for text in messages))
+            self.assertTrue(any(f"rejoin-{pod} " in text and "the rollout waits" in text for text in messages))
 
         eventually(was_refused)
 
@@ -133,3 +132,33 @@ class Rollout(unittest.TestCase):
         self.wait_until_guarded(0)
         self.helm("image.tag=newer", "replicas=0")
         self.wait_for_tags()
+
+    def test_zones_are_updated_one_at_a_time(self) -> None:
+        zones = ("zones={b,a}", "replicas=2", "founders=1")
+        self.helm("image.tag=old", *zones)
+        self.wait_for_tags("old", "old", "old", "old")
+        for pod in ("a-0", "a-1", "b-0", "b-1"):
+            self.report(pod, ready=True)
+        self.wait_until_guarded("b-1")
+
+        self.helm("image.tag=new", *zones)
+        self.wait_for_refusal("b-1")
+        self.wait_for_tags("old", "new", "old", "old")
+        self.report("a-1", ready=True)
+        self.wait_for_tags("new", "new", "old", "old")
+        self.assert_guarded("b-1")
+
+        self.report("a-0", ready=True)
+        self.wait_for_tags("new", "new", "old", "new")
+        self.report("b-1", ready=True)
+        self.wait_for_tags("new", "new", "new", "new")
+
+        # The first zone also waits for a pod of a later one.
+        self.helm("image.tag=newer", *zones)
+        self.wait_until_guarded("a-1")
+        self.assertEqual(self.tags(), ["new", "new", "new", "new"])
+
+        # A paused zone does not hold up the next.
+        self.helm("image.tag=newer", "pausedZones={a}", *zones)
+        self.report("b-0", ready=True)
+        self.wait_for_tags("new", "new", "new", "newer")

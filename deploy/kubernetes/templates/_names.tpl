@@ -16,6 +16,11 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{ .Release.Name }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
+{{/* The name of the rollout guard's policy, and of its binding. */}}
+{{- define "rejoin.guard" -}}
+{{ .Release.Name }}.{{ .Release.Namespace }}.rollout-guard
+{{- end }}
+
 {{/* One entry for each StatefulSet, as JSON: its name, its zone if there are zones, and whether it has founders. */}}
 {{- define "rejoin.sets" -}}
 {{- $founding := .Values.zones | default list | toStrings }}

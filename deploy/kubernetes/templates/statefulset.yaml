@@ -18,7 +18,13 @@
 {{- $members = append $members (printf "%s=%s@%s" $node $peer $set.zone | trimSuffix "@") }}
 {{- end }}
 {{- end }}
-{{- range $set := $sets }}
+{{- $paused := concat (.Values.pausedZones | default list | toStrings) (include "rejoin.deferredZones" . | fromJsonArray) }}
+{{- $setsByName := dict }}
+{{- range $sets }}
+{{- $_ := set $setsByName .name . }}
+{{- end }}
+{{- /* A map is visited in the order of its keys, on which rollout-guard.yaml relies. */}}
+{{- range $set := $setsByName }}
 {{- with $ }}
 {{- $inZone := ternary (dict) (dict "topology.kubernetes.io/zone" $set.zone) (empty $set.zone) }}
 ---
@@ -37,7 +43,7 @@ spec:
   podManagementPolicy: Parallel
   # Time for the other nodes to hand their hints to a restarted pod before the next one stops.
   minReadySeconds: 20
-  {{- if has $set.zone (.Values.pausedZones | default list | toStrings) }}
+  {{- if has $set.zone $paused }}
   updateStrategy: { type: RollingUpdate, rollingUpdate: { partition: {{ $replicas }} } }
   {{- end }}
   selector:
