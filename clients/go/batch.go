@@ -10,11 +10,16 @@ import (
 	"slices"
 	"sync"
 
+	"google.golang.org/protobuf/proto"
+
 	"rejoin/rejoinpb"
 )
 
 // Each part of a batch has a stream and a deadline of its own, so that the timeout need not grow with the batch.
 const partItemsMax = 256
+
+// A proxy counts a part as one request body, and nginx cuts that off at 1 MiB by default. A larger item goes alone.
+const partBytesMax = 1_000_000
 
 // Item is one put or operation of a batch.
 type Item struct {
@@ -56,7 +61,7 @@ func (b *Bucket) BatchGetWith(ctx context.Context, keys []string, options ...Get
 }
 
 // BatchPut returns a result for each item, in order. The batch is not atomic, and its puts are made in any order. The
-// client's timeout applies to each 256 items.
+// client's timeout applies to each 256 items or 1 MB.
 func (b *Bucket) BatchPut(ctx context.Context, items []Item) []Result[Written] {
 	if b.session != nil && b.isTyped(ctx) {
 		return slices.Repeat([]Result[Written]{{Err: b.typedRefusal()}}, len(items))
@@ -78,7 +83,10 @@ func (b *Bucket) BatchPut(ctx context.Context, items []Item) []Result[Written] {
 	return results
 }
 
-type writeRequest interface{ GetWriteZones() uint32 }
+type writeRequest interface {
+	proto.Message
+	GetWriteZones() uint32
+}
 
 type writeAnswer interface{ zones() []string }
 
@@ -133,7 +141,7 @@ type itemReply interface {
 }
 
 // batch is what differs between batches of gets, puts and operations.
-type batch[Request any, Reply itemReply, Answer any] struct {
+type batch[Request proto.Message, Reply itemReply, Answer any] struct {
 	effect effect
 	open   func(context.Context, *node) (stream[Request, Reply], error)
 	// answer reports false if the reply is an error.
@@ -153,7 +161,7 @@ func (i *batchItem[Request, Answer]) fail(err *Error) {
 
 func (b batch[Request, Reply, Answer]) run(ctx context.Context, c *cluster, requests []Request) []Result[Answer] {
 	results := make([]Result[Answer], 0, len(requests))
-	for part := range slices.Chunk(requests, partItemsMax) {
+	for _, part := range partsOf(requests) {
 		var items []*batchItem[Request, Answer]
 		for _, request := range part {
 			items = append(items, &batchItem[Request, Answer]{request: request})
@@ -175,6 +183,20 @@ func (b batch[Request, Reply, Answer]) run(ctx context.Context, c *cluster, requ
 		}
 	}
 	return results
+}
+
+func partsOf[Request proto.Message](requests []Request) [][]Request {
+	var parts [][]Request
+	partBytes := 0
+	for _, request := range requests {
+		sizeBytes := proto.Size(request)
+		if len(parts) == 0 || len(parts[len(parts)-1]) == partItemsMax || partBytes+sizeBytes > partBytesMax {
+			parts, partBytes = append(parts, nil), 0
+		}
+		parts[len(parts)-1] = append(parts[len(parts)-1], request)
+		partBytes += sizeBytes
+	}
+	return parts
 }
 
 // exchange sends items over one stream, and leaves a result in each. It fails if the node did not answer them all.

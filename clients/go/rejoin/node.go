@@ -82,7 +82,7 @@ func newNode(address string, config Config) (*node, error) {
 	}
 	if !config.DisablePipelining {
 		connect := func(ctx context.Context) *Error { return n.connect(ctx, connection, connectWait) }
-		n.kv = rejoinpb.NewKvClient(&pipeline{ClientConn: connection, connect: connect})
+		n.kv = rejoinpb.NewKvClient(&pipeline{ClientConn: connection, connect: connect, allowance: &allowance{}})
 	}
 	return n, nil
 }

@@ -41,6 +41,7 @@ type pipeline struct {
 
 	mutex       sync.Mutex // Guards the fields below.
 	latest      *sharedStream
+	allowance   *allowance
 	isOpening   bool
 	pausedUntil time.Time
 }
@@ -76,15 +77,16 @@ func (p *pipeline) stream(mayOpen bool) *sharedStream {
 	}
 	if mayOpen && !p.isOpening && time.Now().After(p.pausedUntil) {
 		p.isOpening = true
-		go p.run()
+		go p.run(p.allowance)
 	}
 	return nil
 }
 
-func (p *pipeline) run() {
+func (p *pipeline) run(allowed *allowance) {
+	allowed.grow(p.open)
 	ctx, end := context.WithCancel(context.Background())
 	defer end()
-	stream := p.handshake(ctx, end)
+	stream := p.handshake(ctx, end, allowed)
 	if stream == nil {
 		p.pause()
 	}
@@ -100,13 +102,21 @@ func (p *pipeline) pause() {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
 	p.pausedUntil = time.Now().Add(reopenAfter)
+	p.allowance = &allowance{} // The cause may be a proxy whose limit has been lowered.
 }
 
-func (p *pipeline) handshake(ctx context.Context, end context.CancelFunc) *sharedStream {
+func (p *pipeline) open(ctx context.Context) (pipelineRPC, error) {
+	return rejoinpb.NewPipelineClient(p.ClientConn).Calls(ctx)
+}
+
+func (p *pipeline) handshake(ctx context.Context, end context.CancelFunc, allowed *allowance) *sharedStream {
+	if allowed.provenBytes.Load() == 0 {
+		return nil
+	}
 	start := time.Now()
 	timer := time.AfterFunc(readyTimeout, end)
 	defer timer.Stop()
-	rpc, err := rejoinpb.NewPipelineClient(p.ClientConn).Calls(ctx)
+	rpc, err := p.open(ctx)
 	if err != nil || rpc.Send(&rejoinpb.PipelineCallsRequest{}) != nil {
 		return nil
 	}
@@ -114,5 +124,5 @@ func (p *pipeline) handshake(ctx context.Context, end context.CancelFunc) *share
 	if err != nil || first.Ready == nil || first.Closing != nil || !timer.Stop() {
 		return nil
 	}
-	return newSharedStream(rpc, end, first.Ready, time.Since(start))
+	return newSharedStream(rpc, end, first.Ready, time.Since(start), allowed)
 }

@@ -29,6 +29,10 @@ const (
 	timeoutHandshakesMin = 10
 )
 
+// How long a stream takes calls. A proxy keeps a stream at its node even if that is frozen, and ends it at an idle
+// timeout or some time after a reload. A unary call is routed and timed afresh.
+const streamAgeMax = 2 * time.Second
+
 var errNotStarted = errors.New("the call never starts on this stream")
 
 type pipelineRPC = stream[*rejoinpb.PipelineCallsRequest, *rejoinpb.PipelineCallsResponse]
@@ -37,6 +41,7 @@ type sharedStream struct {
 	rpc        pipelineRPC
 	end        context.CancelFunc
 	limits     *rejoinpb.PipelineReady
+	allowance  *allowance
 	readyAt    time.Time
 	timeoutMin time.Duration
 	// It takes no more calls. Set only with the mutex held.
@@ -56,9 +61,9 @@ type sharedCall struct {
 	outcome       chan error
 }
 
-func newSharedStream(rpc pipelineRPC, end context.CancelFunc, limits *rejoinpb.PipelineReady, handshake time.Duration) *sharedStream {
+func newSharedStream(rpc pipelineRPC, end context.CancelFunc, limits *rejoinpb.PipelineReady, handshake time.Duration, allowed *allowance) *sharedStream {
 	s := &sharedStream{
-		rpc: rpc, end: end, limits: limits, readyAt: time.Now(), timeoutMin: timeoutHandshakesMin * handshake,
+		rpc: rpc, end: end, limits: limits, allowance: allowed, readyAt: time.Now(), timeoutMin: timeoutHandshakesMin * handshake,
 		output: &rejoinpb.PipelineCallsRequest{}, calls: map[uint64]*sharedCall{},
 	}
 	s.hasOutput.L = &s.mutex
@@ -98,6 +103,12 @@ func (s *sharedStream) call(ctx context.Context, method rejoinpb.PipelineMethod,
 // run carries calls until the stream ends or is drained.
 func (s *sharedStream) run(onLoss func()) {
 	go s.send()
+	aging := time.AfterFunc(streamAgeMax, func() {
+		s.mutex.Lock()
+		defer s.mutex.Unlock()
+		s.drain()
+	})
+	defer aging.Stop()
 	message, err := s.rpc.Recv()
 	for ; err == nil; message, err = s.rpc.Recv() {
 		s.onMessage(message)
@@ -119,7 +130,8 @@ func (s *sharedStream) enqueue(message *rejoinpb.PipelineCall) *sharedCall {
 	sizeBytes := uint64(len(message.Request) + callOverheadBytes)
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
-	if s.streamBytes+sizeBytes > s.limits.StreamBytesMax {
+	if s.streamBytes+sizeBytes > min(s.limits.StreamBytesMax, s.allowance.provenBytes.Load()) {
+		s.allowance.onUsedUp(s.limits.StreamBytesMax)
 		s.drain()
 	}
 	if s.isDraining.Load() || len(s.calls) >= int(s.limits.CallsMax) || s.windowBytes+sizeBytes > uint64(s.limits.WindowBytesMax) {

@@ -8,9 +8,10 @@ import { RejoinError } from "./errors.js";
 import type { CallPlan, Nodes } from "./nodes.js";
 import { judge, type NodeStatus } from "./retry.js";
 
-/** A group is one call with one timeout. It ends with the request that reaches either limit. */
+/** A group is one call with one timeout. */
 const GROUP_REQUESTS_MAX = 128;
-const GROUP_BYTES_MAX = 1024 * 1024;
+/** A proxy counts a group as one request body, and nginx cuts that off at 1 MiB by default. A larger request goes alone. */
+const GROUP_BYTES_MAX = 1_000_000;
 
 /** The outcome of one item of a batch. */
 export type BatchResult<T> = { ok: true; result: T } | { ok: false; error: RejoinError };
@@ -19,6 +20,8 @@ interface Sized {
   key: Uint8Array;
   value?: Uint8Array;
   operation?: Uint8Array;
+  context?: Uint8Array;
+  metadata?: Record<string, string>;
 }
 
 export interface Batch<Request, Response> {
@@ -79,13 +82,23 @@ async function runGroup<Request, Response>(nodes: Nodes, plan: CallPlan, batch: 
   return items.map(({ result }) => result!);
 }
 
-function* groupsOf<Request extends Sized>(requests: Request[]): Iterable<Request[]> {
-  let [start, bytes] = [0, 0];
-  for (const [index, { key, value, operation }] of requests.entries()) {
-    bytes += key.length + ((value ?? operation)?.length ?? 0);
-    const end = index + 1;
-    if (end < requests.length && end - start < GROUP_REQUESTS_MAX && bytes < GROUP_BYTES_MAX) continue;
-    yield requests.slice(start, end);
-    [start, bytes] = [end, 0];
+export function* groupsOf<Request extends Sized>(requests: Request[]): Iterable<Request[]> {
+  let group: Request[] = [];
+  let groupBytes = 0;
+  for (const request of requests) {
+    const sizeBytes = sizeOf(request);
+    if (group.length === GROUP_REQUESTS_MAX || (group.length > 0 && groupBytes + sizeBytes > GROUP_BYTES_MAX)) {
+      yield group;
+      [group, groupBytes] = [[], 0];
+    }
+    group.push(request);
+    groupBytes += sizeBytes;
   }
+  if (group.length > 0) yield group;
+}
+
+/** The fields that can be large. The others fit into what the limit leaves of 1 MiB. */
+function sizeOf({ key, value, operation, context, metadata = {} }: Sized): number {
+  const metadataBytes = new TextEncoder().encode(JSON.stringify(metadata)).length;
+  return key.length + ((value ?? operation)?.length ?? 0) + (context?.length ?? 0) + metadataBytes;
 }

@@ -4,11 +4,12 @@
 
 import { type DescMessage, type DescMethodUnary, fromBinary, type MessageShape, toBinary } from "@bufbuild/protobuf";
 import { createClient } from "@connectrpc/connect";
+import { Allowance, type Open } from "./allowance.js";
 import { type Attempt, type Channel, currentToken, type KeyCalls, type Token, withToken } from "./channel.js";
 import { Kv } from "./gen/rejoin/v1/kv_pb.js";
 import { PipelineMethod, Pipeline as PipelineService } from "./gen/rejoin/v1/pipeline_pb.js";
 import { NotSent } from "./retry.js";
-import { SharedStream } from "./shared-stream.js";
+import { READY_TIMEOUT_MS, SharedStream } from "./shared-stream.js";
 
 /** Set by `pipeline.proto`. */
 const REOPEN_AFTER_MS = 30_000;
@@ -23,6 +24,8 @@ export class Pipeline implements KeyCalls {
   readonly #channel: Pick<Channel, "transport" | "open">;
   readonly #token: Token | undefined;
   #latest: { stream: SharedStream; token: string | undefined } | undefined;
+  #allowance = new Allowance();
+  #isOpening = false;
   #inProgress = 0;
   #pausedUntil = 0;
 
@@ -61,16 +64,29 @@ export class Pipeline implements KeyCalls {
     const latest = this.#latest;
     if (latest && !latest.stream.isDraining)
       return latest.stream.isReady && latest.token === token ? latest.stream : undefined;
-    if (this.#inProgress > 1 && performance.now() >= this.#pausedUntil) {
-      const stub = createClient(PipelineService, this.#channel.transport);
-      const stream = new SharedStream(
-        (output, signal) => stub.calls(output, { signal, contextValues: withToken(token) }),
-        () => {
-          this.#pausedUntil = performance.now() + REOPEN_AFTER_MS;
-        },
-      );
-      this.#latest = { stream, token };
-    }
+    if (this.#inProgress > 1 && !this.#isOpening && performance.now() >= this.#pausedUntil) void this.#open(token);
     return undefined;
+  }
+
+  async #open(token: string | undefined): Promise<void> {
+    const stub = createClient(PipelineService, this.#channel.transport);
+    const open: Open = (output, signal) => stub.calls(output, { signal, contextValues: withToken(token) });
+    const allowance = this.#allowance;
+    this.#isOpening = true;
+    await allowance.grow(open, AbortSignal.timeout(READY_TIMEOUT_MS));
+    // A stream would connect again if the channel has been closed during the trial.
+    const isOpen = await this.#channel.open({ timeoutMs: READY_TIMEOUT_MS }).then(
+      () => true,
+      () => false,
+    );
+    this.#isOpening = false;
+    if (!isOpen || allowance.provenBytes === 0) this.#pause();
+    else this.#latest = { stream: new SharedStream(open, allowance, () => this.#pause()), token };
+  }
+
+  #pause(): void {
+    this.#pausedUntil = performance.now() + REOPEN_AFTER_MS;
+    // The cause may be a proxy whose limit has been lowered.
+    this.#allowance = new Allowance();
   }
 }

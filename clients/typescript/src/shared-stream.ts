@@ -5,19 +5,23 @@
 import { setImmediate } from "node:timers/promises";
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { ConnectError } from "@connectrpc/connect";
+import type { Allowance, Open, Output } from "./allowance.js";
 import { type Attempt, REPLY_MIB_MAX } from "./channel.js";
 import type * as pb from "./gen/rejoin/v1/pipeline_pb.js";
 import { decodeDetails } from "./retry.js";
 
 /** These three are set by `pipeline.proto`. */
-const READY_TIMEOUT_MS = 2_000;
+export const READY_TIMEOUT_MS = 2_000;
 const CALL_OVERHEAD_BYTES = 64;
 const TIMEOUT_HANDSHAKES_MIN = 10;
 /** An open stream keeps the process from exiting, so it ends soon after its last call. */
 const IDLE_MS = 500;
+/**
+ * How long a stream takes calls. A proxy keeps a stream at its node even if that is frozen, and ends it at an idle
+ * timeout or some time after a reload. A unary call is routed and timed afresh.
+ */
+const AGE_MS_MAX = 2_000;
 
-export type Output = MessageInitShape<typeof pb.PipelineCallsRequestSchema>;
-type Open = (output: AsyncIterable<Output>, signal: AbortSignal) => AsyncIterable<pb.PipelineCallsResponse>;
 /** `undefined`: the call never starts. */
 type Outcome = Uint8Array | Error | undefined;
 
@@ -34,16 +38,19 @@ export class SharedStream {
   readonly #unsent = new Map<bigint, MessageInitShape<typeof pb.PipelineCallSchema>>();
   readonly #cancelled: bigint[] = [];
   readonly #openedAt = performance.now();
+  readonly #allowance: Allowance;
   #ready: { limits: pb.PipelineReady; at: number } | undefined;
   #isDraining = false;
   #timer = setTimeout(() => this.#end.abort(), READY_TIMEOUT_MS);
+  #ageTimer: NodeJS.Timeout | undefined;
   #wakeSender = () => {};
   #lastId = 0n;
   #windowBytes = 0;
   #streamBytes = 0;
 
   /** Calls `onFailure` if the stream never becomes ready, or loses a call. */
-  constructor(open: Open, onFailure: () => void) {
+  constructor(open: Open, allowance: Allowance, onFailure: () => void) {
+    this.#allowance = allowance;
     void this.#run(open, onFailure);
   }
 
@@ -65,6 +72,8 @@ export class SharedStream {
     const ready = this.#ready;
     const sizeBytes = request.length + CALL_OVERHEAD_BYTES;
     if (!ready || signal?.aborted || timeoutMs < TIMEOUT_HANDSHAKES_MIN * (ready.at - this.#openedAt)) return undefined;
+    // The timer is late if the event loop has been blocked.
+    if (performance.now() >= ready.at + AGE_MS_MAX) this.#drain();
     const deadlineMs = BigInt(Math.max(1, Math.floor(performance.now() + timeoutMs - ready.at)));
     if (!this.#reserve(sizeBytes, ready.limits)) return undefined;
     const id = ++this.#lastId;
@@ -114,9 +123,13 @@ export class SharedStream {
 
   #reserve(sizeBytes: number, limits: pb.PipelineReady): boolean {
     const roomBytes = Math.min(limits.callBytesMax, limits.windowBytesMax - this.#windowBytes);
-    if (this.#calls.size >= limits.callsMax || sizeBytes > roomBytes) return false;
-    if (this.#streamBytes + sizeBytes > limits.streamBytesMax) this.#drain();
-    if (this.#isDraining) return false;
+    if (this.#isDraining || this.#calls.size >= limits.callsMax || sizeBytes > roomBytes) return false;
+    const streamBytesMax = Number(limits.streamBytesMax);
+    if (this.#streamBytes + sizeBytes > Math.min(streamBytesMax, this.#allowance.provenBytes)) {
+      this.#allowance.onUsedUp(streamBytesMax);
+      this.#drain();
+      return false;
+    }
     this.#windowBytes += sizeBytes;
     this.#streamBytes += sizeBytes;
     return true;
@@ -127,6 +140,7 @@ export class SharedStream {
       this.#ready = { limits: ready, at: performance.now() };
       clearTimeout(this.#timer);
       this.#timer = setTimeout(() => this.#calls.size === 0 && this.#drain(), IDLE_MS).unref();
+      this.#ageTimer = setTimeout(() => this.#drain(), AGE_MS_MAX).unref();
     }
     for (const reply of replies) this.#onReply(reply);
     if (!closing) return;
@@ -168,6 +182,7 @@ export class SharedStream {
   #drain(): void {
     this.#isDraining = true;
     clearTimeout(this.#timer);
+    clearTimeout(this.#ageTimer);
     this.#wakeSender();
     if (this.#calls.size === 0) this.#end.abort();
   }

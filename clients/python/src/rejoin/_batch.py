@@ -5,9 +5,10 @@ Invariant: an item is sent again only if its own error allows; an unanswered wri
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from typing import TypeVar
 
+from google.protobuf.message import Message
 from grpc import StatusCode
 from grpc.aio import AioRpcError
 
@@ -17,8 +18,10 @@ from rejoin._node import Node
 
 # Each part of a batch has a stream and a deadline of its own, so that the timeout need not grow with the batch.
 PART_ITEMS_MAX = 256
+# A proxy counts a part as one request body, and nginx cuts that off at 1 MiB by default. A larger item goes alone.
+PART_BYTES_MAX = 1_000_000
 
-Request = TypeVar("Request")
+Request = TypeVar("Request", bound=Message)
 Reply = TypeVar("Reply")
 Stream = Callable[[Node, Sequence[Request], float], AsyncIterator[tuple[int, Reply | Failure]]]
 """Sends requests to a node with a timeout, and yields each reply with the index of its request."""
@@ -28,9 +31,23 @@ async def run(
     cluster: Cluster, effect: Effect, stream: Stream[Request, Reply], requests: Sequence[Request], timeout: float | None
 ) -> list[Reply | RejoinError]:
     results: list[Reply | RejoinError] = []
-    for start in range(0, len(requests), PART_ITEMS_MAX):
-        results += await _run_part(cluster, effect, stream, requests[start : start + PART_ITEMS_MAX], timeout)
+    for part in parts_of(requests):
+        results += await _run_part(cluster, effect, stream, part, timeout)
     return results
+
+
+def parts_of(requests: Sequence[Request]) -> Iterator[list[Request]]:
+    part: list[Request] = []
+    part_bytes = 0
+    for request in requests:
+        size_bytes = request.ByteSize()
+        if part and (len(part) == PART_ITEMS_MAX or part_bytes + size_bytes > PART_BYTES_MAX):
+            yield part
+            part, part_bytes = [], 0
+        part.append(request)
+        part_bytes += size_bytes
+    if part:
+        yield part
 
 
 async def _run_part(

@@ -67,7 +67,7 @@ UPDATE_PAUSE_S_MAX = 0.1
 SCAN_PAGE_SIZE = 100
 
 _T = TypeVar("_T")
-_Request = TypeVar("_Request")
+_Request = TypeVar("_Request", kv_pb2.GetRequest, kv_pb2.PutRequest, kv_pb2.ApplyRequest)
 
 
 class Bucket:
@@ -402,8 +402,8 @@ class Bucket:
     async def batch_put(self, items: Iterable[Item], **options: Unpack[WriteOptions]) -> list[Written | RejoinError]:
         """Many independent puts over one stream: a result or an error for each item, in order.
 
-        The batch is not atomic, and the puts are made in any order. `timeout` is per 256 items. The other options
-        apply to each item that does not set its own.
+        The batch is not atomic, and the puts are made in any order. `timeout` is per 256 items or 1 MB. The other
+        options apply to each item that does not set its own.
         """
 
         def answer(request: kv_pb2.PutRequest, reply: kv_pb2.PutResponse) -> Written | Failure:

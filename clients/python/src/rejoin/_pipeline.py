@@ -8,15 +8,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
-from typing import Generic, TypeAlias, TypeVar
+from typing import Generic, TypeVar
 
 import grpc
 from google.protobuf.message import Message
 from grpc import StatusCode
 from grpc.aio import AioRpcError
 
+from rejoin._allowance import RPC_ERRORS, Allowance, Rpc
 from rejoin._connection import REPLY_BYTES_MAX
 from rejoin._errors import CODES, call_error
 from rejoin.v1 import kv_pb2, pipeline_pb2
@@ -27,11 +28,13 @@ READY_TIMEOUT_S = 2.0
 REOPEN_AFTER_S = 30.0
 CALL_OVERHEAD_BYTES = 64
 TIMEOUT_HANDSHAKES_MIN = 10
+# How long a stream takes calls. A proxy keeps a stream at its node even if that is frozen, and ends it at an idle
+# timeout or some time after a reload. A unary call is routed and timed afresh.
+AGE_S_MAX = 2.0
 # gRPC completes a cancellation on its own thread, and logs an error if the event loop has closed by then.
 CANCEL_S = 0.02
 
 Reply = TypeVar("Reply", bound=Message)
-Rpc: TypeAlias = "grpc.aio.StreamStreamCall[PipelineCallsRequest, PipelineCallsResponse]"
 
 
 @dataclass(frozen=True)
@@ -56,6 +59,7 @@ class Pipeline:
     def __init__(self, open_rpc: Callable[[], Rpc]) -> None:
         self._open_rpc = open_rpc
         self._stream: Stream | None = None
+        self._allowance = Allowance()
         self._is_opening = False
         self._paused_until = 0.0
         self._tasks: set[asyncio.Task[None]] = set()
@@ -77,12 +81,28 @@ class Pipeline:
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     async def _run(self) -> None:
-        rpc = self._open_rpc()
-        try:
-            self._stream = stream = await _handshake(rpc)
+        allowance = self._allowance
+        await allowance.grow(self._opened, READY_TIMEOUT_S)
+        if allowance.proven_bytes == 0:
+            self._is_opening = False
+            self._pause()
+            return
+        async with self._opened() as rpc:
+            self._stream = stream = await _handshake(rpc, allowance)
             self._is_opening = False
             if stream is None or not await stream.run():
-                self._paused_until = time.monotonic() + REOPEN_AFTER_S
+                self._pause()
+
+    def _pause(self) -> None:
+        self._paused_until = time.monotonic() + REOPEN_AFTER_S
+        # The cause may be a proxy whose limit has been lowered.
+        self._allowance = Allowance()
+
+    @contextlib.asynccontextmanager
+    async def _opened(self) -> AsyncIterator[Rpc]:
+        rpc = self._open_rpc()
+        try:
+            yield rpc
         finally:
             if rpc.cancel() or rpc.cancelled():
                 await asyncio.sleep(CANCEL_S)
@@ -99,10 +119,11 @@ class _Call:
 class Stream:
     """One stream, from its `ready` to its end."""
 
-    def __init__(self, rpc: Rpc, limits: PipelineReady, handshake_s: float) -> None:
+    def __init__(self, rpc: Rpc, limits: PipelineReady, handshake_s: float, allowance: Allowance) -> None:
         self.takes_calls = True
         self._rpc = rpc
         self._limits = limits
+        self._allowance = allowance
         self._timeout_s_min = TIMEOUT_HANDSHAKES_MIN * handshake_s
         self._ready_at = time.monotonic()
         self._loop = asyncio.get_running_loop()
@@ -117,11 +138,15 @@ class Stream:
         """The reply, or None if the call never starts. Fails as the unary call would."""
         encoded = request.SerializeToString()
         size_bytes = len(encoded) + CALL_OVERHEAD_BYTES
+        now = time.monotonic()
+        # The timer is late if the event loop has been blocked.
+        if now >= self._ready_at + AGE_S_MAX:
+            self._drain()
         if timeout < self._timeout_s_min or not self._reserve(size_bytes):
             return None
         number = self._last_id = self._last_id + 1
         call = self._calls[number] = _Call(size_bytes, self._loop.create_future())
-        deadline_ms = int(min(1000 * (time.monotonic() + timeout - self._ready_at), 2**63))
+        deadline_ms = int(min(1000 * (now + timeout - self._ready_at), 2**63))
         self._unsent[number] = pipeline_pb2.PipelineCall(
             id=number, method=method.number, request=encoded, deadline_ms=max(1, deadline_ms)
         )
@@ -138,6 +163,7 @@ class Stream:
 
     async def run(self) -> bool:
         """Carries calls until the stream ends or is drained. Returns whether no call was lost."""
+        aging = self._loop.call_later(AGE_S_MAX, self._drain)
         sending = asyncio.create_task(self._send())
         endings = (asyncio.create_task(self._receive()), asyncio.create_task(self._is_drained.wait()))
         try:
@@ -148,6 +174,7 @@ class Stream:
             raise
         finally:
             self.takes_calls = False
+            aging.cancel()
             for task in (sending, *endings):
                 task.cancel()
         is_whole = len(self._calls) == len(self._unsent)
@@ -161,7 +188,8 @@ class Stream:
         room_bytes = min(limits.call_bytes_max, limits.window_bytes_max - self._window_bytes)
         if not self.takes_calls or len(self._calls) >= limits.calls_max or size_bytes > room_bytes:
             return False
-        if self._stream_bytes + size_bytes > limits.stream_bytes_max:
+        if self._stream_bytes + size_bytes > min(limits.stream_bytes_max, self._allowance.proven_bytes):
+            self._allowance.on_used_up(limits.stream_bytes_max)
             self._drain()
             return False
         self._window_bytes += size_bytes
@@ -228,12 +256,12 @@ class Stream:
             self._is_drained.set()
 
 
-async def _handshake(rpc: Rpc) -> Stream | None:
+async def _handshake(rpc: Rpc, allowance: Allowance) -> Stream | None:
     start = time.monotonic()
-    with contextlib.suppress(grpc.RpcError, grpc.aio.BaseError, asyncio.InvalidStateError, TimeoutError):
+    with contextlib.suppress(*RPC_ERRORS):
         async with asyncio.timeout(READY_TIMEOUT_S):
             await rpc.write(PipelineCallsRequest())
             first = await rpc.read()
         if isinstance(first, PipelineCallsResponse) and first.HasField("ready") and not first.HasField("closing"):
-            return Stream(rpc, first.ready, time.monotonic() - start)
+            return Stream(rpc, first.ready, time.monotonic() - start, allowance)
     return None

@@ -4,6 +4,7 @@
 //!
 //! Invariant: a call counts as not made only if it never left this ledger, or the node said that it will not start it.
 
+use super::allowance::Allowance;
 use bytes::Bytes;
 use rejoin_core::limits::GET_BYTES_MAX;
 use rejoin_core::limits::pipeline::{
@@ -19,6 +20,10 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 use tonic::Status;
 
+/// How long a stream takes calls. A proxy keeps a stream at its node even if that is frozen, and ends it at an idle
+/// timeout or some time after a reload. A unary call is routed and timed afresh.
+pub(super) const AGE_MAX: Duration = Duration::from_secs(2);
+
 /// The encoded response or the error of a call; `None` if it was not made.
 type CallOutcome = Option<Result<Bytes, Status>>;
 
@@ -26,6 +31,7 @@ type CallOutcome = Option<Result<Bytes, Status>>;
 #[derive(Debug, Default)]
 pub(super) struct CallLedger {
     state: StreamState,
+    allowance: Allowance,
     last_id: u64,
     /// Calls up to this one have been given to the connection.
     sent_id: u64,
@@ -61,6 +67,26 @@ struct UnansweredCall {
 }
 
 impl CallLedger {
+    /// The ledger of the next stream to the same address.
+    pub fn successor(&self) -> Self {
+        match self.state {
+            // The cause may be a proxy whose limit has been lowered.
+            StreamState::Failed { .. } => Self::default(),
+            _ => Self {
+                allowance: self.allowance,
+                ..Self::default()
+            },
+        }
+    }
+
+    pub fn allowance(&mut self) -> &mut Allowance {
+        &mut self.allowance
+    }
+
+    pub fn has_unanswered(&self) -> bool {
+        !self.unanswered.is_empty()
+    }
+
     pub fn may_be_replaced(&self) -> bool {
         match self.state {
             StreamState::Opening | StreamState::Open { .. } => false,
@@ -93,16 +119,23 @@ impl CallLedger {
         else {
             return None;
         };
+        let now = Instant::now();
+        // The reader's timer is late if the runtime has been blocked.
+        if now >= ready_at + AGE_MAX {
+            self.close();
+            return None;
+        }
         let bytes = request.encoded_len() + PIPELINE_CALL_OVERHEAD_BYTES;
         if self.unanswered.len() >= limits.calls_max as usize
             || bytes > limits.call_bytes_max as usize
             || self.window_bytes + bytes > limits.window_bytes_max as usize
-            || deadline < Instant::now() + handshake * PIPELINE_HANDSHAKES_LEFT_MIN
+            || deadline < now + handshake * PIPELINE_HANDSHAKES_LEFT_MIN
         {
             return None;
         }
         self.stream_bytes += bytes as u64;
-        if self.stream_bytes > limits.stream_bytes_max {
+        if self.stream_bytes > limits.stream_bytes_max.min(self.allowance.proven_bytes()) {
+            self.allowance.on_used_up(limits.stream_bytes_max);
             self.close();
             return None;
         }
@@ -260,6 +293,7 @@ mod tests {
         };
         let mut ledger = CallLedger::default();
         assert!(put(&mut ledger, 1).is_none(), "not before `ready`");
+        ledger.allowance().on_trial(1, true);
         ledger.on_ready(limits, Duration::from_secs(1));
         ledger
     }
@@ -334,6 +368,39 @@ mod tests {
         ledger.cancel(1);
         ledger.cancel(2);
         assert_eq!(send(&mut ledger), Some((vec![], vec![1])));
+    }
+
+    #[test]
+    fn old_stream_takes_no_calls_and_still_awaits_those_that_it_has() {
+        let mut ledger = open();
+        let mut sent = put(&mut ledger, 1).unwrap();
+        send(&mut ledger);
+        if let StreamState::Open { ready_at, .. } = &mut ledger.state {
+            *ready_at -= AGE_MAX;
+        }
+        assert!(put(&mut ledger, 1).is_none() && ledger.may_be_replaced());
+        assert_eq!(send(&mut ledger), None);
+        assert!(sent.try_recv().is_err() && ledger.has_unanswered());
+    }
+
+    #[test]
+    fn stream_ends_at_its_allowance_and_only_a_failed_one_forgets_it() {
+        let mut ledger = open();
+        if let StreamState::Open { limits, .. } = &mut ledger.state {
+            limits.stream_bytes_max = 1_000_000;
+        }
+        let taken = (1..100).take_while(|&id| {
+            ledger.cancel(id - 1);
+            put(&mut ledger, 900).is_some()
+        });
+        assert_eq!(taken.count(), 16);
+        assert_eq!(ledger.successor().allowance().due_trial(), Some(4));
+
+        let mut ledger = open();
+        put(&mut ledger, 1);
+        send(&mut ledger);
+        ledger.end();
+        assert_eq!(ledger.successor().allowance().proven_bytes(), 0);
     }
 
     #[test]

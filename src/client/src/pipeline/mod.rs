@@ -1,17 +1,19 @@
 //! Lets concurrent calls to one node share a stream, by the rules in `pipeline.proto`.
 //!
-//! This file opens streams and moves their messages; `ledger` keeps track of the calls of each.
+//! This file opens streams and moves their messages; `ledger` keeps track of the calls of each, and `allowance` of how much a
+//! proxy lets them carry.
 //!
 //! Invariant: no call waits for a stream. A call is handed back for unary sending only if no node will ever start it.
 
+mod allowance;
 mod ledger;
 
 use crate::token::Known;
 use futures_util::{StreamExt as _, stream};
-use ledger::CallLedger;
+use ledger::{AGE_MAX, CallLedger};
 use prost::Message as _;
 use rejoin_core::limits::DEADLINE_MAX_MS;
-use rejoin_core::limits::pipeline::{PIPELINE_AGE_MS_MAX, PIPELINE_READY_MS};
+use rejoin_core::limits::pipeline::PIPELINE_READY_MS;
 use rejoin_wire::pipeline::UnaryRequest;
 use rejoin_wire::proto::v1::PipelineCallsRequest;
 use rejoin_wire::proto::v1::pipeline_client::PipelineClient;
@@ -68,7 +70,8 @@ impl CallPipeline {
                 .as_ref()
                 .is_none_or(|ledger| lock(ledger).may_be_replaced())
         {
-            let ledger = latest.insert(SharedLedger::default());
+            let successor = latest.as_ref().map(|ledger| lock(ledger).successor());
+            let ledger = latest.insert(Arc::new(Mutex::new(successor.unwrap_or_default())));
             tokio::spawn(run(self.channel.clone(), EndOnDrop(Arc::clone(ledger))));
         }
         latest.clone()
@@ -103,6 +106,17 @@ impl Drop for EndOnDrop {
 /// Opens a stream, and reads it to its end.
 async fn run(channel: Known, guard: EndOnDrop) {
     let ledger = &guard.0;
+    let due_trial = lock(ledger).allowance().due_trial();
+    if let Some(messages) = due_trial {
+        let trial = run_trial(channel.clone(), messages);
+        let outcome = timeout(Duration::from_millis(PIPELINE_READY_MS), trial).await;
+        let is_carried = matches!(outcome, Ok(Some(())));
+        lock(ledger).allowance().on_trial(messages, is_carried);
+    }
+    if lock(ledger).allowance().proven_bytes() == 0 {
+        tracing::debug!("the node or a proxy does not carry a trial stream; using unary calls");
+        return;
+    }
     let sending = Arc::clone(ledger);
     let requests = stream::iter([PipelineCallsRequest::default()])
         .chain(stream::poll_fn(move |cx| lock(&sending).poll_message(cx)));
@@ -125,14 +139,25 @@ async fn run(channel: Known, guard: EndOnDrop) {
             lock(ledger).on_message(message);
         }
     });
-    // The node closes a stream at this age too, but its notice may never arrive.
-    if timeout(Duration::from_millis(PIPELINE_AGE_MS_MAX), &mut reading)
-        .await
-        .is_err()
-    {
-        lock(ledger).close();
-        let _ = timeout(Duration::from_millis(DEADLINE_MAX_MS), reading).await;
+    if timeout(AGE_MAX, &mut reading).await.is_ok() {
+        return;
     }
+    lock(ledger).close();
+    // A frozen node never ends the stream. Its calls wait until their own deadlines, as unary ones do.
+    let interval = Duration::from_millis(DEADLINE_MAX_MS);
+    while timeout(interval, &mut reading).await.is_err() && lock(ledger).has_unanswered() {}
+}
+
+/// Succeeds if the node ends a stream of padding without `closing` or an error. It has then read all of it.
+async fn run_trial(channel: Known, messages: u64) -> Option<()> {
+    let padding = stream::iter(vec![allowance::padding(); messages as usize]);
+    let response = PipelineClient::new(channel).calls(padding).await.ok()?;
+    let mut responses = response.into_inner();
+    let first = responses.message().await.ok()??;
+    let has_ended = responses.message().await.ok()?.is_none();
+    // A stream that a proxy has reset can look complete, but has no trailers.
+    responses.trailers().await.ok()??;
+    (first.ready.is_some() && first.closing.is_none() && has_ended).then_some(())
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
