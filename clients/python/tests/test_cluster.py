@@ -23,7 +23,7 @@ import rejoin
 from rejoin import _batch, _bucket, _liveness, aio
 from rejoin._errors import Effect
 from rejoin._routing import Route
-from rejoin.v1 import buckets_pb2, cluster_pb2
+from rejoin.v1 import buckets_pb2, cluster_pb2, kv_pb2
 
 NODES = os.environ["REJOIN_NODES"]
 # No token: the client certificate identifies the caller.
@@ -147,7 +147,7 @@ async def test_a_node_whose_batch_broke_off_is_avoided() -> None:
         raise AioRpcError(StatusCode.UNAVAILABLE, Metadata(), Metadata(), "the connection broke")
 
     async with new_bucket() as bucket:
-        first, second = await _batch.run(bucket._cluster, Effect.WRITE, breaks, ["a", "b"], None)
+        first, second = await _batch.run(bucket._cluster, Effect.WRITE, breaks, [kv_pb2.PutRequest()] * 2, None)
         assert first == "stored"
         assert isinstance(second, rejoin.UnknownOutcomeError)
         assert [node.is_avoided() for node in asked] == [True]
@@ -189,6 +189,39 @@ def test_an_existing_bucket_of_another_type_is_accepted_with_a_warning(recwarn: 
         assert not [warning for warning in recwarn if name in str(warning.message)]
         with pytest.warns(UserWarning, match="type='counter', not 'set'"):
             client.create_bucket(name, type="set", exist_ok=True)
+
+
+def test_an_existing_bucket_warns_of_each_given_property_that_it_lacks(recwarn: pytest.WarningsRecorder) -> None:
+    with rejoin.connect(NODES, tls=TLS, timeout=10) as client:
+        name = uuid4().hex
+        given: dict[str, Any] = {"resolver": "shopping-cart", "n": 3, "ttl": timedelta(minutes=1), "ack": "durable"}
+        client.create_bucket(name, **given)
+        client.create_bucket(name, **given, exact=False, exist_ok=True)
+        assert not [warning for warning in recwarn if name in str(warning.message)]
+        others: list[tuple[dict[str, Any], str]] = [
+            ({"type": "counter"}, "type='', not 'counter'"),
+            ({"resolver": "grow-only-set"}, "resolver.plugin='shopping-cart', not 'grow-only-set'"),
+            ({"validator": "cart-validator"}, "validator.plugin='', not 'cart-validator'"),
+            ({"request_ids": "per-caller"}, "request_ids='shared', not 'per-caller'"),
+            ({"n": 2, "ttl": timedelta(0)}, "n=3, not 2; ttl_ms=60000, not 0"),
+            ({"ack": "buffered"}, "ack='ACK_DURABLE', not 'ACK_BUFFERED'"),
+        ]
+        for options, message in others:
+            with pytest.warns(UserWarning, match=message):
+                client.create_bucket(name, **options, exist_ok=True)
+
+
+def test_another_version_of_an_existing_buckets_type_is_no_difference(recwarn: pytest.WarningsRecorder) -> None:
+    shipped = (Path(__file__).parents[3] / "plugins/bin/counter.wasm").read_bytes()
+    with rejoin.connect(NODES, tls=TLS, timeout=10) as client:
+        older = client.push_plugin(shipped)
+        name = uuid4().hex
+        client.create_bucket(name, type=older)
+        newer = client.push_plugin(shipped.replace(older.version.encode(), b"9" + older.version[1:].encode()))
+        assert newer.digest != older.digest
+        for reference in (newer, f"{newer.name}@{newer.version}"):
+            client.create_bucket(name, type=reference, exist_ok=True)
+        assert not [warning for warning in recwarn if name in str(warning.message)]
 
 
 def test_closing_the_client_ends_a_loop_over_its_watch_in_another_thread() -> None:

@@ -1,13 +1,14 @@
 // A connection to a cluster: where buckets, sessions and the requests of administrators begin.
 
-import type { DescService } from "@bufbuild/protobuf";
+import { create, type DescService } from "@bufbuild/protobuf";
 import { type CallOptions, createClient, type Client as Stub } from "@connectrpc/connect";
 import { ACKS, Bucket, encodeQuorum, type ReadQuorum, type WriteQuorum } from "./bucket.js";
 import type { Channel } from "./channel.js";
 import { type Codec, json, text } from "./codec.js";
 import { Descriptions } from "./descriptions.js";
 import { RefusedError } from "./errors.js";
-import { Buckets, Policy } from "./gen/rejoin/v1/buckets_pb.js";
+import { differences } from "./existing.js";
+import { Buckets, Policy, PropertiesSchema } from "./gen/rejoin/v1/buckets_pb.js";
 import { type ClusterOptions, Nodes, type RequestOptions } from "./nodes.js";
 import { referenceOf, type Plugin, PLUGIN_TIMEOUT_MS, pushPlugin } from "./plugins.js";
 import type { Effect } from "./retry.js";
@@ -50,7 +51,7 @@ export interface BucketOptions extends ReadQuorum, WriteQuorum, RequestOptions {
   ttlMs?: number;
   /** Gives the bucket a change feed that keeps its history for this long. */
   changesMs?: number;
-  /** Succeed if the bucket exists, whatever its properties are. */
+  /** Succeed if the bucket exists. It stays as it is, and `console.warn` names each given property that it does not have. */
   ifAbsent?: boolean;
 }
 
@@ -158,6 +159,9 @@ export class Client {
       });
     } catch (error) {
       if (!(options.ifAbsent && error instanceof RefusedError && error.reason === "BUCKET_EXISTS")) throw error;
+      const wanted = create(PropertiesSchema, properties);
+      const differing = await differences(this.#nodes, bucket, wanted, { timeoutMs: options.timeoutMs, signal });
+      if (differing.length > 0) console.warn(`rejoin: the bucket ${bucket} exists with ${differing.join("; ")}`);
     }
   }
 

@@ -38,6 +38,7 @@ export const text: Codec<string> = {
 /**
  * JSON. Pass `parse` to check what is read; without it, `T` is taken on trust. A number with more than 15 digits may be
  * read rounded. `update` stores it as it was, or fails with a `RangeError` if two such numbers are read as the same.
+ * It also keeps the spelling of a number that stays in its field, such as `1.0`.
  */
 export function json<T>(parse = (value: unknown) => value as T): Codec<T> {
   const codec: Codec<T> = {

@@ -58,6 +58,40 @@ for (const [transport, client] of Object.entries(clients)) {
       }
     });
 
+    test("an update keeps the spelling of the numbers that it leaves in their fields", async () => {
+      const name = await newBucket();
+      const texts = client.bucket(name, rejoin.text);
+      const kept = '"price":1.0,"n":1,"big":1000000000000000000000000,"a":[{"z":-0.0,"e":1E2},[2.50],1.0,1],"s":"{[:"}';
+      await texts.put("k", `{"sizes":[1.0,2.0],"rate":3.0,${kept}`);
+      await client
+        .bucket(name, rejoin.json<{ sizes: number[]; rate: number; paid?: number }>())
+        .update("k", (order) => ({ paid: 1, ...order, sizes: [0, ...(order?.sizes ?? [])], rate: 4 }));
+      const read = await texts.get("k");
+      assert.equal(read.kind === "value" && read.value, `{"paid":1,"sizes":[0,1.0,2.0],"rate":4,${kept}`);
+    });
+
+    test("an existing bucket is accepted, with a warning of each given property that it does not have", async (t) => {
+      const warn = t.mock.method(console, "warn", () => {});
+      const given = { type: "counter", exact: false, n: 3, ttlMs: 60_000, ack: "durable", changesMs: 0 } as const;
+      const typed = await newBucket(given);
+      const merged = await newBucket({ resolver: "shopping-cart" });
+      await client.createBucket(typed, { ...given, ifAbsent: true });
+      await client.createBucket(merged, { resolver: "shopping-cart", exact: false, ifAbsent: true });
+      assert.equal(warn.mock.callCount(), 0);
+      for (const [name, options, warning] of [
+        [typed, { type: "set" }, /type="counter", not "set"/],
+        [typed, { type: "counter", exact: true, n: 2 }, /n=3, not 2; exact=false, not true/],
+        [typed, { requestIds: "per-caller" }, /requestIds="shared", not "per-caller"/],
+        [typed, { ttlMs: 0, collectionSeparator: "/" }, /ttlMs="60000", not "0"; collectionSeparator=null, not "\/"/],
+        [merged, { resolver: "grow-only-set" }, /resolver.plugin="shopping-cart", not "grow-only-set"/],
+        [merged, { validator: "cart-validator" }, /validator.plugin="", not "cart-validator"/],
+      ] as const) {
+        warn.mock.resetCalls();
+        await client.createBucket(name, { ...options, ifAbsent: true });
+        assert.match(warn.mock.calls[0]?.arguments[0], warning);
+      }
+    });
+
     test("an update works with a codec that is spread from the JSON codec and stores other bytes", async () => {
       const plain = rejoin.json<number>();
       const flip = (bytes: Uint8Array) => bytes.map((byte) => ~byte);

@@ -23,6 +23,7 @@ from rejoin._connection import Security, Tls
 from rejoin._contexts import CONTEXTS_MAX, Contexts
 from rejoin._descriptions import Descriptions
 from rejoin._errors import Effect, RefusedError, UnavailableError
+from rejoin._existing import differences
 from rejoin._listing import Listing
 from rejoin._node import Node
 from rejoin._types import Cart, Counter, Extreme, Map, Set
@@ -170,8 +171,8 @@ class Client:
 
         `type` is a data type, such as `counter`. A plugin is given as `push_plugin` returned it, or by its name,
         `name@version` or digest; its params become JSON if they are a mapping. An existing bucket is never changed:
-        the call is refused with `BUCKET_EXISTS`, unless `exist_ok` is set. Then a `UserWarning` says if its type,
-        `exact` or `collection_separator` is another, since those can never change.
+        the call is refused with `BUCKET_EXISTS`, unless `exist_ok` is set. Then a `UserWarning` names each given
+        property that the bucket does not have. Another version of the same plugin is no difference.
         """
         request = buckets_pb2.CreateBucketRequest(bucket=name, properties=properties)
         named = buckets_pb2.Properties(
@@ -211,26 +212,8 @@ class Client:
         except RefusedError as error:
             if not (exist_ok and error.reason == "BUCKET_EXISTS"):
                 raise
-            await self._warn_of_differences(name, merged, timeout)
-
-    async def _warn_of_differences(self, name: str, wanted: buckets_pb2.Properties, timeout: float | None) -> None:
-        request = buckets_pb2.DescribeBucketRequest(bucket=name)
-
-        async def send(node: Node, timeout: float) -> buckets_pb2.DescribeBucketResponse:
-            return await node.buckets.Describe(request, timeout=timeout, metadata=node.metadata)
-
-        try:
-            found = (await self._cluster.call(Effect.READ, send, timeout)).bucket.properties
-        except (RefusedError, UnavailableError):
-            return
-        is_its_plugin = bool(found.type) and wanted.type == found.resolver.plugin
-        for field, asked, actual in [
-            ("type", found.type if is_its_plugin else wanted.type.partition("@")[0], found.type),
-            ("exact", wanted.exact, found.exact),
-            ("collection_separator", wanted.collection_separator, found.collection_separator),
-        ]:
-            if asked and asked != actual:
-                warnings.warn(f"the bucket {name} exists with {field}={actual!r}, not {asked!r}", stacklevel=3)
+            if differing := await differences(self._cluster, name, merged, timeout):
+                warnings.warn(f"the bucket {name} exists with {'; '.join(differing)}", stacklevel=2)
 
     async def push_plugin(self, wasm: bytes, *, timeout: float = _PLUGIN_TIMEOUT_S) -> Plugin:
         """Uploads a resolver or validator, and waits while the nodes compile and check it. Safe to repeat."""
