@@ -1,0 +1,186 @@
+"""HAProxy or nginx in front of nodes, with the configuration that docs/clients.md shows.
+
+Invariant: it listens on loopback only, and no process or file outlives `close`.
+"""
+
+from __future__ import annotations
+
+import abc
+import contextlib
+import functools
+import os
+import re
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+from collections.abc import Sequence
+from pathlib import Path
+from typing import ClassVar
+
+from adapter_process import await_condition
+from cluster import free_ports
+
+ROOT = Path(__file__).resolve().parents[2]
+UNAVAILABLE = 77
+
+
+class ReverseProxy(abc.ABC):
+    """A running proxy.
+
+    `settings` are further lines for its listener, and `main_settings` for the whole process. With `has_backups`, all
+    requests go to the first node while that is up. `tls` is the path of a node's certificate and key, without the
+    suffix: the proxy shows that certificate, and connects with TLS itself.
+    """
+
+    name: ClassVar[str]
+    packages: ClassVar[tuple[str, ...]]
+
+    def __init__(
+        self,
+        node_ports: Sequence[int],
+        *,
+        port: int | None = None,
+        settings: str = "",
+        main_settings: str = "",
+        has_backups: bool = False,
+        tls: Path | None = None,
+    ) -> None:
+        self.port = port or free_ports(1)[0]
+        self._program = self.install()
+        self._folder = Path(tempfile.mkdtemp(prefix=f"rejoin-{self.name}-"))
+        self._config = self._folder / "config"
+        self._log = self._folder / "log"
+        self._processes: list[subprocess.Popen[bytes]] = []
+        try:
+            documented = self._documented(node_ports, has_backups)
+            self._config.write_text(self._configure(documented, settings, main_settings, tls))
+            self._start()
+            await_condition(f"{self.name} to listen", self._is_listening)
+        except BaseException:
+            self.close()
+            raise
+
+    @classmethod
+    def install(cls) -> str:
+        """The path of the program. Exits with status 77 if it cannot be had here."""
+        return _install(cls.name, cls.packages)
+
+    def close(self) -> None:
+        for process in self._processes:
+            # The group has nginx's workers too.
+            with process, contextlib.suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+        shutil.rmtree(self._folder, ignore_errors=True)
+
+    def log(self) -> str:
+        """Its errors, and a line for each request that has ended, with the user agent and the path."""
+        return self._log.read_text(errors="replace")
+
+    @abc.abstractmethod
+    def reload(self) -> None:
+        """Starts new workers. The old ones send GOAWAY, and finish their requests."""
+
+    @abc.abstractmethod
+    def _configure(self, documented: str, settings: str, main_settings: str, tls: Path | None) -> str: ...
+
+    @abc.abstractmethod
+    def _start(self) -> None: ...
+
+    def _documented(self, node_ports: Sequence[int], has_backups: bool) -> str:
+        config: str
+        (config,) = re.findall(rf"```{self.name}\n(.*?)```", (ROOT / "docs/clients.md").read_text(), re.DOTALL)
+
+        def server(line: re.Match[str]) -> str:
+            index = int(line[2]) - 1
+            if index >= len(node_ports):
+                return ""
+            return f"{line[1]}{node_ports[index]}{' backup' if has_backups and index else ''}{line[3]}"
+
+        return re.sub(r"(.*:)700(\d)(.*)", server, config).replace(":8080 ", f":{self.port} ")
+
+    def _spawn(self, *arguments: str | Path) -> None:
+        with self._log.open("ab") as log:
+            command = [self._program, *arguments]
+            self._processes.append(subprocess.Popen(command, stdout=log, stderr=log, start_new_session=True))
+
+    def _is_listening(self) -> bool:
+        if self._processes[-1].poll() is not None:
+            raise RuntimeError(f"{self.name} did not start:\n{self.log()}")
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", self.port)) == 0
+
+
+class HaProxy(ReverseProxy):
+    name = "haproxy"
+    packages = ("apt=haproxy",)
+
+    def reload(self) -> None:
+        self._spawn("-f", self._config, "-x", self._folder / "admin", "-sf", str(self._processes[-1].pid))
+
+    def _start(self) -> None:
+        self._spawn("-f", self._config)
+
+    def _configure(self, documented: str, settings: str, main_settings: str, tls: Path | None) -> str:
+        if tls:
+            pem = self._folder / "node.pem"
+            pem.write_text(tls.with_suffix(".crt").read_text() + tls.with_suffix(".key").read_text())
+            documented = documented.replace(f"{self.port} proto h2", f"{self.port} ssl crt {pem} alpn h2")
+            secured = f"ssl ca-file {tls.parent}/client-ca.crt alpn h2 check check-alpn h2"
+            documented = documented.replace("proto h2 check check-proto h2", secured)
+        return f"""
+            global
+                maxconn 1000
+                stats socket {self._folder}/admin level admin expose-fd listeners
+                {main_settings}
+            {documented}
+                log stdout format raw local0
+                capture request header user-agent len 64
+                log-format "%hr %HP %ST %ts"
+                {settings}
+        """.rstrip(" ")
+
+
+class Nginx(ReverseProxy):
+    name = "nginx"
+    packages = ("conda=nginx=1.31.1", "apt=nginx-light")
+
+    def reload(self) -> None:
+        self._processes[0].send_signal(signal.SIGHUP)
+
+    def _start(self) -> None:
+        self._spawn("-e", self._log, "-c", self._config)
+
+    def _configure(self, documented: str, settings: str, main_settings: str, tls: Path | None) -> str:
+        if tls:
+            documented = documented.replace(" http2;", " ssl http2;").replace("grpc://", "grpcs://")
+            settings += f"ssl_certificate {tls}.crt; ssl_certificate_key {tls}.key;"
+        kinds = ("client_body", "proxy", "fastcgi", "scgi", "uwsgi")
+        # Started by root, nginx looks up the group `nobody`, which Debian lacks.
+        return f"""
+            daemon off;
+            pid {self._folder}/pid;
+            {"user root root;" if os.geteuid() == 0 else ""}
+            {main_settings}
+            events {{}}
+            http {{
+                log_format brief "$http_user_agent $request_uri $status";
+                access_log {self._log} brief;
+                {" ".join(f"{kind}_temp_path {self._folder}/{kind};" for kind in kinds)}
+                {documented.replace("location /", f"{settings} location /")}
+            }}
+        """
+
+
+REVERSE_PROXIES: dict[str, type[ReverseProxy]] = {proxy.name: proxy for proxy in (HaProxy, Nginx)}
+
+
+@functools.cache
+def _install(program: str, packages: tuple[str, ...]) -> str:
+    command = [str(ROOT / ".ci/install"), program, *packages]
+    installed = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
+    if installed.returncode != 0:
+        sys.exit(UNAVAILABLE)
+    return installed.stdout.strip()
