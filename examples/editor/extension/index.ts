@@ -4,15 +4,19 @@
 //
 // Invariant: an accepted edit is put until a node acknowledges it, or the shutdown fails with its document's name.
 
+import type { Socket } from "node:net";
 import type {
   afterLoadDocumentPayload,
   beforeHandleMessagePayload,
   Connection,
+  connectedPayload,
   Extension,
+  onConnectPayload,
   onLoadDocumentPayload,
 } from "@hocuspocus/server";
 import type { Bucket } from "rejoin-client";
 import { DocumentReader } from "./reader.ts";
+import { SizeGuard } from "./size-guard.ts";
 import { UpdateWriter } from "./writer.ts";
 
 /** The WebSocket close code "service restart". The provider connects again. */
@@ -21,13 +25,15 @@ const RECONNECT = 1012;
 export interface RejoinOptions {
   /** `client.bucket(name, bytes)`. Close the client after the server is destroyed. */
   bucket: Bucket<Uint8Array>;
+  /** A large edit may not grow a document beyond this. Keep it below the bucket's largest value. Default: 1,000,000. */
+  documentBytesMax?: number;
   /** Editors are read-only while this much waits to be stored. Default: 64 MiB. */
   unsavedBytesMax?: number;
   /** How long a shutdown tries to store the rest. Default: 20 seconds. */
   shutdownMs?: number;
   /** How soon after its last change a document is read once more. Default: 1 second. */
   rereadMs?: number;
-  /** Gets the failures that are retried, and the nodes' warnings. Default: prints them. */
+  /** Gets the failures that are retried, the edits that are too large, and the nodes' warnings. Default: prints them. */
   onError?: (error: Error) => void;
 }
 
@@ -36,20 +42,41 @@ export class Rejoin implements Extension {
   readonly priority = 1000;
   readonly #reader: DocumentReader;
   readonly #writer: UpdateWriter;
+  readonly #sizeGuard: SizeGuard;
   readonly #shutdownMs: number;
   /** The connections that this extension has made read-only. */
   readonly #paused = new Set<Connection>();
+  /** The documents that each socket has asked for, and not got yet. */
+  readonly #opening = new Map<Socket, Set<string>>();
 
   constructor({
     bucket,
+    documentBytesMax = 1_000_000,
     unsavedBytesMax = 64 * 2 ** 20,
     shutdownMs = 20_000,
     rereadMs = 1_000,
     onError = (error) => console.error(`[rejoin] ${error.message}`),
   }: RejoinOptions) {
     this.#reader = new DocumentReader({ bucket, rereadMs, onError });
-    this.#writer = new UpdateWriter({ bucket, unsavedBytesMax, onError, onStored: () => this.#resumeEditors() });
+    this.#writer = new UpdateWriter({
+      bucket,
+      batchBytesMax: documentBytesMax,
+      unsavedBytesMax,
+      onError,
+      onStored: () => this.#resumeEditors(),
+    });
+    this.#sizeGuard = new SizeGuard({ documentBytesMax, reconnect, onError });
     this.#shutdownMs = shutdownMs;
+  }
+
+  async onConnect({ request: { socket }, documentName }: onConnectPayload): Promise<void> {
+    if (socket.destroyed) return;
+    if (!this.#opening.has(socket)) socket.once("close", () => this.#opening.delete(socket));
+    this.#opening.set(socket, (this.#opening.get(socket) ?? new Set<string>()).add(documentName));
+  }
+
+  async connected({ request: { socket }, documentName }: connectedPayload): Promise<void> {
+    this.#opening.get(socket)?.delete(documentName);
   }
 
   /** Fails if the cluster cannot be read, because an empty document would look like a new one. */
@@ -59,6 +86,8 @@ export class Rejoin implements Extension {
     } catch (error) {
       // Hocuspocus abandons the document, with the timer of its awareness still running.
       document.destroy();
+      // It would also tell the editors that their login has failed. After a lost connection they try again instead.
+      for (const [socket, names] of this.#opening) if (names.has(documentName)) socket.destroy();
       throw error;
     }
     document.on("update", (update: Uint8Array, origin: unknown) => {
@@ -71,7 +100,8 @@ export class Rejoin implements Extension {
   }
 
   /** Hocuspocus tells a read-only editor that its edits are not synced, and the editor keeps them. */
-  async beforeHandleMessage({ connection, documentName }: beforeHandleMessagePayload): Promise<void> {
+  async beforeHandleMessage({ connection, documentName, update }: beforeHandleMessagePayload): Promise<void> {
+    this.#sizeGuard.check(connection, update);
     if (connection.readOnly || this.#writer.accepts(documentName)) return;
     connection.readOnly = true;
     this.#paused.add(connection);
@@ -83,12 +113,16 @@ export class Rejoin implements Extension {
     await this.#writer.flushAndStop(this.#shutdownMs);
   }
 
-  /** An editor sends the edits that were turned away only when it connects again. */
   #resumeEditors(): void {
     for (const connection of this.#paused) {
       if (!this.#writer.accepts(connection.document.name)) continue;
       this.#paused.delete(connection);
-      connection.webSocket.close(RECONNECT);
+      reconnect(connection);
     }
   }
+}
+
+/** An editor sends the edits that were turned away only when it connects again. */
+function reconnect(connection: Connection): void {
+  connection.webSocket.close(RECONNECT);
 }

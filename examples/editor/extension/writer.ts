@@ -13,6 +13,7 @@ const WARNING_INTERVAL_MS = 60_000;
 
 interface WriterOptions {
   bucket: Bucket<Uint8Array>;
+  batchBytesMax: number;
   unsavedBytesMax: number;
   onStored(): void;
   onError(error: Error): void;
@@ -66,9 +67,10 @@ export class UpdateWriter {
     const backlog = this.#backlogs.get(name);
     if (!backlog) return;
     // The batch takes the place of its parts, so that a retry does not pack them again.
-    const batch = mergeUpdates(backlog.updates);
-    this.#unsavedBytes += batch.length - backlog.updates.reduce((sum, update) => sum + update.length, 0);
-    backlog.updates = [batch];
+    const parts = takeBatch(backlog.updates, this.#options.batchBytesMax);
+    const batch = mergeUpdates(parts);
+    this.#unsavedBytes += batch.length - parts.reduce((sum, update) => sum + update.length, 0);
+    backlog.updates.unshift(batch);
     try {
       const { warnings } = await this.#options.bucket.put(name, batch, { omitValue: true, signal });
       this.#warn(name, warnings);
@@ -80,6 +82,7 @@ export class UpdateWriter {
     backlog.updates.shift();
     this.#unsavedBytes -= batch.length;
     if (backlog.updates.length === 0) this.#backlogs.delete(name);
+    else this.#scheduler.request(name);
     this.#options.onStored();
   }
 
@@ -88,4 +91,14 @@ export class UpdateWriter {
     this.#warnedAt = performance.now();
     this.#options.onError(new Error(`stored "${name}" with a warning: ${warnings.join("; ")}`));
   }
+}
+
+/** Removes the oldest updates that fit in one put, and at least one. After an outage, all may be too much. */
+function takeBatch(updates: Uint8Array[], bytesMax: number): Uint8Array[] {
+  let bytes = 0;
+  const excess = updates.findIndex((update) => {
+    bytes += update.length;
+    return bytes > bytesMax;
+  });
+  return updates.splice(0, excess === -1 ? updates.length : Math.max(1, excess));
 }

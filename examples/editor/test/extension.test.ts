@@ -14,12 +14,13 @@ import { type Bucket, bytes, connect, UnknownOutcomeError } from "rejoin-client"
 import { Buckets } from "rejoin-client/proto/buckets";
 import { startDevCluster } from "rejoin-client/testing";
 import { WebSocket } from "ws";
-import { applyUpdate, Doc, encodeStateAsUpdate, encodeStateVector } from "yjs";
+import { applyUpdate, Doc, encodeStateAsUpdate, encodeStateVector, UndoManager } from "yjs";
 import { Rejoin, type RejoinOptions } from "../extension/index.ts";
 import { eventually, WAIT_MS_MAX } from "./waiting.ts";
 
 const NAME = "plans/Tromsø 🚢";
 const HOUR_MS = 3_600_000;
+const IMAGE = { image: `data:image/png;base64,${"A".repeat(1_200_000)}` };
 
 const cluster = await startDevCluster();
 const client = await connect({ nodes: cluster.nodes, timeoutMs: WAIT_MS_MAX });
@@ -154,6 +155,67 @@ test("a document that cannot be read is not opened empty", async (t) => {
   await assert.rejects(server.hocuspocus.openDirectConnection(NAME), { name: "UnavailableError" });
 });
 
+test("an editor that connects during an outage sees no failed login, and gets the document afterwards", async (t) => {
+  const { bucket, link, serverBucket, newEditor } = await setUp(t);
+  await bucket.put(NAME, updateWith("theirs"));
+  link.cut();
+  const get = t.mock.method(serverBucket, "get");
+  const editor = newEditor();
+  const failures: unknown[] = [];
+  editor.on("authenticationFailed", (failure: unknown) => failures.push(failure));
+  await eventually(() => assert.ok(get.mock.callCount() >= 2 || failures.length > 0, "it tries again"));
+  assert.deepEqual(failures, []);
+  link.heal();
+  await shows(editor, "theirs");
+});
+
+test("an image that is too large pauses only its author, until it is taken out again", async (t) => {
+  const { bucket, hasReported, openEditor } = await setUp(t);
+  const [author, other] = [await openEditor(), await openEditor()];
+  const notices: unknown[] = [];
+  author.on("stateless", ({ payload }: { payload: string }) => notices.push(JSON.parse(payload)));
+  // An editor's history keeps deleted content, so the author goes on sending the image.
+  const history = new UndoManager(author.document.getText("text"));
+  author.document.getText("text").insertEmbed(0, IMAGE);
+  await hasReported(/larger than 1000000 bytes|^storing/);
+  type(other, "others type");
+  await shows(author, "others type");
+  await isStored(bucket, "others type");
+  assert.deepEqual(notices, [{ error: "too-large", documentBytesMax: 1_000_000 }]);
+  assert.equal(author.hasUnsyncedChanges, true);
+  assert.deepEqual(other.document.getText("text").toDelta(), [{ insert: "others type" }]);
+
+  history.undo();
+  type(author, ", and so does the author");
+  await isStored(bucket, "others type, and so does the author");
+});
+
+test("a large edit is turned away if it does not fit beside the others, but typing goes on", async (t) => {
+  const { bucket, hasReported, openEditor } = await setUp(t, { documentBytesMax: 30_000 });
+  const [first, second] = [await openEditor(), await openEditor()];
+  const [page, note] = ["a".repeat(20_000), "b".repeat(15_000)];
+  type(first, page);
+  await shows(second, page);
+  type(second, page);
+  await hasReported(/larger than 30000 bytes/);
+  type(first, note);
+  await isStored(bucket, page + note);
+});
+
+test("a backlog that is too large for one put is stored in several", async (t) => {
+  const { bucket, link, hasReported, openEditor } = await setUp(t);
+  const editor = await openEditor();
+  link.cut();
+  for (const letter of "abc") {
+    editor.document.getText("text").delete(0, editor.document.getText("text").length);
+    type(editor, letter.repeat(400_000));
+    await eventually(() => assert.equal(editor.hasUnsyncedChanges, false));
+  }
+  await hasReported(/^storing/);
+  link.heal();
+  await eventually(async () => assert.ok((await storedText(bucket)) === "c".repeat(400_000), "the last text"));
+});
+
 /** A new bucket, and a server that reaches it through a link. */
 async function setUp(t: TestContext, options: Partial<RejoinOptions> = {}) {
   const bucket = client.bucket(randomUUID(), bytes);
@@ -173,14 +235,16 @@ async function setUp(t: TestContext, options: Partial<RejoinOptions> = {}) {
   const server = new Server({ extensions: [extension] });
   await once(server.httpServer.listen(0, "127.0.0.1"), "listening");
   const url = `ws://127.0.0.1:${server.address.port}`;
-  const websocketProvider = new HocuspocusProviderWebsocket({ url, WebSocketPolyfill: WebSocket, autoConnect: false });
-  const editor = new HocuspocusProvider({ websocketProvider, name: NAME });
+  const editors: HocuspocusProvider[] = [];
 
   t.after(async () => {
-    editor.destroy();
-    websocketProvider.destroy();
-    // A reconnection that is already scheduled would revive it, and keep the process running.
-    websocketProvider.connect = async () => {};
+    for (const editor of editors) {
+      const { websocketProvider } = editor.configuration;
+      editor.destroy();
+      websocketProvider.destroy();
+      // A reconnection that is already scheduled would revive it, and keep the process running.
+      websocketProvider.connect = async () => {};
+    }
     link.heal();
     // One test leaves edits that are not stored.
     await server.destroy().catch(() => {});
@@ -188,9 +252,16 @@ async function setUp(t: TestContext, options: Partial<RejoinOptions> = {}) {
     link.close();
   });
 
-  async function openEditor(): Promise<HocuspocusProvider> {
+  function newEditor(): HocuspocusProvider {
+    const websocketProvider = new HocuspocusProviderWebsocket({ url, WebSocketPolyfill: WebSocket });
+    const editor = new HocuspocusProvider({ websocketProvider, name: NAME });
+    editors.push(editor);
     editor.attach();
-    await websocketProvider.connect();
+    return editor;
+  }
+
+  async function openEditor(): Promise<HocuspocusProvider> {
+    const editor = newEditor();
     await eventually(() => assert.equal(editor.synced && !editor.hasUnsyncedChanges, true));
     return editor;
   }
@@ -202,7 +273,7 @@ async function setUp(t: TestContext, options: Partial<RejoinOptions> = {}) {
         errors.join("\n"),
       ),
     );
-  return { bucket, serverBucket, link, server, openEditor, hasReported };
+  return { bucket, serverBucket, link, server, newEditor, openEditor, hasReported };
 }
 
 /** A TCP proxy. While it is cut, it closes all connections. */

@@ -1,4 +1,4 @@
-// A CodeMirror editor at a Hocuspocus server. It is the usual setup, and knows nothing of Rejoin.
+// A CodeMirror editor at a Hocuspocus server. It is the usual setup, with a notice for an edit that is too large.
 
 import { defaultKeymap } from "@codemirror/commands";
 import { EditorView, keymap, placeholder } from "@codemirror/view";
@@ -14,7 +14,8 @@ export function openEditor(pane: HTMLElement, url: string, name: string): Shared
     name,
     onSynced: () => status.replaceChildren("Connected"),
     onClose: () => status.replaceChildren("Reconnecting"),
-    onAuthenticationFailed: () => status.replaceChildren("Could not load; retrying"),
+    // The server sends only this one.
+    onStateless: () => status.replaceChildren("Too large, not saved; undo your edit"),
   });
   const text = provider.document.getText("text");
   new EditorView({
