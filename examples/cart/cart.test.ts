@@ -7,7 +7,7 @@ import { once } from "node:events";
 import type { AddressInfo } from "node:net";
 import { after, test } from "node:test";
 import { chromium, type Page } from "playwright-core";
-import { connect } from "rejoin-client";
+import { bytes, connect } from "rejoin-client";
 import { startDevCluster } from "rejoin-client/testing";
 import { Carts, install } from "./src/carts.ts";
 import { createShopServer } from "./src/server.ts";
@@ -86,6 +86,23 @@ test("a click whose answer is lost is not counted twice", async () => {
   await page.unrouteAll({ behavior: "wait" });
   await shows(page, "Saved", ["1 × Eggs", "1 × Milk"]);
   assert.deepEqual(await carts.load("ben"), { eggs: 1, milk: 1 });
+});
+
+test("a refused click is taken back, and holds up no later one", async () => {
+  const page = await openDevice("emil");
+  // The type refuses to raise the largest quantity.
+  await client.bucket("carts", bytes).apply("emil", new TextEncoder().encode(`{"add":{"milk":${2n ** 63n - 1n}}}`));
+  await page.route("**/api/carts/emil", (route) =>
+    route.request().method() === "GET" ? route.fulfill({ json: {} }) : route.continue(),
+  );
+  await page.reload();
+  await shows(page, "Saved", []);
+  await page.getByLabel("offline").check();
+  await click(page, "Add Milk", "Add Eggs");
+  await page.getByLabel("offline").uncheck();
+  await shows(page, "A change was refused", []);
+  const stored = await fetch(`${cluster.nodes[0]}/v1/buckets/carts/keys/emil`);
+  assert.match(await stored.text(), /"eggs":1\b/);
 });
 
 test("a change is announced to the pages of its cart", { timeout: WAIT_MS_MAX }, async () => {

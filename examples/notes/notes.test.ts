@@ -4,12 +4,13 @@
 // leaves pictures there.
 
 import assert from "node:assert/strict";
-import { createHash } from "node:crypto";
+import { createHash, randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { after, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
+import * as Automerge from "@automerge/automerge";
 import { chromium, type Page } from "playwright-core";
 import { bytes, connect } from "rejoin-client";
 import { Plugins } from "rejoin-client/proto/plugins";
@@ -99,6 +100,29 @@ test("when the nodes do not merge, the browsers do", async () => {
   for (const device of [phone, laptop]) await shows(device, "Synced", `Keys\n${MERGED_TEXT}\nTorch`);
   assert.equal((await notes.get(new URL(laptop.url()).hash.slice(1))).kind, "siblings");
 });
+
+test("a note that is too large and a value that is no note hold up no other note", async () => {
+  const text = `Keys\n${MERGED_TEXT}\nTorch`;
+  await notes.put("0 is no note", new TextEncoder().encode("garbage"));
+  await shows(phone, "Synced, but 1 failed", text);
+  // It comes first in the device's store.
+  await laptop.evaluate(async (bytes) => {
+    const opening = indexedDB.open("notes");
+    await new Promise((resolve) => (opening.onsuccess = resolve));
+    const note = { id: "0 is large", document: Uint8Array.from(atob(bytes), (byte) => byte.charCodeAt(0)) };
+    const transaction = opening.result.transaction("notes", "readwrite");
+    transaction.objectStore("notes").put({ ...note, context: "", edits: 1, editsUploaded: 0 });
+    await new Promise((resolve) => (transaction.oncomplete = resolve));
+  }, largeNote().toString("base64"));
+  await laptop.getByLabel("Text").fill(`${text}\nRope`);
+  await shows(phone, "Synced, but 1 failed", `${text}\nRope`);
+  await shows(laptop, "Synced, but 2 failed", `${text}\nRope`);
+});
+
+function largeNote(): Buffer {
+  const image = new Uint8Array(randomBytes(1_200_000));
+  return Buffer.from(Automerge.save(Automerge.from({ title: "Photo", body: "", createdAt: 0, image })));
+}
 
 async function openDevice(viewport: { width: number; height: number }): Promise<Page> {
   const device = await browser.newContext({ viewport });

@@ -11,12 +11,14 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import { json } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { build } from "esbuild";
-import { RefusedError } from "rejoin-client";
+import { RejoinError } from "rejoin-client";
 import type { Carts } from "./carts.ts";
 import { isClick } from "./shop.ts";
 
 const WEB = new URL("../web/", import.meta.url);
 const BODY_BYTES_MAX = 32 * 1024;
+/** The reasons for which the cluster will never take a click. After any other failure, the page sends it again. */
+const CLICK_REFUSALS = ["KEY_FULL", "OPERATION_REFUSED"];
 
 export async function createShopServer(carts: Carts): Promise<Server> {
   const files = await buildPage();
@@ -25,7 +27,7 @@ export async function createShopServer(carts: Carts): Promise<Server> {
     if (file) return response.writeHead(200, { "content-type": file.type }).end(file.body);
     serveApi(carts, request, response).catch((error) => {
       console.error(error);
-      response.writeHead(error instanceof RefusedError ? 400 : 503).end();
+      response.writeHead(error instanceof RejoinError && CLICK_REFUSALS.includes(error.reason) ? 400 : 503).end();
     });
   });
 }

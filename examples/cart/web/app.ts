@@ -61,7 +61,8 @@ function render(): void {
   }
 
   const isOffline = cart.isPaused || cart.isUnreachable;
-  const [saved, unsaved] = isOffline ? ["Offline", "Offline, not saved"] : ["Saved", "Saving"];
+  const settled = cart.hasRefusal ? "A change was refused" : "Saved";
+  const [saved, unsaved] = isOffline ? ["Offline", "Offline, not saved"] : [settled, "Saving"];
   find("#status").textContent = cart.isSaved ? saved : unsaved;
   find("#status").classList.toggle("offline", isOffline);
 }

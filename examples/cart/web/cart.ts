@@ -7,12 +7,16 @@
 import { type Click, type Items, QUANTITY_MAX } from "../src/shop.ts";
 
 const REQUEST_MS_MAX = 10_000;
+/** The status of a click that will never be accepted. Sending it again would hold up all later ones. */
+const REFUSED = 400;
 
 export class Cart extends EventTarget {
   /** The latest save that came back different: another device had changed the cart too. */
   merge: { sent: Items; merged: Items } | undefined;
   /** Whether the last request failed. */
   isUnreachable = false;
+  /** Whether a click was refused, and so taken back, since the last new one. */
+  hasRefusal = false;
   #isPaused = false;
   #base: Items = {};
   #clicks: Click[] = [];
@@ -50,6 +54,7 @@ export class Cart extends EventTarget {
         : ({ action: "set", quantity: Math.min(quantity, QUANTITY_MAX) } as const);
     this.#clicks.push({ id: crypto.randomUUID(), sku, ...change });
     this.merge = undefined;
+    this.hasRefusal = false;
     void this.sync();
   }
 
@@ -74,9 +79,10 @@ export class Cart extends EventTarget {
   }
 
   async #save(click: Click): Promise<void> {
-    await this.#fetch({ method: "PATCH", body: JSON.stringify(click) });
+    const { ok } = await this.#fetch({ method: "PATCH", body: JSON.stringify(click) });
     this.#clicks.shift();
-    this.#base = preview(this.#base, click);
+    if (ok) this.#base = preview(this.#base, click);
+    else this.hasRefusal = true;
     this.#state = "saved";
   }
 
@@ -91,7 +97,9 @@ export class Cart extends EventTarget {
 
   async #fetch(init: RequestInit): Promise<Response> {
     const response = await fetch(this.url, { ...init, signal: AbortSignal.timeout(REQUEST_MS_MAX) });
-    if (!response.ok) throw new Error(`the server answered ${response.status}`);
+    if (!response.ok && !(init.method === "PATCH" && response.status === REFUSED)) {
+      throw new Error(`the server answered ${response.status}`);
+    }
     return response;
   }
 }

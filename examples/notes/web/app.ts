@@ -62,13 +62,15 @@ async function render(): Promise<void> {
       });
       link.ariaCurrent = String(note === open);
       link.classList.toggle("waiting", !isUploaded(note));
+      link.title = sync.failures.get(note.id) ?? "";
       return link;
     }),
   );
 
   const isOffline = sync.isPaused || !sync.isOnline;
-  const waiting = notes.filter((note) => !isUploaded(note)).length;
-  const [synced, unsynced] = isOffline ? ["Offline", `Offline, ${waiting} to upload`] : ["Synced", "Syncing"];
+  const waiting = notes.filter((note) => !isUploaded(note) && (isOffline || !sync.failures.has(note.id))).length;
+  const settled = sync.failures.size > 0 ? `Synced, but ${sync.failures.size} failed` : "Synced";
+  const [synced, unsynced] = isOffline ? ["Offline", `Offline, ${waiting} to upload`] : [settled, "Syncing"];
   find("#status").textContent = waiting > 0 ? unsynced : synced;
   find("#status").classList.toggle("offline", isOffline);
 

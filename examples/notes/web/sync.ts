@@ -1,16 +1,21 @@
 // Exchanges notes with the cluster whenever it can be reached: uploads edits, then downloads what others have changed.
 //
 // Any step may fail and be repeated. Uploading a document twice is harmless, because merged with itself it is unchanged.
+//
+// Invariant: a note that cannot be exchanged holds up no other.
 
-import { type Bucket, bytes, connect, type Watch } from "rejoin-client";
+import { type Bucket, bytes, connect, type Read, RefusedError, type Watch } from "rejoin-client";
 import type { Config } from "./config.ts";
-import { isUploaded, type Store } from "./store.ts";
+import { readDocument } from "./editor.ts";
+import { isUploaded, type Store, type StoredNote } from "./store.ts";
 
-/** Fires `change` when `isOnline` may have changed. */
+/** Fires `change` when `isOnline` or `failures` may have changed. */
 export class Sync extends EventTarget {
   /** The last exchange succeeded. */
   isOnline = false;
   isPaused = false;
+  /** Why the last attempt has failed, for each note that the cluster refuses or holds in an unusable form. */
+  readonly failures = new Map<string, string>();
   #bucket: Bucket<Uint8Array> | undefined;
   /** The notes to download in the next exchange. */
   #stale: Set<string> | "all" = "all";
@@ -50,22 +55,46 @@ export class Sync extends EventTarget {
     const bucket = (this.#bucket ??= await this.#connect());
     const local = await this.store.all();
     const ids = new Set(stale === "all" ? [] : stale);
+    const refused = new Set<string>();
     for (const note of local.filter((note) => !isUploaded(note))) {
-      // No read first: the cluster merges the document with whatever its context does not cover.
-      await bucket.put(note.id, note.document, { context: note.context });
-      await this.store.markUploaded(note);
+      try {
+        // No read first: the cluster merges the document with whatever its context does not cover.
+        await bucket.put(note.id, note.document, { context: note.context });
+        await this.store.markUploaded(note);
+      } catch (error) {
+        if (!(error instanceof RefusedError)) throw error;
+        refused.add(note.id);
+        this.failures.set(note.id, error.message);
+      }
       ids.add(note.id);
     }
     if (stale === "all") for await (const key of bucket.keys()) ids.add(String(key));
 
     const keys = [...ids];
+    let outage: Error | undefined;
     for (const [index, item] of (await bucket.batchGet(keys)).entries()) {
-      if (!item.ok) throw item.error;
-      const [id, read] = [keys[index]!, item.result];
-      if (read.kind === "absent" || local.some((note) => note.id === id && note.context === read.context)) continue;
-      const documents = read.kind === "value" ? [read.value] : read.siblings.map(({ value }) => value);
-      await this.store.addDownload(id, documents, read.context);
+      const id = keys[index]!;
+      if (!item.ok && !(item.error instanceof RefusedError)) {
+        outage = item.error;
+        continue;
+      }
+      try {
+        if (!item.ok) throw item.error;
+        await this.#download(id, item.result, local);
+        if (!refused.has(id)) this.failures.delete(id);
+      } catch (error) {
+        this.failures.set(id, String(error));
+      }
     }
+    if (outage) throw outage;
+  }
+
+  async #download(id: string, read: Read<Uint8Array>, local: StoredNote[]): Promise<void> {
+    if (read.kind === "absent" || local.some((note) => note.id === id && note.context === read.context)) return;
+    const documents = read.kind === "value" ? [read.value] : read.siblings.map(({ value }) => value);
+    // This throws for a value that is no document. Once stored, it would keep the page from showing any note.
+    for (const document of documents) readDocument(document);
+    await this.store.addDownload(id, documents, read.context);
   }
 
   async #connect(): Promise<Bucket<Uint8Array>> {
