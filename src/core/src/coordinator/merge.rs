@@ -125,6 +125,22 @@ impl Merge {
         }
     }
 
+    /// The question without the client's value; a lone stored value is merged with itself.
+    pub fn question_of_stored(&self, key: Key, binding: Binding) -> Question {
+        let versions = self.shown().into_iter().zip(&self.siblings);
+        let mut stored: Vec<Version> = versions
+            .filter_map(|(version, (_, dot))| dot.is_some().then_some(version))
+            .collect();
+        if stored.len() == 1 {
+            stored.extend_from_within(..);
+        }
+        Question {
+            key,
+            binding,
+            ask: Ask::Resolve(stored),
+        }
+    }
+
     /// What the built-in policy stores at this time of the coordinator's clock.
     pub fn by_write_time(self, wall_ms: u64) -> Option<PendingWrite> {
         let latest = last_write_wins(&self.shown(), wall_ms)?;

@@ -8,6 +8,9 @@ use super::update::{StateView, TypeRefusal, UpdateEffect, UpdateOutcome};
 use crate::limits::GUEST_TEXT_BYTES_MAX;
 use bytes::Bytes;
 
+/// Begins a data type's reason for keeping states that contradict each other, and so will never merge.
+const INCOMPATIBLE: &str = "incompatible: ";
+
 /// A resolver's answer, not yet checked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Resolution {
@@ -16,6 +19,16 @@ pub enum Resolution {
     /// Index in the list of siblings that it was given.
     Pick(u32),
     KeepSiblings(String),
+}
+
+impl Resolution {
+    /// Why the siblings will never merge, if the resolver says so.
+    pub fn incompatibility(&self) -> Option<&str> {
+        match self {
+            Self::KeepSiblings(reason) => reason.strip_prefix(INCOMPATIBLE),
+            _ => None,
+        }
+    }
 }
 
 /// A validator's verdict.

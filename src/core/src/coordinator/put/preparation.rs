@@ -9,7 +9,9 @@
 use super::replication::Acknowledgements;
 use super::review::Review;
 use super::step::{ClientWrite, LocalCopy, PutOrigin, PutStep, ReadPurpose};
-use super::validation::{check_parsed, check_state, validate, weigh};
+use super::validation::{
+    check_parsed, check_state, incompatibility, incompatible, validate, weigh,
+};
 use crate::bucket::{Policy, Properties};
 use crate::causality::ancestry::lineage_of;
 use crate::causality::context::Context;
@@ -23,7 +25,7 @@ use crate::coordinator::merge::Merge;
 use crate::coordinator::request::{GetError, PutError, PutReply, Resolved};
 use crate::coordinator::warning::Warning;
 use crate::names::{Millis, NodeId};
-use crate::reconcile::answer::Answer;
+use crate::reconcile::answer::{Answer, Resolution};
 use crate::reconcile::question::{Ask, Question, canonical_siblings};
 use crate::replica::store::{Coordinated, PendingWrite};
 use bytes::Bytes;
@@ -63,6 +65,8 @@ enum Phase {
     /// The validator judges the write beside this copy of the key.
     Reviewing(Box<Review>, Box<Object>),
     Merging(Merge),
+    /// The bucket's type can never merge the value with the stored states, for this reason. It is asked whether those merge.
+    MergingStored(String),
     /// The merged version waits for the bucket's validator.
     ValidatingMerged {
         review: Box<Review>,
@@ -123,7 +127,10 @@ impl Preparation {
     pub fn is_merging(&self) -> bool {
         matches!(
             self.phase,
-            Phase::Reviewing(..) | Phase::Merging(_) | Phase::ValidatingMerged { .. }
+            Phase::Reviewing(..)
+                | Phase::Merging(_)
+                | Phase::MergingStored(_)
+                | Phase::ValidatingMerged { .. }
         )
     }
 
@@ -312,6 +319,14 @@ impl Preparation {
                 Err(error) => self.fail(error),
             },
             Phase::Merging(merge) => self.on_merged(merge, answer),
+            Phase::MergingStored(why) => match answer {
+                Answer::Resolved {
+                    resolution: Resolution::Merged(_) | Resolution::Pick(_),
+                    ..
+                } => self.fail(incompatible(&why)),
+                // The value may not be at fault, so the key stays writable (invariant 2).
+                _ => self.keep_siblings(why),
+            },
             Phase::Reviewing(mut review, object) => {
                 match review.on_answer(answer).map(|answer| self.weigh(answer)) {
                     Some(Ok(())) => self.decide(&object),
@@ -354,7 +369,7 @@ impl Preparation {
     pub fn on_timer(&mut self) -> PutStep {
         self.is_review_late |= matches!(self.phase, Phase::Reviewing(..));
         let guest = match self.phase {
-            Phase::Parsing | Phase::CheckingState | Phase::Merging(_) => {
+            Phase::Parsing | Phase::CheckingState | Phase::Merging(_) | Phase::MergingStored(_) => {
                 self.properties.policy.resolver()
             }
             Phase::Validating | Phase::Reviewing(..) | Phase::ValidatingMerged { .. } => {
@@ -599,6 +614,16 @@ impl Preparation {
         let Some(binding) = self.properties.policy.resolver() else {
             return self.keep_siblings("the bucket has no resolver");
         };
+        if self.properties.data_type.is_some()
+            && self.properties.parses_puts
+            && self.write.origin.is_client()
+            && let Some(why) = incompatibility(&answer)
+        {
+            let key = self.write.request.key.clone();
+            let question = merge.question_of_stored(key, binding.clone());
+            self.phase = Phase::MergingStored(why);
+            return PutStep::Ask(Box::new(question));
+        }
         match merge.by_resolver(answer, binding, self.properties.value_bytes_max) {
             Ok((store, fuel)) => self.check_merged(store, fuel),
             Err(reason) => self.keep_siblings(reason),

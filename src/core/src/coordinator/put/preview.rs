@@ -124,3 +124,145 @@ impl PutPreview {
         object.live(self.wall_ms).count()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::bucket::{Binding, DataType, Policy};
+    use crate::causality::dot::{Actor, Incarnation};
+    use crate::names::{BucketName, Digest, Key};
+    use crate::reconcile::answer::{GuestFailure, Judgement, Resolution};
+    use crate::reconcile::question::Ask;
+    use crate::reconcile::update::StateView;
+    use bytes::Bytes;
+
+    const DIGEST: Digest = Digest([1; 32]);
+
+    fn documents() -> Properties {
+        Properties {
+            policy: Policy::Resolver(Binding::new(DIGEST)),
+            merge_on_put: true,
+            parses_puts: true,
+            data_type: Some(DataType {
+                name: "document".to_owned(),
+                is_exact: false,
+            }),
+            ..Properties::default()
+        }
+    }
+
+    fn resolved(resolution: Resolution) -> Answer {
+        Answer::Resolved {
+            resolution,
+            fuel: 1,
+        }
+    }
+
+    fn kept(reason: &str) -> Answer {
+        resolved(Resolution::KeepSiblings(reason.to_owned()))
+    }
+
+    fn trapped() -> Answer {
+        Answer::Failed(GuestFailure::Trap {
+            digest: DIGEST,
+            message: "one id".to_owned(),
+        })
+    }
+
+    /// A type that gives `failure` for `y` together with `x`, and for `poison` in any case.
+    fn answer(ask: Ask, failure: &Answer) -> Answer {
+        match ask {
+            Ask::Resolve(siblings) => {
+                assert!(siblings.len() >= 2);
+                let has = |text: &str| {
+                    siblings
+                        .iter()
+                        .flat_map(Version::bytes)
+                        .any(|it| it == text)
+                };
+                if has("poison") || (has("x") && has("y")) {
+                    failure.clone()
+                } else {
+                    resolved(Resolution::Merged("merged".into()))
+                }
+            }
+            Ask::Parse(_) => Answer::Judged {
+                judgement: Judgement::Accepted,
+                fuel: 1,
+            },
+            _ => Answer::Viewed {
+                view: Ok(StateView {
+                    value: Bytes::new(),
+                    content_type: String::new(),
+                }),
+                fuel: 1,
+            },
+        }
+    }
+
+    /// Returns the number of siblings afterwards.
+    fn put_y(
+        properties: Properties,
+        stored: &[&'static str],
+        failure: &Answer,
+    ) -> Result<usize, PutError> {
+        let mut object = Object::default();
+        for (number, value) in (1..).zip(stored) {
+            let actor = Actor {
+                incarnation: Incarnation(number),
+                epoch: 1,
+            };
+            object.event(actor, Version::value(*value, 1));
+        }
+        let key = Key::new(BucketName::new("b").unwrap(), "k".into()).unwrap();
+        let request = PutRequest::new(key, Context::default(), Version::value("y", 0));
+        let me = NodeId::new("n").unwrap();
+        let mut preview = PutPreview::new(request, properties, object, &me, 2)?;
+        let mut step = preview.begin()?;
+        loop {
+            match step {
+                PreviewStep::Ask(question) => {
+                    step = preview.on_answer(answer(question.ask, failure))?;
+                }
+                PreviewStep::Done(reply) => return Ok(reply.siblings),
+            }
+        }
+    }
+
+    #[test]
+    fn put_that_would_make_a_document_unreadable_is_refused() {
+        for failure in [kept("incompatible: one id"), trapped()] {
+            for stored in [&["x"][..], &["w", "x"]] {
+                let message = put_y(documents(), stored, &failure)
+                    .unwrap_err()
+                    .to_string();
+                assert!(message.contains("cannot be merged with"), "{message}");
+                assert!(message.contains("one id"), "{message}");
+            }
+        }
+    }
+
+    #[test]
+    fn document_that_is_unreadable_already_stays_writable() {
+        for failure in [kept("incompatible: one id"), trapped()] {
+            assert_eq!(put_y(documents(), &["x", "y"], &failure), Ok(3));
+            assert_eq!(put_y(documents(), &["poison"], &failure), Ok(2));
+        }
+    }
+
+    #[test]
+    fn other_failed_merges_cost_no_write() {
+        assert_eq!(put_y(documents(), &["x"], &kept("another reason")), Ok(2));
+        let untyped = Properties {
+            data_type: None,
+            ..documents()
+        };
+        let without_parser = Properties {
+            parses_puts: false,
+            ..documents()
+        };
+        for properties in [untyped, without_parser] {
+            assert_eq!(put_y(properties, &["x"], &trapped()), Ok(2));
+        }
+    }
+}

@@ -77,6 +77,23 @@ pub fn check_state(answer: Answer) -> Result<(), PutError> {
     )))
 }
 
+/// Why a document type will never merge these states, if that is what its answer means. A wrapped library may panic on a change
+/// that it has parsed, once the change meets the document.
+pub fn incompatibility(answer: &Answer) -> Option<String> {
+    match answer {
+        Answer::Resolved { resolution, .. } => resolution.incompatibility().map(shown),
+        Answer::Failed(failure @ GuestFailure::Trap { .. }) => Some(failure.to_string()),
+        _ => None,
+    }
+}
+
+/// The error for a put that the bucket's type can never merge with the key's state. Stored, it would make every get fail.
+pub fn incompatible(why: &str) -> PutError {
+    Rejection::InvalidState.error(format!(
+        "nothing was stored: the value cannot be merged with the key's state: {why}"
+    ))
+}
+
 /// The error for a data type that gave no answer.
 pub fn type_failure(failure: &GuestFailure) -> PutError {
     let kind = if failure.is_deterministic() {
