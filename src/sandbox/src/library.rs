@@ -406,6 +406,11 @@ impl Library {
 
     /// Asks a plugin whether it accepts params, on this thread.
     pub fn check_params(&self, digest: Digest, params: &[u8]) -> Result<(), ParamsError> {
+        self.review_params(digest, params).map(drop)
+    }
+
+    /// Like [`Self::check_params`], and returns what the plugin has logged as warnings.
+    pub fn review_params(&self, digest: Digest, params: &[u8]) -> Result<Vec<String>, ParamsError> {
         let loaded = self.ready(digest)?;
         self.turns
             .share(|| self.caller(&loaded.plugin).check_params(params))

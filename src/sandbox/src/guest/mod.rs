@@ -277,8 +277,8 @@ impl Caller<'_> {
         Ok(description)
     }
 
-    /// Asks the plugin whether it can work with these params.
-    pub(super) fn check_params(&self, params: &[u8]) -> Result<(), ParamsError> {
+    /// Asks the plugin whether it can work with these params. Returns what it has logged as warnings.
+    pub(super) fn check_params(&self, params: &[u8]) -> Result<Vec<String>, ParamsError> {
         let function = &self.plugin.check_params;
         let declared = self.plugin.limits;
         let budget = Budget {
@@ -295,7 +295,10 @@ impl Caller<'_> {
         said.map_err(|message| {
             let message = shown(&message);
             ParamsError::Refused { digest, message }
-        })
+        })?;
+        let lines = ran.log.lines.into_iter();
+        let warnings = lines.filter(|line| line.level == Level::Warn);
+        Ok(warnings.map(|line| line.text).collect())
     }
 
     /// What a bucket grants to one step of a call, on this node's clock.

@@ -8,6 +8,7 @@ use crate::kv::listing;
 use crate::kv::view::Viewer;
 use crate::node::lookup;
 use crate::plugins::host::PluginHost;
+use crate::plugins::params::compact_if_oversized;
 use crate::reason::{Outcome, Reason};
 use crate::status;
 use bytes::Bytes;
@@ -53,6 +54,7 @@ pub async fn page(
     let until = Instant::now() + Duration::from_millis(timeout_ms);
     let mut validator = asked.validator.unwrap_or_default();
     host.checks().name_to_digest(Some(&mut validator))?;
+    validator.params = compact_if_oversized(&validator.params);
     let is_fuel_open = validator.fuel == 0;
     let validator = decode_unbound("validator", &validator);
     let mut binding = validator.map_err(status::of_properties)?;

@@ -13,6 +13,7 @@ use crate::membership::handle::MembershipError;
 use crate::node::lookup::{bucket_name, known_bucket};
 use crate::node::{Node, lookup, usage};
 use crate::plugins::host::PluginHost;
+use crate::plugins::params::compact_if_oversized;
 use crate::plugins::upgrades;
 use crate::reason::Reason;
 use crate::status;
@@ -46,7 +47,7 @@ impl Buckets for BucketsService {
         let is_restored = request.metadata().contains_key(wire::RESTORED);
         let request = request.into_inner();
         let name = bucket_name(&request.bucket)?;
-        let properties = self
+        let (properties, mut warnings) = self
             .checked(&name, request.properties.unwrap_or_default(), is_restored)
             .await?;
         #[allow(deprecated)]
@@ -59,15 +60,16 @@ impl Buckets for BucketsService {
             created.await?
         };
         let nodes_reached = nodes_reached as u32;
+        if let Some(before) = replaced {
+            warnings.extend(protection::report(
+                &name,
+                self.node.snapshot().placement.members(),
+                &before,
+                &properties,
+            ));
+        }
         Ok(Response::new(proto::CreateBucketResponse {
-            warnings: replaced.map_or_else(Vec::new, |before| {
-                protection::report(
-                    &name,
-                    self.node.snapshot().placement.members(),
-                    &before,
-                    &properties,
-                )
-            }),
+            warnings,
             bucket: Some(encode_bucket_at(&self.node.snapshot(), &name, &properties)),
             nodes_reached,
             nodes_total: self.node.nodes_total() as u32,
@@ -82,6 +84,7 @@ impl Buckets for BucketsService {
         let request = request.into_inner();
         let (name, before) = known_bucket(&self.node, &request.bucket)?;
         let mut given = request.properties.unwrap_or_default();
+        compact_params(&mut given);
         let paths = request.update_mask.unwrap_or_default().paths;
         let checks = self.host.checks();
         for (role, binding) in [
@@ -102,7 +105,7 @@ impl Buckets for BucketsService {
         }
         let catalog = self.node.membership.catalog();
         grant_updated(&catalog, &before, (&given, &paths), &mut wanted);
-        self.check_change(&before, &wanted).await?;
+        let mut warnings = self.check_change(&before, &wanted).await?;
         checks.check_same_type(&name, &before, &wanted).await?;
         if update.touches_merging {
             checks
@@ -116,13 +119,14 @@ impl Buckets for BucketsService {
             .edit_bucket(&name, &before, after)
             .await;
         let (after, nodes_reached) = edited?;
+        warnings.extend(protection::report(
+            &name,
+            self.node.snapshot().placement.members(),
+            &before,
+            &after,
+        ));
         Ok(Response::new(proto::UpdateBucketResponse {
-            warnings: protection::report(
-                &name,
-                self.node.snapshot().placement.members(),
-                &before,
-                &after,
-            ),
+            warnings,
             before: Some(encode_bucket_at(&self.node.snapshot(), &name, &before)),
             after: Some(encode_bucket_at(&self.node.snapshot(), &name, &after)),
             nodes_reached: nodes_reached as u32,
@@ -213,13 +217,14 @@ impl Buckets for BucketsService {
 }
 
 impl BucketsService {
-    /// The properties that a request asks for, with their plugins in the cluster and checked.
+    /// The properties that a request asks for, with their plugins in the cluster and checked, and those plugins' warnings.
     async fn checked(
         &self,
         name: &BucketName,
         mut asked: proto::Properties,
         is_restored: bool,
-    ) -> Result<Properties, Status> {
+    ) -> Result<(Properties, Vec<String>), Status> {
+        compact_params(&mut asked);
         let checks = self.host.checks().restoring(is_restored);
         // A restore names the type's plugin, and turns merging off if today's check faults it. The bucket then serves reads and
         // refuses operations (invariant 10).
@@ -240,13 +245,13 @@ impl BucketsService {
             checks.provide(digest).await?;
         }
         grant_new(&self.node.membership.catalog(), &asked, &mut properties);
-        checks.check(&properties).await?;
+        let warnings = checks.check(&properties).await?;
         if !is_restored_unchecked {
             checks
                 .check_laws(name, asked.merge_on_put, &mut properties)
                 .await?;
         }
-        Ok(properties)
+        Ok((properties, warnings))
     }
 
     /// Gives a bucket these properties, whether it exists or not. Returns them, and how many nodes have them now.
@@ -292,8 +297,12 @@ impl BucketsService {
     }
 
     /// Checks what an update changes. The rest was checked when it was set, and the cluster may have another size
-    /// now.
-    async fn check_change(&self, before: &Properties, wanted: &Properties) -> Result<(), Status> {
+    /// now. Returns the plugins' warnings.
+    async fn check_change(
+        &self,
+        before: &Properties,
+        wanted: &Properties,
+    ) -> Result<Vec<String>, Status> {
         check_fixed(before, wanted)?;
         protection::check_refills(&self.node.snapshot().placement, before, wanted)?;
         lookup::check_version(&self.node, wanted)?;
@@ -307,20 +316,19 @@ impl BucketsService {
         if (wanted.ack, wanted.dw) != (before.ack, before.dw) {
             lookup::check_durability(&self.node, wanted)?;
         }
+        let checks = self.host.checks();
+        let mut warnings = Vec::new();
         if let Some(binding) = wanted.policy.resolver()
             && before.policy.resolver() != Some(binding)
         {
-            self.host
-                .checks()
-                .check_binding("resolver", binding)
-                .await?;
+            warnings.extend(checks.check_binding("resolver", binding).await?);
         }
-        match &wanted.validator {
-            Some(binding) if before.validator.as_ref() != Some(binding) => {
-                self.host.checks().check_binding("validator", binding).await
-            }
-            _ => Ok(()),
+        if let Some(binding) = &wanted.validator
+            && before.validator.as_ref() != Some(binding)
+        {
+            warnings.extend(checks.check_binding("validator", binding).await?);
         }
+        Ok(warnings)
     }
 
     fn check_zones(&self, properties: &Properties) -> Result<(), Status> {
@@ -340,6 +348,12 @@ impl BucketsService {
             properties.n
         );
         Err(status::invalid(Reason::BadProperties, error))
+    }
+}
+
+fn compact_params(asked: &mut proto::Properties) {
+    for binding in asked.resolver.iter_mut().chain(&mut asked.validator) {
+        binding.params = compact_if_oversized(&binding.params);
     }
 }
 

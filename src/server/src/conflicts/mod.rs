@@ -14,6 +14,7 @@ use crate::kv::write::name_caller;
 use crate::node::{Node, lookup};
 use crate::peers::client::client;
 use crate::plugins::host::PluginHost;
+use crate::plugins::params::compact_if_oversized;
 use crate::reason::Reason;
 use crate::status;
 use bytes::Bytes;
@@ -361,6 +362,7 @@ impl InboxService {
 
     async fn resolver(&self, given: &proto::Binding) -> Result<Binding, Status> {
         let mut given = given.clone();
+        given.params = compact_if_oversized(&given.params);
         self.host.checks().name_to_digest(Some(&mut given))?;
         let mut binding = decode_unbound("resolver", &given).map_err(status::of_properties)?;
         self.host.checks().provide(binding.digest).await?;

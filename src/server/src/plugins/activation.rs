@@ -6,6 +6,7 @@
 //! task that writes it compares.
 
 use super::host::PluginHost;
+use super::params::compact_if_oversized;
 use super::shipped;
 use super::stage::{StageError, Staged, judge, stage_everywhere};
 use crate::node::lookup::known_bucket;
@@ -110,7 +111,7 @@ fn bound(
     };
     let binding = |now: Option<&Binding>| Binding {
         params: match (&request.params, now) {
-            (Some(params), _) => params.clone(),
+            (Some(params), _) => compact_if_oversized(params),
             (None, Some(now)) => now.params.clone(),
             (None, None) => Default::default(),
         },

@@ -40,18 +40,20 @@ impl BindingChecks<'_> {
     }
 
     /// Checks properties against this cluster: its disks and its plugins. A bucket may ask for more replicas than there are
-    /// nodes: it gets one per node, and more when nodes join.
-    pub async fn check(&self, properties: &Properties) -> Result<(), Status> {
+    /// nodes: it gets one per node, and more when nodes join. Returns the plugins' warnings about their params.
+    pub async fn check(&self, properties: &Properties) -> Result<Vec<String>, Status> {
         lookup::check_durability(self.node, properties)?;
         lookup::check_version(self.node, properties)?;
+        let mut warnings = Vec::new();
         if let Policy::Resolver(binding) = &properties.policy {
-            self.check_binding("resolver", binding).await?;
+            warnings.extend(self.check_binding("resolver", binding).await?);
         }
         self.check_type(properties)?;
         if let Some(binding) = &properties.validator {
-            self.check_binding("validator", binding).await?;
+            warnings.extend(self.check_binding("validator", binding).await?);
         }
-        self.check_validator(properties)
+        self.check_validator(properties)?;
+        Ok(warnings)
     }
 
     /// Enables merge on put only for a lawful resolver, and only if the operator has not disabled it.
@@ -201,7 +203,12 @@ impl BindingChecks<'_> {
         stage.map_err(|error| status::internal(format!("{error:#}")))
     }
 
-    pub async fn check_binding(&self, role: &str, binding: &Binding) -> Result<(), Status> {
+    /// Returns the plugin's warnings about its params.
+    pub async fn check_binding(
+        &self,
+        role: &str,
+        binding: &Binding,
+    ) -> Result<Vec<String>, Status> {
         let digest = binding.digest;
         let catalog = self.node.membership.catalog();
         let Some(facts) = catalog.plugin(digest) else {
@@ -256,12 +263,18 @@ impl BindingChecks<'_> {
     }
 
     /// Asks the plugin itself, away from the asynchronous threads.
-    async fn check_params(&self, role: &str, binding: Binding) -> Result<(), Status> {
+    async fn check_params(&self, role: &str, binding: Binding) -> Result<Vec<String>, Status> {
         let law_checks = self.plugins.law_checks();
         let asked = law_checks
-            .in_turn(move |library| library.check_params(binding.digest, &binding.params));
+            .in_turn(move |library| library.review_params(binding.digest, &binding.params));
         match asked.await {
-            Ok(Ok(())) => Ok(()),
+            Ok(Ok(warnings)) => {
+                // Not every reply has a field for them.
+                for warning in &warnings {
+                    tracing::warn!(role, ?warning, "a plugin has a warning about its params");
+                }
+                Ok(warnings)
+            }
             // Its fuel lasts for a small part of that time.
             Ok(Err(ParamsError::Failed(GuestFailure::OutOfTime { limit_ms, .. }))) => {
                 Err(status::of_upload(UploadError::Busy { limit_ms }))

@@ -12,6 +12,7 @@ pub mod guests;
 pub mod host;
 pub mod law_check;
 pub(crate) mod monitor;
+pub(crate) mod params;
 mod readability;
 pub mod service;
 pub mod shadow;

@@ -11,6 +11,7 @@ use crate::peers::client::client;
 use crate::plugins::activation::{edit, find};
 use crate::plugins::guests::meter::percentile;
 use crate::plugins::host::PluginHost;
+use crate::plugins::params::compact_if_oversized;
 use crate::reason::Reason;
 use crate::status;
 use bytes::Bytes;
@@ -65,7 +66,7 @@ async fn tried(
     let digest = find(host, &request.plugin).await?;
     let binding = Binding {
         digest,
-        params: request.params.unwrap_or_else(|| bound.params.clone()),
+        params: compact_if_oversized(request.params.as_ref().unwrap_or(&bound.params)),
         fuel: match request.fuel {
             0 => node.membership.catalog().fuel_for(digest, Some(bound)),
             fuel => fuel,
