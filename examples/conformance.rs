@@ -65,6 +65,7 @@ struct Request {
     end: String,
     reverse: bool,
     keys_only: bool,
+    allow_failed_views: bool,
     limit: Option<u64>,
 }
 
@@ -174,7 +175,9 @@ async fn serve_in_bucket(bucket: &Bucket, request: &Request) -> anyhow::Result<J
             let mut scan = request.scan(bucket);
             let mut items = Vec::new();
             while let Some(item) = scan.next().await? {
-                items.push(json!({"key": text(&item.key), "values": texts(&item.found)}));
+                let values = texts(&item.found);
+                let failed = item.error.is_some();
+                items.push(json!({"key": text(&item.key), "values": values, "failed": failed}));
             }
             json!({"items": items})
         }
@@ -302,6 +305,7 @@ impl Request {
         scan = flagged(scan, self.reverse, KeyScan::reverse);
         scan = flagged(scan, self.keys_only, KeyScan::keys_only);
         scan = flagged(scan, self.raw, KeyScan::raw);
+        scan = flagged(scan, self.allow_failed_views, KeyScan::allow_failed_views);
         scan.start(raw(&self.start)).end(raw(&self.end))
     }
 

@@ -130,6 +130,9 @@ class Cluster:
         values: list[dict[str, object]] = json.loads(found)["values"]
         return values
 
+    def pause_plugins(self, bucket: str) -> None:
+        self._run("--server", self._url(self.nodes["n1"].port), "plugin", "pause", bucket)
+
     def forwards(self) -> int:
         """How many writes the nodes have passed on to another."""
         statuses = (self._status(node) for node in self.nodes.values())

@@ -27,12 +27,16 @@ type Range struct {
 	PageSize uint32
 	// KeysOnly leaves out values and contexts.
 	KeysOnly bool
+	// AllowFailedViews yields a key whose view cannot be made with its Error, instead of failing with VIEW_FAILED.
+	AllowFailedViews bool
 }
 
 // Entry is one item of a scan: a key, and what a get would return. A session does not remember its context.
 type Entry struct {
 	Key string
 	Read
+	// Error says why the key's view could not be made; Read is empty then. Only with AllowFailedViews.
+	Error string
 }
 
 // Scan yields the keys of a range in byte order, and ends after an error. It is not a snapshot. A scan inside one
@@ -50,7 +54,7 @@ func (b *Bucket) scan(ctx context.Context, within Range, options []GetOption, is
 		request := &rejoinpb.ScanRequest{
 			Bucket: b.name, Prefix: []byte(within.Prefix), Start: []byte(within.Start), End: []byte(within.End),
 			Descending: within.Reverse, KeysOnly: within.KeysOnly, Raw: get.Raw, R: get.R, Pr: get.Pr, Quorum: get.Quorum,
-			AllowPartial: isPartial != nil,
+			AllowPartial: isPartial != nil, AllowFailedViews: within.AllowFailedViews,
 		}
 		left := cmp.Or(uint64(within.Limit), math.MaxUint64)
 		for {
@@ -70,7 +74,7 @@ func (b *Bucket) scan(ctx context.Context, within Range, options []GetOption, is
 				*isPartial = true
 			}
 			for _, item := range page.Items {
-				if left--; !yield(Entry{string(item.Key), readOf(item)}, nil) || left == 0 {
+				if left--; !yield(Entry{string(item.Key), readOf(item), item.Error}, nil) || left == 0 {
 					return
 				}
 			}

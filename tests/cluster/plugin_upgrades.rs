@@ -1,6 +1,8 @@
 //! Newer versions of shipped plugins reach existing buckets, and a type changes only to a version that reads its states.
 
 use crate::changes::follow;
+use crate::command_line::{Shell, exit};
+use crate::data_commands::{stderr, stdout, words};
 use crate::harness::{Harness, Node, getting, texts};
 use crate::http_client::Http;
 use crate::typed_buckets::{add, apply, reason, shipped_version};
@@ -204,6 +206,47 @@ async fn key_whose_view_fails_is_an_event_of_the_feed_beside_the_others() {
         failed["error"].is_string() && failed["deleted"].is_null(),
         "{failed}"
     );
+    harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn keys_whose_views_fail_block_neither_an_export_nor_a_scan_that_allows_them() {
+    let harness = Harness::of(1).await;
+    let node = harness.node(0).await;
+    node.push(greatest_type("1.0.0", 100)).await;
+    node.push(greatest_type("2.0.0", 200)).await;
+    create_typed(&harness, "words", "greatest@1.0.0").await;
+    harness.edit("plugin activate words greatest@2.0.0").await;
+    for (key, length) in [("a", 150), ("b", 1), ("c", 150), ("d", 2)] {
+        let word = "z".repeat(length);
+        apply(&node, "words", key, &word).await.expect("it fits");
+    }
+    harness.edit("plugin rollback words --force").await;
+    let shell = Shell {
+        url: harness.cluster.url(0),
+    };
+
+    let scan = shell.run(&words("scan words --values"), "").await;
+    assert_eq!(scan.status.code(), Some(exit::SKIPPED), "{scan:?}");
+    assert_eq!(stdout(&scan), "b\tz\nd\tzz\n");
+    assert!(stderr(&scan).contains("left out 2 keys"), "{scan:?}");
+
+    let export = shell.run(&words("export words"), "").await;
+    assert!(export.status.success(), "{export:?}");
+    let has = |field| Vec::from_iter(stdout(&export).lines().map(|line| line.contains(field)));
+    assert_eq!(has("\"state"), [true; 4]);
+    assert_eq!(has("\"view"), [false, true, false, true]);
+    assert!(stderr(&export).contains("2 keys with the state"));
+
+    let http = Http::at(harness.cluster.url(0));
+    let line = "GET /v1/buckets/words/keys?values=true";
+    assert_eq!(http.ask(line).await.json()["reason"], "VIEW_FAILED");
+    let page = http
+        .ok(&format!("{line}&allow_failed_views=true"), "")
+        .await;
+    assert!(page["keys"][2]["error"].is_string(), "{page}");
+    assert_eq!(page["keys"][3]["value"], "zz");
     harness.end().await;
 }
 

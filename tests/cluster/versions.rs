@@ -252,6 +252,30 @@ async fn what_a_bad_version_merged_is_put_back_through_the_good_one() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn an_unmerge_that_puts_a_key_back_in_part_names_it_and_is_no_success() {
+    let (harness, nodes) = three().await;
+    two_versions(&harness).await;
+    harness.edit("plugin activate carts joining@1.2.4").await;
+    for (key, puts) in [("busy", 10), ("calm", 2)] {
+        for number in (0..puts).rev() {
+            nodes[0].put("carts", key, &format!("item {number}")).await;
+        }
+    }
+    harness.edit("plugin rollback carts").await;
+    let shell = Shell {
+        url: harness.cluster.url(0),
+    };
+    let errors = shell
+        .error(exit::SKIPPED, &["plugin", "unmerge", "carts"])
+        .await;
+    assert!(errors.contains("busy: some inputs"), "{errors}");
+    assert!(errors.contains("1 key cannot be put back in full"));
+    assert_eq!(texts(&nodes[0].get("carts", "calm").await), ["item 1"]);
+    harness.end().await;
+}
+
+#[tokio::test]
 #[ignore = "long"]
 async fn a_resolver_that_is_tried_is_reported_where_it_differs_and_changes_nothing() {
     let (harness, nodes) = three().await;

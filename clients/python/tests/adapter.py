@@ -120,8 +120,9 @@ def serve_in_bucket(bucket: rejoin.Bucket, request: Json) -> Json:
             return {"unconditional": bucket.update(key, lambda count: str(int(count or 0) + 1)).is_unconditional}
         case "scan":
             bounds: Json = {name: raw(bound) for name, bound in given(request, "prefix start end").items()}
-            entries = bucket.scan(**bounds, **given(request, "reverse limit page_size keys_only raw quorum"))
-            return {"items": [{"key": text(entry.key), **reply_of(entry.read)} for entry in entries]}
+            options = given(request, "reverse limit page_size keys_only raw quorum allow_failed_views")
+            entries = bucket.scan(**bounds, **options)
+            return {"items": [{"key": text(it.key), "failed": bool(it.error), **reply_of(it.read)} for it in entries]}
         case "put":
             written = bucket.put(
                 key,

@@ -178,6 +178,8 @@ export interface ScanOptions extends KeysOptions, ReadQuorum, RawOption {
   limit?: number;
   /** Leaves out values and contexts. */
   keysOnly?: boolean;
+  /** Yields a key whose view cannot be made with its `error`, instead of failing with `VIEW_FAILED`. */
+  allowFailedViews?: boolean;
 }
 
 interface BucketParts<T> {
@@ -379,6 +381,7 @@ export class Bucket<T> {
       end: encodeKey(end),
       quorum: encodeQuorum(options.quorum),
       allowPartial: options.allowPartial,
+      allowFailedViews: options.allowFailedViews,
     });
     const near = request.prefix.length > 0 ? request.prefix : request.start;
     while (left > 0) {
@@ -387,7 +390,9 @@ export class Bucket<T> {
         channel.kv.scan(request, attempt),
       );
       if (page.isPartial) onPartial();
-      for (const item of page.items.slice(0, left)) yield { key: textOrBytes(item.key), ...readOf(item, this.#codec) };
+      for (const item of page.items.slice(0, left)) {
+        yield { key: textOrBytes(item.key), ...readOf(item, this.#codec), ...(item.error && { error: item.error }) };
+      }
       if (page.nextPageToken.length === 0) return;
       left -= page.items.length;
       request.pageToken = page.nextPageToken;

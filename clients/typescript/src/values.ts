@@ -93,7 +93,11 @@ export interface Applied<T> extends Zones {
 }
 
 /** One item of a scan: a key, and what a get would return. In a scan of keys only, `kind` is always `absent`. */
-export type Entry<T> = { key: Key } & Read<T>;
+export type Entry<T> = {
+  key: Key;
+  /** Why the key's view could not be made; `kind` is `absent` then. Only with `allowFailedViews`. */
+  error?: string;
+} & Read<T>;
 
 /** The items of a scan or a key listing. */
 export interface Listing<Item> extends AsyncGenerator<Item, void> {

@@ -97,6 +97,7 @@ const operations: Record<string, (request: Request) => Promise<object | void>> =
       prefix,
       start,
       end,
+      allowFailedViews: request.allow_failed_views,
       reverse,
       limit,
       raw,
@@ -104,7 +105,7 @@ const operations: Record<string, (request: Request) => Promise<object | void>> =
       pageSize,
       quorum,
     })) {
-      items.push({ key: keyReply(entry.key), ...readReply(entry) });
+      items.push({ key: keyReply(entry.key), failed: Boolean(entry.error), ...readReply(entry) });
     }
     return { items };
   },

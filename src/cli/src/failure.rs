@@ -38,7 +38,7 @@ pub enum FailureKind {
     UnknownOutcome = 5,
     Unavailable = 6,
     Refused = 7,
-    /// Some lines of the input were left out; all others succeeded.
+    /// Some lines or keys were left out; all others succeeded.
     Skipped = 8,
 }
 

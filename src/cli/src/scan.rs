@@ -4,10 +4,13 @@ use crate::arguments::Server;
 use crate::arguments::bucket::quorum_choice;
 use crate::arguments::data::{RangeArgs, ScanArgs};
 use crate::connection::Connection;
+use crate::failure::FailureKind;
 use crate::key_value::warn_if_partial;
 use crate::output::{BytesView, ResolvedView, ValueView, each};
 use crate::plugin_names::PluginNames;
+use crate::readable::count;
 use crate::streams;
+use rejoin_core::escape::one_line;
 use rejoin_core::limits::PAGE_KEYS_MAX;
 use rejoin_wire::proto::v1 as proto;
 use std::fmt::{self, Display, Formatter};
@@ -66,6 +69,7 @@ pub fn range_request(bucket: String, range: RangeArgs) -> anyhow::Result<proto::
         r: range.r,
         pr: range.pr,
         allow_partial: range.allow_partial,
+        allow_failed_views: true,
         quorum: quorum_choice(range.quorum).into(),
         ..proto::ScanRequest::default()
     })
@@ -83,12 +87,16 @@ pub async fn run(scan: ScanArgs, server: &Server) -> anyhow::Result<()> {
     let format = server.format();
     let mut cursor = PageCursor::new(&connection, request);
     let mut wanted = scan.limit.unwrap_or(u64::MAX);
+    let mut failed = 0_u64;
     while !streams::is_closed()
         && let Some(items) = cursor.next_page(wanted).await?
     {
         wanted = wanted.saturating_sub(items.len() as u64);
         for item in &items {
-            if keys_only {
+            if !item.error.is_empty() {
+                failed += 1;
+                errln!("{}", format.render(&FailedItemView::new(item)));
+            } else if keys_only {
                 format.print(&BytesView::key(&item.key));
             } else {
                 format.print(&ItemView::new(item));
@@ -96,10 +104,24 @@ pub async fn run(scan: ScanArgs, server: &Server) -> anyhow::Result<()> {
         }
     }
     warn_if_partial(cursor.is_partial());
+    if failed > 0 {
+        let keys = count(failed, "key");
+        return Err(FailureKind::Skipped.error(format!(
+            "left out {keys} without a view; --raw prints the stored states"
+        )));
+    }
     Ok(())
 }
 
 views! {
+    struct FailedItemView from (item: &proto::ScanItem) {
+        #[serde(flatten)]
+        key: BytesView = BytesView::key(&item.key),
+        error: FailureKind = FailureKind::Refused,
+        reason: &'static str = "VIEW_FAILED",
+        message: String = one_line(&item.error).into_owned(),
+    } => "{message}"
+
     struct ItemView from (item: &proto::ScanItem) {
         #[serde(flatten)]
         key: BytesView = BytesView::key(&item.key),

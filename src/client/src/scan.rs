@@ -38,6 +38,8 @@ pub struct KeyEntry {
     pub found: Found,
     /// For a put or delete of this key. A session does not remember it.
     pub context: OpaqueContext,
+    /// Why the key's view could not be made; nothing is found then. Only with [`KeyScan::allow_failed_views`].
+    pub error: Option<String>,
 }
 
 impl Bucket {
@@ -135,6 +137,12 @@ impl KeyScan {
         self
     }
 
+    /// Returns a key whose view cannot be made with [`KeyEntry::error`], instead of failing with `VIEW_FAILED`.
+    pub fn allow_failed_views(mut self) -> Self {
+        self.request.allow_failed_views = true;
+        self
+    }
+
     /// Whether keys may be missing from the pages so far, or be stale.
     pub fn is_partial(&self) -> bool {
         self.is_partial
@@ -160,6 +168,7 @@ impl KeyScan {
             key: item.key,
             found: Found::new(item.values, item.resolved),
             context: OpaqueContext(item.context),
+            error: Some(item.error).filter(|error| !error.is_empty()),
         }))
     }
 

@@ -62,6 +62,7 @@ type request struct {
 	Pipelining                                                *bool
 	Limit                                                     uint32
 	KeysOnly                                                  bool   `json:"keys_only"`
+	AllowFailedViews                                          bool   `json:"allow_failed_views"`
 	RequestID                                                 latin1 `json:"request_id"`
 	Separator                                                 string `json:"collection_separator"`
 	RequireFirstPrimary                                       bool   `json:"require_first_primary"`
@@ -173,7 +174,7 @@ func serveInBucket(bucket *rejoin.Bucket, r request) reply {
 	case "scan":
 		within := rejoin.Range{
 			Prefix: string(r.Prefix), Start: string(r.Start), End: string(r.End),
-			Reverse: r.Reverse, Limit: r.Limit, KeysOnly: r.KeysOnly,
+			Reverse: r.Reverse, Limit: r.Limit, KeysOnly: r.KeysOnly, AllowFailedViews: r.AllowFailedViews,
 		}
 		if r.PageSize != nil {
 			within.PageSize = *r.PageSize
@@ -184,6 +185,7 @@ func serveInBucket(bucket *rejoin.Bucket, r request) reply {
 			}
 			item := ofRead(entry.Read, nil)
 			item["key"] = latin1(entry.Key)
+			item["failed"] = entry.Error != ""
 			results = append(results, item)
 		}
 		return reply{"items": results}

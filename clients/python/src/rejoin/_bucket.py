@@ -291,6 +291,7 @@ class Bucket:
         quorum: Quorum | None = None,
         timeout: float | None = None,
         allow_partial: bool = False,
+        allow_failed_views: bool = False,
     ) -> Listing[Entry]:
         """The keys with this prefix in byte order, each with what a get would return. Not a snapshot.
 
@@ -299,6 +300,8 @@ class Bucket:
 
         It fails with `NO_WHOLE_REPLICA` if no owner with the whole of some partition answers. With `allow_partial` it
         returns what can be found instead; check the result's `is_partial` after the loop.
+
+        A key whose view cannot be made fails it with `VIEW_FAILED`, or with `allow_failed_views` has an `error`.
         """
 
         async def pages(limit: int | None) -> AsyncIterator[Page[Entry]]:
@@ -317,6 +320,7 @@ class Bucket:
                 pr=pr,
                 quorum=as_quorum(quorum),
                 allow_partial=allow_partial,
+                allow_failed_views=allow_failed_views,
             )
 
             async def send(node: Node, timeout: float) -> kv_pb2.ScanResponse:
@@ -328,7 +332,7 @@ class Bucket:
                 page = await self._call(Effect.READ, send, request.prefix or request.start, self._deadline(timeout))
                 self._cluster.on_ring_hash(page.ring_hash)
                 items = page.items[:limit]
-                yield (Entry(item.key, Read._of(item)) for item in items), page.is_partial
+                yield (Entry(item.key, Read._of(item), item.error or None) for item in items), page.is_partial
                 if not page.next_page_token:
                     return
                 request.page_token = page.next_page_token

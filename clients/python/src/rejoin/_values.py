@@ -145,6 +145,8 @@ class Entry:
     key: bytes
     read: Read
     """What a get would return; empty in a scan of keys only."""
+    error: str | None = None
+    """Why the key's view could not be made; `read` is empty then. Only with `allow_failed_views`."""
 
     @property
     def value(self) -> bytes | None:

@@ -2,10 +2,12 @@
 
 use crate::arguments::plugin::Unmerge;
 use crate::connection::Connection;
+use crate::failure::FailureKind;
 use crate::output::Format;
 use crate::progress::ProgressLine;
+use crate::readable::count;
 use anyhow::Context as _;
-use rejoin_core::escape::one_line;
+use rejoin_core::escape::{escape, one_line};
 use rejoin_wire::proto::v1 as proto;
 use std::time::Duration;
 
@@ -55,6 +57,18 @@ pub async fn run(unmerge: Unmerge, connection: &Connection, format: Format) -> a
         "{} keys were left as they were",
         sum.failed
     );
+    let incomplete = sum.rewritten_in_part.saturating_add(sum.not_retained);
+    if incomplete == 0 {
+        return Ok(());
+    }
+    let lack = format!(
+        "{} cannot be put back in full, because the merge log no longer has all inputs; look for the rest in a backup",
+        count(incomplete, "key")
+    );
+    if !unmerge.dry_run {
+        return Err(FailureKind::Skipped.error(lack));
+    }
+    errln!("warning: {lack}");
     Ok(())
 }
 
@@ -66,6 +80,9 @@ fn add(sum: &mut proto::UnmergeProgress, step: proto::UnmergeProgress) {
     sum.failed = sum.failed.saturating_add(step.failed);
     for reason in step.reasons {
         errln!("{}", one_line(&reason));
+    }
+    for key in step.incomplete_keys {
+        errln!("{}: some inputs are no longer retained", escape(&key));
     }
     sum.token = step.token;
     sum.partitions_done = step.partitions_done;

@@ -20,6 +20,7 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use rejoin_core::escape::one_line;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::VecDeque;
 use std::fs::File;
@@ -121,6 +122,7 @@ impl ExportJob<'_> {
         let mut views = ViewCursor {
             cursor: PageCursor::new(self.connection, self.request.clone()),
             page: VecDeque::new(),
+            failed: 0,
         };
         let mut progress = ProgressLine::new(self.format);
         let mut records = 0;
@@ -141,8 +143,13 @@ impl ExportJob<'_> {
             progress.show(&format!("exported {}", count(records, "record")));
         }
         warn_if_partial(cursor.is_partial());
+        if views.failed > 0 {
+            let keys = count(views.failed, "key");
+            errln!("warning: exported {keys} with the state, but without a view");
+        }
         Ok(ExportView::new(
             records,
+            views.failed,
             &self.request.bucket,
             cursor.is_partial(),
         ))
@@ -150,6 +157,8 @@ impl ExportJob<'_> {
 }
 
 const INCOMPLETE: &str = "the export is incomplete";
+/// The keys without a view that are named.
+const WARNINGS_MAX: u64 = 20;
 
 async fn next_page(cursor: &mut PageCursor<'_>) -> Result<Option<Vec<proto::ScanItem>>, Status> {
     retrying(CommandEffect::Reads, async || {
@@ -162,16 +171,25 @@ async fn next_page(cursor: &mut PageCursor<'_>) -> Result<Option<Vec<proto::Scan
 struct ViewCursor<'a> {
     cursor: PageCursor<'a>,
     page: VecDeque<proto::ScanItem>,
+    /// The keys whose view could not be made.
+    failed: u64,
 }
 
 impl ViewCursor<'_> {
-    /// Keys must be given in ascending order. None if the key was written between the two scans, or has unmerged siblings.
+    /// Keys must be given in ascending order. None if the key was written between the two scans, or has no view.
     async fn find(&mut self, key: &Bytes) -> Result<Option<Bytes>, Status> {
         loop {
             match self.page.front() {
                 Some(item) if item.key < *key => drop(self.page.pop_front()),
                 Some(item) if item.key == *key && item.is_view => {
                     return Ok(item.values.first().map(|view| view.value.clone()));
+                }
+                Some(item) if item.key == *key && !item.error.is_empty() => {
+                    self.failed += 1;
+                    if self.failed <= WARNINGS_MAX {
+                        errln!("warning: {}", one_line(&item.error));
+                    }
+                    return Ok(None);
                 }
                 Some(_) => return Ok(None),
                 None => match next_page(&mut self.cursor).await? {
@@ -184,8 +202,9 @@ impl ViewCursor<'_> {
 }
 
 views! {
-    struct ExportView from (exported: u64, bucket: &str, is_partial: bool) {
+    struct ExportView from (exported: u64, without_view: u64, bucket: &str, is_partial: bool) {
         exported: u64 = exported,
+        without_view: u64 = without_view,
         bucket: String = bucket.to_owned(),
         #[serde(skip_serializing_if = "std::ops::Not::not")]
         is_partial: bool = is_partial,

@@ -5,7 +5,7 @@
 import { call } from "./api.js";
 
 /** @typedef {{ value: string, content_type: string, metadata: Record<string, string>, expires_at_ms?: string }} Value */
-/** @typedef {{ key: string, values: Value[] }} ScanItem */
+/** @typedef {{ key: string, values: Value[], error?: string }} ScanItem */
 
 const PAGE_KEYS = 50;
 /** Values are read whole for their previews, so a page of large ones ends early. Counted in base64. */
@@ -88,7 +88,7 @@ export class KeyPages {
   }
 
   async #scan() {
-    const range = { bucket: this.#bucket, ...this.#range };
+    const range = { bucket: this.#bucket, allow_failed_views: true, ...this.#range };
     /** @type {ScanItem[]} */
     const items = [];
     let token = this.#tokens.at(-1) ?? "";

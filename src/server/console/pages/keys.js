@@ -94,7 +94,8 @@ function finder(pages, list, render) {
   );
 }
 
-function entry({ key, values }) {
+function entry({ key, values, error }) {
+  if (error) return { key: textOfKey(key), content: badge("bad", "no view") };
   const content =
     values.length > 1
       ? badge("warn", plural(values.length, "sibling"))

@@ -154,6 +154,7 @@ impl From<proto::FeedChange> for ChangeJson {
             context: change.context,
             resolved: change.resolved,
             is_view: change.is_view,
+            ..proto::ScanItem::default()
         };
         Self {
             item: item.into(),

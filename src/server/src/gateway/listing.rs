@@ -44,6 +44,8 @@ pub struct ListQuery {
     end_base64: Option<String>,
     /// With `values`, in a bucket that has a type: the stored states instead of their views.
     raw: Option<bool>,
+    /// With `values`: return a key whose view cannot be made with `error`, instead of failing.
+    allow_failed_views: Option<bool>,
     /// Replicas to wait for, in place of the bucket's R.
     r: Option<u32>,
     /// How many of them must be primaries.
@@ -90,6 +92,12 @@ pub enum PageItemJson {
         values: Vec<ValueJson>,
         #[serde(flatten)]
         result: ScanResultJson,
+    },
+    Failed {
+        #[serde(flatten)]
+        key: KeyJson,
+        /// Why the key's view could not be made.
+        error: String,
     },
     Key(KeyJson),
 }
@@ -190,6 +198,7 @@ impl ListQuery {
             r: self.r,
             pr: self.pr,
             allow_partial: self.allow_partial.unwrap_or_default(),
+            allow_failed_views: self.allow_failed_views.unwrap_or_default(),
             quorum: quorum_number(self.quorum),
         })
     }
@@ -204,6 +213,10 @@ impl From<proto::ScanItem> for PageItemJson {
             is_view: item.is_view.then_some(true),
         };
         match item.values.len() {
+            0 if !item.error.is_empty() => Self::Failed {
+                key,
+                error: item.error,
+            },
             0 => Self::Key(key),
             1 => Self::Value {
                 key,

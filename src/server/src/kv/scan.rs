@@ -4,7 +4,7 @@
 //!
 //! Invariant: the token of a page names the last key that the page has dealt with, also if the page is cut short here.
 
-use super::view::Viewer;
+use super::view::{RETRIES_MAX, RETRY_PAUSE, Viewer};
 use crate::admission::deadline::Deadline;
 use crate::node::{Node, lookup};
 use crate::plugins::host::PluginHost;
@@ -12,12 +12,13 @@ use crate::reason::Reason;
 use crate::status;
 use prost::Message as _;
 use rejoin_core::coordinator::scan::{SCANS_SINCE, ScanRequest, ScannedKey, ScannedPage};
+use rejoin_core::coordinator::shown::ShownValues;
 use rejoin_core::limits::scans::{SCAN_PAGE_BYTES, SCAN_PAGE_FUEL};
 use rejoin_core::names::Key;
 use rejoin_wire::key_value::{encode_resolved, encode_value};
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::scan::{ScanDecodeError, decode_scan};
-use tonic::Status;
+use tonic::{Code, Status};
 
 /// The page that a client asks for.
 pub async fn page(
@@ -56,29 +57,32 @@ pub async fn page(
             resume_after = Some(last.key.clone());
             break;
         }
-        let shown = &mut scanned.shown;
-        let viewed = viewer
-            .show(
-                host,
-                &key,
-                &mut shown.versions,
-                &mut shown.resolved,
-                deadline.left_ms(),
-            )
-            .await;
-        let item = proto::ScanItem {
-            is_view: true,
-            ..encode_item(&key, scanned)
+        // A key whose view fails begins the next page, unless it is sure to fail again and may be reported.
+        let retries = RETRIES_MAX * usize::from(asked.allow_failed_views && items.is_empty());
+        let viewed = view(viewer, host, &key, &mut scanned.shown, retries, deadline).await;
+        let item = match viewed {
+            Ok(used) => {
+                fuel += used;
+                Some(proto::ScanItem {
+                    is_view: true,
+                    ..encode_item(&key, scanned)
+                })
+            }
+            Err(failure) if items.is_empty() && !asked.allow_failed_views => return Err(failure),
+            Err(failure) => {
+                let is_final = items.is_empty() || failure.code() != Code::Unavailable;
+                (asked.allow_failed_views && is_final).then(|| proto::ScanItem {
+                    key: scanned.key,
+                    error: failure.message().to_owned(),
+                    ..proto::ScanItem::default()
+                })
+            }
         };
-        bytes += item.encoded_len();
-        // A key whose view fails begins the next page, and fails that one.
-        if let Some(last) = items.last()
-            && (viewed.is_err() || bytes > SCAN_PAGE_BYTES)
-        {
-            resume_after = Some(last.key.clone());
+        bytes += item.as_ref().map_or(0, proto::ScanItem::encoded_len);
+        let Some(item) = item.filter(|_| items.is_empty() || bytes <= SCAN_PAGE_BYTES) else {
+            resume_after = items.last().map(|last| last.key.clone());
             break;
-        }
-        fuel += viewed?;
+        };
         items.push(item);
     }
     let next_page_token = resume_after.map(|key| tokens.encode(&key));
@@ -88,6 +92,42 @@ pub async fn page(
         next_page_token: next_page_token.unwrap_or_default(),
         ring_hash: node.snapshot().placement.hash(),
     })
+}
+
+/// Makes one view, and returns its fuel. With retries, it leaves time to report a failure.
+async fn view(
+    viewer: &Viewer,
+    host: &PluginHost,
+    key: &Key,
+    shown: &mut ShownValues,
+    mut retries: usize,
+    deadline: Deadline,
+) -> Result<u64, Status> {
+    let reserve_ms = if retries > 0 {
+        deadline.left_ms() / 4
+    } else {
+        0
+    };
+    let left_ms = || deadline.left_ms().saturating_sub(reserve_ms);
+    loop {
+        let viewed = viewer
+            .show(
+                host,
+                key,
+                &mut shown.versions,
+                &mut shown.resolved,
+                left_ms(),
+            )
+            .await;
+        let may_pass = viewed
+            .as_ref()
+            .is_err_and(|failure| failure.code() == Code::Unavailable);
+        if !may_pass || retries == 0 || left_ms() < 2 * RETRY_PAUSE.as_millis() as u64 {
+            return viewed;
+        }
+        retries -= 1;
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
 }
 
 async fn read(
@@ -107,7 +147,7 @@ fn encode_item(key: &Key, scanned: ScannedKey) -> proto::ScanItem {
         values: versions.map(encode_value).collect(),
         context: scanned.object.context().encode(key),
         resolved: Some(encode_resolved(scanned.shown.resolved)),
-        is_view: false,
+        ..proto::ScanItem::default()
     }
 }
 

@@ -19,8 +19,12 @@ use rejoin_core::reconcile::answer::{Answer, GuestFailure};
 use rejoin_core::reconcile::question::{Ask, Question, canonical};
 use rejoin_core::reconcile::update::TypeRefusal;
 use rejoin_core::reconcile::verdict::merged_version;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tonic::{Code, Status};
+
+/// How a bulk read repeats a key whose failure may not recur. A plugin's budget is renewed every second.
+pub const RETRIES_MAX: usize = 6;
+pub const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// Makes the views of one bucket.
 pub struct Viewer {

@@ -1032,6 +1032,7 @@ class ScanRequest(_message.Message):
     PR_FIELD_NUMBER: _builtins.int
     QUORUM_FIELD_NUMBER: _builtins.int
     ALLOW_PARTIAL_FIELD_NUMBER: _builtins.int
+    ALLOW_FAILED_VIEWS_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     prefix: _builtins.bytes
     """Only keys that begin with it. It may be combined with the bounds."""
@@ -1055,6 +1056,8 @@ class ScanRequest(_message.Message):
     """As in GetRequest."""
     allow_partial: _builtins.bool
     """Return what can be found even if a partition has no whole replica or no quorum, instead of failing."""
+    allow_failed_views: _builtins.bool
+    """Return a key whose view cannot be made as an item with `error`, instead of failing with `VIEW_FAILED`."""
     def __init__(
         self,
         *,
@@ -1071,10 +1074,11 @@ class ScanRequest(_message.Message):
         pr: _builtins.int | None = ...,
         quorum: Global___Quorum.ValueType = ...,
         allow_partial: _builtins.bool = ...,
+        allow_failed_views: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_page_size", b"_page_size", "_pr", b"_pr", "_r", b"_r", "page_size", b"page_size", "pr", b"pr", "r", b"r"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_page_size", b"_page_size", "_pr", b"_pr", "_r", b"_r", "allow_partial", b"allow_partial", "bucket", b"bucket", "descending", b"descending", "end", b"end", "keys_only", b"keys_only", "page_size", b"page_size", "page_token", b"page_token", "pr", b"pr", "prefix", b"prefix", "quorum", b"quorum", "r", b"r", "raw", b"raw", "start", b"start"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_page_size", b"_page_size", "_pr", b"_pr", "_r", b"_r", "allow_failed_views", b"allow_failed_views", "allow_partial", b"allow_partial", "bucket", b"bucket", "descending", b"descending", "end", b"end", "keys_only", b"keys_only", "page_size", b"page_size", "page_token", b"page_token", "pr", b"pr", "prefix", b"prefix", "quorum", b"quorum", "r", b"r", "raw", b"raw", "start", b"start"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__page_size: _TypeAlias = _typing.Literal["page_size"]  # noqa: Y015
     _WhichOneofArgType__page_size: _TypeAlias = _typing.Literal["_page_size", b"_page_size"]  # noqa: Y015
@@ -1136,9 +1140,12 @@ class ScanItem(_message.Message):
     CONTEXT_FIELD_NUMBER: _builtins.int
     RESOLVED_FIELD_NUMBER: _builtins.int
     IS_VIEW_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
     key: _builtins.bytes
     context: _builtins.bytes
     is_view: _builtins.bool
+    error: _builtins.str
+    """Why the key's view could not be made; the item then has no values and no context. Only with `allow_failed_views`."""
     @_builtins.property
     def values(self) -> _containers.RepeatedCompositeFieldContainer[Global___Value]: ...
     @_builtins.property
@@ -1151,10 +1158,11 @@ class ScanItem(_message.Message):
         context: _builtins.bytes = ...,
         resolved: Global___Resolved | None = ...,
         is_view: _builtins.bool = ...,
+        error: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["resolved", b"resolved"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["context", b"context", "is_view", b"is_view", "key", b"key", "resolved", b"resolved", "values", b"values"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["context", b"context", "error", b"error", "is_view", b"is_view", "key", b"key", "resolved", b"resolved", "values", b"values"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

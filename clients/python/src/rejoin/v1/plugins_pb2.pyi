@@ -1062,6 +1062,7 @@ class UnmergeProgress(_message.Message):
     TOKEN_FIELD_NUMBER: _builtins.int
     PARTITIONS_DONE_FIELD_NUMBER: _builtins.int
     PARTITIONS_TOTAL_FIELD_NUMBER: _builtins.int
+    INCOMPLETE_KEYS_FIELD_NUMBER: _builtins.int
     rewritten: _builtins.int
     """Keys whose inputs are stored under a new dot now (or would be, in a dry run)."""
     rewritten_in_part: _builtins.int
@@ -1080,6 +1081,10 @@ class UnmergeProgress(_message.Message):
     def reasons(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Some of these errors, each with its key."""
 
+    @_builtins.property
+    def incomplete_keys(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """Some of the keys that are counted in `rewritten_in_part` and `not_retained`. They may still lack data."""
+
     def __init__(
         self,
         *,
@@ -1092,10 +1097,11 @@ class UnmergeProgress(_message.Message):
         token: _builtins.bytes = ...,
         partitions_done: _builtins.int = ...,
         partitions_total: _builtins.int = ...,
+        incomplete_keys: _abc.Iterable[_builtins.bytes] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["failed", b"failed", "not_retained", b"not_retained", "partitions_done", b"partitions_done", "partitions_total", b"partitions_total", "reasons", b"reasons", "rewritten", b"rewritten", "rewritten_in_part", b"rewritten_in_part", "token", b"token", "unchanged", b"unchanged"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["failed", b"failed", "incomplete_keys", b"incomplete_keys", "not_retained", b"not_retained", "partitions_done", b"partitions_done", "partitions_total", b"partitions_total", "reasons", b"reasons", "rewritten", b"rewritten", "rewritten_in_part", b"rewritten_in_part", "token", b"token", "unchanged", b"unchanged"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

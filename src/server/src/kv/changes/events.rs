@@ -3,7 +3,7 @@
 //! Invariant: the first key of a page is always dealt with, so no key blocks the feed.
 
 use crate::admission::deadline::Deadline;
-use crate::kv::view::Viewer;
+use crate::kv::view::{RETRIES_MAX, RETRY_PAUSE, Viewer};
 use crate::plugins::host::PluginHost;
 use crate::status;
 use prost::Message as _;
@@ -19,12 +19,7 @@ use rejoin_core::reconcile::answer::Answer;
 use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_wire::key_value::{encode_resolved, encode_value};
 use rejoin_wire::proto::v1 as proto;
-use std::time::Duration;
 use tonic::{Code, Status};
-
-/// A plugin's budget is renewed every second.
-const RETRIES_MAX: usize = 6;
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 pub struct EventWriter<'a> {
     host: &'a PluginHost,

@@ -239,6 +239,13 @@ fn better(known: Option<KeyOutcome>, now: KeyOutcome) -> KeyOutcome {
 }
 
 fn count(told: &mut proto::UnmergeProgress, key: &Bytes, outcome: KeyOutcome) {
+    let is_incomplete = matches!(
+        outcome,
+        KeyOutcome::Rewritten { is_whole: false } | KeyOutcome::NotRetained
+    );
+    if is_incomplete && told.incomplete_keys.len() < UNMERGE_REASONS_MAX {
+        told.incomplete_keys.push(key.clone());
+    }
     match outcome {
         KeyOutcome::Rewritten { is_whole } => {
             told.rewritten += 1;
