@@ -16,7 +16,7 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 
 /// Imports a file with this content.
-async fn import(shell: &Shell, arguments: &str, content: impl AsRef<[u8]>) -> Output {
+pub async fn import(shell: &Shell, arguments: &str, content: impl AsRef<[u8]>) -> Output {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), content).unwrap();
     let line = format!("import {arguments} {}", file.path().display());
@@ -24,7 +24,7 @@ async fn import(shell: &Shell, arguments: &str, content: impl AsRef<[u8]>) -> Ou
 }
 
 /// The summary of an import that succeeds.
-async fn imported(shell: &Shell, arguments: &str, content: impl AsRef<[u8]>) -> String {
+pub async fn imported(shell: &Shell, arguments: &str, content: impl AsRef<[u8]>) -> String {
     let output = import(shell, arguments, content).await;
     assert!(output.status.success(), "{output:?}");
     stdout(&output).trim_end().to_owned()
@@ -44,7 +44,7 @@ async fn read(node: &Node, bucket: &str, key: &Bytes) -> Vec<proto::Value> {
     values
 }
 
-fn gzip(bytes: &[u8]) -> Vec<u8> {
+pub fn gzip(bytes: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
     encoder.write_all(bytes).unwrap();
     encoder.finish().unwrap()

@@ -38,6 +38,7 @@ mod empty_contexts;
 mod expiry;
 mod explaining;
 mod failures;
+mod foreign_files;
 mod golden;
 mod guests;
 mod handoff;

@@ -10,6 +10,8 @@ use crate::failure::{CommandEffect, FailureKind, kind_of_status};
 use crate::input;
 use crate::key_value::{condition, note_warnings};
 use crate::lines::fields::JsonFields;
+use crate::lines::reader::InputOptions;
+use crate::lines::record::{Place, VALUE_RECORD_BYTES_MAX};
 use crate::lines::{LineError, LineJob};
 use crate::output::{BytesView, Format, ValueView};
 use crate::retry::retrying;
@@ -103,7 +105,12 @@ async fn batch(
             "the bucket {name} has no type; operations need a bucket that was created with --type"
         )));
     }
-    let mut job = LineJob::open(file, format)?;
+    let options = InputOptions {
+        record_bytes_max: VALUE_RECORD_BYTES_MAX,
+        encoding: None,
+        columns: Vec::new(),
+    };
+    let mut job = LineJob::open(file, options, format)?;
     let apply = async |request: proto::ApplyRequest| {
         let attempt = async || send(&request, connection).await;
         match retrying(CommandEffect::Writes, attempt).await {
@@ -117,13 +124,14 @@ async fn batch(
             Err(status) => Err(LineError::from(status)),
         }
     };
-    let print = |line, applied: AppliedView| {
+    let print = |place: Place, applied: AppliedView| {
         for warning in &applied.warnings {
-            format.note(format_args!("line {line}: warning: {}", one_line(warning)));
+            format.note(format_args!("{place}: warning: {}", one_line(warning)));
         }
+        let line = place.number;
         format.print(&BatchLineView { line, applied });
     };
-    job.run(|line| parse(line, template), apply, print).await;
+    job.run(|line, _| parse(line, template), apply, print).await;
     job.finish("later lines were not sent").await
 }
 

@@ -4,6 +4,7 @@ use super::bucket::{AckChoice, QuorumChoice, ack_choice, quorum_choice};
 use super::quantity::millis;
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
+use encoding_rs::Encoding;
 use rejoin_core::escape::unescape;
 use rejoin_wire::write_options::WriteFields;
 use std::path::PathBuf;
@@ -183,13 +184,22 @@ fn slice(text: &str) -> Result<(u32, u32), String> {
 pub struct ImportArgs {
     /// The name of an existing bucket.
     pub bucket: String,
-    /// A JSON Lines file, which may be compressed with gzip; `-` reads standard input.
+    /// JSON Lines, a JSON array or CSV, which may be compressed with gzip; `-` reads standard input.
     #[arg(default_value = "-")]
     pub file: PathBuf,
-    /// The lines are plain records: store each one unchanged, under the string or number in this field.
-    #[arg(long, value_name = "NAME")]
-    pub key_field: Option<String>,
-    /// What to do if a key already has another value [default: report; in a bucket that has a type, merge the states].
+    /// The file has plain records: store each one under the string or number in this field or column.
+    ///
+    /// A path such as `Item.id` names a nested field. Repeat the option for a key of several parts, which are joined by the
+    /// bucket's collection separator, or else by `/`.
+    #[arg(long, value_name = "PATH")]
+    pub key_field: Vec<String>,
+    /// Store only this field or column of a plain record, such as the count for a counter.
+    #[arg(long, value_name = "PATH", requires = "key_field")]
+    pub value_field: Option<String>,
+    /// The file's encoding, such as windows-1252 or shift_jis [default: UTF-8 or UTF-16].
+    #[arg(long, value_name = "NAME", value_parser = encoding)]
+    pub encoding: Option<&'static Encoding>,
+    /// What to do if a key already has another value [default: report; the states of a type are merged].
     #[arg(long, value_name = "ACTION")]
     pub if_exists: Option<IfExists>,
     #[command(flatten)]
@@ -204,6 +214,11 @@ pub enum IfExists {
     Keep,
     /// Replace the stored value.
     Replace,
+}
+
+fn encoding(name: &str) -> Result<&'static Encoding, String> {
+    Encoding::for_label_no_replacement(name.as_bytes())
+        .ok_or_else(|| "use a name that browsers know, such as windows-1252".to_owned())
 }
 
 /// An empty id, usually an unset shell variable, would give no protection.

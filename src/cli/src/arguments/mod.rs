@@ -107,11 +107,12 @@ pub enum Command {
     #[command(example = "rejoin export feed --prefix anna/ > anna.jsonl")]
     #[command(example = "rejoin export posts --follow --cursor-file posts.cursor")]
     Export(ExportArgs),
-    /// Store the records of a JSON Lines file in a bucket. Safe to repeat.
+    /// Store the records of a JSON or CSV file in a bucket. Safe to repeat.
     ///
     /// A line that cannot be stored is reported with its number, and the command then exits with status 8.
     #[command(example = "rejoin import carts carts.jsonl.gz")]
     #[command(example = "rejoin import users users.jsonl --key-field id")]
+    #[command(example = "rejoin import likes likes.csv --key-field post --value-field count")]
     Import(ImportArgs),
     /// Print the keys of a bucket as they change on any node, until interrupted.
     #[command(example = "rejoin watch carts")]

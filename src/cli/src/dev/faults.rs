@@ -3,7 +3,9 @@
 //! Invariant: each line gets one answer on standard output, after it has taken effect. A refused line changes nothing.
 
 use crate::input;
-use crate::lines::reader::{InputLine, LineReader};
+use crate::lines::json_lines::LineReader;
+use crate::lines::record::{InputRecord, VALUE_RECORD_BYTES_MAX};
+use crate::lines::source;
 use crate::output::Format;
 use rejoin_system::supervisor;
 use rejoin_testkit::local::LocalCluster;
@@ -13,13 +15,13 @@ use std::path::Path;
 use tokio::sync::mpsc;
 
 /// The lines of standard input, which are read in the background.
-pub fn read_commands() -> anyhow::Result<mpsc::Receiver<InputLine>> {
+pub fn read_commands() -> anyhow::Result<mpsc::Receiver<InputRecord>> {
     let (name, source) = input::open(Path::new("-"))?;
     let (sender, commands) = mpsc::channel(1);
     supervisor::blocking("the reader of faults", move || {
         let read = || -> std::io::Result<()> {
-            let mut reader = LineReader::new(source)?;
-            while let Some(line) = reader.next_line()? {
+            let mut reader = LineReader::new(source::text(source, None)?, VALUE_RECORD_BYTES_MAX);
+            while let Some(line) = reader.read()? {
                 if sender.blocking_send(line).is_err() {
                     break;
                 }
@@ -34,7 +36,7 @@ pub fn read_commands() -> anyhow::Result<mpsc::Receiver<InputLine>> {
 }
 
 /// Runs one command, and prints its answer.
-pub fn execute(command: InputLine, cluster: &LocalCluster, format: Format) {
+pub fn execute(command: InputRecord, cluster: &LocalCluster, format: Format) {
     let outcome = command.text.and_then(|text| apply(&text, cluster));
     format.print(&outcome.map_or_else(FaultAnswer::Error, FaultAnswer::Done));
 }

@@ -2,12 +2,27 @@
 //!
 //! Invariant: a field is kept as the text that the user wrote, so no number is rounded and no object is reordered.
 
+use super::record::VALUE_RECORD_BYTES_MAX;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use bytes::Bytes;
-use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
+use serde::de::{Deserialize, Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 use std::fmt::{self, Formatter};
+
+/// A field or an element takes more memory than its text, so the length of a line does not bound them well enough.
+const PARTS_MAX: usize = rejoin_core::limits::SIBLINGS_MAX;
+/// The objects of one field in which MongoDB and DynamoDB write a string, and those for a number.
+const STRING_WRAPPERS: [&str; 4] = ["$oid", "$uuid", "$date", "S"];
+const NUMBER_WRAPPERS: [&str; 5] = [
+    "$numberInt",
+    "$numberLong",
+    "$numberDouble",
+    "$numberDecimal",
+    "N",
+];
+/// A `$date` may hold a `$numberLong`.
+const WRAPPERS_MAX: usize = 2;
 
 /// The fields that have not been taken yet. Errors are messages for the user.
 pub struct JsonFields<'a>(Vec<(String, &'a RawValue)>);
@@ -19,13 +34,62 @@ pub struct FieldBytes {
     pub is_json: bool,
 }
 
+/// The text of a string, or a number as it is written.
+pub struct Scalar {
+    pub text: String,
+    pub is_number: bool,
+}
+
+/// The elements of an array, as the user wrote them.
+pub struct JsonElements<'a>(pub Vec<&'a str>);
+
+impl Scalar {
+    /// Also takes one out of the wrappers of other databases.
+    pub fn parse(mut json: &str) -> Option<Self> {
+        let mut is_number = false;
+        for _ in 0..WRAPPERS_MAX {
+            if !json.starts_with('{') {
+                break;
+            }
+            let fields = JsonFields::parse(json).ok()?;
+            let (name, inner) = fields.only()?;
+            is_number = NUMBER_WRAPPERS.contains(&name);
+            json = (is_number || STRING_WRAPPERS.contains(&name)).then_some(inner)?;
+        }
+        let text = serde_json::from_str(json).ok();
+        is_number |= text.is_none();
+        let text = text.unwrap_or_else(|| json.to_owned());
+        (!is_number || is_json_number(&text)).then_some(Self { text, is_number })
+    }
+}
+
+pub fn is_json_number(text: &str) -> bool {
+    text.starts_with(|first: char| first == '-' || first.is_ascii_digit())
+        && serde_json::from_str::<&RawValue>(text).is_ok_and(|raw| raw.get() == text)
+}
+
+impl FieldBytes {
+    /// The text of a string, or any other JSON as it is written. `name` is the field's, for messages.
+    pub fn new(name: &str, json: &str) -> Result<Self, String> {
+        if json == "null" {
+            return Err(format!("\"{name}\" is null"));
+        }
+        let is_json = !json.starts_with('"');
+        let text = if is_json {
+            json.to_owned()
+        } else {
+            serde_json::from_str(json)
+                .map_err(|error| format!("\"{name}\": {}", without_position(&error)))?
+        };
+        let bytes = text.into();
+        Ok(Self { bytes, is_json })
+    }
+}
+
 impl<'a> JsonFields<'a> {
     pub fn parse(line: &'a str) -> Result<Self, String> {
-        if line.starts_with('[') {
-            return Err(
-                "expected an object, found an array; `jq -c '.[]'` turns an array into JSON Lines"
-                    .to_owned(),
-            );
+        if !line.starts_with('{') {
+            return Err("not a JSON object".to_owned());
         }
         serde_json::from_str(line).map_err(|error| {
             let cause = without_position(&error);
@@ -33,16 +97,44 @@ impl<'a> JsonFields<'a> {
         })
     }
 
+    /// Each name with its JSON.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &'a str)> {
+        self.0.iter().map(|(name, raw)| (name.as_str(), raw.get()))
+    }
+
+    /// The field of an object that has exactly one.
+    pub fn only(&self) -> Option<(&str, &'a str)> {
+        self.iter().next().filter(|_| self.0.len() == 1)
+    }
+
+    /// The JSON at a path such as `a.b`. At each level, the longest name that exists wins.
+    pub fn find(&self, path: &str) -> Result<Option<&'a str>, String> {
+        if let Some(json) = self.get(path)? {
+            return Ok(Some(json));
+        }
+        for (dot, _) in path.rmatch_indices('.') {
+            if let Some(Ok(inner)) = self.get(&path[..dot])?.map(Self::parse)
+                && let Some(json) = inner.find(&path[dot + 1..])?
+            {
+                return Ok(Some(json));
+            }
+        }
+        Ok(None)
+    }
+
     /// Removes a field and parses it. `null` is not the same as a missing field.
     pub fn take<T: Deserialize<'a>>(&mut self, name: &str) -> Result<Option<T>, String> {
-        let mut found = self.0.extract_if(.., |(field, _)| field.as_str() == name);
-        match (found.next(), found.next()) {
-            (None, _) => Ok(None),
-            (Some((_, raw)), None) => serde_json::from_str(raw.get())
-                .map(Some)
-                .map_err(|error| format!("\"{name}\": {}", without_position(&error))),
-            (Some(_), Some(_)) => Err(format!("\"{name}\" is given twice")),
+        if self.get(name)?.map_or(0, str::len) > VALUE_RECORD_BYTES_MAX {
+            return Err(format!(
+                "\"{name}\" is longer than {VALUE_RECORD_BYTES_MAX} bytes"
+            ));
         }
+        self.take_unbounded(name)
+    }
+
+    /// Removes an array, which may hold many values. `null` means that it is not given.
+    pub fn take_elements(&mut self, name: &str) -> Result<Option<JsonElements<'a>>, String> {
+        Ok(self.take_unbounded(name)?.flatten())
     }
 
     /// Like `take`, for a field in which `null` means that it is not given.
@@ -88,24 +180,25 @@ impl<'a> JsonFields<'a> {
         }
     }
 
-    /// The text of a string, or any other JSON as it is written.
-    fn take_text(&mut self, name: &str) -> Result<Option<FieldBytes>, String> {
-        let Some(raw) = self.take::<&'a RawValue>(name)? else {
-            return Ok(None);
-        };
-        let json = raw.get();
-        if json == "null" {
-            return Err(format!("\"{name}\" is null"));
+    fn get(&self, name: &str) -> Result<Option<&'a str>, String> {
+        let mut found = self.iter().filter(|(field, _)| *field == name);
+        match (found.next(), found.next()) {
+            (Some(_), Some(_)) => Err(format!("\"{name}\" is given twice")),
+            (field, _) => Ok(field.map(|(_, json)| json)),
         }
-        let is_json = !json.starts_with('"');
-        let text = if is_json {
-            json.to_owned()
-        } else {
-            serde_json::from_str(json)
-                .map_err(|error| format!("\"{name}\": {}", without_position(&error)))?
-        };
-        let bytes = text.into();
-        Ok(Some(FieldBytes { bytes, is_json }))
+    }
+
+    fn take_unbounded<T: Deserialize<'a>>(&mut self, name: &str) -> Result<Option<T>, String> {
+        let json = self.get(name)?;
+        self.ignore(&[name]);
+        json.map(serde_json::from_str)
+            .transpose()
+            .map_err(|error| format!("\"{name}\": {}", without_position(&error)))
+    }
+
+    fn take_text(&mut self, name: &str) -> Result<Option<FieldBytes>, String> {
+        let raw = self.take::<&'a RawValue>(name)?;
+        raw.map(|raw| FieldBytes::new(name, raw.get())).transpose()
     }
 
     fn take_base64(&mut self, name: &str) -> Result<Option<Bytes>, String> {
@@ -139,9 +232,39 @@ impl<'de> Visitor<'de> for FieldsVisitor {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
         let mut fields = Vec::new();
         while let Some(field) = map.next_entry()? {
+            if fields.len() == PARTS_MAX {
+                return Err(A::Error::custom(format!("more than {PARTS_MAX} fields")));
+            }
             fields.push(field);
         }
         Ok(JsonFields(fields))
+    }
+}
+
+impl<'de> Deserialize<'de> for JsonElements<'de> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_seq(ElementsVisitor)
+    }
+}
+
+struct ElementsVisitor;
+
+impl<'de> Visitor<'de> for ElementsVisitor {
+    type Value = JsonElements<'de>;
+
+    fn expecting(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.write_str("an array")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut array: A) -> Result<Self::Value, A::Error> {
+        let mut elements = Vec::new();
+        while let Some(raw) = array.next_element::<&RawValue>()? {
+            if elements.len() == PARTS_MAX {
+                return Err(A::Error::custom(format!("more than {PARTS_MAX} elements")));
+            }
+            elements.push(raw.get());
+        }
+        Ok(JsonElements(elements))
     }
 }
 

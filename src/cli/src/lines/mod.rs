@@ -1,11 +1,18 @@
-//! Sends a request for each line of a JSON Lines file, many at a time, in constant memory.
+//! Sends a request for each line of a file, many at a time, in constant memory.
 //!
-//! `reader` splits the input and `fields` takes a line apart. What a line means is up to the command.
+//! `reader` splits the input into lines of JSON, also if it is an array or a table, and `fields` takes one apart.
+//! What a line means is up to the command.
 //!
 //! Invariant: lines of the same key are sent one after the other, and all outcomes are reported in the order of their lines.
 
 pub mod fields;
+pub(crate) mod json_lines;
+mod json_values;
 pub mod reader;
+pub mod record;
+mod repeats;
+pub(crate) mod source;
+mod table;
 
 use crate::failure::{CommandEffect, FailureKind, FailureView};
 use crate::input;
@@ -15,9 +22,12 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesOrdered;
-use reader::{InputLine, LineReader};
+use reader::{InputOptions, RecordReader};
+use record::{InputRecord, Place, Unit};
 use rejoin_core::escape::one_line;
 use rejoin_system::supervisor;
+use repeats::RepeatedErrors;
+use source::BUFFER_BYTES;
 use std::collections::VecDeque;
 use std::io::{self, IsTerminal as _};
 use std::path::Path;
@@ -33,7 +43,7 @@ const WINDOW_LINES: usize = 64;
 const QUICK_LINE: Duration = Duration::from_millis(200);
 /// Well below what a node admits from one connection. A longer line is sent alone.
 const WINDOW_BYTES: usize = 4 * 1024 * 1024;
-/// Batches of lines that are read ahead of the window. One has a buffer's worth, after a first line of any length.
+/// Batches of lines that are read ahead of the window. One has about a buffer's worth, or ends with a longer line.
 const READ_AHEAD_BATCHES: usize = 4;
 
 /// The reasons for which a node refuses one line, and may accept the next.
@@ -50,6 +60,7 @@ const LINE_REASONS: &[&str] = &[
     "REFUSED_BY_VALIDATOR",
     "REQUEST_ID_REUSED",
     "VALIDATOR_FAILED",
+    "VIEW_FAILED",
 ];
 
 /// Why a line had no success.
@@ -74,44 +85,36 @@ impl From<Status> for LineError {
 /// A job that goes through the lines of one input.
 pub struct LineJob {
     name: String,
-    batches: mpsc::Receiver<VecDeque<InputLine>>,
-    lines: VecDeque<InputLine>,
+    batches: mpsc::Receiver<VecDeque<InputRecord>>,
+    lines: VecDeque<InputRecord>,
     window_max: usize,
     reader: JoinHandle<io::Result<()>>,
     format: Format,
     skipped: u64,
-    /// The number of the last line that was sent or skipped.
-    last_line: u64,
+    repeats: RepeatedErrors,
+    /// The last line that was sent or skipped; its number is 0 before the first.
+    last: Place,
     stopped_by: Option<anyhow::Error>,
 }
 
 /// What the window knows of a line in flight.
 struct WindowEntry {
-    number: u64,
+    place: Place,
     key: Option<Bytes>,
     bytes: usize,
 }
 
 impl LineJob {
     /// Starts to read a file, or standard input for `-`.
-    pub fn open(path: &Path, format: Format) -> anyhow::Result<Self> {
+    pub fn open(path: &Path, options: InputOptions, format: Format) -> anyhow::Result<Self> {
         let (name, source) = input::open(path)?;
         if path == Path::new("-") && io::stdin().is_terminal() {
             format.note("reading lines from the terminal; end them with Ctrl-D");
         }
         let (sender, batches) = mpsc::channel(READ_AHEAD_BATCHES);
+        let path = path.to_owned();
         let reader = supervisor::blocking("the reader of lines", move || {
-            let mut reader = LineReader::new(source)?;
-            while let Some(line) = reader.next_line()? {
-                let mut batch = VecDeque::from([line]);
-                while reader.has_buffered_line() {
-                    batch.extend(reader.next_line()?);
-                }
-                if sender.blocking_send(batch).is_err() {
-                    break;
-                }
-            }
-            Ok(())
+            read_ahead(RecordReader::new(source, &path, &options)?, &sender)
         });
         Ok(Self {
             name,
@@ -121,7 +124,8 @@ impl LineJob {
             reader,
             format,
             skipped: 0,
-            last_line: 0,
+            repeats: RepeatedErrors::default(),
+            last: Unit::Line.at(0),
             stopped_by: None,
         })
     }
@@ -133,12 +137,12 @@ impl LineJob {
 
     /// Runs to the end of the input, or until a line stops the job and the requests in flight have ended.
     ///
-    /// `parse` gives the key and the request of a line. `succeeded` gets the line's number and the result of `send`.
+    /// `parse` gives the key and the request of a line. `succeeded` gets the line's place and the result of `send`.
     pub async fn run<Q, R>(
         &mut self,
-        parse: impl Fn(&str) -> Result<(Bytes, Q), String>,
+        parse: impl Fn(&str, Unit) -> Result<(Bytes, Q), String>,
         send: impl AsyncFn(Q) -> Result<R, LineError>,
-        mut succeeded: impl FnMut(u64, R),
+        mut succeeded: impl FnMut(Place, R),
     ) {
         let send = &send;
         let mut in_flight = FuturesOrdered::new();
@@ -154,8 +158,8 @@ impl LineJob {
             if let Some((entry, request)) =
                 waiting.take_if(|(entry, _)| entry.fits(&window, lines_max))
             {
-                let number = entry.number;
-                self.last_line = number;
+                let place = entry.place;
+                self.last = place;
                 window.push_back(entry);
                 let sent_at = Instant::now();
                 in_flight.push_back(async move {
@@ -163,25 +167,26 @@ impl LineJob {
                         Ok(request) => send(request).await,
                         Err(message) => Err(LineError::Skip(anyhow::Error::msg(message))),
                     };
-                    (number, sent_at, outcome)
+                    (place, sent_at, outcome)
                 });
             }
             tokio::select! {
-                Some((number, sent_at, outcome)) = in_flight.next() => {
+                Some((place, sent_at, outcome)) = in_flight.next() => {
                     window.pop_front();
                     lines_max = next_window(lines_max, sent_at.elapsed(), self.window_max);
                     match outcome {
-                        Ok(result) => succeeded(number, result),
-                        Err(error) => self.report(number, error),
+                        Ok(result) => succeeded(place, result),
+                        Err(error) => self.report(place, error),
                     }
                 }
                 line = self.next_line(), if has_more && waiting.is_none() => match line {
                     Some(line) => waiting = Some(WindowEntry::parse(line, &parse)),
                     None => has_more = false,
                 },
-                else => return,
+                else => break,
             }
         }
+        self.repeats.finish();
     }
 
     pub fn skipped(&self) -> u64 {
@@ -190,36 +195,43 @@ impl LineJob {
 
     /// Fails unless every line of the input has succeeded. `advice` says how to continue a job that has stopped.
     pub async fn finish(self, advice: &str) -> anyhow::Result<()> {
-        let stopped = format!("stopped after line {}; {advice}", self.last_line);
+        let stopped = format!("stopped after {}; {advice}", self.last);
         if let Some(error) = self.stopped_by {
             return Err(error.context(stopped));
         }
         let read = self.reader.await?;
         let read = read.with_context(|| format!("reading {}", self.name));
-        if self.last_line == 0 {
+        if self.last.number == 0 {
             return read;
         }
         read.context(stopped)?;
         if self.skipped > 0 {
-            let lines = count(self.skipped, "line");
+            let lines = count(self.skipped, self.last.unit.noun());
             return Err(FailureKind::Skipped.error(format!("skipped {lines} of {}", self.name)));
         }
         Ok(())
     }
 
     /// Loses no line if it is cancelled.
-    async fn next_line(&mut self) -> Option<InputLine> {
-        if self.lines.is_empty() {
+    async fn next_line(&mut self) -> Option<InputRecord> {
+        while self.lines.is_empty() {
             self.lines = self.batches.recv().await?;
         }
         self.lines.pop_front()
     }
 
-    fn report(&mut self, number: u64, error: LineError) {
+    fn report(&mut self, place: Place, error: LineError) {
         let (LineError::Skip(cause) | LineError::Stop(cause)) = &error;
         let failure = FailureView::new(cause, CommandEffect::Writes);
-        let view = LineFailureView::new(&failure, number);
-        errln!("{}", self.format.render(&view));
+        if self.format == Format::Text && matches!(error, LineError::Skip(_)) {
+            self.repeats
+                .show(place, one_line(&failure.text).into_owned());
+        } else {
+            errln!(
+                "{}",
+                self.format.render(&LineFailureView::new(&failure, place))
+            );
+        }
         match error {
             LineError::Skip(_) => self.skipped += 1,
             // The exit status must not hide that a write may have happened.
@@ -235,13 +247,13 @@ impl LineJob {
 
 impl WindowEntry {
     fn parse<Q>(
-        line: InputLine,
-        parse: impl Fn(&str) -> Result<(Bytes, Q), String>,
+        line: InputRecord,
+        parse: impl Fn(&str, Unit) -> Result<(Bytes, Q), String>,
     ) -> (Self, Result<Q, String>) {
-        let bytes = line.text.as_ref().map_or(0, String::len);
-        let parsed = line.text.and_then(|text| parse(&text));
+        let bytes = line.bytes();
+        let parsed = line.text.and_then(|text| parse(&text, line.place.unit));
         let entry = Self {
-            number: line.number,
+            place: line.place,
             key: parsed.as_ref().ok().map(|(key, _)| key.clone()),
             bytes,
         };
@@ -256,6 +268,37 @@ impl WindowEntry {
     }
 }
 
+/// Hands over batches of lines until the input or the job ends.
+fn read_ahead(
+    mut reader: RecordReader,
+    batches: &mpsc::Sender<VecDeque<InputRecord>>,
+) -> io::Result<()> {
+    let mut batch = VecDeque::new();
+    let mut bytes = 0;
+    loop {
+        let line = match reader.read() {
+            Ok(Some(line)) => line,
+            end => {
+                let _ = batches.blocking_send(batch);
+                return end.map(drop);
+            }
+        };
+        bytes += line.bytes() + size_of::<InputRecord>();
+        batch.push_back(line);
+        if bytes < BUFFER_BYTES && !reader.may_wait() {
+            continue;
+        }
+        // Empty batches fill the queue behind a very long line, so that the next one is not read before it is taken.
+        let fillers = READ_AHEAD_BATCHES * usize::from(bytes > WINDOW_BYTES);
+        for _ in 0..=fillers {
+            if batches.blocking_send(std::mem::take(&mut batch)).is_err() {
+                return Ok(());
+            }
+        }
+        bytes = 0;
+    }
+}
+
 /// The window after a line that took this long. On a slow cluster, more lines in flight would only wait, and time out.
 fn next_window(lines: usize, taken: Duration, lines_max: usize) -> usize {
     let next = if taken <= QUICK_LINE {
@@ -267,14 +310,16 @@ fn next_window(lines: usize, taken: Duration, lines_max: usize) -> usize {
 }
 
 views! {
-    struct LineFailureView from (failure: &FailureView, line: u64) {
-        line: u64 = line,
+    struct LineFailureView from (failure: &FailureView, place: Place) {
+        line: u64 = place.number,
+        #[serde(skip)]
+        unit: &'static str = place.unit.noun(),
         error: FailureKind = failure.kind,
         reason: Option<String>,
         message: String,
         #[serde(skip)]
         text: String = one_line(&failure.text).into_owned(),
-    } => "line {line}: {text}"
+    } => "{unit} {line}: {text}"
 }
 
 #[cfg(test)]

@@ -2,10 +2,12 @@
 //!
 //! A record is compared with what its key holds, and only what is missing is written. The first value is written under a
 //! condition, so that a concurrent writer is noticed. States of a data type are merged by the node, which is idempotent.
+//! Plain content for a type becomes an operation under a condition.
 //!
 //! Invariant: repeating an import adds nothing, and a stored value is replaced only with `--if-exists replace`.
 
-use super::line::{ImportRecord, RecordExpiry, RecordValue};
+use super::content::{PlainContent, ViewShape};
+use super::line::{ImportRecord, PlainFields, RecordExpiry, RecordValue};
 use crate::apply::random_id;
 use crate::arguments::Server;
 use crate::arguments::bucket::quorum_choice;
@@ -13,6 +15,9 @@ use crate::arguments::data::{IfExists, ImportArgs};
 use crate::bucket;
 use crate::call_pool::{CallPool, POOLED_CALLS_MAX};
 use crate::failure::{CommandEffect, FailureKind, kind_of_status};
+use crate::lines::fields::is_json_number;
+use crate::lines::reader::InputOptions;
+use crate::lines::record::{KEY_RECORD_BYTES_MAX, Place, Unit, VALUE_RECORD_BYTES_MAX};
 use crate::lines::{LineError, LineJob};
 use crate::progress::ProgressLine;
 use crate::readable::count;
@@ -20,8 +25,11 @@ use crate::retry::retrying;
 use bytes::Bytes;
 use rejoin_client::retry::check_zones;
 use rejoin_core::escape::{escape, one_line};
-use rejoin_core::limits::{CLOCK_SKEW_MS_MAX, TTL_MS_MAX};
+use rejoin_core::limits::{CLOCK_SKEW_MS_MAX, TTL_MS_MAX, VALUE_BYTES_MAX};
+use rejoin_core::names::Digest;
 use rejoin_security::rfc3339::now_ms;
+use rejoin_server::plugins::shipped::ShippedPlugin;
+use rejoin_wire::pipeline::UnaryRequest;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::write_options::WriteMessage as _;
 use serde::Serialize;
@@ -37,38 +45,53 @@ pub async fn run(import: ImportArgs, server: &Server) -> anyhow::Result<()> {
     let format = server.format();
     let pool = CallPool::open(server, import.write.trace).await?;
     let properties = bucket::fetch_properties(&import.bucket, pool.first()).await?;
+    let shape = view_shape(&properties);
+    let is_plain = !import.key_field.is_empty();
     anyhow::ensure!(
-        properties.r#type.is_empty() || import.if_exists != Some(IfExists::Replace),
-        "--if-exists replace needs a bucket without a type, because states are always merged; import into an empty bucket instead"
+        properties.r#type.is_empty()
+            || import.if_exists != Some(IfExists::Replace)
+            || (is_plain && shape.is_some_and(|shape| shape != ViewShape::Offer)),
+        "--if-exists replace needs a bucket without a type, or plain records for a counter, set, map or cart, because states and offers are always merged; import into an empty bucket instead"
     );
     let importer = Importer {
         pool: &pool,
         arguments: &import,
         properties,
+        shape,
         has_unanswered_put: Cell::new(false),
     };
-    let mut job = LineJob::open(&import.file, format)?.with_window_max(POOLED_CALLS_MAX);
+    let options = InputOptions {
+        record_bytes_max: if is_plain {
+            VALUE_RECORD_BYTES_MAX
+        } else {
+            KEY_RECORD_BYTES_MAX
+        },
+        encoding: import.encoding,
+        columns: Vec::from_iter(import.key_field.iter().chain(&import.value_field).cloned()),
+    };
+    let mut job = LineJob::open(&import.file, options, format)?.with_window_max(POOLED_CALLS_MAX);
     let mut summary = ImportView {
         bucket: import.bucket.clone(),
         ..ImportView::default()
     };
     let mut progress = ProgressLine::new(format);
-    let add = |line: u64, outcome: RecordOutcome| {
+    let add = |place: Place, outcome: RecordOutcome| {
         match outcome {
             RecordOutcome::Stored { warnings } => {
                 summary.imported += 1;
                 for warning in &warnings {
-                    errln!("line {line}: warning: {}", one_line(warning));
+                    errln!("{place}: warning: {}", one_line(warning));
                 }
             }
             RecordOutcome::Unchanged => summary.unchanged += 1,
             RecordOutcome::Kept => summary.kept += 1,
             RecordOutcome::Expired => summary.expired += 1,
         }
-        progress.show(&format!("line {line}: {summary}"));
+        progress.show(&format!("{place}: {summary}"));
     };
-    let store = async |record: ImportRecord| importer.import(record).await;
-    job.run(|line| importer.parse(line), store, add).await;
+    let store = async |(record, content)| importer.import(record, content).await;
+    job.run(|line, unit| importer.parse(line, unit), store, add)
+        .await;
     drop(progress);
     summary.skipped = job.skipped();
     format.print(&summary);
@@ -77,16 +100,24 @@ pub async fn run(import: ImportArgs, server: &Server) -> anyhow::Result<()> {
             "warning: some puts got no answer and were sent again, so a key that is on several lines may have kept an earlier value as a sibling; repeat the import to replace it"
         );
     }
-    job.finish("it is safe to repeat the import").await
+    let mut advice = "it is safe to repeat the import".to_owned();
+    if let Some(majority) = importer.majority().filter(|_| is_plain) {
+        advice += &format!(" (counts need {majority} primaries, unless you give --pw)");
+    }
+    job.finish(&advice).await
 }
 
 struct Importer<'a> {
     pool: &'a CallPool,
     arguments: &'a ImportArgs,
     properties: proto::Properties,
+    /// None unless the bucket's type takes plain content.
+    shape: Option<ViewShape>,
     /// Such a put can still take effect after a later line has replaced its value.
     has_unanswered_put: Cell<bool>,
 }
+
+type ParsedRecord = (ImportRecord, Option<PlainContent>);
 
 enum RecordOutcome {
     Stored {
@@ -100,13 +131,46 @@ enum RecordOutcome {
 }
 
 impl Importer<'_> {
-    fn parse(&self, line: &str) -> Result<(Bytes, ImportRecord), String> {
-        let record = match &self.arguments.key_field {
-            Some(field) => ImportRecord::parse_plain(line, field)?,
-            None => ImportRecord::parse(line)?,
+    fn parse(&self, line: &str, unit: Unit) -> Result<(Bytes, ParsedRecord), String> {
+        let record = match &self.arguments.key_field[..] {
+            [] => ImportRecord::parse(line)?,
+            key => {
+                let separator = self.properties.collection_separator.as_str();
+                let fields = PlainFields {
+                    key,
+                    separator: if separator.is_empty() { "/" } else { separator },
+                    value: self.arguments.value_field.as_deref(),
+                };
+                ImportRecord::parse_plain(line, &fields)?
+            }
         };
         self.check(&record)?;
-        Ok((record.key.clone(), record))
+        let content = self.content(&record, unit)?;
+        Ok((record.key.clone(), (record, content)))
+    }
+
+    /// None if the record is put as it is. The states of the shipped types are never text.
+    fn content(&self, record: &ImportRecord, unit: Unit) -> Result<Option<PlainContent>, String> {
+        let (Some(shape), [value]) = (self.shape, &record.values[..]) else {
+            return Ok(None);
+        };
+        let Some(text) = str::from_utf8(&value.bytes)
+            .ok()
+            .filter(|_| !value.is_state)
+        else {
+            return Ok(None);
+        };
+        if !value.metadata.is_empty() {
+            return Err("an operation cannot store \"metadata\"".to_owned());
+        }
+        if text.len() > VALUE_BYTES_MAX {
+            return Err(format!("the value has more than {VALUE_BYTES_MAX} bytes"));
+        }
+        // A table cannot say that a cell is a number, and as a string it would beat every number.
+        if value.is_json || (unit == Unit::Row && is_json_number(text)) {
+            return PlainContent::new(shape, text).map(Some);
+        }
+        PlainContent::new(shape, &serde_json::Value::from(text).to_string()).map(Some)
     }
 
     /// Refuses a record that the bucket would store, but not return as it is.
@@ -141,7 +205,11 @@ impl Importer<'_> {
         !self.properties.r#type.is_empty()
     }
 
-    async fn import(&self, mut record: ImportRecord) -> Result<RecordOutcome, LineError> {
+    async fn import(
+        &self,
+        mut record: ImportRecord,
+        content: Option<PlainContent>,
+    ) -> Result<RecordOutcome, LineError> {
         let now = now_ms();
         let is_expired =
             |it: &RecordValue| matches!(it.expiry, RecordExpiry::AtMs(at) if at <= now);
@@ -151,12 +219,17 @@ impl Importer<'_> {
         }
         // Most keys are new, and a failed condition costs less than a get for each of them.
         let mut found = proto::GetResponse::default();
+        let get = self.get_request(&record.key, content.is_some());
         if self.is_typed() {
-            found = self.get(&record.key).await?;
+            found = self.get(&get).await?;
         }
         let mut races = 0;
         loop {
-            match self.reconcile(&record, &found).await {
+            let outcome = match &content {
+                Some(content) => self.reconcile_content(&record, content, &found).await,
+                None => self.reconcile(&record, &found).await,
+            };
+            match outcome {
                 Err(status) if is_condition_failed(&status) && races < RACES_MAX => races += 1,
                 Err(status) => return Err(status.into()),
                 Ok(RecordOutcome::Kept) if self.arguments.if_exists != Some(IfExists::Keep) => {
@@ -167,7 +240,7 @@ impl Importer<'_> {
                 }
                 Ok(outcome) => return Ok(outcome),
             }
-            found = self.get(&record.key).await?;
+            found = self.get(&get).await?;
         }
     }
 
@@ -220,9 +293,62 @@ impl Importer<'_> {
                 // Without a condition, only this keeps a retry from adding the sibling twice.
                 request.request_id = random_id();
             }
-            warnings.extend(self.put(request).await?.warnings);
+            let reply = self.write(&request).await?;
+            check_zones(request.write_zones, &reply.zones, &reply.coordinator)
+                .map_err(|error| Status::unknown(error.to_string()))?;
+            warnings.extend(reply.warnings);
         }
         Ok(RecordOutcome::Stored { warnings })
+    }
+
+    /// Applies the operation that takes the key from the view in `found` to the content.
+    async fn reconcile_content(
+        &self,
+        record: &ImportRecord,
+        content: &PlainContent,
+        found: &proto::GetResponse,
+    ) -> Result<RecordOutcome, Status> {
+        let may_replace = self.arguments.if_exists == Some(IfExists::Replace);
+        let (operation, condition) = match found.values.first() {
+            None => (content.creation(), proto::Condition::IfAbsent),
+            Some(view) if content.is_shown_by(&view.value) => return Ok(RecordOutcome::Unchanged),
+            Some(_) => match content.replacement().filter(|_| may_replace) {
+                Some(operation) => (operation, proto::Condition::IfContext),
+                None => return Ok(RecordOutcome::Kept),
+            },
+        };
+        let mut options = self.arguments.write.options();
+        if let Some(majority) = self.majority() {
+            options.quorum = proto::Quorum::Global.into();
+            options.pw = Some(majority);
+            options.w = Some(majority.max(options.w.unwrap_or(self.properties.w())));
+        }
+        let mut request = proto::ApplyRequest {
+            bucket: self.arguments.bucket.clone(),
+            key: record.key.clone(),
+            operation: operation.into(),
+            request_id: random_id(),
+            ttl_ms: self.put_request(&record.key, &record.values[0]).ttl_ms,
+            omit_value: true,
+            condition: condition.into(),
+            ..proto::ApplyRequest::default().with_options(options)
+        };
+        if condition == proto::Condition::IfContext {
+            request.context = found.context.clone();
+        }
+        let reply = self.write(&request).await?;
+        check_zones(request.write_zones, &reply.zones, &reply.coordinator)
+            .map_err(|error| Status::unknown(error.to_string()))?;
+        Ok(RecordOutcome::Stored {
+            warnings: reply.warnings,
+        })
+    }
+
+    /// The primaries that read and write a count, unless the user chose: two sides of a partition would both add it.
+    fn majority(&self) -> Option<u32> {
+        let write = &self.arguments.write;
+        let is_chosen = write.pw.is_some() || write.quorum.is_some();
+        (self.shape == Some(ViewShape::Count) && !is_chosen).then(|| self.properties.n() / 2 + 1)
     }
 
     fn put_request(&self, key: &Bytes, value: &RecordValue) -> proto::PutRequest {
@@ -249,35 +375,45 @@ impl Importer<'_> {
         }
     }
 
-    /// An unknown outcome is retried too: each put has a condition or a request id, or is a state.
-    async fn put(&self, request: proto::PutRequest) -> Result<proto::PutResponse, Status> {
-        let reply = retrying(CommandEffect::Reads, async || {
-            self.pool.call(&request).await.inspect_err(|status| {
+    /// An unknown outcome is retried too: each write has a condition or a request id, or is a state.
+    async fn write<Q: UnaryRequest>(&self, request: &Q) -> Result<Q::Response, Status> {
+        retrying(CommandEffect::Reads, async || {
+            self.pool.call(request).await.inspect_err(|status| {
                 if kind_of_status(status, CommandEffect::Writes) == FailureKind::UnknownOutcome {
                     self.has_unanswered_put.set(true);
                 }
             })
         })
-        .await?;
-        check_zones(request.write_zones, &reply.zones, &reply.coordinator)
-            .map_err(|error| Status::unknown(error.to_string()))?;
-        Ok(reply)
+        .await
     }
 
-    async fn get(&self, key: &Bytes) -> Result<proto::GetResponse, Status> {
-        let request = proto::GetRequest {
+    fn get_request(&self, key: &Bytes, wants_view: bool) -> proto::GetRequest {
+        let mut request = proto::GetRequest {
             bucket: self.arguments.bucket.clone(),
             key: key.clone(),
-            with_siblings: true,
-            raw: true,
+            with_siblings: !wants_view,
+            raw: !wants_view,
             quorum: quorum_choice(self.arguments.write.quorum).into(),
             ..proto::GetRequest::default()
         };
-        retrying(CommandEffect::Reads, async || {
-            self.pool.call(&request).await
-        })
-        .await
+        if let Some(majority) = self.majority().filter(|_| wants_view) {
+            request.quorum = proto::Quorum::Global.into();
+            request.pr = Some(majority);
+            request.r = Some(majority.max(self.properties.r()));
+        }
+        request
     }
+
+    async fn get(&self, request: &proto::GetRequest) -> Result<proto::GetResponse, Status> {
+        retrying(CommandEffect::Reads, async || self.pool.call(request).await).await
+    }
+}
+
+/// An uploaded type may have the name of a shipped one, so the plugin's digest decides.
+fn view_shape(properties: &proto::Properties) -> Option<ViewShape> {
+    let digest = Digest::parse(&properties.resolver.as_ref()?.plugin)?;
+    let type_name = ShippedPlugin::by_any_version(digest)?.type_name?;
+    ViewShape::of_shipped(type_name).filter(|_| !properties.r#type.is_empty())
 }
 
 /// The values of the record that are not stored; `None` if something is stored that the record does not have.

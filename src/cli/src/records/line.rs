@@ -2,12 +2,12 @@
 //!
 //! Invariant: parsing a written line gives the same bytes, content types, metadata and expiry times.
 
-use crate::lines::fields::JsonFields;
-use crate::output::to_json;
+use crate::lines::fields::{FieldBytes, JsonElements, JsonFields, Scalar};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use rejoin_core::escape::printable_json;
+use rejoin_core::limits::SIBLINGS_MAX;
 use rejoin_wire::proto::v1 as proto;
 use serde::Serialize;
 use serde::de::IgnoredAny;
@@ -24,8 +24,20 @@ pub struct ImportRecord {
     pub values: Vec<RecordValue>,
 }
 
+/// Where plain records have their key and their value.
+pub struct PlainFields<'a> {
+    /// The paths of the key's parts.
+    pub key: &'a [String],
+    /// Stands between those parts.
+    pub separator: &'a str,
+    /// None: the whole record.
+    pub value: Option<&'a str>,
+}
+
 pub struct RecordValue {
     pub bytes: Bytes,
+    /// They were written as JSON other than a string.
+    pub is_json: bool,
     /// It was given as the state of a data type.
     pub is_state: bool,
     pub content_type: String,
@@ -51,12 +63,9 @@ impl ImportRecord {
         let key = key.ok_or_else(|| format!("\"key\" is missing; {PLAIN}"))?;
         let data_type = fields.take_optional("type")?;
         fields.ignore(&["view", "view_base64"]);
-        let values = match fields.take_optional::<Vec<JsonFields<'_>>>("siblings")? {
+        let values = match fields.take_elements("siblings")? {
             None => Vec::from_iter(RecordValue::take(&mut fields)?),
-            Some(siblings) => siblings
-                .into_iter()
-                .map(RecordValue::from_sibling)
-                .collect::<Result<_, _>>()?,
+            Some(siblings) => RecordValue::from_siblings(siblings)?,
         };
         if values.is_empty() {
             return Err(format!("\"value\" is missing; {PLAIN}"));
@@ -71,21 +80,74 @@ impl ImportRecord {
         })
     }
 
-    /// Parses any JSON object, which becomes the value unchanged.
-    pub fn parse_plain(line: &str, key_field: &str) -> Result<Self, String> {
-        let key = JsonFields::parse(line)?.take_name(key_field)?;
+    /// Parses any JSON object, of which all or one field becomes the value unchanged.
+    pub fn parse_plain(line: &str, plain: &PlainFields<'_>) -> Result<Self, String> {
+        let fields = JsonFields::parse(line).map_err(|error| {
+            if line.starts_with(['{', '[']) {
+                return error;
+            }
+            format!("{error}, and the first line does not have the named fields as its columns")
+        })?;
+        let key = plain.key_of(&fields)?;
+        let content = match plain.value {
+            Some(path) => FieldBytes::new(path, required(&fields, path)?)?,
+            None => FieldBytes::new("", line)?,
+        };
         let value = RecordValue {
-            bytes: Bytes::copy_from_slice(line.as_bytes()),
+            bytes: content.bytes,
+            is_json: content.is_json,
             is_state: false,
-            content_type: JSON.to_owned(),
+            content_type: if content.is_json { JSON } else { "" }.to_owned(),
             metadata: HashMap::new(),
             expiry: RecordExpiry::Unspecified,
         };
         Ok(Self {
-            key: key.ok_or_else(|| format!("\"{key_field}\" is missing"))?,
+            key: key.into(),
             data_type: None,
             values: vec![value],
         })
+    }
+}
+
+impl PlainFields<'_> {
+    fn key_of(&self, fields: &JsonFields<'_>) -> Result<String, String> {
+        let mut key = String::new();
+        for (index, path) in self.key.iter().enumerate() {
+            let json = required(fields, path)?;
+            let part = Scalar::parse(json).ok_or_else(|| no_key_part(path, json))?;
+            if part.text.is_empty() {
+                return Err(format!("\"{path}\" is empty"));
+            }
+            key += &part.text;
+            if index + 1 == self.key.len() {
+                break;
+            }
+            // Two records could otherwise get one key.
+            let joined = part.text.clone() + self.separator;
+            if joined.find(self.separator) != Some(part.text.len()) {
+                return Err(format!(
+                    "\"{path}\" contains the separator \"{}\", which only the last part of a key may",
+                    self.separator
+                ));
+            }
+            key += self.separator;
+        }
+        Ok(key)
+    }
+}
+
+fn required<'a>(fields: &JsonFields<'a>, path: &str) -> Result<&'a str, String> {
+    fields
+        .find(path)?
+        .ok_or_else(|| format!("\"{path}\" is missing"))
+}
+
+fn no_key_part(path: &str, json: &str) -> String {
+    let error = format!("\"{path}\" must be a string or a number");
+    let fields = JsonFields::parse(json).ok();
+    match fields.as_ref().and_then(|fields| fields.iter().next()) {
+        Some((name, _)) => format!("{error}; name a field inside it, such as \"{path}.{name}\""),
+        None => error,
     }
 }
 
@@ -104,10 +166,23 @@ impl RecordValue {
             && self.metadata == stored.metadata
     }
 
-    fn from_sibling(mut fields: JsonFields<'_>) -> Result<Self, String> {
-        let value = Self::take(&mut fields)?.ok_or("a sibling has no \"value\"")?;
-        fields.finish()?;
-        Ok(value)
+    fn from_siblings(siblings: JsonElements<'_>) -> Result<Vec<Self>, String> {
+        let mut values = Vec::new();
+        let mut entries = 0;
+        for sibling in siblings.0 {
+            let mut fields = JsonFields::parse(sibling)?;
+            let value = Self::take(&mut fields)?.ok_or("a sibling has no \"value\"")?;
+            fields.finish()?;
+            // An entry takes ten times the memory of its text.
+            entries += value.metadata.len();
+            if entries > SIBLINGS_MAX {
+                return Err(format!(
+                    "the siblings have more than {SIBLINGS_MAX} entries of metadata"
+                ));
+            }
+            values.push(value);
+        }
+        Ok(values)
     }
 
     fn take(fields: &mut JsonFields<'_>) -> Result<Option<Self>, String> {
@@ -131,6 +206,7 @@ impl RecordValue {
         let content_type = fields.take_optional("content_type")?;
         Ok(Some(Self {
             bytes: content.bytes,
+            is_json: content.is_json,
             is_state,
             content_type: content_type.unwrap_or_else(|| implied_type.to_owned()),
             metadata: fields.take_optional("metadata")?.unwrap_or_default(),
@@ -229,5 +305,5 @@ fn bytes_field(name: &str, bytes: &[u8]) -> String {
 }
 
 fn field(name: &str, value: &impl Serialize) -> String {
-    format!("\"{name}\":{}", to_json(value))
+    format!("\"{name}\":{}", serde_json::json!(value))
 }

@@ -3,7 +3,8 @@
 //! `line` is the format, which docs/import-export.md describes. Unlike a backup, an export holds what readers see, without
 //! history, so any cluster or program can take it.
 
+pub mod content;
 pub mod export;
 mod follow;
 pub mod import;
-mod line;
+pub mod line;
