@@ -1,4 +1,4 @@
-//! The decoders of the sandbox, storage and command-line crates, as one small crate.
+//! The decoders of the sandbox, storage, server and command-line crates, as one small crate.
 //!
 //! Nothing is copied: these are the files of those crates, without the modules that need Wasmtime, a storage engine or a
 //! socket.
@@ -11,6 +11,28 @@ extern crate self as wasmtime;
 pub mod backup {
     pub mod block;
     pub mod file;
+}
+
+#[path = "../src/cli/src/lines"]
+pub mod lines {
+    pub mod fields;
+    mod json_lines;
+    mod json_values;
+    pub mod reader;
+    pub mod record;
+    mod source;
+    mod table;
+}
+
+#[path = "../src/cli/src/records"]
+pub mod records {
+    pub mod content;
+    pub mod line;
+}
+
+#[path = "../src/server/src/gateway"]
+pub mod gateway {
+    pub mod context_text;
 }
 
 #[path = "../src/storage/src/envelope.rs"]

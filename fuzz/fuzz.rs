@@ -6,6 +6,7 @@
 // The targets name the real crates, against which `tests/in_process/fuzz_corpus.rs` compiles them.
 extern crate decoders as rejoin_cli;
 extern crate decoders as rejoin_sandbox;
+extern crate decoders as rejoin_server;
 extern crate decoders as rejoin_storage;
 
 mod targets;

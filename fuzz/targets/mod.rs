@@ -7,8 +7,10 @@ mod backup;
 mod bytes_of;
 mod catalog;
 mod context;
+mod entity_tags;
 mod evidence;
 mod gossip;
+mod imports;
 mod machine;
 mod peer;
 mod questions;
@@ -32,5 +34,17 @@ macro_rules! targets {
 }
 
 pub const TARGETS: &[Target] = targets![
-    backup, catalog, context, evidence, gossip, machine, peer, questions, requests, stored, upload,
+    backup,
+    catalog,
+    context,
+    entity_tags,
+    evidence,
+    gossip,
+    imports,
+    machine,
+    peer,
+    questions,
+    requests,
+    stored,
+    upload,
 ];

@@ -7,7 +7,7 @@ use rejoin_core::bucket::Properties;
 use rejoin_core::bucket::read_policy::ReadPolicy;
 use rejoin_core::limits::{KEY_BYTES_MAX, PAGE_KEYS_MAX, VALUE_BYTES_MAX};
 use rejoin_wire::proto::v1 as proto;
-use rejoin_wire::{bucket, key_value, keys, watch};
+use rejoin_wire::{bucket, key_value, keys, pipeline, scan, watch};
 
 /// A request's body: read as whatever the place says, and handed to what reads it further.
 const READERS: &[fn(&[u8])] = &[
@@ -18,6 +18,9 @@ const READERS: &[fn(&[u8])] = &[
     watch_changes,
     create,
     dry_run,
+    apply,
+    scan_page,
+    pipelined,
     read::<proto::DescribeBucketRequest>,
     read::<proto::RemoveBucketRequest>,
     read::<proto::UpdateBucketRequest>,
@@ -93,6 +96,47 @@ fn put(body: &[u8]) {
 fn delete(body: &[u8]) {
     if let Some(Ok(request)) = decoded(body).map(key_value::decode_delete) {
         assert!(request.version.is_tombstone());
+    }
+}
+
+fn apply(body: &[u8]) {
+    let Some(request) = decoded::<proto::ApplyRequest>(body) else {
+        return;
+    };
+    let operation_bytes = request.operation.len();
+    if let Ok(request) = key_value::decode_apply(request) {
+        assert!(operation_bytes <= VALUE_BYTES_MAX);
+        assert!(!request.version.is_tombstone());
+    }
+}
+
+fn scan_page(body: &[u8]) {
+    let Some(mut asked) = decoded::<proto::ScanRequest>(body) else {
+        return;
+    };
+    let Ok((request, tokens)) = scan::decode_scan(&asked) else {
+        return;
+    };
+    assert!((1..=PAGE_KEYS_MAX).contains(&request.items_max));
+    asked.page_token = tokens.encode(b"k");
+    let (next, _) = scan::decode_scan(&asked).expect("its own token");
+    assert!(!next.span.contains(b"k"), "no key comes twice");
+}
+
+fn pipelined(body: &[u8]) {
+    let Some(message) = decoded::<proto::PipelineCallsRequest>(body) else {
+        return;
+    };
+    for call in message.calls {
+        assert!(pipeline::call_bytes(&call) > call.request.len());
+        match call.method() {
+            proto::PipelineMethod::Get => get(&call.request),
+            proto::PipelineMethod::Put => put(&call.request),
+            proto::PipelineMethod::Apply => apply(&call.request),
+            proto::PipelineMethod::Delete => delete(&call.request),
+            proto::PipelineMethod::Scan => scan_page(&call.request),
+            proto::PipelineMethod::Unspecified => {}
+        }
     }
 }
 
@@ -211,6 +255,36 @@ pub fn seeds() -> Vec<Vec<u8>> {
         validator: Some(binding),
         ..proto::DryRunRequest::default()
     };
+    let apply = proto::ApplyRequest {
+        bucket: carts(),
+        key: Bytes::from("k"),
+        operation: Bytes::from(r#"{"increment":1}"#),
+        request_id: Bytes::from("id"),
+        condition: 2,
+        context: put.context.clone(),
+        ..proto::ApplyRequest::default()
+    };
+    let scan = proto::ScanRequest {
+        bucket: carts(),
+        prefix: Bytes::from("k"),
+        end: Bytes::from("l"),
+        page_size: Some(10),
+        ..proto::ScanRequest::default()
+    };
+    let calls = [
+        (proto::PipelineMethod::Apply, apply.encode_to_vec()),
+        (proto::PipelineMethod::Scan, scan.encode_to_vec()),
+    ];
+    let calls = calls.map(|(method, request)| proto::PipelineCall {
+        method: method.into(),
+        request: request.into(),
+        deadline_ms: 1_000,
+        ..proto::PipelineCall::default()
+    });
+    let pipelined = proto::PipelineCallsRequest {
+        calls: calls.into(),
+        cancel: vec![1],
+    };
     [
         get.encode_to_vec(),
         put.encode_to_vec(),
@@ -219,6 +293,9 @@ pub fn seeds() -> Vec<Vec<u8>> {
         watch.encode_to_vec(),
         create.encode_to_vec(),
         dry_run.encode_to_vec(),
+        apply.encode_to_vec(),
+        scan.encode_to_vec(),
+        pipelined.encode_to_vec(),
     ]
     .into_iter()
     .zip(0..)

@@ -572,6 +572,12 @@ async fn only_listed_pages_are_answered_and_grpc_web_works_for_them() {
             .is_problem(403, "FOREIGN_HOST");
     }
     assert!(by_grpc(&harness).await.is_empty());
+    // As over plain HTTP through a proxy that rewrites `Host`.
+    let proxied = [("origin", "http://proxy.example")];
+    let script = http.send("GET /console/main.js", &proxied, "").await;
+    assert_eq!(script.status, 200);
+    let call = http.send("GET /v1/status", &proxied, "").await;
+    call.is_problem(403, "FOREIGN_ORIGIN");
 
     let asking = [
         ("origin", shop),

@@ -6,7 +6,8 @@
 //!
 //! Invariant: a tag is a valid context, and covers exactly what the context that it was made from covers.
 
-use super::json::{decode_context, encode_token};
+use super::context_text;
+use super::json::encode_token;
 use super::target::Addressed;
 use bytes::Bytes;
 use rejoin_core::causality::context::Context;
@@ -17,8 +18,6 @@ use xxhash_rust::xxh3::Xxh3;
 
 const VALUE_MARK: &str = "value-";
 const NO_VALUE_MARK: &str = "no-value";
-/// What Apache and Caddy append to the tag of a response that they compress.
-const CODING_SUFFIXES: [&str; 3] = ["-gzip", "-br", "-zstd"];
 
 /// What a response shows of a key.
 #[derive(Clone, Copy)]
@@ -77,13 +76,8 @@ pub struct EntityTag {
 
 impl EntityTag {
     /// Reads a member of `If-Match` or `If-None-Match`; `None` if it is no context of this key.
-    ///
-    /// A weak tag counts as the strong one. Proxies weaken the tag of whatever they compress, and it still names the same versions.
     pub fn parse(text: &str, addressed: &Addressed) -> Option<Self> {
-        let text = text.strip_prefix("W/").unwrap_or(text).trim_matches('"');
-        let stripped = CODING_SUFFIXES.map(|suffix| text.strip_suffix(suffix));
-        let mut spellings = [text].into_iter().chain(stripped.into_iter().flatten());
-        spellings.find_map(|text| Self::decode(decode_context(text).ok()?, addressed))
+        context_text::of_entity_tag(text).find_map(|bytes| Self::decode(bytes, addressed))
     }
 
     pub fn decode(bytes: Bytes, addressed: &Addressed) -> Option<Self> {

@@ -4,6 +4,7 @@
 //!
 //! Invariant: no byte is lost or changed in either direction.
 
+use super::context_text;
 use crate::reason::Reason;
 use crate::status;
 use axum::response::{IntoResponse as _, Response};
@@ -76,24 +77,19 @@ pub fn encode_token(token: &[u8]) -> String {
 
 /// The reverse; `reason` is that of the status if the text is no token.
 pub fn decode_token(text: impl AsRef<[u8]>, reason: Reason) -> Result<Bytes, Status> {
-    let error =
-        "this is not what the node sent; pass it back unchanged, as base64url without padding";
     let token = URL_SAFE_NO_PAD.decode(text);
-    Ok(token.map_err(|_| status::invalid(reason, error))?.into())
+    Ok(token.map_err(|_| not_as_sent(reason))?.into())
 }
 
-/// A context in any spelling that Rejoin prints: base64url, the base64 of `/v1/rpc`, or the command line's hexadecimal.
+/// A context in any spelling that Rejoin prints.
 pub fn decode_context(text: &str) -> Result<Bytes, Status> {
-    // The first byte is a small format number, which base64 never writes as `0`.
-    if text.starts_with('0')
-        && let Ok(context) = hex::decode(text)
-    {
-        return Ok(context.into());
-    }
-    match STANDARD.decode(text) {
-        Ok(context) => Ok(context.into()),
-        Err(_) => decode_token(text, Reason::BadContext),
-    }
+    context_text::decode(text).ok_or_else(|| not_as_sent(Reason::BadContext))
+}
+
+fn not_as_sent(reason: Reason) -> Status {
+    let error =
+        "this is not what the node sent; pass it back unchanged, as base64url without padding";
+    status::invalid(reason, error)
 }
 
 /// The bytes of a field that is given as `name` or as `name_base64`; none if neither is.

@@ -13,6 +13,7 @@ mod body;
 mod call;
 mod changes;
 mod console;
+pub mod context_text;
 mod entity_tag;
 mod headers;
 mod ignored;

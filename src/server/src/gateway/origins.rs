@@ -3,7 +3,7 @@
 //! CORS alone only hides an answer from a page. A form or a simple request would still be executed, with the browser's client
 //! certificate or on a node without tokens.
 //!
-//! Invariant: a request from any other page is refused before it is routed.
+//! Invariant: a request from any other page is refused before it is routed, unless it only asks for a file of the console.
 
 use super::problem::Problem;
 use crate::node::Node;
@@ -61,6 +61,7 @@ fn check(node: &Node, request: &Request) -> Result<(), Status> {
     }
     if let Some(origin) = text(header::ORIGIN)
         && !is_same_origin(request)
+        && !is_console_file(request)
         && !is_allowed(node, &origin, &host)
     {
         let error =
@@ -76,6 +77,11 @@ fn check(node: &Node, request: &Request) -> Result<(), Status> {
 fn is_same_origin(request: &Request) -> bool {
     let site = request.headers().get("sec-fetch-site");
     site.is_some_and(|site| site == "same-origin")
+}
+
+/// These hold nothing of a cluster. Once they have loaded, the console can show why its calls are refused.
+fn is_console_file(request: &Request) -> bool {
+    request.method() == http::Method::GET && request.uri().path().starts_with("/console/")
 }
 
 /// Whether nothing but its address protects the node. A page could then point its own name at that address (DNS rebinding).
