@@ -4,13 +4,14 @@
  * anything up: two increments of one counter remain one.
  *
  * A value is a JSON number or, by the params, any bytes. Numbers are compared as the exact decimals
- * that they are; nothing is rounded. Of one number in two spellings (7 and 7.0) one is picked by the
- * canonical order, so that the laws hold down to the byte.
+ * that they are; nothing is rounded. Of one number in two spellings (7 and 7.0, or with a newline) one is
+ * picked by the canonical order, so that the laws hold down to the byte.
  *
  * Invariant: the sibling picked depends on the set of siblings, not on their order in the list.
  */
 #include "../abi/rejoin_resolver.h"
 #include "params.h"
+#include "text.h"
 
 /* Beyond any number that is counted; keeps the cost of a call proportional to honest input. */
 enum { NUMBER_BYTES_MAX = 4096 };
@@ -36,7 +37,7 @@ static const rejoin_sample SAMPLES[] = {
 static const rejoin_description *describe(void) {
     static const rejoin_description DESCRIPTION = {
         .name = REJOIN_TEXT("max"),
-        .version = REJOIN_TEXT("1.1.0"),
+        .version = REJOIN_TEXT("1.2.0"),
         .laws = REJOIN_COMMUTATIVE | REJOIN_ASSOCIATIVE | REJOIN_IDEMPOTENT,
         .samples = {SAMPLES, 4}};
     return &DESCRIPTION;
@@ -195,22 +196,26 @@ static rejoin_resolution resolve(rejoin_bytes key, rejoin_siblings siblings, rej
         return rejoin_keep_siblings((rejoin_bytes)REJOIN_TEXT("max does not know the params of this bucket"));
     }
     uint32_t chosen = 0;
+    rejoin_bytes chosen_text = {0};
     number of_chosen = {0};
     for (uint32_t i = 0; i < siblings.length; i++) {
         const rejoin_sibling *candidate = &siblings.items[i], *best = &siblings.items[chosen];
+        rejoin_bytes text = {0};
         number read = {0};
         int order = 0;
         if (by.order == ORDER_NUMBER) {
-            const char *fault = read_number(candidate->value, &read);
+            text = trimmed(candidate->value);
+            const char *fault = read_number(text, &read);
             if (fault) {
                 return keep(i, siblings.length, fault);
             }
-            order = i ? compare_numbers(candidate->value, &read, best->value, &of_chosen) : 0;
+            order = i ? compare_numbers(text, &read, chosen_text, &of_chosen) : 0;
         }
         /* The same number twice, or bytes: the canonical order starts with the bytes of the value. */
         order = order ? order : rejoin_compare_siblings(candidate, best);
         if (i == 0 || (by.keep == KEEP_MAX ? order >= 0 : order <= 0)) {
             chosen = i;
+            chosen_text = text;
             of_chosen = read;
         }
     }

@@ -8,6 +8,8 @@
 
 #include "max.c"
 
+#define BOM "\xEF\xBB\xBF"
+
 static rejoin_bytes text(const char *of) {
     return (rejoin_bytes){(const uint8_t *)of, (uint32_t)strlen(of)};
 }
@@ -49,6 +51,18 @@ static void one_number_in_two_spellings_is_the_later_in_canonical_order(void) {
     }
 }
 
+static void white_space_and_a_byte_order_mark_around_a_number_are_ignored(void) {
+    const char *greater[] = {"42", "42\n", "42\r\n", " \t42 ", BOM "42", BOM "4.2e1\r\n"};
+    const char *less[] = {"7", "7\n", "41.9\r\n", " \t7 ", BOM "7", BOM "-1e2\r\n"};
+    const size_t count = sizeof less / sizeof *less;
+    for (size_t i = 0; i < count * count; i++) {
+        rejoin_sibling pair[] = {sibling(greater[i / count]), sibling(less[i % count])};
+        rejoin_resolution greatest = resolve_list(pair, 2), least = resolve_by(BOM "{\"keep\":\"min\"}\r\n", pair, 2);
+        assert(greatest.tag == REJOIN_PICK && greatest.payload.index == 0);
+        assert(least.tag == REJOIN_PICK && least.payload.index == 1);
+    }
+}
+
 static void the_same_number_goes_to_the_later_in_canonical_order(void) {
     rejoin_sibling early = sibling("7"), late = sibling("7");
     late.written_at_ms = 1;
@@ -60,7 +74,8 @@ static void the_same_number_goes_to_the_later_in_canonical_order(void) {
 
 /* Spellings of few numbers, so that many are equal; and the laws on every three of them, by every rule. */
 static void every_rule_is_commutative_associative_and_idempotent(void) {
-    const char *values[] = {"-1", "-1.0", "-0", "0", "0.0", "1", "10e-1", "1.0", "9", "10", "1e1"};
+    const char *values[] = {"-1", "-1.0", "-0", "0", "0.0", "1", "10e-1", "1.0", "9", "10", "1e1",
+                            "9\n", " 10\r\n", BOM "1"};
     const char *rules[] = {"", "{\"keep\":\"min\"}", "{\"order\":\"bytes\"}",
                            "{\"keep\":\"min\",\"order\":\"bytes\"}"};
     const int count = sizeof values / sizeof *values;
@@ -89,8 +104,8 @@ static void by_bytes_any_value_will_do(void) {
 }
 
 static void what_is_no_number_keeps_the_siblings(void) {
-    const char *faulty[] = {"", "-", "+1", "007", "-00", "00", "1 ", " 1", "1.", ".5", "1e", "1e+", "1e1.5", "x", "--1",
-                            "1e100000000", "\"1\"", "0x1", "1.5.5"};
+    const char *faulty[] = {"", "-", "+1", "007", "-00", "00", "1 2", "- 1", "\n", "1.", ".5", "1e", "1e+", "1e1.5", "x", "--1",
+                            "1e100000000", "\"1\"", "0x1", "1.5.5", "1\n2\n", BOM, " " BOM "1", BOM BOM "1"};
     for (size_t i = 0; i < sizeof faulty / sizeof *faulty; i++) {
         rejoin_sibling pair[] = {sibling("1"), sibling(faulty[i])};
         rejoin_resolution answer = resolve_list(pair, 2);
@@ -110,7 +125,7 @@ static void the_longest_number_has_4096_bytes(void) {
 }
 
 static void params_that_are_not_known_are_refused(void) {
-    const char *known[] = {"", "{}", " { } ", "{\"keep\":\"max\"}", "{ \"order\" : \"number\" , \"keep\" : \"min\" }\n"};
+    const char *known[] = {"", "\n", "{}", " { } ", "{\"keep\":\"max\"}", "{ \"order\" : \"number\" , \"keep\" : \"min\" }\n"};
     const char *unknown[] = {"min", "{", "{}}", "{\"keep\":\"least\"}", "{\"keep\":\"min\",}", "{\"keep\":min}",
                              "{\"keep\":\"min\",\"keep\":\"min\"}", "{\"keep\":\"bytes\"}", "{\"kept\":\"min\"}",
                              "[\"keep\"]", "{\"keep\" \"min\"}", "{\"keep\":\"min\""};
@@ -127,6 +142,7 @@ static void params_that_are_not_known_are_refused(void) {
 int main(void) {
     numbers_are_ordered_by_value_and_not_as_text();
     one_number_in_two_spellings_is_the_later_in_canonical_order();
+    white_space_and_a_byte_order_mark_around_a_number_are_ignored();
     the_same_number_goes_to_the_later_in_canonical_order();
     every_rule_is_commutative_associative_and_idempotent();
     by_bytes_any_value_will_do();

@@ -8,6 +8,7 @@
 #define MAX_PARAMS_H
 
 #include "../abi/rejoin_plugin.h"
+#include "text.h"
 
 typedef struct {
     enum { KEEP_MAX, KEEP_MIN } keep;
@@ -15,8 +16,7 @@ typedef struct {
 } rule;
 
 static void skip_spaces(rejoin_bytes text, uint32_t *at) {
-    while (*at < text.length && (text.bytes[*at] == ' ' || text.bytes[*at] == '\n' || text.bytes[*at] == '\r' ||
-                                 text.bytes[*at] == '\t')) {
+    while (*at < text.length && is_space(text.bytes[*at])) {
         (*at)++;
     }
 }
@@ -62,6 +62,7 @@ static bool read_member(rejoin_bytes params, uint32_t *at, rule *read, bool seen
 /* False if the params are not known. Empty ones ask for the greatest number. */
 static bool read_rule(rejoin_bytes params, rule *read) {
     *read = (rule){KEEP_MAX, ORDER_NUMBER};
+    params = trimmed(params);
     if (params.length == 0) {
         return true;
     }

@@ -4,7 +4,7 @@
 
 use crate::harness::{Harness, Node, bound, error_info, most_time, putting, until};
 use bytes::Bytes;
-use rejoin_core::limits::VALUE_BYTES_MAX;
+use rejoin_core::limits::{PARAMS_BYTES_MAX, VALUE_BYTES_MAX};
 use rejoin_wire::proto::v1 as proto;
 use serde_json::{Value, json};
 use tonic::Status;
@@ -21,10 +21,13 @@ async fn schema_is_enforced_whole_or_refused() {
     schemas_that_cannot_be_enforced_are_refused_by_name(&node).await;
     schema_may_be_saved_by_any_editor(&node).await;
     format_follows_the_draft(&node).await;
+    uuid_is_checked_in_drafts_4_to_7(&node).await;
+    unknown_format_is_accepted_with_a_warning(&node).await;
+    white_space_does_not_count_against_the_size_limit(&node).await;
     largest_and_deepest_values_get_a_verdict(&node).await;
     costly_patterns_are_bounded(&node).await;
     small_put_compiles_no_meta_schema(&node).await;
-    shipped_type_cannot_have_it(&node).await;
+    document_type_cannot_have_it(&node).await;
     harness.end().await;
 }
 
@@ -144,7 +147,6 @@ async fn schemas_that_cannot_be_enforced_are_refused_by_name(node: &Node) {
         (json!({"items": {"pattern": "(open"}}), "(open"),
         (json!({"patternProperties": {"[z-a]": true}}), "[z-a]"),
         (json!({"items": {"minimum": "1"}}), "#/items/minimum"),
-        (json!({"$schema": DRAFT_7, "format": "iban"}), "iban"),
         (
             json!({"$schema": DRAFT_7, "$ref": "#/$defs/a", "$defs": {"a": {"prefixItems": [false]}}}),
             "`prefixItems` would be ignored in draft 7",
@@ -186,6 +188,59 @@ async fn format_follows_the_draft(node: &Node) {
     create(node, "asserted", &schema).await;
     accepts(node, "asserted", r#""2024-02-29""#).await;
     refuses(node, "asserted", r#""2023-02-29""#, "format").await;
+}
+
+async fn uuid_is_checked_in_drafts_4_to_7(node: &Node) {
+    for draft in [4, 6, 7] {
+        let bucket = format!("uuid-{draft}");
+        let schema = json!({
+            "$schema": format!("http://json-schema.org/draft-0{draft}/schema#"),
+            "properties": {"id": {"$ref": "#/definitions/id"}},
+            "definitions": {"id": {"format": "uuid"}},
+        });
+        create(node, &bucket, &schema).await;
+        let order = |id: &str| json!({"id": id}).to_string();
+        let good = "2EB8AA08-aa98-11ea-b4aa-73b441d16380";
+        accepts(node, &bucket, &order(good)).await;
+        let text = r#"format: at /id: value is not a "uuid" (rule #/definitions/id/format)"#;
+        for bad in [&good[1..], &good.replace('-', ""), &good.replace('E', "G")] {
+            refuses(node, &bucket, &order(bad), text).await;
+        }
+    }
+}
+
+async fn unknown_format_is_accepted_with_a_warning(node: &Node) {
+    let schema = |format| json!({"$schema": DRAFT_7, "items": {"format": format, "maxLength": 4}});
+    let request = proto::CreateBucketRequest {
+        bucket: "accounts".to_owned(),
+        properties: Some(validated(schema("iban").to_string())),
+        ..proto::CreateBucketRequest::default()
+    };
+    let created = node.try_create(request).await.expect("it is accepted");
+    let [warning] = created.warnings.as_slice() else {
+        panic!("{:?}", created.warnings);
+    };
+    assert!(warning.contains(r#""iban" is unknown"#), "{warning}");
+    accepts(node, "accounts", r#"["none"]"#).await;
+    refuses(node, "accounts", r#"["too long"]"#, "maxLength").await;
+
+    for (format, is_unknown) in [("int32", true), ("uuid", false), ("date", false)] {
+        let properties = validated(schema(format).to_string());
+        let updated = node.update("accounts", properties, &["validator"]).await;
+        let warnings = updated.expect("it is accepted").warnings;
+        let is_named = warnings.iter().any(|warning| warning.contains(format));
+        assert_eq!(is_named, is_unknown, "{warnings:?}");
+    }
+}
+
+async fn white_space_does_not_count_against_the_size_limit(node: &Node) {
+    let spaces = " ".repeat(PARAMS_BYTES_MAX);
+    let schema = format!(r#"{{"const":{spaces}"a b"}}"#);
+    node.create("indented", validated(schema)).await;
+    accepts(node, "indented", r#""a b""#).await;
+    refuses(node, "indented", r#""ab""#, "const").await;
+    let status = refused_bucket(node, validated(json!({"const": spaces}).to_string())).await;
+    assert!(status.message().contains("the limit is"), "{status}");
 }
 
 async fn largest_and_deepest_values_get_a_verdict(node: &Node) {
@@ -246,17 +301,17 @@ async fn small_put_compiles_no_meta_schema(node: &Node) {
     assert!((1..1_000_000).contains(&fuel), "{fuel}");
 }
 
-async fn shipped_type_cannot_have_it(node: &Node) {
+async fn document_type_cannot_have_it(node: &Node) {
     let typed = |properties| proto::Properties {
         n: Some(1),
-        r#type: "counter".to_owned(),
+        r#type: "yjs".to_owned(),
         ..properties
     };
     let created = refused_bucket(node, typed(validated("true"))).await;
-    node.create("likes", typed(proto::Properties::default()))
+    node.create("notes", typed(proto::Properties::default()))
         .await;
     let updated = node
-        .update("likes", validated("true"), &["validator"])
+        .update("notes", validated("true"), &["validator"])
         .await;
     for status in [created, updated.expect_err("it is refused")] {
         assert!(status.message().contains("binary"), "{status}");

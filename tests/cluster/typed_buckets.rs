@@ -392,7 +392,7 @@ async fn shipped_plugins_are_bound_by_name_unless_an_upload_has_it() {
         .expect("it is accepted")
         .digest;
     assert_eq!(resolver_of("b", "max").await, uploaded);
-    assert_eq!(resolver_of("c", "max@1.1.0").await, shipped);
+    assert_eq!(resolver_of("c", "max@1.2.0").await, shipped);
 
     // Neither of the two plain resolvers hides the type.
     harness

@@ -11,8 +11,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import { CLIENTS } from "./clients.js";
+import { SEED } from "./random.js";
 import { createBucket, NODES, send } from "./store.js";
-import { SEED, Typist } from "./typist.js";
+import { Typist } from "./typist.js";
 
 const SIZES = [10, 100, 1e3, 1e4, 2e4, 3e4, 5e4, 1e5, 2e5, 3e5, 4e5, 5e5, 6e5, 7e5, 1e6];
 const SAMPLES = 7;

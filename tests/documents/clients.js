@@ -1,6 +1,6 @@
 // One text in each library's npm client, behind the same methods. Positions count UTF-16 units.
 //
-// `record(edits)` runs `edits` and returns the update that holds just those.
+// `record(edits)` runs `edits` and returns the update that holds just those. `open(bytes)` loads a whole document into a new client.
 
 import * as A from "@automerge/automerge";
 import { LoroDoc } from "loro-crdt";
@@ -8,6 +8,15 @@ import * as Y from "yjs";
 
 class YjsClient {
   doc = new Y.Doc();
+
+  setId(number) {
+    this.doc.clientID = number;
+    return this;
+  }
+
+  open(bytes) {
+    this.load(bytes);
+  }
 
   splice(at, remove, insert) {
     this.doc.transact(() => {
@@ -45,11 +54,25 @@ class YjsClient {
 }
 
 // Clients that each made a text of their own would not share one.
-const AUTOMERGE_START = A.save(A.from({ text: "" }));
+const AUTOMERGE_START = A.save(
+  A.change(A.init("00"), { time: 0 }, (doc) => {
+    doc.text = "";
+  }),
+);
 
 class AutomergeClient {
   static start = AUTOMERGE_START;
   doc = A.load(AUTOMERGE_START);
+
+  setId(number) {
+    this.doc = A.clone(this.doc, number.toString(16).padStart(8, "0"));
+    return this;
+  }
+
+  /** `load` checks more than `loadIncremental`, which skips what it cannot read. */
+  open(bytes) {
+    this.doc = A.load(bytes);
+  }
 
   splice(at, remove, insert) {
     this.doc = A.change(this.doc, (doc) => A.splice(doc, ["text"], at, remove, insert));
@@ -81,6 +104,15 @@ class AutomergeClient {
 class LoroClient {
   doc = new LoroDoc();
   shared = this.doc.getText("text");
+
+  setId(number) {
+    this.doc.setPeerId(number);
+    return this;
+  }
+
+  open(bytes) {
+    this.load(bytes);
+  }
 
   splice(at, remove, insert) {
     this.shared.delete(at, remove);

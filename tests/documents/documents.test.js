@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { before, describe, test } from "node:test";
+import { deflateRawSync } from "node:zlib";
 import * as A from "@automerge/automerge";
 import * as Y from "yjs";
 import { CLIENTS } from "./clients.js";
@@ -11,12 +12,21 @@ import { typeTogether } from "./session.js";
 import { assertText, createBucket, get, NODES, put, putStart, request, tryPut } from "./store.js";
 
 const GUIDE = readFileSync("../../docs/documents.md", "utf8");
+const JSON_REPLY = { Accept: "application/vnd.rejoin+json" };
 
 async function assertRefused(type, key, value, message) {
   const reply = await tryPut(1, type, key, value);
   assert.equal(reply.status, 400, `${reply.body}`);
   assert.match(`${reply.body}`, /INVALID_STATE/);
   assert.match(`${reply.body}`, message);
+}
+
+/** Requires that the put itself merges, which a busy node may fail to do in time. */
+async function putMerged(type, key, body) {
+  const init = { method: "PUT", body, headers: { Prefer: "return=minimal" } };
+  const reply = await request(0, `${type}/keys/${key}`, init, ({ body }) => /R003|took too long/.test(body));
+  assert.equal(reply.status, 200, `${reply.body}`);
+  assert.equal(JSON.parse(reply.body).siblings, 1, `${reply.body}`);
 }
 
 function append(client, text) {
@@ -55,8 +65,43 @@ const SPECIAL = {
       const { siblings, reason } = JSON.parse(reply.body);
       assert.equal(siblings, 2);
       assert.match(reason, /split its data/);
-      const raw = await request(1, "yjs/keys/large?raw=true&r=3", { headers: { Accept: "application/vnd.rejoin+json" } });
+      const raw = await request(1, "yjs/keys/large?raw=true&r=3", { headers: JSON_REPLY });
       assert.equal(JSON.parse(raw.body).values.length, 2);
+    });
+
+    test("attributes and embeds may be any JSON", async () => {
+      const doc = new Y.Doc();
+      for (const value of ["hi 😀".slice(0, 4), 1e19, -1e19, Number.MAX_VALUE]) {
+        doc.getText("text").insert(0, "x", { value });
+        doc.getText("text").insertEmbed(0, { value });
+      }
+      await put(0, "yjs", "json", Y.encodeStateAsUpdate(doc));
+      await putMerged("yjs", "json", Uint8Array.of(0, 0));
+      const reader = new CLIENTS.yjs();
+      reader.load(await get(0, "yjs", "json"));
+      assert.deepEqual(reader.doc.getText("text").toDelta(), doc.getText("text").toDelta());
+    });
+
+    test("updates that yrs reads but Yjs cannot load are refused", async () => {
+      const hello = append(new CLIENTS.yjs().setId(1), "hello");
+      await put(0, "yjs", "unloadable", hello);
+      const updates = [
+        ["01 01 02 00 84 02 05 01 78 00", /later one of its client/],
+        ["01 01 02 00 44 02 00 01 78 00", /refers to itself/],
+        ["01 01 02 00 04 00 02 00 01 78 00", /refers to itself/],
+        ["01 01 02 00 94 01 04 01 78 00", /unknown kind/],
+        ["01 01 02 00 87 01 04 0f 00", /shared type/],
+        ["01 01 02 00 89 01 04 01 67 7e 00", /subdocument/],
+        ["00 01 02 01 00 00", /is empty/],
+      ];
+      for (const [hex, message] of updates) {
+        const body = Buffer.from(hex.replaceAll(" ", ""), "hex");
+        assert.throws(() => new CLIENTS.yjs().loadAll([hello, body]), Error, hex);
+        await assertRefused("yjs", "unloadable", body, message);
+        const patched = await request(0, "yjs/keys/unloadable", { method: "PATCH", body });
+        assert.match(`${patched.body}`, /malformed-operation/);
+      }
+      await assertText("yjs", "unloadable", "hello");
     });
 
     test("format v2 is refused with advice", async () => {
@@ -84,26 +129,20 @@ const SPECIAL = {
       assert.deepEqual(A.getHeads(A.load(await get(2, "automerge", "empty"))), A.getHeads(client.doc));
     });
 
-    test("two clients with one id keep their values, disturb no other key, and a delete recovers theirs", async () => {
-      await putStart("automerge", "clash");
-      for (const text of "abcdefgh") {
-        const client = new CLIENTS.automerge();
-        client.doc = A.clone(client.doc, "aa");
-        await put(0, "automerge", "clash", append(client, text));
-      }
-      const raw = await request(0, "automerge/keys/clash?raw=true");
-      assert.equal(raw.status, 300);
-
+    test("compressed changes that wait merge on put", async () => {
       const client = new CLIENTS.automerge();
-      await putStart("automerge", "beside");
-      await put(0, "automerge", "beside", append(client, "fine"));
-      await assertText("automerge", "beside", "fine");
-
-      const headers = { "Rejoin-Context": raw.headers.get("Rejoin-Context") };
-      const deleted = await request(0, "automerge/keys/clash", { method: "DELETE", headers });
-      assert.equal(deleted.status, 200, `${deleted.body}`);
-      await put(0, "automerge", "clash", client.save());
-      await assertText("automerge", "clash", "fine");
+      const first = append(client, "a");
+      client.doc = A.change(client.doc, (doc) => {
+        doc.image = new Uint8Array(500_000);
+      });
+      const change = A.getLastLocalChange(client.doc);
+      const header = Buffer.from(change.subarray(0, 9)).fill(2, 8);
+      // A change of half a megabyte has a length of three bytes, and its deflated form one of two.
+      const body = deflateRawSync(change.subarray(12));
+      await putStart("automerge", "waits");
+      await putMerged("automerge", "waits", Buffer.concat([header, Uint8Array.of(body.length | 128, body.length >> 7), body]));
+      await putMerged("automerge", "waits", first);
+      assert.equal(A.load(await get(0, "automerge", "waits")).image.length, 500_000);
     });
   },
 
@@ -203,6 +242,74 @@ for (const [type, Client] of Object.entries(CLIENTS)) {
       assert.match(`${patched.body}`, /malformed-operation/);
       assert.equal((await request(0, `${type}/keys/new`)).status, 404);
       await assertText(type, "garbage", "kept");
+    });
+
+    test("of two clients with one id, the second is refused, and succeeds with a new id", async () => {
+      // The libraries notice a longer edit, a shorter one and one of the same length in different places.
+      for (const [number, text] of ["tw", "two", "two more"].entries()) {
+        const key = `shared-id-${number}`;
+        const [first, second] = [new Client().setId(7), new Client().setId(7)];
+        await putStart(type, key);
+        await put(0, type, key, append(first, "one"));
+        const update = append(second, text);
+        for (const value of [update, second.save()]) await assertRefused(type, key, value, /share an id/);
+        await assertText(type, key, "one");
+
+        const reloaded = new Client();
+        reloaded.load(await get(0, type, key));
+        await put(2, type, key, append(reloaded, text));
+        await assertText(type, key, `one${text}`);
+      }
+    });
+
+    const skip = type === "loro" && "Loro cannot compare operations that wait";
+    test("an edit that waits is not replaced by another with its id", { skip }, async () => {
+      const [first, second] = [new Client().setId(7), new Client()];
+      const start = append(first, "a");
+      second.load(start);
+      second.setId(7);
+      await putStart(type, "shared-id-waits");
+      await put(0, type, "shared-id-waits", append(first, "b"));
+      await assertRefused(type, "shared-id-waits", append(second, "c"), /share an id/);
+      await put(0, type, "shared-id-waits", start);
+      await assertText(type, "shared-id-waits", "ab");
+    });
+
+    test("two edits with one id that are both stored stay siblings, and a delete recovers their key", async () => {
+      const bucket = `${type}-paused`;
+      await createBucket(type, {}, bucket);
+      const pause = (verb) => execFileSync(process.env.REJOIN, ["--server", NODES[0], "plugin", verb, bucket]);
+      const clients = [new Client().setId(7), new Client().setId(7)];
+      for (const [index, text] of ["one", "two"].entries()) append(clients[index], text);
+      // As during a partition, neither put is merged.
+      pause("pause");
+      for (const client of clients) await put(0, bucket, "clash", client.save());
+      pause("resume");
+      assert.match(`${(await request(0, `${bucket}/keys/clash`)).body}`, /VIEW_FAILED.*share an id/);
+      await put(0, bucket, "clash", append(new Client(), "still writable"));
+      const raw = await request(0, `${bucket}/keys/clash?raw=true&r=3`, { headers: JSON_REPLY });
+      assert.equal(JSON.parse(raw.body).values.length, 3);
+
+      const headers = { "Rejoin-Context": raw.headers.get("Rejoin-Context") };
+      const deleted = await request(0, `${bucket}/keys/clash`, { method: "DELETE", headers });
+      assert.equal(deleted.status, 200, `${deleted.body}`);
+      await put(0, bucket, "clash", clients[0].save());
+      assert.deepEqual(await get(0, bucket, "clash"), Buffer.from(clients[0].save()));
+    });
+
+    test("a document that its library compresses well merges on put", async () => {
+      const client = new Client();
+      const line = "All work and no play. ".repeat(26_000);
+      if (type === "automerge") {
+        client.doc = A.change(client.doc, (doc) => {
+          doc.log = new A.ImmutableString(line);
+        });
+      } else {
+        client.doc.getText("log").insert(0, line);
+      }
+      await put(0, type, "compressed", client.save());
+      for (const text of "abc") await putMerged(type, "compressed", append(client, text));
+      await assertText(type, "compressed", "abc");
     });
 
     test("the guide's code runs as printed", () => {

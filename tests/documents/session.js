@@ -1,8 +1,9 @@
 // Four writers edit one text through three nodes. They put only updates, without a context, and see each other through gets.
 
 import { CLIENTS } from "./clients.js";
+import { SEED } from "./random.js";
 import { assertText, get, put, putStart, request } from "./store.js";
-import { SEED, Typist } from "./typist.js";
+import { Typist } from "./typist.js";
 
 const WRITERS = 4;
 const PUTS_PER_GET = 10;

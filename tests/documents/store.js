@@ -29,13 +29,13 @@ export async function request(node, path, init, isEarly = () => false) {
 request.retries = 0;
 
 /** Creates the bucket, and waits until every node knows it. */
-export async function createBucket(type, settings = {}) {
+export async function createBucket(type, settings = {}, bucket = type) {
   const isCompiling = ({ body }) => body.includes("STAGING");
-  const created = await request(0, type, { method: "PUT", body: JSON.stringify({ type, ...settings }) }, isCompiling);
+  const created = await request(0, bucket, { method: "PUT", body: JSON.stringify({ type, ...settings }) }, isCompiling);
   // An attempt that timed out may have created it.
   assert.ok(created.status < 300 || created.body.includes("BUCKET_EXISTS"), `${created.status} ${created.body}`);
   for (const node of NODES.keys()) {
-    await request(node, `${type}/keys?page_size=1`, {}, ({ status }) => status === 404);
+    await request(node, `${bucket}/keys?page_size=1`, {}, ({ status }) => status === 404);
   }
 }
 

@@ -7,9 +7,9 @@
 
 mod editor;
 
-use automerge::{Automerge, Change};
+use automerge::{Automerge, Change, ChangeHash};
 use document::edit::Choices;
-use document::{Library, take_prefixed};
+use document::{Library, merged_bytes_max, take_length, take_prefixed};
 
 const MAGIC: [u8; 4] = [0x85, 0x6f, 0x4a, 0x83];
 /// The magic bytes, a checksum, and the kind of chunk.
@@ -28,9 +28,27 @@ impl Library for AutomergeType {
     const FUEL: u64 = 2_000_000_000;
     const MEMORY_BYTES: u64 = 256 << 20;
 
-    /// The result is not compressed, which saves time in every merge and lets the limits grow with the work.
+    /// The result is compressed only if it must be: without that, every merge is faster, and the limits grow with the work.
     fn merge(values: &[&[u8]]) -> Result<Vec<u8>, String> {
-        Ok(load(values)?.save_nocompress())
+        let doc = load_verified(values)?;
+        let bytes_max = merged_bytes_max(values);
+        let plain = doc.save_nocompress();
+        if plain.len() <= bytes_max {
+            return Ok(plain);
+        }
+        let compressed = doc.save();
+        if compressed.len() <= bytes_max {
+            return Ok(compressed);
+        }
+        // The library never compresses the changes that wait. As they came, they are small enough.
+        let joined = loadable(values)?;
+        Ok(std::cmp::min_by_key(compressed, joined, Vec::len))
+    }
+
+    /// Saving reads parts of a change that loading does not.
+    fn check(value: &[u8]) -> Result<(), String> {
+        load_verified(&[value])?.save_nocompress();
+        Ok(())
     }
 
     fn view(state: Vec<u8>) -> Result<Vec<u8>, String> {
@@ -57,6 +75,35 @@ impl Library for AutomergeType {
 /// `load_incremental` would not do: it skips what it cannot read.
 fn load(values: &[&[u8]]) -> Result<Automerge, String> {
     Automerge::load(&loadable(values)?).map_err(|error| error.to_string())
+}
+
+/// The library applies any change that it can decode, but saves only its operations. If those do not give the change's hash
+/// again, nobody can load what was saved. Loading has verified the first document, so only the other changes are rebuilt.
+fn load_verified(values: &[&[u8]]) -> Result<Automerge, String> {
+    let joined = loadable(values)?;
+    let doc = Automerge::load(&joined).map_err(|error| error.to_string())?;
+    let verified = first_heads(&joined).ok_or("it is cut short")?;
+    for change in doc.get_changes(&verified) {
+        if doc.get_change_meta_by_hash(&change.hash()).is_none() {
+            return Err(format!(
+                "change {} of actor {} is malformed",
+                change.seq(),
+                change.actor_id()
+            ));
+        }
+    }
+    Ok(doc)
+}
+
+/// The heads of the document that a value begins with. They follow its actors.
+fn first_heads(value: &[u8]) -> Option<Vec<ChangeHash>> {
+    let mut body = take_prefixed(&mut value.get(HEADER_BYTES..)?)?;
+    for _ in 0..take_length(&mut body)? {
+        take_prefixed(&mut body)?;
+    }
+    let count = take_length(&mut body)?;
+    let hashes = body.as_chunks().0.get(..count)?;
+    Some(hashes.iter().copied().map(ChangeHash).collect())
 }
 
 /// Joins the values with a document in front. Only that one is loaded without being taken apart, so the longest goes there.

@@ -15,6 +15,8 @@ pub use editor::Change;
 const CONTENT_TYPE: &str = "application/octet-stream";
 /// A library's errors may quote what they found.
 const REASON_CHARS_MAX: usize = 200;
+/// Begins the reason for keeping states that contradict each other. A node then refuses the put that brought the second.
+const INCOMPATIBLE: &str = "incompatible: ";
 
 pub mod bindings {
     wit_bindgen::generate!({
@@ -88,11 +90,7 @@ impl<L: Library> resolver::Guest for Plugin<L> {
         values.dedup();
         match L::merge(&values) {
             Ok(merged) => resolver::Resolution::Merged(merged),
-            Err(why) => resolver::Resolution::KeepSiblings(format!(
-                "{} cannot merge the siblings, as happens when two clients share an id: {}",
-                L::NAME,
-                shorten(&why)
-            )),
+            Err(why) => resolver::Resolution::KeepSiblings(reason_to_keep::<L>(&values, &why)),
         }
     }
 }
@@ -106,7 +104,7 @@ impl<L: Library> updater::Guest for Plugin<L> {
         _by: updater::Writer,
         _params: Vec<u8>,
     ) -> Result<updater::Applied, updater::Refusal> {
-        L::merge(&[&operation]).map_err(refusal::<L>("malformed-operation"))?;
+        L::check(&operation).map_err(refusal::<L>("malformed-operation"))?;
         Ok(updater::Applied {
             delta: operation,
             needs_latest: false,
@@ -141,9 +139,7 @@ impl<L: Library> equality::Guest for Plugin<L> {
 
 impl<L: Library> editor::Guest for Plugin<L> {
     fn parse(_key: Vec<u8>, value: Vec<u8>, _params: Vec<u8>) -> Result<(), String> {
-        L::merge(&[&value])
-            .map(drop)
-            .map_err(|why| explain::<L>(&why))
+        L::check(&value).map_err(|why| explain::<L>(&why))
     }
 
     fn edit(
@@ -177,6 +173,20 @@ fn sample<L: Library>() -> Option<about::Sample> {
         siblings: siblings.into(),
         params: Vec::new(),
     })
+}
+
+fn reason_to_keep<L: Library>(values: &[&[u8]], why: &str) -> String {
+    match values
+        .iter()
+        .find_map(|value| L::view(value.to_vec()).err())
+    {
+        Some(why) => format!("a sibling is not {}: {}", L::VALUE, shorten(&why)),
+        None => format!(
+            "{INCOMPATIBLE}{} cannot merge the changes, as happens when two clients share an id: {}; load the document with a new id, and make the edit again",
+            L::NAME,
+            shorten(why)
+        ),
+    }
 }
 
 fn refusal<L: Library>(code: &'static str) -> impl Fn(String) -> updater::Refusal {

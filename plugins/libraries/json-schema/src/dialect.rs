@@ -45,13 +45,7 @@ const VOCABULARIES: [&str; 7] = [
 
 /// The error names the first dialect, vocabulary or keyword that cannot be enforced.
 pub fn check(root: &Value) -> Result<(), String> {
-    let mut visited = BTreeSet::new();
-    let mut pending = vec![(root, Draft::default())];
-    while let Some((schema, enclosing)) = pending.pop() {
-        if !visited.insert(std::ptr::from_ref(schema)) {
-            continue;
-        }
-        let draft = enclosing.detect(schema);
+    for (schema, draft) in subschemas(root) {
         if draft == Draft::Unknown {
             return Err(format!(
                 "the dialect {} is unknown; `$schema` must name draft 4, 6, 7, 2019-09 or 2020-12",
@@ -60,14 +54,26 @@ pub fn check(root: &Value) -> Result<(), String> {
         }
         check_vocabularies(schema)?;
         check_keywords(schema, draft)?;
+    }
+    Ok(())
+}
+
+/// The root and every schema in it, each with its draft.
+pub fn subschemas(root: &Value) -> impl Iterator<Item = (&Value, Draft)> {
+    let mut visited = BTreeSet::new();
+    let mut pending = vec![(root, Draft::default())];
+    std::iter::from_fn(move || {
+        let (schema, enclosing) = std::iter::from_fn(|| pending.pop())
+            .find(|(schema, _)| visited.insert(std::ptr::from_ref(*schema)))?;
+        let draft = enclosing.detect(schema);
         let pointer = schema["$ref"]
             .as_str()
             .and_then(|uri| uri.strip_prefix('#'));
         let target = pointer.and_then(|pointer| root.pointer(pointer));
         let children = target.into_iter().chain(draft.subresources_of(schema));
         pending.extend(children.map(|child| (child, draft)));
-    }
-    Ok(())
+        Some((schema, draft))
+    })
 }
 
 fn check_vocabularies(schema: &Value) -> Result<(), String> {

@@ -1,11 +1,12 @@
 //! A bucket's schema: the full check when it is bound, and the cheap compilation for each value.
 //!
-//! Invariant: only `check` compiles a meta-schema, unless the schema itself refers to one.
+//! Invariant: only `check` compiles a meta-schema, unless the schema refers to one, or needs `uuid` in drafts 4 to 7.
 
 use crate::exports::rejoin::plugin::validator::Refusal;
-use crate::{dialect, json, refusal};
+use crate::{dialect, formats, json, refusal};
 use jsonschema::{ReferencingError, Registry, ValidationError, error::ValidationErrorKind};
 use serde_json::{Map, Value, json};
+use std::collections::BTreeSet;
 use std::mem::ManuallyDrop;
 
 /// What a relative reference in a schema without `$id` is resolved against.
@@ -28,12 +29,11 @@ impl Schema {
         Ok(Self { document })
     }
 
-    /// Checks that the schema is well-formed, and that all of it can be enforced.
+    /// Checks that the schema is well-formed, and that all of it but unknown formats can be enforced.
     pub fn check(&self) -> Result<(), String> {
         dialect::check(&self.document)?;
         jsonschema::options()
             .with_base_uri(SCHEMA_URI)
-            .should_ignore_unknown_formats(false)
             .build(&self.document)
             .map_err(|error| describe(&error))?;
         // Values take another way through the crate, which has to work too.
@@ -43,11 +43,15 @@ impl Schema {
         }
     }
 
+    pub fn unchecked_formats(&self) -> BTreeSet<&str> {
+        formats::unchecked(&self.document)
+    }
+
     /// Validates a value under a schema that has passed [`Self::check`].
     ///
     /// The crate's builder first compiles the draft's meta-schema and checks the schema with it, and a guest keeps nothing from
     /// one call to the next. The crate skips that step for a custom meta-schema. So the value goes into an envelope whose
-    /// `$schema` applies the bucket's schema to it.
+    /// `$schema` applies the bucket's schema to it. Only the builder takes a format of our own, so such a schema pays for that step.
     pub fn validate(&self, value: Value) -> Result<(), Refusal> {
         let registry = self
             .registry()
@@ -57,8 +61,19 @@ impl Schema {
         envelope.insert("value".to_owned(), value);
         // The instance ends with this call, so freeing the value would only cost fuel.
         let envelope = ManuallyDrop::new(Value::Object(envelope));
-        let options = jsonschema::meta::options().with_registry(&registry);
-        options.validate(&envelope).map_err(|error| {
+        let verdict = if formats::needs_uuid(&self.document) {
+            jsonschema::options()
+                .with_registry(&registry)
+                .with_base_uri(ENVELOPE_URI)
+                .with_format(formats::UUID, formats::is_uuid)
+                .build(&self.envelope_schema())
+                .and_then(|validator| validator.validate(&envelope))
+        } else {
+            jsonschema::meta::options()
+                .with_registry(&registry)
+                .validate(&envelope)
+        };
+        verdict.map_err(|error| {
             if error.instance_path().as_str().starts_with("/value") {
                 refusal::invalid(&error, "/value")
             } else if let ValidationErrorKind::BacktrackLimitExceeded { .. } = error.kind() {
@@ -70,14 +85,17 @@ impl Schema {
     }
 
     fn registry(&self) -> Result<Registry<'_>, ReferencingError> {
-        let envelope = json!({
-            "$schema": self.document["$schema"].as_str().unwrap_or(DEFAULT_DIALECT),
-            "properties": {"value": {"$ref": SCHEMA_URI}},
-        });
         Registry::new()
             .add(SCHEMA_URI, &self.document)?
-            .add(ENVELOPE_URI, envelope)?
+            .add(ENVELOPE_URI, self.envelope_schema())?
             .prepare()
+    }
+
+    fn envelope_schema(&self) -> Value {
+        json!({
+            "$schema": self.document["$schema"].as_str().unwrap_or(DEFAULT_DIALECT),
+            "properties": {"value": {"$ref": SCHEMA_URI}},
+        })
     }
 }
 
@@ -96,14 +114,6 @@ fn describe(error: &ValidationError<'_>) -> String {
             error.instance_path(),
             error.instance()
         ),
-        // The crate's own text advises a setting that a bucket does not have.
-        ValidationErrorKind::Custom { message, .. } if message.starts_with("Unknown format") => {
-            format!(
-                "the format at #{} is unknown, so it cannot be checked: {}; use `pattern` instead",
-                error.instance_path(),
-                error.instance()
-            )
-        }
         _ => format!(
             "the schema cannot be used, at #{}: {error}",
             error.instance_path()

@@ -5,8 +5,10 @@
 //!
 //! Invariant: the result's insertions and deletions are the unions of the values'.
 
+mod blocks;
 mod codec;
 mod editor;
+mod shared_id;
 
 use codec::{VerbatimEncoder, decode};
 use document::Library;
@@ -31,9 +33,16 @@ impl Library for Yjs {
         let mut ids = Ids::default();
         let doc = new_doc(0);
         let mut txn = doc.transact_mut();
+        let mut updates = Vec::new();
         for value in values {
             let update = decode(value)?;
             ids.add(&update);
+            updates.push(update);
+        }
+        if ids.has_repeats {
+            shared_id::check(values)?;
+        }
+        for update in updates {
             txn.apply_update(update)
                 .map_err(|error| error.to_string())?;
         }
@@ -53,6 +62,13 @@ impl Library for Yjs {
         let mut encoder = VerbatimEncoder::new();
         all.encode(&mut encoder);
         Ok(ids.replace_deletions(encoder.to_vec(), all.delete_set()))
+    }
+
+    fn check(value: &[u8]) -> Result<(), String> {
+        // This comes first, because its errors have the advice on other formats.
+        decode(value)?;
+        blocks::read(value)?;
+        Self::merge(&[value]).map(drop)
     }
 
     fn view(state: Vec<u8>) -> Result<Vec<u8>, String> {
@@ -76,11 +92,15 @@ impl Library for Yjs {
 struct Ids {
     inserted: IdSet,
     deleted: IdSet,
+    /// Two of the updates have an insertion with the same id.
+    has_repeats: bool,
 }
 
 impl Ids {
     fn add(&mut self, update: &Update) {
-        self.inserted.merge_with(update.insertions(true));
+        let inserted = update.insertions(true);
+        self.has_repeats = self.has_repeats || !inserted.intersect(&self.inserted).is_empty();
+        self.inserted.merge_with(inserted);
         // Range by range, because a decoded set may be unsorted or have ranges that touch.
         for (&client, ranges) in update.delete_set().iter() {
             for range in ranges.iter().filter(|range| !range.is_empty()) {
