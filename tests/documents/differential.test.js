@@ -43,18 +43,17 @@ function writeHistory(type, random) {
 }
 
 /** A document, and an update of it or the next whole document, with one byte changed. */
-function writeDamaged(type, random) {
+function writeDamaged(type, random, isAlwaysWhole) {
   const writer = newWriter(type, random);
   for (let edits = 0; edits < 6; edits++) writer.edit(random);
   const start = writer.save();
   let update = [];
   while (update.length <= 2) update = writer.record(() => writer.edit(random));
-  const isWhole = random.below(3) === 0;
-  const damaged = Buffer.from(isWhole ? writer.save() : update);
+  const damaged = Buffer.from(random.below(3) === 0 || isAlwaysWhole ? writer.save() : update);
   const at = random.below(damaged.length);
   const byte = random.pick([0, 0x7f, 0xff, damaged[at] + 1, damaged[at] - 1, damaged[at] ^ (1 << random.below(8))]);
   damaged[at] = (byte & 0xff) === damaged[at] ? ~byte : byte;
-  return { start, damaged, isWhole };
+  return { start, damaged };
 }
 
 /** A put is refused and changes nothing, or the library loads what a get then returns. Returns whether it was stored. */
@@ -87,17 +86,24 @@ for (const [type, Writer] of Object.entries(WRITERS)) {
     });
 
     for (const isSealed of Writer.seal ? [false, true] : [false]) {
-      const title = isSealed ? "a changed byte under a correct checksum" : "a changed byte";
+      // The type `loro` does not apply an update to the content, so it relies on the checksum there. The guide says so.
+      const isOnlyWhole = isSealed && type === "loro";
+      const title = `a changed byte${isOnlyWhole ? " of a snapshot" : ""}${isSealed ? " under a correct checksum" : ""}`;
       test(`${title} is refused, or the library loads the result`, async (t) => {
+        if (isSealed) {
+          const whole = Buffer.from(new Writer().save());
+          const sealed = Buffer.from(whole);
+          Writer.seal(sealed);
+          assert.deepEqual(sealed, whole, "`seal` computes the library's checksum");
+        }
         const failures = [];
         let stored = 0;
         for (let number = 0; number < DAMAGED_VALUES; number++) {
           const key = `damaged-${isSealed}-${SEED}-${number}`;
-          const { start, damaged, isWhole } = writeDamaged(type, new Random(number));
+          const { start, damaged } = writeDamaged(type, new Random(number), isOnlyWhole);
           if (isSealed) Writer.seal(damaged);
-          // A key's first value is stored as it is, without a merge. The guide names the case that this leaves open.
-          const isKnownLimit = type === "loro" && isSealed && !isWhole;
-          if (number % 3 > 0 || isKnownLimit) await put(number, type, key, start);
+          // A key's first value is stored as it is, without a merge.
+          if (number % 3 > 0) await put(number, type, key, start);
           try {
             if (await assertRefusedOrLoadable(number, type, key, damaged)) stored++;
           } catch (error) {
@@ -106,7 +112,6 @@ for (const [type, Writer] of Object.entries(WRITERS)) {
         }
         t.diagnostic(`${type}: of ${DAMAGED_VALUES} values, ${stored} were stored and ${failures.length} failed`);
         assert.deepEqual(failures, []);
-        if (isSealed) assert.ok(stored > 0, "the checksum was not corrected");
       });
     }
   });
