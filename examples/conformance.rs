@@ -9,9 +9,9 @@ use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use rejoin_client::proto::{Binding, Condition, Properties};
 use rejoin_client::{
-    AppliedView, Apply, BearerToken, Bucket, CartItems, Client, Delete, Error, FailedApply, Found,
-    Get, KeyListing, KeyScan, OpaqueContext, Options, Put, Read, Session, Tls, UpdateOptions,
-    Value, Watch, WatchEvent, Written, batch, batch_apply,
+    AppliedView, Apply, BearerToken, Bucket, CallRouting, CartItems, Client, Delete, Error,
+    FailedApply, Found, Get, KeyListing, KeyScan, OpaqueContext, Options, Put, Read, Session, Tls,
+    UpdateOptions, Value, Watch, WatchEvent, Written, batch, batch_apply,
 };
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
@@ -64,6 +64,7 @@ struct Request {
     start: String,
     end: String,
     reverse: bool,
+    pipelining: Option<bool>,
     keys_only: bool,
     allow_failed_views: bool,
     limit: Option<u64>,
@@ -96,7 +97,10 @@ impl Adapter {
     async fn serve(&self, request: &Request) -> anyhow::Result<Json> {
         match request.op.as_str() {
             "connect" => {
-                let client = Client::with_options(&request.nodes, request.options()?).await?;
+                let mut routing = CallRouting::default();
+                routing.pipelining = request.pipelining.unwrap_or(routing.pipelining);
+                let client =
+                    Client::with_routing(&request.nodes, request.options()?, routing).await?;
                 let mut clients = self.clients.lock().await;
                 clients.insert(request.client.clone(), client);
             }

@@ -191,3 +191,18 @@ async fn more_watches_than_a_connection_takes_block_no_request() {
     }
     cluster.end().await;
 }
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn a_float_that_was_read_from_a_set_removes_its_member() {
+    let harness = shared::cluster().await;
+    create(&harness, "scores", typed("set")).await;
+    let scores = connect(&harness).await.set("scores");
+    let score = 0.923_882_912_051_078_5;
+    scores.add("k", [score]).await.expect("it is added");
+    let read = scores.get("k").await.expect("the members");
+    assert_eq!(read, [json!(score)]);
+    scores.remove("k", read).await.expect("it is removed");
+    assert_eq!(scores.size("k").await.expect("the size"), 0);
+    harness.end().await;
+}

@@ -147,9 +147,23 @@ async fn a_table_stays_text_however_a_spreadsheet_saved_it() {
             "row 3: the row has 3",
         ),
         (exit::OTHER, "zip,name\n3,\"a\n4,b\n", "quote is not closed"),
+        (
+            exit::OTHER,
+            "zip\tn\n6\t\"Al\n7\t12\" b\n",
+            "row 2: a quote",
+        ),
+        (exit::SKIPPED, "zip,name\n8,\"Al\" Y\n", "row 2: a quote"),
         (exit::OTHER, "zip,a,a\n5,1,2\n", "two columns"),
     ] {
         let error = refused(&shell, status, arguments, table.as_bytes()).await;
+        assert!(error.contains(fault), "{error}");
+    }
+    for (cell, bytes, fault) in [
+        ("\u{1}", 4_000_000, "longer than"),
+        ("x", 3_000_000, "limit of a value"),
+    ] {
+        let table = format!("zip,a\n9,{}\n", cell.repeat(bytes));
+        let error = refused(&shell, exit::SKIPPED, arguments, table.as_bytes()).await;
         assert!(error.contains(fault), "{error}");
     }
     assert_eq!(keys(&shell, "towns").await, ["00501", "1e3"]);
@@ -198,9 +212,15 @@ async fn plain_content_fills_each_shipped_type_and_a_repetition_doubles_nothing(
     harness
         .edit("bucket create best --n 1 --type max --resolver-limit wall=2s")
         .await;
-    let table = "id,v\na,10\nb,007\n";
-    imported(&shell, "best --key-field id --value-field v", table).await;
-    assert_eq!(values(&shell, "best").await, "a\t10\nb\t\"007\"\n");
+    let table = b"id,v\na, 10\nb,2026-01-31\nc,\nd,\"1,200\"\n";
+    refused(
+        &shell,
+        exit::SKIPPED,
+        "best --key-field id --value-field v",
+        table,
+    )
+    .await;
+    assert_eq!(values(&shell, "best").await, "a\t10\nb\t\"2026-01-31\"\n");
     harness.end().await;
 }
 

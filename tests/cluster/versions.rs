@@ -257,12 +257,17 @@ async fn an_unmerge_that_puts_a_key_back_in_part_names_it_and_is_no_success() {
     let (harness, nodes) = three().await;
     two_versions(&harness).await;
     harness.edit("plugin activate carts joining@1.2.4").await;
-    for (key, puts) in [("busy", 10), ("calm", 2)] {
+    for (key, puts) in [("busy", 10), ("calm", 2), ("later", 2)] {
         for number in (0..puts).rev() {
             nodes[0].put("carts", key, &format!("item {number}")).await;
         }
     }
     harness.edit("plugin rollback carts").await;
+    for (key, puts) in [("calm", 1), ("later", 6)] {
+        for number in 0..puts {
+            nodes[0].put("carts", key, &format!("a {number}")).await;
+        }
+    }
     let shell = Shell {
         url: harness.cluster.url(0),
     };
@@ -270,7 +275,8 @@ async fn an_unmerge_that_puts_a_key_back_in_part_names_it_and_is_no_success() {
         .error(exit::SKIPPED, &["plugin", "unmerge", "carts"])
         .await;
     assert!(errors.contains("busy: some inputs"), "{errors}");
-    assert!(errors.contains("1 key cannot be put back in full"));
+    assert!(errors.contains("later: some inputs"), "{errors}");
+    assert!(errors.contains("2 keys may still lack data"));
     assert_eq!(texts(&nodes[0].get("carts", "calm").await), ["item 1"]);
     harness.end().await;
 }

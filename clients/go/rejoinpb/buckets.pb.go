@@ -670,7 +670,7 @@ type CreateBucketResponse struct {
 	// Nodes that have the properties now, this one included; the others learn them as soon as they can be reached.
 	NodesReached uint32 `protobuf:"varint,2,opt,name=nodes_reached,json=nodesReached,proto3" json:"nodes_reached,omitempty"`
 	NodesTotal   uint32 `protobuf:"varint,3,opt,name=nodes_total,json=nodesTotal,proto3" json:"nodes_total,omitempty"`
-	// The protections that replacing an existing bucket has weakened.
+	// The plugins' warnings about their params, and the protections that replacing an existing bucket has weakened.
 	Warnings      []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -806,7 +806,7 @@ type UpdateBucketResponse struct {
 	// As in CreateBucketResponse.
 	NodesReached uint32 `protobuf:"varint,3,opt,name=nodes_reached,json=nodesReached,proto3" json:"nodes_reached,omitempty"`
 	NodesTotal   uint32 `protobuf:"varint,4,opt,name=nodes_total,json=nodesTotal,proto3" json:"nodes_total,omitempty"`
-	// The protections that the change has weakened.
+	// The plugins' warnings about their params, and the protections that the change has weakened.
 	Warnings      []string `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

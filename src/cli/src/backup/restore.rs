@@ -233,8 +233,7 @@ impl Restore {
             properties: Some(wanted),
             ..Default::default()
         };
-        let mut request = Request::new(request);
-        request.set_timeout(BATCH_TIMEOUT); // It may have a plugin compiled.
+        let mut request = self.connection.binding_request(request);
         request.metadata_mut().insert(wire::RESTORED, 1.into());
         self.connection.buckets().create(request).await?;
         Ok(true)

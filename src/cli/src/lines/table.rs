@@ -6,15 +6,13 @@ use super::record::{InputRecord, Unit, is_padding, not_utf8, too_long};
 use super::source::{BUFFER_BYTES, Source, unreadable};
 use csv::{ByteRecord, Reader, ReaderBuilder};
 use serde_json::Value;
-use std::collections::HashSet;
+use std::collections::{HashSet, VecDeque};
 use std::io::{self, Read};
 
 const DELIMITERS: [u8; 4] = *b"|\t;,";
 /// As many as a sheet of Excel has.
 const COLUMNS_MAX: usize = 16_384;
-/// Follows the input as a blank row. The parser would take the rest of a file for one cell if a quote is not closed, and
-/// that cell then ends with this.
-const END_MARK: &[u8] = b"\n\x1a";
+const STRAY_QUOTE: &str = "a quote is not closed at the end of its cell; quote the whole cell, and double the quotes inside it";
 
 /// The first row of a text, if it is read as a table.
 pub struct TableHeader {
@@ -29,12 +27,16 @@ pub struct TableReader {
     bytes_max: usize,
     columns: Vec<String>,
     number: u64,
+    /// In the last row, a quote that begins a cell does not end it.
+    has_stray_quote: bool,
 }
 
 struct BoundedSource {
     source: Source,
     /// How much the present row may still read.
     left: usize,
+    /// What has been read beyond the last row.
+    unparsed: VecDeque<u8>,
 }
 
 impl TableHeader {
@@ -78,14 +80,16 @@ impl TableReader {
             &mut io::sink(),
         )?;
         let source = BoundedSource {
-            source: Box::new(source.chain(END_MARK)),
+            source,
             left: 0,
+            unparsed: VecDeque::new(),
         };
         let mut table = Self {
             rows: parser(header.delimiter).from_reader(source),
             bytes_max,
             columns: Vec::new(),
             number: 0,
+            has_stray_quote: false,
         };
         let row = table.read_row()?.unwrap_or_default();
         if row.iter().any(|cell| str::from_utf8(cell).is_err()) {
@@ -128,6 +132,7 @@ impl TableReader {
             self.number += 1;
             let place = Unit::Row.at(self.number);
             self.rows.get_mut().left = self.bytes_max + BUFFER_BYTES;
+            let start = self.rows.position().byte();
             match self.rows.read_byte_record(&mut row) {
                 Err(_) if self.rows.get_ref().left == 0 => {
                     let too_long = too_long(Unit::Row, self.bytes_max);
@@ -137,10 +142,13 @@ impl TableReader {
                 }
                 Err(error) => return Err(error.into()),
                 Ok(has_row) if !has_row => return Ok(None),
-                Ok(_) if row.as_slice().ends_with(END_MARK) => {
-                    return Err(unreadable(format!("{place}: a quote is not closed")));
-                }
                 Ok(_) => {}
+            }
+            let length = (self.rows.position().byte() - start) as usize;
+            let written = Vec::from_iter(self.rows.get_mut().unparsed.drain(..length));
+            self.has_stray_quote = !is_spelling_of(&row, &written);
+            if self.has_stray_quote && written.trim_ascii().iter().any(is_line_end) {
+                return Err(unreadable(format!("{place}: {STRAY_QUOTE}")));
             }
         }
         Ok(Some(row))
@@ -148,10 +156,19 @@ impl TableReader {
 
     fn is_header(&self, row: &ByteRecord) -> bool {
         let mut cells = row.iter().zip(&self.columns);
-        row.len() == self.columns.len() && cells.all(|(cell, column)| name(cell) == *column)
+        row.len() == self.columns.len()
+            && cells.all(|(cell, column)| name(cell).trim_matches('"') == column)
     }
 
     fn object(&self, row: &ByteRecord) -> Result<String, String> {
+        if self.has_stray_quote {
+            return Err(STRAY_QUOTE.to_owned());
+        }
+        // JSON takes up to six bytes for a control character.
+        let controls = row.as_slice().iter().filter(|byte| byte.is_ascii_control());
+        if row.as_slice().len() + 5 * controls.count() > self.bytes_max {
+            return Err(too_long(Unit::Row, self.bytes_max));
+        }
         let columns = self.columns.len();
         let named = self.columns.iter().rposition(|name| !name.is_empty());
         let is_short = named.is_some_and(|last| row.len() <= last);
@@ -182,6 +199,7 @@ impl Read for BoundedSource {
         let room = buffer.len().min(self.left);
         let read = self.source.read(&mut buffer[..room])?;
         self.left -= read;
+        self.unparsed.extend(&buffer[..read]);
         Ok(read)
     }
 }
@@ -193,6 +211,27 @@ fn parser(delimiter: u8) -> ReaderBuilder {
         .has_headers(false)
         .flexible(true);
     builder
+}
+
+/// Whether these bytes are a correct way to write the row. The parser accepts any quotes, and takes the rows between two stray
+/// ones for a single cell.
+fn is_spelling_of(row: &ByteRecord, written: &[u8]) -> bool {
+    let mut rest = written.iter().copied().skip_while(is_line_end).peekable();
+    row.iter().all(|cell| {
+        let is_quoted = rest.next_if_eq(&b'"').is_some();
+        let mut takes = |byte: u8| rest.next() == Some(byte);
+        let is_same = cell
+            .iter()
+            .all(|byte| takes(*byte) && (!is_quoted || *byte != b'"' || takes(b'"')));
+        let is_closed = !is_quoted || takes(b'"');
+        // The delimiter.
+        rest.next();
+        is_same && is_closed
+    })
+}
+
+fn is_line_end(byte: &u8) -> bool {
+    matches!(byte, b'\n' | b'\r')
 }
 
 fn is_blank(row: &ByteRecord) -> bool {

@@ -62,7 +62,7 @@ pub async fn run(unmerge: Unmerge, connection: &Connection, format: Format) -> a
         return Ok(());
     }
     let lack = format!(
-        "{} cannot be put back in full, because the merge log no longer has all inputs; look for the rest in a backup",
+        "{} may still lack data, because the merge log no longer has all inputs; look for the rest in a backup",
         count(incomplete, "key")
     );
     if !unmerge.dry_run {

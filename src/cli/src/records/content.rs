@@ -2,7 +2,7 @@
 //!
 //! Invariant: the operation holds the user's JSON as it was written.
 
-use crate::lines::fields::{JsonFields, Scalar};
+use crate::lines::fields::{JsonFields, Scalar, is_json_number};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -47,16 +47,13 @@ impl PlainContent {
             ViewShape::Count => Scalar::parse(text)
                 .and_then(|count| count.text.trim().parse::<i64>().ok())
                 .map(|count| count.to_string())
-                .ok_or(
-                    "a counter takes an integer of 64 bits; name its field with --value-field",
-                )?,
+                .ok_or("a counter takes an integer of 64 bits, without separators or a fraction")?,
             ViewShape::Offer => match Scalar::parse(text) {
                 Some(offer) if offer.is_number => offer.text,
                 Some(offer) => Value::from(offer.text).to_string(),
-                None => Err("an offer is a number or a string; name its field with --value-field")?,
+                None => Err("an offer is a number or a string")?,
             },
-            ViewShape::Set => embedded(text, '[')
-                .ok_or("a set takes an array; name its field with --value-field")?,
+            ViewShape::Set => embedded(text, '[').ok_or("a set takes an array")?,
             ViewShape::Map => embedded(text, '{').ok_or("a map takes an object")?,
             ViewShape::Cart => {
                 let cart = embedded(text, '{').ok_or("a cart takes an object of quantities")?;
@@ -64,6 +61,20 @@ impl PlainContent {
             }
         };
         Ok(Self { shape, json })
+    }
+
+    /// A table cannot say that a cell is a number, and as a string an offer would beat every number for good.
+    pub fn of_cell(shape: ViewShape, cell: &str) -> Result<Self, String> {
+        if is_json_number(cell.trim()) {
+            return Self::new(shape, cell.trim());
+        }
+        let is_numeric =
+            |it: char| it.is_ascii_digit() || it.is_whitespace() || ",.'+".contains(it);
+        if shape == ViewShape::Offer && cell.trim().trim_start_matches('-').chars().all(is_numeric)
+        {
+            return Err("the cell is empty or almost a number; write it as in -1200.5".to_owned());
+        }
+        Self::new(shape, &Value::from(cell).to_string())
     }
 
     /// The operation that gives an empty key this content.

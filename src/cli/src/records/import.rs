@@ -15,7 +15,6 @@ use crate::arguments::data::{IfExists, ImportArgs};
 use crate::bucket;
 use crate::call_pool::{CallPool, POOLED_CALLS_MAX};
 use crate::failure::{CommandEffect, FailureKind, kind_of_status};
-use crate::lines::fields::is_json_number;
 use crate::lines::reader::InputOptions;
 use crate::lines::record::{KEY_RECORD_BYTES_MAX, Place, Unit, VALUE_RECORD_BYTES_MAX};
 use crate::lines::{LineError, LineJob};
@@ -141,7 +140,11 @@ impl Importer<'_> {
                     separator: if separator.is_empty() { "/" } else { separator },
                     value: self.arguments.value_field.as_deref(),
                 };
-                ImportRecord::parse_plain(line, &fields)?
+                let record = ImportRecord::parse_plain(line, &fields)?;
+                if record.values[0].bytes.len() > VALUE_BYTES_MAX {
+                    return Err(too_large());
+                }
+                record
             }
         };
         self.check(&record)?;
@@ -164,13 +167,23 @@ impl Importer<'_> {
             return Err("an operation cannot store \"metadata\"".to_owned());
         }
         if text.len() > VALUE_BYTES_MAX {
-            return Err(format!("the value has more than {VALUE_BYTES_MAX} bytes"));
+            return Err(too_large());
         }
-        // A table cannot say that a cell is a number, and as a string it would beat every number.
-        if value.is_json || (unit == Unit::Row && is_json_number(text)) {
-            return PlainContent::new(shape, text).map(Some);
-        }
-        PlainContent::new(shape, &serde_json::Value::from(text).to_string()).map(Some)
+        let content = if value.is_json {
+            PlainContent::new(shape, text)
+        } else if unit == Unit::Row {
+            PlainContent::of_cell(shape, text)
+        } else {
+            PlainContent::new(shape, &serde_json::Value::from(text).to_string())
+        };
+        let is_whole_record =
+            !self.arguments.key_field.is_empty() && self.arguments.value_field.is_none();
+        let advice = if is_whole_record {
+            "; name its field with --value-field"
+        } else {
+            ""
+        };
+        content.map(Some).map_err(|error| error + advice)
     }
 
     /// Refuses a record that the bucket would store, but not return as it is.
@@ -293,7 +306,8 @@ impl Importer<'_> {
                 // Without a condition, only this keeps a retry from adding the sibling twice.
                 request.request_id = random_id();
             }
-            let reply = self.write(&request).await?;
+            let reply = self.write(&request).await;
+            let reply = reply.map_err(|status| after_siblings(status, index))?;
             check_zones(request.write_zones, &reply.zones, &reply.coordinator)
                 .map_err(|error| Status::unknown(error.to_string()))?;
             warnings.extend(reply.warnings);
@@ -407,6 +421,27 @@ impl Importer<'_> {
     async fn get(&self, request: &proto::GetRequest) -> Result<proto::GetResponse, Status> {
         retrying(CommandEffect::Reads, async || self.pool.call(request).await).await
     }
+}
+
+fn too_large() -> String {
+    format!("the value has more than {VALUE_BYTES_MAX} bytes, the limit of a value")
+}
+
+/// The error of a sibling that comes after `stored` others of its record.
+fn after_siblings(status: Status, stored: usize) -> Status {
+    if stored == 0 {
+        return status;
+    }
+    let siblings = count(stored as u64, "sibling");
+    let message = format!(
+        "stored {siblings}, but of the next one: {}",
+        status.message()
+    );
+    Status::with_details(
+        status.code(),
+        message,
+        Bytes::copy_from_slice(status.details()),
+    )
 }
 
 /// An uploaded type may have the name of a shipped one, so the plugin's digest decides.

@@ -46,7 +46,7 @@ pub enum Unmerged {
     Rewritten { dot: Dot, is_whole: bool },
     /// `Look`: that is what would be done.
     WouldRewrite { is_whole: bool },
-    /// A local version comes from a bad merge whose inputs are not all retained.
+    /// A local version comes from a bad merge whose inputs are not all retained, or later merges may have displaced one.
     NotRetained,
     /// This node does not keep the key.
     Elsewhere,
@@ -66,10 +66,13 @@ pub enum UnmergePlan {
     Rewrite { merge: Box<Merge>, is_whole: bool },
 }
 
-/// Walks from the current versions back to their inputs, through nested bad merges.
+/// Walks from the current versions back to their inputs, through nested merges. A good merge may have taken in a bad one.
 struct Walk<'a> {
     retained: &'a [MergeLogEntry],
     blame: &'a Blame,
+    /// Set if every entry is later than the bad merges. A merged input that was written since then and has no entry was
+    /// displaced by later ones, and may hide a bad merge.
+    displaced_since_ms: Option<u64>,
     seen: BTreeSet<Dot>,
     inputs: Vec<(Version, Option<Dot>)>,
     undone: usize,
@@ -77,14 +80,28 @@ struct Walk<'a> {
 }
 
 impl UnmergePlan {
-    /// For an object and what is retained beside it, at this wall-clock time.
-    pub fn of(object: &Object, retained: &[MergeLogEntry], blame: &Blame, wall_ms: u64) -> Self {
+    /// For an object and what is retained beside it, at this wall-clock time. The log keeps entries up to `age_ms`.
+    pub fn of(
+        object: &Object,
+        retained: &[MergeLogEntry],
+        blame: &Blame,
+        wall_ms: u64,
+        age_ms: u64,
+    ) -> Self {
         if object.is_empty() {
             return Self::Absent;
         }
+        let is_later = |merge: &MergeLogEntry| {
+            let epoch = merge.provenance.as_ref().map(|noted| noted.epoch);
+            !blame.covers(merge.merged_by, epoch) && epoch > blame.epochs.last().copied()
+        };
         let mut walk = Walk {
             retained,
             blame,
+            displaced_since_ms: retained
+                .iter()
+                .all(is_later)
+                .then(|| wall_ms.saturating_sub(age_ms)),
             seen: BTreeSet::new(),
             inputs: Vec::new(),
             undone: 0,
@@ -124,11 +141,39 @@ impl Walk<'_> {
                     self.visit(dot, input);
                 }
             }
-            _ => {
+            Some(merge) => self.visit_good(version, merge),
+            None => {
                 self.missing += usize::from(is_bad);
                 self.inputs.push((version.clone(), dot));
             }
         }
+    }
+
+    /// A good merge stays, unless something in it can be undone.
+    fn visit_good(&mut self, version: &Version, merge: &MergeLogEntry) {
+        let kept = self.inputs.len();
+        let undone_before = self.undone;
+        for (dot, input) in merge.named_inputs() {
+            // An unmerge keeps a state that operations computed, so a second one would find it again here.
+            if input.checkpoint().is_some() {
+                self.inputs.push((input.clone(), dot));
+                continue;
+            }
+            self.missing += usize::from(self.is_displaced(dot, input));
+            self.visit(dot, input);
+        }
+        if self.undone == undone_before {
+            self.inputs.truncate(kept);
+            self.inputs.push((version.clone(), Some(merge.dot)));
+        }
+    }
+
+    fn is_displaced(&self, dot: Option<Dot>, input: &Version) -> bool {
+        input.merged_by.is_some()
+            && self
+                .displaced_since_ms
+                .is_some_and(|since| input.written_at_ms >= since)
+            && self.retained.iter().all(|merge| Some(merge.dot) != dot)
     }
 
     /// A state that operations computed is the only record of them, so it stays. If a bad plugin made it or one of its earlier
@@ -167,6 +212,8 @@ mod tests {
     use crate::replica::record::Provenance;
 
     const BAD: Digest = Digest([2; 32]);
+    const GOOD: Digest = Digest([3; 32]);
+    const AGE_MS: u64 = 1_000;
 
     fn actor(name: u64) -> Actor {
         Actor {
@@ -246,17 +293,55 @@ mod tests {
                 ],
             ),
         ];
-        let whole = inputs(UnmergePlan::of(&object, &retained, &blame(), 1));
+        let whole = inputs(UnmergePlan::of(&object, &retained, &blame(), 1, AGE_MS));
         assert_eq!(
             whole,
             (vec!["eggs".into(), "jam".into(), "milk".into()], true)
         );
-        let part = inputs(UnmergePlan::of(&object, &retained[..1], &blame(), 1));
+        let part = inputs(UnmergePlan::of(
+            &object,
+            &retained[..1],
+            &blame(),
+            1,
+            AGE_MS,
+        ));
         assert_eq!(part, (vec!["bad".into(), "eggs".into()], false));
         assert_eq!(
-            UnmergePlan::of(&object, &[], &blame(), 1),
+            UnmergePlan::of(&object, &[], &blame(), 1, AGE_MS),
             UnmergePlan::NotRetained
         );
+    }
+
+    #[test]
+    fn a_bad_merge_below_good_ones_is_undone_or_reported() {
+        let good = |text| Version {
+            merged_by: Some(GOOD),
+            ..bad(text)
+        };
+        let good_merge = |dot, inputs| MergeLogEntry {
+            merged_by: Some(GOOD),
+            ..merge(dot, 6, inputs)
+        };
+        let put = |text: &'static str| (None, Version::value(text, 1));
+        let mut object = Object::default();
+        let [first, second, third] = [bad("b"), good("bc"), good("bcd")].map(|version| {
+            object.discard(&object.context());
+            object.event(actor(1), version)
+        });
+        let retained = [
+            good_merge(third, vec![(Some(second), good("bc")), put("d")]),
+            good_merge(second, vec![(Some(first), bad("b")), put("c")]),
+            merge(first, 5, vec![put("a"), put("b")]),
+        ];
+        let plan = |entries: usize, wall_ms| {
+            UnmergePlan::of(&object, &retained[..entries], &blame(), wall_ms, AGE_MS)
+        };
+        let (back, is_whole) = inputs(plan(3, 1));
+        assert_eq!((back.concat().as_str(), is_whole), ("abcd", true));
+        assert_eq!(plan(2, 1), UnmergePlan::NotRetained);
+        assert_eq!(plan(1, 1), UnmergePlan::NotRetained);
+        // The missing entry has only grown old.
+        assert_eq!(plan(1, 2 * AGE_MS), UnmergePlan::Unchanged);
     }
 
     #[test]
@@ -281,7 +366,7 @@ mod tests {
                 vec![(Some(shared), Version::value("shared", 1)), (None, one())],
             ),
         ];
-        let back = inputs(UnmergePlan::of(&object, &retained, &blame(), 1));
+        let back = inputs(UnmergePlan::of(&object, &retained, &blame(), 1, AGE_MS));
         assert_eq!(back.0, ["one", "one", "shared"]);
     }
 
@@ -291,17 +376,17 @@ mod tests {
         let dot = object.event(actor(1), bad("by other params"));
         let retained = [merge(dot, 4, vec![(None, Version::value("milk", 1))])];
         assert_eq!(
-            UnmergePlan::of(&object, &retained, &blame(), 1),
+            UnmergePlan::of(&object, &retained, &blame(), 1, AGE_MS),
             UnmergePlan::Unchanged
         );
         let mut written = Object::default();
         written.event(actor(1), Version::value("milk", 1));
         assert_eq!(
-            UnmergePlan::of(&written, &[], &blame(), 1),
+            UnmergePlan::of(&written, &[], &blame(), 1, AGE_MS),
             UnmergePlan::Unchanged
         );
         assert_eq!(
-            UnmergePlan::of(&Object::default(), &[], &blame(), 1),
+            UnmergePlan::of(&Object::default(), &[], &blame(), 1, AGE_MS),
             UnmergePlan::Absent
         );
     }

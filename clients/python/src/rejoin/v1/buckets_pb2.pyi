@@ -455,7 +455,7 @@ class CreateBucketResponse(_message.Message):
     def bucket(self) -> Global___Bucket: ...
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The protections that replacing an existing bucket has weakened."""
+        """The plugins' warnings about their params, and the protections that replacing an existing bucket has weakened."""
 
     def __init__(
         self,
@@ -526,7 +526,7 @@ class UpdateBucketResponse(_message.Message):
     def after(self) -> Global___Bucket: ...
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The protections that the change has weakened."""
+        """The plugins' warnings about their params, and the protections that the change has weakened."""
 
     def __init__(
         self,

@@ -20,6 +20,9 @@ The rules for a client:
    once. Calls that are unsent, or above `last_id`, never start: make them as unary calls.
 6. When the stream ends, unsent calls become unary too. Any other call without a whole reply has an unknown outcome, whatever the
    stream's own status says: treat it as a unary call whose connection broke. After such a loss, open no stream for 30 s.
+7. Half-close a stream 2 s after `ready`. A proxy keeps a stream at a frozen node, and ends it at its own timeouts.
+8. A proxy counts a whole stream as one request body. So carry no more bytes than a trial has: a stream whose messages only cancel
+   unknown ids, and which the node ends with OK and without `closing` within 2 s. After a failed trial, try none for five minutes.
 """
 
 from collections import abc as _abc

@@ -93,8 +93,10 @@ fn try_start(
                 .for_each(|merge| follow_expiry(merge, life));
         }
     }
+    let retention = cx.view.properties(&key).map(|bucket| bucket.retention);
+    let age_ms = retention.unwrap_or_default().age_ms;
     let (merge, is_whole) =
-        match UnmergePlan::of(&object, &retained, &request.blame, cx.now.wall_ms) {
+        match UnmergePlan::of(&object, &retained, &request.blame, cx.now.wall_ms, age_ms) {
             UnmergePlan::Unchanged => return Ok(Some(Unmerged::Unchanged)),
             UnmergePlan::Absent => return Ok(Some(Unmerged::Absent)),
             UnmergePlan::NotRetained => return Ok(Some(Unmerged::NotRetained)),

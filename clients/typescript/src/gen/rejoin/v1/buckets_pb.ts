@@ -393,7 +393,7 @@ export type CreateBucketResponse = Message<"rejoin.v1.CreateBucketResponse"> & {
   nodesTotal: number;
 
   /**
-   * The protections that replacing an existing bucket has weakened.
+   * The plugins' warnings about their params, and the protections that replacing an existing bucket has weakened.
    *
    * @generated from field: repeated string warnings = 4;
    */
@@ -468,7 +468,7 @@ export type UpdateBucketResponse = Message<"rejoin.v1.UpdateBucketResponse"> & {
   nodesTotal: number;
 
   /**
-   * The protections that the change has weakened.
+   * The plugins' warnings about their params, and the protections that the change has weakened.
    *
    * @generated from field: repeated string warnings = 5;
    */
