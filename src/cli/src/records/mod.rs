@@ -7,4 +7,6 @@ pub mod content;
 pub mod export;
 mod follow;
 pub mod import;
+mod importer;
 pub mod line;
+mod parser;

@@ -1,0 +1,316 @@
+//! Stores one record of an import.
+//!
+//! A record is compared with what its key holds, and only what is missing is written. The first value is written under a
+//! condition, so that a concurrent writer is noticed. States of a data type are merged by the node, which is idempotent.
+//! Plain content for a type becomes an operation under a condition.
+//!
+//! Invariant: repeating an import adds nothing, and a stored value is replaced only with `--if-exists replace`.
+
+use super::content::{PlainContent, ViewShape};
+use super::line::{ImportRecord, RecordExpiry, RecordValue};
+use crate::apply::random_id;
+use crate::arguments::bucket::quorum_choice;
+use crate::arguments::data::{IfExists, ImportArgs};
+use crate::call_pool::CallPool;
+use crate::failure::{CommandEffect, FailureKind, kind_of_status};
+use crate::lines::LineError;
+use crate::readable::count;
+use crate::retry::retrying;
+use bytes::Bytes;
+use rejoin_client::retry::check_zones;
+use rejoin_core::escape::escape;
+use rejoin_core::limits::TTL_MS_MAX;
+use rejoin_security::rfc3339::now_ms;
+use rejoin_wire::pipeline::UnaryRequest;
+use rejoin_wire::proto::v1 as proto;
+use rejoin_wire::write_options::WriteMessage as _;
+use std::cell::Cell;
+use tonic::Status;
+use tonic_types::StatusExt as _;
+
+/// How often a record is compared again while another client keeps writing its key.
+const RACES_MAX: usize = 3;
+
+pub struct Importer<'a> {
+    pub pool: &'a CallPool,
+    pub arguments: &'a ImportArgs,
+    pub properties: &'a proto::Properties,
+    pub shape: Option<ViewShape>,
+    /// Such a put can still take effect after a later line has replaced its value.
+    pub has_unanswered_put: Cell<bool>,
+}
+
+pub enum RecordOutcome {
+    Stored {
+        warnings: Vec<String>,
+    },
+    /// The key already has this content.
+    Unchanged,
+    /// The key has other content, which stays.
+    Kept,
+    Expired,
+}
+
+impl Importer<'_> {
+    fn is_typed(&self) -> bool {
+        !self.properties.r#type.is_empty()
+    }
+
+    pub async fn import(
+        &self,
+        mut record: ImportRecord,
+        content: Option<PlainContent>,
+    ) -> Result<RecordOutcome, LineError> {
+        let now = now_ms();
+        let is_expired =
+            |it: &RecordValue| matches!(it.expiry, RecordExpiry::AtMs(at) if at <= now);
+        record.values.retain(|value| !is_expired(value));
+        if record.values.is_empty() {
+            return Ok(RecordOutcome::Expired);
+        }
+        // Most keys are new, and a failed condition costs less than a get for each of them.
+        let mut found = proto::GetResponse::default();
+        let get = self.get_request(&record.key, content.is_some());
+        if self.is_typed() {
+            found = self.get(&get).await?;
+        }
+        let mut races = 0;
+        loop {
+            let outcome = match &content {
+                Some(content) => self.reconcile_content(&record, content, &found).await,
+                None => self.reconcile(&record, &found).await,
+            };
+            match outcome {
+                Err(status) if is_condition_failed(&status) && races < RACES_MAX => races += 1,
+                Err(status) => return Err(status.into()),
+                Ok(RecordOutcome::Kept) if self.arguments.if_exists != Some(IfExists::Keep) => {
+                    return Err(LineError::Skip(anyhow::anyhow!(
+                        "the key {} already has another value; choose one with --if-exists",
+                        escape(&record.key)
+                    )));
+                }
+                Ok(outcome) => return Ok(outcome),
+            }
+            found = self.get(&get).await?;
+        }
+    }
+
+    /// Writes what `found` lacks of the record.
+    async fn reconcile(
+        &self,
+        record: &ImportRecord,
+        found: &proto::GetResponse,
+    ) -> Result<RecordOutcome, Status> {
+        let all = Vec::from_iter(&record.values);
+        if missing(record, found.values.iter()).is_some_and(|missing| missing.is_empty()) {
+            return Ok(RecordOutcome::Unchanged);
+        }
+        let (values, condition) = if self.is_typed() {
+            if self.arguments.if_exists.is_some() && !found.values.is_empty() {
+                return Ok(RecordOutcome::Kept);
+            }
+            (all, proto::Condition::Unspecified)
+        } else if found.values.is_empty() && live_siblings(found).next().is_none() {
+            (all, proto::Condition::IfAbsent)
+        } else {
+            match missing(record, live_siblings(found)) {
+                Some(missing) if missing.is_empty() => return Ok(RecordOutcome::Unchanged),
+                // An earlier import was interrupted between two siblings.
+                Some(missing) => (missing, proto::Condition::Unspecified),
+                None if self.arguments.if_exists == Some(IfExists::Replace) => {
+                    (all, proto::Condition::IfContext)
+                }
+                None => return Ok(RecordOutcome::Kept),
+            }
+        };
+        let mut warnings = Vec::new();
+        for (index, value) in values.into_iter().enumerate() {
+            let mut request = self.put_request(&record.key, value);
+            // The file and a typed key are concurrent, so the later expiry holds.
+            if let (true, RecordExpiry::AtMs(at)) = (self.is_typed(), &value.expiry)
+                && found
+                    .values
+                    .iter()
+                    .any(|stored| stored.expires_at_ms.is_none_or(|stored| stored > *at))
+            {
+                (request.expires_at_ms, request.ttl_ms) = (None, None);
+            }
+            if index == 0 && condition != proto::Condition::Unspecified {
+                request.set_condition(condition);
+                if condition == proto::Condition::IfContext {
+                    request.context = found.context.clone();
+                }
+            } else if !self.is_typed() {
+                // Without a condition, only this keeps a retry from adding the sibling twice.
+                request.request_id = random_id();
+            }
+            let reply = self.write(&request).await;
+            let reply = reply.map_err(|status| after_siblings(status, index))?;
+            check_zones(request.write_zones, &reply.zones, &reply.coordinator)
+                .map_err(|error| Status::unknown(error.to_string()))?;
+            warnings.extend(reply.warnings);
+        }
+        Ok(RecordOutcome::Stored { warnings })
+    }
+
+    /// Applies the operation that takes the key from the view in `found` to the content.
+    async fn reconcile_content(
+        &self,
+        record: &ImportRecord,
+        content: &PlainContent,
+        found: &proto::GetResponse,
+    ) -> Result<RecordOutcome, Status> {
+        let may_replace = self.arguments.if_exists == Some(IfExists::Replace);
+        let (operation, condition) = match found.values.first() {
+            None => (content.creation(), proto::Condition::IfAbsent),
+            Some(view) if content.is_shown_by(&view.value) => return Ok(RecordOutcome::Unchanged),
+            Some(_) => match content.replacement().filter(|_| may_replace) {
+                Some(operation) => (operation, proto::Condition::IfContext),
+                None => return Ok(RecordOutcome::Kept),
+            },
+        };
+        let mut options = self.arguments.write.options();
+        if let Some(majority) = self.majority() {
+            options.quorum = proto::Quorum::Global.into();
+            options.pw = Some(majority);
+            options.w = Some(majority.max(options.w.unwrap_or(self.properties.w())));
+        }
+        let mut request = proto::ApplyRequest {
+            bucket: self.arguments.bucket.clone(),
+            key: record.key.clone(),
+            operation: operation.into(),
+            request_id: random_id(),
+            ttl_ms: self.put_request(&record.key, &record.values[0]).ttl_ms,
+            omit_value: true,
+            condition: condition.into(),
+            ..proto::ApplyRequest::default().with_options(options)
+        };
+        if condition == proto::Condition::IfContext {
+            request.context = found.context.clone();
+        }
+        let reply = self.write(&request).await?;
+        check_zones(request.write_zones, &reply.zones, &reply.coordinator)
+            .map_err(|error| Status::unknown(error.to_string()))?;
+        Ok(RecordOutcome::Stored {
+            warnings: reply.warnings,
+        })
+    }
+
+    /// The primaries that read and write a count, unless the user chose: two sides of a partition would both add it.
+    pub fn majority(&self) -> Option<u32> {
+        let write = &self.arguments.write;
+        let is_chosen = write.pw.is_some() || write.quorum.is_some();
+        (self.shape == Some(ViewShape::Count) && !is_chosen).then(|| self.properties.n() / 2 + 1)
+    }
+
+    fn put_request(&self, key: &Bytes, value: &RecordValue) -> proto::PutRequest {
+        let (expires_at_ms, ttl_ms) = match value.expiry {
+            RecordExpiry::Unspecified => (None, None),
+            RecordExpiry::Never => (None, Some(0)),
+            RecordExpiry::AfterMs(ttl) => (None, Some(ttl)),
+            // Nodes before 0.2.0 know only the time to live.
+            RecordExpiry::AtMs(at) => {
+                let left = at.saturating_sub(now_ms()).clamp(1, TTL_MS_MAX);
+                (Some(at), Some(left))
+            }
+        };
+        proto::PutRequest {
+            bucket: self.arguments.bucket.clone(),
+            key: key.clone(),
+            value: value.bytes.clone(),
+            content_type: value.content_type.clone(),
+            metadata: value.metadata.clone(),
+            expires_at_ms,
+            ttl_ms,
+            omit_value: true,
+            ..proto::PutRequest::default().with_options(self.arguments.write.options())
+        }
+    }
+
+    /// An unknown outcome is retried too: each write has a condition or a request id, or is a state.
+    async fn write<Q: UnaryRequest>(&self, request: &Q) -> Result<Q::Response, Status> {
+        retrying(CommandEffect::Reads, async || {
+            self.pool.call(request).await.inspect_err(|status| {
+                if kind_of_status(status, CommandEffect::Writes) == FailureKind::UnknownOutcome {
+                    self.has_unanswered_put.set(true);
+                }
+            })
+        })
+        .await
+    }
+
+    fn get_request(&self, key: &Bytes, wants_view: bool) -> proto::GetRequest {
+        let mut request = proto::GetRequest {
+            bucket: self.arguments.bucket.clone(),
+            key: key.clone(),
+            with_siblings: !wants_view,
+            raw: !wants_view,
+            quorum: quorum_choice(self.arguments.write.quorum).into(),
+            ..proto::GetRequest::default()
+        };
+        if let Some(majority) = self.majority().filter(|_| wants_view) {
+            request.quorum = proto::Quorum::Global.into();
+            request.pr = Some(majority);
+            request.r = Some(majority.max(self.properties.r()));
+        }
+        request
+    }
+
+    async fn get(&self, request: &proto::GetRequest) -> Result<proto::GetResponse, Status> {
+        retrying(CommandEffect::Reads, async || self.pool.call(request).await).await
+    }
+}
+
+/// The error of a sibling that comes after `stored` others of its record.
+fn after_siblings(status: Status, stored: usize) -> Status {
+    if stored == 0 {
+        return status;
+    }
+    let siblings = count(stored as u64, "sibling");
+    let message = format!(
+        "stored {siblings}, but of the next one: {}",
+        status.message()
+    );
+    Status::with_details(
+        status.code(),
+        message,
+        Bytes::copy_from_slice(status.details()),
+    )
+}
+
+/// The values of the record that are not stored; `None` if something is stored that the record does not have.
+fn missing<'a, 'b>(
+    record: &'a ImportRecord,
+    stored: impl Iterator<Item = &'b proto::Value>,
+) -> Option<Vec<&'a RecordValue>> {
+    let mut missing = Vec::from_iter(&record.values);
+    for stored in stored {
+        match missing.iter().position(|value| value.matches(stored)) {
+            Some(index) => {
+                missing.swap_remove(index);
+            }
+            // A second copy of a value, as two imports at the same time can leave it.
+            None if record.values.iter().any(|value| value.matches(stored)) => {}
+            None => return None,
+        }
+    }
+    Some(missing)
+}
+
+/// The stored values before the bucket's policy has merged them.
+fn live_siblings(found: &proto::GetResponse) -> impl Iterator<Item = &proto::Value> {
+    let now = now_ms();
+    // The node's clock decides about a value that it has returned.
+    let is_live = move |value: &&proto::Value| {
+        value.expires_at_ms.is_none_or(|at| at > now) || found.values.contains(value)
+    };
+    let siblings = found.siblings.iter().filter(|sibling| !sibling.tombstone);
+    siblings
+        .filter_map(|sibling| sibling.value.as_ref())
+        .filter(is_live)
+}
+
+fn is_condition_failed(status: &Status) -> bool {
+    let info = status.get_details_error_info();
+    info.is_some_and(|info| info.reason == "CONDITION_FAILED")
+}
