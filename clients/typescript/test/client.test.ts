@@ -183,9 +183,11 @@ for (const [name, connect] of Object.entries(transports)) {
       const busy = client.bucket(`${name}-busy`, text);
       const watch = await busy.watch();
       const missing = new Set(Array.from({ length: 300 }, (_, index) => `${index}`));
-      assert.ok((await busy.batchPut([...missing].map((key) => ({ key, value: "" })))).every(({ ok }) => ok));
+      const results = await busy.batchPut([...missing].map((key) => ({ key, value: "" })));
+      const failed = results.find(({ ok }) => !ok);
+      assert.equal(failed, undefined);
       for await (const event of watch) {
-        assert.ok(event.kind === "changed" && missing.delete(String(event.key)));
+        assert.ok(event.kind === "changed" && missing.delete(String(event.key)), JSON.stringify(event));
         if (missing.size === 0) break;
       }
       assert.equal(missing.size, 0);

@@ -24,7 +24,7 @@ use tonic::{Request, Response, Status};
 use tonic_prost::ProstCodec;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The law check is bounded by fuel, not by time. For a type in Python on a busy machine, it takes minutes.
+/// Longer than the node's own limit of a minute, so that its answer says what became of a slow law check.
 const BINDING_TIMEOUT: Duration = Duration::from_secs(600);
 /// A get may return many siblings.
 const DECODED_BYTES_MAX: usize = GET_BYTES_MAX;
