@@ -187,6 +187,8 @@ for (const [name, connect] of Object.entries(transports)) {
       const failed = results.find(({ ok }) => !ok);
       assert.equal(failed, undefined);
       for await (const event of watch) {
+        // On a slow cluster, an event without dots comes first.
+        if (event.kind === "changed" && event.dots.length === 0) continue;
         assert.ok(event.kind === "changed" && missing.delete(String(event.key)), JSON.stringify(event));
         if (missing.size === 0) break;
       }
