@@ -24,7 +24,7 @@ use tonic::{Request, Response, Status};
 use tonic_prost::ProstCodec;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Longer than the node's own limit of a minute, so that its answer says what became of a slow law check.
+/// Longer than the node's `BINDING_MS_MAX`, so that its answer says what became of a slow law check.
 const BINDING_TIMEOUT: Duration = Duration::from_secs(600);
 /// A get may return many siblings.
 const DECODED_BYTES_MAX: usize = GET_BYTES_MAX;
@@ -155,7 +155,7 @@ impl Connection {
         request
     }
 
-    /// A request that may make the node check a resolver, which takes seconds.
+    /// A request that may make the node check a resolver, which can take minutes.
     pub fn binding_request<T>(&self, message: T) -> Request<T> {
         let mut request = self.request(message);
         request.set_timeout(BINDING_TIMEOUT);

@@ -13,6 +13,8 @@ pub const PLUGIN_ROWS_MAX: usize = 8;
 pub const INCIDENT_TEXT_BYTES_MAX: usize = 512;
 /// Law checks that are under way on one node. They share one core.
 pub const LAW_CHECKS_MAX: usize = 4;
+/// How long a request that binds a plugin may take, with its law check. Clients wait ten minutes, so they get the node's answer.
+pub const BINDING_MS_MAX: u64 = 9 * 60_000;
 
 /// Keys that wait for the law monitor. Further merges are not sampled until one has been checked.
 pub const MONITORED_KEYS_MAX: usize = 64;

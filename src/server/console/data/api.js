@@ -7,7 +7,7 @@ const TOKEN_KEY = `${KEY_PREFIX}token`;
 /** A node ends an ordinary request after 5 s. */
 const TIMEOUT_MS = 8_000;
 /** For requests that compile, check or replay a plugin. */
-export const PLUGIN_TIMEOUT_MS = 180_000;
+export const PLUGIN_TIMEOUT_MS = 600_000;
 
 /** The node that served the console. A proxy may have put a path before it. */
 export const HOME = new URL("..", document.baseURI).href;

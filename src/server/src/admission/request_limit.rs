@@ -10,6 +10,7 @@ use super::budget::layer::HttpResult;
 use super::connection::Arrived;
 use super::rules::only_reads;
 use crate::status;
+use rejoin_core::limits::resolving::BINDING_MS_MAX;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -26,11 +27,29 @@ const UPLOADS: [&str; 3] = [
     "/rejoin.v1.Plugins/Upload",
 ];
 
+/// Methods that may run a law check. Fuel bounds it, but with an interpreter on a busy node it takes minutes.
+const BINDINGS: [&str; 3] = [
+    "/rejoin.v1.Buckets/Create",
+    "/rejoin.v1.Buckets/Update",
+    "/rejoin.v1.Plugins/Activate",
+];
+
 /// The layer around all services of a listener.
 #[derive(Clone, Copy)]
 pub struct RequestLimitLayer {
     /// How long a request may take until its answer begins; not for uploads, whose handlers bound each of their steps.
     pub stall_timeout: Duration,
+}
+
+/// How long the answer to a method may take to begin.
+fn timeout_of(path: &str, stall_timeout: Duration) -> Option<Duration> {
+    if UPLOADS.contains(&path) {
+        None
+    } else if BINDINGS.contains(&path) {
+        Some(Duration::from_millis(BINDING_MS_MAX))
+    } else {
+        Some(stall_timeout)
+    }
 }
 
 impl<S> Layer<S> for RequestLimitLayer {
@@ -77,10 +96,7 @@ where
         let path = request.uri().path();
         // Clients of health and reflection expect the standard gRPC statuses.
         let is_grpcs = path.starts_with("/grpc.");
-        let (only_reads, stall_timeout) = (
-            only_reads(path),
-            (!UPLOADS.contains(&path)).then_some(self.stall_timeout),
-        );
+        let (only_reads, stall_timeout) = (only_reads(path), timeout_of(path, self.stall_timeout));
         let answering = self.inner.call(request);
         Box::pin(async move {
             let response = match stall_timeout {
@@ -130,6 +146,7 @@ mod tests {
     use super::*;
     use crate::admission::budget::{BudgetBounds, ListenerBudget};
     use crate::admission::pauses::PauseWatch;
+    use crate::admission::rules::rule;
     use crate::admission::slots::ConnectionUse;
     use rejoin_core::limits::transport::REQUESTS_PER_CONNECTION_MAX;
     use rejoin_security::connection::ConnectionInfo;
@@ -161,7 +178,7 @@ mod tests {
     const LONG: Duration = Duration::from_secs(600);
 
     #[tokio::test]
-    async fn a_client_that_sends_for_long_is_not_cut_and_who_waits_for_long_is_told_why() {
+    async fn uploads_and_bindings_outlast_other_requests_which_are_told_why_they_ended() {
         let (arrive, arrived) = tokio::sync::watch::channel(false);
         let waiting = service_fn(move |_: http::Request<()>| {
             let mut arrived = arrived.clone();
@@ -174,9 +191,12 @@ mod tests {
             stall_timeout: SHORT,
         }
         .layer(waiting);
-        let uploads: Vec<_> = UPLOADS
+        let uploads: Vec<_> = [UPLOADS, BINDINGS]
+            .as_flattened()
+            .iter()
+            .inspect(|path| assert!(rule(path).is_some(), "{path} is no method"))
             .map(|path| tokio::spawn(waiting.clone().oneshot(asking(path))))
-            .into();
+            .collect();
         // Begun later, so that the uploads have waited for longer when it ends.
         let put = waiting.clone().oneshot(asking(PUT)).await;
         let put = put.unwrap_or_else(|never| match never {});

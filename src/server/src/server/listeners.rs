@@ -65,7 +65,7 @@ const PEER_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The age at which a client is told to open another connection for its next requests. Open requests run to their end, however
 /// long that takes: a grace period of tonic would cut them off without that notice.
 const CONNECTION_AGE_MAX: Duration = Duration::from_secs(3600);
-/// Longer than any deadline of a get or put; an activation waits for the other nodes.
+/// Longer than any deadline of a get or put.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const DECODED_BYTES_MAX: usize = 2 * 1024 * 1024;
 const ENCODED_BYTES_MAX: usize = 8 * 1024 * 1024;
