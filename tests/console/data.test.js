@@ -141,3 +141,18 @@ test("an_operation_is_applied_once_even_if_its_answer_is_lost", async (t) => {
   await see(page.locator(".preview"), /^42$/);
   await checkPage(page, "counter");
 });
+
+test("a_key_whose_view_fails_is_marked_and_hides_no_other_key", async (t) => {
+  await create("tags", { type: "set", resolver_limits: { wall_ms: 2000 } });
+  const many = Array.from({ length: 900 }, (_, index) => `${index}`.repeat(300));
+  for (const [key, add] of Object.entries({ a: ["first"], b: many, c: ["last"] })) {
+    const operation = base64(JSON.stringify({ add }));
+    await eventually(() => cluster.call("Kv/Apply", { bucket: "tags", key: base64(key), operation }));
+  }
+  const properties = { resolver_limits: { memory_bytes: 1024 * 1024 } };
+  await cluster.call("Buckets/Update", { bucket: "tags", properties, update_mask: "resolverLimits.memoryBytes" });
+  const page = await open(t, "keys?bucket=tags");
+  for (const preview of ['["first"]', "no view", '["last"]']) await see(page.locator(".keys"), preview);
+  assert.deepEqual(await listed(page), ["a", "b", "c"]);
+  await checkPage(page, "no-view");
+});
