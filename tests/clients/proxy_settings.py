@@ -5,7 +5,7 @@ usage: proxy_settings.py [--unary] [--only TEXT] LANGUAGE=ADAPTER ...
 All clients write at the same time. --unary turns pipelining off, to show that unary calls meet the same expectations.
 --only selects the cases whose name has that text.
 
-Invariant: an acknowledged put is stored once, and one of unknown outcome at most once, unless the proxy invites a repeat.
+Invariant: an acknowledged put is stored once, and one of unknown outcome at most once, but for `Case.repeats_max`.
 """
 
 from __future__ import annotations
@@ -212,7 +212,7 @@ CASES = [
     # A writer loses its put in flight, and one more if the proxy has not noticed yet.
     Case("frozen node", HaProxy, freeze, failures_max=2),
     Case("frozen node", Nginx, freeze, f"grpc_read_timeout {T};", failures_max=2),
-    # HAProxy answers a unary call that the node had received with REFUSED_STREAM, which tells a client to send it again.
+    # HAProxy answers a unary call that the node had received with REFUSED_STREAM, so the client sends it again.
     Case("killed node", HaProxy, kill, "option redispatch 1", failures_max=2, repeats_max=1),
     Case("killed node", Nginx, kill, failures_max=2),
     Case("idle timeouts", HaProxy, watch_across_a_timeout, f"timeout client {T}\ntimeout server {T}"),
