@@ -27,6 +27,27 @@ export function exactNumber(text) {
 }
 
 /**
+ * Makes an `exactNumber` for each sibling of one merge, in their order. A script finds 1e20 and 100000000000000000000n equal, but
+ * they are written differently, so the order of the siblings would decide the result. It throws if two siblings differ in this way.
+ * @returns {(sibling: number) => (text: string) => number | bigint}
+ */
+export function siblingNumbers() {
+  /** @type {Map<number | bigint, number>} The first sibling that has each large number. */
+  const first = new Map();
+  return (sibling) => (text) => {
+    const number = exactNumber(text);
+    const double = Number(number);
+    if (Math.abs(double) <= Number.MAX_SAFE_INTEGER || double < number || double > number) return number;
+    const twin = typeof number === "bigint" ? double : BigInt(double);
+    if ((first.get(twin) ?? sibling) < sibling) {
+      throw new RangeError(`the siblings have ${text.slice(0, 40)} both as an integer and as a float`);
+    }
+    if (!first.has(number)) first.set(number, sibling);
+    return number;
+  };
+}
+
+/**
  * The significant digits and their power of ten.
  * @param {string} text
  * @returns {string}

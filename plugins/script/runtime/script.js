@@ -1,7 +1,7 @@
 // A user's module, called with JSON text. Every method throws if the script, or what it is given or returns, is at fault.
 
 import { native } from "./native.js";
-import { exactNumber, nearestNumber } from "./numbers.js";
+import { exactNumber, nearestNumber, siblingNumbers } from "./numbers.js";
 import { misfit } from "./shape.js";
 
 /** @typedef {import("./shape.js").Shape} Shape */
@@ -38,10 +38,11 @@ export class Script {
    * @returns {string}
    */
   merge(siblings, call) {
-    let merged = this.value(siblings[0] ?? "", "a sibling");
+    const numbersOf = siblingNumbers();
+    let merged = this.value(siblings[0] ?? "", "a sibling", numbersOf(0));
     let text = "";
     for (let index = 1; index < siblings.length; index++) {
-      const result = this.module.merge(merged, this.value(siblings[index] ?? "", "a sibling"), call);
+      const result = this.module.merge(merged, this.value(siblings[index] ?? "", "a sibling", numbersOf(index)), call);
       text = written(result, "merge");
       // The next merge gets what another node would read. After the last one, reading it again serves only to report a misfit.
       if (index + 1 < siblings.length || misfit(result, this.domain.values)) merged = this.value(text, "the result of `merge`");
@@ -100,10 +101,11 @@ export class Script {
   /**
    * @param {Json} text
    * @param {string} what
+   * @param {(text: string) => number | bigint} onNumber
    * @returns {unknown}
    */
-  value(text, what) {
-    return this.read(text, what, this.domain.values, this.domain.isDeclared ? "`shape`" : "`examples`");
+  value(text, what, onNumber = exactNumber) {
+    return this.read(text, what, this.domain.values, this.domain.isDeclared ? "`shape`" : "`examples`", onNumber);
   }
 
   /**

@@ -278,6 +278,14 @@ async fn what_a_script_does_not_touch_keeps_its_value() {
             .expect_err(number);
         assert!(reason.contains("would round"), "{reason}");
     }
+    // The script finds these equal, so it would keep whichever comes first.
+    let integer = r#"{"x":18446744073709551616}"#;
+    let float = r#"{"x":1.8446744073709552e+19}"#;
+    for (one, other) in [(integer, float), (float, integer)] {
+        let reason = union.merge(one, other).expect_err(one);
+        assert!(reason.contains("as an integer and as a float"), "{reason}");
+        assert_eq!(union.merge(one, one).as_deref(), Ok(one));
+    }
 }
 
 #[tokio::test]
