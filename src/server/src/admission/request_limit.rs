@@ -96,7 +96,8 @@ where
         let path = request.uri().path();
         // Clients of health and reflection expect the standard gRPC statuses.
         let is_grpcs = path.starts_with("/grpc.");
-        let (only_reads, stall_timeout) = (only_reads(path), timeout_of(path, self.stall_timeout));
+        let only_reads = only_reads(path);
+        let stall_timeout = timeout_of(path, self.stall_timeout);
         let answering = self.inner.call(request);
         Box::pin(async move {
             let response = match stall_timeout {
