@@ -45,6 +45,8 @@ pub enum Feature {
     Exact,
     Ttl,
     BucketTtl,
+    /// The bucket's `keep_expiry`.
+    KeepExpiry,
     Collections,
     Conditions,
     Validator,
@@ -89,7 +91,7 @@ impl Plugin {
 
     pub fn allows(self, feature: Feature) -> bool {
         match feature {
-            Feature::Exact => self != Self::Resolver,
+            Feature::Exact | Feature::KeepExpiry => self != Self::Resolver,
             Feature::Clears => !matches!(self, Self::Max | Self::Min | Self::Yjs | Self::Resolver),
             _ => true,
         }
@@ -108,10 +110,11 @@ impl Quorums {
 
 impl Feature {
     /// With the percentage of combinations that have it. Expiry and deletes excuse a missing value, so they are rarer.
-    pub const ALL: [(Self, u32); 12] = [
+    pub const ALL: [(Self, u32); 13] = [
         (Self::Exact, 50),
         (Self::Ttl, 35),
-        (Self::BucketTtl, 15),
+        (Self::BucketTtl, 20),
+        (Self::KeepExpiry, 50),
         (Self::Collections, 30),
         (Self::Conditions, 30),
         (Self::Validator, 20),

@@ -1,6 +1,6 @@
 //! A right history, and for each rule one change to it that breaks the rule.
 
-use super::combination::{Combination, Plugin, Quorums};
+use super::combination::{BUCKET_TTL_MS, Combination, Feature, Plugin, Quorums};
 use super::history::{Attempt, History, Outcome, Reply, View};
 use super::request::{Action, Condition, Effect, Fact, Request, Slot};
 use super::rules::{Rule, judge};
@@ -93,4 +93,36 @@ fn each_rule_is_broken_by_a_history_made_for_it() {
     assert_breaks(Rule::WrongCondition, |all| {
         all[1].request.condition = Some(Condition::Absent)
     });
+}
+
+/// Whether the checker accepts this expiry after an operation at time 0, and a put at time 10 that names no time to live.
+fn allows_after_put(features: &[Feature], first_ttl_ms: u64, expires_at_ms: Option<u64>) -> bool {
+    let mut history = right();
+    history.combination.features.extend(features);
+    history.attempts.truncate(3);
+    let [first, put, get] = &mut history.attempts[..] else {
+        panic!("three attempts")
+    };
+    first.request.ttl_ms = Some(first_ttl_ms);
+    put.request.action = Action::Put;
+    (reply(first).view, reply(put).view) = (None, None);
+    reply(get).view.as_mut().expect("a view").expires_at_ms = expires_at_ms;
+    judge(&history).is_empty()
+}
+
+#[test]
+fn a_put_must_extend_the_expiry_and_never_shorten_or_remove_it() {
+    use Feature::{BucketTtl, KeepExpiry};
+    let extended = Some(10 + BUCKET_TTL_MS);
+    let cases: [(&[Feature], _, _, _); 5] = [
+        (&[BucketTtl], 1_000, extended, Some(1_000)),
+        (&[BucketTtl], 20_000, Some(20_000), extended),
+        (&[BucketTtl], 0, None, extended),
+        (&[BucketTtl, KeepExpiry], 1_000, Some(1_000), extended),
+        (&[], 1_000, Some(1_000), None),
+    ];
+    for case @ (features, first_ttl_ms, right, wrong) in cases {
+        assert!(allows_after_put(features, first_ttl_ms, right), "{case:?}");
+        assert!(!allows_after_put(features, first_ttl_ms, wrong), "{case:?}");
+    }
 }

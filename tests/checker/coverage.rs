@@ -111,7 +111,7 @@ fn uses(attempt: &Attempt, feature: Feature) -> bool {
         Feature::Conditions => request.condition.is_some(),
         Feature::Deletes => request.is_delete(),
         Feature::Clears => request.change.removes == Some(Removal::All),
-        Feature::RawPuts => request.action == Action::Put,
+        Feature::RawPuts | Feature::KeepExpiry => request.action == Action::Put,
         Feature::Scans => request.action == Action::Scan,
         Feature::Export => request.action == Action::Export,
     }

@@ -1,9 +1,12 @@
 //! When a key may have expired, and when it must have.
 //!
 //! A typed key has one expiry. A write that names a time to live sets it, a new key gets the bucket's, and of concurrent ones
-//! the latest holds for all of the key. A plain value has its own.
+//! the latest holds for all of the key. A put that names none extends it to the bucket's, unless the put or the bucket says to
+//! keep it. A plain value has its own.
 
+use super::combination::Feature;
 use super::order::Order;
+use super::request::Action;
 use std::ops::RangeInclusive;
 
 const NEVER: u64 = u64::MAX;
@@ -23,7 +26,7 @@ impl<'a> Expiry<'a> {
         while order.history.combination.is_typed() {
             let setters = expiry.setters.iter().map(|(update, _)| *update);
             let fewer = Vec::from_iter(setters.filter(|update| {
-                order[*update].request.ttl_ms.is_some() || !expiry.must_find_key(*update)
+                expiry.names(*update) || expiry.extends(*update) || !expiry.must_find_key(*update)
             }));
             if fewer.len() == expiry.setters.len() {
                 break;
@@ -143,24 +146,58 @@ impl<'a> Expiry<'a> {
             })
     }
 
-    /// The acknowledged updates of a typed key that named a time to live.
-    fn named(&self) -> impl Iterator<Item = &(usize, RangeInclusive<u64>)> {
+    /// An update that `reader` has seen, and after which the key must last longer than this.
+    pub fn outlasted_by(&self, reader: usize, expires_at_ms: Option<u64>) -> Option<usize> {
+        let order = self.order;
+        let may_be_shortened = |update: usize| {
+            self.setters.iter().any(|&(later, _)| {
+                later != update
+                    && self.names(later)
+                    && order.may_see(later, update)
+                    && order.may_see(reader, later)
+            })
+        };
+        let (update, _) = self.promises().find(|(update, window)| {
+            expires_at_ms.unwrap_or(NEVER) < *window.start()
+                && order.must_see(reader, *update)
+                && order.deletes_of(*update, reader).next().is_none()
+                && !may_be_shortened(*update)
+        })?;
+        Some(*update)
+    }
+
+    fn names(&self, update: usize) -> bool {
+        self.order[update].request.ttl_ms.is_some()
+    }
+
+    /// Whether it is a put that extends a typed key's expiry to the bucket's.
+    fn extends(&self, update: usize) -> bool {
+        let (combination, request) = (&self.order.history.combination, &self.order[update].request);
+        combination.is_typed()
+            && combination.has(Feature::BucketTtl)
+            && !combination.has(Feature::KeepExpiry)
+            && request.action == Action::Put
+            && !request.keeps_expiry
+            && !self.names(update)
+    }
+
+    /// The acknowledged updates after which a typed key lasts at least until their window.
+    fn promises(&self) -> impl Iterator<Item = &(usize, RangeInclusive<u64>)> {
         let order = self.order;
         self.setters.iter().filter(|(setter, _)| {
             order.history.combination.is_typed()
                 && order[*setter].is_fresh()
-                && order[*setter].request.ttl_ms.is_some()
+                && (self.names(*setter) || self.extends(*setter))
         })
     }
 
     /// Whether `reader` knows that the key was given a later expiry before this one passed.
     fn is_renewed(&self, old: &RangeInclusive<u64>, reader: usize) -> bool {
         let order = self.order;
-        self.named().any(|(renewal, _)| {
-            let mut later = self
-                .setters
-                .iter()
-                .filter(|(setter, _)| order.may_see(*setter, *renewal));
+        self.promises().any(|(renewal, _)| {
+            let mut later = self.setters.iter().filter(|(setter, _)| {
+                setter == renewal || (order.may_see(*setter, *renewal) && !self.extends(*setter))
+            });
             order.must_see(reader, *renewal)
                 && order[*renewal].time.end < *old.start()
                 && order.deletes_of(*renewal, reader).next().is_none()
@@ -170,7 +207,8 @@ impl<'a> Expiry<'a> {
 
     fn is_replaced(&self, setter: usize, reader: usize) -> bool {
         let order = self.order;
-        self.named().any(|&(named, _)| {
+        let mut all_named = self.promises().filter(|(update, _)| self.names(*update));
+        all_named.any(|&(named, _)| {
             let is_merged = order[named]
                 .reply()
                 .is_some_and(|reply| !reply.leaves_others);

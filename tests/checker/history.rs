@@ -155,6 +155,7 @@ impl fmt::Display for History {
                 request.fact().map(|fact| format!("{fact:?}")),
                 request.has_id.then(|| request.id()),
                 request.ttl_ms.map(|ms| format!("ttl {ms}")),
+                request.keeps_expiry.then(|| "keep expiry".to_owned()),
                 request
                     .condition
                     .map(|condition| format!("if {condition:?}")),

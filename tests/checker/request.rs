@@ -19,6 +19,9 @@ pub struct Request {
     pub has_id: bool,
     /// Zero: no expiry.
     pub ttl_ms: Option<u64>,
+    /// A put's `keep_expiry`, as an import sets it.
+    #[serde(default)]
+    pub keeps_expiry: bool,
     pub condition: Option<Condition>,
     pub omits_view: bool,
 }
@@ -101,6 +104,7 @@ impl Request {
             change: Change::default(),
             has_id: false,
             ttl_ms: None,
+            keeps_expiry: false,
             condition: None,
             omits_view: false,
         }
@@ -241,6 +245,7 @@ impl Requests {
             request.action = Action::Put;
         } else if only_adds && self.uses(Feature::RawPuts, 35, rng) {
             request.action = Action::Put;
+            request.keeps_expiry = rng.random_ratio(1, 4);
         } else {
             request.action = Action::Apply;
             request.omits_view = rng.random_ratio(1, 8);

@@ -113,6 +113,14 @@ impl Judge<'_> {
                 "no write that still counts has set this expiry",
             );
         }
+        if view.is_found
+            && let Some(update) = self.expiry.outlasted_by(attempt, view.expires_at_ms)
+        {
+            self.report(
+                Rule::WrongExpiry,
+                format!("#{update} has given the key a later expiry"),
+            );
+        }
         let expired_at_ms = self.expiry.all_expired_at(attempt);
         let mut assigned = Vec::new();
         for &fact in &view.facts {

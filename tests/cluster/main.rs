@@ -90,6 +90,7 @@ mod reaping;
 mod released;
 mod removed_plugins;
 mod removing;
+mod renewal;
 mod repairing;
 mod replaced_binary;
 mod replacing;

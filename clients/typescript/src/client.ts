@@ -49,6 +49,8 @@ export interface BucketOptions extends ReadQuorum, WriteQuorum, RequestOptions {
   ancestors?: number;
   /** The time to live of puts that set none. */
   ttlMs?: number;
+  /** With a type: a put that sets no time to live keeps the key's expiry, instead of extending it to `ttlMs`. */
+  keepExpiry?: boolean;
   /** Gives the bucket a change feed that keeps its history for this long. */
   changesMs?: number;
   /** Succeed if the bucket exists. It stays as it is, and `console.warn` names each given property that it does not have. */
@@ -141,6 +143,7 @@ export class Client {
     const properties = {
       ...{ type, exact, collectionSeparator, n, r, w, pr, pw, dw, mergeOnPut, ancestors, replicasPerZone, writeZones },
       requestIds: options.requestIds,
+      keepExpiry: options.keepExpiry,
       quorum: encodeQuorum(options.quorum),
       ack: ack && ACKS[ack],
       ttlMs: ttlMs === undefined ? undefined : BigInt(Math.ceil(ttlMs)),

@@ -112,6 +112,7 @@ pub fn decode(properties: proto::Properties) -> Result<Properties, PropertiesDec
             .filter(|bytes| *bytes > 0)
             .map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX)),
         ttl_ms: properties.ttl_ms.filter(|ms| *ms > 0),
+        keeps_expiry: properties.keep_expiry(),
         generation: defaults.generation,
         collection_separator: Separator::optional(&properties.collection_separator)?,
         has_caller_ids: match properties.request_ids.as_str() {
@@ -199,6 +200,10 @@ pub fn encode(properties: &Properties) -> proto::Properties {
         value_bytes_max: Some(properties.value_bytes_max as u64),
         value_bytes_warn: Some(properties.value_bytes_warn.unwrap_or(0) as u64),
         ttl_ms: Some(properties.ttl_ms.unwrap_or(0)),
+        keep_expiry: properties
+            .data_type
+            .as_ref()
+            .map(|_| properties.keeps_expiry),
         retain_merges: Some(properties.retention.merges as u32),
         retain_ms: Some(properties.retention.age_ms),
         ancestors: Some(u32::from(properties.ancestors)),

@@ -74,7 +74,7 @@ pub fn decode_put(request: proto::PutRequest) -> Decoded<PutRequest> {
         key,
         version,
         options: options.decode()?,
-        ttl: Ttl::of(request.ttl_ms)?,
+        ttl: Ttl::of(request.ttl_ms)?.or_kept(request.keep_expiry),
         terms: WriteTerms {
             kind: WriteKind::Version,
             condition: decode_condition(request.condition)?,

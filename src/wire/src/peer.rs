@@ -374,6 +374,7 @@ fn encode_forward(request: &PutRequest, timeout_ms: u64) -> proto::Forward {
         },
         timeout_ms,
         ttl_ms: request.ttl.as_ms(),
+        keep_expiry: request.ttl == Ttl::Kept,
         is_fallback: false,
         is_operation: request.terms.kind == WriteKind::Operation,
         condition: encode_condition(request.terms.condition).into(),
@@ -416,7 +417,7 @@ fn decode_forward(request_id: RequestId, forward: proto::Forward) -> Decoded<Mes
         context: Context::decode(forward.context, &key)?,
         key,
         version,
-        ttl: Ttl::of(forward.ttl_ms)?,
+        ttl: Ttl::of(forward.ttl_ms)?.or_kept(forward.keep_expiry),
         terms: WriteTerms {
             omits_view: forward.omits_view,
             caller: forward.caller.map(Into::into),

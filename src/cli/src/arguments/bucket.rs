@@ -144,6 +144,9 @@ pub struct BucketProperties {
     /// Time to live, unless the put sets its own [default: 0, no expiry].
     #[arg(long = "ttl", value_name = "DURATION", value_parser = millis)]
     pub ttl_ms: Option<u64>,
+    /// With a type: whether a put without a time to live keeps the key's expiry, instead of extending it [default: false].
+    #[arg(long, value_name = "BOOL")]
+    pub keep_expiry: Option<bool>,
     /// Number of merges on put per key whose inputs are kept, 1 to 64 [default: 4].
     #[arg(long, value_name = "COUNT")]
     pub retain_merges: Option<u32>,
@@ -203,7 +206,7 @@ impl GuestLimit {
 }
 
 /// The options that `--reset` takes, with their paths in `Properties` of buckets.proto.
-const PROPERTY_PATHS: [(&str, &str); 28] = [
+const PROPERTY_PATHS: [(&str, &str); 29] = [
     ("n", "n"),
     ("r", "r"),
     ("w", "w"),
@@ -226,6 +229,7 @@ const PROPERTY_PATHS: [(&str, &str); 28] = [
     ("value-bytes-max", "value_bytes_max"),
     ("value-bytes-warn", "value_bytes_warn"),
     ("ttl", "ttl_ms"),
+    ("keep-expiry", "keep_expiry"),
     ("retain-merges", "retain_merges"),
     ("retain", "retain_ms"),
     ("retain-bytes", "retain_bytes"),

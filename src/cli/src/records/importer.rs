@@ -223,6 +223,8 @@ impl Importer<'_> {
             expires_at_ms,
             ttl_ms,
             omit_value: true,
+            // An import is no use of the key, so it must not prolong its life.
+            keep_expiry: true,
             ..proto::PutRequest::default().with_options(self.arguments.write.options())
         }
     }

@@ -1,4 +1,5 @@
-//! The properties that are fixed when a bucket is created, and their encoding, which the zone settings and the change feed share.
+//! The properties that are fixed when a bucket is created, and their encoding, which the zone settings, the change feed and
+//! `keeps_expiry` share.
 //!
 //! A release that does not know them would misread the bucket's keys. So a row that has one gets a tag of its own
 //! (`metadata::row`), which such a release keeps and passes on without seeing a bucket in it.
@@ -23,13 +24,17 @@ pub const DATA_TYPES_SINCE: u32 = 6;
 /// The cluster version from which a bucket may give each caller its own request ids.
 pub const CALLER_IDS_SINCE: u32 = 8;
 
+/// The cluster version from which a bucket may keep the expiry of its typed keys on a put.
+pub const KEEP_EXPIRY_SINCE: u32 = 9;
+
 const TYPED: u8 = 1;
 const EXACT: u8 = 2;
 const COLLECTIONS: u8 = 4;
 const ZONED: u8 = 8;
 const CALLER_IDS: u8 = 16;
 const FEED: u8 = 32;
-const KNOWN: u8 = TYPED | EXACT | COLLECTIONS | ZONED | CALLER_IDS | FEED;
+const KEEP_EXPIRY: u8 = 64;
+const KNOWN: u8 = TYPED | EXACT | COLLECTIONS | ZONED | CALLER_IDS | FEED | KEEP_EXPIRY;
 
 impl Properties {
     /// Whether the bucket has a type with exact operations.
@@ -63,6 +68,9 @@ impl Properties {
 
     /// The lowest peer protocol version whose nodes understand the fixed properties; 0 without any.
     pub fn protocol_needed(&self) -> u32 {
+        if self.keeps_expiry {
+            return KEEP_EXPIRY_SINCE;
+        }
         if self.has_caller_ids {
             return CALLER_IDS_SINCE;
         }
@@ -115,6 +123,7 @@ impl Properties {
             self.feed = Some(FeedLimits::decode(reader)?);
         }
         self.has_caller_ids = flags & CALLER_IDS != 0;
+        self.keeps_expiry = flags & KEEP_EXPIRY != 0;
         if flags == 0 || flags != self.fixed_flags() || self.check().is_err() {
             return Err(DecodeError::Malformed("a bucket's fixed properties"));
         }
@@ -126,6 +135,7 @@ impl Properties {
             Some(data_type) if self.policy.resolver().is_none() => {
                 Err(PropertiesError::TypeWithoutPlugin(data_type.name.clone()))
             }
+            None if self.keeps_expiry => Err(PropertiesError::KeepExpiryWithoutType),
             _ => Ok(()),
         }
     }
@@ -138,5 +148,6 @@ impl Properties {
             | bit(self.zoning != Zoning::default(), ZONED)
             | bit(self.has_caller_ids, CALLER_IDS)
             | bit(self.feed.is_some(), FEED)
+            | bit(self.keeps_expiry, KEEP_EXPIRY)
     }
 }

@@ -80,6 +80,8 @@ pub struct Properties {
     pub value_bytes_warn: Option<usize>,
     /// The time to live for puts that set none; none: no expiry.
     pub ttl_ms: Option<u64>,
+    /// A put that names no time to live does not extend the expiry of a typed key.
+    pub keeps_expiry: bool,
     /// How many buckets of this name were removed before this one. Set by the catalog, not by the caller.
     pub generation: u64,
     /// The limits of each key's merge log.
@@ -123,6 +125,7 @@ impl Default for Properties {
             value_bytes_max: VALUE_BYTES_MAX,
             value_bytes_warn: None,
             ttl_ms: None,
+            keeps_expiry: false,
             generation: 0,
             retention: Retention::default(),
             activation: Box::default(),
@@ -184,6 +187,10 @@ pub enum PropertiesError {
         "the bucket has the type `{0}`, so that plugin must stay its resolver; for another policy, create another bucket"
     )]
     TypeWithoutPlugin(String),
+    #[error(
+        "`keep_expiry` is set, but the bucket has no type, and each of its values has an expiry of its own; leave `keep_expiry` out"
+    )]
+    KeepExpiryWithoutType,
     #[error(transparent)]
     Retention(#[from] RetentionError),
     #[error(transparent)]
@@ -380,6 +387,7 @@ impl Properties {
                 0 => None,
                 _ => Some(reader.number()?),
             },
+            keeps_expiry: false,
             generation: match tag & TAG_GENERATION {
                 0 => 0,
                 _ => reader.number()?,

@@ -24,6 +24,14 @@ impl Lifetime {
         values.map(Self::own).reduce(Self::join)
     }
 
+    /// The one that lasts at least until this time.
+    pub fn extended_to(self, at_ms: u64) -> Self {
+        Self {
+            expires_at_ms: self.expires_at_ms.map(|own_ms| own_ms.max(at_ms)),
+            ..self
+        }
+    }
+
     fn own(value: &Version) -> Self {
         Self {
             since_ms: value.trail.as_ref().map_or(0, |trail| trail.since_ms()),

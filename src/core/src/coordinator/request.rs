@@ -140,7 +140,7 @@ impl PutRequest {
 
     /// Whether the client has said when the value expires, or that it does not.
     pub fn names_expiry(&self, bucket_ttl_ms: Option<u64>) -> bool {
-        self.ttl != Ttl::Bucket || self.given_expiry(bucket_ttl_ms).is_some()
+        self.ttl.is_named() || self.given_expiry(bucket_ttl_ms).is_some()
     }
 
     fn given_expiry(&self, bucket_ttl_ms: Option<u64>) -> Option<u64> {
@@ -182,6 +182,8 @@ pub enum Ttl {
     /// As long as the bucket says.
     #[default]
     Bucket,
+    /// The same, but a typed key that exists keeps its expiry in any bucket.
+    Kept,
     /// No expiry, whatever the bucket says.
     Never,
     /// Milliseconds from the coordinator's acceptance on.
@@ -199,10 +201,23 @@ impl Ttl {
         }
     }
 
+    /// Applies a put's `keep_expiry`, which gives way to a time to live.
+    pub fn or_kept(self, keeps_expiry: bool) -> Self {
+        match self {
+            Self::Bucket if keeps_expiry => Self::Kept,
+            other => other,
+        }
+    }
+
+    /// Whether the client has chosen it.
+    pub fn is_named(self) -> bool {
+        self.as_ms().is_some()
+    }
+
     /// The inverse of `of`.
     pub fn as_ms(self) -> Option<u64> {
         match self {
-            Self::Bucket => None,
+            Self::Bucket | Self::Kept => None,
             Self::Never => Some(0),
             Self::Of(ms) => Some(ms),
         }
@@ -211,7 +226,7 @@ impl Ttl {
     /// When a value that is accepted at `wall_ms` expires; `bucket_ms` is the bucket's time to live.
     pub fn expires_at_ms(self, wall_ms: u64, bucket_ms: Option<u64>) -> Option<u64> {
         let ttl_ms = match self {
-            Self::Bucket => bucket_ms,
+            Self::Bucket | Self::Kept => bucket_ms,
             Self::Never => None,
             Self::Of(ms) => Some(ms),
         };

@@ -25,6 +25,8 @@ const ROWS_END: &[u8] = b"m/row0";
 const FORMAT_GUARDED: u8 = 3;
 /// The same for release 0.2.0, while a bucket has request ids per caller or a change feed.
 const FORMAT_CALLER_IDS: u8 = 4;
+/// The same for release 0.3.0, while a bucket keeps its keys' expiry on a put.
+const FORMAT_KEEP_EXPIRY: u8 = 5;
 
 /// What is to be done under a key: a value to put there, or none to delete it.
 pub type StoredItem = (Bytes, Option<Bytes>);
@@ -54,7 +56,7 @@ impl CatalogJournal {
         let guard = whole
             .first()
             .copied()
-            .filter(|byte| [FORMAT_GUARDED, FORMAT_CALLER_IDS].contains(byte));
+            .filter(|byte| (FORMAT_GUARDED..=FORMAT_KEEP_EXPIRY).contains(byte));
         let mut journal = Self {
             whole_bytes: whole.len(),
             guard,
@@ -124,6 +126,9 @@ impl CatalogJournal {
 
 fn guard_for(catalog: &Catalog) -> Option<u8> {
     let guards = catalog.buckets().filter_map(|(_, properties)| {
+        if properties.keeps_expiry {
+            return Some(FORMAT_KEEP_EXPIRY);
+        }
         let sees_more = catalog.validator_sight(properties) != ValidatorSight::Stored;
         if properties.has_caller_ids || properties.feed.is_some() || sees_more {
             return Some(FORMAT_CALLER_IDS);
@@ -137,10 +142,10 @@ fn guard_for(catalog: &Catalog) -> Option<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bucket::Properties;
+    use crate::bucket::{Binding, DataType, Policy, Properties};
     use crate::limits::BUCKETS_MAX;
     use crate::metadata::row::{Fact, Subject};
-    use crate::names::{BucketName, NodeId};
+    use crate::names::{BucketName, Digest, NodeId};
     use std::collections::BTreeMap;
 
     #[derive(Default)]
@@ -234,14 +239,9 @@ mod tests {
         );
     }
 
-    #[test]
-    fn request_ids_per_caller_are_stored_in_format_4() {
-        const GOLDEN: &str = "0402010362016201026e310e6603020201008080400000000010";
+    /// The stored bytes of a catalog with this bucket, in hexadecimal. Checks that they are read back.
+    fn stored(bucket: &Properties) -> String {
         let name = BucketName::new("b").expect("a name");
-        let bucket = Properties {
-            has_caller_ids: true,
-            ..Properties::default()
-        };
         let mut catalog = Catalog::default();
         catalog
             .edit(
@@ -255,13 +255,36 @@ mod tests {
             .remove(0)
             .1
             .expect("a value");
-        assert_eq!(hex::encode(&whole), GOLDEN);
-        assert_eq!(
-            CatalogJournal::read(whole, [])
-                .expect("it is read")
-                .1
-                .bucket(&name),
-            Some(&bucket)
-        );
+        let (_, read) = CatalogJournal::read(whole.clone(), []).expect("it is read");
+        assert_eq!(read.bucket(&name), Some(bucket));
+        hex::encode(whole)
+    }
+
+    #[test]
+    fn request_ids_per_caller_are_stored_in_format_4() {
+        const GOLDEN: &str = "0402010362016201026e310e6603020201008080400000000010";
+        let bucket = Properties {
+            has_caller_ids: true,
+            ..Properties::default()
+        };
+        assert_eq!(stored(&bucket), GOLDEN);
+    }
+
+    #[test]
+    fn typed_bucket_is_stored_in_format_5_only_if_it_keeps_the_expiry() {
+        const RENEWING: &str = "0302010362016201026e31386603020205008080400207070707070707070707070707070707070707070707070707070707070707070080e1eb17000000640103736574";
+        const KEEPING: &str = "0502010362016201026e31386603020205008080400207070707070707070707070707070707070707070707070707070707070707070080e1eb17000000644103736574";
+        let mut bucket = Properties {
+            policy: Policy::Resolver(Binding::new(Digest([7; 32]))),
+            data_type: Some(DataType {
+                name: "set".to_owned(),
+                is_exact: false,
+            }),
+            ttl_ms: Some(100),
+            ..Properties::default()
+        };
+        assert_eq!(stored(&bucket), RENEWING);
+        bucket.keeps_expiry = true;
+        assert_eq!(stored(&bucket), KEEPING);
     }
 }

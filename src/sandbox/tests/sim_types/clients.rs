@@ -76,7 +76,9 @@ impl Clients {
             Action::Put | Action::Apply => Version::value(operation(self.kind, request.change), 0),
         };
         let mut put = PutRequest::new(key, context, version);
-        put.ttl = Ttl::of(request.ttl_ms).expect("in bounds");
+        put.ttl = Ttl::of(request.ttl_ms)
+            .expect("in bounds")
+            .or_kept(request.keeps_expiry);
         put.terms.request_id = request.id().into();
         put.terms.condition = request.condition.map(|condition| match condition {
             Condition::Absent => WriteCondition::IfAbsent,

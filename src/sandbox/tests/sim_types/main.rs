@@ -135,3 +135,28 @@ fn the_set_of_0_2_0_is_found_to_lose_retried_members() {
         "{script}"
     );
 }
+
+/// Plays scripts under one rule for the expiry of a put, and judges them by both.
+#[test]
+fn puts_that_extend_the_expiry_are_told_from_puts_that_keep_it() {
+    let extending = Combination {
+        plugin: Plugin::Counter,
+        quorums: Quorums::Strict,
+        features: [Feature::BucketTtl, Feature::RawPuts, Feature::Ttl].into(),
+    };
+    let mut keeping = extending.clone();
+    keeping.features.insert(Feature::KeepExpiry);
+    let counter = plugins::shipped(Plugin::Counter);
+    for (played, other) in [(&extending, &keeping), (&keeping, &extending)] {
+        let mut is_told_apart = false;
+        for seed in 0..suite::size(300) {
+            let mut history = run::play(&Script::draw_for(played.clone(), seed), &counter);
+            assert_eq!(judge(&history), [], "seed {seed}: {history}");
+            history.combination = other.clone();
+            is_told_apart |= judge(&history)
+                .iter()
+                .any(|violation| violation.rule == Rule::WrongExpiry);
+        }
+        assert!(is_told_apart, "{played:?} passes for {other:?}");
+    }
+}

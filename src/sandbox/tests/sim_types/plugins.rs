@@ -75,6 +75,7 @@ impl Compiled {
             merge_on_put: true,
             data_type: combination.is_typed().then_some(data_type),
             ttl_ms: combination.bucket_ttl_ms(),
+            keeps_expiry: combination.has(Feature::KeepExpiry),
             validator: combination
                 .has(Feature::Validator)
                 .then(|| Binding::new(Digest([1; 32]))),

@@ -142,6 +142,8 @@ function propertiesCard({ n, r, w, pr, pw, ...properties }) {
       ["Acknowledged", enumText(properties.ack, "ACK_")],
       ["Value size limit", size(properties.value_bytes_max)],
       ["Time to live", Number(properties.ttl_ms) > 0 ? duration(properties.ttl_ms) : "no expiry"],
+      properties.type &&
+        Number(properties.ttl_ms) > 0 && ["A put", properties.keep_expiry ? "keeps the expiry" : "extends the expiry"],
       ["Merge log", `${plural(properties.retain_merges, "merge")} per key, for ${duration(properties.retain_ms)}`],
       ["Change feed", Number(properties.changes_ms) > 0 ? `for ${duration(properties.changes_ms)}` : "none"],
       ["Ancestors", properties.ancestors || "none"],

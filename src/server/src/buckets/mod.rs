@@ -47,14 +47,15 @@ impl Buckets for BucketsService {
         let is_restored = request.metadata().contains_key(wire::RESTORED);
         let request = request.into_inner();
         let name = bucket_name(&request.bucket)?;
-        let (properties, mut warnings) = self
-            .checked(&name, request.properties.unwrap_or_default(), is_restored)
-            .await?;
+        let asked = request.properties.unwrap_or_default();
+        let keep_expiry = asked.keep_expiry;
+        let (properties, mut warnings) = self.checked(&name, asked, is_restored).await?;
         #[allow(deprecated)]
         let may_replace = request.replace;
         let replaced = self.node.membership.catalog().bucket(&name).cloned();
         let (properties, nodes_reached) = if may_replace {
-            self.create_or_replace(&name, properties).await?
+            self.create_or_replace(&name, properties, keep_expiry)
+                .await?
         } else {
             let created = self.node.membership.create_bucket(&name, properties);
             created.await?
@@ -259,6 +260,7 @@ impl BucketsService {
         &self,
         name: &BucketName,
         wanted: Properties,
+        keep_expiry: Option<bool>,
     ) -> Result<(Properties, usize), Status> {
         let membership = &self.node.membership;
         let mut attempts = 1;
@@ -276,6 +278,7 @@ impl BucketsService {
                         after.collection_separator.or(before.collection_separator);
                     after.has_caller_ids |= before.has_caller_ids;
                     after.feed = after.feed.or(before.feed);
+                    after.keeps_expiry = keep_expiry.unwrap_or(before.keeps_expiry);
                     check_fixed(&before, &after)?;
                     protection::check_refills(&self.node.snapshot().placement, &before, &after)?;
                     self.host

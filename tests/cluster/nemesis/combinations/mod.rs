@@ -114,6 +114,7 @@ fn properties(combination: &Combination, like: &proto::Properties) -> proto::Pro
     if combination.is_typed() {
         combination.plugin.name().clone_into(&mut properties.r#type);
         properties.exact = Some(combination.has(Feature::Exact));
+        properties.keep_expiry = Some(combination.has(Feature::KeepExpiry));
     } else {
         properties.resolver = Some(bound(combination.plugin.name()));
     }
@@ -150,7 +151,11 @@ async fn work(
         let is_fixed = |feature: &Feature| {
             matches!(
                 feature,
-                Feature::Exact | Feature::BucketTtl | Feature::Collections | Feature::Validator
+                Feature::Exact
+                    | Feature::BucketTtl
+                    | Feature::KeepExpiry
+                    | Feature::Collections
+                    | Feature::Validator
             )
         };
         let mut combination = Combination::draw(fixed.plugin, &[fixed.quorums], &mut rng);

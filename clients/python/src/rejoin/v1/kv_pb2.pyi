@@ -440,6 +440,7 @@ class PutRequest(_message.Message):
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     REQUIRE_FIRST_PRIMARY_FIELD_NUMBER: _builtins.int
     OMIT_VALUE_FIELD_NUMBER: _builtins.int
+    KEEP_EXPIRY_FIELD_NUMBER: _builtins.int
     QUORUM_FIELD_NUMBER: _builtins.int
     WRITE_ZONES_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
@@ -460,7 +461,8 @@ class PutRequest(_message.Message):
     longer or shorter. Nothing is written when the time comes: siblings that were written beside it stay, and the value uses
     space on the disk until it is replaced, or until the first put or delete of its key that comes five minutes later.
 
-    In a bucket that has a type, it is the time to live of the whole key, as in ApplyRequest.
+    In a bucket that has a type, it is the time to live of the whole key. Without one, the put extends the key's expiry to the
+    bucket's time to live, and never shortens or removes it. See `keep_expiry`.
     """
     condition: Global___Condition.ValueType
     dw: _builtins.int
@@ -478,6 +480,10 @@ class PutRequest(_message.Message):
     """Fail with UNAVAILABLE (`FIRST_PRIMARY_UNREACHABLE`, `not-stored`) unless the key's first primary coordinates the write."""
     omit_value: _builtins.bool
     """Leave `merged` out of the response, here and in a preview. The context is the same either way. Nodes before 0.2.0 ignore it."""
+    keep_expiry: _builtins.bool
+    """In a bucket that has a type: act as if the bucket had `keep_expiry`. Imports set it. It has no effect beside `ttl_ms` or
+    `expires_at_ms`. Nodes before 0.4.0 ignore it.
+    """
     quorum: Global___Quorum.ValueType
     """In place of the bucket's."""
     write_zones: _builtins.int
@@ -503,12 +509,13 @@ class PutRequest(_message.Message):
         request_id: _builtins.bytes = ...,
         require_first_primary: _builtins.bool = ...,
         omit_value: _builtins.bool = ...,
+        keep_expiry: _builtins.bool = ...,
         quorum: Global___Quorum.ValueType = ...,
         write_zones: _builtins.int | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_expires_at_ms", b"_expires_at_ms", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "_write_zones", b"_write_zones", "dw", b"dw", "expires_at_ms", b"expires_at_ms", "pw", b"pw", "ttl_ms", b"ttl_ms", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_expires_at_ms", b"_expires_at_ms", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "_write_zones", b"_write_zones", "ack", b"ack", "bucket", b"bucket", "condition", b"condition", "content_type", b"content_type", "context", b"context", "dw", b"dw", "expires_at_ms", b"expires_at_ms", "key", b"key", "metadata", b"metadata", "omit_value", b"omit_value", "pw", b"pw", "quorum", b"quorum", "request_id", b"request_id", "require_first_primary", b"require_first_primary", "ttl_ms", b"ttl_ms", "value", b"value", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_expires_at_ms", b"_expires_at_ms", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "_write_zones", b"_write_zones", "ack", b"ack", "bucket", b"bucket", "condition", b"condition", "content_type", b"content_type", "context", b"context", "dw", b"dw", "expires_at_ms", b"expires_at_ms", "keep_expiry", b"keep_expiry", "key", b"key", "metadata", b"metadata", "omit_value", b"omit_value", "pw", b"pw", "quorum", b"quorum", "request_id", b"request_id", "require_first_primary", b"require_first_primary", "ttl_ms", b"ttl_ms", "value", b"value", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__dw: _TypeAlias = _typing.Literal["dw"]  # noqa: Y015
     _WhichOneofArgType__dw: _TypeAlias = _typing.Literal["_dw", b"_dw"]  # noqa: Y015

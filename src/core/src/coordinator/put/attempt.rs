@@ -95,7 +95,7 @@ impl ApplyAttempt {
         } else {
             merged_version(state, &self.siblings)
         };
-        if ttl != Ttl::Bucket || self.siblings.is_empty() {
+        if ttl.is_named() || self.siblings.is_empty() {
             version.expires_at_ms = ttl.expires_at_ms(self.wall_ms, properties.ttl_ms);
         }
         version.written_at_ms = self.wall_ms;

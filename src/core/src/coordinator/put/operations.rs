@@ -545,7 +545,7 @@ impl OperationBatch {
         let fresh = self.members.iter_mut().filter(|it| it.replayed.is_none());
         for ((member, effect), number) in fresh.zip(effects).zip(1..) {
             member.is_repeated = effect == UpdateEffect::Repeated;
-            if member.write.request.ttl != Ttl::Bucket && !member.is_repeated {
+            if member.write.request.ttl.is_named() && !member.is_repeated {
                 ttl = member.write.request.ttl;
             }
             if let UpdateEffect::Shown { view, is_changed } = effect {

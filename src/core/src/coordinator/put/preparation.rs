@@ -22,7 +22,7 @@ use crate::causality::version::Version;
 use crate::coordinator::condition::WriteCondition;
 use crate::coordinator::guest_deadline::{judge_by, out_of_time, resolve_by};
 use crate::coordinator::merge::Merge;
-use crate::coordinator::request::{GetError, PutError, PutReply, Resolved};
+use crate::coordinator::request::{GetError, PutError, PutReply, Resolved, Ttl};
 use crate::coordinator::warning::Warning;
 use crate::names::{Millis, NodeId};
 use crate::reconcile::answer::{Answer, Resolution};
@@ -467,7 +467,8 @@ impl Preparation {
         &self.write.request.version
     }
 
-    /// A typed key keeps its expiry, unless the put names one that lies ahead. None for other writes.
+    /// A put sets a typed key's expiry if it names one that lies ahead. If it names none, it can only extend it. None for other
+    /// writes.
     fn lifetime_after(&self, object: &Object) -> Option<Lifetime> {
         let own = self.version();
         if self.properties.data_type.is_none() || own.is_tombstone() {
@@ -479,12 +480,20 @@ impl Preparation {
                 expires_at_ms,
                 ..life
             },
+            Some(life) if self.renews() => {
+                expires_at_ms.map_or(life, |at_ms| life.extended_to(at_ms))
+            }
             Some(life) => life,
             None => Lifetime {
                 since_ms: wall_ms,
                 expires_at_ms,
             },
         })
+    }
+
+    /// Whether the bucket's time to live starts again with this put.
+    fn renews(&self) -> bool {
+        !self.names_expiry && self.write.request.ttl != Ttl::Kept && !self.properties.keeps_expiry
     }
 
     /// The client's version, as it is stored or merged.

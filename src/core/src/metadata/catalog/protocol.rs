@@ -13,7 +13,7 @@ use crate::names::{BucketName, NodeId};
 /// A node cannot take part, because it would not understand one of the buckets.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "node {node} speaks version {found} of the peer protocol, and the bucket {bucket} needs version {needed} for its type, collections, zones, request ids, feed, resolver or validator; upgrade the node, or remove every such bucket"
+    "node {node} speaks version {found} of the peer protocol, and the bucket {bucket} needs version {needed} for its type, collections, zones, request ids, feed, expiry, resolver or validator; upgrade the node, or remove every such bucket"
 )]
 pub struct NodeTooOld {
     pub node: NodeId,
