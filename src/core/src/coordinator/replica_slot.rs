@@ -81,6 +81,15 @@ impl ReplicaSlot {
         self.asked.iter().any(|asked| asked.state == state)
     }
 
+    pub(super) fn has_distinct_nodes(&self) -> bool {
+        let mut numbered = self.asked.iter().enumerate();
+        numbered.all(|(index, one)| {
+            self.asked[..index]
+                .iter()
+                .all(|other| other.node != one.node)
+        })
+    }
+
     pub(super) fn home_is(&self, state: State) -> bool {
         let mut home = self.asked.iter().filter(|asked| asked.node == self.home);
         home.any(|asked| asked.state == state)

@@ -119,6 +119,14 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         if reserved.is_some_and(|reserved| reserved != dot) {
             return Err(CoordinateError::Overtaken);
         }
+        debug_assert!(
+            self.actors.owns(actor),
+            "{dot} is made under an actor of this process"
+        );
+        debug_assert!(
+            context.count_of(actor) < dot.counter,
+            "a write's context does not cover its own dot {dot}"
+        );
         let mut trail = version.trail.map(Arc::unwrap_or_clone).unwrap_or_default();
         trail.mark(Dot {
             actor,
@@ -135,6 +143,10 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         for version in std::iter::once(version).chain(parts) {
             record.object.event(actor, version);
         }
+        debug_assert!(
+            record.object.version(dot).is_some(),
+            "the write is stored under {dot}"
+        );
         let found = record.object.size_bytes();
         if found > OBJECT_BYTES_MAX && found > size_before {
             let siblings = record.object.values().count();

@@ -27,6 +27,12 @@ impl Ring {
         check_members(&members)?;
         members.sort_by(|a, b| a.id.cmp(&b.id));
         let owners = assign(partitions, &members);
+        debug_assert!(
+            owners.iter().all(|owners| {
+                (1..owners.len()).all(|rank| !owners[..rank].contains(&owners[rank]))
+            }),
+            "the owners of a partition are distinct"
+        );
         let hash = hash(partitions, &members, &owners);
         Ok(Self {
             partitions,

@@ -91,11 +91,20 @@ impl FeedPage {
             if taken == 0 && !part.keys.is_empty() {
                 continue;
             }
-            let index = part.index;
+            let (index, is_cut) = (part.index, taken < part.keys.len());
+            debug_assert!(!served.contains(&index), "a page has a partition once");
             let partition = progress.cursor.partition(index);
             let before =
                 std::mem::replace(&mut progress.cursor.parts[index], part.after(taken)).stage;
             let is_following = progress.cursor.parts[index].stage == PartStage::Following;
+            debug_assert!(
+                progress.cursor.parts[index].stage != PartStage::Unread,
+                "a partition that was served is not unread"
+            );
+            debug_assert!(
+                !(is_cut && is_following && before != PartStage::Following),
+                "a scan ends only when its last key has been shown"
+            );
             progress
                 .reset
                 .extend((before == PartStage::Unread).then_some(partition));

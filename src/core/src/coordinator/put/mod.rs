@@ -303,6 +303,11 @@ impl PutCoordinator {
 
     /// The outcome for each origin that still waits: this error, or else success.
     pub fn conclude(&mut self, error: Option<PutError>) -> Vec<PutConclusion> {
+        debug_assert!(
+            self.replication.stored().is_none()
+                || matches!(error, None | Some(PutError::Unknown { .. })),
+            "a stored write fails only with an unknown outcome, not with {error:?}"
+        );
         let stored = match (error, self.replication.stored()) {
             (None, Some(stored)) => Ok(stored),
             (Some(error), _) => Err(error),

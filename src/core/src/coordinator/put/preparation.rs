@@ -687,6 +687,12 @@ impl Preparation {
     }
 
     fn store(&mut self, mut store: PendingWrite) -> PutStep {
+        debug_assert!(
+            self.lifetime.is_none_or(|life| {
+                store.version.is_tombstone() || store.version.expires_at_ms == life.expires_at_ms
+            }),
+            "a typed key has one expiry, whatever a put is merged with"
+        );
         store.keeps_expired = self.properties.data_type.is_some();
         store.requests.extend(self.write.request.tag());
         self.phase = Phase::Done;

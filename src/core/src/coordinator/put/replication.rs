@@ -117,6 +117,7 @@ impl Replication {
 
     /// The local copy has the write; the replica requests name its recipients.
     pub fn on_stored(&mut self, stored: Coordinated, round: WaitRound) {
+        debug_assert!(self.sent.is_none(), "a put is stored once");
         self.requests = self.tracker.replica_requests();
         self.sent = Some(Sent {
             stored,

@@ -268,6 +268,10 @@ impl QuorumTracker {
     }
 
     fn decide(&mut self) -> QuorumState {
+        debug_assert!(
+            self.slots.iter().all(ReplicaSlot::has_distinct_nodes),
+            "the nodes of a slot are distinct"
+        );
         if self.verdict == QuorumState::Pending {
             let needed = (
                 usize::from(self.needed.answers),

@@ -124,6 +124,12 @@ impl DiskQueue {
         let is_shed = self.count() >= IN_FLIGHT_MAX || self.bytes >= DISK_QUEUE_BYTES_MAX;
         let until = if is_shed { since } else { until };
         let (place, bytes) = ((line, self.next_number()), work.bytes());
+        debug_assert!(
+            work.key()
+                .and_then(|key| self.line_of(key))
+                .is_none_or(|own| own == line),
+            "the requests for one key stand in one line"
+        );
         self.lines.extend(work.key().map(|key| (key.clone(), line)));
         self.bytes += bytes;
         self.timers.insert((until, place));
@@ -197,6 +203,11 @@ impl DiskQueue {
         } else if let Some(key) = taken.work.key() {
             self.lines.remove(key);
         }
+        debug_assert!(
+            !self.waiting.is_empty()
+                || (self.bytes == 0 && self.lines.is_empty() && self.timers.is_empty()),
+            "an empty queue holds nothing"
+        );
         Some(taken)
     }
 }

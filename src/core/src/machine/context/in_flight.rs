@@ -203,6 +203,15 @@ impl RequestTable {
     }
 
     pub fn begin_step(&mut self) {
+        debug_assert_eq!(
+            self.open.len(),
+            self.timers.len(),
+            "each open request has one timer"
+        );
+        debug_assert!(
+            !self.open.is_empty() || (self.held_bytes == 0 && self.queue.is_empty()),
+            "a closed request holds nothing"
+        );
         self.step_bytes = 0;
     }
 

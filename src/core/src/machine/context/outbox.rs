@@ -97,6 +97,10 @@ impl Outbox {
     }
 
     pub fn drain_effects(&mut self) -> impl Iterator<Item = Effect> {
+        debug_assert!(
+            self.loopback.is_empty() && self.notices.is_empty(),
+            "a step handles its own messages and notices"
+        );
         self.effects.drain(..)
     }
 }

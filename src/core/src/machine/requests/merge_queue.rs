@@ -34,6 +34,7 @@ impl MergeQueue {
 
     /// Queues a put ahead of all others. Another one must have the key's turn.
     pub fn enter_next(&mut self, key: &Key, id: RequestId) {
+        debug_assert!(self.waiting.contains_key(key), "a put has the key's turn");
         if let Some(waiting) = self.waiting.get_mut(key) {
             waiting.push_front(id);
         }
@@ -51,6 +52,11 @@ impl MergeQueue {
 
     /// Ends a put's turn, if it has it. Returns the put whose turn it is now.
     pub fn leave(&mut self, id: RequestId) -> Option<RequestId> {
+        debug_assert_eq!(
+            self.merging.len(),
+            self.waiting.len(),
+            "one put has the turn of each key"
+        );
         let key = self.merging.remove(&id)?;
         let Some(next) = self.waiting.get_mut(&key)?.pop_front() else {
             self.waiting.remove(&key);

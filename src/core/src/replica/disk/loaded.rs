@@ -100,6 +100,10 @@ impl LoadedData {
     /// Returns whether the waiter can go on.
     pub fn end_probe(&mut self, waiter: &DiskWaiter) -> bool {
         self.probe = None;
+        debug_assert!(
+            self.is_hold_consistent(waiter),
+            "the hold of {waiter:?} agrees with its windows"
+        );
         match self.holds.get_mut(waiter) {
             None => {}
             Some(hold) if hold.missing > 0 => return false,
@@ -107,6 +111,15 @@ impl LoadedData {
             Some(_) => self.release(waiter),
         }
         true
+    }
+
+    /// Whether the waiter is a holder of all its windows that are still open, and counts those that have not been read.
+    fn is_hold_consistent(&self, waiter: &DiskWaiter) -> bool {
+        self.holds.get(waiter).is_none_or(|hold| {
+            let open = || hold.windows.iter().filter_map(|id| self.windows.get(id));
+            open().all(|held| held.holders.contains(waiter))
+                && open().filter(|held| held.window.found.is_none()).count() == hold.missing
+        })
     }
 
     pub fn is_probing(&self) -> bool {
@@ -137,7 +150,8 @@ impl LoadedData {
             .flat_map(|hold| hold.windows)
         {
             if let Some(held) = self.windows.get_mut(&id) {
-                held.holders.remove(waiter);
+                let was_holder = held.holders.remove(waiter);
+                debug_assert!(was_holder, "a window knows who holds it");
                 self.released.push(id);
             }
         }
@@ -149,6 +163,12 @@ impl LoadedData {
 
     /// Drops or caches the windows that nobody holds.
     pub fn begin_step(&mut self, now: Millis) {
+        debug_assert!(self.probe.is_none(), "a probe ends within its step");
+        debug_assert_eq!(
+            self.windows.len(),
+            self.named.len() + self.ranges.len(),
+            "each window has a name or is a range"
+        );
         self.now = now;
         if now.since(self.swept_at) >= LOADED_IDLE_MS {
             self.swept_at = now;
@@ -327,6 +347,7 @@ impl LoadedData {
         for (id, found) in job.found {
             match (self.windows.get_mut(&id), found) {
                 (Some(held), Some(found)) => {
+                    debug_assert!(held.window.found.is_none(), "a window is read once");
                     held.window.on_read(found);
                     wake(&held.holders, &mut self.holds, &mut self.woken);
                 }
@@ -471,6 +492,7 @@ fn wake(
     woken: &mut Vec<DiskWaiter>,
 ) {
     for waiter in waiters {
+        debug_assert!(holds.contains_key(waiter), "each holder has a hold");
         if let Some(hold) = holds.get_mut(waiter) {
             hold.missing -= 1;
             woken.extend((hold.missing == 0).then(|| waiter.clone()));

@@ -135,6 +135,14 @@ impl TombstoneGc {
             self.active.push_back(partition);
         }
         let outcomes = [self.visit(cx), self.advance_proofs(cx)];
+        debug_assert!(
+            self.is_each_scheduled_once(),
+            "each collection is active or resting, and never both"
+        );
+        debug_assert!(
+            self.active.len() <= PROOFS_ACTIVE_MAX,
+            "only a few proofs are active"
+        );
         [TurnOutcome::Progressed, TurnOutcome::Throttled]
             .into_iter()
             .find(|outcome| outcomes.contains(outcome))
@@ -160,6 +168,13 @@ impl TombstoneGc {
                 .get(partition)
                 .is_some_and(|collection| collection.proof.awaits(id))
         })
+    }
+
+    fn is_each_scheduled_once(&self) -> bool {
+        let resting = self.resting.iter().map(|(_, partition)| partition);
+        let mut scheduled = Vec::from_iter(self.active.iter().chain(resting));
+        scheduled.sort_unstable();
+        scheduled.into_iter().eq(self.collections.keys())
     }
 
     fn has_room(&self, cx: &ShardContext) -> bool {
