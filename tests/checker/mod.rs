@@ -1,7 +1,8 @@
 //! Judges what clients see of one key, by the rules of `docs/data-types.md` and `docs/conditions.md`.
 //!
 //! The simulator (`src/sandbox/tests/sim_types`) and the nemesis both draw their requests here, and bring back a `History`. A new
-//! feature needs a `Feature`, its requests, and a rule with a history in `controls` that breaks it.
+//! feature needs a `Feature`, its requests, and a rule with a history in `controls` that breaks it. `undrawn.txt` lists the parts
+//! of the API that are not drawn, and a test keeps that list exact.
 //!
 //! Invariant: nothing here imports Rejoin or its plugins.
 

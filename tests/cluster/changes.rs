@@ -139,6 +139,14 @@ async fn slices_share_the_views_of_a_bucket_and_foreign_cursors_are_refused() {
         keys.extend(changes.into_keys());
     }
     assert_eq!(keys.len(), 20);
+    let (states, _) = follow(&http, "likes/changes?raw=true", &mut String::new()).await;
+    assert_eq!(states.len(), 20);
+    for (key, change) in &states {
+        assert!(
+            change["is_view"] != true && change["value"] != **key,
+            "{change}"
+        );
+    }
     let cursor = &cursors[0];
     for (path, reason) in [
         (format!("other/changes?cursor={cursor}"), "BAD_CURSOR"),

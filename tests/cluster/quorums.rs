@@ -26,6 +26,39 @@ async fn a_put_is_read_back_from_every_node() {
 }
 
 #[tokio::test]
+async fn ack_and_dw_of_a_request_replace_those_of_the_bucket() {
+    let harness = shared::cluster().await;
+    harness.edit("bucket create notes --w 3 --dw 1").await;
+    let node = harness.node(1).await;
+    for (ack, dw, durable) in [
+        (proto::Ack::Unspecified, None, 1),
+        (proto::Ack::Buffered, None, 0),
+        (proto::Ack::Durable, None, 3),
+        (proto::Ack::Buffered, Some(3), 3),
+    ] {
+        let put = proto::PutRequest {
+            ack: ack.into(),
+            dw,
+            ..putting("notes", "key", "value")
+        };
+        let delete = proto::DeleteRequest {
+            bucket: put.bucket.clone(),
+            key: put.key.clone(),
+            ack: ack.into(),
+            dw,
+            ..proto::DeleteRequest::default()
+        };
+        let stored = node.try_put(put).await.expect("the put");
+        assert_eq!(stored.durable_answered, durable, "{ack:?}, dw = {dw:?}");
+        let delete = node.connection.request(delete);
+        let deleted = node.connection.kv().delete(delete).await;
+        let deleted = deleted.expect("the delete").into_inner();
+        assert_eq!(deleted.durable_answered, durable, "{ack:?}, dw = {dw:?}");
+    }
+    harness.end().await;
+}
+
+#[tokio::test]
 async fn r_and_w_of_a_request_replace_those_of_the_bucket() {
     let harness = shared::cluster().await;
     let node = harness.node(1).await;

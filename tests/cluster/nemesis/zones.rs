@@ -29,6 +29,16 @@ async fn writes_to_two_zones_survive_a_wiped_zone() {
     strike_zones(2, &[Kind::Wipe, Kind::Cut, Kind::Wipe]).await;
 }
 
+/// What the buckets of such a run have in common.
+pub fn zoned(write_zones: u32) -> proto::Properties {
+    proto::Properties {
+        replicas_per_zone: Some(REPLICAS_PER_ZONE),
+        quorum: proto::Quorum::Local.into(),
+        write_zones: Some(write_zones),
+        ..proto::Properties::default()
+    }
+}
+
 /// One window of each kind, `REJOIN_NEMESIS_ROUNDS` times.
 async fn strike_zones(write_zones: u32, kinds: &[Kind]) {
     let _alone = ONE_AT_A_TIME.lock().await;
@@ -42,13 +52,7 @@ async fn strike_zones(write_zones: u32, kinds: &[Kind]) {
     });
     let harness = Harness::in_zones(ZONES as usize, NODES, 1, &SETTINGS).await;
     let mut faults = Faults::new(harness, history).await;
-    let zoned = proto::Properties {
-        replicas_per_zone: Some(REPLICAS_PER_ZONE),
-        quorum: proto::Quorum::Local.into(),
-        write_zones: Some(write_zones),
-        ..proto::Properties::default()
-    };
-    create_buckets(&mut faults, &zoned).await;
+    create_buckets(&mut faults, &zoned(write_zones)).await;
     faults.harness.all_agree().await;
 
     let mut rng = StdRng::seed_from_u64(seed);

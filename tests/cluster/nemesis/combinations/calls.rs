@@ -1,17 +1,19 @@
 //! Sends the checker's requests: operations and deletes through the Rust client, exports through the command line, and the rest
 //! to any node, since the client does not show all of their replies.
 
+use super::message::Message;
 use crate::checker::combination::Plugin;
-use crate::checker::formats::{facts, operation};
+use crate::checker::formats::facts;
 use crate::checker::history::{Attempt, Outcome, Reply, View};
-use crate::checker::request::{Action, Condition, Request};
-use crate::harness::{Node, getting, putting, rejoin_binary};
+use crate::checker::request::Request;
+use crate::harness::{Node, getting, rejoin_binary};
 use crate::nemesis::workloads::Crowd;
 use bytes::Bytes;
 use rand::seq::IndexedRandom as _;
 use rejoin_client::{Bucket, Client, Error, OpaqueContext};
 use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeMap;
+use std::mem::take;
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -39,24 +41,14 @@ impl KeyClient {
     ) -> (Attempt, Option<Bytes>) {
         let (read, context) = request.choose_context(context);
         let (context, start) = (context.unwrap_or_default(), self.crowd.history.now_ms());
-        let bucket = || client.expect("a write has a client").bucket(&self.bucket);
-        let answer = match request.action {
-            Action::Apply => self.apply(bucket(), &request, context).await,
-            Action::Put => self.put(bucket(), &request, context).await,
-            Action::Delete | Action::BlindDelete => {
-                let delete = bucket()
-                    .delete(&self.key)
-                    .context(OpaqueContext(context))
-                    .condition(condition(&request));
-                let reply = delete.await.map(|deleted| Reply {
-                    leaves_others: deleted.siblings > 0,
-                    ..Reply::default()
-                });
-                reply.map(|reply| (reply, None)).map_err(outcome)
-            }
-            Action::Get => self.get().await.ok_or(Outcome::NotStored),
-            Action::Scan => self.scan().await.ok_or(Outcome::NotStored),
-            Action::Export => self
+        let client = || client.expect("a write has a client");
+        let answer = match Message::new(self.plugin, &self.bucket, &self.key, &request, context) {
+            Some(Message::Apply(apply)) => self.apply(client(), apply).await,
+            Some(Message::Put(put)) => self.put(client(), put, request.call).await,
+            Some(Message::Delete(message)) => delete(client(), message).await,
+            Some(Message::Get(get)) => self.get(get).await.ok_or(Outcome::NotStored),
+            Some(Message::Scan(scan)) => self.scan(scan).await.ok_or(Outcome::NotStored),
+            None => self
                 .export(request.call)
                 .await
                 .map(|reply| (reply, None))
@@ -78,18 +70,20 @@ impl KeyClient {
         )
     }
 
-    async fn apply(&self, bucket: Bucket, request: &Request, context: Bytes) -> Answer {
-        let mut apply = bucket.apply(&self.key, operation(self.plugin, request.change));
-        apply = apply
-            .request_id(request.id())
-            .condition(condition(request))
-            .context(OpaqueContext(context));
-        if let Some(ttl_ms) = request.ttl_ms {
+    async fn apply(&self, client: &Client, mut message: proto::ApplyRequest) -> Answer {
+        let mut apply = client
+            .bucket(&take(&mut message.bucket))
+            .apply(take(&mut message.key), take(&mut message.operation))
+            .request_id(take(&mut message.request_id))
+            .condition(take(&mut message.condition).try_into().expect("known"))
+            .context(OpaqueContext(take(&mut message.context)));
+        if let Some(ttl_ms) = message.ttl_ms.take() {
             apply = apply.ttl(Duration::from_millis(ttl_ms));
         }
-        if request.omits_view {
+        if take(&mut message.omit_value) {
             apply = apply.omit_value();
         }
+        assert_eq!(message, proto::ApplyRequest::default(), "not sent");
         let applied = apply.await.map_err(|failed| outcome(failed.error))?;
         let value = applied.view.map(|value| proto::Value {
             value,
@@ -108,19 +102,13 @@ impl KeyClient {
         ))
     }
 
-    async fn put(&self, bucket: Bucket, request: &Request, context: Bytes) -> Answer {
+    async fn put(&self, client: &Client, put: proto::PutRequest, call: usize) -> Answer {
+        let bucket = client.bucket(&self.bucket);
         let (node, value) = self
             .node()
-            .zip(self.value_for(bucket, request).await)
+            .zip(self.value_for(bucket, put.value, call).await)
             .ok_or(Outcome::NotStored)?;
-        let put = proto::PutRequest {
-            value,
-            context,
-            condition: condition(request).into(),
-            request_id: request.id().into(),
-            ttl_ms: request.ttl_ms,
-            ..putting(&self.bucket, &self.key, "")
-        };
+        let put = proto::PutRequest { value, ..put };
         let stored =
             node.try_put(put)
                 .await
@@ -147,12 +135,11 @@ impl KeyClient {
     }
 
     /// In a typed bucket, the state of another key after the change. A retry puts the same bytes.
-    async fn value_for(&self, bucket: Bucket, request: &Request) -> Option<Bytes> {
-        let operation = operation(self.plugin, request.change);
+    async fn value_for(&self, bucket: Bucket, operation: Bytes, call: usize) -> Option<Bytes> {
         if self.plugin == Plugin::Resolver {
-            return Some(operation.into());
+            return Some(operation);
         }
-        if let Some(state) = self.states.lock().expect("no panic").get(&request.call) {
+        if let Some(state) = self.states.lock().expect("no panic").get(&call) {
             return Some(state.clone());
         }
         let donor = format!("donor-{}", rand::random::<u64>());
@@ -169,16 +156,12 @@ impl KeyClient {
         self.states
             .lock()
             .expect("no panic")
-            .insert(request.call, state.clone());
+            .insert(call, state.clone());
         Some(state)
     }
 
-    async fn get(&self) -> Option<(Reply, Option<Bytes>)> {
-        let got = self
-            .node()?
-            .try_get(getting(&self.bucket, &self.key))
-            .await
-            .ok()?;
+    async fn get(&self, get: proto::GetRequest) -> Option<(Reply, Option<Bytes>)> {
+        let got = self.node()?.try_get(get).await.ok()?;
         Some((
             Reply {
                 is_from_primary: got.primaries_answered > 0
@@ -189,13 +172,8 @@ impl KeyClient {
         ))
     }
 
-    async fn scan(&self) -> Option<(Reply, Option<Bytes>)> {
+    async fn scan(&self, scan: proto::ScanRequest) -> Option<(Reply, Option<Bytes>)> {
         let connection = self.node()?.connection;
-        let scan = proto::ScanRequest {
-            bucket: self.bucket.clone(),
-            prefix: self.key.clone().into(),
-            ..proto::ScanRequest::default()
-        };
         let mut page = connection
             .kv()
             .scan(connection.request(scan))
@@ -283,13 +261,18 @@ impl KeyClient {
     }
 }
 
-fn condition(request: &Request) -> proto::Condition {
-    match request.condition {
-        None => proto::Condition::Unspecified,
-        Some(Condition::Absent) => proto::Condition::IfAbsent,
-        Some(Condition::Present) => proto::Condition::IfPresent,
-        Some(Condition::Unchanged) => proto::Condition::IfContext,
-    }
+async fn delete(client: &Client, mut message: proto::DeleteRequest) -> Answer {
+    let delete = client
+        .bucket(&take(&mut message.bucket))
+        .delete(take(&mut message.key))
+        .context(OpaqueContext(take(&mut message.context)))
+        .condition(take(&mut message.condition).try_into().expect("known"));
+    assert_eq!(message, proto::DeleteRequest::default(), "not sent");
+    let reply = Reply {
+        leaves_others: delete.await.map_err(outcome)?.siblings > 0,
+        ..Reply::default()
+    };
+    Ok((reply, None))
 }
 
 fn outcome(error: Error) -> Outcome {

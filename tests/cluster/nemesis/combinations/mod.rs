@@ -1,6 +1,8 @@
 //! Clients that combine the features of typed buckets as `tests/checker` draws them, each on one key after the other.
 
 mod calls;
+mod message;
+mod undrawn;
 pub mod verdict;
 
 use super::checker::SIBLINGS;
@@ -37,15 +39,6 @@ impl Combinations {
         let mut rng = StdRng::seed_from_u64(seed);
         let node = faults.harness.node(0).await;
         let like = node.properties(SIBLINGS).await.expect("the bucket");
-        let quorums = match like.replicas_per_zone() {
-            0 => &[
-                Quorums::One,
-                Quorums::Sloppy,
-                Quorums::Strict,
-                Quorums::Strict,
-            ][..],
-            _ => &[Quorums::OwnZone, Quorums::AllZones],
-        };
         let mut buckets = Vec::new();
         for (index, plugin) in Plugin::ALL
             .repeat(teams.min(4) as usize)
@@ -54,7 +47,7 @@ impl Combinations {
         {
             let (name, combination) = (
                 format!("combined-{index}"),
-                Combination::draw(plugin, quorums, &mut rng),
+                Combination::draw(plugin, quorums(&like), &mut rng),
             );
             node.create(&name, properties(&combination, &like)).await;
             buckets.push((name, combination));
@@ -94,6 +87,19 @@ pub async fn look_back(keys: Vec<(KeyClient, History)>) {
             key: format!("{}/{}", key.bucket, key.key),
             history: Box::new(history),
         });
+    }
+}
+
+/// The choices in a run whose other buckets are like this one.
+fn quorums(like: &proto::Properties) -> &'static [Quorums] {
+    match like.replicas_per_zone() {
+        0 => &[
+            Quorums::One,
+            Quorums::Sloppy,
+            Quorums::Strict,
+            Quorums::Strict,
+        ],
+        _ => &[Quorums::OwnZone, Quorums::AllZones],
     }
 }
 
