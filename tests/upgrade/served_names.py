@@ -45,6 +45,11 @@ get: get likes anna/1
 scan: scan likes --values
 export: export likes --out likes.jsonl
 import: import likes likes.jsonl
+bucket set: bucket set notes --changes 1d
+export --follow: export notes --follow --until-caught-up
+bucket set: bucket set likes --changes 1d
+export --follow: export likes --follow --until-caught-up
+bucket describe: bucket describe notes
 explain: explain notes key
 explain: explain merged key
 bucket conflicts: bucket conflicts notes
@@ -76,6 +81,7 @@ cluster transfers: cluster transfers
 cluster reap: cluster reap
 cluster scrub: cluster scrub
 cluster members: cluster members
+cluster accept-loss: cluster accept-loss
 cluster policy: cluster policy --auto-join false
 cluster resize: cluster resize n1 --weight 2
 bucket remove: bucket remove merged --force
@@ -85,6 +91,8 @@ cert client: cert client shop --authority ca --out shop
 cert revoke: cert revoke --client shop --authority ca
 token new: token new shop --expires 1d
 """
+# These fields are named after buckets, and appear only once the node has counted their keys.
+COUNTED_BUCKETS = "json cluster status: .usage."
 FAILURES = ("token check missing.toml", "get", "get notes missing", "get nowhere key", "put notes key value --w 9")
 
 
@@ -105,8 +113,9 @@ def answers(cluster: Cluster) -> Iterator[str]:
             print(f"`{line}` exits {done.returncode}: {done.stderr.strip()}", file=sys.stderr)
             continue
         for printed in done.stdout.splitlines():
-            yield from (f"json {label}: {field}" for field in fields(json.loads(printed), ""))
-        if label in ("plugin push", "bucket create", "plugin activate", "plugin rollback"):
+            names = (f"json {label}: {field}" for field in fields(json.loads(printed), ""))
+            yield from (name for name in names if not name.startswith(COUNTED_BUCKETS))
+        if label in ("plugin push", "bucket create", "bucket set", "plugin activate", "plugin rollback"):
             cluster.settle()
 
 
