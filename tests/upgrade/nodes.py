@@ -104,6 +104,8 @@ class Node:
     command: Path
     binary: Path | None = None
     process: subprocess.Popen[bytes] | None = None
+    # For the node, and for the commands that talk to it.
+    variables: Mapping[str, str] = dataclasses.field(default_factory=dict)
 
     @property
     def config(self) -> Path:
@@ -119,7 +121,7 @@ class Node:
             self.process = subprocess.Popen(
                 [binary, "serve", "--with-parent", "--config", self.config],
                 cwd=self.folder,
-                env=environment(variables),
+                env=environment({**self.variables, **(variables or {})}),
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -148,7 +150,8 @@ class Node:
     def run(self, line: str, *more: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
         """Runs a command line, split at spaces, against this node."""
         options = ["--json", "--server", f"http://{self.client}", duration_flag(self.command, "timeout", 30_000)]
-        return execute(self.command, *options, *line.split(), *more, cwd=self.folder, stdin=stdin)
+        words = [*options, *line.split(), *more]
+        return execute(self.command, *words, cwd=self.folder, variables=self.variables, stdin=stdin)
 
     def lines(self, line: str, *more: str, stdin: str = "") -> list[Any]:
         done = self.run(line, *more, stdin=stdin)
