@@ -14,7 +14,7 @@ ENGINES = ("redb", "sled")
 # Fields that describe a process, a moment or a text for people, and not what is stored.
 VOLATILE = {"finding", "is_ready", "usage"}
 # Logs, inputs of commands, and the native code that a node compiles again.
-LEFT_OUT = re.compile(r".*/(n\d\.log|n\d/plugins/native|plugin\.wasm|operation|schema\.json)")
+LEFT_OUT = re.compile(r".*/(n\d\.log|n\d/plugins/native|plugin\.wasm|operation|schema\.json|[\w-]+\.js)")
 
 
 def pack(folder: Path, archive: Path) -> None:

@@ -81,6 +81,28 @@ TYPES = [
         later_view={"name": "Anna", "visits": 15, "tags": ["b"], "home": {"city": "Oslo"}},
     ),
 ]
+# `right` is written after `left`. In a `map`, "processing" would win.
+LWW_MAP = History(
+    "lww-map",
+    first={"set": {"status": "placed", "old": True}, "increment": {"visits": 1}, "add": {"tags": ["a"]}},
+    first_view={"status": "placed", "old": True, "visits": 1, "tags": ["a"]},
+    left={"set": {"status": "processing"}, "remove": ["old"], "update": {"home": {"set": {"city": "Trondheim"}}}},
+    right={"set": {"status": "shipped"}, "increment": {"visits": 2}, "update": {"home": {"set": {"city": "Oslo"}}}},
+    merged_view={"status": "shipped", "visits": 3, "tags": ["a"], "home": {"city": "Oslo"}},
+    later={"set": {"status": "done"}, "increment": {"visits": 4}, "discard": {"tags": ["a"]}},
+    later_view={"status": "done", "visits": 7, "home": {"city": "Oslo"}},
+)
+# The script of docs/scripts.md.
+TOP_TEN = History(
+    "top-ten",
+    first={"player": "ann", "score": 7},
+    first_view=[{"player": "ann", "score": 7}],
+    left={"player": "bo", "score": 12},
+    right={"player": "ann", "score": 9},
+    merged_view=[{"player": "bo", "score": 12}, {"player": "ann", "score": 9}],
+    later={"player": "ann", "score": 20},
+    later_view=[{"player": "ann", "score": 20}, {"player": "bo", "score": 12}],
+)
 DOCUMENTS = [
     DocumentHistory(name, (0, 0, "a b c"), "a b c", (0, 1, "ü"), (5, 0, " 🙂"), "ü b c 🙂", (2, 1, "B"), "ü B c 🙂")
     for name in ("yjs", "automerge", "loro")

@@ -4,7 +4,7 @@ usage: rolling.py OLD_BINARY NEW_BINARY ENGINE
 
 The nodes keep their configuration files. While both releases are in the cluster, the pause and a change of the members
 are checked too. A release with data types also applies operations; for an earlier one, types and a downgrade must be
-refused.
+refused. A release with feeds gives a consumer its cursor before the upgrade.
 
 Invariant: every acknowledged write is read back, at once from another node, and at the end from all replicas.
 """
@@ -20,6 +20,7 @@ import threading
 from pathlib import Path
 
 from nodes import ROOT, UNKNOWN_OUTCOME, CheckError, Cluster, Node, execute, require, takes_durations, until
+from storage_data import Consumer
 from typed_load import TypedLoad
 
 # Each stage of the upgrade lasts until this many more keys are acknowledged.
@@ -28,6 +29,8 @@ WRITES_PER_STAGE = 15
 CONFIRMS_SINCE = 5
 # The protocol of the first release with data types and zones.
 TYPES_SINCE = 7
+# The protocol of the first release with compression, feeds, scripts and `plugin upgrade`.
+FEEDS_SINCE = 8
 CREATE_TYPED = "bucket create likes --type counter --collection-separator / --resolver-limit wall=2s"
 TAGS = """export const examples = [["a"], ["b", "c"]];
 export const merge = (a, b) => [...new Set([...a, ...b])].sort();
@@ -114,19 +117,24 @@ def check_new_type(cluster: Cluster, new: Path) -> None:
 
 
 def check_script(cluster: Cluster, new: Path) -> None:
-    """Nodes of the old release run a script that the upgraded node has packed. What they cannot enforce has to wait."""
+    """Nodes of the old release run a script that the upgraded node has packed."""
     first = dataclasses.replace(cluster.nodes[0], command=new)
     (cluster.folder / "tags.js").write_text(TAGS)
-    (cluster.folder / "forwards.js").write_text(FORWARDS)
     first.lines("plugin push tags.js")
     first.lines("bucket create tags --resolver tags --resolver-limit wall=2s")
     cluster.settle()
     for node in cluster.nodes:
         node.lines(f'put tags k ["{node.name}"] --w 3')
     require_tags(cluster)
+
+
+def check_early_features(cluster: Cluster, new: Path) -> None:
+    """What a release before 0.3.0 cannot enforce has to wait."""
     for line in ("plugin push forwards.js", "bucket set notes --changes 1d"):
-        early = first.run(line)
+        early = dataclasses.replace(cluster.nodes[0], command=new).run(line)
         require("upgrade them first" in early.stderr, f"`{line}` in a mixed cluster gives: {early.stderr}")
+    early = dataclasses.replace(cluster.nodes[-1], command=new).run("plugin upgrade --all")
+    require("upgrade the nodes first" in early.stderr, f"a node of the old release gives: {early.stderr}")
 
 
 def require_tags(cluster: Cluster) -> None:
@@ -147,19 +155,18 @@ def check_new_features(cluster: Cluster, new: Path, keys: list[str]) -> None:
     require("backwards" in first.run("put scores highest 0").stderr, "the validator did not see the previous value")
 
 
-def check_plugin_upgrade(cluster: Cluster, new: Path, *, is_dry_run: bool) -> None:
+def check_plugin_upgrade(cluster: Cluster, new: Path, version_before: int, *, is_dry_run: bool) -> None:
     """A dry run in a mixed cluster passes only if both releases get the same bytes and fuel from the new versions."""
     node = dataclasses.replace(cluster.nodes[0], command=new)
 
     def outdated() -> set[str]:
         return {bucket["bucket"] for bucket in node.lines("bucket list") if bucket["upgrades"]}
 
-    if is_dry_run:
-        early = dataclasses.replace(cluster.nodes[-1], command=new).run("plugin upgrade --all")
-        require("upgrade the nodes first" in early.stderr, f"a node of the old release gives: {early.stderr}")
     before = outdated()
+    # A later release may still have today's versions.
+    require(before or version_before >= FEEDS_SINCE, "no bucket has an earlier version of its type")
     upgraded = node.lines("plugin upgrade --all" + (" --dry-run" if is_dry_run else ""))
-    require(before and {line["bucket"] for line in upgraded} == before, f"of {before}, it upgraded {upgraded}")
+    require({line["bucket"] for line in upgraded} == before, f"of {before}, it upgraded {upgraded}")
     cluster.settle()
     require(outdated() == (before if is_dry_run else set()), f"these buckets have earlier versions: {outdated()}")
 
@@ -232,6 +239,13 @@ def upgrade(cluster: Cluster, old: Path, new: Path, engine: str) -> None:
     version_before = first.ask("cluster members")["cluster_version"]
     typed = TypedLoad(first) if version_before >= TYPES_SINCE else None
     cluster.settle()
+    (cluster.folder / "forwards.js").write_text(FORWARDS)
+    has_feeds = version_before >= FEEDS_SINCE
+    consumer = Consumer("page_size=10")
+    if has_feeds:
+        first.lines("bucket set notes --changes 1d")
+        cluster.settle()
+        consumer.catch_up(first, "notes")
 
     writer = Writer(cluster.nodes, typed)
     writer.start()
@@ -245,13 +259,19 @@ def upgrade(cluster: Cluster, old: Path, new: Path, engine: str) -> None:
             node.wait_until_up()
             cluster.settle()
             writer.wait_for_writes()
+            if has_feeds:
+                # In a mixed cluster, each release continues the other's cursor.
+                consumer.catch_up(first, "notes")
+                consumer.catch_up(last, "notes")
             if node is first:
                 check_backup(cluster, new)
-                require(not is_compressed(cluster, first), "a node compresses beside the old release")
+                require(has_feeds or not is_compressed(cluster, first), "a node compresses beside the old release")
                 if typed:
                     check_new_type(cluster, new)
                     check_script(cluster, new)
-                    check_plugin_upgrade(cluster, new, is_dry_run=True)
+                    if not has_feeds:
+                        check_early_features(cluster, new)
+                    check_plugin_upgrade(cluster, new, version_before, is_dry_run=True)
                 else:
                     check_ignored_zones(dataclasses.replace(last, command=new))
                     early = dataclasses.replace(first, command=new).run(CREATE_TYPED)
@@ -261,7 +281,7 @@ def upgrade(cluster: Cluster, old: Path, new: Path, engine: str) -> None:
                 check_change(cluster)
                 check_pause(cluster, last, is_paused=True)
         if typed:
-            check_plugin_upgrade(cluster, new, is_dry_run=False)
+            check_plugin_upgrade(cluster, new, version_before, is_dry_run=False)
             writer.wait_for_writes()
     finally:
         writer.is_done.set()
@@ -276,13 +296,20 @@ def upgrade(cluster: Cluster, old: Path, new: Path, engine: str) -> None:
     require(not lost, f"acknowledged, and lost: {lost}")
     highest = texts(last.run("get scores highest --r 3").stdout)
     require(len(highest) == 1 and int(highest[0]) >= writer.highest, f"{writer.highest} was merged into {highest}")
+    if has_feeds:
+        consumer.catch_up(last, "notes")
+        missed = [key for key in writer.keys if consumer.copy.get(key) != [key]]
+        require(not missed, f"acknowledged, and not in the feed: {missed}")
     if typed:
         typed.check(last)
         require_tags(cluster)
         check_new_features(cluster, new, writer.keys)
     else:
         check_downgrade(cluster, old, new)
-    check_compressed_folder(cluster, old)
+    if has_feeds:
+        first.stop()
+    else:
+        check_compressed_folder(cluster, old)
     for node in cluster.nodes[1:]:
         node.stop()
     print(

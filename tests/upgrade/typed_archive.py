@@ -1,5 +1,7 @@
 """Writes and checks the archives with typed buckets and zones, which releases have from 0.2.0 on.
 
+Each is a `Scenario` of typed_data.py, storage_data.py or script_data.py.
+
 An archive has a folder for each engine, so that it holds each plugin once. Its two zones were last written while
 the other was down: they have concurrent states, and hints for each other.
 
@@ -9,9 +11,11 @@ Invariant: anti-entropy is off, and no key is read before its replicas agree, so
 import json
 import shutil
 import tempfile
+import time
 from pathlib import Path
 from typing import Any
 
+import shifted_clock
 from archives import ENGINES, differences, hints, pack, readdress, save_addresses, stable, unpack
 from nodes import Cluster, require, until
 from typed_data import Held, Scenario
@@ -31,6 +35,8 @@ def fill(cluster: Cluster, scenario: Scenario, binary: Path) -> Held:
     for data in scenario.data:
         data.write_more(first, held)
     first.lines("backup create --out backup/ --incremental")
+    for data in scenario.data:
+        data.before_cut(cluster)
 
     for node in cluster.nodes:
         node.stop()
@@ -45,6 +51,7 @@ def fill(cluster: Cluster, scenario: Scenario, binary: Path) -> Held:
         # No write has waited for these hints, so a crash could lose the last ones.
         for node in zone:
             node.stop()
+    held["stopped_at_seconds"] = int(time.time()) + 1
     return held
 
 
@@ -64,6 +71,8 @@ def read_each_alone(cluster: Cluster, scenario: Scenario, binary: Path) -> dict[
         node.wait_until_up()
         zones = {each["node"]: each["zone"] for each in node.ask("cluster members")["nodes"]}
         answers[node.name] = {line: stable(node.lines(line)) for line in lines} | {"hints": hints(node), "zones": zones}
+        for data in scenario.data:
+            data.check_alone(node)
         node.stop()
     return answers
 
@@ -80,9 +89,26 @@ def start_empty(cluster: Cluster, binary: Path, engine: str) -> None:
     cluster.start(binary)
 
 
+def reopen(folder: Path, scenario: Scenario, binary: Path, held: Held) -> Cluster:
+    cluster = readdress(folder, binary)
+    if scenario.keeps_its_time:
+        variables = shifted_clock.variables_for(held["stopped_at_seconds"] + 1, folder)
+        for node in cluster.nodes:
+            node.variables = variables
+    return cluster
+
+
 def check_folder(folder: Path, scenario: Scenario, binary: Path) -> None:
     held = json.loads((folder / "held.json").read_text())
-    with readdress(folder, binary) as cluster:
+    with tempfile.TemporaryDirectory(prefix="rejoin-golden-") as copy:
+        shutil.copytree(folder, copy, dirs_exist_ok=True)
+        with reopen(Path(copy), scenario, binary, held) as cluster:
+            for data in scenario.data:
+                data.check_stopped(cluster)
+            for data in scenario.data:
+                data.check_copy(cluster)
+
+    with reopen(folder, scenario, binary, held) as cluster:
         expected = json.loads((folder / "answers.json").read_text())
         changed = list(differences(expected, read_each_alone(cluster, scenario, binary), folder.name))
         require(not changed, "\n".join(changed))
@@ -94,6 +120,9 @@ def check_folder(folder: Path, scenario: Scenario, binary: Path) -> None:
             data.check_reopened(cluster.nodes[-1], held)
             data.check(cluster.nodes[-1], held)
 
+
+def check_backups(folder: Path, scenario: Scenario, binary: Path) -> None:
+    held = json.loads((folder / "held.json").read_text())
     with Cluster(folder / "restored", scenario.members, binary) as cluster:
         start_empty(cluster, binary, folder.name)
         cluster.nodes[0].lines("backup restore ../backup")
@@ -102,15 +131,26 @@ def check_folder(folder: Path, scenario: Scenario, binary: Path) -> None:
             data.check(cluster.nodes[-1], held)
 
 
+def compile_once(folders: list[Path], binary: Path) -> None:
+    """Compiling takes most of the time, so all nodes get the native code that a copy of the first has made."""
+    with tempfile.TemporaryDirectory(prefix="rejoin-golden-") as copy:
+        shutil.copytree(folders[0], copy, dirs_exist_ok=True)
+        with readdress(Path(copy), binary) as cluster:
+            cluster.start(binary, 1)
+            cluster.nodes[0].stop()
+        for folder in folders:
+            for plugins in folder.glob("n?/plugins"):
+                shutil.copytree(Path(copy, "n1/plugins/native"), plugins / "native", dirs_exist_ok=True)
+
+
 def check(archive: Path, scenario: Scenario, binary: Path) -> None:
     with tempfile.TemporaryDirectory(prefix="rejoin-golden-") as name:
         unpack(archive, Path(name))
+        compile_once([Path(name, engine) for engine in ENGINES], binary)
         for engine in ENGINES:
-            # Compiling takes most of the time, so later engines take the native code that the first has made.
-            if engine != ENGINES[0]:
-                for plugins in Path(name, engine).glob("n?/plugins"):
-                    shutil.copytree(Path(name, ENGINES[0], "n1/plugins/native"), plugins / "native")
-            check_folder(Path(name) / engine, scenario, binary)
+            check_folder(Path(name, engine), scenario, binary)
+        for engine in scenario.restored:
+            check_backups(Path(name, engine), scenario, binary)
 
 
 def write_folder(folder: Path, scenario: Scenario, binary: Path) -> None:

@@ -8,6 +8,7 @@ import json
 import time
 from typing import Any
 
+from archives import ENGINES
 from histories import DOCUMENTS, TYPES, History
 from nodes import Cluster, Node, require, until
 
@@ -31,8 +32,20 @@ class Data:
     def write_more(self, node: Node, held: Held) -> None:
         """Before the incremental backup."""
 
+    def before_cut(self, cluster: Cluster) -> None:
+        """After the backups. All nodes run, unless earlier data has stopped one."""
+
     def write_in_cut(self, node: Node, side: str, held: Held) -> None:
         """While only the zone on the side `left` or `right` runs."""
+
+    def check_stopped(self, cluster: Cluster) -> None:
+        """On the release's files, before any node has opened them."""
+
+    def check_copy(self, cluster: Cluster) -> None:
+        """On a copy of those files, which it may change. No node runs yet."""
+
+    def check_alone(self, node: Node) -> None:
+        """At each node, while no other runs."""
 
     def check_reopened(self, node: Node, held: Held) -> None:
         """Only on the release's own folders."""
@@ -250,6 +263,10 @@ class Scenario:
     name: str
     members: int
     data: list[Data]
+    # Whether the nodes' clocks are set back to when the archive was written.
+    keeps_its_time: bool = False
+    # The engines whose backups are restored. A restore checks every plugin again, and a backup is alike on both.
+    restored: tuple[str, ...] = ENGINES
 
 
 def typed_buckets(histories: list[History], copies: int) -> list[Data]:

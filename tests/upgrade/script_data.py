@@ -1,0 +1,163 @@
+"""The data of the archive `scripts`, which releases have from 0.3.0 on: a packed script of each kind.
+
+Invariant: nothing is pushed after the upgrade, and every script has siblings to work on, so the stored plugins run.
+"""
+
+import dataclasses
+import json
+
+from histories import TOP_TEN
+from manual_scripts import require_refused, source_of, texts
+from nodes import Cluster, Node
+from typed_data import Data, Held, Scenario, TypedBucket, require_equal
+
+NEEDS_A_TAG = """export function validate(next) {
+  if (!next.tags?.length) throw Object.assign(new Error("add a tag"), { code: "untagged" });
+}
+"""
+QUORUMS = "--n 2 --r 2 --w 2"
+TAGGED = ('{"tags": ["rust"]}', '{"tags": ["dynamo"]}')
+
+
+def push(node: Node, name: str, source: str) -> None:
+    (node.folder / f"{name}.js").write_text(source)
+    node.lines(f"plugin push {name}.js")
+
+
+def put_while_paused(cluster: Cluster, bucket: str, values: list[bytes]) -> None:
+    """Leaves the values as siblings of the key `unmerged`, in a bucket that merges on put."""
+    node = cluster.nodes[0]
+    node.lines(f"plugin pause {bucket}")
+    cluster.settle()
+    for value in values:
+        node.http(f"{bucket}/keys/unmerged?w=2", put=value)
+    node.lines(f"plugin resume {bucket}")
+    cluster.settle()
+
+
+def require_unmerged(node: Node, bucket: str) -> None:
+    siblings = node.ask(f"cluster record {bucket} unmerged")["siblings"]
+    require_equal(f"the number of siblings of {bucket}/unmerged at {node.name}", len(siblings), 2)
+
+
+@dataclasses.dataclass
+class Resolver(Data):
+    """The script and its bucket have one name. The key `merged` has a merge log."""
+
+    name: str
+    validates: bool
+
+    def records(self) -> list[str]:
+        return [f"{self.name} {key}" for key in ("merged", "unmerged", "split")]
+
+    def create(self, node: Node) -> None:
+        push(node, self.name, source_of("tags") + (NEEDS_A_TAG if self.validates else ""))
+        validator = f" --validator {self.name} --validator-limit wall=2s"
+        limits = "--resolver-limit wall=2s" + (validator if self.validates else "")
+        node.lines(f"bucket create {self.name} {QUORUMS} --resolver {self.name} {limits}")
+
+    def write(self, cluster: Cluster, held: Held) -> None:
+        for value in TAGGED:
+            cluster.nodes[0].lines(f"put {self.name} merged", value)
+        put_while_paused(cluster, self.name, [value.encode() for value in TAGGED])
+
+    def write_in_cut(self, node: Node, side: str, held: Held) -> None:
+        node.lines(f'put {self.name} split {{"tags":["{side}"]}} --w 1')
+
+    def check_alone(self, node: Node) -> None:
+        require_unmerged(node, self.name)
+
+    def check_reopened(self, node: Node, held: Held) -> None:
+        require_equal(f"{self.name}/split", texts(node, self.name, "split"), ['{"tags":["left","right"]}'])
+
+    def check(self, node: Node, held: Held) -> None:
+        for key in ("merged", "unmerged"):
+            require_equal(f"{self.name}/{key}", texts(node, self.name, key), ['{"tags":["dynamo","rust"]}'])
+            merged = node.ask(f'put {self.name} {key} {{"tags":["wasm"]}}')["merged"]["value"]
+            require_equal(f"the merge on put of {self.name}/{key}", merged, '{"tags":["dynamo","rust","wasm"]}')
+        if self.validates:
+            require_refused(node, f"put {self.name} new", '{"tags":[]}', "untagged", f"add a tag ({self.name}.js:6)")
+
+
+class PlainValidator(Data):
+    def records(self) -> list[str]:
+        return ["limited unmerged"]
+
+    def create(self, node: Node) -> None:
+        push(node, "limit", source_of("validate-template"))
+        node.lines(f"bucket create limited {QUORUMS} --validator limit --validator-limit wall=2s")
+
+    def write_more(self, node: Node, held: Held) -> None:
+        for value in "12":
+            node.lines(f"put limited unmerged {value}")
+
+    def check_alone(self, node: Node) -> None:
+        require_unmerged(node, "limited")
+
+    def check(self, node: Node, held: Held) -> None:
+        require_refused(node, "put limited unmerged", json.dumps("x" * 10_000), "the value is too large")
+        node.lines("put limited unmerged 3")
+        require_equal("limited/unmerged", texts(node, "limited", "unmerged"), ["1", "2", "3"])
+        # It is not shown deletes.
+        node.lines("delete limited unmerged")
+
+
+class WriteValidator(Data):
+    """It is asked once for each sibling, and only the second one forbids `paid`."""
+
+    def records(self) -> list[str]:
+        return ["orders unmerged"]
+
+    def create(self, node: Node) -> None:
+        push(node, "orders", source_of("orders"))
+        node.lines(f"bucket create orders {QUORUMS} --validator orders --validator-limit wall=2s")
+
+    def write_more(self, node: Node, held: Held) -> None:
+        for status in ("placed", "shipped"):
+            node.lines(f'put orders unmerged {{"status":"{status}"}}')
+
+    def check_alone(self, node: Node) -> None:
+        require_unmerged(node, "orders")
+
+    def check(self, node: Node, held: Held) -> None:
+        line = "put orders unmerged --replace"
+        require_refused(node, line, '{"status":"paid"}', "a shipped order cannot go back to paid (orders.js:7)")
+        require_refused(node, "delete orders", "unmerged", "orders are never deleted")
+        node.lines(line, '{"status":"shipped"}')
+        require_equal("orders/unmerged", texts(node, "orders", "unmerged"), ['{"status":"shipped"}'])
+
+
+class DataType(TypedBucket):
+    def records(self) -> list[str]:
+        return [*super().records(), f"{self.name} unmerged"]
+
+    def create(self, node: Node) -> None:
+        push(node, self.history.type, source_of(self.history.type))
+        super().create(node)
+
+    def write(self, cluster: Cluster, held: Held) -> None:
+        super().write(cluster, held)
+        put_while_paused(cluster, self.name, [b'{"ann":5,"bo":1}', b'{"ann":2,"cy":3}'])
+
+    def check_alone(self, node: Node) -> None:
+        require_unmerged(node, self.name)
+
+    def check(self, node: Node, held: Held) -> None:
+        super().check(node, held)
+        ranking = [{"player": player, "score": score} for player, score in (("ann", 5), ("cy", 3), ("bo", 1))]
+        self.require_view(node, "unmerged", ranking)
+
+
+SCRIPTS = Scenario(
+    "scripts",
+    # Few nodes, because each compiles every script.
+    2,
+    [
+        Resolver("tags", validates=False),
+        Resolver("labels", validates=True),
+        PlainValidator(),
+        WriteValidator(),
+        DataType("scores", TOP_TEN, "--n 2", 2),
+    ],
+    restored=("redb",),
+)
