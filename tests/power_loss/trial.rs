@@ -18,7 +18,7 @@ use rejoin_storage::durability;
 use rejoin_storage::open::{Durability, EngineOptions, History, OpenError};
 use rejoin_storage::redb_engine::RedbStorage;
 use rejoin_storage::sled_engine::SledStorage;
-use rejoin_testkit::suite;
+use rejoin_testkit::{scratch, suite};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -197,13 +197,8 @@ fn options(durability: Durability) -> EngineOptions {
     }
 }
 
-/// A folder in memory, where there is one: a disk adds nothing here but time.
 fn room() -> Result<TempDir> {
-    let memory = Path::new("/dev/shm");
-    match memory.is_dir() {
-        true => Ok(tempfile::tempdir_in(memory)?),
-        false => Ok(tempfile::tempdir()?),
-    }
+    Ok(tempfile::tempdir_in(scratch::parent())?)
 }
 
 /// Starts this test once more, as the process that is recorded.

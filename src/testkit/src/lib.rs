@@ -7,4 +7,5 @@
 pub mod links;
 pub mod local;
 pub mod proxy;
+pub mod scratch;
 pub mod suite;

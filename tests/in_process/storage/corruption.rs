@@ -16,7 +16,7 @@ use rejoin_storage::open::{Durability, EngineOptions, History, OpenError};
 use rejoin_storage::redb_engine::RedbStorage;
 use rejoin_storage::scrub::Scrubbed;
 use rejoin_storage::sled_engine::SledStorage;
-use rejoin_testkit::suite;
+use rejoin_testkit::{scratch, suite};
 use std::collections::BTreeMap;
 use std::fs;
 use std::ops::Range;
@@ -73,12 +73,7 @@ fn number_from(variable: &str) -> Option<u64> {
 }
 
 fn room() -> TempDir {
-    let memory = Path::new("/dev/shm");
-    let room = match memory.is_dir() {
-        true => tempfile::tempdir_in(memory),
-        false => tempfile::tempdir(),
-    };
-    room.expect("a temporary folder")
+    tempfile::tempdir_in(scratch::parent()).expect("a temporary folder")
 }
 
 fn everything() -> Range<Bytes> {
