@@ -51,7 +51,11 @@ fn warning(name: &str, value: &str, known: &[(String, String)]) -> Option<String
         Some(rest) => most_similar(rest, known),
         // With a wrong prefix, only a name that is otherwise right can be meant for a node.
         None => {
-            let is_near = |variable: &&String| strsim::osa_distance(variable, &canonical) <= 1;
+            // Every variable of the environment comes here, and most names fail the cheap test.
+            let is_near = |variable: &&String| {
+                variable.len().abs_diff(canonical.chars().count()) <= 1
+                    && strsim::osa_distance(variable, &canonical) <= 1
+            };
             Some(known.iter().map(|(variable, _)| variable).find(is_near)?)
         }
     };
