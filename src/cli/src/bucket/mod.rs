@@ -10,6 +10,7 @@ use crate::output::{Format, each, warn_unreached};
 use crate::plugin::list::binding;
 use crate::progress::ProgressLine;
 use crate::staging::when_staged;
+use rejoin_wire::bucket::CALLER_IDS;
 use rejoin_wire::proto::v1 as proto;
 use views::{BucketView, ChangesView, CreationView, RemovalView};
 
@@ -81,16 +82,16 @@ async fn create(
     let has_resolver = properties.resolver.is_some() || data_type.is_some();
     // Checking a plugin, or installing a shipped one, takes longer than other requests.
     let has_plugin = has_resolver || properties.validator.is_some();
-    let properties = Some(proto::Properties {
+    let asked = proto::Properties {
         exact: exact.then_some(true),
         collection_separator: collection_separator.unwrap_or_default(),
         request_ids: request_ids.unwrap_or_default(),
         ..new_properties(properties, data_type, connection).await?
-    });
+    };
     #[allow(deprecated)]
     let request = proto::CreateBucketRequest {
         bucket,
-        properties,
+        properties: Some(asked.clone()),
         replace,
     };
     let reply = if has_plugin {
@@ -116,6 +117,12 @@ async fn create(
     };
     let reply = reply?.into_inner();
     let bucket = reply.bucket.unwrap_or_default();
+    if let Some(option) = ignored_option(&asked, &bucket.properties.clone().unwrap_or_default()) {
+        anyhow::bail!(
+            "this node runs an earlier release, and has created {name} without `{option}`; remove it with `rejoin bucket remove {name}`, and create it again when all nodes are upgraded",
+            name = bucket.bucket
+        );
+    }
     let names = connection.plugin_names(format).await;
     format.print(&CreationView(BucketView::new(&bucket, &names)));
     for warning in &reply.warnings {
@@ -124,6 +131,19 @@ async fn create(
     warn_unreached(reply.nodes_reached, reply.nodes_total);
     warn_too_few_nodes(&bucket, reply.nodes_total);
     Ok(())
+}
+
+/// An option that was asked for and that the bucket lacks. A node ignores the properties of later releases.
+fn ignored_option(asked: &proto::Properties, made: &proto::Properties) -> Option<&'static str> {
+    let options = |properties: &proto::Properties| {
+        [
+            ("--request-ids", properties.request_ids == CALLER_IDS),
+            ("--changes", properties.changes_ms() > 0),
+            ("--keep-expiry", properties.keep_expiry()),
+        ]
+    };
+    let mut pairs = options(asked).into_iter().zip(options(made));
+    pairs.find_map(|((option, is_asked), (_, is_made))| (is_asked && !is_made).then_some(option))
 }
 
 /// A bucket may be made before all the nodes are there that are to keep it.
@@ -371,4 +391,26 @@ fn limits(given: &[GuestLimit]) -> Option<proto::GuestLimits> {
         }
     }
     (!given.is_empty()).then_some(limits)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn property_that_an_earlier_release_drops_is_named() {
+        let plain = proto::Properties::default();
+        let with_feed = proto::Properties {
+            changes_ms: Some(1_000),
+            ..plain.clone()
+        };
+        let asked = proto::Properties {
+            keep_expiry: Some(true),
+            ..with_feed.clone()
+        };
+        assert_eq!(ignored_option(&asked, &plain), Some("--changes"));
+        assert_eq!(ignored_option(&asked, &with_feed), Some("--keep-expiry"));
+        assert_eq!(ignored_option(&asked, &asked), None);
+        assert_eq!(ignored_option(&plain, &asked), None);
+    }
 }
