@@ -13,7 +13,7 @@ use rejoin_core::limits::VALUE_BYTES_MAX;
 use rejoin_core::metadata::grade::Grade;
 use rejoin_sandbox::laws::admission::{
     LiveSet, Terms, examine_binding, examine_live, examine_upload, examine_upload_with,
-    examine_without_search, refused,
+    examine_without_search, refused, upload_covers_binding,
 };
 use rejoin_sandbox::laws::equation::{Equation, Term};
 use rejoin_sandbox::laws::evidence::{Evidence, EvidenceReplay};
@@ -507,6 +507,41 @@ async fn siblings_of_the_bucket_can_show_what_no_sample_does() {
     assert_eq!(found.origin.to_string(), "siblings of the bucket");
     assert_eq!(report.cases_run, 2, "the author's sample, and this one");
     assert_eq!(report.grade(), Some(Grade::Deterministic));
+}
+
+#[tokio::test]
+async fn upload_covers_a_binding_only_under_equal_terms_and_with_lawful_siblings() {
+    let node = Node::open();
+    let upload = node.examine(&of_corpus("greatest-value")).await;
+    let live = ["", "a"].map(|value| Version::value(value, 7)).to_vec();
+    let live = [(Bytes::from_static(b"anna"), live)];
+    let covers = |upload: &LawReport, terms: &Terms, live: &[LiveSet]| {
+        on_a_thread(|| upload_covers_binding(&node.library, upload, terms, live)).unwrap()
+    };
+    let equal = terms(Binding::new(upload.digest), None);
+    assert!(covers(&upload, &equal, &live));
+    let changes: [fn(&mut Terms); 4] = [
+        |terms| terms.resolver.params = Bytes::from_static(b"{}"),
+        |terms| terms.resolver.fuel /= 2,
+        |terms| terms.value_bytes_max /= 2,
+        |terms| terms.validator = Some(terms.resolver.clone()),
+    ];
+    for change in changes {
+        let mut other = equal.clone();
+        change(&mut other);
+        assert!(!covers(&upload, &other, &[]), "{other:?}");
+    }
+
+    let faulty = node.examine(&of_corpus("trap-on-empty")).await;
+    let its_terms = terms(Binding::new(faulty.digest), None);
+    assert!(!covers(&faulty, &its_terms, &[]));
+    assert!(!covers(&upload, &its_terms, &[]));
+    let missed = LawReport {
+        digest: faulty.digest,
+        ..upload
+    };
+    assert!(covers(&missed, &its_terms, &[]));
+    assert!(!covers(&missed, &its_terms, &live));
 }
 
 #[tokio::test]

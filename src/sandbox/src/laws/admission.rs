@@ -172,23 +172,7 @@ pub fn examine_upload_with(
     }
     let own = sampled(samples, |sample| sample.params.clone().into());
     let params = params_for_generic(library, digest, samples)?;
-    let fuel = admitted.description.limits.fuel_or_default();
-    // The law check has states, which a validator of views never gets.
-    let sees_views = admitted.is_updater && admitted.description.sight != ValidatorSight::Stored;
-    let validator = (admitted.roles.validator && !sees_views).then(|| Binding {
-        fuel,
-        ..Binding::new(digest)
-    });
-    let candidate = Candidate {
-        digest,
-        fuel,
-        value_bytes_max: VALUE_BYTES_MAX,
-        validator,
-        is_resolver: admitted.roles.resolver,
-        is_validator: admitted.roles.validator,
-        is_upcaster: admitted.is_upcaster,
-        is_typed: admitted.is_updater,
-    };
+    let candidate = upload_candidate(admitted);
     let checked = check_fixed(
         library,
         admitted,
@@ -205,6 +189,58 @@ pub fn examine_upload_with(
     }
     let report = search(library, admitted, &candidate, &all_params, options, checked)?;
     Ok(with_script_places(library, admitted, report))
+}
+
+/// The terms under which an upload is graded.
+fn upload_candidate(admitted: &Admitted) -> Candidate {
+    let fuel = admitted.description.limits.fuel_or_default();
+    // The law check has states, which a validator of views never gets.
+    let sees_views = admitted.is_updater && admitted.description.sight != ValidatorSight::Stored;
+    let validator = (admitted.roles.validator && !sees_views).then(|| Binding {
+        fuel,
+        ..Binding::new(admitted.digest)
+    });
+    Candidate {
+        digest: admitted.digest,
+        fuel,
+        value_bytes_max: VALUE_BYTES_MAX,
+        validator,
+        is_resolver: admitted.roles.resolver,
+        is_validator: admitted.roles.validator,
+        is_upcaster: admitted.is_upcaster,
+        is_typed: admitted.is_updater,
+    }
+}
+
+/// Whether the report of a resolver's upload also holds for a bucket: it found nothing under the same terms, and the bucket's
+/// siblings break no law. If not, `examine_binding` decides.
+///
+/// Blocks.
+pub fn upload_covers_binding(
+    library: &Library,
+    upload: &LawReport,
+    terms: &Terms,
+    live: &[LiveSet],
+) -> Result<bool, UploadError> {
+    let admitted = library.admitted(terms.resolver.digest);
+    let admitted = admitted.map_err(|failure| unchecked(failure.to_string()))?;
+    let candidate = terms.candidate(&admitted);
+    let tried = Candidate {
+        is_validator: false,
+        ..upload_candidate(&admitted)
+    };
+    let samples = &admitted.description.samples;
+    if upload.digest != admitted.digest
+        || upload.grade() != Some(Grade::Lawful)
+        || candidate != tried
+        || !terms.resolver.params.is_empty()
+        || samples.iter().any(|sample| !sample.params.is_empty())
+    {
+        return Ok(false);
+    }
+    let cases = terms.cases(live.to_vec());
+    let checked = library.turns.share(|| check(library, &candidate, cases));
+    Ok(checked.map_err(aborted)?.failures.is_empty())
 }
 
 /// Grades a resolver under the terms of a bucket, also on siblings that stand there.

@@ -7,17 +7,23 @@
 
 use rejoin_core::limits::resolving::LAW_CHECKS_MAX;
 use rejoin_core::names::Digest;
-use rejoin_sandbox::laws::admission::{LiveSet, Terms, examine_binding, examine_upload, refused};
+use rejoin_sandbox::laws::admission::{
+    LiveSet, Terms, examine_binding, examine_upload, refused, upload_covers_binding,
+};
 use rejoin_sandbox::laws::evidence::Evidence;
 use rejoin_sandbox::laws::report::LawReport;
 use rejoin_sandbox::library::{Admitted, Library};
 use rejoin_sandbox::upload_error::UploadError;
 use rejoin_system::files;
 use rejoin_system::supervisor::blocking;
+use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Semaphore;
 use tokio::task::JoinError;
+
+/// A plugin is usually bound soon after its push. A report takes up to a few hundred KiB.
+const UPLOAD_REPORTS_MAX: usize = 16;
 
 /// Checks plugins and stores the findings.
 pub struct LawCheckRunner {
@@ -25,6 +31,8 @@ pub struct LawCheckRunner {
     evidence: PathBuf,
     /// The job holds its permit, not the caller that waits for it.
     permits: Arc<Semaphore>,
+    /// The reports of the latest uploads to this node, newest first.
+    uploads: Mutex<VecDeque<Arc<LawReport>>>,
 }
 
 impl LawCheckRunner {
@@ -33,13 +41,19 @@ impl LawCheckRunner {
             library,
             evidence: data.join("evidence"),
             permits: Arc::new(Semaphore::new(LAW_CHECKS_MAX)),
+            uploads: Mutex::default(),
         }
     }
 
     /// Grades a plugin that was just admitted. Refuses one that is not deterministic, or fails on its own samples.
     pub async fn check_upload(&self, admitted: Admitted) -> Result<LawReport, UploadError> {
-        self.check(move |library| examine_upload(library, &admitted))
-            .await
+        let report = self
+            .check(move |library| examine_upload(library, &admitted))
+            .await?;
+        let mut uploads = self.uploads();
+        uploads.push_front(Arc::new(report.clone()));
+        uploads.truncate(UPLOAD_REPORTS_MAX);
+        Ok(report)
     }
 
     /// Grades a resolver under the terms of a bucket, also on siblings that `live` finds. The plugins have to be ready.
@@ -48,8 +62,22 @@ impl LawCheckRunner {
         terms: Terms,
         live: impl FnOnce() -> Result<Vec<LiveSet>, UploadError> + Send + 'static,
     ) -> Result<LawReport, UploadError> {
-        self.check(move |library| examine_binding(library, &terms, live()?))
-            .await
+        let is_bound = |report: &&Arc<LawReport>| report.digest == terms.resolver.digest;
+        let upload = self.uploads().iter().find(is_bound).cloned();
+        self.check(move |library| {
+            let live = live()?;
+            match upload {
+                Some(upload) if upload_covers_binding(library, &upload, &terms, &live)? => {
+                    Ok(Arc::unwrap_or_clone(upload))
+                }
+                _ => examine_binding(library, &terms, live),
+            }
+        })
+        .await
+    }
+
+    fn uploads(&self) -> MutexGuard<'_, VecDeque<Arc<LawReport>>> {
+        self.uploads.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Stores the evidence of an incident. Returns its path within the data folder.
