@@ -30,6 +30,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+# As `rejoin dev` has it, so that each plugin is compiled once.
+NATIVE_CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "rejoin/native"
 NAMES = ("n1", "n2", "n3")
 START_TIMEOUT_S = 120
 # Below the ports that the kernel gives to outgoing connections, so that the port of a killed node stays free.
@@ -181,6 +183,7 @@ class Cluster:
             f'peer = "127.0.0.1:{node.peer_port}"',
             "shards = 1",
             "guest_threads = 1",
+            f'native_cache = "{NATIVE_CACHE}"',
             *self.settings.get(node.name, []),
         ]
         lines += self._security(node) if self.tls else ["insecure = true"]

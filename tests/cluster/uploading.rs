@@ -92,8 +92,12 @@ fn compiler_of(parent: &str) -> Option<Pid> {
     })
 }
 
+/// Nodes whose cache cannot be used, so that each has to compile.
 async fn patient(nodes: usize) -> Harness {
-    let settings = [("REJOIN_PLUGIN_BYTES_MAX", "33554432")];
+    let settings = [
+        ("REJOIN_PLUGIN_BYTES_MAX", "33554432"),
+        ("REJOIN_NATIVE_CACHE", "/dev/null"),
+    ];
     Harness::with_settings(StorageEngine::Sled, nodes, 0, &settings).await
 }
 

@@ -15,12 +15,12 @@ use rejoin_system::opaque::Opaque;
 use rejoin_system::supervisor::Supervisor;
 use std::hash::{Hash, Hasher};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 use wasmtime::{
-    Config, Engine, InstanceAllocationStrategy, OptLevel, PoolingAllocationConfig, Strategy,
-    WasmFeatures,
+    Config, Engine, InstanceAllocationStrategy, Module, OptLevel, PoolingAllocationConfig,
+    Strategy, WasmFeatures,
 };
 use xxhash_rust::xxh3::Xxh3;
 
@@ -50,6 +50,8 @@ pub enum EngineError {
 /// The engine of a node: compiled code belongs to it, and it ticks until it is dropped.
 pub struct GuestEngine {
     engine: Opaque<Engine>,
+    /// The code that all scripts share, once one has needed it.
+    pub(crate) script_engine: OnceLock<Module>,
     slots: Slots,
     _ticker: Ticker,
 }
@@ -68,6 +70,7 @@ impl GuestEngine {
         let slots = Slots::new(concurrency);
         Ok(Self {
             engine: Opaque::new(engine),
+            script_engine: OnceLock::new(),
             slots,
             _ticker: ticker,
         })

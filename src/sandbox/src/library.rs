@@ -19,8 +19,9 @@ use crate::guest::updater::TypeCaller;
 use crate::guest::{CallReport, Caller, ParamsError};
 use crate::inspection::{StructureLimits, inspect};
 use crate::instrument::{CodeMap, instrument};
-use crate::native_cache::NativeCache;
 use crate::plugin_store::PluginStore;
+use crate::script::Packer;
+use crate::script_code::SHARED;
 use crate::turns::Turns;
 use crate::upload_error::UploadError;
 use bytes::Bytes;
@@ -55,7 +56,7 @@ pub struct LibrarySettings {
     pub guest_wall_ms: u64,
     /// Of the thread that interrupts guests.
     pub supervisor: Supervisor,
-    /// A private folder in which an author's commands share the native code of uploads. A node has none.
+    /// A private folder in which the processes of one user share native code.
     pub native_cache: Option<PathBuf>,
 }
 
@@ -110,6 +111,8 @@ pub struct Library {
     settings: LibrarySettings,
     /// One admission at a time, so that the count of plugins is believed. Held across compilation.
     admission_lock: Mutex<()>,
+    /// Held while the script engine is compiled, so that it is compiled once.
+    script_engine_lock: Mutex<()>,
     /// Uploads that are no longer what they were on the disk, or not there. They are to be had again from who has them; until
     /// then the native code is all that there is.
     damaged: watch::Sender<BTreeSet<Digest>>,
@@ -157,7 +160,8 @@ impl Library {
         })?;
         // Two more than the workers, for admissions and checks of params beside them.
         let engine = GuestEngine::start(settings.concurrency + 2, &settings.supervisor)?;
-        let compiler = Compiler::new(settings.compiler.clone(), settings.compile.clone());
+        let compiler = Compiler::new(settings.compiler.clone(), settings.compile.clone())
+            .with_cache(settings.native_cache.clone(), engine.compatibility());
         Ok(Self {
             loaded: RwLock::default(),
             engine,
@@ -165,6 +169,7 @@ impl Library {
             compiler,
             settings,
             admission_lock: Mutex::default(),
+            script_engine_lock: Mutex::default(),
             damaged: watch::Sender::default(),
             stopping: AtomicBool::new(false),
             turns: Turns::default(),
@@ -216,6 +221,12 @@ impl Library {
         }
         let _admission_lock = self.admission_lock.lock().await;
         self.restore(digest).await
+    }
+
+    /// What packs scripts. The first call on a machine compiles the script engine, which takes seconds.
+    pub async fn packer(self: &Arc<Self>) -> Result<Packer, UploadError> {
+        let native = self.script_engine().await?;
+        apart(move || Packer::new(&native)).await
     }
 
     /// Answers a question on this thread; at most the wall limit, and the wait for a slot, from now.
@@ -579,7 +590,7 @@ impl Library {
             .plugin_store
             .native(digest, self.engine.compatibility())
             .ok()?;
-        let native = artefact::unseal(&sealed, digest, &self.engine)?;
+        let native = artefact::unseal(&sealed, digest, self.engine.compatibility())?;
         let size_bytes = self.plugin_store.wasm_bytes(digest).ok()?;
         self.load(digest, native, size_bytes, Origin::Stored).ok()
     }
@@ -596,31 +607,54 @@ impl Library {
             Origin::Upload => self.settings.structure.clone(),
             Origin::Stored => StructureLimits::for_stored(),
         };
-        let inspected = move || Ok(inspect(&bytes, &limits)?.into_owned());
-        let component = apart(inspected).await?;
+        let (component, is_script) = apart(move || {
+            let component = inspect(&bytes, &limits)?;
+            Ok(match SHARED.remainder(&bytes, &component) {
+                Some(remainder) => (remainder, true),
+                None => (component.into_owned(), false),
+            })
+        })
+        .await?;
+        if is_script {
+            self.script_engine().await?;
+        }
+        let native = self.compile(&component, origin).await?;
         let library = Arc::clone(self);
-        let cached = apart(move || Ok(library.native_cache().and_then(|cache| cache.get(digest))));
-        let native = match cached.await? {
-            Some(native) => native,
-            None => self.compile(&component, origin).await?,
-        };
+        apart(move || Ok((library.load(digest, &native, size_bytes, origin)?, native))).await
+    }
+
+    /// The native code that all scripts share. It is kept in this library's folder, so that a restart needs no compiler.
+    async fn script_engine(self: &Arc<Self>) -> Result<Vec<u8>, UploadError> {
+        let _script_engine_lock = self.script_engine_lock.lock().await;
+        let library = Arc::clone(self);
+        if let Some(native) = apart(move || Ok(library.stored_script_engine())).await? {
+            return Ok(native);
+        }
+        let native = self.compile(&SHARED.code, Origin::Stored).await?;
         let library = Arc::clone(self);
         apart(move || {
-            let loaded = library.load(digest, &native, size_bytes, origin)?;
-            if let Some(cache) = library.native_cache() {
-                drop(cache.put(digest, &native)); // The next command compiles it again.
-            }
-            Ok((loaded, native))
+            let sealed = artefact::seal(&native, SHARED.digest, library.engine.compatibility());
+            let kept = library.plugin_store.put_script_engine(&sealed);
+            kept.map(|()| native).map_err(disk)
         })
         .await
     }
 
-    fn native_cache(&self) -> Option<NativeCache<'_>> {
-        Some(NativeCache {
-            folder: self.settings.native_cache.as_deref()?,
-            engine: &self.engine,
-            plugin_bytes: self.settings.structure.plugin_bytes,
-        })
+    fn stored_script_engine(&self) -> Option<Vec<u8>> {
+        let sealed = self.plugin_store.script_engine().ok()?;
+        artefact::unseal(&sealed, SHARED.digest, self.engine.compatibility()).map(<[u8]>::to_vec)
+    }
+
+    fn load_script_engine(&self) -> Result<(), UploadError> {
+        if self.engine.script_engine.get().is_none() {
+            let native = self.stored_script_engine();
+            let module = native
+                .ok_or_else(|| "the native code of the script engine is damaged".to_owned())
+                .and_then(|native| artefact::load_module(&native, self.engine.wasmtime()))
+                .map_err(|message| UploadError::CompilerBroken { message })?;
+            self.engine.script_engine.get_or_init(|| module);
+        }
+        Ok(())
     }
 
     async fn compile(&self, component: &[u8], origin: Origin) -> Result<Vec<u8>, UploadError> {
@@ -643,6 +677,11 @@ impl Library {
         let component = artefact::load(native, &self.engine);
         // Sound native code that does not load wants more instances or tables than the pool has.
         let component = component.map_err(|message| UploadError::CompileRefused { message })?;
+        let wanted = component.component_type();
+        let wanted = wanted.get_import(self.engine.wasmtime(), &SHARED.import_name);
+        if wanted.is_some() {
+            self.load_script_engine()?;
+        }
         let (plugin, description) = introduce(&self.engine, digest, &component)?;
         if let (Some(message), Origin::Upload) = (description.extras_error.clone(), origin) {
             return Err(UploadError::Description { message });
@@ -681,8 +720,8 @@ impl Library {
     }
 
     fn keep_native(&self, digest: Digest, native: &[u8]) -> std::io::Result<()> {
-        let sealed = artefact::seal(native, digest, &self.engine);
         let engine = self.engine.compatibility();
+        let sealed = artefact::seal(native, digest, engine);
         self.plugin_store.put_native(digest, engine, &sealed)
     }
 

@@ -3,6 +3,7 @@
 //! ```text
 //! plugins/<digest>.wasm                         as uploaded, named by its SHA-256
 //! plugins/native/<digest>.<engine>.native       sealed by `artefact`, mode 0700, never leaves the node
+//! plugins/native/script-engine.native           the same, for the code that all scripts share
 //! ```
 //! Blocking file access; interprets nothing.
 //!
@@ -13,6 +14,8 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+
+const SCRIPT_ENGINE: &str = "script-engine.native";
 
 /// Plugins on disk.
 pub(super) struct PluginStore {
@@ -93,6 +96,14 @@ impl PluginStore {
     pub(super) fn put_native(&self, digest: Digest, engine: u64, bytes: &[u8]) -> io::Result<()> {
         self.remove_native(digest)?;
         write_whole(&self.native, &self.native_path(digest, engine), bytes)
+    }
+
+    pub(super) fn script_engine(&self) -> io::Result<Vec<u8>> {
+        fs::read(self.native.join(SCRIPT_ENGINE))
+    }
+
+    pub(super) fn put_script_engine(&self, bytes: &[u8]) -> io::Result<()> {
+        write_whole(&self.native, &self.native.join(SCRIPT_ENGINE), bytes)
     }
 
     pub(super) fn remove_native(&self, digest: Digest) -> io::Result<()> {

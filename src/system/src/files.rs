@@ -8,7 +8,7 @@ use rustix::fs::{Mode, OFlags};
 use std::fs::{self, DirBuilder, OpenOptions, Permissions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The permission bits for group and others.
 const OTHERS: u32 = 0o077;
@@ -39,6 +39,17 @@ pub fn write(path: &Path, bytes: impl AsRef<[u8]>) -> io::Result<()> {
 /// Creates a folder and its missing parents, for their owner alone. An existing folder is not changed.
 pub fn make_folder(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)
+}
+
+/// The folder in which this user's commands and local clusters share native code. `None` for a user without a home.
+pub fn native_cache() -> Option<PathBuf> {
+    let folder = |name| {
+        let path = PathBuf::from(std::env::var_os(name)?);
+        // Configuration files hold text.
+        (path.is_absolute() && path.to_str().is_some()).then_some(path)
+    };
+    let caches = folder("XDG_CACHE_HOME").or_else(|| Some(folder("HOME")?.join(".cache")))?;
+    Some(caches.join("rejoin/native"))
 }
 
 /// Removes the permissions of group and others from a file or folder. Does not change a symbolic link.

@@ -239,6 +239,7 @@ impl LocalCluster {
             routes: others.map(route).collect(),
             insecure: self.plan.certificates.is_empty(),
             tls: self.plan.certificates.get(place).cloned(),
+            native_cache: files::native_cache(),
             ..Config::plain(self.nodes[place].name.clone(), self.folder(place))
         };
         let file = self.config_file(place);

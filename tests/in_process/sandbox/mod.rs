@@ -23,6 +23,7 @@ mod plugins;
 mod refusals;
 mod running;
 mod scripts;
+mod shared_code;
 mod shipped;
 mod stored;
 mod structured_faults;

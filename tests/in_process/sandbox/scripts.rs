@@ -1,5 +1,6 @@
 //! Scripts that are packed into plugins: what is refused, and what becomes of awkward values.
 
+use super::plugins::{compiler, open};
 use bytes::Bytes;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
@@ -12,10 +13,11 @@ use rejoin_core::reconcile::answer::{Answer, GuestFailure, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_sandbox::laws::admission::examine_upload;
 use rejoin_sandbox::library::{Admitted, Library, LibrarySettings};
-use rejoin_sandbox::script::{FIRST_VERSION, Script, source_of};
-use std::sync::Arc;
+use rejoin_sandbox::script::{FIRST_VERSION, Packer, Script, source_of};
+use rejoin_system::files;
+use std::sync::{Arc, LazyLock};
 
-const TAGS: &str = r#"export const examples = [{ tags: ["a"] }, { tags: ["b", "c"] }];
+pub const TAGS: &str = r#"export const examples = [{ tags: ["a"] }, { tags: ["b", "c"] }];
 export function merge(a, b) {
   return { tags: [...new Set([...a.tags, ...b.tags])].sort() };
 }
@@ -30,9 +32,7 @@ struct Loaded {
 impl Loaded {
     async fn new(source: &str) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
-        let settings =
-            LibrarySettings::new(env!("CARGO_BIN_EXE_rejoin").into(), 1, PLUGIN_BYTES_DEFAULT);
-        let library = Arc::new(Library::open(folder.path(), settings).expect("a library"));
+        let library = open(folder.path(), script_settings());
         let admitted = library.admit(pack(source).expect("it is packed")).await;
         Self {
             admitted: admitted.expect("it is admitted"),
@@ -69,10 +69,27 @@ impl Loaded {
     }
 }
 
-fn pack(source: impl AsRef<[u8]>) -> Result<Bytes, String> {
+pub fn script_settings() -> LibrarySettings {
+    LibrarySettings {
+        native_cache: files::native_cache(),
+        ..LibrarySettings::new(compiler(), 1, PLUGIN_BYTES_DEFAULT)
+    }
+}
+
+/// Made on a thread of its own, because the first caller may be within a runtime.
+static PACKER: LazyLock<Packer> = LazyLock::new(|| {
+    let making = std::thread::spawn(|| {
+        let folder = tempfile::tempdir().expect("a folder");
+        let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+        runtime.block_on(open(folder.path(), script_settings()).packer())
+    });
+    making.join().expect("no panic").expect("a packer")
+});
+
+pub fn pack(source: impl AsRef<[u8]>) -> Result<Bytes, String> {
     let script = Script::new("rule.js", source.as_ref());
     script
-        .and_then(|script| script.pack(FIRST_VERSION))
+        .and_then(|script| script.pack(&PACKER, FIRST_VERSION))
         .map_err(|error| error.to_string())
 }
 

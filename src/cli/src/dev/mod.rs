@@ -6,15 +6,20 @@ mod faults;
 use crate::arguments::Dev;
 use crate::connection::Connection;
 use crate::output::Format;
+use crate::plugin::offline::OfflineLibrary;
 use crate::serve::Signals;
 use anyhow::Context as _;
+use futures_util::FutureExt as _;
+use rejoin_core::limits::PLUGIN_BYTES_DEFAULT;
 use rejoin_server::config::StorageEngine;
+use rejoin_system::files;
 use rejoin_system::platform::HAS_DURABLE_WRITES;
 use rejoin_testkit::local::{ClusterPlan, LocalCluster, Wiring, nodes_in, zones_in_turns};
 use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeSet;
 use std::fmt::{self, Display, Formatter};
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::time::Duration;
 
 const PLUGIN_FILE: &str = "shopping-cart.wasm";
@@ -54,9 +59,12 @@ pub async fn run(dev: Dev, format: Format) -> anyhow::Result<()> {
         format.note("Type `isolate n1` to cut a node off from the others, and `heal` to undo it.");
         commands = Some(faults::read_commands()?);
     }
+    let mut preparing = pin!(prepare_scripts().fuse());
     let failed_node = loop {
         let ended = tokio::select! {
             _ = signals.received() => break None,
+            // A node that needs the engine compiles it itself, and reports what goes wrong.
+            _ = &mut preparing => continue,
             ended = cluster.ended() => ended?,
             Some(command) = async { commands.as_mut()?.recv().await } => {
                 faults::execute(command, &cluster, format);
@@ -81,6 +89,15 @@ pub async fn run(dev: Dev, format: Format) -> anyhow::Result<()> {
         None => Ok(()),
         Some(ended) => anyhow::bail!("{ended}; see the logs in {}", folder.display()),
     }
+}
+
+/// Puts the script engine into the cache that the nodes share, while the user reads the addresses.
+async fn prepare_scripts() -> anyhow::Result<()> {
+    if files::native_cache().is_some() {
+        let offline = OfflineLibrary::open(PLUGIN_BYTES_DEFAULT)?;
+        offline.library.packer().await?;
+    }
+    Ok(())
 }
 
 /// Waits until the nodes know each other. Before that they refuse what needs the cluster's version, such as a data type.

@@ -132,7 +132,7 @@ async fn check_with(bytes: &[u8], plugin_bytes_max: usize) -> anyhow::Result<Com
     };
     let component: Bytes = inspect(bytes, &limits)?.into_owned().into();
     let names = Names::read(&component)?;
-    let offline = OfflineLibrary::for_project(plugin_bytes_max)?;
+    let offline = OfflineLibrary::open(plugin_bytes_max)?;
     let begun = Instant::now();
     let admitted = offline.library.admit(component.clone()).await?;
     Ok(Component {

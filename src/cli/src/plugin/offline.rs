@@ -8,8 +8,9 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use rejoin_sandbox::library::{Admitted, Library, LibrarySettings};
 use rejoin_sandbox::script::{FIRST_VERSION, Script, script_stem};
+use rejoin_system::files;
 use rejoin_system::supervisor::blocking;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 /// Plugins that are tried on this machine.
@@ -22,28 +23,10 @@ pub struct OfflineLibrary {
 impl OfflineLibrary {
     /// Takes uploads of so many bytes, as a node does whose operator set that limit.
     pub fn open(plugin_bytes_max: usize) -> anyhow::Result<Self> {
-        Self::with_cache(plugin_bytes_max, None)
-    }
-
-    /// The same for the plugin of a project, which `build` and `test` compile only once between them.
-    pub fn for_project(plugin_bytes_max: usize) -> anyhow::Result<Self> {
-        let set = |name| {
-            std::env::var_os(name)
-                .map(PathBuf::from)
-                .filter(|path| path.is_absolute())
-        };
-        let caches = set("XDG_CACHE_HOME").or_else(|| Some(set("HOME")?.join(".cache")));
-        Self::with_cache(
-            plugin_bytes_max,
-            caches.map(|caches| caches.join("rejoin/native")),
-        )
-    }
-
-    fn with_cache(plugin_bytes_max: usize, native_cache: Option<PathBuf>) -> anyhow::Result<Self> {
         let folder = tempfile::tempdir().context("making a temporary folder")?;
         let compiler = std::env::current_exe().context("finding the compiler of plugins")?;
         let settings = LibrarySettings {
-            native_cache,
+            native_cache: files::native_cache(),
             ..LibrarySettings::new(compiler, 1, plugin_bytes_max)
         };
         Ok(Self {
@@ -56,7 +39,9 @@ impl OfflineLibrary {
         let mut bytes = read(file)?;
         if let Some(name) = script_name(file) {
             let script = Script::new(&name, &bytes)?;
-            bytes = blocking("packing a script", move || script.pack(FIRST_VERSION)).await??;
+            let packer = self.library.packer().await?;
+            let pack = move || script.pack(&packer, FIRST_VERSION);
+            bytes = blocking("packing a script", pack).await??;
         }
         Ok(self.library.admit(bytes).await?)
     }

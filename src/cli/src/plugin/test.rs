@@ -40,16 +40,13 @@ pub async fn run(test: TestPlugin, format: Format) -> anyhow::Result<()> {
     let bytes_max = test
         .plugin_bytes_max
         .map_or(Ok(PLUGIN_BYTES_DEFAULT), usize::try_from)?;
-    let offline = if test.path.is_dir() {
-        if freshness::is_stale(&test.path) {
-            errln!("the sources have changed since the last build; building again");
-            build::refresh(&test.path, format).await?;
-        }
-        OfflineLibrary::for_project(bytes_max)?
-    } else {
+    if !test.path.is_dir() {
         freshness::warn_if_stale(&file);
-        OfflineLibrary::open(bytes_max)?
-    };
+    } else if freshness::is_stale(&test.path) {
+        errln!("the sources have changed since the last build; building again");
+        build::refresh(&test.path, format).await?;
+    }
+    let offline = OfflineLibrary::open(bytes_max)?;
     let mut progress = ProgressLine::new(format);
     let started = Instant::now();
     let admitted = progress.counting("compiling", offline.admit(&file)).await?;

@@ -93,7 +93,12 @@ fn read() -> Result<Vec<u8>, String> {
 
 fn compile(component: &[u8]) -> Result<Vec<u8>, String> {
     let engine = wasmtime::Engine::new(&tunables()).map_err(|error| format!("{error:#}"))?;
-    let artefact = engine.precompile_component(component);
+    // Only the script engine comes as a core module.
+    let artefact = if wasmparser::Parser::is_core_wasm(component) {
+        engine.precompile_module(component)
+    } else {
+        engine.precompile_component(component)
+    };
     artefact.map_err(|error| format!("{error:#}"))
 }
 

@@ -6,81 +6,35 @@
 //!
 //! Invariant: what a compilation costs the node is bounded, whatever the component is.
 
+mod budget;
+mod cache;
 pub mod child;
 
+pub use budget::CompileBudget;
+
 use crate::upload_error::UploadError;
-use rejoin_core::limits::{
-    ARTEFACT_BYTES_MAX, COMPILE_CPU_S, COMPILE_MEMORY_BYTES, COMPILE_WALL_MS, PLUGIN_BYTES_DEFAULT,
-};
+use cache::CacheEntry;
+use rejoin_core::limits::ARTEFACT_BYTES_MAX;
+use rejoin_core::names::Digest;
 use rejoin_system::running_time::timeout;
+use rejoin_system::supervisor::blocking;
+use sha2::{Digest as _, Sha256};
 use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
 use tokio::sync::Semaphore;
-
-/// The binary of `cargo run` compiles several times slower, and must accept the plugins that a release accepts.
-const SLOWNESS: u64 = if cfg!(debug_assertions) { 3 } else { 1 };
-
-/// What one compilation may cost.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CompileBudget {
-    pub cpu_s: u64,
-    pub memory_bytes: u64,
-    pub wall_ms: u64,
-}
-
-impl Default for CompileBudget {
-    fn default() -> Self {
-        Self {
-            cpu_s: COMPILE_CPU_S,
-            memory_bytes: COMPILE_MEMORY_BYTES,
-            wall_ms: COMPILE_WALL_MS,
-        }
-    }
-}
-
-impl CompileBudget {
-    /// The budget of a node that takes uploads of so many bytes: an operator who takes larger ones than most grants more.
-    pub fn for_uploads_upto(plugin_bytes: usize) -> Self {
-        let plain = Self::default();
-        let factor = (plugin_bytes / PLUGIN_BYTES_DEFAULT).max(1) as u64;
-        Self {
-            cpu_s: plain.cpu_s * factor * SLOWNESS,
-            memory_bytes: plain.memory_bytes * factor,
-            wall_ms: plain.wall_ms * factor * SLOWNESS,
-        }
-    }
-
-    /// The budget for a plugin that was accepted before: the most that any release has granted an upload.
-    pub fn for_stored() -> Self {
-        let plain = Self::default();
-        Self {
-            cpu_s: plain.cpu_s * 16,
-            memory_bytes: plain.memory_bytes * 4,
-            wall_ms: plain.wall_ms * 16,
-        }
-    }
-
-    /// What compiling so many bytes may cost. A small file gets the plain budget, so that a bomb of some kilobytes costs no
-    /// more than ever. Python's 18 MB were measured to take 15 to 20 s of CPU time, and less memory than the plain budget.
-    fn of_upload(&self, bytes: usize) -> Self {
-        let factor = 1 + bytes.saturating_sub(1 << 20).div_ceil(4 << 20) as u64;
-        Self {
-            cpu_s: self.cpu_s * factor,
-            memory_bytes: self.memory_bytes,
-            wall_ms: self.wall_ms * factor,
-        }
-    }
-}
 
 /// Starts one child after the other.
 pub struct Compiler {
     executable: PathBuf,
     budget: CompileBudget,
     turn: Semaphore,
+    /// The folder of the cache, and `GuestEngine::compatibility`.
+    cache: Option<(PathBuf, u64)>,
 }
 
 /// Of what a child says about a failure, this much is read.
@@ -93,6 +47,15 @@ impl Compiler {
             executable,
             budget,
             turn: Semaphore::new(1),
+            cache: None,
+        }
+    }
+
+    /// Shares its results with the other processes of this user that have the same folder.
+    pub(crate) fn with_cache(self, folder: Option<PathBuf>, compatibility: u64) -> Self {
+        Self {
+            cache: folder.map(|folder| (folder, compatibility)),
+            ..self
         }
     }
 
@@ -107,13 +70,51 @@ impl Compiler {
         component: &[u8],
         budget: &CompileBudget,
     ) -> Result<Vec<u8>, UploadError> {
+        let budget = budget.of_upload(component.len());
+        let entry = self.cache_entry(component).await;
+        if let Some(native) = cached(entry.as_ref(), &budget).await {
+            return Ok(native);
+        }
         // The semaphore is never closed; if it were, compiling without a turn would still be right.
         let _turn = self.turn.acquire().await.ok();
-        let budget = budget.of_upload(component.len());
+        let Some(entry) = entry else {
+            return self.run_child(component, &budget).await;
+        };
+        let _claim = entry.claim().await;
+        if let Some(native) = cached(Some(&entry), &budget).await {
+            return Ok(native);
+        }
+        let native = self.run_child(component, &budget).await?;
+        let written = blocking("writing to the cache of native code", move || {
+            if let Err(error) = entry.write(&native, &budget) {
+                let folder = entry.folder.display();
+                tracing::warn!(%folder, %error, "the cache of native code cannot be used");
+            }
+            native
+        });
+        written.await.map_err(|error| broken(error.to_string()))
+    }
+
+    async fn cache_entry(&self, component: &[u8]) -> Option<CacheEntry> {
+        let (folder, compatibility) = self.cache.clone()?;
+        let component = Arc::<[u8]>::from(component);
+        let hashed = blocking("hashing a plugin", move || Sha256::digest(component));
+        Some(CacheEntry {
+            folder,
+            input: Digest(hashed.await.ok()?.into()),
+            compatibility,
+        })
+    }
+
+    async fn run_child(
+        &self,
+        component: &[u8],
+        budget: &CompileBudget,
+    ) -> Result<Vec<u8>, UploadError> {
         let wall = Duration::from_millis(budget.wall_ms);
-        let mut child = self.start(&budget)?;
+        let mut child = self.start(budget)?;
         match timeout(wall, converse(&mut child, component)).await {
-            Ok(Ok(said)) => self.judge(said, &budget),
+            Ok(Ok(said)) => self.judge(said, budget),
             Ok(Err(error)) => Err(broken(format!("its compiler process was lost: {error}"))),
             Err(_) => {
                 // Dropping the child would kill it too, but not wait until it is gone.
@@ -176,6 +177,14 @@ impl Compiler {
             ))),
         }
     }
+}
+
+async fn cached(entry: Option<&CacheEntry>, budget: &CompileBudget) -> Option<Vec<u8>> {
+    let (entry, budget) = (entry?.clone(), budget.clone());
+    let read = blocking("reading the cache of native code", move || {
+        entry.read(&budget)
+    });
+    read.await.ok()?
 }
 
 /// A child that a signal ended has met a limit: it has no other business with signals.

@@ -13,6 +13,7 @@ use super::wit_types::{
 };
 use crate::engine::GuestEngine;
 use crate::guest::wit_types::UpgradeGiven;
+use crate::script_code::SHARED;
 use crate::upload_error::UploadError;
 use rejoin_core::bucket::ValidatorSight;
 use rejoin_core::limits::PLUGIN_NAME_BYTES_MAX;
@@ -109,7 +110,12 @@ impl Plugin {
         component: &Component,
     ) -> Result<Self, UploadError> {
         let mut linker = Linker::new(engine.wasmtime());
-        let pre = host::link(&mut linker).and_then(|()| linker.instantiate_pre(component));
+        let mut linked = host::link(&mut linker);
+        // An upload cannot import it: `inspection` allows only the log.
+        if let Some(module) = engine.script_engine.get() {
+            linked = linked.and_then(|()| linker.root().module(&SHARED.import_name, module));
+        }
+        let pre = linked.and_then(|()| linker.instantiate_pre(component));
         let pre = pre.map_err(|error| UploadError::WrongShape {
             function: "log.emit",
             message: format!("{error:#}"),

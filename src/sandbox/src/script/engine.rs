@@ -1,20 +1,18 @@
 //! Runs the JavaScript engine of `plugins/script` in this process, for packing only.
 //!
-//! The engine is part of this binary, so compiling it needs no child process. A script is only its input.
+//! A script is only its input.
 //!
 //! Invariant: every call is bounded by fuel and memory, and its outcome depends on nothing but its arguments.
 
 use super::refusal::refused;
-use crate::engine::tunables;
+use crate::script_code::{MEMORY_IMPORT, SHARED};
 use crate::upload_error::UploadError;
 use rejoin_core::limits::GUEST_MEMORY_BYTES_MAX;
-use std::sync::LazyLock;
 use wasmtime::{
-    Caller, Engine, Extern, Instance, Linker, Memory, Module, Store, StoreLimits,
+    Caller, Extern, Instance, Linker, Memory, MemoryType, Module, Store, StoreLimits,
     StoreLimitsBuilder, Trap, WasmParams, WasmResults,
 };
 
-pub(super) const ENGINE: &[u8] = include_bytes!("../../script/engine.wasm");
 const MEMORY: &str = "cm32p2_memory";
 /// Fuel of the steps that run none of a script's code.
 const OWN_FUEL: u64 = 1_000_000_000;
@@ -43,13 +41,6 @@ pub(super) static ANALYSIS_MODULES: [RuntimeModule; 11] = modules!(
     "analysis/analysis.js"
 );
 
-/// Compiled at the first push of a script.
-static COMPILED: LazyLock<Result<Module, String>> = LazyLock::new(|| {
-    let engine = Engine::new(tunables().epoch_interruption(false));
-    let module = engine.and_then(|engine| Module::from_binary(&engine, ENGINE));
-    module.map_err(|error| format!("{error:#}"))
-});
-
 /// One instance of the engine.
 pub(super) struct ScriptEngine {
     store: Store<EngineHost>,
@@ -65,13 +56,10 @@ struct EngineHost {
 
 impl ScriptEngine {
     /// Starts an instance, and evaluates these modules in it.
-    pub(super) fn start(modules: &[RuntimeModule]) -> Result<Self, UploadError> {
-        let broken = |message| UploadError::CompilerBroken { message };
-        let module = COMPILED
-            .as_ref()
-            .map_err(|message| broken(message.clone()))?;
-        Self::try_start(module, modules)
-            .map_err(|error| broken(format!("its JavaScript engine did not start: {error:#}")))
+    pub(super) fn start(module: &Module, modules: &[RuntimeModule]) -> Result<Self, UploadError> {
+        Self::try_start(module, modules).map_err(|error| UploadError::CompilerBroken {
+            message: format!("its JavaScript engine did not start: {error:#}"),
+        })
     }
 
     /// Calls an export of the last module.
@@ -111,12 +99,17 @@ impl ScriptEngine {
         let mut store = Store::new(module.engine(), host);
         store.limiter(|host| &mut host.limits);
         store.set_fuel(OWN_FUEL)?;
+        // No clock raises the epoch of this engine.
+        store.set_epoch_deadline(1);
         let mut linker = Linker::new(module.engine());
         linker.func_wrap("cm32p2|rejoin:plugin/log@1", "emit", emit)?;
+        let pages = u32::try_from(SHARED.parts.pages)?;
+        let memory = Memory::new(&mut store, MemoryType::new(pages, None))?;
+        for (address, data) in &SHARED.parts.data {
+            memory.write(&mut store, *address, data)?;
+        }
+        linker.define(&store, MEMORY_IMPORT.0, MEMORY_IMPORT.1, memory)?;
         let instance = linker.instantiate(&mut store, module)?;
-        let Some(memory) = instance.get_memory(&mut store, MEMORY) else {
-            wasmtime::bail!("it exports no memory");
-        };
         let mut engine = Self {
             store,
             instance,

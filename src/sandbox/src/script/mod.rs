@@ -1,7 +1,7 @@
 //! Packs one JavaScript file into an ordinary plugin (`docs/scripts.md`).
 //!
 //! The engine of `plugins/script` first analyses the script. A second instance then runs its top level, and its memory becomes the
-//! data of the plugin. Nothing after that knows of scripts: the result is inspected, compiled and graded like any upload.
+//! data of the plugin. The result is inspected and graded like any upload; `script_code` saves compiling it.
 //!
 //! Invariant: a release packs the same file and version into the same bytes on every node.
 
@@ -9,6 +9,8 @@ mod engine;
 mod refusal;
 mod snapshot;
 
+use crate::artefact;
+use crate::engine::tunables;
 use crate::guest::check_name;
 use crate::upload_error::UploadError;
 use bytes::Bytes;
@@ -16,6 +18,7 @@ use engine::{ANALYSIS_MODULES, PLUGIN_MODULES, ScriptEngine};
 use refusal::refused;
 use serde::Deserialize;
 use serde_json::json;
+use wasmtime::{Engine, Module};
 
 pub use snapshot::source_of;
 
@@ -40,6 +43,10 @@ pub struct Script {
     file: String,
 }
 
+/// The compiled engine, from `Library::packer`.
+#[derive(Clone)]
+pub struct Packer(Module);
+
 /// An answer of `analysis/analysis.js`.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -59,6 +66,17 @@ pub fn script_stem(file: &str) -> Option<&str> {
         .iter()
         .any(|known| extension.eq_ignore_ascii_case(known));
     is_script.then_some(stem)
+}
+
+impl Packer {
+    /// It has a Wasmtime engine of its own, so that it takes nothing from the pool of the guests.
+    pub(crate) fn new(native: &[u8]) -> Result<Self, UploadError> {
+        let engine = Engine::new(&tunables()).map_err(|error| format!("{error:#}"));
+        let module = engine.and_then(|engine| artefact::load_module(native, &engine));
+        module
+            .map(Self)
+            .map_err(|message| UploadError::CompilerBroken { message })
+    }
 }
 
 impl Script {
@@ -94,9 +112,9 @@ impl Script {
     }
 
     /// The plugin, as a core module. Blocks for seconds.
-    pub fn pack(&self, version: &str) -> Result<Bytes, UploadError> {
-        let (plan, functions) = self.analyse()?;
-        let mut engine = ScriptEngine::start(&PLUGIN_MODULES)?;
+    pub fn pack(&self, packer: &Packer, version: &str) -> Result<Bytes, UploadError> {
+        let (plan, functions) = self.analyse(packer)?;
+        let mut engine = ScriptEngine::start(&packer.0, &PLUGIN_MODULES)?;
         let request = json!({
             "name": self.name,
             "version": version,
@@ -109,8 +127,8 @@ impl Script {
     }
 
     /// Returns the plan for `runtime/plugin.js`, and the functions that the script exports.
-    fn analyse(&self) -> Result<(String, Vec<String>), UploadError> {
-        let mut engine = ScriptEngine::start(&ANALYSIS_MODULES)?;
+    fn analyse(&self, packer: &Packer) -> Result<(String, Vec<String>), UploadError> {
+        let mut engine = ScriptEngine::start(&packer.0, &ANALYSIS_MODULES)?;
         let request = json!({ "file": self.file, "source": self.source });
         let first = Finding::parse(&engine.call("analyze", &request.to_string(), LOAD_FUEL)?)?;
         let mut plan = first.plan.unwrap_or_default();

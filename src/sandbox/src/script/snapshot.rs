@@ -2,8 +2,8 @@
 //!
 //! The engine's one global is its stack pointer, which every call restores, so the memory is its whole state.
 
-use super::engine::ENGINE;
 use super::refusal::refused;
+use crate::script_code::ENGINE;
 use crate::upload_error::UploadError;
 use bytes::Bytes;
 use wasm_encoder::{

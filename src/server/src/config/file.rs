@@ -14,7 +14,13 @@ const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 /// The key that makes the file's paths relative to its own folder. It describes the file, so it is not a setting.
 const RELATIVE_TO_FILE: &str = "relative_to_file";
 /// The fields outside `[tls]` and `[access]` that hold a path.
-const PATHS: [&str; 4] = ["data", "join_token_file", "metrics_token_file", "otlp.ca"];
+const PATHS: [&str; 5] = [
+    "data",
+    "join_token_file",
+    "metrics_token_file",
+    "native_cache",
+    "otlp.ca",
+];
 
 /// The text of a configuration file.
 pub struct ConfigFile {
@@ -88,5 +94,20 @@ fn resolve_paths(table: &mut Map<String, Value>, prefix: &str, folder: &Path) {
             ValueKind::String(path) if is_path => *path = folder.join(&*path).display().to_string(),
             _ => {}
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cache_of_native_code_is_relative_to_the_file_like_other_paths() {
+        let file = ConfigFile {
+            path: "/etc/rejoin/node.toml".into(),
+            text: "relative_to_file = true\nnative_cache = 'cache'".to_owned(),
+        };
+        let values = file.values().expect("it is TOML");
+        assert_eq!(values["native_cache"].to_string(), "/etc/rejoin/cache");
     }
 }

@@ -141,6 +141,9 @@ pub struct Config {
     /// Bytes of an uploaded plugin. More than 1 MiB also raises the budget of its compilation.
     #[serde(default = "defaults::plugin_bytes", with = "size")]
     pub plugin_bytes_max: usize,
+    /// A private folder in which the nodes and commands of one user share the native code of plugins.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub native_cache: Option<PathBuf>,
     /// Bytes of database pages and records kept in memory.
     #[serde(default = "defaults::cache_bytes")]
     pub cache_bytes: CacheSize,
@@ -246,6 +249,7 @@ impl Config {
             shards: 0,
             guest_threads: 0,
             plugin_bytes_max: defaults::plugin_bytes(),
+            native_cache: None,
             cache_bytes: defaults::cache_bytes(),
             compression: ValueCompression::default(),
             quarantine: defaults::yes(),

@@ -117,6 +117,7 @@ impl Bootstrap {
         let compiler = platform::running_program().context("finding the compiler of plugins")?;
         let settings = LibrarySettings {
             supervisor: supervisor.clone(),
+            native_cache: config.native_cache.clone(),
             ..LibrarySettings::new(compiler, threads, config.plugin_bytes_max)
         };
         let library = Arc::new(Library::open(&config.data, settings)?);

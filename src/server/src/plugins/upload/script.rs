@@ -56,7 +56,10 @@ impl Plugins {
 
     async fn pack(&self, script: Script) -> Result<Bytes, UploadError> {
         let version = self.membership.catalog().next_version(&script.name);
-        let packed = self.law_checks().in_turn(move |_| script.pack(&version));
+        let packer = self.library().packer().await?;
+        let packed = self
+            .law_checks()
+            .in_turn(move |_| script.pack(&packer, &version));
         packed.await.map_err(|error| UploadError::CompilerBroken {
             message: format!("packing the script ended early: {error}"),
         })?
