@@ -72,7 +72,7 @@ impl KeyClient {
 
     async fn apply(&self, client: &Client, mut message: proto::ApplyRequest) -> Answer {
         let mut apply = client
-            .bucket(&take(&mut message.bucket))
+            .bucket(take(&mut message.bucket))
             .apply(take(&mut message.key), take(&mut message.operation))
             .request_id(take(&mut message.request_id))
             .condition(take(&mut message.condition).try_into().expect("known"))
@@ -263,7 +263,7 @@ impl KeyClient {
 
 async fn delete(client: &Client, mut message: proto::DeleteRequest) -> Answer {
     let delete = client
-        .bucket(&take(&mut message.bucket))
+        .bucket(take(&mut message.bucket))
         .delete(take(&mut message.key))
         .context(OpaqueContext(take(&mut message.context)))
         .condition(take(&mut message.condition).try_into().expect("known"));
