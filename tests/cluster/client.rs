@@ -595,10 +595,9 @@ async fn a_copy_tells_of_its_repair_and_not_of_being_read() {
     let Told::Changed(changed) = next(&mut stream).await.0 else {
         panic!("nothing else happened at this node");
     };
-    assert_eq!(
-        (&*changed.key, changed.dots),
-        (&b"missed"[..], vec![missed])
-    );
+    // The event is early if the node cannot tell in time that a get would show the write.
+    let dots = [changed.dots, changed.unsettled_dots].concat();
+    assert_eq!((&*changed.key, dots), (&b"missed"[..], vec![missed]));
     assert!(changed.is_live && changed.standing == 1);
     drop(stream);
     harness.end().await;
