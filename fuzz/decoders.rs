@@ -53,6 +53,7 @@ mod sandbox {
         pub mod case;
         mod convergence;
         pub mod editing;
+        mod effort;
         mod equality;
         pub mod evidence;
         pub mod examiner;
@@ -61,6 +62,7 @@ mod sandbox {
         pub mod outcome;
         pub mod report;
         mod rng;
+        pub mod script_story;
         mod shrinking;
         mod trial;
         pub mod written;

@@ -114,3 +114,37 @@ async fn edits_of_a_script_leave_four_versions_and_those_in_use() {
     assert_eq!(versions, ["1.0.0", "3.0.0", "4.0.0", "5.0.0", "6.0.0"]);
     harness.end().await;
 }
+
+#[tokio::test]
+async fn rules_of_the_module_merge_on_put_with_the_ancestor() {
+    let harness = Harness::of(2).await;
+    let source = r#"import { record, byId, edited, newest } from "rejoin";
+        export const merge = record({ items: byId("sku", edited), seen: newest("at") }, edited);"#;
+    push(&harness, "list.js", source).await;
+    harness
+        .edit(&format!(
+            "bucket create posts --n 2 --resolver list --ancestors 2 {PATIENT}"
+        ))
+        .await;
+    let node = harness.node(1).await;
+    tag(&node, r#"{"items":[{"sku":1},{"sku":2}],"title":"old"}"#).await;
+    let context = read(&node, "posts", "1").await.context;
+    for value in [
+        r#"{"items":[{"sku":2}],"seen":{"at":"2024-01-15 10:00:00-05:00"},"title":"old"}"#,
+        r#"{"items":[{"sku":3},{"sku":1},{"sku":2}],"seen":{"at":"2024-01-15T12:00Z"},"title":"new"}"#,
+    ] {
+        let put = proto::PutRequest {
+            context: context.clone(),
+            ..putting("posts", "1", value)
+        };
+        node.try_put(put).await.expect("the put");
+    }
+    assert_eq!(node.record("posts", "1").await.siblings.len(), 1);
+    assert_eq!(
+        texts(&read(&node, "posts", "1").await),
+        [
+            r#"{"items":[{"sku":2},{"sku":3}],"seen":{"at":"2024-01-15 10:00:00-05:00"},"title":"new"}"#
+        ]
+    );
+    harness.end().await;
+}

@@ -1,30 +1,36 @@
 // Examines a script before it is packed, and makes the plan that runtime/plugin.js follows.
 //
-// A node calls `analyze` once, and then `search` until its fuel for that is spent. Both answer with JSON that has either `problem`,
-// which refuses the script, or the parts of a Finding that have changed.
+// A node calls `analyze`, which runs the script on its author's values, then `complete`, and then `search` until its fuel for that is
+// spent. Each answers with JSON that has either `problem`, which refuses the script, or the parts of a Finding that have changed.
 
-import { INHERITED, prepare } from "../runtime/environment.js";
+import { prepare } from "../runtime/environment.js";
 import { native } from "../runtime/native.js";
 import { exactNumber } from "../runtime/numbers.js";
-import { explain, Script, UnfitValue } from "../runtime/script.js";
+import { Script } from "../runtime/script.js";
+import { CALL_PARTS, PROBED } from "../runtime/write.js";
+import { fixturesOf, mergingValues } from "./cases.js";
+import { checkedFunctions, EXAMPLES_MAX, ignoredNames, texts } from "./exports.js";
+import { Place } from "./generator.js";
+import { examineGlobals } from "./globals.js";
 import { declaredShape, inferredShape } from "./inference.js";
+import { Parameters } from "./parameters.js";
+import { Site } from "./rule-shape.js";
+import { RulePlace } from "./rule-values.js";
 import { Search } from "./search.js";
-import { forbiddenUse, lineOf, seesWrites, vocabularyOf } from "./source.js";
+import { chooseSight } from "./sight.js";
+import { forbiddenImport, importsRules, lineOf, vocabularyOf } from "./source.js";
+import { suggestedRule } from "./suggestion.js";
 import { reads, tokenize } from "./tokens.js";
+import { CALL, explainLimits, mergedExamples, reachedStates, upgraded } from "./trials.js";
 
 /** @typedef {import("../runtime/plugin.js").Plan} Plan */
-/** @typedef {import("./tokens.js").Token} Token */
 /** @typedef {{ plan?: string, functions?: string[], isDone?: boolean }} Finding */
 
-const FUNCTIONS = ["merge", "validate", "apply", "view"];
-const EXAMPLES_MAX = 32;
-const SHOWN_MAX = 200;
-const CALL = { key: "key", params: {} };
+/** No history of the law check passes a larger limit. */
+const SIZE_MAX = 2048;
 
-/** @type {Plan} */
-let plan;
-/** @type {Search} */
-let searcher;
+/** @type {Analysis} */
+let analysis;
 let file = "";
 
 /**
@@ -34,18 +40,20 @@ let file = "";
 export function analyze(request) {
   const given = JSON.parse(request);
   file = given.file;
-  return answer(() => examine(given.source));
+  return answer(() => {
+    analysis = new Analysis(given.source);
+    return { functions: analysis.functions };
+  });
+}
+
+/** @returns {string} */
+export function complete() {
+  return answer(() => analysis.complete());
 }
 
 /** @returns {string} */
 export function search() {
-  return answer(() => {
-    const found = searcher.next();
-    if (!found) return {};
-    if (found.isBroken) plan.samples.unshift(found.sample);
-    else plan.samples.push(found.sample);
-    return { plan: JSON.stringify(plan), isDone: found.isBroken };
-  });
+  return answer(() => analysis.search());
 }
 
 /**
@@ -56,63 +64,157 @@ function answer(work) {
   try {
     return JSON.stringify(work());
   } catch (error) {
-    return JSON.stringify({ problem: explainLimits(error) });
+    return JSON.stringify({ problem: explainLimits(error, file) });
   }
 }
 
-/**
- * @param {unknown} error
- * @returns {string}
- */
-function explainLimits(error) {
-  return explain(error ?? "it needs too much memory", file)
-    .replace(/^InternalError: interrupted/, "it runs too long")
-    .replace(/^InternalError: out of memory/, "it needs too much memory");
-}
-
-/**
- * @param {string} source
- * @returns {Finding}
- */
-function examine(source) {
-  const tokens = tokenize(source);
-  const forbidden = forbiddenUse(tokens);
-  if (forbidden) throw `${forbidden.problem} (${file}:${forbidden.line})`;
-  const vocabulary = vocabularyOf(tokens);
-  // A name that the examples have as a field is data.
-  const isField = (/** @type {string} */ name) => tokens.some((token, index) => token.text === name && reads(tokens, index + 1, ":"));
-  const inherited = INHERITED.filter((name) => vocabulary.methods.has(name) && !isField(name) && isNeeded(name, tokens));
-  prepare(inherited);
-  const module = native.bounded(() => native.evaluate(file, source));
-  const functions = checkedFunctions(module, tokens);
-  const examples = texts(module, "examples");
-  const operations = texts(module, "operations");
-  const values = module.shape === undefined ? { any: true } : declaredShape(module.shape);
-  const domain = { values, operations: { any: true }, isDeclared: module.shape !== undefined, inherited };
-  const script = new Script(file, module, domain);
-  plan = { domain, samples: [], operations, extras: extras(module, tokens) };
-  if (module.apply) examples.push(...reachedStates(script, operations));
-  const parsed = [...examples, ...(module.merge ? mergedExamples(script, examples) : [])].map(parse);
-  if (!domain.isDeclared) domain.values = inferredShape(parsed, vocabulary);
-  script.domain.operations = module.operationShape ? declaredShape(module.operationShape) : inferredShape(operations.map(parse), vocabulary);
-  for (let index = 0; index < Math.min(examples.length, EXAMPLES_MAX); index += 3) {
-    plan.samples.push([CALL.key, ...[0, 1, 2].map((offset) => examples[(index + offset) % examples.length] ?? "")]);
+class Analysis {
+  /** @param {string} source */
+  constructor(source) {
+    const tokens = tokenize(source);
+    const globals = examineGlobals(tokens);
+    const placed = (/** @type {{ line: number, problem: string }} */ { line, problem }) => `${problem} (${file}:${line})`;
+    const refusal = forbiddenImport(tokens) ?? globals.refusal;
+    if (refusal) throw placed(refusal);
+    this.tokens = tokens;
+    this.vocabulary = vocabularyOf(tokens);
+    prepare(globals.inherited);
+    /** @type {import("../runtime/script.js").Domain} */
+    const domain = {
+      values: { any: true },
+      operations: { any: true },
+      isDeclared: false,
+      upgrades: false,
+      inherited: globals.inherited,
+      sight: { level: "views", isDeclared: false, optional: [] },
+    };
+    const script = native.bounded(() => new Script(file, source, domain));
+    const { module } = script;
+    this.script = script;
+    this.functions = checkedFunctions(script, tokens);
+    this.warnings = [...globals.warnings.map(placed), ...ignoredNames(script, tokens)];
+    this.examples = [...new Set([...texts(script, "examples"), ...texts(script, "cases", mergingValues(module).slice(0, EXAMPLES_MAX))])];
+    if (module.merge && !module.apply && !script.rule && !this.examples.length) throw noExamples();
+    /** @type {Plan} */
+    this.plan = { domain, samples: [], operations: texts(script, "operations"), extras: [] };
+    domain.isDeclared = module.shape !== undefined;
+    if (domain.isDeclared) domain.values = declaredShape(module.shape);
+    this.values = this.typicalValues().map(parse);
+    this.site = script.rule && new Site(script.rule, this.values);
+    this.isThreeWay = Boolean(module.merge) && this.usesAncestor();
+    this.searcher = new Search(script, this.inferShapes(), this.vocabulary, this.isThreeWay);
   }
-  searcher = new Search(script, parsed, vocabulary);
-  if (module.merge && !domain.isDeclared) searcher.excludeNegatives();
-  // The views and operations of a data type would need such a trial too.
-  if (module.merge && !module.apply && !domain.isDeclared) searcher.admitLargeIntegers();
-  return { plan: JSON.stringify(plan), functions, isDone: !module.merge };
+
+  /** @returns {string[]} The examples, and what the script makes of them, in the current format. */
+  typicalValues() {
+    const { script, examples, plan, tokens } = this;
+    const { merge, apply, upgrade } = script.module;
+    // A script that calls a function of this name has a use of its own for it.
+    const calls = tokens.filter((_, index) => reads(tokens, index, "upgrade", "(") && !reads(tokens, index - 1, "function"));
+    const isCalled = calls.length > String(upgrade).split(/(?<!function\s+)\bupgrade\(/).length - 1;
+    plan.domain.upgrades = typeof upgrade === "function" && Boolean(merge) && !isCalled;
+    if (upgrade !== undefined && !plan.domain.upgrades) {
+      this.warnings.push("`upgrade` is not applied to stored values: it must be a function beside `merge` that the script does not call itself");
+    }
+    const current = upgraded(script, examples);
+    if (plan.domain.upgrades && current.every((value) => examples.includes(value))) {
+      this.warnings.push("`upgrade` changes none of the examples, so it is untested; add a value of the old format to `examples`");
+    }
+    if (apply) examples.push(...reachedStates(script, plan.operations));
+    return upgraded(script, [...examples, ...(merge ? mergedExamples(script, examples) : [])]);
+  }
+
+  /** @returns {boolean} */
+  usesAncestor() {
+    const { site, script, tokens } = this;
+    const isNamed = tokens.some(({ text }) => text === "ancestor" || (text === "edited" && importsRules(tokens)));
+    if (site) return site.has("edited") || (site.has("own") && isNamed && !script.module.apply);
+    const parameters = new Parameters(script.module.merge);
+    const { needed, optional, escapes } = parameters.use(2);
+    const parts = [...needed, ...optional];
+    const unknown = parts.find((name) => name !== "ancestor" && !CALL_PARTS.includes(name) && !PROBED.includes(name));
+    const uses = parts.includes("ancestor") || (escapes && isNamed);
+    const place = `(${file}:${lineOf(tokens, "merge")})`;
+    const signature = "merge(a, b, { ancestor, key, params })";
+    if (unknown) {
+      this.warnings.push(`\`merge\` reads \`${unknown}\`, which its third argument does not have; it is called as ${signature} ${place}`);
+    } else if (parameters.seemsOlderValue(2)) {
+      this.warnings.push(`the third argument of \`merge\` is not the ancestor itself; it is called as ${signature} ${place}`);
+    } else if (!uses && importsRules(tokens) && tokens.some((_, index) => reads(tokens, index, "edited"))) {
+      this.warnings.push(`\`edited\` gets no ancestor; pass the third argument of \`merge\` on to the rule ${place}`);
+    }
+    if (uses && script.module.apply) this.warnings.push(`the \`merge\` of a data type gets no ancestor ${place}`);
+    return uses && !script.module.apply;
+  }
+
+  /** @returns {(Place | RulePlace)[]} Where the search draws its values from. */
+  inferShapes() {
+    const { site, values, vocabulary } = this;
+    const { module, domain } = this.script;
+    const ruled = module.apply ? site?.stateShape(vocabulary) : site?.resolverShape(vocabulary);
+    if (!domain.isDeclared) domain.values = ruled ?? inferredShape(values, vocabulary);
+    domain.operations = module.operationShape ? declaredShape(module.operationShape) : inferredShape(this.plan.operations.map(parse), vocabulary);
+    const byShape = new Place(domain.values, values, vocabulary);
+    if (!site || module.apply) return [byShape];
+    return [new RulePlace(site, vocabulary), ...(domain.isDeclared ? [byShape] : [])];
+  }
+
+  /** @returns {Finding} */
+  complete() {
+    const { script, plan, examples, searcher, site } = this;
+    const { module, domain } = script;
+    for (let index = 0; index < Math.min(examples.length, EXAMPLES_MAX); index += 3) {
+      plan.samples.push([CALL.key, ...[0, 1, 2].map((offset) => examples[(index + offset) % examples.length] ?? "")]);
+    }
+    if (site && !module.apply) plan.samples.push(...searcher.mergingSamples());
+    if (site && !plan.samples.length) throw noExamples();
+    if (module.merge && !domain.isDeclared) searcher.excludeNegatives();
+    // The views and operations of a data type would need such a trial too.
+    if (module.merge && !module.apply && !domain.isDeclared) searcher.admitLargeIntegers();
+    if (module.validate) this.warnings.push(...chooseSight(script, this.tokens, module.apply ? [] : examples));
+    this.describe();
+    // The search is for the user's own code. The node's law check covers the module's rules.
+    const hasOwnCode = !site || site.has("own") || domain.upgrades;
+    return { plan: JSON.stringify(plan), isDone: !module.merge || !hasOwnCode };
+  }
+
+  describe() {
+    const { module, domain } = this.script;
+    const { extras } = this.plan;
+    const { fixtures, warnings } = fixturesOf(module, domain.sight.level === "writes");
+    extras.push(["script", `${file}:${lineOf(this.tokens, module.merge ? "merge" : "validate")}`]);
+    if (module.validate) extras.push(["validates", domain.sight.level]);
+    if (module.serial === false) extras.push(["not-serial", ""]);
+    if (this.isThreeWay) extras.push(["three-way", ""]);
+    extras.push(["script-sizes", JSON.stringify(this.vocabulary.numbers.filter((size) => Number.isInteger(size) && size < SIZE_MAX))]);
+    if (module.merge) extras.push(["script-rule", this.suggestion()]);
+    for (const fixture of fixtures) extras.push(["fixture", fixture]);
+    for (const warning of new Set([...this.warnings, ...warnings])) extras.push(["warning", warning]);
+  }
+
+  /** @returns {string} */
+  suggestion() {
+    const [root] = this.searcher.roots;
+    if (!(root instanceof RulePlace)) return root instanceof Place ? suggestedRule(root) : "";
+    const rules = root.owners().map(([path, place]) => `${suggestedRule(place, path.split(".").at(-1))} for ${path}`);
+    return rules.join(", ");
+  }
+
+  /** @returns {Finding} */
+  search() {
+    const { plan } = this;
+    const found = this.searcher.next();
+    if (!found) return {};
+    if (found.isBroken) plan.samples.unshift(found.sample);
+    else plan.samples.push(found.sample);
+    if (found.ancestor) plan.extras.push(["script-ancestor", found.ancestor]);
+    return { plan: JSON.stringify(plan), isDone: found.isBroken };
+  }
 }
 
-/**
- * Numbers, strings and arrays have these two methods themselves, and scripts call them on little else.
- * @param {string} name
- * @param {Token[]} tokens
- * @returns {boolean}
- */
-function isNeeded(name, tokens) {
-  return !["toString", "valueOf"].includes(name) || tokens.some((_, index) => reads(tokens, index, name, ".", "call"));
+/** @returns {string} */
+function noExamples() {
+  return `${file} has no examples; write \`export const examples = […]\` with two typical values`;
 }
 
 /**
@@ -121,123 +223,4 @@ function isNeeded(name, tokens) {
  */
 function parse(text) {
   return native.parse(text, exactNumber);
-}
-
-/**
- * @param {Record<string, any>} module
- * @param {Token[]} tokens
- * @returns {string[]}
- */
-function checkedFunctions(module, tokens) {
-  const functions = FUNCTIONS.filter((name) => name in module);
-  for (const name of FUNCTIONS) {
-    const place = `(${file}:${lineOf(tokens, name)})`;
-    if (name in module && (typeof module[name] !== "function" || Symbol.toStringTag in module[name])) {
-      throw `\`${name}\` must be a plain function, without \`async\` or \`*\` ${place}`;
-    }
-    // A validator that is silently left out would accept everything.
-    if (!(name in module) && name !== "view" && topLevelFunctions(tokens).includes(name)) {
-      throw `\`${name}\` is not exported; write \`export function ${name}\`, or rename it ${place}`;
-    }
-  }
-  if (!module.merge && !module.validate) {
-    throw `${file} exports neither \`merge\` nor \`validate\`; write \`export function merge(a, b) {…}\``;
-  }
-  if ((module.apply || module.view) && !(module.merge && module.apply && module.operations?.length)) {
-    throw `a data type exports \`merge\`, \`apply\`, and an array \`operations\` with a typical operation of each kind`;
-  }
-  if (module.merge && !module.apply && !module.examples?.length) {
-    throw `${file} has no examples; write \`export const examples = […]\` with two typical values`;
-  }
-  return functions;
-}
-
-/**
- * @param {Token[]} tokens
- * @returns {string[]}
- */
-function topLevelFunctions(tokens) {
-  const begins = (/** @type {number} */ index) => tokens[index]?.line !== tokens[index - 1]?.line;
-  const isUsed = (/** @type {Token} */ name) => tokens.some((token) => token !== name && token.text === name.text);
-  return tokens.filter((name, index) => reads(tokens, index - 1, "function") && begins(index - 1) && !isUsed(name)).map(({ text }) => text);
-}
-
-/**
- * @param {Record<string, any>} module
- * @param {string} name
- * @returns {string[]}
- */
-function texts(module, name) {
-  const values = module[name] ?? [];
-  if (!Array.isArray(values) || values.length > EXAMPLES_MAX) throw `\`${name}\` must be an array of at most ${EXAMPLES_MAX} JSON values`;
-  return values.map((value, index) => trying(`in \`${name}[${index}]\``, () => native.write(value)) ?? "");
-}
-
-/**
- * @param {Record<string, any>} module
- * @param {Token[]} tokens
- * @returns {[string, string][]}
- */
-function extras(module, tokens) {
-  /** @type {[string, string][]} */
-  const all = [["script", `${file}:${lineOf(tokens, module.merge ? "merge" : "validate")}`]];
-  if (module.validate) all.push(["validates", seesWrites(module.validate) ? "writes" : "views"]);
-  if (module.serial === false) all.push(["not-serial", ""]);
-  return all;
-}
-
-/**
- * Calls the script on its author's own values. An error that it throws on purpose gives undefined; any other refuses the script.
- * @param {string} occasion
- * @param {() => string} work
- * @returns {string | undefined}
- */
-function trying(occasion, work) {
-  try {
-    return native.bounded(work);
-  } catch (error) {
-    const isMistake = error === null || error instanceof UnfitValue || (error instanceof Error && /^(Type|Reference|Range|Syntax|Internal)Error$/.test(error.name));
-    if (!isMistake) return undefined;
-    throw `${explainLimits(error)}, ${occasion.length > SHOWN_MAX ? `${occasion.slice(0, SHOWN_MAX)}…` : occasion}`;
-  }
-}
-
-/**
- * @param {Script} script
- * @param {string[]} examples
- * @returns {string[]}
- */
-function mergedExamples(script, examples) {
-  return examples.flatMap((example, index) => {
-    const others = new Set([example, examples[(index + 1) % examples.length] ?? "", examples[0] ?? ""]);
-    return [...others].flatMap((other) => trying(`merging ${example} and ${other}`, () => script.merge([example, other], CALL)) ?? []);
-  });
-}
-
-/**
- * The states after each operation: on a new key, and after all operations before it.
- * @param {Script} script
- * @param {string[]} operations
- * @returns {string[]}
- */
-function reachedStates(script, operations) {
-  const states = new Set();
-  /** @type {string | undefined} */
-  let latest;
-  for (const [index, operation] of [...operations, ...operations].entries()) {
-    const call = { ...CALL, actor: `actor-${index % 2}`, counter: index + 2, now: 1_700_000_000_000 + index };
-    for (const state of index < operations.length ? new Set([undefined, latest]) : [latest]) {
-      const occasion = `applying ${operation} to ${state ?? "a new key, whose state is undefined"}`;
-      const after = trying(occasion, () => {
-        const delta = script.apply(state, operation, call);
-        states.add(delta);
-        return state === undefined ? delta : script.merge([state, delta], CALL);
-      });
-      if (after === undefined) continue;
-      trying(`showing ${after}`, () => script.view(after, CALL));
-      states.add(after);
-      if (state === latest) latest = after;
-    }
-  }
-  return [...states];
 }

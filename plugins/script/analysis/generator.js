@@ -51,6 +51,14 @@ export class Place {
     const inner = [this.items, this.rest, ...this.fields.map(([, field]) => field)];
     return this.isAny ? [] : [this, ...inner.flatMap((place) => place?.all() ?? [])];
   }
+
+  /**
+   * @param {Generator} generator
+   * @returns {unknown}
+   */
+  draw(generator) {
+    return generator.value(this);
+  }
 }
 
 export class Generator {
@@ -64,20 +72,23 @@ export class Generator {
     this.pools = new Map();
     /** One place of a case may have a long list. */
     this.mayBeLong = false;
+    /** Whether the case takes the values of each pool in turn, because a cycle needs three that differ. */
+    this.takesTurns = false;
     /** Inside that list, the number of the item. */
     this.item = -1;
   }
 
   /**
    * A key and three values.
-   * @param {Place} root
+   * @param {Pick<Place, "draw">} root
    * @param {boolean} mayBeLong
    * @returns {[string, unknown[]]}
    */
   next(root, mayBeLong) {
     this.pools.clear();
     this.mayBeLong = mayBeLong;
-    return [this.oneIn(2) ? "key" : this.pick(this.variants(this.word(["key"]), "key")), [0, 1, 2].map(() => this.value(root))];
+    this.takesTurns = this.oneIn(3);
+    return [this.oneIn(2) ? "key" : this.pick(this.variants(this.word(["key"]), "key")), [0, 1, 2].map(() => root.draw(this))];
   }
 
   /** @param {number} bound */
@@ -98,6 +109,18 @@ export class Generator {
    */
   pick(choices) {
     return /** @type {T} */ (choices[this.below(choices.length)]);
+  }
+
+  /**
+   * @template T
+   * @param {T[]} choices
+   * @returns {T}
+   */
+  take(choices) {
+    if (!this.takesTurns) return this.pick(choices);
+    const left = this.pool(choices, () => /** @type {T[]} */ ([]));
+    if (!left.length) left.push(...choices);
+    return /** @type {T} */ (left.splice(this.below(left.length), 1)[0]);
   }
 
   /**
@@ -126,7 +149,7 @@ export class Generator {
       case "date":
         return this.string(place.strings, this.words);
       case "words":
-        return this.pick(place.shape.words ?? []);
+        return this.take(place.shape.words ?? []);
       case "number":
       case "integer":
         return this.number(place, kind === "integer");
@@ -249,7 +272,7 @@ export class Generator {
         }
       }
     });
-    return this.item < 0 ? this.pick(pool) : `${pool[0]}${this.item}`;
+    return this.item < 0 ? this.take(pool) : `${pool[0]}${this.item}`;
   }
 
   /**
@@ -278,6 +301,6 @@ export class Generator {
       const isWhole = isInteger || (usual.every(Number.isInteger) && Number.isInteger(limit));
       return this.pick(choices).map((number) => sign * (isWhole ? Math.round(number) : number));
     });
-    return this.item < 0 || pool.length > 2 ? this.pick(pool) : (pool[0] ?? 0) + this.item;
+    return this.item < 0 || pool.length > 2 ? this.take(pool) : (pool[0] ?? 0) + this.item;
   }
 }

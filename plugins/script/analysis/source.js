@@ -1,7 +1,7 @@
-// What the text of a script says about it: what it may not use, and the words and numbers that it treats specially.
+// What the text of a script says about it: what it imports, and the words and numbers that it treats specially.
 
-import { impurity } from "../runtime/environment.js";
-import { reads, tokenize } from "./tokens.js";
+import * as rules from "../rules/index.js";
+import { closing, reads } from "./tokens.js";
 
 /** @typedef {import("./tokens.js").Token} Token */
 
@@ -9,7 +9,6 @@ import { reads, tokenize } from "./tokens.js";
  * The constants of a script's code, without those of its examples.
  * @typedef {object} Vocabulary
  * @property {Set<string>} fields What may name a field: strings, and the names of properties.
- * @property {Set<string>} methods The names that follow a dot.
  * @property {string[]} words What a string of a value may be compared with.
  * @property {number[]} numbers
  * @property {boolean} usesDates
@@ -17,14 +16,7 @@ import { reads, tokenize } from "./tokens.js";
  */
 
 const DATA_EXPORTS = ["examples", "operations", "shape", "operationShape"];
-const IMPURE = [
-  ["Date", ".", "now"],
-  ["Math", ".", "random"],
-  ["Date", "(", ")"],
-  ["performance", ".", "now"],
-  ["crypto", ".", "randomUUID"],
-  ["crypto", ".", "getRandomValues"],
-];
+const IMPORT_ADVICE = 'write `import { record } from "rejoin"`, and for packages, see `rejoin plugin new --lang js`';
 const TYPE_NAMES = ["string", "number", "object", "boolean", "undefined", "bigint", "function"];
 /** Longer strings are messages. */
 const WORD_MAX = 40;
@@ -33,45 +25,43 @@ const WORD_MAX = 40;
  * @param {Token[]} tokens
  * @returns {{ line: number, problem: string } | undefined}
  */
-export function forbiddenUse(tokens) {
+export function forbiddenImport(tokens) {
   for (const [index, { kind, text, line }] of tokens.entries()) {
     if (kind !== "name" || (reads(tokens, index - 1, ".") && !reads(tokens, index - 2, "globalThis"))) continue;
-    const impure = IMPURE.find((texts) => reads(tokens, index, ...texts));
-    if (impure) return { line, problem: impurity(impure.join("")) };
     const isImport = text === "import" && !reads(tokens, index + 1, ":");
     const isReexport = text === "from" && tokens[index + 1]?.kind === "string" && /^[}*]$/.test(tokens[index - 1]?.text ?? "");
-    if (isImport || isReexport) {
-      return { line, problem: "a script is one file, and cannot use `import`; for packages, see `rejoin plugin new --lang js`" };
-    }
+    const problem = (isImport || isReexport) && importProblem(tokens, index);
+    if (problem) return { line, problem };
     if (reads(tokens, index, "module", ".", "exports")) {
       return { line, problem: "a script cannot use `module.exports`; write `export function merge(a, b) {…}`" };
     }
     const isDefined = tokens.some((_, at) => text === "require" && /^(function|const|let)$/.test(tokens[at]?.text ?? "") && reads(tokens, at + 1, text));
     if (reads(tokens, index, "require", "(") && !isDefined) {
-      return { line, problem: "a script is one file, and cannot use `require`; for packages, see `rejoin plugin new --lang js`" };
+      return { line, problem: `a script cannot use \`require\`; ${IMPORT_ADVICE}` };
     }
   }
   return undefined;
 }
 
 /**
- * Whether a validator may use more of its second argument than `key` and `params`. In doubt it does, so that no rule goes unenforced.
- * @param {Function} validate
+ * @param {Token[]} tokens
  * @returns {boolean}
  */
-export function seesWrites(validate) {
-  const tokens = tokenize(String(validate));
-  if (tokens.some(({ text }) => text === "arguments" || text === "native")) return true;
-  if (reads(tokens, 1, "=", ">")) return false;
-  const first = tokens.findIndex((_, index) => reads(tokens, index, "(")) + 1;
-  const end = closing(tokens, first - 1);
-  let comma = first;
-  while (comma < end && !reads(tokens, comma, ",")) comma = closing(tokens, comma) + 1;
-  const second = tokens.slice(comma + 1, end);
-  const isPlain = (/** @type {Token | undefined} */ token) => token?.text === "key" || token?.text === "params";
-  if (reads(tokens, first, "...") || reads(second, 0, "...")) return true;
-  if (reads(second, 0, "{")) return second.some((token, index) => /^[{,]$/.test(second[index - 1]?.text ?? "") && token.text !== "}" && !isPlain(token));
-  return tokens.some(({ text }, index) => index > end && text === second[0]?.text && !(reads(tokens, index + 1, ".") && isPlain(tokens[index + 2])));
+export function importsRules(tokens) {
+  return tokens.some(({ kind, text }, index) => kind === "string" && text === "rejoin" && reads(tokens, index - 1, "from"));
+}
+
+/**
+ * @param {Token[]} tokens
+ * @param {number} start
+ * @returns {string | undefined}
+ */
+function importProblem(tokens, start) {
+  const clause = tokens.slice(start, tokens.findIndex(({ kind }, index) => index > start && kind === "string") + 1);
+  if (!importsRules(clause) || reads(clause, 1, "(")) return `a script is one file, and can \`import\` only the built-in module; ${IMPORT_ADVICE}`;
+  const named = clause.filter(({ kind }, index) => kind === "name" && ["{", ",", "import"].some((mark) => reads(clause, index - 1, mark)));
+  const unknown = named.find(({ text }) => !(text in rules));
+  return unknown && `"rejoin" has no \`${unknown.text}\`; it exports { ${Object.keys(rules).join(", ")} }`;
 }
 
 /**
@@ -92,7 +82,6 @@ export function lineOf(tokens, name) {
 export function vocabularyOf(all) {
   const tokens = withoutData(all);
   const fields = new Set();
-  const methods = new Set();
   const words = new Set();
   const numbers = new Set();
   /** @type {string[][]} */
@@ -112,7 +101,6 @@ export function vocabularyOf(all) {
     } else if (kind === "regex") {
       for (const word of wordsOfPattern(text)) words.add(word);
     } else if (kind === "name" && reads(tokens, index - 1, ".")) {
-      methods.add(text);
       if (!reads(tokens, index + 1, "(")) fields.add(text);
     } else if (kind === "string" || (kind === "name" && isItem && inner?.mark === "{")) {
       fields.add(text);
@@ -123,7 +111,7 @@ export function vocabularyOf(all) {
     }
   }
   const usesDates = tokens.some((_, index) => reads(tokens, index, "Date"));
-  return { usesDates, fields, methods, words: [...words], numbers: [...numbers].filter(Number.isFinite), lists };
+  return { usesDates, fields, words: [...words], numbers: [...numbers].filter(Number.isFinite), lists };
 }
 
 /**
@@ -134,25 +122,11 @@ function withoutData(tokens) {
   const kept = [];
   for (let index = 0; index < tokens.length; index++) {
     const isData = DATA_EXPORTS.some((name) => reads(tokens, index, name, "=", "[") || reads(tokens, index, name, "=", "{"));
-    if (isData) index = closing(tokens, index + 2);
+    if (isData || reads(tokens, index - 2, "export", "const", "cases", "=", "[", "{")) index = closing(tokens, index + 2);
+    else if (reads(tokens, index, "import", "{")) index = closing(tokens, index + 1) + 2;
     else kept.push(/** @type {Token} */ (tokens[index]));
   }
   return kept;
-}
-
-/**
- * @param {Token[]} tokens
- * @param {number} opening
- * @returns {number}
- */
-function closing(tokens, opening) {
-  let depth = 0;
-  for (let index = opening; index < tokens.length; index++) {
-    const { kind, text } = /** @type {Token} */ (tokens[index]);
-    if (kind === "mark") depth += Number("([{".includes(text)) - Number(")]}".includes(text));
-    if (depth === 0) return index;
-  }
-  return tokens.length;
 }
 
 /**

@@ -69,6 +69,22 @@ export function reads(tokens, index, ...texts) {
 }
 
 /**
+ * The bracket that closes the one at an index. Any other token closes itself.
+ * @param {Token[]} tokens
+ * @param {number} opening
+ * @returns {number}
+ */
+export function closing(tokens, opening) {
+  let depth = 0;
+  for (let index = opening; index < tokens.length; index++) {
+    const { kind, text } = /** @type {Token} */ (tokens[index]);
+    if (kind === "mark") depth += Number("([{".includes(text)) - Number(")]}".includes(text));
+    if (depth === 0) return index;
+  }
+  return tokens.length;
+}
+
+/**
  * @param {Token | undefined} previous
  * @returns {boolean}
  */

@@ -66,6 +66,16 @@ static List list_for(JSValueConst array, size_t item_size) {
     return (List){allocate((size_t)length * item_size), (uint32_t)length};
 }
 
+static JSValue by_name(const Extra *extras, uint32_t extra_count) {
+    JSValue named = JS_NewObject(js);
+    for (uint32_t i = 0; i < extra_count; i++) {
+        JSAtom name = JS_NewAtomLen(js, (const char *)extras[i].name.bytes, extras[i].name.length);
+        JS_DefinePropertyValue(js, named, name, buffer(extras[i].value.bytes, extras[i].value.length), JS_PROP_C_W_E);
+        JS_FreeAtom(js, name);
+    }
+    return named;
+}
+
 /* From [tag, text, text]. */
 static Variant *variant(JSValueConst answer) {
     Variant *result = allocate(sizeof *result);
@@ -108,7 +118,7 @@ CONTRACT("plugin/resolver", "resolve", resolve)(const uint8_t *key, uint32_t key
     for (uint32_t i = 0; i < sibling_count; i++) {
         JS_SetPropertyUint32(js, values, i, buffer(siblings[i].value.bytes, siblings[i].value.length));
     }
-    return variant(CALL("resolve", text(key, key_length), values, buffer(params, params_length)));
+    return variant(CALL("resolve", text(key, key_length), values, by_name(extras, extra_count), buffer(params, params_length)));
 }
 
 CONTRACT("plugin/validator", "validate", validate)(const uint8_t *key, uint32_t key_length, const uint8_t *value, uint32_t value_length,
@@ -116,13 +126,8 @@ CONTRACT("plugin/validator", "validate", validate)(const uint8_t *key, uint32_t 
                                                    uint32_t metadata_count, uint64_t written_at_ms, const Extra *value_extras,
                                                    uint32_t value_extra_count, const Extra *extras, uint32_t extra_count,
                                                    const uint8_t *params, uint32_t params_length) {
-    JSValue named = JS_NewObject(js);
-    for (uint32_t i = 0; i < extra_count; i++) {
-        JSAtom name = JS_NewAtomLen(js, (const char *)extras[i].name.bytes, extras[i].name.length);
-        JS_DefinePropertyValue(js, named, name, buffer(extras[i].value.bytes, extras[i].value.length), JS_PROP_C_W_E);
-        JS_FreeAtom(js, name);
-    }
-    return variant(CALL("validate", text(key, key_length), buffer(value, value_length), named, buffer(params, params_length)));
+    return variant(CALL("validate", text(key, key_length), buffer(value, value_length), by_name(extras, extra_count),
+                        buffer(params, params_length)));
 }
 
 CONTRACT("updater/updater", "apply", apply)(const uint8_t *key, uint32_t key_length, uint32_t has_state, const uint8_t *state,

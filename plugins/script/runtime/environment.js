@@ -1,35 +1,43 @@
 // Prepares the globals of a script: nothing in them differs between calls, and none changes a value behind the script's back.
+//
+// Invariant: apart from the list in docs/javascript.md, each gives the result that it has in Node.js, or an error that names it.
 
-import { native } from "./native.js";
+import { structuredClone } from "./globals/clone.js";
+import { localeCompare } from "./globals/collation.js";
+import { console } from "./globals/console.js";
+import { parseDate } from "./globals/dates.js";
+import { atob, btoa, TextDecoder, TextEncoder } from "./globals/encoding.js";
+import { impurity, unsupported } from "./globals/errors.js";
+import { inheritOnly } from "./globals/inherited.js";
+import { ARRAY_METHODS, DATE_METHODS, NUMBER_METHODS, STRING_METHODS } from "./globals/locale.js";
+import { URLSearchParams } from "./globals/search-params.js";
+import { URL } from "./globals/url.js";
 import { exactNumber } from "./numbers.js";
 
-const LOG_LEVELS = { debug: 0, log: 1, info: 1, warn: 2, error: 3 };
+export { clashOf } from "./globals/inherited.js";
 
-/** What every object inherits in standard JavaScript, and a script may use. */
-export const INHERITED = Object.getOwnPropertyNames(Object.prototype).filter((name) => name !== "__proto__");
+const LAST_MATCH = ["input", "lastMatch", "lastParen", "leftContext", "rightContext", ...Array.from("123456789_&+`'", (mark) => `$${mark}`)];
 
-/**
- * @param {string} name
- * @returns {string}
- */
-export function impurity(name) {
-  return `${name} is not available, because every node must get the same result; take it from the value or the operation`;
+/** @param {import("./globals/inherited.js").Inherited} inherited */
+export function prepare(inherited) {
+  prepareDates();
+  keepLargeIntegers();
+  define(Math, "random", () => refuse("Math.random"));
+  defineAll(globalThis, { atob, btoa, console, structuredClone, TextDecoder, TextEncoder, URL, URLSearchParams });
+  defineAll(String.prototype, { localeCompare, ...STRING_METHODS });
+  for (const type of [Number, BigInt]) defineAll(type.prototype, NUMBER_METHODS);
+  for (const type of [Array, Object.getPrototypeOf(Uint8Array)]) defineAll(type.prototype, ARRAY_METHODS);
+  for (const name of LAST_MATCH) Object.defineProperty(RegExp, name, { get: () => unsupported(`RegExp.${name}`), configurable: true });
+  for (const name of ["createObjectURL", "revokeObjectURL"]) define(URL, name, () => unsupported(`URL.${name}`));
+  inheritOnly(inherited);
 }
 
-/** @param {string[]} inherited Those of INHERITED that the script needs. */
-export function prepare(inherited) {
-  removeClocks();
-  keepLargeIntegers();
-  // The engine has no locales, and would call different spellings of one letter equal, which leaves a sort to chance.
-  define(String.prototype, "localeCompare", compareStrings);
-  define(globalThis, "structuredClone", (/** @type {unknown} */ value) => native.parse(native.write(value), exactNumber));
-  const methods = Object.entries(LOG_LEVELS).map(([name, level]) => [name, logger(level)]);
-  define(globalThis, "console", Object.fromEntries(methods));
-  // With these, `counts[name]` would find a function for the name "constructor", and assigning to "__proto__" would store nothing.
-  for (const name of Object.getOwnPropertyNames(Object.prototype)) {
-    if (!inherited.includes(name)) Reflect.deleteProperty(Object.prototype, name);
-  }
-  define(Object.prototype, Symbol.toPrimitive, toPrimitive);
+/**
+ * @param {object} target
+ * @param {Record<string, unknown>} members
+ */
+function defineAll(target, members) {
+  for (const [name, value] of Object.entries(members)) define(target, name, value);
 }
 
 /**
@@ -49,15 +57,32 @@ function refuse(name) {
   throw new ReferenceError(impurity(name));
 }
 
-function removeClocks() {
-  define(Math, "random", () => refuse("Math.random"));
-  define(Date, "now", () => refuse("Date.now"));
+function prepareDates() {
   const date = new Proxy(Date, {
     apply: () => refuse("Date()"),
-    construct: (target, parts, subclass) => (parts.length ? Reflect.construct(target, parts, subclass) : refuse("new Date()")),
+    construct(target, parts, subclass) {
+      if (parts.length === 0) refuse("new Date()");
+      if (parts.length > 1) return Reflect.construct(target, parts, subclass);
+      const given = parts[0];
+      const value = typeof given === "object" && !(given instanceof target) ? (given?.[Symbol.toPrimitive]?.("default") ?? given) : given;
+      return Reflect.construct(target, [typeof value === "string" ? parseDate(value) : value], subclass);
+    },
   });
-  define(Date.prototype, "constructor", date);
+  defineAll(Date, { now: () => refuse("Date.now"), parse: parseDate });
+  defineAll(Date.prototype, {
+    ...DATE_METHODS,
+    constructor: date,
+    toString: withZoneName(Date.prototype.toString),
+    toTimeString: withZoneName(Date.prototype.toTimeString),
+  });
   define(globalThis, "Date", date);
+}
+
+/** @type {(format: () => string) => (this: Date) => string} */
+function withZoneName(format) {
+  return function () {
+    return format.call(this).replace("GMT+0000", "$& (Coordinated Universal Time)");
+  };
 }
 
 /** Scripts copy and compare values through their JSON text. */
@@ -72,37 +97,8 @@ function keepLargeIntegers() {
     /** @type {(this: unknown, name: string, value: unknown, context: { source?: string }) => unknown} */
     function revive(name, value, { source }) {
       const exact = typeof value === "number" && source && !Number.isSafeInteger(value) ? exactNumber(source) : value;
-      return reviver ? reviver.call(this, name, exact) : exact;
+      return typeof reviver === "function" ? reviver.call(this, name, exact) : exact;
     }
     return parse(text, revive);
   });
-}
-
-/** @type {(this: string, other: unknown) => number} */
-function compareStrings(other) {
-  const left = String(this);
-  const right = String(other);
-  return left < right ? -1 : Number(left > right);
-}
-
-/**
- * The standard conversion, for objects that do not inherit `toString` and `valueOf`.
- * @type {(this: Record<string, unknown>, hint: string) => unknown}
- */
-function toPrimitive(hint) {
-  for (const name of hint === "string" ? ["toString", "valueOf"] : ["valueOf", "toString"]) {
-    const method = this[name];
-    const result = typeof method === "function" ? method.call(this) : this;
-    if (Object(result) !== result) return result;
-  }
-  return "[object Object]";
-}
-
-/**
- * @param {number} level
- * @returns {(...parts: unknown[]) => void}
- */
-function logger(level) {
-  const shown = (/** @type {unknown} */ part) => (typeof part === "object" ? JSON.stringify(part) : String(part));
-  return (...parts) => native.log(level, parts.map(shown).join(" "));
 }

@@ -39,7 +39,7 @@ export function install(request) {
   plan = JSON.parse(planText);
   identity = [name, version];
   prepare(plan.domain.inherited);
-  script = new Script(file, native.evaluate(file, source), plan.domain);
+  script = new Script(file, source, plan.domain);
   return "{}";
 }
 
@@ -63,10 +63,10 @@ export function checkParams(params) {
   }
 }
 
-/** @type {(key: string, siblings: ArrayBuffer[], params: ArrayBuffer) => Answer} */
-export function resolve(key, siblings, params) {
+/** @type {(key: string, siblings: ArrayBuffer[], extras: Record<string, ArrayBuffer | undefined>, params: ArrayBuffer) => Answer} */
+export function resolve(key, siblings, extras, params) {
   try {
-    return [OK, script.merge(siblings, call(key, params)), ""];
+    return [OK, script.merge(siblings, call(key, params), extras.ancestor), ""];
   } catch (error) {
     // A misspelt name is no decision to keep the siblings, and the law check has to see it.
     if (error instanceof ReferenceError) throw script.explain(error);

@@ -1,8 +1,12 @@
 // A user's module, called with JSON text. Every method throws if the script, or what it is given or returns, is at fault.
 
+import "../rules/index.js";
+import { definitions, Unmergeable } from "../rules/rules.js";
+import { clashOf } from "./environment.js";
 import { native } from "./native.js";
 import { exactNumber, nearestNumber, siblingNumbers } from "./numbers.js";
 import { misfit } from "./shape.js";
+import { withGuard } from "./write.js";
 
 /** @typedef {import("./shape.js").Shape} Shape */
 /** @typedef {string | ArrayBuffer} Json */
@@ -14,7 +18,9 @@ import { misfit } from "./shape.js";
  * @property {Shape} values
  * @property {Shape} operations
  * @property {boolean} isDeclared Whether `values` is the export `shape`, and not inferred.
- * @property {string[]} inherited The names that objects still inherit. No value may hold one.
+ * @property {boolean} upgrades Whether stored values pass through the export `upgrade`.
+ * @property {import("./globals/inherited.js").Inherited} inherited
+ * @property {import("./write.js").Sight} sight
  */
 
 /** A value that the script was not called with, or a result that was not used. */
@@ -22,30 +28,40 @@ export class UnfitValue extends Error {}
 
 export class Script {
   /**
+   * Runs the script's top level.
    * @param {string} file
-   * @param {Record<string, any>} module
+   * @param {string} source
    * @param {Domain} domain
    */
-  constructor(file, module, domain) {
+  constructor(file, source, domain) {
+    native.evaluate("rejoin", 'export * from "rules/index.js";');
     this.file = file;
-    this.module = module;
+    this.module = native.evaluate(file, source);
     this.domain = domain;
+    /** How `merge` is built, if it is a rule of the module "rejoin". */
+    this.rule = definitions.get(this.module.merge);
   }
 
   /**
+   * A node passes a single sibling to learn whether it could be merged.
    * @param {Json[]} siblings
    * @param {Call} call
+   * @param {Json} [ancestor]
    * @returns {string}
    */
-  merge(siblings, call) {
+  merge(siblings, call, ancestor) {
     const numbersOf = siblingNumbers();
-    let merged = this.value(siblings[0] ?? "", "a sibling", numbersOf(0));
+    let merged = this.value(siblings[0] ?? "", siblings.length > 1 ? "a sibling" : "the value", call, numbersOf(0));
+    if (siblings.length === 1) this.normalized(merged, "the value", call);
     let text = "";
     for (let index = 1; index < siblings.length; index++) {
-      const result = this.module.merge(merged, this.value(siblings[index] ?? "", "a sibling", numbersOf(index)), call);
+      const sibling = this.value(siblings[index] ?? "", "a sibling", call, numbersOf(index));
+      // It is read for each call, because a script may change it.
+      const given = ancestor === undefined ? call : { ...call, ancestor: this.value(ancestor, "the ancestor", call) };
+      const result = this.module.merge(merged, sibling, given);
       text = written(result, "merge");
       // The next merge gets what another node would read. After the last one, reading it again serves only to report a misfit.
-      if (index + 1 < siblings.length || misfit(result, this.domain.values)) merged = this.value(text, "the result of `merge`");
+      if (index + 1 < siblings.length || misfit(result, this.domain.values)) merged = this.value(text, "the result of `merge`", call);
     }
     return text;
   }
@@ -57,11 +73,11 @@ export class Script {
    * @returns {string}
    */
   apply(state, operation, call) {
-    const before = state === undefined ? undefined : this.value(state, "the state");
+    const before = state === undefined ? undefined : this.value(state, "the state", call);
     const asked = this.read(operation, "the operation", this.domain.operations, "`operations`");
     const text = written(this.module.apply(before, asked, call), "apply");
-    this.value(text, "the result of `apply`");
-    return text;
+    const delta = this.value(text, "the result of `apply`", call);
+    return this.rule ? written(this.normalized(delta, "the result of `apply`", call), "merge") : text;
   }
 
   /**
@@ -70,7 +86,7 @@ export class Script {
    * @returns {string}
    */
   view(state, call) {
-    const value = this.value(state, "the state");
+    const value = this.normalized(this.value(state, "the state", call), "the state", call);
     return written(this.module.view ? this.module.view(value, call) : value, "view");
   }
 
@@ -79,11 +95,11 @@ export class Script {
    * @param {Call & { previous?: unknown, operation?: unknown, caller?: string, action?: string }} call
    */
   validate(next, call) {
-    const { isDeclared, values } = this.domain;
+    const { isDeclared, values, sight } = this.domain;
     const shape = isDeclared && !this.module.apply ? values : { any: true };
     // Nothing is written back, so a rounded number changes nothing.
     const value = next === undefined ? undefined : this.read(next, "the value", shape, "`shape`", nearestNumber);
-    const verdict = this.module.validate(value, call);
+    const verdict = withGuard(call, sight, (write) => this.module.validate(value, write));
     if (verdict !== undefined && verdict !== true) {
       throw new UnfitValue(`\`validate\` in ${this.file} returned ${String(verdict)}; it accepts by returning nothing`);
     }
@@ -99,13 +115,35 @@ export class Script {
   }
 
   /**
+   * A rule of the module checks a value while it merges, so it is given the value twice.
+   * @param {unknown} value
+   * @param {string} what
+   * @param {Call} call
+   * @returns {unknown}
+   */
+  normalized(value, what, { key, params }) {
+    try {
+      return this.rule ? this.module.merge(value, value, { key, params }) : value;
+    } catch (error) {
+      if (!(error instanceof Unmergeable)) throw error;
+      throw new UnfitValue(`${what} does not fit the rules in ${this.file}: ${error.path || "it"} ${error.problem}`);
+    }
+  }
+
+  /**
+   * A stored value, in the current format.
    * @param {Json} text
    * @param {string} what
+   * @param {Call} call
    * @param {(text: string) => number | bigint} onNumber
    * @returns {unknown}
    */
-  value(text, what, onNumber = exactNumber) {
-    return this.read(text, what, this.domain.values, this.domain.isDeclared ? "`shape`" : "`examples`", onNumber);
+  value(text, what, call, onNumber = exactNumber) {
+    const { values, isDeclared, upgrades } = this.domain;
+    const origin = isDeclared ? "`shape`" : "`examples`";
+    if (!upgrades) return this.read(text, what, values, origin, onNumber);
+    const current = this.module.upgrade(this.read(text, what, { any: true }, ""), { key: call.key, params: call.params });
+    return this.read(written(current, "upgrade"), `${what}, after \`upgrade\`,`, values, origin, onNumber);
   }
 
   /**
@@ -127,8 +165,7 @@ export class Script {
     if (found) {
       throw new UnfitValue(`${what} does not fit ${origin} in ${this.file}: ${found.path || "it"} ${found.problem}`);
     }
-    const canonical = this.domain.inherited.length ? native.write(value) : "";
-    const clash = this.domain.inherited.find((name) => canonical.includes(`"${name}"`));
+    const clash = clashOf(value, this.domain.inherited);
     if (clash) throw new UnfitValue(`${what} holds "${clash}", which ${this.file} uses as a method of all objects`);
     return value;
   }
@@ -142,7 +179,7 @@ export class Script {
 export function explain(error, file) {
   const { name, message, stack } = Object(error);
   const words = name && name !== "Error" ? `${name}: ${message}` : String(message ?? shownThrow(error));
-  const frames = error instanceof UnfitValue ? [] : String(stack).split(`${file}:`);
+  const frames = error instanceof UnfitValue ? [] : String(stack).replaceAll("(", " ").split(` ${file}:`);
   const line = Number.parseInt(frames[1] ?? "", 10);
   const text = line ? `${words} (${file}:${line})` : words;
   return /** @type {any} */ (text).toWellFormed();

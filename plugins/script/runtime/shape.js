@@ -95,7 +95,7 @@ function itemMisfit(items, shape) {
  */
 function fieldMisfit(object, fields, { required = [], rest }) {
   for (const name in object) {
-    const field = fields[name] ?? rest;
+    const field = Object.hasOwn(fields, name) ? fields[name] : rest;
     if (!field) return { path: "", problem: `has the unknown field ${brief(name)}` };
     const value = object[name];
     // Most values are these, and a call costs more than the check.

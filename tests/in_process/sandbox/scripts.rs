@@ -362,9 +362,37 @@ async fn fault_behind_a_constant_of_the_source_is_found() {
     let report = tokio::task::block_in_place(|| examine_upload(&script.library, &script.admitted));
     let finding = report.unwrap().finding().expect("a counterexample");
     assert!(
-        finding.contains("see rule.js:2. Siblings: [{\"tmp_"),
+        finding.contains("see rule.js:2. With a = {\"tmp_"),
         "{finding}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn counterexample_names_the_law_that_merge_breaks_with_its_calls_and_a_rule() {
+    for (body, parts) in [
+        (
+            "const [older, newer] = [a, b].sort((x, y) => x.at - y.at || JSON.stringify(x).localeCompare(JSON.stringify(y)));
+            return { ...older, ...newer };",
+            ["not associative", "but merge(a, merge(b, c)) = {", "newest(\"at\")"],
+        ),
+        (
+            "return a.at > b.at ? a : b;",
+            ["not commutative", "but merge(b, a) = {", "break ties"],
+        ),
+        (
+            "return { at: call.ancestor?.at > 500 ? a.at + b.at : Math.max(a.at, b.at) };",
+            ["ancestor = {", "but merge(merge(a, ", "`counter`"],
+        ),
+    ] {
+        let script = Loaded::new(&format!(
+            "export const examples = [{{ at: 1, name: 'a' }}, {{ at: 2, city: 'b' }}];
+            export function merge(a, b, call) {{ {body} }}"
+        ))
+        .await;
+        let report = tokio::task::block_in_place(|| examine_upload(&script.library, &script.admitted));
+        let finding = report.unwrap().finding().expect(body);
+        assert!(parts.iter().all(|part| finding.contains(part)), "{finding}");
+    }
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 // Reads dates by the rules of V8, the engine of Node.js. The standard defines only the ISO form, and QuickJS reads others differently.
 //
-// Invariant: every text gives the instant, or the NaN, that Node.js gives it in UTC.
+// Invariant: every text that Node.js reads gives the instant that it has there in UTC. Any other is NaN, unless `respelled` knows it.
 
 const { parse: parseIso, UTC } = Date;
 
@@ -11,6 +11,7 @@ const ISO_TIME = /^t(\d\d):(\d\d)(?::(\d\d)(?:\.(\d+))?)?(?:z|([+-])([01]\d|2[0-
 const TOKEN = /\d+|[^\0-@\s]+|[\s\S]/g;
 const MONTHS = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const ZONE_HOURS = new Map(Object.entries({ z: 0, ut: 0, utc: 0, gmt: 0, edt: -4, est: -5, cdt: -5, cst: -6, mdt: -6, mst: -7, pdt: -7, pst: -8 }));
+const EUROPEAN_HOURS = new Map(Object.entries({ WET: 0, WEST: 1, CET: 1, CEST: 2, EET: 2, EEST: 3 }));
 
 /**
  * @param {unknown} value
@@ -19,6 +20,23 @@ const ZONE_HOURS = new Map(Object.entries({ z: 0, ut: 0, utc: 0, gmt: 0, edt: -4
 export function parseDate(value) {
   const given = `${value}`;
   if (COMMON.test(given)) return parseIso(given.replace(" ", "T"));
+  const time = parseAsV8(given);
+  return Number.isNaN(time) && respelled(given) !== given ? parseAsV8(respelled(given)) : time;
+}
+
+/**
+ * Scripts of 0.3.0 may rely on three forms that Node.js lacks: a decimal comma, an offset without minutes, and European zones.
+ * @type {(text: string) => string}
+ */
+function respelled(text) {
+  return text
+    .replace(/(T\d\d:\d\d:\d\d),/, "$1.")
+    .replace(/T[\d:.]+[+-]\d\d$/, "$&:00")
+    .replace(/ ([CEW]ES?T)(?= |$)/, (_, zone) => ` GMT+0${EUROPEAN_HOURS.get(zone)}00`);
+}
+
+/** @type {(given: string) => number} */
+function parseAsV8(given) {
   const [text = ""] = given.toLowerCase().split("\0", 1);
   const [head = "", ...parts] = ISO_DAY.exec(text) ?? [];
   const day = parts.filter(Boolean).map(Number);

@@ -7,11 +7,15 @@
 use super::declared_limits::DeclaredLimits;
 use super::host::GuestLog;
 use super::wit_types::{DescriptionTaken, LawsTaken, SampleTaken};
+use bytes::Bytes;
 use rejoin_core::bucket::ValidatorSight;
 use rejoin_core::causality::version::Version;
 use rejoin_core::limits::DESCRIPTION_SAMPLES_MAX;
 use rejoin_core::names::Digest;
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, shown};
+
+/// Every reply that binds a script repeats its warnings.
+const WARNINGS_MAX: usize = 16;
 
 /// What one call came to.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -100,6 +104,14 @@ pub struct Description {
     pub extras_error: Option<String>,
     /// For a packed script, from the extra `script`: the file and line of its main function.
     pub script: Option<String>,
+    /// From a script's extra `script-rule`: the rule of the module "rejoin" that fits its values.
+    pub script_rule: Option<String>,
+    /// From a script's extra `script-sizes`: the numbers in its source that may limit a size. Scripts of 0.3.0 lack it.
+    pub script_sizes: Option<Vec<usize>>,
+    /// From a script's extras `fixture`: its cases, each as the JSON of a fixture.
+    pub fixtures: Vec<String>,
+    /// From a script's extras `warning`.
+    pub warnings: Vec<String>,
 }
 
 /// Laws of a resolver.
@@ -129,6 +141,8 @@ pub struct Sample {
     pub key: Vec<u8>,
     pub siblings: Vec<Version>,
     pub params: Vec<u8>,
+    /// Of a script's first sample, from the extra `script-ancestor`. Only the law check passes it on.
+    pub ancestor: Option<Bytes>,
 }
 
 /// Why params were not accepted.
@@ -155,7 +169,26 @@ impl From<DescriptionTaken> for Description {
             Some(b"writes") => Ok(ValidatorSight::Writes),
             Some(_) => Err("its extra `validates` is neither `views` nor `writes`".to_owned()),
         };
+        let script_texts = |name: &'static str| {
+            let all = if extra("script").is_some() {
+                &taken.extras[..]
+            } else {
+                &[]
+            };
+            all.iter()
+                .filter(move |extra| extra.name == name && !extra.value.is_empty())
+                .map(|extra| String::from_utf8_lossy(&extra.value).into_owned())
+        };
+        let mut ancestor = script_texts("script-ancestor").next().map(Bytes::from);
         Self {
+            script_rule: script_texts("script-rule").next().map(|rule| shown(&rule)),
+            script_sizes: script_texts("script-sizes")
+                .find_map(|sizes| serde_json::from_str(&sizes).ok()),
+            fixtures: script_texts("fixture").collect(),
+            warnings: script_texts("warning")
+                .take(WARNINGS_MAX)
+                .map(|text| shown(&text))
+                .collect(),
             limits: limits.clone().and_then(Result::ok).unwrap_or_default(),
             sight: sight.clone().unwrap_or_default(),
             extras_error: limits.and_then(Result::err).or(sight.err()),
@@ -175,16 +208,17 @@ impl From<DescriptionTaken> for Description {
                 .samples
                 .into_iter()
                 .take(DESCRIPTION_SAMPLES_MAX)
-                .map(sample)
+                .map(|taken| sample(taken, ancestor.take()))
                 .collect(),
         }
     }
 }
 
-fn sample(taken: SampleTaken) -> Sample {
+fn sample(taken: SampleTaken, ancestor: Option<Bytes>) -> Sample {
     Sample {
         key: taken.key,
         siblings: taken.siblings.into_iter().map(Version::from).collect(),
         params: taken.params,
+        ancestor,
     }
 }

@@ -5,13 +5,13 @@
 //! Invariant: a plugin that is refused here has broken determinism, or has failed on a sample of its own author.
 
 use super::bounds::{
-    INTERPRETER_BYTES, LIVE_CASES_MAX, MUTATED_CASES, REACHED_SEEDS_MAX, SEARCH_FUEL,
-    SEARCH_INTERPRETER_FUEL, SEARCH_SCRIPT_FUEL,
+    INTERPRETER_BYTES, LIVE_CASES_MAX, REACHED_SEEDS_MAX, SEARCH_FUEL, SEARCH_INTERPRETER_FUEL,
+    SEARCH_SCRIPT_FUEL,
 };
 use super::case::{Case, CaseOrigin};
-use super::check::first_violation;
-use super::check::{check, confirm};
+use super::check::{breaks_a_law, check, confirm, first_violation};
 use super::editing::check_edits;
+use super::effort::Effort;
 use super::examiner::{
     Candidate, CheckAbort, Examiner, Frame, GuestRunner, PluginTraits, call_cost,
 };
@@ -19,6 +19,7 @@ use super::operations::OperationCheck;
 use super::operations::law::OperationLaw;
 use super::report::LawReport;
 use super::rng::SplitMix64;
+use super::script_story::{PLAIN_KEY, ScriptStory};
 use super::search::{Search, SearchOptions, SearchResult};
 use super::wrapped::{check_fingerprint, check_with_editor};
 use super::{generic, mutation};
@@ -33,9 +34,10 @@ use rejoin_core::causality::version::Version;
 use rejoin_core::limits::VALUE_BYTES_MAX;
 use rejoin_core::metadata::grade::Grade;
 use rejoin_core::names::Digest;
-use rejoin_core::reconcile::answer::{Answer, Resolution};
-use rejoin_core::reconcile::question::{Ask, Question};
+use rejoin_core::reconcile::answer::Answer;
+use rejoin_core::reconcile::question::Question;
 use rejoin_core::reconcile::update::{TypeRefusal, Update};
+use std::collections::BTreeSet;
 
 /// Siblings that stand beside each other in a bucket: a key, and its values.
 pub type LiveSet = (Bytes, Vec<Version>);
@@ -119,6 +121,7 @@ impl GuestRunner for Library {
             .map(|admitted| PluginTraits {
                 has_equality: admitted.has_equality,
                 is_editor: admitted.is_editor,
+                is_script: admitted.description.script.is_some(),
                 declares_memory: admitted.description.limits.memory_bytes.is_some(),
             })
             .unwrap_or_default()
@@ -188,7 +191,7 @@ pub fn examine_upload_with(
         }
     }
     let report = search(library, admitted, &candidate, &all_params, options, checked)?;
-    Ok(with_script_places(library, admitted, report))
+    Ok(with_stories(library, admitted, report))
 }
 
 /// The terms under which an upload is graded.
@@ -258,38 +261,49 @@ pub fn examine_binding(
     let params = terms.resolver.params.clone();
     if params.is_empty() && terms.grade_at_upload == Some(Grade::Lawful) {
         // The upload made this very search, and found nothing.
-        return Ok(with_script_places(library, &admitted, checked.report));
+        return Ok(with_stories(library, &admitted, checked.report));
     }
     let candidate = terms.candidate(&admitted);
     let options = SearchOptions::default();
     let report = search(library, &admitted, &candidate, &[params], &options, checked)?;
-    Ok(with_script_places(library, &admitted, report))
+    Ok(with_stories(library, &admitted, report))
 }
 
-/// Points each counterexample of a script to its `merge`, or to the error by which one order of the siblings was kept.
-fn with_script_places(library: &Library, admitted: &Admitted, mut report: LawReport) -> LawReport {
+/// Retells each counterexample of a script as calls of its `merge`.
+fn with_stories(library: &Library, admitted: &Admitted, mut report: LawReport) -> LawReport {
     let Some(place) = &admitted.description.script else {
         return report;
     };
     for failure in &mut report.failures {
-        let examiner = Examiner::new(library, failure.candidate.clone());
-        let sorted = examiner.question(&failure.frame, failure.siblings.clone());
-        let given = Question {
-            ask: Ask::Resolve(failure.siblings.clone()),
-            ..sorted.clone()
+        let mut story = ScriptStory {
+            law: failure.law,
+            place: place.clone(),
+            key: failure.frame.key.clone(),
+            calls: None,
+            rule: admitted.description.script_rule.clone(),
         };
-        let error =
-            [sorted, given]
-                .iter()
-                .find_map(|question| match library.answer(question).answer {
-                    Answer::Resolved {
-                        resolution: Resolution::KeepSiblings(reason),
-                        ..
-                    } => Some(reason),
-                    _ => None,
-                });
-        failure.script_place = Some(error.unwrap_or_else(|| place.clone()));
+        // Most faults do not depend on the key, which would only distract.
+        for key in [Bytes::from_static(PLAIN_KEY), failure.frame.key.clone()] {
+            let examiner = Examiner::new(library, failure.candidate.clone());
+            let frame = Frame {
+                key,
+                ..failure.frame.clone()
+            };
+            if story.calls.is_none() {
+                library
+                    .turns
+                    .share(|| story.retell(examiner, &frame, &failure.siblings));
+                story.key = frame.key;
+            }
+        }
+        failure.story = Some(story);
     }
+    // One fault of `merge` can break several laws of a list. The one that decides the grade stays.
+    report.failures.sort_by_key(Counterexample::cap);
+    let mut named = BTreeSet::new();
+    report
+        .failures
+        .retain(|failure| named.insert(failure.named_law()));
     report
 }
 
@@ -345,7 +359,16 @@ fn check_fixed(
     mut live: Vec<Case>,
     params: Option<Bytes>,
 ) -> Result<FixedCheck, UploadError> {
+    let mut effort = effort(admitted, params.as_slice());
     let checked = library.turns.share(|| {
+        // A counterexample that was found at packing is the first sample.
+        if effort.sees_only_values
+            && candidate.is_resolver
+            && let Some(first) = own.first()
+            && breaks_a_law(library, candidate, first)?
+        {
+            effort.cut_short();
+        }
         let mut operations = None;
         let mut seeds = Vec::new();
         let key = own.first().map(|case| case.key.clone()).unwrap_or_default();
@@ -365,7 +388,8 @@ fn check_fixed(
             && let Some(params) = params.clone()
         {
             let laws = claimed_laws(admitted);
-            let checked = OperationCheck::new(library, candidate, key, params, laws).run()?;
+            let checked =
+                OperationCheck::new(library, candidate, key, params, laws, &effort).run()?;
             seeds.extend(
                 checked
                     .reached
@@ -381,12 +405,17 @@ fn check_fixed(
             Some(edits) => check_with_editor(library, candidate, edits, own, live)?,
             None => {
                 let real = [&own[..], &live].concat();
-                let mut report = check(library, candidate, all_cases(admitted, own, live, params))?;
+                let mut report = check(
+                    library,
+                    candidate,
+                    all_cases(admitted, &effort, own, live, params),
+                )?;
                 check_fingerprint(library, candidate, &real, &mut report)?;
                 report
             }
         };
         report.declared_fuel = admitted.description.limits.fuel;
+        report.script_warnings = admitted.description.warnings.clone();
         report.sees_writes = admitted.description.sight == ValidatorSight::Writes;
         if let Some((operations, fuels)) = operations {
             report.operations = Some(operations);
@@ -416,7 +445,10 @@ pub fn examine_live(
 fn sampled(samples: &[Sample], params: impl Fn(&Sample) -> Bytes) -> Vec<Case> {
     let case = |(place, sample): (usize, &Sample)| {
         let (key, siblings) = (sample.key.clone().into(), sample.siblings.clone());
-        Case::new(CaseOrigin::Sample(place), key, params(sample), siblings)
+        Some(Case {
+            ancestor: sample.ancestor.clone(),
+            ..Case::new(CaseOrigin::Sample(place), key, params(sample), siblings)?
+        })
     };
     samples.iter().enumerate().filter_map(case).collect()
 }
@@ -424,12 +456,13 @@ fn sampled(samples: &[Sample], params: impl Fn(&Sample) -> Bytes) -> Vec<Case> {
 /// The author's first, then the operator's, then ours.
 fn all_cases(
     admitted: &Admitted,
+    effort: &Effort,
     own: Vec<Case>,
     live: Vec<Case>,
     generic_params: Option<Bytes>,
 ) -> Vec<Case> {
     let mut rng = SplitMix64::of(admitted.digest);
-    let mut mutated = mutation::cases(&own, MUTATED_CASES, &mut rng);
+    let mut mutated = mutation::cases(&own, effort.mutated_cases, &mut rng);
     if admitted.description.is_three_way {
         let cases = own.iter().chain(&mutated).enumerate();
         let three_way: Vec<Case> = cases
@@ -438,11 +471,23 @@ fn all_cases(
         mutated.extend(three_way);
     }
     let generic = generic_params.map(|params| generic::cases(&params));
+    let mut seen = BTreeSet::new();
+    let is_new = |case: &Case| {
+        let mut values = Vec::from_iter(case.siblings.iter().filter_map(Version::bytes).cloned());
+        values.sort();
+        !effort.sees_only_values || seen.insert((case.key.clone(), case.ancestor.clone(), values))
+    };
     own.into_iter()
         .chain(live)
         .chain(mutated)
         .chain(generic.unwrap_or_default())
+        .filter(is_new)
         .collect()
+}
+
+fn effort(admitted: &Admitted, all_params: &[Bytes]) -> Effort {
+    let has_params = all_params.iter().any(|params| !params.is_empty());
+    Effort::new(admitted.description.script_sizes.as_deref(), has_params)
 }
 
 /// None if possible, else those of a sample: a plugin may need some.
@@ -501,7 +546,7 @@ fn search(
         .instrumented(candidate.digest)
         .map_err(|error| unchecked(error.to_string()))?;
     let mut fuel = match (&admitted.description.script, admitted.size_bytes) {
-        (Some(_), _) => SEARCH_SCRIPT_FUEL,
+        (Some(_), _) => SEARCH_SCRIPT_FUEL / effort(admitted, all_params).search_share,
         (None, ..INTERPRETER_BYTES) => SEARCH_FUEL,
         (None, _) => SEARCH_INTERPRETER_FUEL,
     };

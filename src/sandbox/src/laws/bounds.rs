@@ -29,6 +29,8 @@ pub const INTERPRETER_BYTES: usize = 1024 * 1024;
 pub const SEARCH_INTERPRETER_FUEL: u64 = 12_000_000_000;
 /// Fuel of one search of a script, which was also searched from the inside when it was packed.
 pub const SEARCH_SCRIPT_FUEL: u64 = 2_500_000_000;
+/// A script that names its sizes gets one in so many of the generated cases, which keeps its push within seconds.
+pub const SCRIPT_SHARE: usize = 4;
 /// Of a script's value in a message, so many bytes are shown.
 pub const SHOWN_JSON_BYTES_MAX: usize = 120;
 /// Fuel of one call on a large case, unless the samples show that the plugin needs more.

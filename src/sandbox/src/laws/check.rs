@@ -97,29 +97,50 @@ pub(super) fn first_violation(
         .examiner
         .grant(CHECK_CALLS_MAX, LIVE_CHECK_FUEL.max(4 * candidate.fuel));
     for case in cases {
-        check.examiner.forget();
-        for siblings in orders(&case.siblings) {
-            for law in [
-                Law::Commutative,
-                Law::Absorbing,
-                Law::Associative,
-                Law::Idempotent,
-                Law::Stable,
-            ] {
-                let Finding::Broken { expected, got } =
-                    try_law(&mut check.examiner, law, &case.frame(), &siblings)?
-                else {
-                    continue;
-                };
-                let broken = Broken {
-                    siblings: siblings.clone(),
-                    expected,
-                    got,
-                };
-                if !broken.is_failure() {
-                    check.keep(case, case.frame(), law, broken)?;
-                    return Ok(check.report.failures.pop());
-                }
+        if let Some((law, broken)) = violation(&mut check.examiner, case)? {
+            check.keep(case, case.frame(), law, broken)?;
+            return Ok(check.report.failures.pop());
+        }
+    }
+    Ok(None)
+}
+
+/// Whether a case breaks a law of merging. Shrinks nothing.
+pub(super) fn breaks_a_law(
+    guests: &dyn GuestRunner,
+    candidate: &Candidate,
+    case: &Case,
+) -> Result<bool, CheckAbort> {
+    let mut examiner = Examiner::new(guests, candidate.clone());
+    examiner.grant(CHECK_CALLS_MAX, CHECK_FUEL_MAX);
+    match violation(&mut examiner, case) {
+        Err(CheckAbort::Spent) => Ok(false),
+        found => Ok(found?.is_some()),
+    }
+}
+
+fn violation(examiner: &mut Examiner, case: &Case) -> Result<Option<(Law, Broken)>, CheckAbort> {
+    examiner.forget();
+    for siblings in orders(&case.siblings) {
+        for law in [
+            Law::Commutative,
+            Law::Absorbing,
+            Law::Associative,
+            Law::Idempotent,
+            Law::Stable,
+        ] {
+            let Finding::Broken { expected, got } =
+                try_law(examiner, law, &case.frame(), &siblings)?
+            else {
+                continue;
+            };
+            let broken = Broken {
+                siblings: siblings.clone(),
+                expected,
+                got,
+            };
+            if !broken.is_failure() {
+                return Ok(Some((law, broken)));
             }
         }
     }
@@ -180,6 +201,7 @@ impl<'a> Check<'a> {
             keeps_growing: false,
             declared_fuel: None,
             sees_writes: false,
+            script_warnings: Vec::new(),
         };
         Self {
             examiner,
@@ -293,7 +315,7 @@ impl<'a> Check<'a> {
             expected: small.expected,
             got: small.got,
             edits: None,
-            script_place: None,
+            story: None,
         });
         Ok(())
     }

@@ -87,6 +87,7 @@ pub struct PluginTraits {
     pub has_equality: bool,
     pub is_editor: bool,
     pub declares_memory: bool,
+    pub is_script: bool,
 }
 
 /// What is examined, and under which terms.

@@ -104,6 +104,7 @@ pub(super) fn shown_json(version: &Version) -> String {
         return shown(version);
     };
     match text.floor_char_boundary(SHOWN_JSON_BYTES_MAX) {
+        0 => "an empty value".to_owned(),
         end if end < text.len() => format!("{}… ({} bytes)", &text[..end], text.len()),
         _ => text.to_owned(),
     }

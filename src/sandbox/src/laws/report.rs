@@ -2,13 +2,14 @@
 //!
 //! Invariant: the grade follows from the failures and from what was checked; nobody sets it.
 
-use super::bounds::{SHOWN_BYTES_MAX, SHOWN_JSON_BYTES_MAX};
+use super::bounds::SHOWN_BYTES_MAX;
 use super::case::CaseOrigin;
 use super::editing::report::{EditCoverage, FailedEdits};
 use super::examiner::{Candidate, Frame};
 use super::law::Law;
 use super::operations::report::{OperationReport, TypeGrade};
 use super::outcome::{TrialOutcome, shown, shown_json};
+use super::script_story::{PLAIN_KEY, ScriptStory};
 use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::limits::{FUEL_DEFAULT, FUEL_GRANTED_MAX, FUEL_TIMES_MOST};
 use rejoin_core::metadata::grade::{Grade, Graded};
@@ -29,8 +30,8 @@ pub struct Counterexample {
     pub got: TrialOutcome,
     /// The history that made the siblings, if it takes one to break the law.
     pub edits: Option<FailedEdits>,
-    /// Where to look in the plugin's source, if it is a script.
-    pub script_place: Option<String>,
+    /// If the plugin is a script.
+    pub story: Option<ScriptStory>,
 }
 
 /// What one check came to.
@@ -71,6 +72,8 @@ pub struct LawReport {
     pub declared_fuel: Option<u64>,
     /// From its extra `validates`.
     pub sees_writes: bool,
+    /// What was noticed when it was packed.
+    pub script_warnings: Vec<String>,
 }
 
 /// How much of a plugin a search has seen. The totals include code that `resolve` cannot reach, such as `describe`.
@@ -130,11 +133,7 @@ impl LawReport {
 
     /// The failure that decided the grade.
     pub fn decisive(&self) -> Option<&Counterexample> {
-        let rank = |failure: &&Counterexample| match failure.is_refusal() {
-            true => None,
-            false => failure.law.cap(),
-        };
-        self.failures.iter().min_by_key(rank)
+        self.failures.iter().min_by_key(|failure| failure.cap())
     }
 
     /// Why the grade is not the highest, in one sentence; none if it is.
@@ -207,6 +206,9 @@ impl LawReport {
                 ),
             };
             remarks.push(format!("warning: the resolver discards data: every merge of the check gave {result}, whatever the siblings were"));
+        }
+        for warning in &self.script_warnings {
+            remarks.push(format!("warning: {warning}"));
         }
         if self.sees_writes {
             remarks.push("validator: it sees whole writes, deletes included, so a write to its bucket needs R primaries".to_owned());
@@ -287,7 +289,7 @@ impl Counterexample {
             expected: TrialOutcome::Accepted,
             got: TrialOutcome::Failed(edits.problem.clone()),
             edits: Some(edits),
-            script_place: None,
+            story: None,
         }
     }
 
@@ -296,59 +298,62 @@ impl Counterexample {
         let own = matches!(self.origin, CaseOrigin::Sample(_));
         self.law == Law::Deterministic || (own && matches!(self.law, Law::Total | Law::Judging))
     }
-}
 
-impl Counterexample {
+    /// The highest grade that it leaves; none if it refuses the plugin.
+    pub(super) fn cap(&self) -> Option<Grade> {
+        self.law.cap().filter(|_| !self.is_refusal())
+    }
+
+    /// The law that its author is told about.
+    pub fn named_law(&self) -> Law {
+        self.story.as_ref().map_or(self.law, |story| story.law)
+    }
+
     /// A script sees only JSON and the key, so nothing else is shown. The place comes early, because a finding is cut to length.
-    fn fmt_for_script(&self, place: &str, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+    fn fmt_for_script(
+        &self,
+        story: &ScriptStory,
+        f: &mut std::fmt::Formatter<'_>,
+    ) -> std::fmt::Result {
         let outcome = |outcome: &TrialOutcome| match outcome {
             TrialOutcome::One(version) => shown_json(version),
             other => other.to_string(),
         };
-        let list: Vec<String> = self.siblings.iter().map(shown_json).collect();
-        write!(
-            f,
-            "not {}: {}; see {place}. ",
-            self.law.name(),
-            self.law.broken()
-        )?;
-        write!(f, "Siblings: [{}]; ", list.join(", "))?;
-        if self.law != Law::Total {
-            write!(f, "expected: {}; ", outcome(&self.expected))?;
+        let ScriptStory { law, place, .. } = story;
+        write!(f, "not {}: {}; see {place}. ", law.name(), law.broken())?;
+        if let Some(calls) = &story.calls {
+            f.write_str(calls)?;
+        } else {
+            let list: Vec<String> = self.siblings.iter().map(shown_json).collect();
+            write!(f, "Siblings: [{}]; ", list.join(", "))?;
+            if self.law != Law::Total {
+                write!(f, "expected: {}; ", outcome(&self.expected))?;
+            }
+            write!(f, "got: {}", outcome(&self.got))?;
         }
-        write!(f, "got: {}", outcome(&self.got))?;
-        let is_cut = self
-            .expected
-            .value()
-            .is_some_and(|value| value.len() > SHOWN_JSON_BYTES_MAX);
-        if let Some(difference) = self.expected.first_difference(&self.got).filter(|_| is_cut) {
-            write!(f, "; {difference}")?;
-        }
-        let key = &self.frame.key;
-        if key != "key" {
+        let key = &story.key;
+        if key != PLAIN_KEY {
             write!(
                 f,
                 "; key: \"{}\"",
                 key[..key.len().min(SHOWN_BYTES_MAX)].escape_ascii()
             )?;
         }
-        // The samples of a script include what the search at packing has found.
-        let origin = match self.origin {
-            CaseOrigin::Sample(_) => "its examples and constants".to_owned(),
-            other => other.to_string(),
-        };
+        if self.origin == CaseOrigin::Live {
+            write!(f, " (from {})", self.origin)?;
+        }
         write!(
             f,
-            " (from {origin}). Its author should fix it: {}; or, if such a value cannot occur, throw an error for it",
-            self.law.fix()
+            ". {}. If such a value cannot occur, throw an error for it",
+            story.advice()
         )
     }
 }
 
 impl std::fmt::Display for Counterexample {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        if let Some(place) = &self.script_place {
-            return self.fmt_for_script(place, f);
+        if let Some(story) = &self.story {
+            return self.fmt_for_script(story, f);
         }
         let list: Vec<String> = self.siblings.iter().map(shown).collect();
         let list = list.join(", ");

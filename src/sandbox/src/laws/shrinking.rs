@@ -11,6 +11,7 @@ use super::outcome::{Finding, TrialOutcome};
 use super::trial::try_law;
 use bytes::Bytes;
 use rejoin_core::causality::version::{Content, Version};
+use serde::de::IgnoredAny;
 use serde_json::Value;
 
 /// A list that breaks a law, and the two outcomes.
@@ -60,7 +61,8 @@ fn smaller(
     for candidate in candidates(siblings, law.siblings_min()) {
         // Changing a value that an editor has made would forge one that no client writes.
         let is_forged = examiner.traits().is_editor && candidate.len() == siblings.len();
-        if is_forged || weight(&candidate) >= size {
+        let is_unreadable = examiner.traits().is_script && !candidate.iter().all(is_json);
+        if is_forged || is_unreadable || weight(&candidate) >= size {
             continue;
         }
         examiner.forget(); // Candidates can be large, and are not asked twice.
@@ -76,6 +78,12 @@ fn smaller(
         }
     }
     Ok(None)
+}
+
+fn is_json(sibling: &Version) -> bool {
+    sibling
+        .bytes()
+        .is_some_and(|bytes| serde_json::from_slice::<IgnoredAny>(bytes).is_ok())
 }
 
 /// What a reader has to take in: siblings, bytes, and digits of times.

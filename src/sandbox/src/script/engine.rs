@@ -4,6 +4,7 @@
 //!
 //! Invariant: every call is bounded by fuel and memory, and its outcome depends on nothing but its arguments.
 
+use super::modules::{RUNTIME, RuntimeModule};
 use super::refusal::refused;
 use crate::script_code::{MEMORY_IMPORT, SHARED};
 use crate::upload_error::UploadError;
@@ -17,29 +18,8 @@ const MEMORY: &str = "cm32p2_memory";
 /// Fuel of the steps that run none of a script's code.
 const OWN_FUEL: u64 = 1_000_000_000;
 const LEVEL_ERROR: u32 = 3;
-
-/// The path and the source of a module of the runtime.
-pub(super) type RuntimeModule = (&'static str, &'static str);
-
-/// A module follows those that it imports.
-macro_rules! modules {
-    ($($path:literal),*) => {
-        modules!(all "runtime/native.js", "runtime/numbers.js", "runtime/environment.js", "runtime/shape.js", "runtime/script.js", $($path),*)
-    };
-    (all $($path:literal),*) => {
-        [$(($path, include_str!(concat!("../../script/", $path)))),*]
-    };
-}
-
-pub(super) static PLUGIN_MODULES: [RuntimeModule; 6] = modules!("runtime/plugin.js");
-pub(super) static ANALYSIS_MODULES: [RuntimeModule; 11] = modules!(
-    "analysis/tokens.js",
-    "analysis/source.js",
-    "analysis/inference.js",
-    "analysis/generator.js",
-    "analysis/search.js",
-    "analysis/analysis.js"
-);
+/// Enough for a line or two from each merge of a few examples.
+const LOG_LINES_MAX: usize = 64;
 
 /// One instance of the engine.
 pub(super) struct ScriptEngine {
@@ -52,10 +32,11 @@ struct EngineHost {
     limits: StoreLimits,
     /// The engine logs an error before it traps.
     last_error: String,
+    log: Vec<String>,
 }
 
 impl ScriptEngine {
-    /// Starts an instance, and evaluates these modules in it.
+    /// Starts an instance, and evaluates the runtime and these modules in it.
     pub(super) fn start(module: &Module, modules: &[RuntimeModule]) -> Result<Self, UploadError> {
         Self::try_start(module, modules).map_err(|error| UploadError::CompilerBroken {
             message: format!("its JavaScript engine did not start: {error:#}"),
@@ -71,6 +52,11 @@ impl ScriptEngine {
     ) -> Result<String, UploadError> {
         self.try_call(function, argument, fuel)
             .map_err(|error| self.failure(&error))
+    }
+
+    /// The first lines that the script has logged.
+    pub(super) fn log(&self) -> &[String] {
+        &self.store.data().log
     }
 
     /// What the last call has left of its fuel.
@@ -95,6 +81,7 @@ impl ScriptEngine {
                 .trap_on_grow_failure(true)
                 .build(),
             last_error: String::new(),
+            log: Vec::new(),
         };
         let mut store = Store::new(module.engine(), host);
         store.limiter(|host| &mut host.limits);
@@ -116,7 +103,7 @@ impl ScriptEngine {
             memory,
         };
         engine.export::<(), ()>("start", ())?;
-        for (path, source) in modules {
+        for (path, source) in RUNTIME.iter().chain(modules) {
             let arguments = engine.place_pair(path, source)?;
             engine.export::<_, ()>("evaluate", arguments)?;
         }
@@ -171,10 +158,17 @@ impl ScriptEngine {
 }
 
 fn emit(mut caller: Caller<'_, EngineHost>, level: u32, start: u32, length: u32) {
-    if let Some(Extern::Memory(memory)) = caller.get_export(MEMORY).filter(|_| level == LEVEL_ERROR)
-    {
-        let length = length.min(rejoin_core::limits::GUEST_LOG_LINE_BYTES_MAX as u32);
-        caller.data_mut().last_error = text_at(memory.data(&caller), start, length);
+    let Some(Extern::Memory(memory)) = caller.get_export(MEMORY) else {
+        return;
+    };
+    let length = length.min(rejoin_core::limits::GUEST_LOG_LINE_BYTES_MAX as u32);
+    let line = text_at(memory.data(&caller), start, length);
+    let host = caller.data_mut();
+    if level == LEVEL_ERROR {
+        host.last_error.clone_from(&line);
+    }
+    if host.log.len() < LOG_LINES_MAX {
+        host.log.push(line);
     }
 }
 

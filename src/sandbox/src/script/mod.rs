@@ -6,6 +6,7 @@
 //! Invariant: a release packs the same file and version into the same bytes on every node.
 
 mod engine;
+mod modules;
 mod refusal;
 mod snapshot;
 
@@ -14,13 +15,13 @@ use crate::engine::tunables;
 use crate::guest::check_name;
 use crate::upload_error::UploadError;
 use bytes::Bytes;
-use engine::{ANALYSIS_MODULES, PLUGIN_MODULES, ScriptEngine};
+use engine::ScriptEngine;
 use refusal::refused;
 use serde::Deserialize;
 use serde_json::json;
 use wasmtime::{Engine, Module};
 
-pub use snapshot::source_of;
+pub use snapshot::{is_current, source_of};
 
 /// The version of a script's first push, and of one that is only tested.
 pub const FIRST_VERSION: &str = "1.0.0";
@@ -30,8 +31,8 @@ const SOURCE_BYTES_MAX: usize = 128 * 1024;
 const FILE_NAME_BYTES_MAX: usize = 80;
 /// Fuel for reading the source, running its top level and trying its examples: about two seconds.
 const LOAD_FUEL: u64 = 3_000_000_000;
-/// Fuel of the search for a counterexample: about two seconds, or two thousand small cases.
-const SEARCH_FUEL: u64 = 3_000_000_000;
+/// Fuel of the search for a counterexample: about a second, or two thousand small cases.
+const SEARCH_FUEL: u64 = 2_400_000_000;
 
 /// A script's source, with its name.
 #[derive(Debug, Clone)]
@@ -113,8 +114,18 @@ impl Script {
 
     /// The plugin, as a core module. Blocks for seconds.
     pub fn pack(&self, packer: &Packer, version: &str) -> Result<Bytes, UploadError> {
-        let (plan, functions) = self.analyse(packer)?;
-        let mut engine = ScriptEngine::start(&packer.0, &PLUGIN_MODULES)?;
+        self.pack_logged(packer, version, &mut Vec::new())
+    }
+
+    /// The same. `log` gets what the script logs at its top level and on its examples, even if it is refused.
+    pub fn pack_logged(
+        &self,
+        packer: &Packer,
+        version: &str,
+        log: &mut Vec<String>,
+    ) -> Result<Bytes, UploadError> {
+        let (plan, functions) = self.analyse(packer, log)?;
+        let mut engine = ScriptEngine::start(&packer.0, modules::PLUGIN)?;
         let request = json!({
             "name": self.name,
             "version": version,
@@ -127,12 +138,26 @@ impl Script {
     }
 
     /// Returns the plan for `runtime/plugin.js`, and the functions that the script exports.
-    fn analyse(&self, packer: &Packer) -> Result<(String, Vec<String>), UploadError> {
-        let mut engine = ScriptEngine::start(&packer.0, &ANALYSIS_MODULES)?;
+    fn analyse(
+        &self,
+        packer: &Packer,
+        log: &mut Vec<String>,
+    ) -> Result<(String, Vec<String>), UploadError> {
+        let mut engine = ScriptEngine::start(&packer.0, modules::ANALYSIS)?;
         let request = json!({ "file": self.file, "source": self.source });
-        let first = Finding::parse(&engine.call("analyze", &request.to_string(), LOAD_FUEL)?)?;
+        let analysed = engine.call("analyze", &request.to_string(), LOAD_FUEL);
+        log.extend_from_slice(engine.log());
+        let functions = Finding::parse(&analysed?)?.functions;
+        let first = Finding::parse(&engine.call("complete", "", LOAD_FUEL)?)?;
         let mut plan = first.plan.unwrap_or_default();
-        let mut fuel = if first.is_done { 0 } else { SEARCH_FUEL };
+        // The `merge` of a data type is also tried on the states of its histories.
+        let is_type = functions.iter().any(|name| name == "apply");
+        let granted = if is_type {
+            SEARCH_FUEL / 2
+        } else {
+            SEARCH_FUEL
+        };
+        let mut fuel = if first.is_done { 0 } else { granted };
         // A trap ends the search, and is no verdict: the case may have been far larger than real values.
         while fuel > 0
             && let Ok(answer) = engine.call("search", "", fuel)
@@ -145,7 +170,7 @@ impl Script {
                 engine.fuel_left()
             };
         }
-        Ok((plan, first.functions))
+        Ok((plan, functions))
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! The engine's one global is its stack pointer, which every call restores, so the memory is its whole state.
 
+use super::modules::STAMP;
 use super::refusal::refused;
 use crate::script_code::ENGINE;
 use crate::upload_error::UploadError;
@@ -13,6 +14,7 @@ use wasm_encoder::{
 use wasmparser::{ExportSectionReader, ExternalKind, Parser, Payload};
 
 const SOURCE_SECTION: &str = "rejoin-script";
+const STAMP_SECTION: &str = "rejoin-script-engine";
 /// As in `plugins/script/rebuild`. The stack comes first, and holds nothing between calls.
 const STACK_BYTES: usize = 256 * 1024;
 const PAGE_BYTES: usize = 64 * 1024;
@@ -29,11 +31,18 @@ const OPTIONAL: [(&str, &str); 3] = [
 
 /// The source of a packed script; none for another plugin.
 pub fn source_of(plugin: &[u8]) -> Option<&str> {
+    std::str::from_utf8(custom_section(plugin, SOURCE_SECTION)?).ok()
+}
+
+/// Whether a script was packed with the engine and the runtime of this build.
+pub fn is_current(plugin: &[u8]) -> bool {
+    custom_section(plugin, STAMP_SECTION) == Some(&STAMP[..])
+}
+
+fn custom_section<'a>(plugin: &'a [u8], name: &str) -> Option<&'a [u8]> {
     let mut payloads = Parser::new(0).parse_all(plugin).map_while(Result::ok);
     payloads.find_map(|payload| match payload {
-        Payload::CustomSection(section) if section.name() == SOURCE_SECTION => {
-            std::str::from_utf8(section.data()).ok()
-        }
+        Payload::CustomSection(section) if section.name() == name => Some(section.data()),
         _ => None,
     })
 }
@@ -74,6 +83,10 @@ pub(super) fn plugin(
     module.section(&CustomSection {
         name: SOURCE_SECTION.into(),
         data: source.as_bytes().into(),
+    });
+    module.section(&CustomSection {
+        name: STAMP_SECTION.into(),
+        data: STAMP[..].into(),
     });
     let padding = vec![0; PLUGIN_BYTES_MIN.saturating_sub(module.len())];
     module.section(&CustomSection {

@@ -21,10 +21,11 @@ mod variation;
 mod views;
 
 use super::bounds::{
-    CHECK_CALLS_MAX, LARGE_STAGES, OPERATION_FUEL, OPERATION_FUEL_MAX, OPERATION_HISTORIES_ENOUGH,
-    OPERATION_HISTORIES_MAX, OPERATION_HISTORIES_MIN, REACHED_CASES_MAX, SHRINK_CALLS_MAX,
+    CHECK_CALLS_MAX, OPERATION_FUEL, OPERATION_FUEL_MAX, OPERATION_HISTORIES_MAX,
+    OPERATION_HISTORIES_MIN, SHRINK_CALLS_MAX,
 };
 use super::case::{Case, CaseOrigin};
+use super::effort::Effort;
 use super::examiner::{Candidate, CheckAbort, Examiner, Frame, GuestRunner};
 use super::rng::SplitMix64;
 use bytes::Bytes;
@@ -42,6 +43,7 @@ use variation::Variations;
 pub(super) struct OperationCheck<'a> {
     examiner: Examiner<'a>,
     frame: Frame,
+    effort: &'a Effort,
     /// The laws that the type claims and has not yet broken.
     laws: Vec<OperationLaw>,
     report: OperationReport,
@@ -65,6 +67,7 @@ impl<'a> OperationCheck<'a> {
         key: Bytes,
         params: Bytes,
         laws: Vec<OperationLaw>,
+        effort: &'a Effort,
     ) -> Self {
         let mut examiner = Examiner::new(guests, candidate.clone());
         examiner.grant(u64::MAX, OPERATION_FUEL_MAX);
@@ -75,6 +78,7 @@ impl<'a> OperationCheck<'a> {
                 params,
                 ancestor: None,
             },
+            effort,
             laws,
             report: OperationReport::default(),
             has_accepted: false,
@@ -103,7 +107,7 @@ impl<'a> OperationCheck<'a> {
 
     fn explore(&mut self, variations: &Variations) -> Result<(), CheckAbort> {
         let mut rng = SplitMix64::of(self.examiner.candidate.digest);
-        while !self.laws.is_empty() && !self.has_done_enough() {
+        while !self.laws.is_empty() && !self.has_done_enough(variations) {
             let pool = variations.pool(self.report.histories as usize, &mut rng);
             let history = History::generate(&pool, &mut rng);
             self.try_history(history, variations)?;
@@ -120,7 +124,7 @@ impl<'a> OperationCheck<'a> {
             keywords,
             SplitMix64::of(self.examiner.candidate.digest),
         );
-        for stage in LARGE_STAGES {
+        for &stage in &self.effort.stages {
             self.explore_stage(&mut growth, stage, variations)?;
         }
         self.examiner.fuels.truncate(kept.0);
@@ -181,12 +185,16 @@ impl<'a> OperationCheck<'a> {
     }
 
     /// An expensive type gets more fuel, so that it is not judged on a handful of histories.
-    fn has_done_enough(&self) -> bool {
+    fn has_done_enough(&self, variations: &Variations) -> bool {
         let (_, fuel_left) = self.examiner.left();
         let histories = self.report.histories;
         histories >= OPERATION_HISTORIES_MAX
-            || (histories >= OPERATION_HISTORIES_ENOUGH
-                && OPERATION_FUEL_MAX - fuel_left >= OPERATION_FUEL)
+            || (histories
+                >= self
+                    .effort
+                    .histories
+                    .max(2 * variations.typical().len() as u64)
+                && OPERATION_FUEL_MAX - fuel_left >= self.effort.history_fuel)
     }
 
     fn why_unchecked(&self) -> Option<&'static str> {
@@ -230,7 +238,7 @@ impl<'a> OperationCheck<'a> {
         states.dedup_by(|left, right| left.content == right.content);
         // The orders of four siblings cost four times those of three. Sorting makes the one that is left out arbitrary.
         states.truncate(3);
-        if states.len() > 1 && self.reached.len() < REACHED_CASES_MAX {
+        if states.len() > 1 && self.reached.len() < self.effort.reached_cases {
             let Frame { key, params, .. } = self.frame.clone();
             self.reached
                 .extend(Case::new(CaseOrigin::Reached, key, params, states));

@@ -1,0 +1,105 @@
+// Turns the export `cases` into fixtures, which the node runs against the packed plugin.
+
+import { native } from "../runtime/native.js";
+import { isObject } from "./inference.js";
+
+const CASES_MAX = 64;
+/** They are part of the plugin's description, which has at most 256 KiB. */
+const CASES_LENGTH_MAX = 48 * 1024;
+const TEXTS = ["name", "key", "caller", "action"];
+const DOCUMENTS = ["params", "ancestor", "previous", "operation"];
+/** For each function: the inputs that select it, and the results that a case may expect. */
+const FORMS = [
+  { role: "apply", inputs: ["operations"], options: ["siblings"], results: ["view", "refused"] },
+  { role: "merge", inputs: ["siblings"], options: ["ancestor"], results: ["merged", "keepSiblings"] },
+  { role: "validate", inputs: ["next", "action"], options: ["previous", "caller", "operation"], results: ["ok", "refused"] },
+];
+const USAGE = "write { siblings: [a, b], merged }, { next, ok: true } or { operations: […], view }";
+
+/**
+ * @param {Record<string, any>} module
+ * @param {boolean} seesWrites
+ * @returns {{ fixtures: string[], warnings: string[] }}
+ */
+export function fixturesOf(module, seesWrites) {
+  const { cases = [] } = module;
+  if (!Array.isArray(cases) || (cases.length && !cases.some(formOf))) {
+    return { fixtures: [], warnings: [`the export \`cases\` is not checked, because it is no array of cases; ${USAGE}`] };
+  }
+  const fixtures = cases.map((given, index) => {
+    try {
+      return native.write({ name: `cases[${index}]`, ...fixture(given, module, seesWrites) });
+    } catch (error) {
+      throw `\`cases[${index}]\` ${error instanceof Error ? `is not JSON: ${error.message}` : error}`;
+    }
+  });
+  if (fixtures.length > CASES_MAX || fixtures.join("").length > CASES_LENGTH_MAX) {
+    throw `\`cases\` may have at most ${CASES_MAX} cases and ${CASES_LENGTH_MAX} characters; put the others into fixture files`;
+  }
+  return { fixtures, warnings: [] };
+}
+
+/**
+ * The siblings that the cases expect to merge, which count as examples.
+ * @param {Record<string, any>} module
+ * @returns {unknown[]}
+ */
+export function mergingValues({ cases }) {
+  return Array.isArray(cases) ? cases.flatMap((given) => (given?.merged !== undefined && Array.isArray(given.siblings) ? given.siblings : [])) : [];
+}
+
+/**
+ * @param {unknown} given
+ * @returns {(typeof FORMS)[number] | undefined}
+ */
+function formOf(given) {
+  return isObject(given) ? FORMS.find(({ inputs }) => inputs.some((name) => name in given)) : undefined;
+}
+
+/**
+ * @param {Record<string, any>} given
+ * @param {Record<string, any>} module
+ * @param {boolean} seesWrites
+ * @returns {Record<string, unknown>}
+ */
+function fixture(given, module, seesWrites) {
+  const form = formOf(given);
+  if (!form) throw `is no case; ${USAGE}`;
+  const { role, inputs, options, results } = form;
+  const names = Object.keys(given).filter((name) => given[name] !== undefined);
+  const known = ["name", "key", "params", ...inputs, ...options, ...results];
+  const unknown = names.find((name) => !known.includes(name));
+  const [result, another] = results.filter((name) => names.includes(name));
+  if (unknown) throw `has the unknown field \`${unknown}\`; a case of \`${role}\` has ${known.join(", ")}`;
+  if (!module[role]) throw `is a case of \`${role}\`, which the script does not export`;
+  if (!result || another) throw `needs either \`${results.join("` or `")}\``;
+  /** @type {Record<string, unknown>} */
+  const made = { expect: expectation(result, given[result]) };
+  for (const name of names) {
+    const value = given[name];
+    if (TEXTS.includes(name) && typeof value !== "string") throw `needs a string as its \`${name}\``;
+    if (TEXTS.includes(name)) made[name] = value;
+    if (DOCUMENTS.includes(name)) made[name] = native.write(value);
+    if (name !== "siblings" && name !== "operations") continue;
+    if (!Array.isArray(value)) throw `needs an array as its \`${name}\``;
+    made[name] = value.map((item) => (name === "siblings" ? { value: native.write(item) } : native.write(item)));
+  }
+  if (role !== "validate") return made;
+  const part = names.find((name) => name === "action" || options.includes(name));
+  if (part && !seesWrites) throw `has \`${part}\`, which \`validate\` sees only with \`export const validates = "writes"\``;
+  const incoming = { value: given.action === "delete" ? "" : native.write(given.next) };
+  const action = given.action ?? (given.operation === undefined ? "put" : "apply");
+  const caller = action === "merge" || action === "check" ? undefined : "";
+  return { ...(seesWrites && { action, caller }), incoming, ...made };
+}
+
+/**
+ * @param {string} result
+ * @param {unknown} value
+ * @returns {Record<string, unknown>}
+ */
+function expectation(result, value) {
+  if (result === "merged" || result === "view") return { [result]: native.write(value) };
+  if (value !== true && !(result === "refused" && typeof value === "string")) throw `must have \`${result}: true\`, or name another result`;
+  return { [result === "keepSiblings" ? "keep_siblings" : result]: value };
+}

@@ -1,0 +1,89 @@
+// The shape of the values that a rule of the module "rejoin" takes.
+//
+// The module's rules check their own values. So a resolver needs a shape only where a function of the user's stands, while a
+// data type needs one everywhere, for its `apply` and its `view`.
+
+import { inferredShape, isObject, valuesUnder } from "./inference.js";
+
+/** @typedef {import("../rules/rules.js").Definition} Definition */
+/** @typedef {import("../runtime/shape.js").Shape} Shape */
+/** @typedef {import("./source.js").Vocabulary} Vocabulary */
+
+/** A rule at one place of a document, with what the examples have there. */
+export class Site {
+  /**
+   * @param {Definition} rule
+   * @param {unknown[]} values
+   * @param {string} path
+   */
+  constructor(rule, values, path = "") {
+    const { kind, fields = new Map(), inner } = rule;
+    const objects = values.filter(isObject);
+    const isOther = (/** @type {string} */ name) => !fields.has(name);
+    this.rule = rule;
+    this.path = path;
+    this.seen = values.filter((value) => value !== null);
+    this.otherNames = [...new Set(objects.flatMap(Object.keys))].filter(isOther);
+    /** @type {[string, Site][]} */
+    this.fields = [...fields].map(([name, field]) => {
+      const under = valuesUnder(objects, (other) => other === name);
+      return [name, new Site(field, under, `${path}.${name}`)];
+    });
+    const within = kind === "byId" ? values.filter(Array.isArray).flat() : valuesUnder(objects, isOther);
+    /** @type {Site | undefined} */
+    this.inner = inner && new Site(inner, within, kind === "byId" ? `${path}[]` : `${path}.${this.otherNames[0] ?? "*"}`);
+    /** @type {Shape} For a function of the user's, once `resolverShape` has run. */
+    this.ownShape = { any: true };
+  }
+
+  /**
+   * @param {Definition["kind"]} kind
+   * @returns {boolean}
+   */
+  has(kind) {
+    return this.rule.kind === kind || Boolean(this.inner?.has(kind)) || this.fields.some(([, field]) => field.has(kind));
+  }
+
+  /**
+   * @param {Vocabulary} vocabulary
+   * @returns {Shape}
+   */
+  resolverShape(vocabulary) {
+    if (!this.has("own")) return { any: true };
+    if (!this.inner) {
+      this.requireExample();
+      this.ownShape = { ...inferredShape(this.seen, vocabulary), null: true };
+      return this.ownShape;
+    }
+    const inner = this.inner.resolverShape(vocabulary);
+    const fields = Object.fromEntries(this.fields.map(([name, field]) => [name, field.resolverShape(vocabulary)]));
+    return this.rule.kind === "byId" ? { null: true, items: inner } : { null: true, fields, rest: inner };
+  }
+
+  /**
+   * Throws if a state can reach a rule that keeps siblings.
+   * @param {Vocabulary} vocabulary
+   * @param {string} [id] The field by which `byId` has paired these objects.
+   * @returns {Shape}
+   */
+  stateShape(vocabulary, id) {
+    const { rule, inner, seen, path } = this;
+    if (rule.kind === "same" || rule.kind === "edited") {
+      const cause = rule.kind === "same" ? "no rule, or `same`" : "`edited`";
+      throw `a data type must merge all its states, but ${path || "the state"} has ${cause}; give it a rule such as \`max\`, \`union\` or \`newest\``;
+    }
+    if (rule.kind === "own") this.requireExample();
+    if (rule.kind === "steps") return { any: true };
+    const nullable = path ? { null: true } : {};
+    if (!inner) return { ...inferredShape(seen, vocabulary), ...nullable };
+    if (rule.kind === "byId") return { items: inner.stateShape(vocabulary, rule.field), ...nullable };
+    const fields = this.fields.map(([name, field]) => [name, name === id ? inferredShape(field.seen, vocabulary) : field.stateShape(vocabulary)]);
+    const isClosed = inner.rule.kind === "same" && !this.otherNames.length;
+    return { fields: Object.fromEntries(fields), ...nullable, ...(!isClosed && { rest: inner.stateShape(vocabulary) }) };
+  }
+
+  requireExample() {
+    if (this.seen.length) return;
+    throw `the function for ${this.path} is your own, so the check needs values for it; write \`export const examples = […]\` with two whole values that have ${this.path}`;
+  }
+}

@@ -1,0 +1,34 @@
+// Reads a timestamp as an instant. Unlike `Date`, it keeps every digit of the fraction, and never uses the local time zone.
+
+/** ISO 8601, also with the spaces and zone names that SQL, Python, Ruby, Go and Java print. */
+const NUMERIC =
+  /^(\d{4})-(\d\d)-(\d\d)(?:[T ](\d\d):(\d\d)(?::(\d\d)(?:[.,](\d+))?)? ?(?:(?:Z|UTC|GMT|([+-])(\d\d)(?::?(\d\d))?(?: [A-Z]{3,5}| [+-]\d+)?)(?:\[[\w/+-]+\])?)?)?$/i;
+/** As in mail and HTTP headers, and as `String(date)` prints it. */
+const WORDED = /^(?:\w{3},? )?(?:\d\d? [A-Z][a-z]{2}|[A-Z][a-z]{2} \d\d?) \d{4} \d\d:\d\d:\d\d (?:GMT|UTC|(?:GMT)?[+-]\d{4})(?: \([^()]*\))?$/;
+/** The calendar repeats after 400 years. Adding them keeps `Date.UTC` from reading the year 1 as 1901. */
+const CYCLE_YEARS = 400;
+const CYCLE_MS = 146_097 * 86_400_000;
+
+/**
+ * @param {string} text
+ * @returns {[number, number] | undefined} The whole second, in milliseconds since 1970, and the fraction of a second.
+ */
+export function instant(text) {
+  const parts = NUMERIC.exec(text);
+  if (!parts) {
+    const time = WORDED.test(text) ? Date.parse(text) : Number.NaN;
+    return Number.isNaN(time) ? undefined : [time, 0];
+  }
+  const year = Number(parts[1]) + CYCLE_YEARS;
+  const month = Number(parts[2]) - 1;
+  const day = Number(parts[3]);
+  const hour = Number(parts[4] ?? 0);
+  const minute = Number(parts[5] ?? 0);
+  const second = Number(parts[6] ?? 0);
+  const zoneHours = Number(parts[9] ?? 0);
+  const zoneMinutes = Number(parts[10] ?? 0);
+  const isDay = month >= 0 && month < 12 && day >= 1 && (day <= 28 || Date.UTC(year, month, day) < Date.UTC(year, month + 1, 1));
+  if (!isDay || hour > 23 || minute > 59 || second > 60 || zoneHours > 23 || zoneMinutes > 59) return undefined;
+  const offset = (parts[8] === "-" ? -1 : 1) * (zoneHours * 60 + zoneMinutes);
+  return [Date.UTC(year, month, day, hour, minute - offset, second) - CYCLE_MS, parts[7] ? Number(`.${parts[7]}`) : 0];
+}

@@ -1,0 +1,387 @@
+// Merge rules that keep the laws by construction (docs/rules.md).
+//
+// Invariant: no rule discards a value that an inner rule could have refused, so whether siblings merge does not depend on
+// their order or grouping.
+
+import { canonical } from "./canonical.js";
+import { instant } from "./instant.js";
+
+/**
+ * What a rule gets beside the two values. An inner rule gets its own part of the ancestor.
+ * @typedef {{ key?: string, params?: any, ancestor?: any }} MergeCall
+ */
+
+/**
+ * Merges two values, or throws to keep them as siblings.
+ * @typedef {(a: any, b: any, call?: MergeCall) => any} Rule
+ */
+
+/**
+ * A rule, or a function of your own.
+ * @typedef {(a: any, b: any, call: MergeCall) => any} InnerRule
+ */
+
+/**
+ * How a rule is built. The analysis of a push reads it too.
+ * @typedef {object} Definition
+ * @property {"extreme" | "steps" | "union" | "newest" | "same" | "edited" | "record" | "byId" | "own"} kind
+ * @property {(a: any, b: any, ancestor: any, call: MergeCall) => any} join Only that of `edited` gets null and undefined.
+ * @property {unknown[]} [steps]
+ * @property {string} [field] The time of `newest`, or the id of `byId`.
+ * @property {Map<string, Definition>} [fields]
+ * @property {Definition} [inner] For the other fields, or for the items.
+ */
+
+const SHOWN_MAX = 40;
+/** In the order in which `union` and `byId` sort them. */
+const KINDS = ["null", "boolean", "number", "string", "array", "object"];
+/** What a side did to a value, for `edited`. Each yields to the next. */
+const [UNCHANGED, REMOVED, CLEARED, CHANGED] = [0, 1, 2, 3];
+
+/** @type {WeakMap<Function, Definition>} */
+export const definitions = new WeakMap();
+
+/** Why a rule keeps the siblings. */
+export class Unmergeable extends Error {
+  /** @param {string} problem */
+  constructor(problem) {
+    super(`the value ${problem}`);
+    this.problem = problem;
+    this.path = "";
+  }
+}
+
+/** The greater of two numbers, strings or booleans. */
+export const max = extreme("max", 1);
+
+/** The lesser of two numbers, strings or booleans. */
+export const min = extreme("min", -1);
+
+/** Each element of two arrays once, sorted. */
+export const union = rule({
+  kind: "union",
+  join(a, b) {
+    expect("array", a, b, "union");
+    /** @type {unknown[]} */
+    const all = a === b ? a : a.concat(b);
+    if (all.every((item) => typeof item === "string")) return [...new Set(all)].sort();
+    return sorted(new Map(all.map((item) => [canonical(item), item]))).map(([, item]) => item);
+  },
+});
+
+/** The value, if both are equal. Otherwise the siblings stay. */
+export const same = equality(() => "`same` keeps both");
+
+/** The side that changed the value since the ancestor. Two different changes keep the siblings. */
+export const edited = rule({ kind: "edited", join: joinEdited });
+
+const unnamed = equality((value) => {
+  const fitting = Array.isArray(value) ? "`union` or `byId`" : isObject(value) ? "`record`, `newest` or `edited`" : "`max` or `edited`";
+  return `it has no rule; give it one in \`record\`, such as ${fitting}`;
+});
+
+/**
+ * The later of these steps.
+ * @param {...(string | number | boolean)} names
+ * @returns {Rule}
+ */
+export function steps(...names) {
+  const all = names.flat();
+  const ranks = new Map(all.map((name, rank) => [name, rank]));
+  if (!all.length || ranks.size < all.length || !all.every(isScalar)) {
+    throw new TypeError('`steps` takes each step once, as in steps("placed", "paid")');
+  }
+  const rankOf = (/** @type {any} */ value) => ranks.get(value) ?? refuse(`is ${brief(value)}, which \`steps\` does not list`);
+  return rule({ kind: "steps", steps: all, join: (a, b) => (rankOf(a) < rankOf(b) ? b : a) });
+}
+
+/**
+ * The whole object whose `field` has the later time or the greater number.
+ * @param {string} field
+ * @returns {Rule}
+ */
+export function newest(field, /** @type {never[]} */ ...rest) {
+  if (typeof field !== "string" || rest.length) throw new TypeError('`newest` takes the name of one field, as in newest("changedAt")');
+  return rule({
+    kind: "newest",
+    field,
+    join(a, b) {
+      expect("object", a, b, "newest");
+      const first = timeOf(a, field);
+      if (a === b) return a;
+      const second = timeOf(b, field);
+      // A number may count seconds, milliseconds or versions.
+      if (first.length !== second.length) refuse(`has ${brief(field)} as a number in one sibling and as a timestamp in another`);
+      return (order(first[0], second[0]) || order(first[1], second[1]) || order(canonical(a), canonical(b))) < 0 ? b : a;
+    },
+  });
+}
+
+/**
+ * Merges objects field by field. A field that one side lacks is kept, unless its rule is `edited`.
+ * @param {Record<string, InnerRule>} fields
+ * @param {InnerRule} others For the fields that are not named; as `same` by default.
+ * @returns {Rule}
+ */
+export function record(fields, others = unnamed) {
+  if (!isObject(fields)) throw new TypeError("`record` takes an object of rules, as in record({ tags: union })");
+  const named = new Map(Object.entries(fields).map(([name, field]) => [name, definitionOf(field, `the rule for ${brief(name)}`)]));
+  return rule(recordOf(named, definitionOf(others, "the second argument of `record`")));
+}
+
+/**
+ * Merges objects with any keys, each value by the same rule.
+ * @param {InnerRule} inner
+ * @returns {Rule}
+ */
+export function each(inner) {
+  return rule(recordOf(new Map(), definitionOf(inner, "the argument of `each`")));
+}
+
+/**
+ * Merges arrays of objects item by item, and sorts them by the id in `field`.
+ * @param {string} field
+ * @param {InnerRule} item
+ * @returns {Rule}
+ */
+export function byId(field, item) {
+  if (typeof field !== "string") throw new TypeError('`byId` takes the name of a field and a rule, as in byId("id", newest("at"))');
+  const given = definitionOf(item, "the second argument of `byId`");
+  if (["extreme", "steps", "union", "byId"].includes(given.kind)) {
+    throw new TypeError('the rule of `byId` merges whole objects, as in byId("id", record({ count: max }))');
+  }
+  // The id need not fit the rule of the other fields.
+  const inner = given.fields && given.inner ? recordOf(new Map(given.fields).set(field, definitionOf(same, "")), given.inner) : given;
+  return rule({
+    kind: "byId",
+    field,
+    inner,
+    join(a, b, ancestor, call) {
+      expect("array", a, b, "byId");
+      /** @type {Map<string, unknown>} */
+      const ids = new Map();
+      const first = indexed(a, field, ids);
+      const second = a === b ? first : indexed(b, field, ids);
+      const before = new Map(Array.isArray(ancestor) ? ancestor.map((old) => [canonical(part(old, field) ?? null), old]) : []);
+      const merged = sorted(ids).map(([text, id]) => {
+        try {
+          return combine(inner, first.get(text), second.get(text), before.get(text), call);
+        } catch (error) {
+          throw below(error, `[${field}=${brief(id)}]`);
+        }
+      });
+      return merged.filter((kept) => kept !== undefined);
+    },
+  });
+}
+
+/**
+ * Throws unless `given` can serve as a rule.
+ * @param {any} given
+ * @param {string} what
+ * @returns {Definition}
+ */
+export function definitionOf(given, what) {
+  if (isObject(given)) throw new TypeError(`${what} is an object; write record({…}) around it`);
+  if (typeof given !== "function") throw new TypeError(`${what} must be a rule, such as \`max\`, or a function of two values`);
+  if ([steps, newest, record, each, byId].includes(given)) throw new TypeError(`${what} needs its arguments: ${given.name}(…)`);
+  if (given === Math.max || given === Math.min) throw new TypeError(`${what} is Math.${given.name}; import \`${given.name}\` instead`);
+  /** @type {Definition["join"]} */
+  const join = (a, b, ancestor, call) => {
+    // The function may change one argument while it reads the other.
+    const merged = given(a, a === b && typeof b === "object" ? structuredClone(b) : b, { ...call, ancestor: ancestor ?? undefined });
+    if (merged === undefined) throw new TypeError(`${what} returned nothing`);
+    return merged;
+  };
+  return definitions.get(given) ?? { kind: "own", join };
+}
+
+/**
+ * @param {Definition} definition
+ * @returns {Rule}
+ */
+function rule(definition) {
+  /** @type {Rule} */
+  const merge = (...given) => {
+    if (given.length < 2) throw new TypeError("this rule takes no options; write its name without parentheses");
+    const [a, b, call = {}] = given;
+    return combine(definition, a, b, call.ancestor, call);
+  };
+  definitions.set(merge, definition);
+  return merge;
+}
+
+/**
+ * A value that only one side has goes through its rule too, or it would be sorted in one grouping and not in another.
+ * @type {(definition: Definition, a: any, b: any, ancestor: any, call: MergeCall) => any}
+ */
+function combine(definition, a, b, ancestor, call) {
+  if (definition.kind === "edited") return joinEdited(a, b, ancestor, call);
+  const first = a ?? b;
+  if (first === undefined || first === null) return a === null ? a : b;
+  return definition.join(first, b ?? a, ancestor, call);
+}
+
+/** @type {(name: string, sign: number) => Rule} */
+function extreme(name, sign) {
+  return rule({
+    kind: "extreme",
+    join(a, b) {
+      if (typeof a !== typeof b || typeof a === "object") {
+        for (const value of [a, b]) {
+          if (!isScalar(value)) refuse(`is ${brief(value)}, and \`${name}\` takes a number, a string or a boolean`);
+        }
+        if (kindOf(a) !== kindOf(b)) refuse(`is ${both(a, b)}, which \`${name}\` cannot compare`);
+      }
+      return a === b || sign * (order(a, b) || order(canonical(a), canonical(b))) > 0 ? a : b;
+    },
+  });
+}
+
+/** @type {(advice: (value: unknown) => string) => Rule} */
+function equality(advice) {
+  return rule({ kind: "same", join: (a, b) => (isEqual(a, b) ? a : refuse(`is ${both(a, b)}, and ${advice(a)}`)) });
+}
+
+/** @type {Definition["join"]} */
+function joinEdited(a, b, ancestor, call) {
+  if (isEqual(a, b)) return a;
+  const first = editOf(a, ancestor);
+  const second = editOf(b, ancestor);
+  if (first !== second) return first > second ? a : b;
+  if (call.ancestor === undefined) refuse(`is ${both(a, b)}, and \`edited\` has no ancestor that shows which is the change`);
+  if (!isObject(a) || !isObject(b)) refuse(`was changed to ${both(a, b)}`);
+  return recordOf(new Map(), definitionOf(edited, "")).join(a, b, ancestor, call);
+}
+
+/** @type {(value: unknown, ancestor: unknown) => number} */
+function editOf(value, ancestor) {
+  if (isEqual(value, ancestor)) return UNCHANGED;
+  if (value === undefined) return REMOVED;
+  return value === null ? CLEARED : CHANGED;
+}
+
+/** @type {(fields: Map<string, Definition>, inner: Definition) => Definition} */
+function recordOf(fields, inner) {
+  /** @type {Definition["join"]} */
+  function join(a, b, ancestor, call) {
+    expect("object", a, b, fields.size ? "record" : "each");
+    // Without a prototype, "constructor" and "__proto__" are ordinary names.
+    const first = { __proto__: null, ...a };
+    const second = a === b ? first : { __proto__: null, ...b };
+    const merged = { ...a, ...b };
+    for (const name in merged) {
+      try {
+        const before = ancestor === undefined ? ancestor : part(ancestor, name);
+        const value = combine(fields.get(name) ?? inner, first[name], second[name], before, call);
+        if (value === undefined) delete merged[name];
+        else merged[name] = value;
+      } catch (error) {
+        throw below(error, `.${name.slice(0, SHOWN_MAX)}`);
+      }
+    }
+    return merged;
+  }
+  return { kind: "record", fields, inner, join };
+}
+
+/**
+ * The items by the canonical text of their ids, which it also adds to `ids`.
+ * @type {(items: unknown[], field: string, ids: Map<string, unknown>) => Map<string, unknown>}
+ */
+function indexed(items, field, ids) {
+  const found = new Map();
+  for (const item of items) {
+    const id = part(item, field) ?? refuse(`has an item without ${brief(field)}: ${brief(item)}`);
+    const text = canonical(id);
+    if (found.has(text)) refuse(`has two items whose ${brief(field)} is ${brief(id)}`);
+    found.set(text, item);
+    ids.set(text, id);
+  }
+  return found;
+}
+
+/**
+ * A number alone, or the two parts of an instant.
+ * @type {(object: unknown, field: string) => (number | bigint)[]}
+ */
+function timeOf(object, field) {
+  const time = part(object, field) ?? refuse(`lacks ${brief(field)}, which \`newest\` compares`);
+  if (typeof time === "number" || typeof time === "bigint") return [time];
+  // Protobuf's JSON has 64-bit integers as strings.
+  const read = typeof time === "string" && (instant(time) ?? (/^\d{1,40}$/.test(time) && [BigInt(time)]));
+  return read || refuse(`has ${brief(time)} as ${brief(field)}, and \`newest\` takes a number or a time such as "2026-01-15T10:00:00Z"`);
+}
+
+/** @type {(byText: Map<string, unknown>) => [string, unknown][]} */
+function sorted(byText) {
+  const keyed = Array.from(byText, (entry) => ({ entry, rank: KINDS.indexOf(kindOf(entry[1])), key: isScalar(entry[1]) ? entry[1] : entry[0] }));
+  return keyed.sort((a, b) => a.rank - b.rank || order(a.key, b.key) || order(a.entry[0], b.entry[0])).map(({ entry }) => entry);
+}
+
+/** @type {(a: any, b: any) => number} */
+function order(a, b) {
+  return a < b ? -1 : a > b ? 1 : 0;
+}
+
+/** @type {(a: unknown, b: unknown) => boolean} */
+function isEqual(a, b) {
+  return a === b || (typeof a === "object" && typeof b === "object" && canonical(a) === canonical(b));
+}
+
+/** @type {(value: unknown) => string} */
+function kindOf(value) {
+  if (typeof value !== "object") return typeof value === "bigint" ? "number" : typeof value;
+  return value === null ? "null" : Array.isArray(value) ? "array" : "object";
+}
+
+/** @type {(value: unknown) => boolean} */
+function isObject(value) {
+  return typeof value === "object" && value !== null && !Array.isArray(value);
+}
+
+/** @type {(value: unknown) => boolean} */
+function isScalar(value) {
+  return typeof value === "string" || typeof value === "number" || typeof value === "boolean" || typeof value === "bigint";
+}
+
+/** @type {(object: any, name: string) => unknown} */
+function part(object, name) {
+  return isObject(object) && Object.hasOwn(object, name) ? object[name] : undefined;
+}
+
+/** @type {(kind: string, a: unknown, b: unknown, name: string) => void} */
+function expect(kind, a, b, name) {
+  if (kindOf(a) !== kind || kindOf(b) !== kind) refuse(`is ${brief(kindOf(a) === kind ? b : a)}, and \`${name}\` takes an ${kind}`);
+}
+
+/**
+ * @param {string} problem
+ * @returns {never}
+ */
+function refuse(problem) {
+  throw new Unmergeable(problem);
+}
+
+/**
+ * Adds a step to the front of an error's path.
+ * @type {(error: unknown, step: string) => unknown}
+ */
+function below(error, step) {
+  if (error instanceof Unmergeable) {
+    error.path = step + error.path;
+    error.message = `${error.path} ${error.problem}`;
+  }
+  return error;
+}
+
+/** @type {(a: unknown, b: unknown) => string} */
+function both(a, b) {
+  return `${brief(a)} in one sibling and ${brief(b)} in another`;
+}
+
+/** @type {(value: unknown) => string} */
+function brief(value) {
+  const text = canonical(value);
+  return text.length > SHOWN_MAX ? `${text.slice(0, SHOWN_MAX)}…` : text;
+}

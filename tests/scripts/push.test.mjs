@@ -1,0 +1,182 @@
+// What a push makes of a script, and what the packed script then answers.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Engine } from "./engine.mjs";
+
+const IMPORT = 'import { record, steps, union, each, max, byId, newest, same, edited } from "rejoin";\n';
+const DRIVER = `
+import * as plugin from "./runtime/plugin.js";
+export const install = plugin.install;
+export function ask(request) {
+  const [name, ...given] = JSON.parse(request, (_, value) => (value?.text === undefined ? value : new TextEncoder().encode(value.text).buffer));
+  return JSON.stringify(plugin[name]("key", ...given, new ArrayBuffer(0)));
+}`;
+
+function push(source, searches = 0) {
+  const request = { name: "rule", version: "1.0.0", file: "rule.js", source };
+  const analysis = new Engine().load("analysis/analysis.js");
+  const found = {};
+  for (const step of ["analyze", "complete", ...Array(searches).fill("search")]) {
+    if (!found.isDone) Object.assign(found, JSON.parse(analysis.call(step, JSON.stringify(request))));
+    if (found.problem) throw new Error(found.problem);
+  }
+  const extras = (name) => JSON.parse(found.plan).extras.flatMap(([other, value]) => (other === name ? [value] : []));
+  const json = (value) => ({ text: JSON.stringify(value) });
+  let packed;
+  function ask(...question) {
+    if (!packed) {
+      packed = new Engine().load("driver.js", DRIVER);
+      packed.call("install", JSON.stringify({ ...request, plan: found.plan }));
+    }
+    const [tag, first, second] = JSON.parse(packed.call("ask", JSON.stringify(question)));
+    if (tag) throw new Error(second || first);
+    return first && JSON.parse(first);
+  }
+  return {
+    extras,
+    isDone: found.isDone,
+    warnings: extras("warning").join("\n"),
+    merge: (siblings, ancestor) => ask("resolve", siblings.map(json), ancestor ? { ancestor: json(ancestor) } : {}),
+    put: (next, previous = {}) => ask("validate", json(next), { action: { text: "put" }, previous: json(previous) }),
+    apply: (state, operation) => ask("apply", json(state), json(operation), "actor", 1, 1),
+    view: (state) => ask("view", json(state)),
+  };
+}
+
+const ruled = (rule, rest = "") => `${IMPORT}export const merge = ${rule};\n${rest}`;
+
+test("rule that keeps siblings names the path and the remedy", () => {
+  const { merge, warnings } = push(ruled('record({ status: steps("new", "done"), items: byId("sku", newest("at")) })'));
+  assert.equal(warnings, "");
+  assert.deepEqual(merge([{ status: "done", note: null }, { status: "new", note: "x" }]), { status: "done", note: "x" });
+  assert.throws(() => merge([{ updatedAt: 1 }, { updatedAt: 2 }]), /\.updatedAt is 1 .* no rule; give it one in `record`, such as `max`/);
+  assert.throws(() => merge([{ items: [{ sku: "a", at: "soon" }] }]), /\.items\[sku="a"\] has "soon" as "at"/);
+  assert.throws(() => merge([{ status: "lost" }]), /does not fit the rules in rule.js: .status is "lost"/);
+});
+
+test("misused module is refused with the remedy", () => {
+  const type = "export const operations = [1, 2]; export const apply = (state, n) => ({ best: n, by: n });";
+  for (const [source, reason] of [
+    [ruled("record({ a: newest })"), /needs its arguments: newest.*rule.js:2/],
+    [ruled("newest"), /needs its arguments/],
+    [ruled("record({ a: union() })"), /without parentheses.*rule.js:2/],
+    [ruled("record({ a: { b: max } })"), /write record/],
+    [ruled("record({ a: Math.max })"), /import `max` instead/],
+    [ruled('byId("id", max)'), /merges whole objects/],
+    [ruled('steps("a", "a")'), /each step once/],
+    [ruled("record({ a: max, b: (x, y) => x + y })", "export const examples = [{ a: 1 }];"), /function for .b is your own/],
+    [ruled("record({ a: union })", "export const examples = [{ a: 1 }];"), /\.a is 1, and `union` takes an array/],
+    [ruled("record({ best: max })", type), /\.by .*no rule/],
+    [ruled("record({ best: max, by: max, note: edited })", type), /\.note has `edited`/],
+    ['import { sum } from "rejoin";', /has no `sum`; it exports \{ byId/],
+    ['import { native } from "runtime/native.js";', /only the built-in module/],
+    [ruled("max", "export const cases = [{ siblings: [1, 2], result: 2 }];"), /unknown field `result`/],
+    [ruled("max", "export const cases = [{ siblings: [1, 2] }];"), /needs either `merged` or `keepSiblings`/],
+    [ruled("max", "export const examples = [1]; export const upgrade = (n) => n * 100;"), /turns 100 into 10000/],
+  ]) {
+    assert.throws(() => push(source), reason, source);
+  }
+});
+
+test("search reaches a function of the user's inside a rule", () => {
+  const source = (own) => ruled(`record({ id: same, all: byId("id", record({ name: ${own} })) })`, 'export const examples = [{ all: [{ id: 1, name: "Ann" }] }];');
+  assert.equal(push(source("(a, b) => (a.length > b.length ? a : b)"), 100).isDone, true);
+  const lawful = push(source("(a, b) => (a.length - b.length || a.localeCompare(b)) > 0 ? a : b"), 100);
+  assert.equal(lawful.isDone, false);
+  assert.throws(() => lawful.merge([{ all: [{ id: 1, name: 5 }] }]), /name is 5, not a string/);
+});
+
+test("script gets the ancestor however it asks, and is searched with one", () => {
+  const examples = "export const examples = [1, 2, 3];";
+  const pick = "const pick = (a, b, old) => (a === old ? b : b === old ? a : Math.max(a, b));";
+  for (const source of [
+    ruled("edited"),
+    ruled("(a, b, call) => edited(a, b, call)", examples),
+    `${examples} ${pick} export function merge(a, b, { ancestor = -1 }) { return pick(a, b, ancestor); }`,
+    `${examples} ${pick} export const merge = (...all) => pick(all[0], all[1], all[2].ancestor);`,
+  ]) {
+    const { merge, extras, warnings } = push(source);
+    assert.deepEqual([extras("three-way").length, merge([1, 5], 5), warnings], [1, 1, ""], source);
+  }
+  const summing = push(`${examples} export const merge = (a, b, { ancestor }) => (ancestor ? a + b - ancestor : Math.max(a, b));`, 50);
+  assert.equal(summing.extras("script-ancestor").length, 1);
+  assert.deepEqual(push(ruled("record({ ancestor: max })")).extras("three-way"), []);
+  assert.match(push(`${examples} ${pick} export const merge = (a, b, base) => pick(a, b, base);`).warnings, /not the ancestor itself/);
+  assert.match(push(ruled("(a, b) => edited(a, b)", examples)).warnings, /`edited` gets no ancestor/);
+});
+
+test("old formats pass through upgrade before merge, apply and view", () => {
+  const { merge, apply, view, warnings } = push(`
+    export const examples = [{ high: 3 }];
+    export const operations = [1, 2];
+    export const upgrade = (state) => ({ low: state.high, ...state });
+    export const apply = (state, n) => ({ high: n, low: Math.min(n, state?.low ?? n) });
+    export const merge = (a, b) => ({ high: Math.max(a.high, b.high), low: Math.min(a.low, b.low) });`);
+  assert.equal(warnings, "");
+  assert.deepEqual(merge([{ high: 1 }, { high: 5, low: 4 }]), { high: 5, low: 1 });
+  assert.deepEqual(apply({ high: 1 }, 7), { high: 7, low: 1 });
+  assert.deepEqual(view({ high: 1 }), { high: 1, low: 1 });
+  const own = push("export const examples = [1]; export const upgrade = (n) => -n; export const merge = (a, b) => (upgrade(a) < upgrade(b) ? a : b);");
+  assert.equal(own.merge([1, 2]), 2);
+  assert.match(own.warnings, /`upgrade` is not applied/);
+});
+
+test("data type with rules refuses a state that it could not merge", () => {
+  const { apply, view } = push(ruled('byId("id", record({ n: max }))', "export const operations = [[{ id: 1, n: 1 }]]; export const apply = (_, items) => items;"));
+  const twice = [{ id: 1, n: 1 }, { id: 1, n: 2 }];
+  assert.throws(() => apply([], twice), /two items/);
+  assert.throws(() => view(twice), /two items/);
+  assert.throws(() => view([{ id: 1, n: "x" }]), /not a number/);
+  assert.throws(() => view([{ id: 1, note: "x" }]), /unknown field "note"/);
+});
+
+const validator = (parameters, body, rest = "") => `export function validate(${parameters}) { ${body} }\n${rest}`;
+const VIEWS = 'export const validates = "views";';
+
+test("validator's level follows what it uses, not the words in it", () => {
+  for (const [level, ...parts] of [
+    ["views", "next", 'if (next.kind !== "native" || next.arguments) throw "arguments";'],
+    ["views", "next, { params: { most, least } }", "if (next.n > most || next.n < least) throw 1;"],
+    ["views", "next, write", 'if (next.write !== write?.key) throw "write";'],
+    ["views", "next, call", "check(next, call);", "function check(next, { key }) { if (next.id !== key) throw 1; }"],
+    ["writes", "next, write, old = write.previous", "if (old) throw 1;"],
+    ["writes", "next, write", "const { caller } = write; if (!caller) throw 1;"],
+    ["writes", "next, c", "if (c.previous?.all?.some((c) => c.locked)) throw 1;"],
+    ["writes", "next", "if (arguments[1].previous) throw 1;"],
+    ["writes", "next", "if (next === undefined) throw 1;", 'export const validates = "writes";'],
+  ]) {
+    const { extras, warnings } = push(validator(...parts));
+    assert.deepEqual([...extras("validates"), warnings], [level, ""], parts.join(" | "));
+  }
+});
+
+test("validator's slip is refused at the push, or named in a warning", () => {
+  for (const [reason, ...parts] of [
+    [/has 3 parameters/, "newDoc, oldDoc, userCtx", "if (oldDoc && oldDoc.owner !== userCtx.name) throw 1;"],
+    [/reads `owner`/, "newDoc, oldDoc", "if (newDoc.x && oldDoc.owner) throw 1;"],
+    [/reads `prev`/, "next, { prev }", "if (prev) throw 1;"],
+    [/as a number/, "next, last", "if (next < last) throw 1;"],
+    [/only with `export const validates = "writes"`/, "next, { previous }", "if (previous) throw 1;", VIEWS],
+    [/must be "views" or "writes"/, "next", "", 'export const validates = "write";'],
+  ]) {
+    assert.throws(() => push(validator(...parts)), reason, parts.join(" | "));
+  }
+  for (const [reason, ...parts] of [
+    [/reads `most`/, "next, { most = 3 }", "if (next > most) throw 1;"],
+    [/deletes will be refused/, "next, { previous }", "if (next.n < previous?.n) throw 1;"],
+    [/sees deletes only with/, "next", "if (next === undefined) throw 1;"],
+    [/`validates` has no effect/, "next", "", 'const validates = "writes";'],
+    [/not the previous value itself/, "next, old", "if (!old && next.n) throw 1;"],
+  ]) {
+    assert.match(push(validator(...parts)).warnings, reason, parts.join(" | "));
+  }
+});
+
+test("validator's slip that the push cannot see refuses the write, even if it is caught", () => {
+  const body = "if (next?.name) try { if (write[next.name]) throw 1; } catch {}";
+  const { put } = push(validator("next, write", body));
+  assert.equal(put({ name: "previous" }), "");
+  assert.throws(() => put({ name: "oldDoc" }), /reads `oldDoc`/);
+  assert.throws(() => push(validator("next, write", body, VIEWS)).put({ name: "previous" }), /only with/);
+});
