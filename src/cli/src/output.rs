@@ -139,6 +139,13 @@ pub fn hex64(number: u64) -> String {
     format!("{number:016x}")
 }
 
+/// Prints the warnings about an edit of a bucket, in every format.
+pub fn warn_all(warnings: &[String]) {
+    for warning in warnings {
+        errln!("warning: {}", one_line(warning));
+    }
+}
+
 /// Warns if some nodes do not know of an edit of the catalog yet.
 pub fn warn_unreached(reached: u32, total: u32) {
     if reached < total {

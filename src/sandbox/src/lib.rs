@@ -13,9 +13,12 @@
 )]
 
 mod artefact;
+pub mod call_log;
+pub mod cases;
 pub mod compiler;
 pub mod engine;
 mod features;
+pub mod fixtures;
 pub mod guest;
 pub mod inspection;
 mod instrument;
@@ -26,6 +29,7 @@ mod plugin_store;
 pub mod sample_run;
 pub mod script;
 mod script_code;
+mod script_engine_store;
 pub mod stubbing;
 mod turns;
 pub mod upload_error;

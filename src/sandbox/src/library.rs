@@ -16,12 +16,13 @@ use crate::guest::call_types::{EditRequest, TypeCall, UpdateDelta};
 use crate::guest::introduce;
 use crate::guest::library_calls::LibraryCaller;
 use crate::guest::updater::TypeCaller;
-use crate::guest::{CallReport, Caller, ParamsError};
+use crate::guest::{CallReport, Caller, GuestLog, ParamsError};
 use crate::inspection::{StructureLimits, inspect};
 use crate::instrument::{CodeMap, instrument};
-use crate::plugin_store::PluginStore;
+use crate::plugin_store::{PluginStore, apart, disk};
 use crate::script::Packer;
 use crate::script_code::SHARED;
+use crate::script_engine_store::ScriptEngineStore;
 use crate::turns::Turns;
 use crate::upload_error::UploadError;
 use bytes::Bytes;
@@ -31,7 +32,7 @@ use rejoin_core::names::Digest;
 use rejoin_core::reconcile::answer::{Answer, GuestFailure};
 use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_core::reconcile::update::{TypeRefusal, Update};
-use rejoin_system::supervisor::{Supervisor, blocking};
+use rejoin_system::supervisor::Supervisor;
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -111,8 +112,7 @@ pub struct Library {
     settings: LibrarySettings,
     /// One admission at a time, so that the count of plugins is believed. Held across compilation.
     admission_lock: Mutex<()>,
-    /// Held while the script engine is compiled, so that it is compiled once.
-    script_engine_lock: Mutex<()>,
+    script_engine: Arc<ScriptEngineStore>,
     /// Uploads that are no longer what they were on the disk, or not there. They are to be had again from who has them; until
     /// then the native code is all that there is.
     damaged: watch::Sender<BTreeSet<Digest>>,
@@ -162,6 +162,7 @@ impl Library {
         let engine = GuestEngine::start(settings.concurrency + 2, &settings.supervisor)?;
         let compiler = Compiler::new(settings.compiler.clone(), settings.compile.clone())
             .with_cache(settings.native_cache.clone(), engine.compatibility());
+        let script_engine = ScriptEngineStore::new(plugin_store.clone(), engine.compatibility());
         Ok(Self {
             loaded: RwLock::default(),
             engine,
@@ -169,7 +170,7 @@ impl Library {
             compiler,
             settings,
             admission_lock: Mutex::default(),
-            script_engine_lock: Mutex::default(),
+            script_engine: Arc::new(script_engine),
             damaged: watch::Sender::default(),
             stopping: AtomicBool::new(false),
             turns: Turns::default(),
@@ -225,7 +226,7 @@ impl Library {
 
     /// What packs scripts. The first call on a machine compiles the script engine, which takes seconds.
     pub async fn packer(self: &Arc<Self>) -> Result<Packer, UploadError> {
-        let native = self.script_engine().await?;
+        let native = self.script_engine.native(&self.compiler).await?;
         apart(move || Packer::new(&native)).await
     }
 
@@ -236,7 +237,22 @@ impl Library {
 
     /// The same, with as many calls as its operations need.
     pub fn answer_in_full(&self, question: &Question) -> Answer {
-        let mut answer = self.answer(question).answer;
+        self.answer_logged(question, drop)
+    }
+
+    /// Like [`Self::answer_in_full`], and passes on the log of each call.
+    pub(crate) fn answer_logged(
+        &self,
+        question: &Question,
+        mut on_log: impl FnMut(GuestLog),
+    ) -> Answer {
+        let mut call = |question: &Question| {
+            self.turns.pass();
+            let report = self.answer(question);
+            on_log(report.log);
+            report.answer
+        };
+        let mut answer = call(question);
         while let (
             Ask::Apply { operations, .. },
             Answer::Applied {
@@ -254,12 +270,10 @@ impl Library {
                 siblings,
                 operations: operations[outcomes.len()..].to_vec(),
             };
-            answer = self
-                .answer(&Question {
-                    ask,
-                    ..question.clone()
-                })
-                .answer;
+            answer = call(&Question {
+                ask,
+                ..question.clone()
+            });
             if let Answer::Applied {
                 outcomes: later,
                 effects: later_effects,
@@ -315,7 +329,7 @@ impl Library {
         state: Option<&Bytes>,
         update: &Update,
     ) -> TypeCall<Result<UpdateDelta, TypeRefusal>> {
-        self.call_type(question, |caller| caller.delta(state, update))
+        self.call_type(question, |caller| caller.delta(state, update, drop))
     }
 
     /// The typical operations of a data type, under the binding of a question, on this thread.
@@ -354,7 +368,7 @@ impl Library {
         }
     }
 
-    fn call_type<R>(
+    pub(crate) fn call_type<R>(
         &self,
         question: &Question,
         call: impl FnOnce(&TypeCaller) -> TypeCall<R>,
@@ -448,6 +462,12 @@ impl Library {
     /// Whether it is ready in memory; asks no disk.
     pub fn is_loaded(&self, digest: Digest) -> bool {
         self.loaded(digest).is_some()
+    }
+
+    /// False for a plugin that is not loaded.
+    pub fn is_script(&self, digest: Digest) -> bool {
+        self.loaded(digest)
+            .is_some_and(|loaded| loaded.admitted.description.script.is_some())
     }
 
     /// Whether its bytes are on the disk, as far as anybody has looked.
@@ -616,45 +636,11 @@ impl Library {
         })
         .await?;
         if is_script {
-            self.script_engine().await?;
+            self.script_engine.native(&self.compiler).await?;
         }
         let native = self.compile(&component, origin).await?;
         let library = Arc::clone(self);
         apart(move || Ok((library.load(digest, &native, size_bytes, origin)?, native))).await
-    }
-
-    /// The native code that all scripts share. It is kept in this library's folder, so that a restart needs no compiler.
-    async fn script_engine(self: &Arc<Self>) -> Result<Vec<u8>, UploadError> {
-        let _script_engine_lock = self.script_engine_lock.lock().await;
-        let library = Arc::clone(self);
-        if let Some(native) = apart(move || Ok(library.stored_script_engine())).await? {
-            return Ok(native);
-        }
-        let native = self.compile(&SHARED.code, Origin::Stored).await?;
-        let library = Arc::clone(self);
-        apart(move || {
-            let sealed = artefact::seal(&native, SHARED.digest, library.engine.compatibility());
-            let kept = library.plugin_store.put_script_engine(&sealed);
-            kept.map(|()| native).map_err(disk)
-        })
-        .await
-    }
-
-    fn stored_script_engine(&self) -> Option<Vec<u8>> {
-        let sealed = self.plugin_store.script_engine().ok()?;
-        artefact::unseal(&sealed, SHARED.digest, self.engine.compatibility()).map(<[u8]>::to_vec)
-    }
-
-    fn load_script_engine(&self) -> Result<(), UploadError> {
-        if self.engine.script_engine.get().is_none() {
-            let native = self.stored_script_engine();
-            let module = native
-                .ok_or_else(|| "the native code of the script engine is damaged".to_owned())
-                .and_then(|native| artefact::load_module(&native, self.engine.wasmtime()))
-                .map_err(|message| UploadError::CompilerBroken { message })?;
-            self.engine.script_engine.get_or_init(|| module);
-        }
-        Ok(())
     }
 
     async fn compile(&self, component: &[u8], origin: Origin) -> Result<Vec<u8>, UploadError> {
@@ -680,7 +666,7 @@ impl Library {
         let wanted = component.component_type();
         let wanted = wanted.get_import(self.engine.wasmtime(), &SHARED.import_name);
         if wanted.is_some() {
-            self.load_script_engine()?;
+            self.script_engine.load_into(&self.engine)?;
         }
         let (plugin, description) = introduce(&self.engine, digest, &component)?;
         if let (Some(message), Origin::Upload) = (description.extras_error.clone(), origin) {
@@ -730,23 +716,6 @@ impl Library {
         self.plugin_store.put_wasm(digest, bytes).map_err(disk)?;
         self.note_whole(digest);
         Ok(())
-    }
-}
-
-fn disk(error: std::io::Error) -> UploadError {
-    let message = error.to_string();
-    UploadError::Disk { message }
-}
-
-/// Runs blocking work off the async workers.
-async fn apart<R: Send + 'static>(
-    work: impl FnOnce() -> Result<R, UploadError> + Send + 'static,
-) -> Result<R, UploadError> {
-    match blocking("an inspection of a plugin", work).await {
-        Ok(result) => result,
-        Err(error) => Err(UploadError::CompilerBroken {
-            message: format!("an inspection ended early: {error}"),
-        }),
     }
 }
 

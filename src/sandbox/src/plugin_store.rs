@@ -9,7 +9,9 @@
 //!
 //! Invariant: a file under its final name is complete and was synced, or it is not there.
 
+use crate::upload_error::UploadError;
 use rejoin_core::names::Digest;
+use rejoin_system::supervisor::blocking;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
@@ -18,6 +20,7 @@ use std::path::{Path, PathBuf};
 const SCRIPT_ENGINE: &str = "script-engine.native";
 
 /// Plugins on disk.
+#[derive(Clone)]
 pub(super) struct PluginStore {
     wasm: PathBuf,
     native: PathBuf,
@@ -160,4 +163,21 @@ fn remove_leftovers(folder: &Path) -> io::Result<()> {
 
 fn sync_folder(folder: &Path) -> io::Result<()> {
     File::open(folder)?.sync_all()
+}
+
+pub(super) fn disk(error: io::Error) -> UploadError {
+    let message = error.to_string();
+    UploadError::Disk { message }
+}
+
+/// Runs blocking work off the async workers.
+pub(super) async fn apart<R: Send + 'static>(
+    work: impl FnOnce() -> Result<R, UploadError> + Send + 'static,
+) -> Result<R, UploadError> {
+    match blocking("an inspection of a plugin", work).await {
+        Ok(result) => result,
+        Err(error) => Err(UploadError::CompilerBroken {
+            message: format!("an inspection ended early: {error}"),
+        }),
+    }
 }

@@ -19,6 +19,8 @@ use rejoin_core::owned_bytes::OwnedBytes;
 /// The metadata of a `Buckets.Create` whose bucket comes from a backup. Its type is not held to the laws of operations, which may
 /// be stricter than when the bucket was first created.
 pub const RESTORED: &str = "rejoin-restored";
+/// Metadata of such a request: it was the law check that turned merge on put off, not the operator.
+pub const MERGE_WITHHELD: &str = "rejoin-merge-withheld";
 /// The values of `request_ids`.
 pub const SHARED_IDS: &str = "shared";
 pub const CALLER_IDS: &str = "per-caller";

@@ -18,6 +18,8 @@ pub struct PropertiesUpdate {
     pub touches_merging: bool,
     /// What is asked for; none: what the laws allow.
     pub merge_on_put: Option<bool>,
+    /// That is only the earlier setting, which the update does not mention.
+    pub inherits_merging: bool,
 }
 
 /// The properties `before`, with those that `paths` name taken from `given`.
@@ -93,6 +95,7 @@ pub fn update(
         touches_merging: properties.policy != before.policy || names("merge_on_put"),
         properties,
         merge_on_put,
+        inherits_merging: !is_other_policy && !names("merge_on_put"),
     })
 }
 

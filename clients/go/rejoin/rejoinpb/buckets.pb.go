@@ -212,7 +212,7 @@ type Properties struct {
 	Validator *Binding `protobuf:"bytes,7,opt,name=validator,proto3" json:"validator,omitempty"`
 	// Whether a put stores the policy's merge of its value with the siblings that its context does not cover. On for
 	// last-write-wins and for a resolver that keeps the laws of merging with these params and this fuel; refused
-	// (FAILED_PRECONDITION) for any other resolver, off if it is left out.
+	// (FAILED_PRECONDITION) for any other resolver, off if it is left out. In that case a later binding that passes turns it on.
 	MergeOnPut *bool `protobuf:"varint,8,opt,name=merge_on_put,json=mergeOnPut,proto3,oneof" json:"merge_on_put,omitempty"`
 	// Bytes of a value; default 1 MiB, which is also the most.
 	ValueBytesMax *uint64 `protobuf:"varint,9,opt,name=value_bytes_max,json=valueBytesMax,proto3,oneof" json:"value_bytes_max,omitempty"`
@@ -680,7 +680,8 @@ type CreateBucketResponse struct {
 	// Nodes that have the properties now, this one included; the others learn them as soon as they can be reached.
 	NodesReached uint32 `protobuf:"varint,2,opt,name=nodes_reached,json=nodesReached,proto3" json:"nodes_reached,omitempty"`
 	NodesTotal   uint32 `protobuf:"varint,3,opt,name=nodes_total,json=nodesTotal,proto3" json:"nodes_total,omitempty"`
-	// The plugins' warnings about their params, and the protections that replacing an existing bucket has weakened.
+	// For people: a resolver that fails the law check, ancestors that it lacks or ignores, the plugins' own warnings, and the
+	// protections that a change has weakened.
 	Warnings      []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -816,7 +817,7 @@ type UpdateBucketResponse struct {
 	// As in CreateBucketResponse.
 	NodesReached uint32 `protobuf:"varint,3,opt,name=nodes_reached,json=nodesReached,proto3" json:"nodes_reached,omitempty"`
 	NodesTotal   uint32 `protobuf:"varint,4,opt,name=nodes_total,json=nodesTotal,proto3" json:"nodes_total,omitempty"`
-	// The plugins' warnings about their params, and the protections that the change has weakened.
+	// As in CreateBucketResponse.
 	Warnings      []string `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -960,7 +960,8 @@ type PutResponse struct {
 	Merged *Value `protobuf:"bytes,8,opt,name=merged,proto3" json:"merged,omitempty"`
 	// As in GetResponse.
 	RingHash uint64 `protobuf:"fixed64,20,opt,name=ring_hash,json=ringHash,proto3" json:"ring_hash,omitempty"`
-	// For people: the write is stored, but its value exceeds the bucket's warning size or the key has many siblings.
+	// For people: the write is stored, but its value exceeds the bucket's warning size or does not fit its script, or the key has
+	// many siblings.
 	Warnings []string `protobuf:"bytes,9,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// Of the replicas that answered, those that have it on disk.
 	DurableAnswered uint32 `protobuf:"varint,21,opt,name=durable_answered,json=durableAnswered,proto3" json:"durable_answered,omitempty"`

@@ -100,10 +100,13 @@ impl Language {
 }
 
 /// Arguments of `rejoin plugin test`.
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 pub struct TestPlugin {
     /// A .js or .wasm file, or a folder with `rejoin-plugin.toml`, which is built again if its sources have changed.
     pub path: PathBuf,
+    /// Test again whenever the plugin, its params or its fixtures change, until Ctrl-C.
+    #[arg(long)]
+    pub watch: bool,
     /// Folder of fixtures [default: `fixtures` beside the file].
     #[arg(long, value_name = "FOLDER")]
     pub fixtures: Option<PathBuf>,

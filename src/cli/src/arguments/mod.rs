@@ -403,10 +403,11 @@ pub enum PluginCommand {
     },
     #[command(flatten)]
     Versions(Versions),
-    /// Run the upload checks (form, samples, laws) and the author's fixtures, without a server.
+    /// Run the upload checks (form, cases, samples, laws) and the author's fixtures, without a server.
     #[command(offline())]
     #[command(example = "rejoin plugin test my-list")]
     #[command(example = "rejoin plugin test my-list.wasm --evidence evidence")]
+    #[command(example = "rejoin plugin test tags.js --watch")]
     Test(Box<TestPlugin>),
     /// Replay a counterexample from a law check.
     #[command(offline())]
@@ -423,11 +424,17 @@ pub enum PluginCommand {
         validator: Option<PathBuf>,
     },
     /// Show one plugin: a file, or an uploaded plugin.
+    ///
+    /// An uploaded script is shown with its source: that of the newest version in use, unless you name a version.
     #[command(example = "rejoin plugin inspect shopping-cart")]
     #[command(example = "rejoin plugin inspect my-list/build/my-list.wasm")]
+    #[command(example = "rejoin plugin inspect tags --source")]
     Inspect {
-        /// A .wasm file, or the name of an uploaded plugin, or the first digits of its digest.
+        /// A .js or .wasm file, or an uploaded plugin: its name, `name@version`, or the first digits of its digest.
         plugin: String,
+        /// Print only the source of a script.
+        #[arg(long)]
+        source: bool,
     },
 }
 

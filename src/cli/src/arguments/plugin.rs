@@ -13,9 +13,11 @@ pub enum Versions {
     Activate(Box<Activate>),
     /// Activate the newer versions of shipped plugins that come with the server.
     ///
-    /// Params and limits stay as they are. Your own plugins are not changed.
+    /// Params and limits stay as they are. For a script that has an older JavaScript engine, it shows which results the
+    /// current engine would change. Without `--scripts`, your own plugins are not changed.
     #[command(example = "rejoin plugin upgrade likes")]
     #[command(example = "rejoin plugin upgrade --all --dry-run")]
+    #[command(example = "rejoin plugin upgrade posts --scripts")]
     Upgrade(UpgradeArgs),
     /// Restore an earlier binding. Use `unmerge` to undo the merges made since.
     #[command(example = "rejoin plugin rollback lists")]
@@ -75,6 +77,12 @@ pub struct UpgradeArgs {
     /// Upgrade every bucket.
     #[arg(long)]
     pub all: bool,
+    /// Also pack each script that has an older engine again, as a new version, and activate it.
+    #[arg(long)]
+    pub scripts: bool,
+    /// Keys of each bucket on which a script's two engines are compared.
+    #[arg(long, value_name = "COUNT", default_value_t = 1000)]
+    pub keys: u64,
     /// Upgrade paused buckets too, which resumes their resolvers.
     #[arg(long)]
     pub include_paused: bool,

@@ -15,8 +15,9 @@ use crate::plugin::push_restored;
 use crate::progress::ProgressLine;
 use anyhow::Context as _;
 use bytes::Bytes;
-use rejoin_core::bucket::Properties;
 use rejoin_core::bucket::zones::Zoning;
+use rejoin_core::bucket::{MergeOff, Properties};
+use rejoin_core::escape::one_line;
 use rejoin_core::limits::operations::{BACKUP_PIECE_BYTES, RESTORE_RECORDS_MAX};
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::names::{BucketName, Digest};
@@ -159,6 +160,9 @@ impl Restore {
     async fn buckets(&mut self, catalog: &Catalog) -> anyhow::Result<()> {
         for (name, saved) in catalog.buckets() {
             let mut properties = catalog.restricted(saved);
+            // It counts only if the bucket is created with merge on put off.
+            let is_wanted = saved.merge_on_put || catalog.withholds_merging(saved);
+            properties.merge_off = is_wanted.then_some(MergeOff::Withheld);
             if self.drops_zones {
                 properties.zoning = Zoning::default();
             }
@@ -235,7 +239,15 @@ impl Restore {
         };
         let mut request = self.connection.binding_request(request);
         request.metadata_mut().insert(wire::RESTORED, 1.into());
-        self.connection.buckets().create(request).await?;
+        if properties.merge_off == Some(MergeOff::Withheld) {
+            request
+                .metadata_mut()
+                .insert(wire::MERGE_WITHHELD, 1.into());
+        }
+        let created = self.connection.buckets().create(request).await?;
+        for warning in &created.get_ref().warnings {
+            errln!("{name}: warning: {}", one_line(warning));
+        }
         Ok(true)
     }
 

@@ -22,7 +22,7 @@ use crate::arguments::bench::{Bench, CallStyle, OperationMix};
 use crate::bucket;
 use crate::connection::Connection;
 use crate::failure::FailureKind;
-use crate::output::Format;
+use crate::output::{Format, warn_all};
 use crate::progress::ProgressLine;
 use anyhow::Context as _;
 use client::{BenchClient, BenchTransport};
@@ -133,7 +133,9 @@ async fn create_bucket(
             "the bucket {bucket} exists; choose another with --bucket, or if a killed benchmark left it: rejoin bucket remove {bucket} --force"
         ))),
         reply => {
-            let created = reply?.into_inner().bucket.unwrap_or_default();
+            let reply = reply?.into_inner();
+            warn_all(&reply.warnings);
+            let created = reply.bucket.unwrap_or_default();
             Ok(created.properties.unwrap_or_default())
         }
     }

@@ -6,7 +6,7 @@ mod views;
 use crate::arguments::bucket::{GuestLimit, ack_choice, quorum_choice};
 use crate::arguments::{BucketCommand, BucketProperties, CreateBucket, Server, SetBucket};
 use crate::connection::Connection;
-use crate::output::{Format, each, warn_unreached};
+use crate::output::{Format, each, warn_all, warn_unreached};
 use crate::plugin::list::binding;
 use crate::progress::ProgressLine;
 use crate::staging::when_staged;
@@ -125,9 +125,7 @@ async fn create(
     }
     let names = connection.plugin_names(format).await;
     format.print(&CreationView(BucketView::new(&bucket, &names)));
-    for warning in &reply.warnings {
-        errln!("warning: {warning}");
-    }
+    warn_all(&reply.warnings);
     warn_unreached(reply.nodes_reached, reply.nodes_total);
     warn_too_few_nodes(&bucket, reply.nodes_total);
     Ok(())
@@ -187,9 +185,7 @@ async fn set(set: SetBucket, connection: &Connection, format: Format) -> anyhow:
     let reply = reply.await?.into_inner();
     let names = connection.plugin_names(format).await;
     format.print(&ChangesView::new(&reply, set.bucket, &names));
-    for warning in &reply.warnings {
-        errln!("warning: {warning}");
-    }
+    warn_all(&reply.warnings);
     warn_unreached(reply.nodes_reached, reply.nodes_total);
     Ok(())
 }

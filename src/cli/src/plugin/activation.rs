@@ -3,7 +3,7 @@
 use crate::arguments::plugin::{Activate, RoleChoice};
 use crate::connection::Connection;
 use crate::input::plugin_input;
-use crate::output::{Format, each, warn_unreached};
+use crate::output::{Format, each, warn_all, warn_unreached};
 use crate::plugin_names::{PluginLabel, PluginNames, short};
 use crate::progress::ProgressLine;
 use crate::staging::when_staged;
@@ -54,7 +54,7 @@ pub async fn activate(
     Ok(())
 }
 
-/// Sends an activation, and waits while the members compile the plugin.
+/// Sends an activation, waits while the members compile the plugin, and prints the warnings.
 pub async fn send(
     request: &proto::ActivateRequest,
     connection: &Connection,
@@ -66,8 +66,12 @@ pub async fn send(
     };
     let mut progress = ProgressLine::new(format);
     progress.show("the members are testing the plugin");
-    let reply = when_staged(attempt, |why| progress.show(why)).await;
-    Ok(reply?.into_inner())
+    let reply = when_staged(attempt, |why| progress.show(why))
+        .await?
+        .into_inner();
+    drop(progress);
+    warn_all(&reply.warnings);
+    Ok(reply)
 }
 
 pub async fn rollback(
@@ -90,6 +94,7 @@ pub async fn rollback(
         .await?
         .into_inner();
     print_history(reply.bucket, connection, format).await;
+    warn_all(&reply.warnings);
     warn_unreached(reply.nodes_reached, reply.nodes_total);
     format.note(format_args!(
         "to count the merges made since: rejoin plugin unmerge {bucket} --dry-run"

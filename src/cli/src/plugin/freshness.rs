@@ -8,7 +8,7 @@ use rejoin_sandbox::library::digest_of;
 use std::io;
 use std::path::Path;
 
-const RECORD: &str = "build/sources.sha256";
+pub const RECORD: &str = "build/sources.sha256";
 /// What tools make, and what only the tests read. Hidden files do not count either.
 const NOT_SOURCES: [&str; 7] = [
     "build",
@@ -52,7 +52,8 @@ pub fn warn_if_stale(file: &Path) {
     }
 }
 
-fn fingerprint(folder: &Path) -> io::Result<String> {
+/// A hash of the sources in a folder.
+pub fn fingerprint(folder: &Path) -> io::Result<String> {
     let mut lines = Vec::new();
     for entry in std::fs::read_dir(folder)? {
         let entry = entry?;

@@ -5,33 +5,100 @@
 //! Invariant: nothing is uploaded.
 
 use super::list::{PluginView, fetch_all, find};
-use super::offline::OfflineLibrary;
+use super::offline::{OfflineLibrary, read, script_name};
+use super::source::StoredScript;
 use crate::arguments::Server;
 use crate::connection::Connection;
 use crate::output::Format;
+use crate::plugin_names::reference;
 use crate::readable::{amount, size};
+use crate::streams;
 use crate::table::fields;
+use anyhow::Context as _;
 use rejoin_core::limits::PLUGIN_BYTES_MAX;
 use rejoin_sandbox::guest::DeclaredLimits;
 use rejoin_sandbox::library::Admitted;
+use rejoin_sandbox::script::{Script, is_current, source_of};
 use rejoin_wire::proto::v1 as proto;
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 
 pub async fn run(plugin: &str, server: &Server) -> anyhow::Result<()> {
-    let file = Path::new(plugin);
-    if file.is_file() || plugin.contains('/') {
+    if let Some(file) = as_file(plugin) {
         return inspect_file(file, server.format()).await;
     }
     let connection = Connection::open(server).await?;
     let digest = find(plugin, &connection).await?;
-    for status in fetch_all(&connection).await? {
-        let view = StatusView::new(&status);
-        if view.plugin.digest == digest {
-            server.format().print(&view);
-        }
+    let plugins = fetch_all(&connection).await?;
+    // Any caller may see the rest, so a source that cannot be had is left out. `--source` says why.
+    let script = fetch_script(plugin, &digest, &plugins, &connection)
+        .await
+        .ok();
+    let status = plugins
+        .iter()
+        .find(|status| PluginView::of(&status.plugin).digest == digest);
+    if let Some(status) = status {
+        server.format().print(&StatusView::new(status, script));
     }
     Ok(())
+}
+
+/// `--source`: in a file or a pipe, the text is the source byte for byte.
+pub async fn print_source(plugin: &str, server: &Server) -> anyhow::Result<()> {
+    let format = server.format();
+    let source = if let Some(file) = as_file(plugin) {
+        let bytes = read(file)?;
+        match script_name(file) {
+            Some(name) => Script::new(&name, &bytes)?.source,
+            None => source_of(&bytes)
+                .with_context(|| no_source(plugin))?
+                .to_owned(),
+        }
+    } else {
+        let connection = Connection::open(server).await?;
+        let digest = find(plugin, &connection).await?;
+        let plugins = fetch_all(&connection).await?;
+        let script = fetch_script(plugin, &digest, &plugins, &connection).await?;
+        format.note(script.heading());
+        script.source
+    };
+    if format == Format::Text && !streams::is_terminal() {
+        streams::write(source.as_bytes());
+    } else {
+        format.print(&SourceView::new(source));
+    }
+    Ok(())
+}
+
+fn as_file(plugin: &str) -> Option<&Path> {
+    Some(Path::new(plugin)).filter(|file| file.is_file() || plugin.contains('/'))
+}
+
+fn no_source(plugin: &str) -> String {
+    format!("{plugin} is a compiled plugin; only a script has its source")
+}
+
+/// A bare name means the newest version that a bucket uses. Otherwise, or if there is none, `digest` decides.
+async fn fetch_script(
+    wanted: &str,
+    digest: &str,
+    plugins: &[proto::PluginStatus],
+    connection: &Connection,
+) -> anyhow::Result<ScriptView> {
+    let mut versions = plugins
+        .iter()
+        .filter_map(|status| Some((status.plugin.as_ref()?, &status.buckets)));
+    let (plugin, buckets) = versions
+        .clone()
+        .filter(|(plugin, buckets)| plugin.name == wanted && !buckets.is_empty())
+        // The versions of a script are N.0.0.
+        .max_by_key(|(plugin, _)| (plugin.version.len(), &plugin.version))
+        .or_else(|| versions.find(|(plugin, _)| plugin.digest == digest))
+        .with_context(|| format!("{wanted} has just been removed"))?;
+    let script = StoredScript::find(plugin, connection)
+        .await?
+        .with_context(|| no_source(wanted))?;
+    Ok(ScriptView::new(plugin, buckets, script))
 }
 
 async fn inspect_file(file: &Path, format: Format) -> anyhow::Result<()> {
@@ -69,7 +136,23 @@ views! {
         limits: Option<DeclaredLimits> = Some(admitted.description.limits).filter(|limits| *limits != DeclaredLimits::default()),
     }
 
-    struct StatusView from (status: &proto::PluginStatus) {
+    struct SourceView from (source: String) {
+        source: String = source,
+    } => "{source}"
+
+    struct ScriptView from (plugin: &proto::Plugin, buckets: &[String], script: StoredScript) {
+        digest: String,
+        version: String,
+        #[serde(skip)]
+        reference: String = reference(plugin),
+        buckets: Vec<String> = buckets.to_vec(),
+        is_engine_current: bool = is_current(&script.bytes),
+        source: String = script.source,
+    }
+
+    struct StatusView from (status: &proto::PluginStatus, script: Option<ScriptView>) {
+        #[serde(skip_serializing_if = "Option::is_none")]
+        script: Option<ScriptView> = script,
         #[serde(flatten)]
         plugin: PluginView = PluginView::of(&status.plugin),
         is_ready: bool,
@@ -130,7 +213,24 @@ impl Display for StatusView {
                 ("finding", check.finding.clone()),
             ]);
         }
-        write_plugin(f, &self.plugin, more)
+        write_plugin(f, &self.plugin, more)?;
+        match &self.script {
+            Some(script) => write!(f, "\n{}:\n{}", script.heading(), script.source),
+            None => Ok(()),
+        }
+    }
+}
+
+impl ScriptView {
+    fn heading(&self) -> String {
+        let mut heading = format!("source of {}", self.reference);
+        if !self.buckets.is_empty() {
+            heading += &format!(", active in {}", self.buckets.join(", "));
+        }
+        if !self.is_engine_current {
+            heading += " (older engine; see `rejoin plugin upgrade`)";
+        }
+        heading
     }
 }
 

@@ -6,6 +6,7 @@
 
 mod activation;
 mod build;
+mod comparison;
 mod fixtures;
 mod freshness;
 mod inspect;
@@ -15,8 +16,10 @@ mod new;
 pub(crate) mod offline;
 mod pin;
 mod recipe;
+mod repack;
 mod replay;
 mod shadow;
+mod source;
 mod stats;
 mod template;
 mod test;
@@ -25,6 +28,7 @@ mod unit_test;
 mod unmerge;
 mod upgrade;
 mod upload;
+mod watch;
 
 use crate::arguments::plugin::Versions;
 use crate::arguments::{PluginCommand, Server};
@@ -44,13 +48,18 @@ pub async fn run(command: PluginCommand, server: &Server) -> anyhow::Result<()> 
         PluginCommand::Release { plugin } => {
             activation::release(plugin, &connect().await?, format).await
         }
-        PluginCommand::Test(test) => test::run(*test, format).await,
+        PluginCommand::Test(test) if test.watch => watch::run(&test, format).await,
+        PluginCommand::Test(test) => test::run(&test, &test::library(&test)?, format).await,
         PluginCommand::Replay {
             evidence,
             plugin,
             validator,
         } => replay::run(&evidence, plugin, validator, format).await,
-        PluginCommand::Inspect { plugin } => inspect::run(&plugin, server).await,
+        PluginCommand::Inspect {
+            plugin,
+            source: true,
+        } => inspect::print_source(&plugin, server).await,
+        PluginCommand::Inspect { plugin, .. } => inspect::run(&plugin, server).await,
         PluginCommand::Stats { bucket } => stats::stats(bucket, &connect().await?, format).await,
         PluginCommand::Logs { plugin, limit } => {
             stats::logs(&plugin, limit, &connect().await?, format).await

@@ -7,15 +7,17 @@
 use anyhow::Context as _;
 use bytes::Bytes;
 use rejoin_sandbox::library::{Admitted, Library, LibrarySettings};
-use rejoin_sandbox::script::{FIRST_VERSION, Script, script_stem};
+use rejoin_sandbox::script::{FIRST_VERSION, Packer, Script, script_stem};
 use rejoin_system::files;
 use rejoin_system::supervisor::blocking;
 use std::path::Path;
 use std::sync::Arc;
+use tokio::sync::OnceCell;
 
 /// Plugins that are tried on this machine.
 pub struct OfflineLibrary {
     pub library: Arc<Library>,
+    packer: OnceCell<Packer>,
     // Dropped after the library that lies in it.
     _folder: tempfile::TempDir,
 }
@@ -31,19 +33,57 @@ impl OfflineLibrary {
         };
         Ok(Self {
             library: Arc::new(Library::open(folder.path(), settings)?),
+            packer: OnceCell::new(),
             _folder: folder,
         })
     }
 
     pub async fn admit(&self, file: &Path) -> anyhow::Result<Admitted> {
+        self.admit_logged(file, &mut Vec::new()).await
+    }
+
+    /// Adds to `log` what a script prints while it is packed, even if that fails.
+    pub async fn admit_logged(
+        &self,
+        file: &Path,
+        log: &mut Vec<String>,
+    ) -> anyhow::Result<Admitted> {
         let mut bytes = read(file)?;
         if let Some(name) = script_name(file) {
-            let script = Script::new(&name, &bytes)?;
-            let packer = self.library.packer().await?;
-            let pack = move || script.pack(&packer, FIRST_VERSION);
-            bytes = blocking("packing a script", pack).await??;
+            bytes = self
+                .pack(Script::new(&name, &bytes)?, FIRST_VERSION, log)
+                .await?;
         }
         Ok(self.library.admit(bytes).await?)
+    }
+
+    pub async fn pack(
+        &self,
+        script: Script,
+        version: &str,
+        log: &mut Vec<String>,
+    ) -> anyhow::Result<Bytes> {
+        let packer = self
+            .packer
+            .get_or_try_init(|| self.library.packer())
+            .await?
+            .clone();
+        let version = version.to_owned();
+        let pack = move || {
+            let mut lines = Vec::new();
+            (script.pack_logged(&packer, &version, &mut lines), lines)
+        };
+        let (packed, lines) = blocking("packing a script", pack).await?;
+        log.extend(lines);
+        Ok(packed?)
+    }
+
+    /// Removes every plugin. The script engine stays loaded.
+    pub fn clear(&self) -> anyhow::Result<()> {
+        for digest in self.library.list()? {
+            self.library.remove(digest)?;
+        }
+        Ok(())
     }
 }
 

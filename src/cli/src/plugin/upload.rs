@@ -32,9 +32,16 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(180);
 /// A node at work says so every second.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// What the bytes of an upload are.
+#[derive(Clone, Copy)]
+enum Content<'a> {
+    Wasm,
+    Script { name: &'a str, repack: bool },
+}
+
 /// Uploads a plugin.
 pub async fn push(bytes: Bytes, connection: &Connection) -> anyhow::Result<proto::PushResponse> {
-    upload(bytes, None, Origin::Upload, connection, |_| {}).await
+    upload(bytes, Content::Wasm, Origin::Upload, connection, |_| {}).await
 }
 
 /// The same for a plugin from a backup, to which the rules for new uploads do not apply.
@@ -42,7 +49,17 @@ pub async fn push_restored(
     bytes: Bytes,
     connection: &Connection,
 ) -> anyhow::Result<proto::PushResponse> {
-    upload(bytes, None, Origin::Stored, connection, |_| {}).await
+    upload(bytes, Content::Wasm, Origin::Stored, connection, |_| {}).await
+}
+
+/// Has the node pack a script with its own engine, even if the source is unchanged.
+pub async fn repack(
+    source: Bytes,
+    name: &str,
+    connection: &Connection,
+) -> anyhow::Result<proto::PushResponse> {
+    let content = Content::Script { name, repack: true };
+    upload(source, content, Origin::Upload, connection, |_| {}).await
 }
 
 /// Uploads a file, and says on standard error how far it is.
@@ -54,7 +71,12 @@ pub async fn run(file: &Path, connection: &Connection, format: Format) -> anyhow
     progress.show("sending the plugin");
     let pushed = upload(
         bytes,
-        script_name.as_deref(),
+        script_name
+            .as_deref()
+            .map_or(Content::Wasm, |name| Content::Script {
+                name,
+                repack: false,
+            }),
         Origin::Upload,
         connection,
         move |update| progress.show(&line(update)),
@@ -135,21 +157,21 @@ impl Display for PushView {
 
 async fn upload(
     bytes: Bytes,
-    script_name: Option<&str>,
+    content: Content<'_>,
     origin: Origin,
     connection: &Connection,
     mut on_progress: impl FnMut(&proto::UploadProgress),
 ) -> anyhow::Result<proto::PushResponse> {
     let begun = connection
         .plugins()
-        .upload(parts(&bytes, script_name, origin))
+        .upload(parts(&bytes, content, origin))
         .await;
     let mut updates = match begun {
         Ok(updates) => updates.into_inner(),
         Err(status) if status.code() == Code::Unimplemented => {
             let pushed = connection
                 .plugins()
-                .push(parts(&bytes, script_name, origin))
+                .push(parts(&bytes, content, origin))
                 .await;
             return Ok(pushed?.into_inner());
         }
@@ -170,13 +192,18 @@ async fn upload(
 
 fn parts(
     bytes: &Bytes,
-    script_name: Option<&str>,
+    content: Content<'_>,
     origin: Origin,
 ) -> Request<impl tokio_stream::Stream<Item = proto::PushRequest> + use<>> {
+    let (script_name, repack) = match content {
+        Content::Wasm => ("", false),
+        Content::Script { name, repack } => (name, repack),
+    };
     let start = Part::Start(proto::PushStart {
         size_bytes: bytes.len() as u64,
         sha256: digest_of(bytes).to_string(),
-        script_name: script_name.unwrap_or_default().to_owned(),
+        script_name: script_name.to_owned(),
+        repack,
     });
     let chunks = (0..bytes.len()).step_by(CHUNK_BYTES).map(|start| {
         let end = bytes.len().min(start + CHUNK_BYTES);

@@ -60,6 +60,7 @@ pub async fn run(import: ImportArgs, server: &Server) -> anyhow::Result<()> {
         match outcome {
             RecordOutcome::Stored { warnings } => {
                 summary.imported += 1;
+                summary.warned += u64::from(!warnings.is_empty());
                 for warning in &warnings {
                     errln!("{place}: warning: {}", one_line(warning));
                 }
@@ -88,11 +89,14 @@ pub async fn run(import: ImportArgs, server: &Server) -> anyhow::Result<()> {
     job.finish(&advice).await
 }
 
-/// Every line that is not blank is in exactly one of the counts.
+/// Every line that is not blank is in exactly one of the counts, apart from `warned`.
 #[derive(Default, Serialize)]
 struct ImportView {
     bucket: String,
     imported: u64,
+    /// Of those imported.
+    #[serde(skip)]
+    warned: u64,
     unchanged: u64,
     kept: u64,
     expired: u64,
@@ -104,6 +108,7 @@ impl Display for ImportView {
         let records = count(self.imported, "record");
         write!(f, "imported {records} into {}", self.bucket)?;
         let others = [
+            (self.warned, "of them with a warning"),
             (self.unchanged, "already there"),
             (self.kept, "with another value that was kept"),
             (self.expired, "expired"),

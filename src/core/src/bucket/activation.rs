@@ -42,7 +42,17 @@ pub struct Past {
     pub epoch: u64,
     pub policy: Policy,
     pub merge_on_put: bool,
+    pub merge_off: Option<MergeOff>,
     pub validator: Option<Binding>,
+}
+
+/// Why merge on put is off.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MergeOff {
+    /// The operator turned it off, and only the operator turns it on.
+    Chosen = 1,
+    /// The binding failed the law check. The next one that passes merges on put.
+    Withheld = 2,
 }
 
 /// A shadow resolver.
@@ -117,6 +127,7 @@ impl Past {
             epoch: reader.number()?,
             policy: Policy::decode(reader)?,
             merge_on_put: decode_flag(reader)?,
+            merge_off: None,
             validator: Binding::decode_optional(reader)?,
         };
         Granted::decode(reader)?.give(&mut past.policy, &mut past.validator);

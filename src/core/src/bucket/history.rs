@@ -5,7 +5,7 @@
 //! Invariant: every binding change records the previous binding under its own epoch.
 
 use super::activation::{Blame, PAUSED, Past};
-use super::{Binding, Properties};
+use super::{Binding, MergeOff, Properties};
 use crate::bucket::activation::QUARANTINED;
 use crate::names::Digest;
 
@@ -44,6 +44,7 @@ impl Properties {
             epoch: self.activation.epoch,
             policy: self.policy.clone(),
             merge_on_put: self.merge_on_put,
+            merge_off: self.merge_off,
             validator: self.validator.clone(),
         }
     }
@@ -62,9 +63,15 @@ impl Properties {
                 })?
             }
         };
+        // The operator's choice makes no epoch if merge on put was off already, so going back does not undo it.
+        let stays_off = !wanted.merge_on_put && wanted.policy.resolver().is_some();
+        let chosen = self
+            .merge_off
+            .filter(|cause| stays_off && *cause == MergeOff::Chosen);
         let back = Properties {
             policy: wanted.policy.clone(),
             merge_on_put: wanted.merge_on_put,
+            merge_off: chosen.or(wanted.merge_off),
             validator: wanted.validator.clone(),
             ..self.clone()
         };

@@ -23,6 +23,7 @@ pub mod fixed;
 mod grants;
 mod guests;
 pub mod history;
+mod merge_off;
 mod quorums;
 pub mod read_policy;
 pub mod removed;
@@ -31,6 +32,7 @@ mod sight;
 pub mod transition;
 pub mod zones;
 
+pub use activation::MergeOff;
 pub use allowance::Allowance;
 pub use binding::{Binding, Policy, Scaling};
 pub use data_type::DataType;
@@ -71,6 +73,8 @@ pub struct Properties {
     pub policy: Policy,
     /// Whether a put stores the policy's merge of its value with the siblings it did not cover.
     pub merge_on_put: bool,
+    /// Why a resolver does not; none also if an earlier release wrote the row.
+    pub merge_off: Option<MergeOff>,
     pub validator: Option<Binding>,
     /// What a refusal of the validator means.
     pub validator_mode: ValidatorMode,
@@ -120,6 +124,7 @@ impl Default for Properties {
             dw: None,
             policy: Policy::Siblings,
             merge_on_put: false,
+            merge_off: None,
             validator: None,
             validator_mode: ValidatorMode::default(),
             value_bytes_max: VALUE_BYTES_MAX,
@@ -338,12 +343,22 @@ impl Properties {
     pub fn encode_more(&self, writer: &mut Writer) {
         if let Some(transition) = &self.transition {
             transition.encode(writer);
+        } else if self.has_merge_off() {
+            Transition::placeholder().encode(writer);
+        }
+        if self.has_merge_off() {
+            self.encode_merge_off(writer);
         }
     }
 
     pub fn decode_more(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
         if reader.remaining() > 0 {
             self.transition = Some(Box::new(Transition::decode(reader)?));
+        }
+        if reader.remaining() > 0 {
+            self.decode_merge_off(reader)?;
+            self.transition
+                .take_if(|read| **read == Transition::placeholder());
         }
         Ok(())
     }
@@ -374,6 +389,7 @@ impl Properties {
             w,
             ack,
             merge_on_put: decode_flag(reader)?,
+            merge_off: None,
             value_bytes_max: reader.number_max("a value limit", VALUE_BYTES_MAX)?,
             policy: Policy::decode(reader)?,
             validator: Binding::decode_optional(reader)?,

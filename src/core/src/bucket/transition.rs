@@ -90,6 +90,14 @@ impl Transition {
         }
     }
 
+    /// Stands in a row that has no transition, but has fields behind it. To an earlier release it is over, and moved nothing.
+    pub(super) fn placeholder() -> Self {
+        Self {
+            is_over: true,
+            ..Self::new(0, 1, 1, 1)
+        }
+    }
+
     /// The same transition, begun when these replicas had all of the bucket.
     pub fn begun_with(self, settled: Replicas) -> Self {
         let id = self.id << 32 | SETTLED_TAG | u64::from(settled.spread << 4 | settled.per_zone);

@@ -85,6 +85,14 @@ pub const BREAKER_FAILURES: u32 = 5;
 pub const BREAKER_KEYS_MAX: usize = 256;
 /// How long a plugin is not asked.
 pub const BREAKER_REST_MS: u64 = 30_000;
+/// Optional calls that wait for a guest thread or run on one: so few that they never crowd merges out of the queue.
+pub const GUEST_OPTIONAL_CALLS_MAX: usize = 2;
+/// The input up to which an optional call is tried inline first. A script would run out of inline fuel on much more.
+pub const GUEST_OPTIONAL_INLINE_BYTES: usize = 1024;
+/// How long a stored put waits to learn whether its value fits the bucket's script. It is only for a warning.
+pub const FIT_CHECK_MS: u64 = 50;
+/// The largest value that is checked so; a script would seldom read a larger one in that time.
+pub const FIT_CHECK_BYTES_MAX: usize = 128 * 1024;
 /// Merges that a node remembers.
 pub const MEMO_ENTRIES_MAX: usize = 4_096;
 /// Bytes of their results.

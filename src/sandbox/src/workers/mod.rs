@@ -25,8 +25,9 @@ use futures_util::future::BoxFuture;
 use memo::{Memo, Name};
 use plugin_limits::{Lane, Tenants};
 use queue::{FairQueue, Pushed};
+use rejoin_core::limits::{GUEST_OPTIONAL_CALLS_MAX, GUEST_OPTIONAL_INLINE_BYTES};
 use rejoin_core::names::Digest;
-use rejoin_core::reconcile::answer::GuestFailure;
+use rejoin_core::reconcile::answer::{Answer, GuestFailure};
 use rejoin_core::reconcile::question::Question;
 use rejoin_system::platform;
 use rejoin_system::supervisor::{Supervisor, breakable};
@@ -35,7 +36,7 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Instant;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
 /// Ample for the host's side of a call; the guest's stack is bounded within it.
 const STACK_BYTES: usize = 4 * 1024 * 1024;
@@ -85,6 +86,7 @@ struct Shared {
     tenants: Mutex<Tenants>,
     /// Likewise.
     memo: Mutex<Memo>,
+    optional_calls: Arc<Semaphore>,
 }
 
 struct State {
@@ -94,12 +96,20 @@ struct State {
 
 struct Job {
     question: Question,
-    /// The call's id within its tenant.
-    number: u64,
-    /// Under which its answer is remembered.
-    name: Option<Name>,
+    kind: JobKind,
     deadline: Option<Instant>,
     reply: oneshot::Sender<CallReport>,
+}
+
+enum JobKind {
+    Counted {
+        /// The call's id within its tenant.
+        number: u64,
+        /// Under which its answer is remembered.
+        name: Option<Name>,
+    },
+    /// The job holds the permit, because it stays in the queue when its caller has gone.
+    Optional { _permit: OwnedSemaphorePermit },
 }
 
 /// How much is asked and remembered right now.
@@ -167,6 +177,7 @@ impl Workers {
             changed: Notify::new(),
             tenants: Mutex::default(),
             memo: Mutex::default(),
+            optional_calls: Arc::new(Semaphore::new(GUEST_OPTIONAL_CALLS_MAX)),
         });
         Self {
             shared,
@@ -194,13 +205,40 @@ impl Workers {
         let (reply, answered) = oneshot::channel();
         shared.push(Job {
             question,
-            number,
-            name,
+            kind: JobKind::Counted { number, name },
             deadline,
             reply,
         });
         let report = answered.await;
         report.unwrap_or_else(|_| CallReport::failed(lost(digest)))
+    }
+
+    /// Asks a question whose answer the caller can do without; `None` at the deadline. Breakers, budgets and the memo never
+    /// learn of it.
+    pub async fn ask_optional(&self, question: Question, deadline: Instant) -> Option<Answer> {
+        let shared = &self.shared;
+        if question.input_bytes() <= GUEST_OPTIONAL_INLINE_BYTES
+            && let Some(report) = shared.answer_inline(&question)
+        {
+            return Some(report.answer);
+        }
+        let queued = async {
+            let permit = Arc::clone(&shared.optional_calls)
+                .acquire_owned()
+                .await
+                .ok()?;
+            let (reply, answered) = oneshot::channel();
+            shared.push(Job {
+                question,
+                kind: JobKind::Optional { _permit: permit },
+                deadline: Some(deadline),
+                reply,
+            });
+            Some(answered.await.ok()?.answer)
+        };
+        tokio::time::timeout_at(deadline.into(), queued)
+            .await
+            .ok()?
     }
 
     pub fn status(&self) -> WorkersStatus {
@@ -309,13 +347,17 @@ impl Shared {
     }
 
     /// After a panic the call runs again on a guest thread, which reports it.
+    fn answer_inline(&self, question: &Question) -> Option<CallReport> {
+        let answering = AssertUnwindSafe(|| self.answering.answer_inline(question));
+        catch_unwind(answering).unwrap_or_default()
+    }
+
     fn try_inline(&self, question: &Question) -> Option<CallReport> {
         let lane = Lane::of(question);
         if !lock(&self.tenants).streak(&lane)?.allows_inline() {
             return None;
         }
-        let answering = AssertUnwindSafe(|| self.answering.answer_inline(question));
-        let report = catch_unwind(answering).unwrap_or_default();
+        let report = self.answer_inline(question);
         if report.is_none() {
             lock(&self.tenants).streak(&lane)?.on_miss();
         }
@@ -330,7 +372,9 @@ impl Shared {
     }
 
     fn finish(&self, job: Job, report: CallReport) {
-        self.note(&job.question, job.number, job.name, &report);
+        if let JobKind::Counted { number, name } = job.kind {
+            self.note(&job.question, number, name, &report);
+        }
         // Whoever asked may be gone.
         let _ = job.reply.send(report);
     }

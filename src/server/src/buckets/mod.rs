@@ -13,11 +13,12 @@ use crate::membership::handle::MembershipError;
 use crate::node::lookup::{bucket_name, known_bucket};
 use crate::node::{Node, lookup, usage};
 use crate::plugins::host::PluginHost;
+use crate::plugins::merging::{LawVerdict, MergeRequest};
 use crate::plugins::params::compact_if_oversized;
 use crate::plugins::upgrades;
 use crate::reason::Reason;
 use crate::status;
-use rejoin_core::bucket::{Binding, Policy, Properties};
+use rejoin_core::bucket::{Binding, MergeOff, Policy, Properties};
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::names::BucketName;
 use rejoin_wire::activation::encode_bucket_at;
@@ -45,11 +46,16 @@ impl Buckets for BucketsService {
     ) -> Result<Response<proto::CreateBucketResponse>, Status> {
         lookup::check_editable(&self.node)?;
         let is_restored = request.metadata().contains_key(wire::RESTORED);
+        let is_withheld = request.metadata().contains_key(wire::MERGE_WITHHELD);
         let request = request.into_inner();
         let name = bucket_name(&request.bucket)?;
         let asked = request.properties.unwrap_or_default();
         let keep_expiry = asked.keep_expiry;
-        let (properties, mut warnings) = self.checked(&name, asked, is_restored).await?;
+        let merging = match asked.merge_on_put {
+            Some(false) if is_withheld => MergeRequest::Off(MergeOff::Withheld),
+            given => given.into(),
+        };
+        let (properties, mut warnings) = self.checked(&name, asked, merging, is_restored).await?;
         #[allow(deprecated)]
         let may_replace = request.replace;
         let replaced = self.node.membership.catalog().bucket(&name).cloned();
@@ -108,12 +114,22 @@ impl Buckets for BucketsService {
         grant_updated(&catalog, &before, (&given, &paths), &mut wanted);
         let mut warnings = self.check_change(&before, &wanted).await?;
         checks.check_same_type(&name, &before, &wanted).await?;
-        if update.touches_merging {
+        let laws = if update.touches_merging {
+            let merging = if update.inherits_merging {
+                checks.inherited_request(&before)
+            } else {
+                update.merge_on_put.into()
+            };
+            checks.check_laws(&name, merging, &mut wanted).await?
+        } else {
             checks
-                .check_laws(&name, update.merge_on_put, &mut wanted)
-                .await?;
-        }
+                .check_laws_with_validator(&name, &before, &mut wanted)
+                .await?
+        };
         let after = wanted.after(&before);
+        if paths.iter().any(|path| concerns_rules(path)) || update.touches_merging {
+            warnings.extend(checks.warnings(&name, Some(&before), &after, &laws));
+        }
         let edited = self
             .node
             .membership
@@ -223,6 +239,7 @@ impl BucketsService {
         &self,
         name: &BucketName,
         mut asked: proto::Properties,
+        merging: MergeRequest,
         is_restored: bool,
     ) -> Result<(Properties, Vec<String>), Status> {
         compact_params(&mut asked);
@@ -246,12 +263,13 @@ impl BucketsService {
             checks.provide(digest).await?;
         }
         grant_new(&self.node.membership.catalog(), &asked, &mut properties);
-        let warnings = checks.check(&properties).await?;
-        if !is_restored_unchecked {
-            checks
-                .check_laws(name, asked.merge_on_put, &mut properties)
-                .await?;
-        }
+        let mut warnings = checks.check(&properties).await?;
+        let laws = if is_restored_unchecked && properties.data_type.is_some() {
+            LawVerdict::NotChecked
+        } else {
+            checks.check_laws(name, merging, &mut properties).await?
+        };
+        warnings.extend(checks.warnings(name, None, &properties, &laws));
         Ok((properties, warnings))
     }
 
@@ -352,6 +370,14 @@ impl BucketsService {
         );
         Err(status::invalid(Reason::BadProperties, error))
     }
+}
+
+/// Whether an update of this field is an occasion to warn about the bucket's plugins.
+fn concerns_rules(path: &str) -> bool {
+    matches!(
+        path.split('.').next(),
+        Some("resolver" | "validator" | "ancestors")
+    )
 }
 
 fn compact_params(asked: &mut proto::Properties) {

@@ -195,6 +195,7 @@ pub async fn push_plugin(
         size_bytes: length as u64,
         sha256: String::new(),
         script_name: query.script.unwrap_or_default(),
+        repack: false,
     });
     let chunks = body.chunks().map(|chunk| chunk.map(Part::Chunk));
     let parts = stream::iter([Ok(start)]).chain(chunks);

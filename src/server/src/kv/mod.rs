@@ -5,6 +5,7 @@
 pub mod batch;
 mod changes;
 mod condition;
+mod fit;
 pub mod listing;
 pub(crate) mod pipeline;
 mod preview;
@@ -119,7 +120,7 @@ impl KvService {
         caller: &str,
     ) -> Result<proto::PutResponse, Status> {
         let timer = RequestTimer::new(&request.bucket, Operation::Put);
-        self.timed(timer, || write::put(&self.node, request, deadline, caller))
+        self.timed(timer, || write::put(&self.host, request, deadline, caller))
             .await
     }
 

@@ -2,6 +2,7 @@
 //!
 //! Invariant: validation and merge are the put's own code (`coordinator::put::preview`).
 
+use super::fit::FitCheck;
 use crate::admission::deadline::Deadline;
 use crate::node::lookup;
 use crate::plugins::host::PluginHost;
@@ -27,6 +28,7 @@ pub async fn preview(
     let omit_value = request.omit_value;
     let mut request = wire::decode_put(request).map_err(status::of_request)?;
     request.terms.caller = Some(caller);
+    let fit = FitCheck::new(host, &request);
     let found = lookup::get_within(
         node,
         &request.key,
@@ -49,7 +51,10 @@ pub async fn preview(
     let mut reply = run(host, start(properties.clone()), deadline)
         .await
         .map_err(status::of_put)?;
-    let warnings = wire::encode_warnings(&reply.warnings, &reply.resolved);
+    let mut warnings = wire::encode_warnings(&reply.warnings, &reply.resolved);
+    if let Some(fit) = fit {
+        warnings.extend(fit.warning(host, &reply.resolved, deadline).await);
+    }
     if reply.is_concurrent && !properties.merge_on_put {
         // Each get will make the merge that this put does not store, without a validator.
         (properties.merge_on_put, properties.validator) = (true, None);

@@ -5,8 +5,10 @@
 //! `omit_value` is applied here, by the node that was asked, so it holds whichever node coordinates, and of whichever release.
 
 use super::condition;
+use super::fit::FitCheck;
 use crate::admission::deadline::Deadline;
 use crate::node::{Node, lookup};
+use crate::plugins::host::PluginHost;
 use crate::plugins::upgrades;
 use crate::reason::Reason;
 use crate::status;
@@ -23,23 +25,29 @@ use rejoin_wire::proto::v1 as proto;
 use tonic::Status;
 
 pub async fn put(
-    node: &Node,
+    host: &PluginHost,
     request: proto::PutRequest,
     deadline: Deadline,
     caller: &str,
 ) -> Result<proto::PutResponse, Status> {
+    let node = &*host.node;
     let omit_value = request.omit_value;
     let mut request = wire::decode_put(request).map_err(status::of_request)?;
     scope_request_id(node, &mut request, caller)?;
     let key = request.key.clone();
+    let fit = FitCheck::new(host, &request);
     let mut reply = store(node, request, deadline, caller).await?;
+    let misfit = match fit {
+        Some(fit) => fit.warning(host, &reply.resolved, deadline).await,
+        None => None,
+    };
     if omit_value {
         reply.merged = None; // The context of a put never covers what a merge took in.
     }
-    Ok(proto::PutResponse {
-        ring_hash: node.ring_hash(),
-        ..wire::encode_put(&key, reply)
-    })
+    let mut response = wire::encode_put(&key, reply);
+    response.ring_hash = node.ring_hash();
+    response.warnings.extend(misfit);
+    Ok(response)
 }
 
 pub async fn apply(

@@ -6,6 +6,7 @@
 //! task that writes it compares.
 
 use super::host::PluginHost;
+use super::merging::LawVerdict;
 use super::params::compact_if_oversized;
 use super::shipped;
 use super::stage::{StageError, Staged, judge, stage_everywhere};
@@ -36,13 +37,14 @@ pub async fn activate(
         request.set_role(role_of_script(node, digest, &before));
     }
     let mut wanted = bound(node, &request, digest, &before)?;
-    checks.check(&wanted).await?;
+    let mut warnings = checks.check(&wanted).await?;
     checks.check_same_type(&name, &before, &wanted).await?;
-    // A lawful version of a type turns merge on put back on.
-    let keeps_choice = before.policy.resolver().is_some() && before.data_type.is_none();
-    let merge_on_put = request.merge_on_put;
-    let merge_on_put = merge_on_put.or(keeps_choice.then_some(before.merge_on_put));
-    checks.check_laws(&name, merge_on_put, &mut wanted).await?;
+    let merging = match request.merge_on_put {
+        None => checks.inherited_request(&before),
+        given => given.into(),
+    };
+    let laws = checks.check_laws(&name, merging, &mut wanted).await?;
+    warnings.extend(checks.warnings(&name, Some(&before), &wanted, &laws));
     let binding = match wanted.policy.resolver() {
         Some(binding) if binding.digest == digest => binding.clone(),
         _ => wanted.validator.clone().unwrap_or(Binding::new(digest)),
@@ -66,6 +68,7 @@ pub async fn activate(
         nodes_reached,
         nodes_total: node.nodes_total() as u32,
         dry_run: request.dry_run,
+        warnings,
     })
 }
 
@@ -163,6 +166,9 @@ pub async fn rollback(
     }
     let (after, nodes_reached) = edit(node, &name, &before, back).await?;
     Ok(proto::RollbackResponse {
+        warnings: host
+            .checks()
+            .warnings(&name, Some(&before), &after, &LawVerdict::NotChecked),
         bucket: Some(encode_bucket_at(&node.snapshot(), &name, &after)),
         nodes_reached,
         nodes_total: node.nodes_total() as u32,

@@ -56,69 +56,14 @@ impl BindingChecks<'_> {
         Ok(warnings)
     }
 
-    /// Enables merge on put only for a lawful resolver, and only if the operator has not disabled it.
-    pub async fn check_laws(
-        &self,
-        bucket: &BucketName,
-        merge_on_put: Option<bool>,
-        properties: &mut Properties,
-    ) -> Result<(), Status> {
-        if properties.data_type.is_some() {
-            return self.check_type_laws(bucket, merge_on_put, properties).await;
-        }
-        if merge_on_put == Some(false) {
-            return Ok(()); // A merge that is shown but not stored needs no laws.
-        }
-        let catalog = self.node.membership.catalog();
-        if merge_on_put == Some(true)
-            && let Some((_, incident)) = properties
-                .policy
-                .resolver()
-                .and_then(|resolver| catalog.incident_of(resolver))
-        {
-            return Err(status::unlawful(&incident.finding));
-        }
-        let resolver = properties.policy.resolver();
-        let facts = resolver.and_then(|resolver| catalog.plugin(resolver.digest));
-        let is_ungraded = facts.is_some_and(|facts| facts.graded.is_none());
-        let report = match self.check_resolver(bucket, properties).await {
-            Ok(Some(report)) => report,
-            Ok(None) => return Ok(()),
-            Err(error @ UploadError::LawsUnchecked { .. }) => {
-                return Err(status::unchecked(&error));
-            }
-            // A restored plugin that today's check refuses can still show its merges.
-            Err(error) if is_ungraded && !error.is_hosts_fault() => {
-                if merge_on_put == Some(true) {
-                    return Err(status::unlawful(&error.to_string()));
-                }
-                properties.merge_on_put = false;
-                return Ok(());
-            }
-            Err(error) => return Err(status::of_upload(error)),
-        };
-        let is_lawful = report
-            .grade()
-            .is_some_and(|grade| grade.allows(Action::MergeOnPut));
-        if merge_on_put == Some(true) && !is_lawful {
-            return Err(status::unlawful(&report.finding().unwrap_or_default()));
-        }
-        properties.merge_on_put = is_lawful;
-        Ok(())
-    }
-
     /// Operations are merges on put, so a type has to be lawful.
-    async fn check_type_laws(
+    pub(super) async fn check_type_laws(
         &self,
         bucket: &BucketName,
-        merge_on_put: Option<bool>,
+        is_turned_off: bool,
         properties: &mut Properties,
     ) -> Result<(), Status> {
-        let Some(resolver) = properties
-            .policy
-            .resolver()
-            .filter(|_| merge_on_put != Some(false))
-        else {
+        let Some(resolver) = properties.policy.resolver().filter(|_| !is_turned_off) else {
             let error = "a bucket with a type always merges on put; to stop operations, use `rejoin plugin pause`";
             return Err(status::invalid(Reason::BadProperties, error));
         };
@@ -288,14 +233,17 @@ impl BindingChecks<'_> {
     }
 
     /// The validator, unless it sees views, which the law check does not make.
-    fn validator_of_states<'a>(&self, properties: &'a Properties) -> Option<&'a Binding> {
+    pub(super) fn validator_of_states<'a>(
+        &self,
+        properties: &'a Properties,
+    ) -> Option<&'a Binding> {
         let sight = self.node.membership.catalog().validator_sight(properties);
         let sees_states = properties.data_type.is_none() || sight == ValidatorSight::Stored;
         properties.validator.as_ref().filter(|_| sees_states)
     }
 
     /// Grades the resolver of a bucket under its terms; none without a resolver. The plugins have to be ready here.
-    async fn check_resolver(
+    pub(super) async fn check_resolver(
         &self,
         bucket: &BucketName,
         properties: &Properties,

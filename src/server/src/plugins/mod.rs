@@ -6,11 +6,13 @@
 mod activation;
 pub(crate) mod auditor;
 pub mod binding;
+mod binding_warnings;
 pub mod distribution;
 mod download;
 pub mod guests;
 pub mod host;
 pub mod law_check;
+pub mod merging;
 pub(crate) mod monitor;
 pub(crate) mod params;
 mod readability;

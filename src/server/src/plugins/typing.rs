@@ -138,8 +138,13 @@ impl BindingChecks<'_> {
         match self.unreadable_state(bucket, old, new, false).await? {
             None => Ok(()),
             Some(why) => {
+                let remedy = if self.plugins.is_script(new.digest) {
+                    "export `upgrade(state)` from it, to convert them"
+                } else {
+                    "add an upcaster to it"
+                };
                 let error = format!(
-                    "this version of `{name}` cannot read the states of the active one ({why}); add an upcaster to it, or use a new bucket"
+                    "this version of `{name}` cannot read the states of the active one ({why}); {remedy}, or use a new bucket"
                 );
                 Err(status::invalid(Reason::BadProperties, error))
             }

@@ -153,7 +153,7 @@ class Properties(_message.Message):
     merge_on_put: _builtins.bool
     """Whether a put stores the policy's merge of its value with the siblings that its context does not cover. On for
     last-write-wins and for a resolver that keeps the laws of merging with these params and this fuel; refused
-    (FAILED_PRECONDITION) for any other resolver, off if it is left out.
+    (FAILED_PRECONDITION) for any other resolver, off if it is left out. In that case a later binding that passes turns it on.
     """
     value_bytes_max: _builtins.int
     """Bytes of a value; default 1 MiB, which is also the most."""
@@ -465,7 +465,9 @@ class CreateBucketResponse(_message.Message):
     def bucket(self) -> Global___Bucket: ...
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The plugins' warnings about their params, and the protections that replacing an existing bucket has weakened."""
+        """For people: a resolver that fails the law check, ancestors that it lacks or ignores, the plugins' own warnings, and the
+        protections that a change has weakened.
+        """
 
     def __init__(
         self,
@@ -536,7 +538,7 @@ class UpdateBucketResponse(_message.Message):
     def after(self) -> Global___Bucket: ...
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The plugins' warnings about their params, and the protections that the change has weakened."""
+        """As in CreateBucketResponse."""
 
     def __init__(
         self,

@@ -590,7 +590,9 @@ class PutResponse(_message.Message):
 
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """For people: the write is stored, but its value exceeds the bucket's warning size or the key has many siblings."""
+        """For people: the write is stored, but its value exceeds the bucket's warning size or does not fit its script, or the key has
+        many siblings.
+        """
 
     @_builtins.property
     def zones(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:

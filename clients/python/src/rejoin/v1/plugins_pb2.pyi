@@ -100,6 +100,7 @@ class PushStart(_message.Message):
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
     SHA256_FIELD_NUMBER: _builtins.int
     SCRIPT_NAME_FIELD_NUMBER: _builtins.int
+    REPACK_FIELD_NUMBER: _builtins.int
     size_bytes: _builtins.int
     """Bytes that follow."""
     sha256: _builtins.str
@@ -108,16 +109,19 @@ class PushStart(_message.Message):
     """If set, the bytes are the source of a JavaScript file of this name, such as `tags.js`. The node packs it into the next version of
     the plugin `tags`, unless the newest version has the same source.
     """
+    repack: _builtins.bool
+    """Pack an unchanged source again, if its newest version has another engine than this node's."""
     def __init__(
         self,
         *,
         size_bytes: _builtins.int = ...,
         sha256: _builtins.str = ...,
         script_name: _builtins.str = ...,
+        repack: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["script_name", b"script_name", "sha256", b"sha256", "size_bytes", b"size_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["repack", b"repack", "script_name", b"script_name", "sha256", b"sha256", "size_bytes", b"size_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -791,7 +795,7 @@ class ActivateRequest(_message.Message):
     fuel: _builtins.int
     """Wasm fuel per call; 0: the fuel explicitly set for the current binding, else what the plugin was measured to need."""
     merge_on_put: _builtins.bool
-    """None: unchanged."""
+    """None: unchanged, except that a lawful binding turns it on if only the law check had turned it off."""
     dry_run: _builtins.bool
     """Stage it, and change nothing."""
     @_builtins.property
@@ -836,6 +840,7 @@ class ActivateResponse(_message.Message):
     NODES_REACHED_FIELD_NUMBER: _builtins.int
     NODES_TOTAL_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     digest: _builtins.str
     """SHA-256, 64 hexadecimal digits."""
     epoch: _builtins.int
@@ -850,6 +855,10 @@ class ActivateResponse(_message.Message):
     def members(self) -> _containers.RepeatedCompositeFieldContainer[Global___StagedMember]:
         """Every member, by name."""
 
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """As in CreateBucketResponse; also in a dry run."""
+
     def __init__(
         self,
         *,
@@ -860,10 +869,11 @@ class ActivateResponse(_message.Message):
         nodes_reached: _builtins.int = ...,
         nodes_total: _builtins.int = ...,
         dry_run: _builtins.bool = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "dry_run", b"dry_run", "epoch", b"epoch", "members", b"members", "nodes_reached", b"nodes_reached", "nodes_total", b"nodes_total", "previous_epoch", b"previous_epoch"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "dry_run", b"dry_run", "epoch", b"epoch", "members", b"members", "nodes_reached", b"nodes_reached", "nodes_total", b"nodes_total", "previous_epoch", b"previous_epoch", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -942,20 +952,26 @@ class RollbackResponse(_message.Message):
     BUCKET_FIELD_NUMBER: _builtins.int
     NODES_REACHED_FIELD_NUMBER: _builtins.int
     NODES_TOTAL_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     nodes_reached: _builtins.int
     nodes_total: _builtins.int
     @_builtins.property
     def bucket(self) -> _buckets_pb2.Bucket: ...
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """As in CreateBucketResponse."""
+
     def __init__(
         self,
         *,
         bucket: _buckets_pb2.Bucket | None = ...,
         nodes_reached: _builtins.int = ...,
         nodes_total: _builtins.int = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "nodes_reached", b"nodes_reached", "nodes_total", b"nodes_total"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "nodes_reached", b"nodes_reached", "nodes_total", b"nodes_total", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

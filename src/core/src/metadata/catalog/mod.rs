@@ -29,6 +29,7 @@ mod departures;
 pub mod groups;
 mod incidents;
 mod lifetime;
+mod merge_off;
 pub mod plugins;
 pub mod protocol;
 mod reach;

@@ -5,7 +5,7 @@
 mod batch;
 
 use super::call_types::{TypeCall, UpdateDelta};
-use super::host::{Budget, Host};
+use super::host::{Budget, GuestLog, Host};
 use super::plugin::UpdaterExports;
 use super::wit_types::{
     ApplyGiven, ApplyTaken, QueryGiven, ResolutionTaken, ViewGiven, ViewTaken, WriterGiven,
@@ -103,10 +103,12 @@ impl<'a> TypeCaller<'a> {
         &self,
         state: Option<&Bytes>,
         update: &Update,
+        on_log: impl FnOnce(GuestLog),
     ) -> TypeCall<Result<UpdateDelta, TypeRefusal>> {
-        let ran = self.caller.run(&self.budget, async |store, instance| {
+        let mut ran = self.caller.run(&self.budget, async |store, instance| {
             self.delta_in(store, instance, state, update).await
         });
+        on_log(std::mem::take(&mut ran.log));
         ran.into()
     }
 

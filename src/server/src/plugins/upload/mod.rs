@@ -19,10 +19,12 @@ use rejoin_core::limits::versions::{STAGE_TIMEOUT_MS, UPLOAD_STAGE_MS_MAX};
 use rejoin_core::metadata::row::{LIBRARIES_SINCE, PluginFacts};
 use rejoin_core::metadata::versions::SHIPPED_AUTHOR;
 use rejoin_core::names::{Digest, NodeId};
+use rejoin_sandbox::cases;
 use rejoin_sandbox::laws::evidence::Evidence;
 use rejoin_sandbox::laws::report::{LawReport, SearchCoverage};
 use rejoin_sandbox::laws::written::EvidenceFile;
 use rejoin_sandbox::library::{Admitted, Origin, name_of};
+use rejoin_sandbox::upload_error::UploadError;
 use rejoin_system::supervisor::for_request;
 use rejoin_wire::proto::peer as proto;
 use std::sync::Arc;
@@ -79,6 +81,8 @@ pub struct Received {
     pub bytes: Bytes,
     /// The name of the file, if the bytes are a script's source.
     pub script_name: Option<String>,
+    /// Pack an unchanged source again if its newest version has another engine.
+    pub repack: bool,
     pub permit: OwnedSemaphorePermit,
 }
 
@@ -86,6 +90,14 @@ pub struct Received {
 pub struct Upload {
     pub progress: watch::Receiver<UploadProgress>,
     pub end: JoinHandle<Result<(), PushError>>,
+}
+
+/// What a failed case does to a push.
+#[derive(Clone, Copy)]
+enum FailedCase {
+    Refuses,
+    /// Release 0.3.0 accepts a compiled plugin whatever its extra `fixture` holds.
+    Warns,
 }
 
 impl Plugins {
@@ -104,10 +116,14 @@ impl Plugins {
             let accepted = match &received.script_name {
                 Some(name) => {
                     plugins
-                        .take_in_script(name, &received.bytes, &uploader, &told)
+                        .take_in_script(name, &received.bytes, received.repack, &uploader, &told)
                         .await?
                 }
-                None => plugins.take_in(received.bytes, &uploader, &told).await?,
+                None => {
+                    plugins
+                        .take_in(received.bytes, FailedCase::Warns, &uploader, &told)
+                        .await?
+                }
             };
             plugins.spread(accepted, &told).await;
             Ok(())
@@ -128,7 +144,9 @@ impl Plugins {
             };
             let told = watch::Sender::default();
             let bytes = Bytes::from_static(shipped.bytes);
-            let accepted = plugins.take_in(bytes, &uploader, &told).await?;
+            let accepted = plugins
+                .take_in(bytes, FailedCase::Warns, &uploader, &told)
+                .await?;
             plugins.spread(accepted, &told).await;
             Ok(())
         })
@@ -138,6 +156,7 @@ impl Plugins {
     async fn take_in(
         &self,
         bytes: Bytes,
+        failed_case: FailedCase,
         uploader: &Uploader,
         told: &watch::Sender<UploadProgress>,
     ) -> Result<Accepted, PushError> {
@@ -145,7 +164,45 @@ impl Plugins {
         let was_here = self.library().has(name_of(&bytes).await?).await?;
         let admitted = self.library().admit_from(bytes, uploader.origin).await?;
         told.send_modify(|progress| progress.phase = Phase::Checking);
-        self.accept(&admitted, uploader, was_here).await
+        let warning = match uploader.origin {
+            Origin::Upload => self.check_cases(&admitted, failed_case).await,
+            Origin::Stored => Ok(None),
+        };
+        if warning.is_err() && !was_here {
+            self.forget(admitted.digest).await?;
+        }
+        let warning = warning?;
+        let mut accepted = self.accept(&admitted, uploader, was_here).await?;
+        accepted.remarks.extend(warning);
+        Ok(accepted)
+    }
+
+    /// Runs a plugin's own cases. Returns the warning, if there is one.
+    async fn check_cases(
+        &self,
+        admitted: &Admitted,
+        failed_case: FailedCase,
+    ) -> Result<Option<String>, UploadError> {
+        if admitted.description.fixtures.is_empty() {
+            return Ok(None);
+        }
+        let admitted = admitted.clone();
+        let results = self
+            .law_checks()
+            .in_turn(move |library| cases::run(library, &admitted))
+            .await;
+        let results = results.map_err(|error| UploadError::LawsUnchecked {
+            message: format!("its cases ended early: {error}"),
+        })?;
+        match (results.map(|results| cases::finding(&results)), failed_case) {
+            (Ok(None), _) => Ok(None),
+            (Ok(Some(message)), FailedCase::Refuses) => Err(UploadError::Script { message }),
+            (Err(error), FailedCase::Refuses) => Err(error),
+            (Ok(Some(message)), FailedCase::Warns) => Ok(Some(format!("warning: {message}"))),
+            (Err(error), FailedCase::Warns) => {
+                Ok(Some(format!("warning: its cases were not run: {error}")))
+            }
+        }
     }
 
     /// Waits for the nodes that can be reached.

@@ -181,10 +181,11 @@ pub async fn receive(
     let received = tokio::time::timeout(RECEIVE_TIMEOUT, receive_parts(parts, limit)).await;
     match received {
         Ok(received) => {
-            let (script_name, bytes) = received?;
+            let (start, bytes) = received?;
             Ok(Received {
                 bytes,
-                script_name: Some(script_name).filter(|name| !name.is_empty()),
+                script_name: Some(start.script_name).filter(|name| !name.is_empty()),
+                repack: start.repack,
                 permit,
             })
         }
@@ -198,11 +199,10 @@ pub async fn receive(
     }
 }
 
-/// Returns `script_name` and the bytes.
 async fn receive_parts(
     mut parts: Streaming<proto::PushRequest>,
     limit: usize,
-) -> Result<(String, Bytes), Status> {
+) -> Result<(proto::PushStart, Bytes), Status> {
     let Some(Part::Start(start)) = next(&mut parts).await? else {
         let error = "the first message must be `start`, with the size of the plugin";
         return Err(status::invalid(Reason::NoStart, error));
@@ -229,7 +229,7 @@ async fn receive_parts(
         bytes.extend_from_slice(&chunk);
     }
     let bytes = check_complete(&start, bytes.freeze()).await?;
-    Ok((start.script_name, bytes))
+    Ok((start, bytes))
 }
 
 async fn next(parts: &mut Streaming<proto::PushRequest>) -> Result<Option<Part>, Status> {

@@ -2,12 +2,12 @@
 //!
 //! Invariant: an author has at most `SCRIPT_VERSIONS_KEPT` versions of a script that no bucket needs.
 
-use super::{Accepted, UploadProgress, Uploader};
+use super::{Accepted, FailedCase, UploadProgress, Uploader};
 use crate::plugins::distribution::{Plugins, PushError};
 use bytes::Bytes;
 use rejoin_core::limits::versions::SCRIPT_VERSIONS_KEPT;
 use rejoin_core::names::Digest;
-use rejoin_sandbox::script::{Script, source_of};
+use rejoin_sandbox::script::{Script, is_current, source_of};
 use rejoin_sandbox::upload_error::UploadError;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -17,16 +17,23 @@ impl Plugins {
         self: &Arc<Self>,
         file: &str,
         source: &[u8],
+        repack: bool,
         uploader: &Uploader,
         told: &watch::Sender<UploadProgress>,
     ) -> Result<Accepted, PushError> {
         let script = Script::new(file, source)?;
         let _versioning = self.versioning.lock().await;
         let bytes = match self.newest_if_unchanged(&script).await? {
-            Some(bytes) => bytes,
-            None => self.pack(script).await?,
+            Some(bytes) if !repack || is_current(&bytes) => bytes,
+            _ => self.pack(script).await?,
         };
-        let mut accepted = self.take_in(bytes, uploader, told).await?;
+        let is_outdated = !is_current(&bytes);
+        let mut accepted = self
+            .take_in(bytes, FailedCase::Refuses, uploader, told)
+            .await?;
+        if is_outdated {
+            accepted.remarks.push("warning: the source is unchanged, so this version keeps its older JavaScript engine; `rejoin plugin upgrade BUCKET` shows what the current one changes, and `--scripts` switches to it".to_owned());
+        }
         let removed = self.remove_old_versions(&accepted).await;
         if !removed.is_empty() {
             accepted.remarks.push(format!(
@@ -92,10 +99,6 @@ impl Plugins {
 
     /// False for a plugin that is not ready.
     pub(crate) fn is_script(&self, digest: Digest) -> bool {
-        let library = self.library();
-        library.is_loaded(digest)
-            && library
-                .admitted(digest)
-                .is_ok_and(|admitted| admitted.description.script.is_some())
+        self.library().is_script(digest)
     }
 }

@@ -107,7 +107,7 @@ export type Properties = Message<"rejoin.v1.Properties"> & {
   /**
    * Whether a put stores the policy's merge of its value with the siblings that its context does not cover. On for
    * last-write-wins and for a resolver that keeps the laws of merging with these params and this fuel; refused
-   * (FAILED_PRECONDITION) for any other resolver, off if it is left out.
+   * (FAILED_PRECONDITION) for any other resolver, off if it is left out. In that case a later binding that passes turns it on.
    *
    * @generated from field: optional bool merge_on_put = 8;
    */
@@ -401,7 +401,8 @@ export type CreateBucketResponse = Message<"rejoin.v1.CreateBucketResponse"> & {
   nodesTotal: number;
 
   /**
-   * The plugins' warnings about their params, and the protections that replacing an existing bucket has weakened.
+   * For people: a resolver that fails the law check, ancestors that it lacks or ignores, the plugins' own warnings, and the
+   * protections that a change has weakened.
    *
    * @generated from field: repeated string warnings = 4;
    */
@@ -476,7 +477,7 @@ export type UpdateBucketResponse = Message<"rejoin.v1.UpdateBucketResponse"> & {
   nodesTotal: number;
 
   /**
-   * The plugins' warnings about their params, and the protections that the change has weakened.
+   * As in CreateBucketResponse.
    *
    * @generated from field: repeated string warnings = 5;
    */

@@ -505,7 +505,8 @@ export type PutResponse = Message<"rejoin.v1.PutResponse"> & {
   ringHash: bigint;
 
   /**
-   * For people: the write is stored, but its value exceeds the bucket's warning size or the key has many siblings.
+   * For people: the write is stored, but its value exceeds the bucket's warning size or does not fit its script, or the key has
+   * many siblings.
    *
    * @generated from field: repeated string warnings = 9;
    */

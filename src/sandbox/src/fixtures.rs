@@ -1,0 +1,461 @@
+//! Fixtures: calls that the author of a plugin wrote down, with the answers that they expect.
+//!
+//! One JSON object each: `key`, `params`, and `siblings`, `incoming` or `operations`; `expect` says what comes of it. Judges
+//! answers only; no law is tried here.
+//!
+//! Invariant: a fixture that says nothing of what it expects is an error, not a success.
+
+use crate::call_log::CallLog;
+use crate::laws::outcome::{first_difference, shown};
+use crate::laws::written::{JsonBytes, WrittenSibling};
+use crate::library::{Admitted, Library};
+use bytes::Bytes;
+use rejoin_core::bucket::Binding;
+use rejoin_core::causality::ancestry::assume_ancestor;
+use rejoin_core::causality::version::Version;
+use rejoin_core::escape::printable_bytes;
+use rejoin_core::names::{BucketName, Key};
+use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution};
+use rejoin_core::reconcile::question::{Ask, Question, canonical};
+use rejoin_core::reconcile::review::{ReviewedWrite, WriteAction};
+use rejoin_core::reconcile::update::{Update, UpdateOutcome, UpdateWriter};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// Two values of this length fit into the message of a refused push.
+const JSON_SHOWN_BYTES_MAX: usize = 300;
+
+/// A fixture that is ready to run.
+pub struct PreparedFixture {
+    pub(crate) name: String,
+    pub(crate) question: Question,
+    listed: Vec<Version>,
+    expect: Expect,
+}
+
+/// What became of one fixture.
+#[derive(Debug, Default, Serialize)]
+pub struct FixtureResult {
+    pub name: String,
+    /// Units of fuel; none if the call failed.
+    pub fuel: Option<u64>,
+    /// What was expected and what came instead.
+    pub failure: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub log: Vec<String>,
+    /// A failure that another machine might not have.
+    #[serde(skip)]
+    pub(crate) host_failure: Option<GuestFailure>,
+}
+
+/// What is wrong with the fixture itself.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct MalformedFixture(String);
+
+impl PreparedFixture {
+    /// The fixture's own name and params replace the given ones.
+    pub fn parse(json: &str, name: &str, plugin: &Binding) -> Result<Self, MalformedFixture> {
+        let fixture: Fixture = serde_json::from_str(json).map_err(malformed)?;
+        let (question, listed) = question(&fixture, plugin)?;
+        Ok(Self {
+            name: fixture.name.unwrap_or_else(|| name.to_owned()),
+            question,
+            listed,
+            expect: fixture.expect,
+        })
+    }
+
+    /// Calls the plugin and compares. Blocks.
+    pub fn run(
+        &self,
+        library: &Library,
+        admitted: &Admitted,
+    ) -> Result<FixtureResult, MalformedFixture> {
+        let mut log = CallLog::default();
+        let answer = library.answer_logged(&self.question, |lines| log.add(lines));
+        let is_json = admitted.description.script.is_some();
+        Ok(FixtureResult {
+            name: self.name.clone(),
+            fuel: answer.fuel(),
+            failure: compare(&self.expect, &self.question, &self.listed, &answer, is_json)?,
+            log: log.into_lines(),
+            host_failure: host_failure(&answer).cloned(),
+        })
+    }
+}
+
+impl FixtureResult {
+    pub(crate) fn not_run(name: String, why: String) -> Self {
+        Self {
+            name,
+            failure: Some(why),
+            ..Self::default()
+        }
+    }
+}
+
+/// The failure in an answer that is this machine's, not the plugin's.
+pub fn host_failure(answer: &Answer) -> Option<&GuestFailure> {
+    match answer {
+        Answer::Failed(failure) if !failure.is_deterministic() => Some(failure),
+        Answer::Applied { outcomes, .. } => outcomes.iter().find_map(|outcome| match outcome {
+            UpdateOutcome::Failed(failure) if !failure.is_deterministic() => Some(failure),
+            _ => None,
+        }),
+        _ => None,
+    }
+}
+
+/// Operations of one writer, a second apart.
+pub fn updates(operations: Vec<Bytes>) -> Vec<Update> {
+    let update = |(operation, counter): (Bytes, u64)| {
+        let by = UpdateWriter {
+            actor: "fixture".to_owned(),
+            counter,
+            now_ms: 1_700_000_000_000 + 1_000 * counter,
+        };
+        Update::new(operation, by)
+    };
+    operations.into_iter().zip(1..).map(update).collect()
+}
+
+/// JSON text without quotes around it, shortened if it is long.
+pub fn json_excerpt(bytes: &[u8]) -> String {
+    let text = printable_bytes(bytes);
+    match text.floor_char_boundary(JSON_SHOWN_BYTES_MAX) {
+        end if end < text.len() => format!("{}… ({} bytes)", &text[..end], bytes.len()),
+        _ => text,
+    }
+}
+
+fn malformed(why: impl ToString) -> MalformedFixture {
+    MalformedFixture(why.to_string())
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Fixture {
+    name: Option<String>,
+    key: Option<JsonBytes>,
+    params: Option<Document>,
+    ancestor: Option<Document>,
+    siblings: Option<Vec<WrittenSibling<Document>>>,
+    incoming: Option<WrittenSibling<Document>>,
+    /// With it, `incoming` is a write for a validator that sees whole writes, and so are the next three.
+    action: Option<String>,
+    caller: Option<String>,
+    previous: Option<Document>,
+    operation: Option<Document>,
+    /// Applied in order by one actor, to the merged `siblings` if there are any.
+    operations: Option<Vec<Document>>,
+    expect: Expect,
+}
+
+/// A value, an operation or a view: a string is its text and `{"base64": ".."}` its bytes; any other JSON stands for itself.
+#[derive(Debug, Deserialize)]
+#[serde(from = "Value")]
+enum Document {
+    Bytes(JsonBytes),
+    Json(Value),
+}
+
+impl From<Value> for Document {
+    fn from(json: Value) -> Self {
+        match JsonBytes::deserialize(&json) {
+            // Serde would take an array of one string for the struct `{"base64": ".."}`.
+            Ok(bytes) if !json.is_array() => Self::Bytes(bytes),
+            _ => Self::Json(json),
+        }
+    }
+}
+
+impl Document {
+    fn bytes(&self) -> Result<Bytes, MalformedFixture> {
+        match self {
+            Self::Bytes(bytes) => bytes.bytes().map_err(malformed),
+            Self::Json(json) => Ok(json.to_string().into()),
+        }
+    }
+
+    fn matches(&self, bytes: &[u8]) -> Result<bool, MalformedFixture> {
+        Ok(match self {
+            Self::Bytes(_) => self.bytes()? == bytes,
+            Self::Json(json) => {
+                serde_json::from_slice::<Value>(bytes).is_ok_and(|got| got == *json)
+            }
+        })
+    }
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Expect {
+    Merged(Document),
+    Deleted(bool),
+    /// The place in the file's own list of siblings.
+    Pick(usize),
+    KeepSiblings(bool),
+    Ok(bool),
+    /// The code with which the validator refuses, or with which the last operation is refused.
+    Refused(ExpectedCode),
+    View(Document),
+}
+
+/// A code, or `true` for any.
+#[derive(Debug, Deserialize)]
+#[serde(untagged, expecting = "`refused` must be a code or true")]
+enum ExpectedCode {
+    Exactly(String),
+    Any(bool),
+}
+
+impl ExpectedCode {
+    fn matches(&self, code: &str) -> bool {
+        match self {
+            Self::Exactly(wanted) => wanted == code,
+            Self::Any(is_refused) => *is_refused,
+        }
+    }
+}
+
+/// What is asked, and the siblings as the file lists them.
+fn question(
+    fixture: &Fixture,
+    plugin: &Binding,
+) -> Result<(Question, Vec<Version>), MalformedFixture> {
+    let bytes = |written: &JsonBytes| written.bytes().map_err(malformed);
+    let version = |written: &WrittenSibling<Document>| {
+        written
+            .value
+            .bytes()
+            .map(|value| written.version_with(value))
+    };
+    let mut binding = plugin.clone();
+    if let Some(params) = &fixture.params {
+        binding.params = params.bytes()?;
+    }
+    let key = match &fixture.key {
+        Some(key) => bytes(key)?,
+        None => Bytes::from_static(b"key"),
+    };
+    let (ask, listed) = match (&fixture.siblings, &fixture.incoming, &fixture.operations) {
+        (siblings, None, Some(operations)) => {
+            let siblings = siblings.iter().flatten().map(version);
+            let ask = Ask::Apply {
+                siblings: canonical(siblings.collect::<Result<_, _>>()?),
+                operations: updates(
+                    operations
+                        .iter()
+                        .map(Document::bytes)
+                        .collect::<Result<_, _>>()?,
+                ),
+            };
+            (ask, Vec::new())
+        }
+        (Some(siblings), None, None) => {
+            let mut listed: Vec<Version> =
+                siblings.iter().map(version).collect::<Result<_, _>>()?;
+            assume_ancestor(
+                &mut listed,
+                fixture
+                    .ancestor
+                    .as_ref()
+                    .map(Document::bytes)
+                    .transpose()?
+                    .as_ref(),
+            );
+            if listed.len() < 2 {
+                return Err(malformed("a resolver needs at least two siblings"));
+            }
+            (Ask::Resolve(canonical(listed.clone())), listed)
+        }
+        (None, Some(incoming), None) => (validation(fixture, version(incoming)?)?, Vec::new()),
+        _ => {
+            return Err(malformed(
+                "give either `siblings` (for a resolver), `incoming` (for a validator) or `operations` (for a data type)",
+            ));
+        }
+    };
+    let key = Key::new(BucketName::new("fixture").map_err(malformed)?, key).map_err(malformed)?;
+    Ok((Question { key, binding, ask }, listed))
+}
+
+fn validation(fixture: &Fixture, next: Version) -> Result<Ask, MalformedFixture> {
+    let Some(action) = &fixture.action else {
+        let has_parts =
+            fixture.caller.is_some() || fixture.previous.is_some() || fixture.operation.is_some();
+        if has_parts {
+            return Err(malformed(
+                "`caller`, `previous` and `operation` need an `action`, such as \"put\"",
+            ));
+        }
+        return Ok(Ask::Validate(next));
+    };
+    let found = WriteAction::ALL
+        .into_iter()
+        .find(|known| known.name() == action);
+    let names = WriteAction::ALL.map(WriteAction::name).join(", ");
+    Ok(Ask::Review(Box::new(ReviewedWrite {
+        action: found.ok_or_else(|| malformed(format!("`action` must be one of {names}")))?,
+        caller: fixture.caller.as_deref().map(Into::into),
+        operation: fixture
+            .operation
+            .as_ref()
+            .map(Document::bytes)
+            .transpose()?,
+        previous: fixture.previous.as_ref().map(Document::bytes).transpose()?,
+        next,
+    })))
+}
+
+/// The first operation that was not accepted, with its index.
+fn first_unaccepted(outcomes: &[UpdateOutcome]) -> Option<(usize, &UpdateOutcome)> {
+    let mut outcomes = outcomes.iter().enumerate();
+    outcomes.find(|(_, outcome)| !matches!(outcome, UpdateOutcome::Accepted { .. }))
+}
+
+fn compare(
+    expect: &Expect,
+    question: &Question,
+    listed: &[Version],
+    answer: &Answer,
+    is_json: bool,
+) -> Result<Option<String>, MalformedFixture> {
+    let is_as_expected = match (expect, answer) {
+        (
+            Expect::Deleted(false)
+            | Expect::KeepSiblings(false)
+            | Expect::Ok(false)
+            | Expect::Refused(ExpectedCode::Any(false)),
+            _,
+        ) => {
+            return Err(malformed(
+                "`expect` cannot be false; name the expected result",
+            ));
+        }
+        (
+            Expect::Merged(wanted),
+            Answer::Resolved {
+                resolution: Resolution::Merged(merged),
+                ..
+            },
+        ) => wanted.matches(merged)?,
+        (Expect::Deleted(true), Answer::Resolved { resolution, .. }) => {
+            *resolution == Resolution::Deleted
+        }
+        (Expect::Pick(place), Answer::Resolved { resolution, .. }) => {
+            let wanted = listed.get(*place).ok_or_else(|| {
+                malformed(format!(
+                    "it expects sibling {place}, and lists {}, counted from 0",
+                    listed.len()
+                ))
+            })?;
+            picked(question, resolution) == Some(wanted)
+        }
+        (Expect::KeepSiblings(true), Answer::Resolved { resolution, .. }) => {
+            matches!(resolution, Resolution::KeepSiblings(_))
+        }
+        (Expect::Ok(true), Answer::Judged { judgement, .. }) => *judgement == Judgement::Accepted,
+        (Expect::Refused(wanted), Answer::Judged { judgement, .. }) => {
+            matches!(judgement, Judgement::Refused { code, .. } if wanted.matches(code))
+        }
+        (
+            Expect::View(wanted),
+            Answer::Applied {
+                view: Some(view),
+                outcomes,
+                ..
+            },
+        ) => first_unaccepted(outcomes).is_none() && wanted.matches(&view.value)?,
+        (Expect::Refused(wanted), Answer::Applied { outcomes, .. }) => {
+            match first_unaccepted(outcomes) {
+                Some((index, UpdateOutcome::Refused(refusal))) => {
+                    index + 1 == outcomes.len() && wanted.matches(&refusal.code)
+                }
+                _ => false,
+            }
+        }
+        _ => false,
+    };
+    let mut got = got(question, answer, is_json);
+    if let (
+        Expect::Merged(wanted),
+        Answer::Resolved {
+            resolution: Resolution::Merged(merged),
+            ..
+        },
+    ) = (expect, answer)
+        && (!is_json || merged.len() > JSON_SHOWN_BYTES_MAX)
+        && let Some(difference) = first_difference(&wanted.bytes()?, merged)
+    {
+        got += &format!("; {difference}");
+    }
+    Ok((!is_as_expected).then(|| format!("expected {}, got {got}", wanted(expect, is_json))))
+}
+
+fn picked<'a>(question: &'a Question, resolution: &Resolution) -> Option<&'a Version> {
+    match (&question.ask, resolution) {
+        (Ask::Resolve(siblings), Resolution::Pick(place)) => siblings.get(*place as usize),
+        _ => None,
+    }
+}
+
+fn shown_value(bytes: Bytes, is_json: bool) -> String {
+    if is_json {
+        json_excerpt(&bytes)
+    } else {
+        shown(&Version::value(bytes, 0))
+    }
+}
+
+fn wanted(expect: &Expect, is_json: bool) -> String {
+    let text = |written: &Document| match written.bytes() {
+        Ok(bytes) => shown_value(bytes, is_json),
+        Err(error) => error.to_string(),
+    };
+    match expect {
+        Expect::Merged(value) => format!("merged {}", text(value)),
+        Expect::Deleted(_) => "deleted".to_owned(),
+        Expect::Pick(place) => format!("sibling {place} of the file"),
+        Expect::KeepSiblings(_) => "the siblings to be kept".to_owned(),
+        Expect::Ok(_) => "acceptance".to_owned(),
+        Expect::View(view @ Document::Bytes(_)) => format!("the view {}", text(view)),
+        Expect::View(Document::Json(view)) => format!("the view {view}"),
+        Expect::Refused(ExpectedCode::Any(_)) => "a refusal".to_owned(),
+        Expect::Refused(ExpectedCode::Exactly(code)) => format!("a refusal with the code {code:?}"),
+    }
+}
+
+fn got(question: &Question, answer: &Answer, is_json: bool) -> String {
+    match answer {
+        Answer::Failed(failure) => failure.to_string(),
+        Answer::Applied { view, outcomes, .. } => match (first_unaccepted(outcomes), view) {
+            (Some((index, UpdateOutcome::Refused(refusal))), _) => {
+                format!("a refusal of operation {}, {refusal}", index + 1)
+            }
+            (Some((index, UpdateOutcome::Failed(failure))), _) => {
+                format!("a failure of operation {}: {failure}", index + 1)
+            }
+            (Some((index, _)), _) => format!("a full key at operation {}", index + 1),
+            (None, Some(view)) => format!("the view {}", printable_bytes(&view.value)),
+            (None, None) => "no value".to_owned(),
+        },
+        Answer::Viewed { .. } => "a view".to_owned(),
+        Answer::Judged { judgement, .. } => match judgement {
+            Judgement::Accepted => "acceptance".to_owned(),
+            Judgement::Refused { code, message } => format!("a refusal, {code}: {message}"),
+        },
+        Answer::Resolved { resolution, .. } => match resolution {
+            Resolution::Merged(bytes) => {
+                format!("merged {}", shown_value(bytes.clone(), is_json))
+            }
+            Resolution::Deleted => "deleted".to_owned(),
+            Resolution::KeepSiblings(reason) => format!("the siblings kept: {reason}"),
+            Resolution::Pick(place) => match picked(question, resolution) {
+                Some(version) => shown(version),
+                None => format!("an index out of range: {place}"),
+            },
+        },
+    }
+}

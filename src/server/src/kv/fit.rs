@@ -1,0 +1,73 @@
+//! Warns at the put of a value that the bucket's script cannot merge, which would otherwise show only at the first conflict.
+//!
+//! Asked to resolve a single sibling, a script checks its shape, and keeps it with a reason if it does not fit.
+//!
+//! Invariant: the check changes nothing, and a put whose check fails or is late only goes without its warning.
+
+use crate::admission::deadline::Deadline;
+use crate::plugins::host::PluginHost;
+use rejoin_core::causality::version::Version;
+use rejoin_core::coordinator::request::{PutRequest, Resolved};
+use rejoin_core::limits::{FIT_CHECK_BYTES_MAX, FIT_CHECK_MS, GUEST_DEADLINE_PARTS};
+use rejoin_core::metadata::incident::IncidentScope;
+use rejoin_core::reconcile::answer::{Answer, Resolution, shown};
+use rejoin_core::reconcile::question::{Ask, Question};
+use std::time::{Duration, Instant};
+
+/// The question whether the value of one put fits the bucket's script.
+pub struct FitCheck(Box<Question>);
+
+impl FitCheck {
+    /// `None` unless a script resolves the bucket, and may be called. A typed bucket refuses a state that does not fit.
+    pub fn new(host: &PluginHost, request: &PutRequest) -> Option<Self> {
+        let snapshot = host.node.membership.peek();
+        let catalog = &snapshot.catalog;
+        let bucket = catalog.bucket(request.key.bucket())?;
+        let resolver = bucket.policy.resolver()?;
+        let value = request.version.bytes()?;
+        if bucket.data_type.is_some()
+            || bucket.activation.is_paused
+            || value.len() > FIT_CHECK_BYTES_MAX
+            || !host.plugins.is_script(resolver.digest)
+            || catalog
+                .incident(resolver.digest, IncidentScope::Quarantine)
+                .is_some()
+        {
+            return None;
+        }
+        let mut binding = resolver.clone();
+        binding.scaling = catalog.scaling_of(resolver);
+        Some(Self(Box::new(Question {
+            key: request.key.clone(),
+            binding,
+            ask: Ask::Resolve(vec![Version::value(value.clone(), 0)]),
+        })))
+    }
+
+    /// The warning for a put that ended as `resolved`. A value that has just been merged needs no check.
+    pub async fn warning(
+        self,
+        host: &PluginHost,
+        resolved: &Resolved,
+        deadline: Deadline,
+    ) -> Option<String> {
+        if matches!(resolved, Resolved::Merged { .. }) {
+            return None;
+        }
+        let wait_ms = FIT_CHECK_MS.min(deadline.left_ms() / GUEST_DEADLINE_PARTS);
+        let end = Instant::now() + Duration::from_millis(wait_ms);
+        // Boxed, so that other puts have no room for it in their futures.
+        let answer = Box::pin(host.guests.workers().ask_optional(*self.0, end)).await?;
+        let Answer::Resolved {
+            resolution: Resolution::KeepSiblings(reason),
+            ..
+        } = answer
+        else {
+            return None;
+        };
+        Some(format!(
+            "a conflict with this value will not be merged: {}. If the value is right, extend the script's rules, `examples` or `shape`, or export `upgrade`; then push and activate it",
+            shown(&reason).replacen("a sibling", "the value", 1)
+        ))
+    }
+}

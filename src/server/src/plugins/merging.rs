@@ -1,0 +1,152 @@
+//! Decides whether a bucket merges on put, from what its operator wants and what the law check finds.
+//!
+//! Invariant: merge on put is turned on only for a binding that passes, and never against the operator's recorded choice.
+
+use super::binding::BindingChecks;
+use crate::status;
+use rejoin_core::bucket::{MergeOff, Properties};
+use rejoin_core::metadata::grade::Action;
+use rejoin_core::names::BucketName;
+use rejoin_sandbox::upload_error::UploadError;
+use tonic::Status;
+
+/// What an edit asks of merge on put.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MergeRequest {
+    /// A binding that fails the law check is refused.
+    On,
+    Off(MergeOff),
+    /// On if the binding passes. One that cannot be checked is refused.
+    IfLawful,
+    /// The same, but nothing is refused: without a verdict the setting stays.
+    Recheck,
+}
+
+impl From<Option<bool>> for MergeRequest {
+    fn from(merge_on_put: Option<bool>) -> Self {
+        match merge_on_put {
+            Some(true) => Self::On,
+            Some(false) => Self::Off(MergeOff::Chosen),
+            None => Self::IfLawful,
+        }
+    }
+}
+
+/// What the law check says about a binding that was not refused.
+#[derive(Debug)]
+pub enum LawVerdict {
+    NotChecked,
+    Passed,
+    Failed(String),
+    Unfinished(String),
+}
+
+impl BindingChecks<'_> {
+    /// The request of an edit that binds a plugin, and does not mention merge on put.
+    pub fn inherited_request(&self, before: &Properties) -> MergeRequest {
+        if before.policy.resolver().is_none() || before.data_type.is_some() {
+            MergeRequest::IfLawful
+        } else if before.merge_on_put {
+            MergeRequest::On
+        } else if self.node.membership.catalog().withholds_merging(before) {
+            MergeRequest::Recheck
+        } else {
+            MergeRequest::Off(MergeOff::Chosen)
+        }
+    }
+
+    /// Sets merge on put, and records why if it is off.
+    pub async fn check_laws(
+        &self,
+        bucket: &BucketName,
+        request: MergeRequest,
+        properties: &mut Properties,
+    ) -> Result<LawVerdict, Status> {
+        properties.merge_off = None;
+        if properties.data_type.is_some() {
+            let is_turned_off = matches!(request, MergeRequest::Off(_));
+            self.check_type_laws(bucket, is_turned_off, properties)
+                .await?;
+            return Ok(LawVerdict::Passed);
+        }
+        if properties.policy.resolver().is_none() {
+            return Ok(LawVerdict::NotChecked);
+        }
+        if let MergeRequest::Off(cause) = request {
+            properties.merge_on_put = false;
+            properties.merge_off = Some(cause);
+            return Ok(LawVerdict::NotChecked); // A merge that is shown but not stored needs no laws.
+        }
+        let verdict = self.verdict(bucket, request, properties).await?;
+        match &verdict {
+            LawVerdict::Failed(finding) if request == MergeRequest::On => {
+                return Err(status::unlawful(finding));
+            }
+            LawVerdict::Failed(_) => properties.merge_on_put = false,
+            LawVerdict::Passed => properties.merge_on_put = true,
+            LawVerdict::NotChecked | LawVerdict::Unfinished(_) => {}
+        }
+        properties.merge_off = (!properties.merge_on_put).then_some(MergeOff::Withheld);
+        Ok(verdict)
+    }
+
+    /// Checks the laws again if an edit that keeps the resolver changes the validator, which has to accept its merges.
+    pub async fn check_laws_with_validator(
+        &self,
+        bucket: &BucketName,
+        before: &Properties,
+        wanted: &mut Properties,
+    ) -> Result<LawVerdict, Status> {
+        wanted.merge_off = before.merge_off;
+        if self.validator_of_states(before) == self.validator_of_states(wanted)
+            || matches!(self.inherited_request(before), MergeRequest::Off(_))
+        {
+            return Ok(LawVerdict::NotChecked);
+        }
+        if wanted.data_type.is_some() {
+            // Without merge on put, the bucket would refuse every operation.
+            return self.verdict(bucket, MergeRequest::Recheck, wanted).await;
+        }
+        self.check_laws(bucket, MergeRequest::Recheck, wanted).await
+    }
+
+    async fn verdict(
+        &self,
+        bucket: &BucketName,
+        request: MergeRequest,
+        properties: &Properties,
+    ) -> Result<LawVerdict, Status> {
+        let catalog = self.node.membership.catalog();
+        let resolver = properties.policy.resolver();
+        if request == MergeRequest::On
+            && let Some((_, incident)) = resolver.and_then(|resolver| catalog.incident_of(resolver))
+        {
+            return Ok(LawVerdict::Failed(incident.finding.clone()));
+        }
+        let error = match self.check_resolver(bucket, properties).await {
+            Ok(None) => return Ok(LawVerdict::NotChecked),
+            Ok(Some(report)) => {
+                return Ok(match report.grade() {
+                    Some(grade) if grade.allows(Action::MergeOnPut) => LawVerdict::Passed,
+                    _ => LawVerdict::Failed(report.finding().unwrap_or_default()),
+                });
+            }
+            Err(error) => error,
+        };
+        let is_recheck = request == MergeRequest::Recheck;
+        let is_unchecked = matches!(error, UploadError::LawsUnchecked { .. });
+        // A restored plugin that today's check refuses can still show its merges.
+        let is_ungraded = resolver
+            .and_then(|resolver| catalog.plugin(resolver.digest))
+            .is_some_and(|facts| facts.graded.is_none());
+        if !is_unchecked && !error.is_hosts_fault() && (is_recheck || is_ungraded) {
+            Ok(LawVerdict::Failed(error.to_string()))
+        } else if is_recheck {
+            Ok(LawVerdict::Unfinished(error.to_string()))
+        } else if is_unchecked {
+            Err(status::unchecked(&error))
+        } else {
+            Err(status::of_upload(error))
+        }
+    }
+}
