@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"slices"
 	"strings"
@@ -102,7 +103,8 @@ func (c *Client) Session() *Session {
 }
 
 // CreateBucket creates a bucket; nil properties are the defaults. An existing bucket is never changed: the call is
-// refused with the reason BUCKET_EXISTS.
+// refused with the reason BUCKET_EXISTS. The node's warnings, such as that the resolver breaks a law of merging, go to
+// the default logger of log/slog.
 func (c *Client) CreateBucket(ctx context.Context, name string, properties *rejoinpb.Properties) error {
 	request := &rejoinpb.CreateBucketRequest{Bucket: name, Properties: properties}
 	creation := call{effect: writes}
@@ -110,25 +112,39 @@ func (c *Client) CreateBucket(ctx context.Context, name string, properties *rejo
 		creation.timeout = uploadTimeout
 	}
 	return c.cluster.do(ctx, creation, func(ctx context.Context, n *node) error {
-		_, err := n.buckets.Create(ctx, request)
+		created, err := n.buckets.Create(ctx, request)
+		for _, warning := range created.GetWarnings() {
+			slog.WarnContext(ctx, "rejoin: "+warning, "bucket", name)
+		}
 		return err
 	})
 }
 
 // PushPlugin uploads a resolver or validator, and waits while the nodes compile and check it. It is safe to repeat.
 func (c *Client) PushPlugin(ctx context.Context, wasm []byte) (plugin *rejoinpb.Plugin, err error) {
+	return c.push(ctx, uploadParts(wasm, ""))
+}
+
+// PushScript is like [Client.PushPlugin], for a rule in JavaScript. The file name tags.js makes a version of the plugin
+// tags. A script that breaks a law of merging is accepted; its LawCheck has a grade below 2, and says why.
+func (c *Client) PushScript(ctx context.Context, fileName string, source []byte) (*rejoinpb.Plugin, error) {
+	return c.push(ctx, uploadParts(source, fileName))
+}
+
+func (c *Client) push(ctx context.Context, parts []*rejoinpb.PushRequest) (plugin *rejoinpb.Plugin, err error) {
 	err = c.cluster.do(ctx, call{effect: reads, timeout: uploadTimeout}, func(ctx context.Context, n *node) error {
 		stream, err := n.plugins.Upload(ctx)
 		if err != nil {
 			return err
 		}
-		sendAll(stream, uploadParts(wasm))
+		sendAll(stream, parts)
 		for {
 			progress, err := stream.Recv()
 			if err == io.EOF {
 				return unavailable("", "%s ended the upload without a result", n.address)
 			}
 			if plugin = progress.GetPushed().GetPlugin(); plugin != nil || err != nil {
+				logPushWarnings(ctx, progress.GetPushed())
 				return err
 			}
 		}
@@ -136,11 +152,19 @@ func (c *Client) PushPlugin(ctx context.Context, wasm []byte) (plugin *rejoinpb.
 	return plugin, err
 }
 
-func uploadParts(wasm []byte) []*rejoinpb.PushRequest {
-	digest := sha256.Sum256(wasm)
-	start := &rejoinpb.PushStart{SizeBytes: uint64(len(wasm)), Sha256: hex.EncodeToString(digest[:])}
+func logPushWarnings(ctx context.Context, pushed *rejoinpb.PushResponse) {
+	for _, remark := range pushed.GetRemarks() {
+		if warning, found := strings.CutPrefix(remark, "warning: "); found {
+			slog.WarnContext(ctx, "rejoin: "+warning, "plugin", pushed.GetPlugin().GetName())
+		}
+	}
+}
+
+func uploadParts(content []byte, scriptName string) []*rejoinpb.PushRequest {
+	digest := sha256.Sum256(content)
+	start := &rejoinpb.PushStart{SizeBytes: uint64(len(content)), Sha256: hex.EncodeToString(digest[:]), ScriptName: scriptName}
 	parts := []*rejoinpb.PushRequest{{Part: &rejoinpb.PushRequest_Start{Start: start}}}
-	for chunk := range slices.Chunk(wasm, uploadChunkBytes) {
+	for chunk := range slices.Chunk(content, uploadChunkBytes) {
 		parts = append(parts, &rejoinpb.PushRequest{Part: &rejoinpb.PushRequest_Chunk{Chunk: chunk}})
 	}
 	return parts

@@ -9,6 +9,7 @@ use rejoin_wire::proto::v1 as proto;
 use serde_json::json;
 use std::time::Duration;
 use tokio::task::JoinSet;
+use tracing::instrument::WithSubscriber as _;
 
 async fn connect(harness: &Harness) -> Client {
     let names = harness.cluster.names().enumerate();
@@ -205,4 +206,57 @@ async fn a_float_that_was_read_from_a_set_removes_its_member() {
     scores.remove("k", read).await.expect("it is removed");
     assert_eq!(scores.size("k").await.expect("the size"), 0);
     harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn unlawful_script_is_pushed_and_bound_with_warnings() {
+    let cluster = shared::cluster().await;
+    let client = connect(&cluster).await;
+    let log = tempfile::NamedTempFile::new().expect("a file");
+    let logger = tracing_subscriber::fmt().with_writer(log.reopen().expect("the log"));
+    // With only one dispatcher, `tracing` disables for all threads an event that another test reaches first.
+    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
+    let logged = || std::fs::read_to_string(log.path()).expect("the log");
+    async {
+        let source = include_str!("../../clients/conformance/append.js");
+        let plugin = client
+            .push_script("append.js", source)
+            .await
+            .expect("pushed");
+        assert_eq!(plugin.name, "append");
+        assert_eq!(plugin.law_check.map(|check| check.grade), Some(0));
+        assert!(
+            logged().contains("`validates` has no effect"),
+            "{}",
+            logged()
+        );
+
+        let properties = proto::Properties {
+            resolver: Some(proto::Binding {
+                plugin: plugin.digest,
+                ..proto::Binding::default()
+            }),
+            ..proto::Properties::default()
+        };
+        client
+            .create_bucket("lists", properties)
+            .await
+            .expect("created");
+        assert!(logged().contains("not commutative"), "{}", logged());
+
+        let put = |key| {
+            client
+                .bucket("lists")
+                .put(key, r#"{"items": [], "title": "new"}"#)
+        };
+        let detailed = put("a").with_details().await.expect("stored");
+        assert!(detailed.warnings.concat().contains("title"), "{detailed:?}");
+        assert!(!logged().contains("title"), "{}", logged());
+        put("b").await.expect("stored");
+        assert!(logged().contains("title"), "{}", logged());
+    }
+    .with_subscriber(logger.finish())
+    .await;
+    cluster.end().await;
 }

@@ -67,9 +67,15 @@ export interface Channel {
   batchGet(requests: GetRequest[], attempt: Attempt): BatchReplies<GetResponse>;
   batchPut(requests: PutRequest[], attempt: Attempt): BatchReplies<PutResponse>;
   batchApply(requests: ApplyRequest[], attempt: Attempt): BatchReplies<ApplyResponse>;
-  push(wasm: Uint8Array, attempt: Attempt): Promise<PushResponse>;
+  push(upload: Upload, attempt: Attempt): Promise<PushResponse>;
   leaseForWatch(): WatchLease;
   close(): void;
+}
+
+/** A compiled plugin, or the source of a script with the name of its file. */
+export interface Upload {
+  content: Uint8Array;
+  scriptName?: string;
 }
 
 export async function currentToken(token: Token | undefined): Promise<string | undefined> {

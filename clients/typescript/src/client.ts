@@ -136,7 +136,10 @@ export class Client {
     return new Session(this.#nodes, this.#descriptions);
   }
 
-  /** Creates a bucket, or fails with `BUCKET_EXISTS`. Binding a plugin may check its laws again, which takes time. */
+  /**
+   * Creates a bucket, or fails with `BUCKET_EXISTS`. Binding a plugin may check its laws again, which takes time.
+   * The node's warnings, such as that the resolver breaks a law of merging, go to `console.warn`.
+   */
   async createBucket(bucket: string, options: BucketOptions = {}): Promise<void> {
     const { n, r, w, pr, pw, dw, ack, mergeOnPut, ancestors, ttlMs, resolver, validator, signal } = options;
     const { type, exact, collectionSeparator, replicasPerZone, writeZones } = options;
@@ -155,11 +158,12 @@ export class Client {
     const timeoutMs = options.timeoutMs ?? (type || resolver || validator ? PLUGIN_TIMEOUT_MS : undefined);
     const effect = options.ifAbsent ? "idempotent" : "write";
     try {
-      await this.call(Buckets, (buckets, attempt) => buckets.create({ bucket, properties }, attempt), {
+      const created = await this.call(Buckets, (buckets, attempt) => buckets.create({ bucket, properties }, attempt), {
         effect,
         timeoutMs,
         signal,
       });
+      for (const warning of created.warnings) console.warn(`rejoin: bucket ${bucket}: ${warning}`);
     } catch (error) {
       if (!(options.ifAbsent && error instanceof RefusedError && error.reason === "BUCKET_EXISTS")) throw error;
       const wanted = create(PropertiesSchema, properties);
@@ -170,7 +174,16 @@ export class Client {
 
   /** Uploads a resolver or validator, and waits until the nodes have compiled it. Pushing it again changes nothing. */
   pushPlugin(wasm: Uint8Array, options: RequestOptions = {}): Promise<Plugin> {
-    return pushPlugin(this.#nodes, wasm, options);
+    return pushPlugin(this.#nodes, { content: wasm }, options);
+  }
+
+  /**
+   * As `pushPlugin`, for a rule in JavaScript. The file name `tags.js` makes a version of the plugin `tags`.
+   * A script that breaks a law of merging is accepted with a `grade` below 2, and a `finding` that says why.
+   */
+  pushScript(fileName: string, source: string | Uint8Array, options: RequestOptions = {}): Promise<Plugin> {
+    const content = typeof source === "string" ? text.encode(source) : source;
+    return pushPlugin(this.#nodes, { content, scriptName: fileName }, options);
   }
 
   /**

@@ -11,6 +11,7 @@ import {
   type KeyCalls,
   type Token,
   type WatchLease,
+  type Upload,
 } from "./channel.js";
 import { Buckets } from "./gen/rejoin/v1/buckets_pb.js";
 import { type ApplyRequest, type GetRequest, Kv, type PutRequest } from "./gen/rejoin/v1/kv_pb.js";
@@ -90,12 +91,10 @@ export class GrpcWebChannel implements Channel {
     return decodeApplyReplies(await this.#post(path, body, attempt));
   }
 
-  async push(wasm: Uint8Array, attempt: Attempt) {
-    const response = await this.#post(
-      "/v1/plugins",
-      new Blob([new Uint8Array(wasm)], { type: "application/wasm" }),
-      attempt,
-    );
+  async push({ content, scriptName }: Upload, attempt: Attempt) {
+    const query = scriptName ? `?${new URLSearchParams({ script: scriptName })}` : "";
+    const body = new Blob([new Uint8Array(content)], { type: scriptName ? "text/javascript" : "application/wasm" });
+    const response = await this.#post(`/v1/plugins${query}`, body, attempt);
     return fromJsonString(PushResponseSchema, response, { ignoreUnknownFields: true });
   }
 

@@ -14,6 +14,7 @@ import {
   REPLY_MIB_MAX,
   type Token,
   type WatchLease,
+  type Upload,
 } from "./channel.js";
 import { type ApplyRequest, type GetRequest, type ItemError, Kv, type PutRequest } from "./gen/rejoin/v1/kv_pb.js";
 import { Plugins } from "./gen/rejoin/v1/plugins_pb.js";
@@ -108,9 +109,9 @@ export class GrpcChannel implements Channel {
     return repliesOf((await this.transport.stream(Kv.method.batchApply, signal, timeoutMs, undefined, input)).message);
   }
 
-  async push(wasm: Uint8Array, attempt: Attempt) {
+  async push(upload: Upload, attempt: Attempt) {
     let response;
-    for await (const { pushed } of createClient(Plugins, this.transport).upload(partsOf(wasm), attempt)) {
+    for await (const { pushed } of createClient(Plugins, this.transport).upload(partsOf(upload), attempt)) {
       response ??= pushed;
     }
     if (!response) throw new Error("the upload ended without a result");
@@ -169,9 +170,9 @@ function statusOfItem({ code, message, reason, outcome }: ItemError): NodeStatus
   return new NodeStatus(message, { code: code as Code, reason, metadata: { outcome } });
 }
 
-async function* partsOf(wasm: Uint8Array) {
-  yield { part: { case: "start", value: { sizeBytes: BigInt(wasm.length) } } } as const;
-  for (let at = 0; at < wasm.length; at += PUSH_CHUNK_BYTES) {
-    yield { part: { case: "chunk", value: wasm.subarray(at, at + PUSH_CHUNK_BYTES) } } as const;
+async function* partsOf({ content, scriptName }: Upload) {
+  yield { part: { case: "start", value: { sizeBytes: BigInt(content.length), scriptName } } } as const;
+  for (let at = 0; at < content.length; at += PUSH_CHUNK_BYTES) {
+    yield { part: { case: "chunk", value: content.subarray(at, at + PUSH_CHUNK_BYTES) } } as const;
   }
 }

@@ -3,6 +3,7 @@
 // Runs no plugin. `examples/notes` shows how to run a downloaded resolver in a browser.
 
 import { createClient } from "@connectrpc/connect";
+import type { Upload } from "./channel.js";
 import { Buckets } from "./gen/rejoin/v1/buckets_pb.js";
 import { Plugins } from "./gen/rejoin/v1/plugins_pb.js";
 import type { Nodes, RequestOptions } from "./nodes.js";
@@ -11,6 +12,8 @@ import type { Nodes, RequestOptions } from "./nodes.js";
 export const PLUGIN_TIMEOUT_MS = 600_000;
 /** The largest plugin that a node can be configured to accept. */
 const PLUGIN_BYTES_MAX = 64 * 1024 * 1024;
+/** Marks the warnings among the remarks on a push. */
+const WARNING = "warning: ";
 
 /** A plugin that the cluster has accepted. */
 export interface Plugin {
@@ -32,12 +35,15 @@ export interface ResolverModule {
   params: Uint8Array;
 }
 
-export async function pushPlugin(nodes: Nodes, wasm: Uint8Array, options: RequestOptions): Promise<Plugin> {
+export async function pushPlugin(nodes: Nodes, upload: Upload, options: RequestOptions): Promise<Plugin> {
   const plan = { timeoutMs: PLUGIN_TIMEOUT_MS, ...options, effect: "idempotent" } as const;
   return nodes.call(plan, async (channel, attempt) => {
-    const { plugin } = await channel.push(wasm, attempt);
+    const { plugin, remarks } = await channel.push(upload, attempt);
     if (!plugin) throw new Error("the reply names no plugin");
     const { digest, name, version, lawCheck } = plugin;
+    for (const remark of remarks) {
+      if (remark.startsWith(WARNING)) console.warn(`rejoin: plugin ${name}: ${remark.slice(WARNING.length)}`);
+    }
     return { digest, name, version, grade: lawCheck?.grade, finding: lawCheck?.finding ?? "" };
   });
 }

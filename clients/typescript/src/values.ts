@@ -69,7 +69,7 @@ export interface Deleted extends Written {
 export interface Stored<T> extends Written {
   /** What was stored instead, if the bucket merged the value with concurrent ones. */
   merged: Version<T> | undefined;
-  /** For people: the value is large, or the key has many siblings. */
+  /** For people: the value is large, the resolver cannot merge it, or the key has many siblings. */
   warnings: string[];
   /** The request id was known, and nothing new was written. */
   isReplayed?: boolean;

@@ -12,6 +12,7 @@ import { fetchTrusting } from "./fetch.js";
 
 const HOUR_MS = 3_600_000;
 const MAX_PLUGIN = readFileSync(new URL("../../../plugins/bin/max.wasm", import.meta.url));
+const APPEND_SCRIPT = readFileSync(new URL("../../conformance/append.js", import.meta.url), "utf8");
 
 const nodes = setting("REJOIN_NODES").split(",");
 const ca = readFileSync(setting("REJOIN_CA"));
@@ -35,6 +36,19 @@ for (const [name, connect] of Object.entries(transports)) {
       const items = ["taken", "free"].map((key) => ({ key, value: 2 }));
       const outcomes = (await numbers.batchPut(items, ifAbsent)).map((item) => item.ok || item.error.reason);
       assert.deepEqual(outcomes, ["CONDITION_FAILED", true]);
+    });
+
+    test("an unlawful script is pushed, and bound with warnings", async (t) => {
+      const warn = t.mock.method(console, "warn", () => {});
+      const plugin = await client.pushScript(`append-${name}.js`, APPEND_SCRIPT);
+      assert.deepEqual([plugin.name, plugin.version, plugin.grade], [`append-${name}`, "1.0.0", 0]);
+
+      await client.createBucket(`${name}-lists`, { resolver: plugin.digest });
+      const logged = warn.mock.calls.map((call) => call.arguments[0]).join("\n");
+      assert.match(logged, /rejoin: plugin append-\w+: `validates` has no effect/);
+      assert.match(logged, /rejoin: bucket \w+-lists: .*not commutative/);
+      const { warnings } = await client.bucket(`${name}-lists`, text).put("k", '{"items": [], "title": "new"}');
+      assert.match(warnings.join(), /title/);
     });
 
     test("a resolver is bound by its name, with params, and can be downloaded", async () => {

@@ -13,7 +13,7 @@ use crate::nodes::NodeChannel;
 use crate::resolver::{ResolverModule, download};
 use crate::retry::{QUERY_IGNORED, check_zones};
 use crate::session_contexts::{Seen, SessionContexts, covers};
-use crate::value::{DetailedRead, Fetched, OpaqueContext, Read, Written, Zoned};
+use crate::value::{DetailedRead, DetailedWrite, Fetched, OpaqueContext, Read, Written, Zoned};
 use crate::write_options::write_option_setters;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
@@ -381,10 +381,15 @@ impl Put {
 
     /// Ends the options, and adds the zones that acknowledged to the result.
     pub fn with_zones(self) -> RequestFuture<Zoned<Written>> {
+        Box::pin(async move { Ok(self.send().await?.into_zoned()) })
+    }
+
+    /// Ends the options, and adds the node's warnings to the result. Without this they are logged with `tracing`.
+    pub fn with_details(self) -> RequestFuture<DetailedWrite> {
         Box::pin(self.send())
     }
 
-    async fn send(self) -> Result<Zoned<Written>, Error> {
+    async fn send(self) -> Result<DetailedWrite, Error> {
         let Self {
             bucket,
             mut asked,
@@ -411,12 +416,14 @@ impl Put {
             reply.ring_hash,
         );
         let zones = std::mem::take(&mut reply.zones);
+        let warnings = std::mem::take(&mut reply.warnings);
         let written = Written::of_put(reply, &target.url);
         bucket.remember(&key, &written.context);
         check_zones(asked.write_zones, &zones, &target.url)?;
-        Ok(Zoned {
-            reply: written,
+        Ok(DetailedWrite {
+            written,
             zones,
+            warnings,
         })
     }
 }
@@ -426,7 +433,7 @@ impl IntoFuture for Put {
     type IntoFuture = RequestFuture<Written>;
 
     fn into_future(self) -> RequestFuture<Written> {
-        Box::pin(async move { Ok(self.send().await?.reply) })
+        Box::pin(async move { Ok(self.send().await?.into_zoned().reply) })
     }
 }
 
@@ -453,10 +460,15 @@ impl Delete {
 
     /// Ends the options, and adds the zones that acknowledged to the result.
     pub fn with_zones(self) -> RequestFuture<Zoned<Written>> {
+        Box::pin(async move { Ok(self.send().await?.into_zoned()) })
+    }
+
+    /// Ends the options, and adds the node's warnings to the result. Without this they are logged with `tracing`.
+    pub fn with_details(self) -> RequestFuture<DetailedWrite> {
         Box::pin(self.send())
     }
 
-    async fn send(self) -> Result<Zoned<Written>, Error> {
+    async fn send(self) -> Result<DetailedWrite, Error> {
         let Self {
             bucket,
             mut asked,
@@ -479,12 +491,14 @@ impl Delete {
             reply.ring_hash,
         );
         let zones = std::mem::take(&mut reply.zones);
+        let warnings = std::mem::take(&mut reply.warnings);
         let written = Written::of_delete(reply, &target.url);
         bucket.remember(&key, &written.context);
         check_zones(asked.write_zones, &zones, &target.url)?;
-        Ok(Zoned {
-            reply: written,
+        Ok(DetailedWrite {
+            written,
             zones,
+            warnings,
         })
     }
 }
@@ -494,7 +508,7 @@ impl IntoFuture for Delete {
     type IntoFuture = RequestFuture<Written>;
 
     fn into_future(self) -> RequestFuture<Written> {
-        Box::pin(async move { Ok(self.send().await?.reply) })
+        Box::pin(async move { Ok(self.send().await?.into_zoned().reply) })
     }
 }
 

@@ -218,6 +218,8 @@ impl Client {
     }
 
     /// Creates a bucket. An existing one is never changed: the request is refused with `BUCKET_EXISTS`.
+    ///
+    /// The node's warnings, such as that the resolver breaks a law of merging, are logged with `tracing`.
     pub async fn create_bucket(
         &self,
         name: impl Into<String>,
@@ -242,7 +244,10 @@ impl Client {
             async move { within(left, line.buckets().create(asked)).await }
         };
         let end = Instant::now() + timeout;
-        any_node(&self.fresh.membership, end, judge_put, send).await?;
+        let created = any_node(&self.fresh.membership, end, judge_put, send).await?;
+        for warning in &created.warnings {
+            tracing::warn!(bucket = %asked.bucket, "{warning}");
+        }
         Ok(())
     }
 
@@ -261,7 +266,18 @@ impl Client {
 
     /// Uploads a resolver or validator, and waits while the nodes compile and check it. Safe to repeat.
     pub async fn push_plugin(&self, wasm: impl Into<Bytes>) -> Result<proto::Plugin, Error> {
-        upload::push(&self.fresh.membership, wasm.into()).await
+        upload::push(&self.fresh.membership, wasm.into(), "").await
+    }
+
+    /// Like `push_plugin`, for a rule in JavaScript. The file name `tags.js` makes a version of the plugin `tags`.
+    ///
+    /// A script that breaks a law of merging is accepted; its `law_check` has a grade below 2, and says why.
+    pub async fn push_script(
+        &self,
+        file_name: &str,
+        source: impl Into<Bytes>,
+    ) -> Result<proto::Plugin, Error> {
+        upload::push(&self.fresh.membership, source.into(), file_name).await
     }
 
     /// The hash of the client's current ring.

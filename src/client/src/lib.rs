@@ -29,7 +29,7 @@
 //! | send many requests | [`batch`], [`batch_apply`] |
 //! | list keys, or be told when they change | [`Bucket::keys`], [`Client::watch`] |
 //! | keep a copy of a bucket up to date | [`Bucket::changes`] |
-//! | set a cluster up | [`Client::push_plugin`], [`Client::create_bucket`] |
+//! | set a cluster up | [`Client::push_script`], [`Client::push_plugin`], [`Client::create_bucket`] |
 //! | decide whether to send a request again | [`Error::is_retry_safe`] |
 //!
 //! The client downloads members and owners from any node, and finds the partition of a key as the nodes do. It runs no plugin.
@@ -85,7 +85,7 @@ pub use types::{
     CartHandle, CartItems, CounterHandle, ExtremeHandle, MapHandle, SetHandle, TypedHandle,
 };
 pub use update::{UpdateOptions, UpdateResult};
-pub use value::{DetailedRead, Found, OpaqueContext, Read, Value, Written, Zoned};
+pub use value::{DetailedRead, DetailedWrite, Found, OpaqueContext, Read, Value, Written, Zoned};
 pub use watch::{Watch, WatchEvent};
 
 /// Has the example of the README compiled with the other tests.

@@ -18,9 +18,14 @@ use tonic::Status;
 pub const UPLOAD_TIMEOUT: Duration = Duration::from_secs(600);
 const CHUNK_BYTES: usize = 256 * 1024;
 
-pub async fn push(membership: &Membership, wasm: Bytes) -> Result<proto::Plugin, Error> {
+/// `script_name` is empty for a compiled plugin.
+pub async fn push(
+    membership: &Membership,
+    content: Bytes,
+    script_name: &str,
+) -> Result<proto::Plugin, Error> {
     let send = |line: Arc<NodeChannel>, left| {
-        let parts = parts(&wasm);
+        let parts = parts(&content, script_name);
         async move {
             let pushed = tokio::time::timeout(left, push_to(&line, parts)).await;
             pushed.map_err(|_| Status::deadline_exceeded("the upload did not end in time"))?
@@ -35,13 +40,14 @@ pub async fn push(membership: &Membership, wasm: Bytes) -> Result<proto::Plugin,
     .await
 }
 
-fn parts(wasm: &Bytes) -> Vec<proto::PushRequest> {
+fn parts(content: &Bytes, script_name: &str) -> Vec<proto::PushRequest> {
     let start = Part::Start(proto::PushStart {
-        size_bytes: wasm.len() as u64,
+        size_bytes: content.len() as u64,
+        script_name: script_name.to_owned(),
         ..proto::PushStart::default()
     });
-    let chunks = wasm.chunks(CHUNK_BYTES);
-    let chunks = chunks.map(|chunk| Part::Chunk(wasm.slice_ref(chunk)));
+    let chunks = content.chunks(CHUNK_BYTES);
+    let chunks = chunks.map(|chunk| Part::Chunk(content.slice_ref(chunk)));
     let parts = std::iter::once(start).chain(chunks);
     parts
         .map(|part| proto::PushRequest { part: Some(part) })
@@ -55,7 +61,14 @@ async fn push_to(
     let parts = futures_util::stream::iter(parts);
     let mut steps = line.plugins().upload(parts).await?.into_inner();
     while let Some(step) = steps.message().await? {
-        if let Some(plugin) = step.pushed.and_then(|pushed| pushed.plugin) {
+        if let Some(pushed) = step.pushed
+            && let Some(plugin) = pushed.plugin
+        {
+            for remark in &pushed.remarks {
+                if let Some(warning) = remark.strip_prefix("warning: ") {
+                    tracing::warn!(plugin = %plugin.name, "{warning}");
+                }
+            }
             return Ok(plugin);
         }
     }

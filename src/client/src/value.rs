@@ -96,6 +96,30 @@ pub struct Written {
     pub asked: String,
 }
 
+/// A [`Written`], with the zones that acknowledged and the node's warnings.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DetailedWrite {
+    pub written: Written,
+    /// Empty in a cluster without zones.
+    pub zones: Vec<String>,
+    /// For people: the value is large, the resolver cannot merge it, or the key has many siblings.
+    pub warnings: Vec<String>,
+}
+
+impl DetailedWrite {
+    /// Logs the warnings, for which a `Zoned` has no field.
+    pub(crate) fn into_zoned(self) -> Zoned<Written> {
+        for warning in &self.warnings {
+            tracing::warn!("{warning}");
+        }
+        Zoned {
+            reply: self.written,
+            zones: self.zones,
+        }
+    }
+}
+
 impl Found {
     pub(crate) fn new(values: Vec<proto::Value>, resolved: Option<proto::Resolved>) -> Self {
         let mut values: Vec<Value> = values.into_iter().map(Value::from).collect();

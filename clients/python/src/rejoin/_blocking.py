@@ -287,6 +287,7 @@ class Client(_Wrapper[aio.Client]):
     close = _blocking(aio.Client.close)
     create_bucket = _blocking(aio.Client.create_bucket)
     push_plugin = _blocking(aio.Client.push_plugin)
+    push_script = _blocking(aio.Client.push_script)
 
     def __enter__(self) -> Self:
         return self

@@ -9,6 +9,7 @@ Invariant: a write is sent a second time only if it is certain that it cannot ta
 from __future__ import annotations
 
 import hashlib
+import logging
 import os
 import random
 import re
@@ -36,6 +37,9 @@ __all__ = ["Bucket", "Cart", "Client", "Counter", "Extreme", "Listing", "Map", "
 _UPLOAD_CHUNK_BYTES = 256 * 1024
 # Nodes compile and check a plugin when it is uploaded or first bound, which takes far longer than a request.
 _PLUGIN_TIMEOUT_S = 600.0
+
+# A node's warnings are logged: under `-W error`, `warnings.warn` would raise from a call that has succeeded.
+_log = logging.getLogger("rejoin")
 
 
 async def connect(
@@ -174,6 +178,8 @@ class Client:
         `name@version` or digest; its params become JSON if they are a mapping. An existing bucket is never changed:
         the call is refused with `BUCKET_EXISTS`, unless `exist_ok` is set. Then a `UserWarning` names each given
         property that the bucket does not have. Another version of the same plugin is no difference.
+
+        The node's warnings, such as that the resolver breaks a law of merging, go to the logger `rejoin`.
         """
         request = buckets_pb2.CreateBucketRequest(bucket=name, properties=properties)
         named = buckets_pb2.Properties(
@@ -207,7 +213,9 @@ class Client:
             timeout = _PLUGIN_TIMEOUT_S
 
         async def send(node: Node, timeout: float) -> None:
-            await node.buckets.Create(request, timeout=timeout, metadata=node.metadata)
+            created = await node.buckets.Create(request, timeout=timeout, metadata=node.metadata)
+            for warning in created.warnings:
+                _log.warning("bucket %s: %s", name, warning)
 
         try:
             await self._cluster.call(Effect.WRITE, send, timeout)
@@ -219,14 +227,28 @@ class Client:
 
     async def push_plugin(self, wasm: bytes, *, timeout: float = _PLUGIN_TIMEOUT_S) -> Plugin:
         """Uploads a resolver or validator, and waits while the nodes compile and check it. Safe to repeat."""
-        start = plugins_pb2.PushStart(size_bytes=len(wasm), sha256=hashlib.sha256(wasm).hexdigest())
+        return await self._push(wasm, "", timeout)
+
+    async def push_script(self, file_name: str, source: str | bytes, *, timeout: float = _PLUGIN_TIMEOUT_S) -> Plugin:
+        """As `push_plugin`, for a rule in JavaScript. The file name `tags.js` makes a version of the plugin `tags`.
+
+        A script that breaks a law of merging is accepted with a `grade` below 2, and a `finding` that says why.
+        """
+        return await self._push(source.encode() if isinstance(source, str) else source, file_name, timeout)
+
+    async def _push(self, content: bytes, script_name: str, timeout: float) -> Plugin:
+        digest = hashlib.sha256(content).hexdigest()
+        start = plugins_pb2.PushStart(size_bytes=len(content), sha256=digest, script_name=script_name)
         parts = [plugins_pb2.PushRequest(start=start)]
-        for offset in range(0, len(wasm), _UPLOAD_CHUNK_BYTES):
-            parts.append(plugins_pb2.PushRequest(chunk=wasm[offset : offset + _UPLOAD_CHUNK_BYTES]))
+        for offset in range(0, len(content), _UPLOAD_CHUNK_BYTES):
+            parts.append(plugins_pb2.PushRequest(chunk=content[offset : offset + _UPLOAD_CHUNK_BYTES]))
 
         async def send(node: Node, timeout: float) -> Plugin:
             async for progress in node.plugins.Upload(iter(parts), timeout=timeout, metadata=node.metadata):
                 if progress.HasField("pushed"):
+                    for remark in progress.pushed.remarks:
+                        if remark.startswith("warning: "):
+                            _log.warning("plugin %s: %s", progress.pushed.plugin.name, remark.removeprefix("warning: "))
                     return Plugin._of(progress.pushed.plugin)
             raise UnavailableError(f"{node.address} ended the upload without a result")
 

@@ -1,0 +1,40 @@
+// Scripts and their warnings, against the cluster that `cluster.py --tls` has started.
+
+package rejoin
+
+import (
+	"log"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	"rejoin/rejoinpb"
+)
+
+func TestAnUnlawfulScriptIsPushedAndBoundWithWarnings(t *testing.T) {
+	ctx, client, plain := newBucket(t, nil)
+	var logged strings.Builder
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&logged)
+
+	source, err := os.ReadFile("../conformance/append.js")
+	must(t, err)
+	plugin, err := client.PushScript(ctx, "append.js", source)
+	must(t, err)
+	expect(t, "[append 1.0.0 0]")([]any{plugin.Name, plugin.Version, plugin.LawCheck.Grade}, nil)
+	if !regexp.MustCompile("WARN rejoin: `validates` has no effect.* plugin=append").MatchString(logged.String()) {
+		t.Errorf("the log has no warning about the push: %q", logged.String())
+	}
+
+	name := plain.name + "-script"
+	must(t, client.CreateBucket(ctx, name, &rejoinpb.Properties{Resolver: &rejoinpb.Binding{Plugin: plugin.Digest}}))
+	if !regexp.MustCompile("WARN rejoin: .*not commutative.* bucket=" + name).MatchString(logged.String()) {
+		t.Errorf("the log has no warning about the binding: %q", logged.String())
+	}
+	written, err := client.Bucket(name).Put(ctx, "k", []byte(`{"items": [], "title": "new"}`))
+	must(t, err)
+	if !strings.Contains(strings.Join(written.Warnings, ""), "title") {
+		t.Errorf("the put has no warning about its unknown field: %q", written.Warnings)
+	}
+}

@@ -1,0 +1,34 @@
+"""Scripts and their warnings, against the cluster that `cluster.py --tls` has started."""
+
+import asyncio
+import os
+from pathlib import Path
+from uuid import uuid4
+
+import pytest
+
+import rejoin
+from rejoin import aio
+
+NODES = os.environ["REJOIN_NODES"]
+TLS = rejoin.Tls(os.environ["REJOIN_CA"], os.environ["REJOIN_CERT"], os.environ["REJOIN_KEY"])
+SCRIPT = Path(__file__).parents[2] / "conformance/append.js"
+
+
+@pytest.mark.filterwarnings("error::UserWarning")
+def test_an_unlawful_script_is_pushed_and_bound_with_warnings(caplog: pytest.LogCaptureFixture) -> None:
+    async def push_again() -> rejoin.Plugin:
+        async with await aio.connect(NODES, tls=TLS, timeout=10) as client:
+            return await client.push_script(SCRIPT.name, SCRIPT.read_bytes())
+
+    with rejoin.connect(NODES, tls=TLS, timeout=10) as client:
+        plugin = client.push_script(SCRIPT.name, SCRIPT.read_text())
+        assert (plugin.name, plugin.version, plugin.grade) == ("append", "1.0.0", 0)
+        assert "plugin append: `validates` has no effect" in caplog.text
+        assert asyncio.run(push_again()) == plugin
+
+        name = uuid4().hex
+        client.create_bucket(name, resolver=plugin)
+        assert any(line.startswith(f"bucket {name}: ") and "not commutative" in line for line in caplog.messages)
+        written = client.bucket(name).put("k", '{"items": [], "title": "new"}')
+        assert "title" in "".join(written.warnings)
