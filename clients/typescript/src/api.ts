@@ -12,6 +12,7 @@ export { type Outcome, RefusedError, RejoinError, UnavailableError, UnknownOutco
 export type { ClusterOptions, RequestOptions } from "./nodes.js";
 export type { Plugin, ResolverModule } from "./plugins.js";
 export type { Effect } from "./retry.js";
+export * from "./script.js";
 export type { CartHandle, CounterHandle, ExtremeHandle, Handle, Json, MapHandle, SetHandle } from "./types.js";
 export type {
   Applied,

@@ -1,0 +1,80 @@
+// The module "rejoin" that scripts import, and the types of what they export. For editors and unit tests.
+//
+// Invariant: the rules are a generated copy of those that a node packs into a script (plugins/script/rules).
+
+export * from "./gen/rules/index.js";
+export type { Rule } from "./gen/rules/rules.js";
+
+type AnyParams = Record<string, unknown>;
+
+/** What a script's functions are told about each call. */
+export interface ScriptCall<Params = AnyParams> {
+  key: string;
+  /** The bucket's params, as JSON; `{}` if it has none. */
+  params: Params;
+}
+
+/** A node always passes `key` and `params`. A unit test need not. */
+export interface MergeCall<Value, Params = AnyParams> extends Partial<ScriptCall<Params>> {
+  /** The value that both sides have edited, if the bucket has retained it. */
+  ancestor?: Value;
+}
+
+/** What a validator sees if its script has `export const validates = "writes"`. */
+export interface ValidateCall<Value, Operation = unknown, Params = AnyParams> extends ScriptCall<Params> {
+  /** `merge` is the result of a merge, and `check` the law check or a dry run. */
+  action: "put" | "delete" | "apply" | "merge" | "check";
+  /** Only for a client's write to a key that has a value. One from before the validator may be anything. */
+  previous?: Value;
+  /** Only for a client's write. Empty in a cluster without authentication. */
+  caller?: string;
+  operation?: Operation;
+}
+
+export interface ApplyCall<Params = AnyParams> extends ScriptCall<Params> {
+  /** With `counter`, it names this operation. */
+  actor: string;
+  counter: number;
+  /** The coordinator's clock, in milliseconds since 1970. */
+  now: number;
+}
+
+/** The export `merge`, or your own function inside a rule. It throws to keep the siblings. */
+export type Merge<Value, Params = AnyParams> = (a: Value, b: Value, call: MergeCall<Value, Params>) => Value;
+
+/** The export `validate`. It throws to refuse a value. */
+export type Validate<Value, Params = AnyParams> = (next: Value, call: ScriptCall<Params>) => undefined;
+
+/** The export `validate` beside `export const validates = "writes"`. `next` is undefined for a delete. */
+export type ValidateWrite<Value, Operation = unknown, Params = AnyParams> = (
+  next: Value | undefined,
+  call: ValidateCall<Value, Operation, Params>,
+) => undefined;
+
+/** The export `apply`. `state` is undefined for a new key. The result is merged with the key's state. */
+export type Apply<State, Operation, Params = AnyParams> = (
+  state: State | undefined,
+  operation: Operation,
+  call: ApplyCall<Params>,
+) => State;
+
+/** The export `view`: what readers see of a state. */
+export type View<State, Shown = unknown, Params = AnyParams> = (state: State, call: ScriptCall<Params>) => Shown;
+
+/** The export `upgrade`. It gets values of every format, the current one included. */
+export type Upgrade<Value, Earlier = Partial<Value>, Params = AnyParams> = (
+  value: Earlier | Value,
+  call: ScriptCall<Params>,
+) => Value;
+
+/** One of the exported `cases`: inputs of `merge`, `validate` or `apply`, and the result that each push checks. */
+export type Case<Value = unknown, Operation = unknown> = { name?: string } & Partial<ScriptCall<unknown>> &
+  (
+    | ({ siblings: Value[]; ancestor?: Value } & ({ merged: Value } | { keepSiblings: true }))
+    | ({ next?: Value } & Partial<ValidateCall<Value, Operation, unknown>> &
+        ({ ok: true } | { refused: true | string }))
+    | ({ operations: Operation[]; siblings?: Value[] } & ({ view: unknown } | { refused: true | string }))
+  );
+
+/** The exports `shape` and `operationShape`, such as `{ id: "integer", "note?": "string|null", tags: ["string"] }`. */
+export type Shape = string | ReadonlySet<string> | readonly [Shape] | { readonly [field: string]: Shape };
