@@ -111,6 +111,11 @@ export class Cluster {
       .digest;
   }
 
+  /** @type {(fileName: string, source: string) => Promise<string>} Returns the digest. */
+  async uploadScript(fileName, source) {
+    return (await this.#post(`${this.urls[0]}/v1/plugins?script=${fileName}`, "text/javascript", source)).plugin.digest;
+  }
+
   /** Puts each value without a context, so that they are siblings. */
   async put(bucket, key, ...values) {
     for (const value of values) await this.call("Kv/Put", { bucket, key: base64(key), value: base64(value) });

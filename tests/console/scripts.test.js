@@ -54,7 +54,7 @@ test("a_script_is_tried_on_real_conflicts_then_corrected_and_activated", async (
   const page = await open(t, "inbox?bucket=posts&key=trip", { expectedErrors: /status of 4\d\d/ });
   await page.getByRole("link", { name: "Write a script" }).click();
   const source = page.getByLabel("Source");
-  assert.ok((await source.inputValue()).includes('examples = [\n  {"tags": ['));
+  assert.ok((await source.inputValue()).includes("record({\n  tags: union,\n  title: same,\n})"));
   await checkPage(page, "script-template");
 
   const misspelt = TAGS.replace("return {", "return {{");
@@ -67,12 +67,14 @@ test("a_script_is_tried_on_real_conflicts_then_corrected_and_activated", async (
   await page.reload();
   assert.equal(await source.inputValue(), misspelt);
 
-  await source.fill(TAGS.replace(".sort()", ""));
+  await source.fill(`${TAGS.replace(".sort()", "")}export const validates = "writes";\n`);
   await tryScript(page);
   const report = card(page, "Law report");
   await see(report, "It is not commutative");
   await see(report.locator(".facts"), '{"tags":[');
+  await see(report.locator(".facts"), /^merge\(b, a\) = /);
   await see(report, "tags.js:2");
+  await see(report.locator(".notice"), "Warning: validates has no effect");
   await checkPage(page, "script-counterexample");
 
   await source.fill(TAGS);
@@ -106,8 +108,8 @@ test("the_template_is_lawful_and_trying_it_leaves_the_resolver_and_the_shadow", 
   const page = await open(t, "plugins");
   await press(page, "Write a script");
   await page.getByRole("dialog").getByRole("link", { name: "user_lists" }).click();
-  const example = '{"id": 9007199254740993n, ["__proto__"]: true, "seen": ["a"]}';
-  assert.ok((await page.getByLabel("Source").inputValue()).includes(example));
+  const rule = 'record({\n  id: same,\n  ["__proto__"]: same,\n  seen: union,\n})';
+  assert.ok((await page.getByLabel("Source").inputValue()).includes(rule));
   await tryScript(page);
   assert.equal(await page.getByText("passed", { exact: true }).count(), 3);
   await see(page, "It replaces shopping-cart");
@@ -123,7 +125,7 @@ test("a_script_that_also_validates_is_tried_on_stored_values_and_bound_in_both_r
   const page = await open(t, "buckets?bucket=labels");
   await page.getByRole("link", { name: "Write a script" }).click();
   const source = page.getByLabel("Source");
-  assert.ok((await source.inputValue()).includes('{"tags": []}'));
+  assert.ok((await source.inputValue()).includes("tags: union"));
   await source.fill(
     `${TAGS}export function validate(next) {\n  if (!next.tags?.length) throw new Error("add a tag");\n}`,
   );
@@ -138,4 +140,102 @@ test("a_script_that_also_validates_is_tried_on_stored_values_and_bound_in_both_r
   assert.equal(validator.plugin, resolver.plugin);
   const put = cluster.call("Kv/Put", { bucket: "labels", key: base64("new"), value: base64('{"tags":[]}') });
   await assert.rejects(put, /add a tag/);
+});
+
+test("the_active_source_is_shown_and_opened_in_the_editor", async (t) => {
+  const plugin = await cluster.uploadScript("tags.js", TAGS);
+  await cluster.call("Buckets/Create", { bucket: "photos", properties: { resolver: { plugin } } });
+  const page = await open(t, "buckets?bucket=photos", { expectedErrors: /ERR_FAILED/ });
+  const listing = card(page, "Source of tags").locator("pre").last();
+  assert.equal(await listing.textContent(), TAGS.trimEnd());
+  await checkPage(page, "bucket-source");
+  await card(page, "Plugins")
+    .getByRole("link", { name: /^tags / })
+    .click();
+  await card(page, "Law report").waitFor();
+  assert.equal(await listing.textContent(), TAGS.trimEnd());
+  await checkPage(page, "plugin-source");
+
+  await page.getByRole("link", { name: "Edit for photos" }).click();
+  const source = page.getByRole("textbox", { name: "Source" });
+  assert.equal(await source.inputValue(), TAGS);
+  assert.equal(await page.getByLabel("Plugin name").inputValue(), "tags");
+
+  await source.fill("// Unfinished");
+  await page.reload();
+  await see(page, "This is your earlier draft.");
+  assert.equal(await source.inputValue(), "// Unfinished");
+  await press(page, /^tags /);
+  await press(page, "Discard");
+  await see(page, "The draft is discarded.");
+  assert.equal(await source.inputValue(), TAGS);
+
+  await page.route("**/Plugins/Download", (route) => route.abort());
+  await page.reload();
+  await see(card(page, "Script"), "cannot reach the node");
+  assert.equal(await source.count(), 0);
+});
+
+test("the_warnings_of_bindings_and_puts_are_shown", async (t) => {
+  const plugin = await cluster.uploadScript("unsorted.js", TAGS.replace(".sort()", ""));
+  const page = await open(t, "buckets");
+  const dialog = page.getByRole("dialog");
+  const warnings = page.locator("#warnings");
+  /** @param {string} text */
+  async function dismiss(text) {
+    await see(warnings, text);
+    await press(warnings, "Dismiss");
+    assert.equal(await warnings.textContent(), "");
+  }
+  await press(page, "Create a bucket");
+  await dialog.getByLabel("Name").fill("drafts");
+  await dialog.getByLabel(/^Resolver/).selectOption(plugin);
+  await press(dialog, "Create");
+  await page.getByRole("link", { name: "drafts" }).click();
+  await card(page, "Source of unsorted").waitFor();
+  await checkPage(page, "binding-warning");
+  await dismiss("not commutative");
+
+  const lawful = await cluster.uploadScript("tags.js", TAGS);
+  const { previous_epoch } = await cluster.call("Plugins/Activate", { bucket: "drafts", plugin: lawful });
+  await card(page, "Source of tags").waitFor();
+  await press(page, `Roll back to epoch ${previous_epoch}`);
+  await press(dialog, "Roll back");
+  await dismiss("not commutative");
+
+  await cluster.call("Plugins/Activate", { bucket: "drafts", plugin: lawful });
+  await press(page, "Activate a plugin");
+  await dialog.getByLabel(/^Plugin/).selectOption(plugin);
+  await dialog.getByLabel("Merge on put").selectOption("Off");
+  await press(dialog, "Activate");
+  await dismiss("not commutative");
+
+  await page.getByRole("link", { name: "Browse keys" }).click();
+  await press(page, "Put a value");
+  await dialog.getByLabel("Key", { exact: true }).fill("new");
+  await dialog.getByLabel("Value", { exact: true }).fill('{"tags": [], "title": "Hello"}');
+  await press(dialog, "Put");
+  await dismiss("title");
+});
+
+test("the_validator_template_sees_writes_and_allows_deletes", async (t) => {
+  await cluster.call("Buckets/Create", { bucket: "notes" });
+  const page = await open(t, "plugins?bucket=notes");
+  await press(page, "Validator template");
+  const source = page.getByLabel("Source");
+  await eventually(async () => assert.match(await source.inputValue(), /export const validates = "writes"/));
+  const stricter = (await source.inputValue()).replace("10000", "10");
+  await source.fill(stricter);
+  await tryScript(page);
+  await see(card(page, "Law report"), "it sees whole writes");
+  await activate(page);
+  await assert.rejects(cluster.put("notes", "long", '"more than ten"'), /too large/);
+  const target = { bucket: "notes", key: base64("short") };
+  const { context } = await cluster.call("Kv/Put", { ...target, value: base64("1") });
+  await cluster.call("Kv/Delete", { ...target, context });
+  assert.deepEqual(await texts("notes", "short"), []);
+
+  await page.reload();
+  assert.equal(await source.inputValue(), stricter);
+  assert.equal(await page.getByText("This is your earlier draft.").count(), 0);
 });

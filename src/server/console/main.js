@@ -16,6 +16,7 @@ import { pluginsPage } from "./pages/plugins.js";
 import { scriptPage } from "./pages/script.js";
 import { signInPage } from "./pages/sign-in.js";
 import { tourPage } from "./pages/tour.js";
+import { showWarnings } from "./views/actions.js";
 import { h, patch } from "./views/dom.js";
 import { address, button, missingPage, notice } from "./views/widgets.js";
 
@@ -86,9 +87,10 @@ function showConnection() {
 session.onUnauthenticated = (problem) => {
   if (signedIn.signal.aborted) return;
   signedIn.abort();
-  for (const id of ["navigation", "session", "connection"]) document.getElementById(id).replaceChildren();
+  for (const id of ["navigation", "session", "connection", "warnings"]) document.getElementById(id).replaceChildren();
   show(signInPage, { problem });
 };
+session.onWarnings = showWarnings;
 document.getElementById("skip").onclick = () => main.focus();
 
 cluster.start(signedIn.signal);

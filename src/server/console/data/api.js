@@ -1,6 +1,6 @@
 // Requests to the HTTP API of a node: the methods of proto/rejoin/v1 as JSON, and their streams as server-sent events.
 //
-// Invariant: every unary request has a deadline, and every failure is a `Problem`.
+// Invariant: every unary request has a deadline, every failure is a `Problem`, and no reply's warnings are dropped.
 
 const KEY_PREFIX = "rejoin-";
 const TOKEN_KEY = `${KEY_PREFIX}token`;
@@ -30,6 +30,8 @@ export class Problem extends Error {
  */
 export const session = {
   onUnauthenticated: () => {},
+  /** @type {(warnings: string[]) => void} Called for each reply that can have warnings, even if it has none. */
+  onWarnings: () => {},
   hasToken: () => sessionStorage.getItem(TOKEN_KEY) !== null,
   async signIn(token) {
     await call("Cluster/Status", {}, { token });
@@ -98,7 +100,9 @@ async function exchange(path, body, contentType, { signal, timeoutMs, ...options
   const signals = [AbortSignal.timeout(timeoutMs ?? TIMEOUT_MS), signal].filter(Boolean);
   try {
     const response = await post(path, body, headers, { ...options, signal: AbortSignal.any(signals) });
-    return await response.json();
+    const reply = await response.json();
+    if (reply.warnings) session.onWarnings(reply.warnings);
+    return reply;
   } catch (error) {
     throw asProblem(error);
   }

@@ -6,39 +6,34 @@ import { tokensOf } from "./json.js";
 
 /** @typedef {{ name: string, source: string }} Draft */
 
-/** Enough to show which fields are optional, and few enough to leave `merge` on the first screen. */
-const EXAMPLES_MAX = 4;
-const EXAMPLE_CHARACTERS_MAX = 2_000;
-const DEFAULT_EXAMPLES = ['{"tags": ["a"]}', '{"tags": ["b", "c"]}'];
+/** Few enough to keep the template on one screen. Other fields are merged with `same`, named or not. */
+const FIELDS_MAX = 12;
+const DEPTH_MAX = 2;
+const DEFAULT_VALUE = { tags: [] };
 /** Leaves room in a plugin's name for a prefix. */
 const BUCKET_CHARACTERS_MAX = 40;
 
-const MERGE = `// Unites arrays, and merges objects field by field.
-// The result must not depend on the order of a and b.
-export function merge(a, b) {
-  if (Array.isArray(a) && Array.isArray(b)) {
-    const texts = [...a, ...b].map((item) => JSON.stringify(item));
-    return [...new Set(texts)].sort().map((text) => JSON.parse(text));
-  }
-  if (isObject(a) && isObject(b)) {
-    const left = { ...b, ...a };
-    const right = { ...a, ...b };
-    return Object.fromEntries(
-      Object.keys(left).map((key) => [key, merge(left[key], right[key])]),
-    );
-  }
-  if (a === b) return a;
-  // An error keeps the siblings.
-  throw new Error(\`no rule for \${JSON.stringify([a, b])}\`);
-}
+const MERGE_HEAD = `import {
+  byId, each, max, min, newest, record, same, steps, union,
+} from "rejoin";
 
-function isObject(value) {
-  return typeof value === "object" && value && !Array.isArray(value);
-}
+// Choose a rule for each field:
+//   same                 keeps the siblings if the two values differ
+//   max, min             the greater or the lesser value
+//   steps("new", "paid") the later of the listed values
+//   union                the elements of both arrays
+//   newest("at")         the whole object whose field "at" is later
+//   each(rule)           an object with any keys, key by key
+//   byId("id", rule)     an array of objects, item by item
 `;
 
-const VALIDATE = `// Throw an error to refuse a write. next is what readers would see.
-export function validate(next) {
+const VALIDATE = `// The validator also sees deletes, the previous value and the caller.
+// In return, a write needs R of its key's primaries.
+export const validates = "writes";
+
+// Throw an error to refuse a write. next is what readers would see.
+export function validate(next, { action, previous, caller }) {
+  if (action === "delete") return;
   if (JSON.stringify(next).length > 10000) {
     throw new Error("the value is too large");
   }
@@ -56,7 +51,7 @@ export function savedDraft(bucket) {
 
 /**
  * @param {string} bucket
- * @param {Draft} draft
+ * @param {Draft | null} draft Null discards it.
  */
 export function saveDraft(bucket, draft) {
   session.keep(`script/${bucket}`, draft);
@@ -64,15 +59,16 @@ export function saveDraft(bucket, draft) {
 
 /**
  * @param {string} bucket
- * @param {string[]} values In base64. Those that are short JSON become the examples.
+ * @param {string[]} values In base64. The template names the fields of those that are JSON.
  * @returns {Draft}
  */
 export function resolverTemplate(bucket, values) {
-  const own = [...new Set(values.flatMap((value) => literalOf(value) ?? []))].slice(0, EXAMPLES_MAX);
-  const examples = (own.length > 0 ? own : DEFAULT_EXAMPLES).map((example) => `  ${example},\n`).join("");
-  const head =
-    "// Only values of the same shape as these are merged.\n// They become part of the plugin: remove private data.";
-  return { name: pluginName("merge", bucket), source: `${head}\nexport const examples = [\n${examples}];\n\n${MERGE}` };
+  const parsed = values
+    .map((value) => textOf(value) ?? "")
+    .filter(tokensOf)
+    .map((text) => JSON.parse(text));
+  const rule = ruleFor(parsed, 0) ?? ruleFor([DEFAULT_VALUE], 0);
+  return { name: pluginName("merge", bucket), source: `${MERGE_HEAD}export const merge = ${rule};\n` };
 }
 
 /**
@@ -94,20 +90,29 @@ function pluginName(prefix, bucket) {
 }
 
 /**
- * A JSON value as one line of JavaScript.
+ * The source of a rule that drops nothing from values like these. Undefined unless all are arrays, or all are objects.
  *
- * @param {string} base64
+ * @param {any[]} values
+ * @param {number} depth
+ * @returns {string | undefined}
  */
-function literalOf(base64) {
-  const text = textOf(base64);
-  if (text === undefined || text.length > EXAMPLE_CHARACTERS_MAX) return undefined;
-  return tokensOf(text)
-    ?.map((token, index, tokens) => {
-      if (token === "," || token === ":") return `${token} `;
-      if (/^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token))) return `${token}n`;
-      // Without the brackets, this field would set the object's prototype.
-      if (tokens[index + 1] === ":" && JSON.parse(token) === "__proto__") return `[${token}]`;
-      return visible(token);
-    })
-    .join("");
+function ruleFor(values, depth) {
+  const present = values.filter((value) => value !== null);
+  if (present.length === 0) return undefined;
+  if (present.every(Array.isArray)) return "union";
+  if (present.some((value) => typeof value !== "object" || Array.isArray(value))) return undefined;
+  if (depth === DEPTH_MAX) return "each(same)";
+  const indent = "  ".repeat(depth);
+  const fields = [...new Set(present.flatMap(Object.keys))].slice(0, FIELDS_MAX).map((name) => {
+    const inner = present.filter((value) => Object.hasOwn(value, name)).map((value) => value[name]);
+    return `${indent}  ${propertyName(name)}: ${ruleFor(inner, depth + 1) ?? "same"},\n`;
+  });
+  return `record({\n${fields.join("")}${indent}})`;
+}
+
+/** @param {string} name */
+function propertyName(name) {
+  // Without the brackets, this field would set the object's prototype.
+  if (name === "__proto__") return '["__proto__"]';
+  return /^[a-z_]\w*$/i.test(name) ? name : visible(JSON.stringify(name));
 }

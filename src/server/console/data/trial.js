@@ -15,7 +15,7 @@ import { call, PLUGIN_TIMEOUT_MS } from "./api.js";
 const KEYS_MAX = 20;
 /** A page may be empty while there are more. */
 const PAGES_MAX = 20;
-/** The keys whose values a template chooses its examples from. */
+/** The keys whose values a template takes its fields from. */
 const SAMPLE_KEYS = 4;
 const KEPT_PREFIX = "this resolver keeps the siblings too: ";
 

@@ -9,6 +9,7 @@ import { activate, policyText, rollBack, shadow, stopShadow, togglePause, upgrad
 import { LATENCY, REQUESTS, metricGaps, trafficCharts } from "../views/chart.js";
 import { h, patch } from "../views/dom.js";
 import { compact, count, duration, enumText, latency, plural, short, size } from "../views/format.js";
+import { bucketSources } from "../views/source.js";
 import {
   badge,
   button,
@@ -34,7 +35,10 @@ const REPORT_PAUSE_MS = 3_000;
 
 export function bucketPage({ bucket }, signal) {
   const render = () => (cluster.bucket(bucket) ? bucketView(cluster.bucket(bucket)) : missing("bucket", bucket));
-  return { title: bucket, content: [live(signal, render), shadowRegion(bucket, signal)] };
+  return {
+    title: bucket,
+    content: [live(signal, render), bucketSources(bucket, signal), shadowRegion(bucket, signal)],
+  };
 }
 
 function bucketView(described) {

@@ -1,4 +1,4 @@
-// One plugin: its law report, its versions, and its calls, fuel, failures and log on all nodes.
+// One plugin: its law report, its versions, its source, and its calls, fuel, failures and log on all nodes.
 
 import { visible } from "../data/bytes.js";
 import { cluster } from "../data/cluster.js";
@@ -8,6 +8,7 @@ import { chart, metricGaps } from "../views/chart.js";
 import { h, patch } from "../views/dom.js";
 import { compact, count, latency, names, short, size, time } from "../views/format.js";
 import { lawReport } from "../views/laws.js";
+import { pluginSource } from "../views/source.js";
 import {
   badge,
   bucketLink,
@@ -43,7 +44,11 @@ const FAILURE_NAMES = new Map([
 
 export function pluginPage({ digest }, signal) {
   const render = () => (cluster.plugin(digest) ? pluginView(cluster.plugin(digest)) : missing("plugin", digest));
-  return { title: pluginName(digest), content: [live(signal, render), usageRegion(digest, signal)] };
+  const traffic = () => cluster.plugin(digest) && [charts(digest), metricGaps()];
+  return {
+    title: pluginName(digest),
+    content: [live(signal, render), pluginSource(digest, signal), live(signal, traffic), usageRegion(digest, signal)],
+  };
 }
 
 function pluginView({ plugin, buckets, is_quarantined }) {
@@ -75,8 +80,6 @@ function pluginView({ plugin, buckets, is_quarantined }) {
       card("Law report", lawReport(plugin)),
       h("div", { class: "stack" }, card("About", about), versionsCard(plugin.name)),
     ),
-    charts(digest),
-    metricGaps(),
   ];
 }
 

@@ -6,11 +6,13 @@ import { call, PLUGIN_TIMEOUT_MS, uploadScript } from "../data/api.js";
 import { keyOfText } from "../data/bytes.js";
 import { cluster } from "../data/cluster.js";
 import { resolverTemplate, savedDraft, saveDraft, validatorTemplate } from "../data/script-draft.js";
+import { activeScripts, scriptSource } from "../data/script-source.js";
 import { sampleValues, tryResolver } from "../data/trial.js";
-import { announce, form } from "../views/actions.js";
+import { announce, confirm, form } from "../views/actions.js";
 import { activate } from "../views/bindings.js";
 import { h, patch } from "../views/dom.js";
 import { uploadReport } from "../views/laws.js";
+import { lineNumbers } from "../views/source.js";
 import { mergesView, verdictsView } from "../views/trial.js";
 import {
   address,
@@ -20,6 +22,7 @@ import {
   field,
   heading,
   hint,
+  live,
   missingPage,
   notice,
   pluginLink,
@@ -30,20 +33,24 @@ import {
 
 /** @typedef {import("../data/script-draft.js").Draft} Draft */
 /** @typedef {{ digest: string, is_resolver: boolean, is_validator: boolean }} Plugin */
+/** @typedef {{ label: string, digest?: string, load: () => Promise<Draft | undefined> }} Origin What a draft can start from. */
 
 const ROWS_MIN = 12;
 
 /**
- * @param {{ bucket: string, key?: string }} params The conflict of `key` is tried first.
+ * @param {{ bucket: string, key?: string, edit?: string }} params The conflict of `key` is tried first. `edit` is the digest of
+ * the active script to open.
  * @param {AbortSignal} signal
  */
-export function scriptPage({ bucket, key }, signal) {
+export function scriptPage({ bucket, key, edit }, signal) {
   if (!cluster.bucket(bucket)) return missingPage("bucket", bucket);
   const firstKey = key && keyOfText(key);
   const editor = h("div", { class: "stack" }, hint("Loading…"));
   const activation = h("div", { class: "stack" });
   const report = h("div", { class: "stack" }, hint("Try the script to test it against the laws of merging."));
   const trials = h("div", { class: "stack" });
+  const draftNotice = notice("info", "This is your earlier draft.", "It may differ from what the bucket runs.");
+  let loads = 0;
   /** @type {Draft} */
   let draft;
   /** @type {Draft & { plugin: Plugin } | undefined} */
@@ -51,6 +58,11 @@ export function scriptPage({ bucket, key }, signal) {
 
   function showActivation() {
     const isCurrent = tried?.name === draft?.name && tried?.source === draft?.source;
+    // A draft that is kept after its activation would hide later versions.
+    if (isCurrent && activeScripts(bucket).some(({ digest }) => digest === tried?.plugin.digest)) {
+      saveDraft(bucket, null);
+      draftNotice.remove();
+    }
     patch(activation, tried && (isCurrent ? activationView(bucket, tried.plugin) : editedNotice()));
   }
 
@@ -73,38 +85,107 @@ export function scriptPage({ bucket, key }, signal) {
     announce(`The results of ${pluginName(pushed.plugin.digest)} are ready.`);
   }
 
-  firstDraft(bucket, firstKey, signal).then((first) => {
+  /** @param {Draft} first */
+  function showEditor(first) {
     draft = first;
     const fields = draftFields(first, (edited) => {
       draft = edited;
-      showActivation();
       saveDraft(bucket, edited);
+      showActivation();
     });
     editor.replaceChildren(form({ fields, submit: "Try the script", busy: "Checking…", buttons: [], run }));
-  });
+    showActivation();
+  }
+
+  /** @param {Origin[]} origins */
+  async function open(origins) {
+    const load = ++loads;
+    const first = await firstDraft(origins);
+    if (load !== loads || signal.aborted) return;
+    saveDraft(bucket, null);
+    showEditor(first);
+  }
+
+  /** @param {Origin[]} origins */
+  function startFrom(origins) {
+    if (!savedDraft(bucket)) return open(origins).catch((problem) => editor.replaceChildren(problemNotice(problem)));
+    confirm({
+      title: "Discard your draft?",
+      fields: hint("The text in the editor is replaced."),
+      submit: "Discard",
+      kind: "danger",
+      run: () => open(origins).then(() => "The draft is discarded."),
+    });
+  }
+
+  function originButtons() {
+    const origins = originsOf(bucket, firstKey, signal);
+    return row(
+      hint("Start from"),
+      origins.map((origin) => button(origin.label, () => startFrom([origin]))),
+    );
+  }
+
+  const saved = savedDraft(bucket);
+  if (saved) {
+    showEditor(saved);
+    editor.prepend(draftNotice);
+  } else {
+    const origins = originsOf(bucket, firstKey, signal);
+    // Someone who comes from a conflict wants a resolver, not the bucket's validator.
+    const fitting = origins.filter(({ digest }) => !key || !digest || cluster.plugin(digest).plugin.is_resolver);
+    startFrom([...origins.filter(({ digest }) => edit && digest === edit), ...fitting]);
+  }
   cluster.subscribe(signal, showActivation);
   return {
     title: `Script for ${bucket}`,
     content: [
       heading("Write a script", ["Trying it changes nothing in the bucket ", bucketLink(bucket), "."]),
-      h("div", { class: "workbench" }, card("Script", editor), card("Law report", report, activation)),
+      h(
+        "div",
+        { class: "workbench" },
+        card("Script", live(signal, originButtons), editor),
+        card("Law report", report, activation),
+      ),
       trials,
     ],
   };
 }
 
 /**
+ * The bucket's active scripts, and then the templates.
+ *
  * @param {string} bucket
  * @param {string | undefined} firstKey
  * @param {AbortSignal} signal
- * @returns {Promise<Draft>}
+ * @returns {Origin[]}
  */
-async function firstDraft(bucket, firstKey, signal) {
-  const saved = savedDraft(bucket);
-  if (saved) return saved;
-  if (cluster.bucket(bucket).properties.type) return validatorTemplate(bucket);
-  // A user who cannot read the bucket can still write a script.
-  return resolverTemplate(bucket, await sampleValues(bucket, firstKey, signal).catch(() => []));
+function originsOf(bucket, firstKey, signal) {
+  const scripts = activeScripts(bucket).map(({ digest, name }) => ({
+    label: pluginName(digest),
+    digest,
+    load: () => scriptSource(digest, [bucket]).then((source) => (source ? { name, source } : undefined)),
+  }));
+  const resolver = {
+    label: "Merge template",
+    // A user who cannot read the bucket can still write a script.
+    load: async () => resolverTemplate(bucket, await sampleValues(bucket, firstKey, signal).catch(() => [])),
+  };
+  const validator = { label: "Validator template", load: async () => validatorTemplate(bucket) };
+  return cluster.bucket(bucket)?.properties.type ? [...scripts, validator] : [...scripts, resolver, validator];
+}
+
+/**
+ * Fails if a script cannot be downloaded, because a template in its place could be taken for the active rule.
+ *
+ * @param {Origin[]} origins
+ */
+async function firstDraft(origins) {
+  for (const { load } of origins) {
+    const draft = await load();
+    if (draft) return draft;
+  }
+  throw new Error("this plugin is compiled, so it has no source to edit");
 }
 
 /**
@@ -126,7 +207,7 @@ function draftFields(first, onEdit) {
     const length = source.value.split("\n").length;
     // One more row leaves room for a horizontal scroll bar.
     source.rows = Math.max(ROWS_MIN, length + 1);
-    numbers.textContent = Array.from({ length }, (_, index) => index + 1).join("\n");
+    numbers.textContent = lineNumbers(source.value);
   }
   numberLines();
   return [

@@ -4,7 +4,7 @@
 
 import { cluster } from "../data/cluster.js";
 import { h } from "./dom.js";
-import { button, problemNotice, row } from "./widgets.js";
+import { button, message, notice, problemNotice, row } from "./widgets.js";
 
 const ANNOUNCEMENT_MS = 6_000;
 let announcementTimer;
@@ -15,6 +15,17 @@ export function announce(text) {
   region.replaceChildren(h("p", {}, text));
   clearTimeout(announcementTimer);
   announcementTimer = setTimeout(() => region.replaceChildren(), ANNOUNCEMENT_MS);
+}
+
+/**
+ * Shows the warnings of a change until they are dismissed, or until the next change. They outlast its dialog and its page.
+ *
+ * @param {string[]} warnings
+ */
+export function showWarnings(warnings) {
+  const region = document.getElementById("warnings");
+  region.replaceChildren(...warnings.map((warning) => notice("warn", "Warning:", message(warning))));
+  if (warnings.length > 0) region.append(row(button("Dismiss", () => region.replaceChildren())));
 }
 
 /** `run` gets the values of the named controls in `fields`. `busy` is the text of the button meanwhile. */

@@ -14,6 +14,10 @@ const STEPS = [
 /** The parts of a finding that has a counterexample. A finding of another form is shown whole. Those that 0.1.0 stored say "mend". */
 const COUNTEREXAMPLE =
   /^(.*?)\. Siblings: (.*?)(?:; expected: (.*))?; got: (.*) \(from (.*?)\)\. Its author should (?:fix|mend) it: (.*)$/s;
+/** The same for a script, whose finding has calls of `merge`. */
+const SCRIPT_COUNTEREXAMPLE = /^(not .*?)\. With (a = .*?): (merge\(.*?)(?:\. To fix it, (.*))?$/s;
+/** Marks the warnings among the remarks on a push. */
+const WARNING = "warning: ";
 
 export function lawReport({ law_check, laws }) {
   if (!law_check) return hint("This plugin has no law check: only resolvers are graded.");
@@ -41,7 +45,11 @@ export function uploadReport({ plugin, evidence, coverage, remarks }) {
     h("a", { download: file_name, href: `data:application/json,${encodeURIComponent(json)}` }, file_name);
   return [
     lawReport(plugin),
-    remarks.map((remark) => hint(message(remark))),
+    remarks.map((remark) =>
+      remark.startsWith(WARNING)
+        ? notice("warn", "Warning:", message(remark.slice(WARNING.length)))
+        : hint(message(remark)),
+    ),
     coverage && hint(`Search coverage: ${coverage}.`),
     evidence.length > 0 && [
       hint("Save the counterexamples for ", code("rejoin plugin replay"), ":"),
@@ -51,8 +59,28 @@ export function uploadReport({ plugin, evidence, coverage, remarks }) {
 }
 
 function findingView(finding) {
-  const [, law, siblings, expected, got, origin, fix] = COUNTEREXAMPLE.exec(finding) ?? [];
+  const { law, example } = scriptCounterexample(finding) ?? counterexample(finding) ?? {};
   if (!law) return notice("warn", "Finding:", message(finding));
+  return notice("warn", "Counterexample.", "It is ", message(law), ".", facts(example));
+}
+
+/** @param {string} finding */
+function scriptCounterexample(finding) {
+  const [, law, values, calls, fix] = SCRIPT_COUNTEREXAMPLE.exec(finding) ?? [];
+  if (!law) return undefined;
+  const lines = (text, separator) => text.split(separator).map((line) => h("div", {}, code(line)));
+  const example = [
+    ["Values", lines(values, /(?:,| and) (?=[a-z]+ = )/)],
+    ["Results", lines(calls, /, but (?=merge\()/)],
+    fix && ["Fix", message(fix)],
+  ];
+  return { law, example };
+}
+
+/** @param {string} finding */
+function counterexample(finding) {
+  const [, law, siblings, expected, got, origin, fix] = COUNTEREXAMPLE.exec(finding) ?? [];
+  if (!law) return undefined;
   const example = [
     ["Siblings", code(siblings)],
     expected && ["Expected", code(expected)],
@@ -60,5 +88,5 @@ function findingView(finding) {
     ["Found in", message(origin)],
     ["Fix", message(fix)],
   ];
-  return notice("warn", "Counterexample.", "It is ", message(law), ".", facts(example));
+  return { law, example };
 }
