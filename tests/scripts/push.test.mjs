@@ -59,6 +59,7 @@ test("misused module is refused with the remedy", () => {
   const type = "export const operations = [1, 2]; export const apply = (state, n) => ({ best: n, by: n });";
   for (const [source, reason] of [
     [ruled("record({ a: newest })"), /needs its arguments: newest.*rule.js:2/],
+    [ruled("record({ a: (a, b, was) => (a === was ? b : a) })", "export const examples = [{ a: 1 }];"), /for .a is not the ancestor itself/],
     [ruled("newest"), /needs its arguments/],
     [ruled("record({ a: union() })"), /without parentheses.*rule.js:2/],
     [ruled("record({ a: { b: max } })"), /write record/],
@@ -101,6 +102,9 @@ test("script gets the ancestor however it asks, and is searched with one", () =>
   }
   const summing = push(`${examples} export const merge = (a, b, { ancestor }) => (ancestor ? a + b - ancestor : Math.max(a, b));`, 50);
   assert.equal(summing.extras("script-ancestor").length, 1);
+  assert.deepEqual(push(ruled("(a, b, call) => max(a, b, call)", examples)).extras("three-way"), []);
+  const tooDeep = JSON.parse(`${"[".repeat(200)}${"]".repeat(200)}`);
+  assert.deepEqual(push(ruled("record({ n: max }, edited)")).merge([{ n: 1 }, { n: 2 }], tooDeep), { n: 2 });
   assert.deepEqual(push(ruled("record({ ancestor: max })")).extras("three-way"), []);
   assert.match(push(`${examples} ${pick} export const merge = (a, b, base) => pick(a, b, base);`).warnings, /not the ancestor itself/);
   assert.match(push(ruled("(a, b) => edited(a, b)", examples)).warnings, /`edited` gets no ancestor/);
@@ -117,6 +121,8 @@ test("old formats pass through upgrade before merge, apply and view", () => {
   assert.deepEqual(merge([{ high: 1 }, { high: 5, low: 4 }]), { high: 5, low: 1 });
   assert.deepEqual(apply({ high: 1 }, 7), { high: 7, low: 1 });
   assert.deepEqual(view({ high: 1 }), { high: 1, low: 1 });
+  const partial = "export const operations = [1]; export const apply = (_, n) => ({ n }); export const upgrade = (s) => (s.v ? s : { v: 2, n: s.n * 100 });";
+  assert.match(push(ruled("each(max)", partial)).warnings, /takes the new state \{"n":1\} for an old one/);
   const own = push("export const examples = [1]; export const upgrade = (n) => -n; export const merge = (a, b) => (upgrade(a) < upgrade(b) ? a : b);");
   assert.equal(own.merge([1, 2]), 2);
   assert.match(own.warnings, /`upgrade` is not applied/);
@@ -142,6 +148,7 @@ test("validator's level follows what it uses, not the words in it", () => {
     ["views", "next, call", "check(next, call);", "function check(next, { key }) { if (next.id !== key) throw 1; }"],
     ["writes", "next, write, old = write.previous", "if (old) throw 1;"],
     ["writes", "next, write", "const { caller } = write; if (!caller) throw 1;"],
+    ["writes", "next, write", "console.log(write, JSON.stringify(write), { ...write }.caller);"],
     ["writes", "next, c", "if (c.previous?.all?.some((c) => c.locked)) throw 1;"],
     ["writes", "next", "if (arguments[1].previous) throw 1;"],
     ["writes", "next", "if (next === undefined) throw 1;", 'export const validates = "writes";'],
@@ -156,6 +163,10 @@ test("validator's slip is refused at the push, or named in a warning", () => {
     [/has 3 parameters/, "newDoc, oldDoc, userCtx", "if (oldDoc && oldDoc.owner !== userCtx.name) throw 1;"],
     [/reads `owner`/, "newDoc, oldDoc", "if (newDoc.x && oldDoc.owner) throw 1;"],
     [/reads `prev`/, "next, { prev }", "if (prev) throw 1;"],
+    [/reads `old`/, "next, { old = {} }", "if (old.locked) throw 1;"],
+    [/reads `owner`/, "doc, last", 'if ("owner" in last) throw 1;'],
+    [/never "DELETE"/, "next, { action }", 'if (action === "DELETE") throw 1;'],
+    [/never "update"/, "next, write", 'switch (write.action) { case "update": throw 1; }'],
     [/as a number/, "next, last", "if (next < last) throw 1;"],
     [/only with `export const validates = "writes"`/, "next, { previous }", "if (previous) throw 1;", VIEWS],
     [/must be "views" or "writes"/, "next", "", 'export const validates = "write";'],
@@ -164,6 +175,9 @@ test("validator's slip is refused at the push, or named in a warning", () => {
   }
   for (const [reason, ...parts] of [
     [/reads `most`/, "next, { most = 3 }", "if (next > most) throw 1;"],
+    [/reads `old`/, "next, write", "if (write.previous ?? write.old) throw 1;"],
+    [/never "create"/, "next, { action }", 'if (["put", "create"].includes(action)) throw 1;'],
+    [/sees deletes only with/, "next", "if (!next || next._deleted) throw 1;"],
     [/deletes will be refused/, "next, { previous }", "if (next.n < previous?.n) throw 1;"],
     [/sees deletes only with/, "next", "if (next === undefined) throw 1;"],
     [/`validates` has no effect/, "next", "", 'const validates = "writes";'],

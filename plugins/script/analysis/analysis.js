@@ -7,18 +7,17 @@ import { prepare } from "../runtime/environment.js";
 import { native } from "../runtime/native.js";
 import { exactNumber } from "../runtime/numbers.js";
 import { Script } from "../runtime/script.js";
-import { CALL_PARTS, PROBED } from "../runtime/write.js";
+import { ancestorUse } from "./ancestor.js";
 import { fixturesOf, mergingValues } from "./cases.js";
 import { checkedFunctions, EXAMPLES_MAX, ignoredNames, texts } from "./exports.js";
 import { Place } from "./generator.js";
 import { examineGlobals } from "./globals.js";
 import { declaredShape, inferredShape } from "./inference.js";
-import { Parameters } from "./parameters.js";
 import { Site } from "./rule-shape.js";
 import { RulePlace } from "./rule-values.js";
 import { Search } from "./search.js";
 import { chooseSight } from "./sight.js";
-import { forbiddenImport, importsRules, lineOf, vocabularyOf } from "./source.js";
+import { forbiddenImport, lineOf, vocabularyOf } from "./source.js";
 import { suggestedRule } from "./suggestion.js";
 import { reads, tokenize } from "./tokens.js";
 import { CALL, explainLimits, mergedExamples, reachedStates, upgraded } from "./trials.js";
@@ -101,7 +100,9 @@ class Analysis {
     if (domain.isDeclared) domain.values = declaredShape(module.shape);
     this.values = this.typicalValues().map(parse);
     this.site = script.rule && new Site(script.rule, this.values);
-    this.isThreeWay = Boolean(module.merge) && this.usesAncestor();
+    const ancestor = ancestorUse(script, this.site, tokens);
+    this.isThreeWay = ancestor.isThreeWay;
+    this.warnings.push(...ancestor.warnings);
     this.searcher = new Search(script, this.inferShapes(), this.vocabulary, this.isThreeWay);
   }
 
@@ -120,31 +121,11 @@ class Analysis {
     if (plan.domain.upgrades && current.every((value) => examples.includes(value))) {
       this.warnings.push("`upgrade` changes none of the examples, so it is untested; add a value of the old format to `examples`");
     }
-    if (apply) examples.push(...reachedStates(script, plan.operations));
+    const states = apply ? reachedStates(script, plan.operations) : [];
+    const stale = states.find((state) => upgraded(script, [state])[0] !== state);
+    if (stale) this.warnings.push(`\`upgrade\` takes the new state ${stale} for an old one, and changes it; let \`apply\` return the current format`);
+    examples.push(...states);
     return upgraded(script, [...examples, ...(merge ? mergedExamples(script, examples) : [])]);
-  }
-
-  /** @returns {boolean} */
-  usesAncestor() {
-    const { site, script, tokens } = this;
-    const isNamed = tokens.some(({ text }) => text === "ancestor" || (text === "edited" && importsRules(tokens)));
-    if (site) return site.has("edited") || (site.has("own") && isNamed && !script.module.apply);
-    const parameters = new Parameters(script.module.merge);
-    const { needed, optional, escapes } = parameters.use(2);
-    const parts = [...needed, ...optional];
-    const unknown = parts.find((name) => name !== "ancestor" && !CALL_PARTS.includes(name) && !PROBED.includes(name));
-    const uses = parts.includes("ancestor") || (escapes && isNamed);
-    const place = `(${file}:${lineOf(tokens, "merge")})`;
-    const signature = "merge(a, b, { ancestor, key, params })";
-    if (unknown) {
-      this.warnings.push(`\`merge\` reads \`${unknown}\`, which its third argument does not have; it is called as ${signature} ${place}`);
-    } else if (parameters.seemsOlderValue(2)) {
-      this.warnings.push(`the third argument of \`merge\` is not the ancestor itself; it is called as ${signature} ${place}`);
-    } else if (!uses && importsRules(tokens) && tokens.some((_, index) => reads(tokens, index, "edited"))) {
-      this.warnings.push(`\`edited\` gets no ancestor; pass the third argument of \`merge\` on to the rule ${place}`);
-    }
-    if (uses && script.module.apply) this.warnings.push(`the \`merge\` of a data type gets no ancestor ${place}`);
-    return uses && !script.module.apply;
   }
 
   /** @returns {(Place | RulePlace)[]} Where the search draws its values from. */

@@ -13,12 +13,20 @@ import { closing, reads, tokenize } from "./tokens.js";
  * @property {boolean} mayBeUndefined Whether the function compares the parameter with `undefined`.
  */
 
+/** Names that people give to an earlier value. */
+export const OLDER_VALUE = /^(ancestor|base|before|current|existing|old|orig|original|parent|prev|previous|saved|stored)(_?(doc|document|value|state))?$/i;
+
 export class Parameters {
   /** @param {Function} code */
   constructor(code) {
     const tokens = tokenize(String(code));
     const opening = tokens.findIndex((_, index) => reads(tokens, index, "("));
     this.tokens = tokens;
+    /** @type {Map<string, number[]>} Where each name stands. */
+    this.names = new Map();
+    tokens.forEach(({ kind, text }, index) => {
+      if (kind === "name" && !this.names.get(text)?.push(index)) this.names.set(text, [index]);
+    });
     /** The first token of each parameter. */
     this.starts = reads(tokens, 1, "=", ">") ? [0] : items(tokens, opening);
     const isBound = reads(tokens, tokens.length - 6, "{", "[", "native", "code", "]", "}");
@@ -44,14 +52,17 @@ export class Parameters {
   }
 
   /**
-   * Whether a parameter is used as a whole, and is named like an earlier value.
+   * Whether a parameter is used as a whole, and is compared or named like an earlier value.
    * @param {number} position
    * @returns {boolean}
    */
   seemsOlderValue(position) {
     const { needed, escapes } = this.use(position);
     const name = this.tokens[this.starts[position] ?? -1]?.text ?? "";
-    return escapes && !needed.length && /^(ancestor|base|before|current|existing|old|orig|parent|prev|stored)/.test(name);
+    const { tokens } = this;
+    const isWhole = (/** @type {number} */ index) => ![["."], ["["], ["?", "."]].some((marks) => reads(tokens, index + 1, ...marks));
+    const isCompared = this.mentions(name).some((index) => reads(tokens, index - 2, "=", "=") && isWhole(index));
+    return escapes && !needed.length && (isCompared || OLDER_VALUE.test(name));
   }
 
   /**
@@ -105,7 +116,7 @@ export class Parameters {
   mentions(name) {
     const { tokens } = this;
     const isKey = (/** @type {number} */ index) => reads(tokens, index - 1, "{", name, ":") || reads(tokens, index - 1, ",", name, ":");
-    return [...tokens.keys()].filter((index) => reads(tokens, index, name) && !reads(tokens, index - 1, ".") && !isKey(index));
+    return (this.names.get(name) ?? []).filter((index) => !reads(tokens, index - 1, ".") && !isKey(index));
   }
 }
 

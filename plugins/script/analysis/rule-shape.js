@@ -44,6 +44,11 @@ export class Site {
     return this.rule.kind === kind || Boolean(this.inner?.has(kind)) || this.fields.some(([, field]) => field.has(kind));
   }
 
+  /** @returns {Site[]} Those that have a function of the user's. */
+  ownSites() {
+    return this.rule.own ? [this] : [this.inner, ...this.fields.map(([, field]) => field)].flatMap((site) => site?.ownSites() ?? []);
+  }
+
   /**
    * @param {Vocabulary} vocabulary
    * @returns {Shape}

@@ -17,6 +17,8 @@ const TIMES = [
   ["2026-01-15T12:00:00Z", "2026-01-15 10:00:00-05:00", "2026-01-15T15:00:00.000Z"],
 ];
 const NAMES = ["a", "b"];
+/** Of a wide record about so many fields are drawn, so that a sample stays within the fuel of a call. */
+const FIELDS_USUAL = 5;
 
 /** What `Place` is for a shape. */
 export class RulePlace {
@@ -87,8 +89,11 @@ export class RulePlace {
     const usual = inner?.site.rule.kind === "same" && fields.length ? [] : NAMES;
     const others = (site.otherNames.length ? site.otherNames.slice(0, 3) : usual).filter((name) => !site.rule.fields?.has(name));
     const all = [...others.map((name) => /** @type {[string, RulePlace]} */ ([name, inner])), ...fields];
-    // The search's fuel goes to the user's own functions.
-    const isDrawn = (/** @type {RulePlace} */ place) => (this.leadsToOwn && !place.leadsToOwn ? generator.oneIn(8) : !generator.oneIn(6));
+    const isDrawn = (/** @type {RulePlace} */ place) => {
+      if (place.leadsToOwn) return !generator.oneIn(6);
+      // The search's fuel goes to the user's own functions.
+      return generator.below(Math.max(all.length, FIELDS_USUAL + 1)) < (this.leadsToOwn ? 1 : FIELDS_USUAL);
+    };
     return Object.fromEntries(all.filter(([, place]) => isDrawn(place)).map(([name, place]) => [name, place.draw(generator)]));
   }
 }

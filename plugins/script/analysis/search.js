@@ -15,7 +15,7 @@ const SEEDS_MAX = 4;
 const SEED_BYTES_MAX = 400;
 /** Values are drawn this often for the samples of a rule, and each sample has at most so many characters. */
 const SAMPLE_DRAWS_MAX = 64;
-const SAMPLE_LENGTH_MAX = 16 * 1024;
+const SAMPLE_LENGTH_MAX = 6 * 1024;
 /** Cases with unusual numbers at one place, and the places that get them. */
 const PROBES = 32;
 const PROBED_PLACES_MAX = 12;

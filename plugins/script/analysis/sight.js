@@ -4,11 +4,14 @@
 
 import { native } from "../runtime/native.js";
 import { CALL_PARTS, missingPart, PROBED, SIGNATURE, Slip, WRITE_PARTS } from "../runtime/write.js";
-import { Parameters } from "./parameters.js";
+import { OLDER_VALUE, Parameters } from "./parameters.js";
 import { lineOf } from "./source.js";
+import { closing, reads } from "./tokens.js";
 import { CALL } from "./trials.js";
 
 /** @typedef {import("../runtime/script.js").Script} Script */
+
+const ACTIONS = ["put", "delete", "apply", "merge", "check"];
 
 /**
  * Sets the sight of the script's domain. Throws if the validator cannot work.
@@ -25,15 +28,19 @@ export function chooseSight(script, tokens, examples) {
   const isKnown = (/** @type {string} */ name) => [CALL_PARTS, WRITE_PARTS, PROBED].some((names) => names.includes(name));
   const asked = [...write.needed, ...write.optional].find((name) => WRITE_PARTS.includes(name));
   const warnings = checkedPositions(parameters, place);
-  const missing = write.needed.find((name) => !isKnown(name)) ?? (declared === "views" && asked);
+  const unknown = [...write.needed, ...write.optional].filter((name) => !isKnown(name));
+  const isVital = (/** @type {string} */ name) =>
+    write.needed.includes(name) ? !isAlternative(parameters, name) : OLDER_VALUE.test(name) && parameters.mentions(name).length > 1;
+  const missing = unknown.find(isVital) ?? (declared === "views" && asked);
   if (missing) throw `${missingPart(missing)} ${place}`;
 
   const { sight } = script.domain;
-  sight.optional = write.optional.filter((name) => !isKnown(name));
+  sight.optional = unknown;
   sight.isDeclared = Boolean(declared);
   const mayReadMore = write.escapes || [...write.needed, ...write.optional].some((name) => !CALL_PARTS.includes(name));
   sight.level = declared ?? (mayReadMore ? "writes" : "views");
   warnings.push(...sight.optional.map((name) => `${missingPart(name)} ${place}`));
+  if (write.needed.includes("action") && !parameters.use(0).needed.includes("action")) warnings.push(...checkedActions(parameters, place));
 
   const values = examples.length ? examples.slice(0, 3) : ["{}"];
   const onPut = values.map((value) => errorOf(script, value, "put", value));
@@ -44,8 +51,8 @@ export function chooseSight(script, tokens, examples) {
     sight.level = "views";
   } else if (lacksNext) {
     warnings.push(`deletes will be refused, because \`next\` is undefined for them: ${script.explain(onDelete)}; test for \`action === "delete"\``);
-  } else if (sight.level === "views" && parameters.use(0).mayBeUndefined) {
-    warnings.push(`\`validate\` tests for undefined, but sees deletes only with \`export const validates = "writes"\` ${place}`);
+  } else if (sight.level === "views" && !declared && (parameters.use(0).mayBeUndefined || /delet/i.test(String(script.module.validate)))) {
+    warnings.push(`\`validate\` sees deletes only with \`export const validates = "writes"\` ${place}`);
   }
   return warnings;
 }
@@ -83,6 +90,43 @@ function checkedPositions(parameters, place) {
     if (!hasDefault && parameters.mentions("validate").length < 2) throw problem;
     if (!parameters.use(1).needed.length) warnings.push(problem);
   }
+  return warnings;
+}
+
+/**
+ * Whether a name stands beside a real part of the write, as in `write.previous ?? write.old`.
+ * @param {Parameters} parameters
+ * @param {string} name
+ * @returns {boolean}
+ */
+function isAlternative({ tokens }, name) {
+  const code = ` ${tokens.map(({ text }) => text).join(" ")} `.replace(/ \? \? (\S+ \. )?/g, " ?? ");
+  return WRITE_PARTS.some((part) => code.includes(` ${part} ?? ${name} `) || code.includes(` ${name} ?? ${part} `));
+}
+
+/**
+ * Finds strings that `action` is compared with, and never equals. Throws if the validator names no real action either.
+ * @param {Parameters} parameters
+ * @param {string} place
+ * @returns {string[]} Warnings.
+ */
+function checkedActions({ tokens, starts }, place) {
+  const write = tokens[starts[1] ?? 0]?.text ?? "";
+  const compared = tokens.flatMap((_, index) => {
+    const first = reads(tokens, index - 2, write, ".") ? index - 2 : index;
+    if (!reads(tokens, index, "action") || reads(tokens, first - 1, ".") || reads(tokens, first - 1, "typeof")) return [];
+    if (reads(tokens, first - 2, "switch", "(")) {
+      return tokens.slice(index, closing(tokens, index + 2)).filter((_, offset) => reads(tokens, index + offset - 1, "case"));
+    }
+    if (reads(tokens, first - 4, "]", ".", "includes", "(")) {
+      return tokens.slice(tokens.findLastIndex((_, at) => at < first && reads(tokens, at, "[")), first);
+    }
+    return reads(tokens, index + 2, "=") ? tokens.slice(index + 3, index + 5) : [];
+  });
+  const names = compared.filter(({ kind, text }) => kind === "string" && text).map(({ text }) => text);
+  const warnings = names.filter((name) => !ACTIONS.includes(name)).map((name) => `\`action\` is never "${name}"; it is one of ${ACTIONS.join(", ")} ${place}`);
+  const isDataToo = tokens.some((_, index) => reads(tokens, index, ".", "action") && !reads(tokens, index - 1, write));
+  if (warnings.length && warnings.length === names.length && !isDataToo) throw warnings[0];
   return warnings;
 }
 

@@ -16,6 +16,7 @@ import { closing, reads } from "./tokens.js";
  */
 
 const DATA_EXPORTS = ["examples", "operations", "shape", "operationShape"];
+const IMPORT_WORDS = ["import", "from", "module", "require"];
 const IMPORT_ADVICE = 'write `import { record } from "rejoin"`, and for packages, see `rejoin plugin new --lang js`';
 const TYPE_NAMES = ["string", "number", "object", "boolean", "undefined", "bigint", "function"];
 /** Longer strings are messages. */
@@ -27,7 +28,7 @@ const WORD_MAX = 40;
  */
 export function forbiddenImport(tokens) {
   for (const [index, { kind, text, line }] of tokens.entries()) {
-    if (kind !== "name" || (reads(tokens, index - 1, ".") && !reads(tokens, index - 2, "globalThis"))) continue;
+    if (kind !== "name" || !IMPORT_WORDS.includes(text) || (reads(tokens, index - 1, ".") && !reads(tokens, index - 2, "globalThis"))) continue;
     const isImport = text === "import" && !reads(tokens, index + 1, ":");
     const isReexport = text === "from" && tokens[index + 1]?.kind === "string" && /^[}*]$/.test(tokens[index - 1]?.text ?? "");
     const problem = (isImport || isReexport) && importProblem(tokens, index);
@@ -35,7 +36,7 @@ export function forbiddenImport(tokens) {
     if (reads(tokens, index, "module", ".", "exports")) {
       return { line, problem: "a script cannot use `module.exports`; write `export function merge(a, b) {…}`" };
     }
-    const isDefined = tokens.some((_, at) => text === "require" && /^(function|const|let)$/.test(tokens[at]?.text ?? "") && reads(tokens, at + 1, text));
+    const isDefined = text === "require" && tokens.some((_, at) => /^(function|const|let)$/.test(tokens[at]?.text ?? "") && reads(tokens, at + 1, text));
     if (reads(tokens, index, "require", "(") && !isDefined) {
       return { line, problem: `a script cannot use \`require\`; ${IMPORT_ADVICE}` };
     }
@@ -44,10 +45,24 @@ export function forbiddenImport(tokens) {
 }
 
 /**
+ * Whether a script does more with a rule of the module than import it.
+ * @param {Token[]} tokens
+ * @param {string} name
+ * @returns {boolean}
+ */
+export function usesRule(tokens, name) {
+  const namespace = tokens.find((_, index) => reads(tokens, index - 3, "import", "*", "as"))?.text ?? "";
+  const mentions = [...tokens.keys()].filter((index) => reads(tokens, index, name));
+  const isQualified = (/** @type {number} */ index) => reads(tokens, index - 2, namespace, ".") || reads(tokens, index + 1, "as");
+  const isPlain = (/** @type {number} */ index) => !reads(tokens, index - 1, ".") && (!reads(tokens, index + 1, ":") || reads(tokens, index - 1, "?"));
+  return importsRules(tokens) && (mentions.some(isQualified) || mentions.filter(isPlain).length > 1);
+}
+
+/**
  * @param {Token[]} tokens
  * @returns {boolean}
  */
-export function importsRules(tokens) {
+function importsRules(tokens) {
   return tokens.some(({ kind, text }, index) => kind === "string" && text === "rejoin" && reads(tokens, index - 1, "from"));
 }
 
@@ -72,7 +87,7 @@ function importProblem(tokens, start) {
  */
 export function lineOf(tokens, name) {
   const declares = (/** @type {number} */ index) => ["function", "const", "let", "as"].some((word) => reads(tokens, index, word, name));
-  return tokens.find((_, index) => declares(index))?.line ?? 1;
+  return tokens.find((_, index) => tokens[index + 1]?.text === name && declares(index))?.line ?? 1;
 }
 
 /**
@@ -90,7 +105,7 @@ export function vocabularyOf(all) {
   const open = [];
   for (const [index, { kind, text }] of tokens.entries()) {
     const inner = open.at(-1);
-    const isItem = ["{", "[", ","].some((mark) => reads(tokens, index - 1, mark)) && /^[:,}\]=]$/.test(tokens[index + 1]?.text ?? "");
+    const isItem = kind !== "mark" && ["{", "[", ","].some((mark) => reads(tokens, index - 1, mark)) && /^[:,}\]=]$/.test(tokens[index + 1]?.text ?? "");
     if (kind === "mark" && "([{".includes(text)) {
       open.push({ mark: text, list: [] });
     } else if (kind === "mark" && ")]}".includes(text)) {
@@ -121,7 +136,8 @@ export function vocabularyOf(all) {
 function withoutData(tokens) {
   const kept = [];
   for (let index = 0; index < tokens.length; index++) {
-    const isData = DATA_EXPORTS.some((name) => reads(tokens, index, name, "=", "[") || reads(tokens, index, name, "=", "{"));
+    const name = tokens[index]?.text ?? "";
+    const isData = DATA_EXPORTS.includes(name) && (reads(tokens, index, name, "=", "[") || reads(tokens, index, name, "=", "{"));
     if (isData || reads(tokens, index - 2, "export", "const", "cases", "=", "[", "{")) index = closing(tokens, index + 2);
     else if (reads(tokens, index, "import", "{")) index = closing(tokens, index + 1) + 2;
     else kept.push(/** @type {Token} */ (tokens[index]));

@@ -37,8 +37,14 @@ export function tokenize(source) {
     return match;
   };
   while (at < source.length) {
+    const first = source[at] ?? "";
+    // Most tokens are these, and a pattern costs far more.
+    if (" ()[],;:=>!?&|+-".includes(first)) {
+      if (first !== " ") tokens.push({ kind: "mark", text: first, line });
+      at++;
+      continue;
+    }
     if (take(SPACE)) continue;
-    const first = source[at];
     const template = (first === "`" || (first === "}" && braces.pop())) && take(TEMPLATE);
     const regex = !template && first === "/" && expectsOperand(tokens.at(-1)) && take(REGEX);
     if (template) {
@@ -65,7 +71,11 @@ export function tokenize(source) {
  * @returns {boolean}
  */
 export function reads(tokens, index, ...texts) {
-  return texts.every((text, offset) => tokens[index + offset]?.text === text && tokens[index + offset]?.kind !== "string");
+  for (let offset = 0; offset < texts.length; offset++) {
+    const token = tokens[index + offset];
+    if (token?.text !== texts[offset] || token?.kind === "string") return false;
+  }
+  return true;
 }
 
 /**

@@ -26,6 +26,7 @@ import { instant } from "./instant.js";
  * @typedef {object} Definition
  * @property {"extreme" | "steps" | "union" | "newest" | "same" | "edited" | "record" | "byId" | "own"} kind
  * @property {(a: any, b: any, ancestor: any, call: MergeCall) => any} join Only that of `edited` gets null and undefined.
+ * @property {Function} [own]
  * @property {unknown[]} [steps]
  * @property {string} [field] The time of `newest`, or the id of `byId`.
  * @property {Map<string, Definition>} [fields]
@@ -33,8 +34,6 @@ import { instant } from "./instant.js";
  */
 
 const SHOWN_MAX = 40;
-/** In the order in which `union` and `byId` sort them. */
-const KINDS = ["null", "boolean", "number", "string", "array", "object"];
 /** What a side did to a value, for `edited`. Each yields to the next. */
 const [UNCHANGED, REMOVED, CLEARED, CHANGED] = [0, 1, 2, 3];
 
@@ -62,10 +61,7 @@ export const union = rule({
   kind: "union",
   join(a, b) {
     expect("array", a, b, "union");
-    /** @type {unknown[]} */
-    const all = a === b ? a : a.concat(b);
-    if (all.every((item) => typeof item === "string")) return [...new Set(all)].sort();
-    return sorted(new Map(all.map((item) => [canonical(item), item]))).map(([, item]) => item);
+    return sorted(a === b ? a : a.concat(b));
   },
 });
 
@@ -158,12 +154,11 @@ export function byId(field, item) {
     inner,
     join(a, b, ancestor, call) {
       expect("array", a, b, "byId");
-      /** @type {Map<string, unknown>} */
-      const ids = new Map();
-      const first = indexed(a, field, ids);
-      const second = a === b ? first : indexed(b, field, ids);
+      const first = indexed(a, field);
+      const second = a === b ? first : indexed(b, field);
       const before = new Map(Array.isArray(ancestor) ? ancestor.map((old) => [canonical(part(old, field) ?? null), old]) : []);
-      const merged = sorted(ids).map(([text, id]) => {
+      const merged = sorted([...a, ...b].map((object) => object[field])).map((id) => {
+        const text = canonical(id);
         try {
           return combine(inner, first.get(text), second.get(text), before.get(text), call);
         } catch (error) {
@@ -193,7 +188,7 @@ export function definitionOf(given, what) {
     if (merged === undefined) throw new TypeError(`${what} returned nothing`);
     return merged;
   };
-  return definitions.get(given) ?? { kind: "own", join };
+  return definitions.get(given) ?? { kind: "own", own: given, join };
 }
 
 /**
@@ -286,17 +281,16 @@ function recordOf(fields, inner) {
 }
 
 /**
- * The items by the canonical text of their ids, which it also adds to `ids`.
- * @type {(items: unknown[], field: string, ids: Map<string, unknown>) => Map<string, unknown>}
+ * The items by the canonical text of their ids.
+ * @type {(items: unknown[], field: string) => Map<string, unknown>}
  */
-function indexed(items, field, ids) {
+function indexed(items, field) {
   const found = new Map();
   for (const item of items) {
     const id = part(item, field) ?? refuse(`has an item without ${brief(field)}: ${brief(item)}`);
     const text = canonical(id);
     if (found.has(text)) refuse(`has two items whose ${brief(field)} is ${brief(id)}`);
     found.set(text, item);
-    ids.set(text, id);
   }
   return found;
 }
@@ -313,10 +307,27 @@ function timeOf(object, field) {
   return read || refuse(`has ${brief(time)} as ${brief(field)}, and \`newest\` takes a number or a time such as "2026-01-15T10:00:00Z"`);
 }
 
-/** @type {(byText: Map<string, unknown>) => [string, unknown][]} */
-function sorted(byText) {
-  const keyed = Array.from(byText, (entry) => ({ entry, rank: KINDS.indexOf(kindOf(entry[1])), key: isScalar(entry[1]) ? entry[1] : entry[0] }));
-  return keyed.sort((a, b) => a.rank - b.rank || order(a.key, b.key) || order(a.entry[0], b.entry[0])).map(({ entry }) => entry);
+/**
+ * Each value once, by kind. The engine's own orders are used where they fit, because a comparator costs far more fuel.
+ * @type {(values: unknown[]) => unknown[]}
+ */
+function sorted(values) {
+  /** @type {any[]} */
+  const numbers = [];
+  const strings = [];
+  const byText = new Map();
+  let hasBigInts = false;
+  for (const value of values) {
+    const type = typeof value;
+    if (type === "string") strings.push(value);
+    else if (type === "number" || type === "bigint") numbers.push(value);
+    else if (value !== null && type !== "boolean") byText.set(canonical(value), value);
+    hasBigInts ||= type === "bigint";
+  }
+  const constants = [null, false, true].filter((constant) => values.includes(constant));
+  const ascending = hasBigInts ? numbers.sort((a, b) => (a < b ? -1 : a > b ? 1 : order(typeof a, typeof b))) : new Float64Array(numbers).sort();
+  const scalars = [...constants, ...ascending, ...strings.sort()].filter((value, index, all) => index === 0 || value !== all[index - 1]);
+  return scalars.concat([...byText.keys()].sort().map((text) => byText.get(text)));
 }
 
 /** @type {(a: any, b: any) => number} */

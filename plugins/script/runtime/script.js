@@ -57,7 +57,7 @@ export class Script {
     for (let index = 1; index < siblings.length; index++) {
       const sibling = this.value(siblings[index] ?? "", "a sibling", call, numbersOf(index));
       // It is read for each call, because a script may change it.
-      const given = ancestor === undefined ? call : { ...call, ancestor: this.value(ancestor, "the ancestor", call) };
+      const given = ancestor === undefined ? call : { ...call, ancestor: this.ancestor(ancestor, call) };
       const result = this.module.merge(merged, sibling, given);
       text = written(result, "merge");
       // The next merge gets what another node would read. After the last one, reading it again serves only to report a misfit.
@@ -76,8 +76,8 @@ export class Script {
     const before = state === undefined ? undefined : this.value(state, "the state", call);
     const asked = this.read(operation, "the operation", this.domain.operations, "`operations`");
     const text = written(this.module.apply(before, asked, call), "apply");
-    const delta = this.value(text, "the result of `apply`", call);
-    return this.rule ? written(this.normalized(delta, "the result of `apply`", call), "merge") : text;
+    this.normalized(this.value(text, "the result of `apply`", call), "the result of `apply`", call);
+    return text;
   }
 
   /**
@@ -112,6 +112,21 @@ export class Script {
    */
   explain(error) {
     return explain(error, this.file);
+  }
+
+  /**
+   * Without the ancestor, the module's rules keep the siblings where they needed it. A user's function might revert an edit.
+   * @param {Json} text
+   * @param {Call} call
+   * @returns {unknown}
+   */
+  ancestor(text, call) {
+    try {
+      return this.value(text, "the ancestor", call);
+    } catch (error) {
+      if (this.rule && this.domain.values.any) return undefined;
+      throw error;
+    }
   }
 
   /**

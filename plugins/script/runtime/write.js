@@ -44,13 +44,15 @@ export function withGuard(write, { level, isDeclared, optional }, validate) {
   };
   const asPrimitive = (/** @type {string} */ hint) =>
     hint === "number" ? trip(`\`validate\` uses its second argument as a number; it is called as ${SIGNATURE}`) : "[object Object]";
+  const checked = (/** @type {string | symbol} */ name) => {
+    const isGiven = typeof name === "symbol" || (Object.hasOwn(write, name) && !hidden.includes(name));
+    return isGiven || PROBED.includes(name) || optional.includes(name) ? name : trip(missingPart(name));
+  };
   // Where the level is declared, a copy such as `{ ...write }` counts as reading the hidden parts.
   const guarded = new Proxy(hidden.length && !isDeclared ? { key: write.key, params: write.params } : write, {
-    get(target, name) {
-      if (typeof name === "symbol") return name === Symbol.toPrimitive ? asPrimitive : undefined;
-      const isGiven = Object.hasOwn(target, name) && !hidden.includes(name);
-      return isGiven || PROBED.includes(name) || optional.includes(name) ? Reflect.get(target, name) : trip(missingPart(name));
-    },
+    get: (target, name) => (name === Symbol.toPrimitive ? asPrimitive : Reflect.get(target, checked(name))),
+    has: (target, name) => checked(name) in target,
+    getOwnPropertyDescriptor: (target, name) => Reflect.getOwnPropertyDescriptor(target, checked(name)),
   });
   const verdict = validate(guarded);
   if (slip) throw slip;

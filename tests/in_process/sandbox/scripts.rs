@@ -164,6 +164,18 @@ fn script_that_cannot_work_is_refused_with_its_line() {
 }
 
 #[test]
+fn script_of_nearly_the_largest_size_is_packed() {
+    let line =
+        |n| format!("if (next?.f{n} > write.previous?.f{n}) throw new Error('too large');\n");
+    let body = String::from_iter((0..1_850).map(line));
+    assert!(body.len() > 125 * 1024);
+    pack(format!(
+        "export function validate(next, write) {{ {body} }}"
+    ))
+    .unwrap();
+}
+
+#[test]
 fn same_script_is_packed_into_the_same_bytes_however_it_was_saved() {
     let source = "export function validate(next) {\n  if (!next) throw 'é';\n}\n";
     let packed = pack(source).unwrap();
@@ -201,6 +213,15 @@ async fn value_that_a_script_was_not_written_for_stays_a_sibling() {
         let found = tags.merge(value, other).expect_err(reason);
         assert!(found.contains(reason), "{found}");
     }
+}
+
+#[tokio::test]
+async fn union_of_thousands_of_numbers_fits_the_default_fuel() {
+    let script = Loaded::new(r#"export { union as merge } from "rejoin";"#).await;
+    let list = |first: u32| Vec::from_iter((first..first + 1_500).map(|n| n * 7_919 % 3_000));
+    let merged = script.merge(format!("{:?}", list(0)), &format!("{:?}", list(1_500)));
+    let merged: Vec<u32> = serde_json::from_str(&merged.unwrap()).unwrap();
+    assert_eq!(merged, Vec::from_iter(0..3_000));
 }
 
 /// Canonical JSON, so that an unchanged document has unchanged bytes.

@@ -26,16 +26,16 @@ const B: Term = Term::Value(1);
 const C: Term = Term::Value(2);
 const AA: Term = Term::Merge(&A, &A);
 const AB: Term = Term::Merge(&A, &B);
-/// Each law, its number of values, and the two sides that it makes equal.
+/// Each law, its number of values, and the two sides that it makes equal. The simplest fault is told.
 const EQUATIONS: [(Law, u32, Term, Term); 4] = [
     (Law::Commutative, 2, AB, Term::Merge(&B, &A)),
+    (Law::Idempotent, 1, AA, Term::Merge(&AA, &AA)),
     (
         Law::Associative,
         3,
         Term::Merge(&AB, &C),
         Term::Merge(&A, &Term::Merge(&B, &C)),
     ),
-    (Law::Idempotent, 1, AA, Term::Merge(&AA, &AA)),
     (Law::Absorbing, 2, AB, Term::Merge(&AB, &A)),
 ];
 
@@ -56,10 +56,9 @@ pub struct ScriptStory {
 impl ScriptStory {
     /// Looks for calls on these siblings that break a law, and takes that law.
     pub(super) fn retell(&mut self, mut examiner: Examiner, frame: &Frame, siblings: &[Version]) {
-        let is_order = matches!(self.law, Law::Commutative | Law::Convergent);
-        let equations = EQUATIONS
-            .iter()
-            .filter(|(law, ..)| is_order || *law == self.law);
+        if self.law != Law::Convergent && !EQUATIONS.iter().any(|(law, ..)| *law == self.law) {
+            return;
+        }
         examiner.grant(SHRINK_CALLS_MAX, SHRINK_FUEL_MAX);
         let mut merger = Merger {
             examiner,
@@ -69,7 +68,7 @@ impl ScriptStory {
         let given = Vec::from_iter(siblings.iter().filter_map(Version::bytes).cloned());
         let widened = merger.with_partial_merges(&given);
         for values in [&given[..given.len().min(VALUES_MAX)], &widened] {
-            for (law, count, left, right) in equations.clone() {
+            for (law, count, left, right) in &EQUATIONS {
                 self.calls =
                     tuples(values, *count).find_map(|tuple| merger.contrast(left, right, &tuple));
                 if self.calls.is_some() {
@@ -92,8 +91,12 @@ impl ScriptStory {
             }
             other => return format!("To fix it, {}", other.fix()),
         };
-        match &self.rule {
-            Some(rule) => format!("To fix it, {fix}. Or use the module \"rejoin\": {rule}"),
+        // In place of a sum, `max` would be lawful and wrong.
+        let may_fit = |rule: &&String| self.law != Law::Idempotent || !rule.contains("max");
+        match self.rule.as_ref().filter(may_fit) {
+            Some(rule) => {
+                format!("To fix it, {fix}. A rule of the module \"rejoin\" may fit: {rule}")
+            }
             None => format!("To fix it, {fix}"),
         }
     }

@@ -31,6 +31,8 @@ const SOURCE_BYTES_MAX: usize = 128 * 1024;
 const FILE_NAME_BYTES_MAX: usize = 80;
 /// Fuel for reading the source, running its top level and trying its examples: about two seconds.
 const LOAD_FUEL: u64 = 3_000_000_000;
+/// The analysis gets this much more for each byte of the source, which it reads in JavaScript.
+const SOURCE_BYTE_FUEL: u64 = 100_000;
 /// Fuel of the search for a counterexample: about a second, or two thousand small cases.
 const SEARCH_FUEL: u64 = 2_400_000_000;
 
@@ -145,10 +147,11 @@ impl Script {
     ) -> Result<(String, Vec<String>), UploadError> {
         let mut engine = ScriptEngine::start(&packer.0, modules::ANALYSIS)?;
         let request = json!({ "file": self.file, "source": self.source });
-        let analysed = engine.call("analyze", &request.to_string(), LOAD_FUEL);
+        let load_fuel = LOAD_FUEL + SOURCE_BYTE_FUEL * self.source.len() as u64;
+        let analysed = engine.call("analyze", &request.to_string(), load_fuel);
         log.extend_from_slice(engine.log());
         let functions = Finding::parse(&analysed?)?.functions;
-        let first = Finding::parse(&engine.call("complete", "", LOAD_FUEL)?)?;
+        let first = Finding::parse(&engine.call("complete", "", load_fuel)?)?;
         let mut plan = first.plan.unwrap_or_default();
         // The `merge` of a data type is also tried on the states of its histories.
         let is_type = functions.iter().any(|name| name == "apply");

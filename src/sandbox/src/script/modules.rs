@@ -39,16 +39,17 @@ pub(super) static RUNTIME: &[RuntimeModule] = modules![
 ];
 pub(super) static PLUGIN: &[RuntimeModule] = modules!["runtime/plugin.js"];
 pub(super) static ANALYSIS: &[RuntimeModule] = modules![
+    "analysis/tokens.js",
+    "analysis/parameters.js",
+    "analysis/source.js",
+    "analysis/ancestor.js",
     "analysis/inference.js",
     "analysis/cases.js",
-    "analysis/tokens.js",
-    "analysis/source.js",
     "analysis/trials.js",
     "analysis/exports.js",
     "analysis/generator.js",
     "analysis/inherited.js",
     "analysis/globals.js",
-    "analysis/parameters.js",
     "analysis/rule-shape.js",
     "analysis/rule-values.js",
     "analysis/search.js",

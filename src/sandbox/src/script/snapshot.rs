@@ -18,8 +18,8 @@ const STAMP_SECTION: &str = "rejoin-script-engine";
 /// As in `plugins/script/rebuild`. The stack comes first, and holds nothing between calls.
 const STACK_BYTES: usize = 256 * 1024;
 const PAGE_BYTES: usize = 64 * 1024;
-/// Every node maps the snapshot for each version that it keeps.
-const MEMORY_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// Every node maps the snapshot for each version that it keeps. The half MiB is for the module and the globals of Node.js.
+const MEMORY_BYTES_MAX: usize = (8 * 1024 + 512) * 1024;
 /// Every release allows an interpreter's nesting of blocks only in an upload of more than this.
 const PLUGIN_BYTES_MIN: usize = 1024 * 1024;
 /// The interfaces that are exported only if the script has a function.

@@ -86,7 +86,7 @@ impl OperationLaw {
                 "build on the actor's earlier entry, and order operations by what the state holds, not by actor or counter"
             }
             Self::Serial => {
-                "record each actor's operations separately, or add the extra `not-serial` to `describe` if this result is intended"
+                "record each actor's operations separately, or add the extra `not-serial` to `describe` if this result is intended (a script exports `serial = false`)"
             }
             Self::NeedsLatest => "set `needs-latest` for this operation",
             Self::Convergent => {

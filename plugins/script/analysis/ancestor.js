@@ -1,0 +1,38 @@
+// Decides whether a script gets the ancestor, and finds the slips by which it would merge without one.
+
+import { CALL_PARTS, PROBED } from "../runtime/write.js";
+import { Parameters } from "./parameters.js";
+import { lineOf, usesRule } from "./source.js";
+
+const PARTS = ["ancestor", ...CALL_PARTS, ...PROBED];
+const SIGNATURE = "it is called with (a, b, { ancestor, key, params })";
+
+/**
+ * A slip in a function within a rule refuses the script. In a plain `merge`, which 0.3.0 accepted, it gives a warning.
+ * @param {import("../runtime/script.js").Script} script
+ * @param {import("./rule-shape.js").Site | undefined} site
+ * @param {import("./tokens.js").Token[]} tokens
+ * @returns {{ isThreeWay: boolean, warnings: string[] }}
+ */
+export function ancestorUse({ module, file }, site, tokens) {
+  if (!module.merge) return { isThreeWay: false, warnings: [] };
+  const place = `(${file}:${lineOf(tokens, "merge")})`;
+  const hasEdited = usesRule(tokens, "edited");
+  const isNamed = hasEdited || tokens.some(({ text }) => text === "ancestor");
+  const functions = site ? site.ownSites().map(({ path, rule }) => [`the function for ${path}`, rule.own]) : [["`merge`", module.merge]];
+  const warnings = [];
+  let uses = Boolean(site?.has("edited"));
+  for (const [name, code] of functions) {
+    const parameters = new Parameters(code);
+    const { needed, optional, escapes } = parameters.use(2);
+    const parts = [...needed, ...optional];
+    const unknown = parts.find((part) => !PARTS.includes(part));
+    if (unknown) warnings.push(`${name} reads \`${unknown}\`, which its third argument does not have; ${SIGNATURE} ${place}`);
+    if (parameters.seemsOlderValue(2)) warnings.push(`the third argument of ${name} is not the ancestor itself; ${SIGNATURE} ${place}`);
+    uses ||= parts.includes("ancestor") || (escapes && isNamed);
+  }
+  if (site && warnings.length) throw warnings[0];
+  if (hasEdited && !uses) warnings.push(`\`edited\` gets no ancestor; pass your function's third argument on to the rule ${place}`);
+  if (uses && module.apply) warnings.push(`the \`merge\` of a data type gets no ancestor ${place}`);
+  return { isThreeWay: uses && !module.apply, warnings };
+}
