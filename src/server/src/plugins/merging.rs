@@ -103,8 +103,8 @@ impl BindingChecks<'_> {
         {
             return Ok(LawVerdict::NotChecked);
         }
-        if wanted.data_type.is_some() {
-            // Without merge on put, the bucket would refuse every operation.
+        if wanted.data_type.is_some() || before.merge_on_put {
+            // A merge that the validator refuses is not stored, so the bucket can go on merging the others.
             return self.verdict(bucket, MergeRequest::Recheck, wanted).await;
         }
         self.check_laws(bucket, MergeRequest::Recheck, wanted).await
