@@ -194,3 +194,9 @@ test("validator's slip that the push cannot see refuses the write, even if it is
   assert.throws(() => put({ name: "oldDoc" }), /reads `oldDoc`/);
   assert.throws(() => push(validator("next, write", body, VIEWS)).put({ name: "previous" }), /only with/);
 });
+
+test("endless loop is reported with its line, wherever in a round it is interrupted", () => {
+  for (let calls = 0; calls < 4; calls++) {
+    assert.throws(() => push(`${"Math.abs(1);".repeat(calls)}\nfor (let i = 0; i >= 0; ) i = Math.abs(i);`), /runs too long \(rule.js:2\)/);
+  }
+});

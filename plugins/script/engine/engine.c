@@ -29,6 +29,8 @@ static JSValue runtime_exports, call_result;
 static Block *call_blocks;
 /* Negative outside `bounded`. */
 static int polls_left = -1;
+/* An error that was made where the script was interrupted. */
+static JSValue interruption;
 
 __attribute__((import_module("cm32p2|rejoin:plugin/log@1"), import_name("emit")))
 void emit(uint32_t level, const uint8_t *text, uint32_t length);
@@ -161,19 +163,30 @@ static JSValue native_evaluate(JSContext *context, JSValueConst self, int count,
     return evaluate(arguments[0], arguments[1]);
 }
 
-static int is_interrupted(JSContext *context, void *opaque) { return polls_left >= 0 && (polls_left -= polls_left > 0) == 0; }
+/* After a jump, the engine's own error names the line before the loop. One that is made here names that of the loop's last call. */
+static int is_interrupted(JSContext *context, void *opaque) {
+    if (polls_left > 0 && --polls_left == 0) {
+        interruption = JS_NewError(js);
+    }
+    return polls_left == 0;
+}
 
 static JSValue native_bounded(JSContext *context, JSValueConst self, int count, JSValueConst *arguments) {
     polls_left = BOUNDED_POLLS;
     JS_SetMemoryLimit(JS_GetRuntime(js), BOUNDED_BYTES);
     JSValue result = JS_Call(js, arguments[0], JS_UNDEFINED, 0, NULL);
     JS_SetMemoryLimit(JS_GetRuntime(js), 0);
+    bool was_interrupted = polls_left == 0;
     polls_left = -1;
     if (!JS_IsException(result)) {
         return result;
     }
     JSValue error = JS_GetException(js);
     JS_ClearUncatchableError(js, error);
+    if (was_interrupted) {
+        JS_SetPropertyStr(js, error, "stack", JS_GetPropertyStr(js, interruption, "stack"));
+        JS_FreeValue(js, interruption);
+    }
     return JS_Throw(js, error);
 }
 
