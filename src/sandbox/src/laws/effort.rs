@@ -53,12 +53,12 @@ impl Effort {
         self.stages.clear();
     }
 
-    /// The first two stages run in part. A later one runs in full if it is the first to pass a size, and otherwise not at all.
+    /// The first stage runs in full, and the second in part. A later one runs only if it is the first to pass a size.
     fn for_script(sizes: &[usize]) -> Self {
-        let share = SCRIPT_SHARE as u64;
-        let usual = LARGE_STAGES[..2]
-            .iter()
-            .map(|(rounds, histories, fuel)| (*rounds, histories / SCRIPT_SHARE, fuel / share));
+        // The first stage is where operations meet on one item, which shows most lost updates.
+        let usual = LARGE_STAGES.into_iter().zip([1, SCRIPT_SHARE]).map(
+            |((rounds, histories, fuel), share)| (rounds, histories / share, fuel / share as u64),
+        );
         let needed = LARGE_STAGES[1..]
             .windows(2)
             .filter(|pair| {
@@ -74,7 +74,7 @@ impl Effort {
             histories: OPERATION_HISTORIES_ENOUGH / 2,
             history_fuel: OPERATION_FUEL / 2,
             stages: usual.chain(needed).collect(),
-            search_share: share,
+            search_share: SCRIPT_SHARE as u64,
         }
     }
 }

@@ -153,14 +153,7 @@ impl Script {
         let functions = Finding::parse(&analysed?)?.functions;
         let first = Finding::parse(&engine.call("complete", "", load_fuel)?)?;
         let mut plan = first.plan.unwrap_or_default();
-        // The `merge` of a data type is also tried on the states of its histories.
-        let is_type = functions.iter().any(|name| name == "apply");
-        let granted = if is_type {
-            SEARCH_FUEL / 2
-        } else {
-            SEARCH_FUEL
-        };
-        let mut fuel = if first.is_done { 0 } else { granted };
+        let mut fuel = if first.is_done { 0 } else { SEARCH_FUEL };
         // A trap ends the search, and is no verdict: the case may have been far larger than real values.
         while fuel > 0
             && let Ok(answer) = engine.call("search", "", fuel)
