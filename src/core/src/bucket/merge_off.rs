@@ -8,6 +8,8 @@ use super::{MergeOff, Properties};
 use crate::codec::{DecodeError, Reader, Writer};
 use std::iter::once;
 
+const FORMAT: u8 = 1;
+
 impl Properties {
     /// Whether a cause is recorded for this epoch or an earlier one.
     pub(super) fn has_merge_off(&self) -> bool {
@@ -15,12 +17,14 @@ impl Properties {
     }
 
     pub(super) fn encode_merge_off(&self, writer: &mut Writer) {
+        writer.byte(FORMAT);
         for cause in self.merge_off_by_epoch() {
             writer.byte(cause.map_or(0, |cause| cause as u8));
         }
     }
 
     pub(super) fn decode_merge_off(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
+        reader.format(FORMAT)?;
         let past = self.activation.past.iter_mut();
         for cause in once(&mut self.merge_off).chain(past.map(|past| &mut past.merge_off)) {
             *cause = match reader.byte()? {
@@ -76,7 +80,7 @@ mod tests {
             let mut earlier = Properties::decode(&mut reader).unwrap();
             earlier.transition = Some(Box::new(Transition::decode(&mut reader).unwrap()));
             assert_eq!(earlier.in_force().transition, bucket.transition);
-            assert_eq!(reader.rest()[..], [1, 0, 2]);
+            assert_eq!(reader.rest()[..], [1, 1, 0, 2], "the stored form must stay");
         }
     }
 
