@@ -30,6 +30,8 @@ type Applied struct {
 	// IsViewLater says that the view may include later operations: a replay's first answer is forgotten, or a node
 	// predates 0.3.0.
 	IsViewLater bool
+	// Warnings are for people, as those of a put.
+	Warnings []string
 }
 
 // UnknownApplyError is an operation whose outcome is unknown. It wraps an [Error] of the class [ErrUnknownOutcome].
@@ -138,6 +140,7 @@ func (b *Bucket) onApplied(request *rejoinpb.ApplyRequest, reply *rejoinpb.Apply
 		Zones:       reply.Zones,
 		Changed:     reply.Changed,
 		IsViewLater: reply.ViewIsLater || isFromOlderNode(reply),
+		Warnings:    reply.Warnings,
 	}
 }
 

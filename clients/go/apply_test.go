@@ -132,3 +132,11 @@ func TestTheRepliesOfAnOlderNodeAreUnderstood(t *testing.T) {
 		t.Error("only the conditional operation should fail")
 	}
 }
+
+func TestAnOperationReturnsItsWarnings(t *testing.T) {
+	ctx, _, bucket := newTypedBucket(t, "max")
+	applied, err := bucket.Apply(ctx, "k", []byte(`{"offer":1}`))
+	expect(t, "0")(len(applied.Warnings), err)
+	applied, err = bucket.Apply(ctx, "k", []byte(`{"offer":"9"}`))
+	expect(t, "1")(len(applied.Warnings), err)
+}

@@ -38,3 +38,18 @@ func TestAnUnlawfulScriptIsPushedAndBoundWithWarnings(t *testing.T) {
 		t.Errorf("the put has no warning about its unknown field: %q", written.Warnings)
 	}
 }
+
+func TestAForcedDeleteSkipsTheValidator(t *testing.T) {
+	ctx, client, plain := newBucket(t, nil)
+	source, err := os.ReadFile("../conformance/keep.js")
+	must(t, err)
+	plugin, err := client.PushScript(ctx, "keep.js", source)
+	must(t, err)
+	kept := client.Bucket(plain.name + "-kept")
+	must(t, client.CreateBucket(ctx, kept.name, &rejoinpb.Properties{Validator: &rejoinpb.Binding{Plugin: plugin.Digest}}))
+	_, err = kept.Put(ctx, "k", []byte("1"))
+	must(t, err)
+	expect(t, "REFUSED_BY_VALIDATOR")(kept.Delete(ctx, "k"))
+	deleted, err := kept.ForceDelete(ctx, "k")
+	expect(t, "0")(deleted.Survivors, err)
+}

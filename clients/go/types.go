@@ -9,6 +9,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 )
 
 // Handle is a bucket whose operations are JSON, and whose view is the JSON of a V. A number in an any is a
@@ -61,6 +62,9 @@ func (h Handle[V]) GetDetailed(ctx context.Context, key string, options ...GetOp
 // Apply applies any operation of the type, such as several changes of a map at once.
 func (h Handle[V]) Apply(ctx context.Context, key string, operation any, options ...WriteOption) (V, error) {
 	applied, err := h.ApplyDetailed(ctx, key, operation, options...)
+	for _, warning := range applied.Warnings {
+		slog.WarnContext(ctx, "rejoin: "+warning, "bucket", h.Bucket.name)
+	}
 	return applied.View, err
 }
 

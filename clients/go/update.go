@@ -91,7 +91,8 @@ func (b *Bucket) UpdateWith(ctx context.Context, key string, change ChangeFunc, 
 			put = append(put, WithCondition(rejoinpb.Condition_CONDITION_IF_CONTEXT))
 		}
 		written, err := b.Put(ctx, key, value, put...)
-		if isLast || Reason(err) != "CONDITION_FAILED" || options.Strict && time.Now().After(deadline) {
+		isConflict := Reason(err) == "CONDITION_FAILED" || Reason(err) == "WRITE_CONFLICT"
+		if isLast || !isConflict || options.Strict && time.Now().After(deadline) {
 			written.IsUnconditional = isLast && err == nil
 			return written, err
 		}

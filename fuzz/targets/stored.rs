@@ -121,5 +121,5 @@ fn check_object(object: Object) {
         0,
         "its own context covers it all"
     );
-    synced.retire_idle_actors();
+    synced.retire(&context);
 }

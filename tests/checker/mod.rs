@@ -1,4 +1,4 @@
-//! Judges what clients see of one key, by the rules of `docs/data-types.md` and `docs/conditions.md`.
+//! Judges what clients see of one key, by the rules of `docs/data-types.md`, `docs/conditions.md` and `docs/validators.md`.
 //!
 //! The simulator (`src/sandbox/tests/sim_types`) and the nemesis both draw their requests here, and bring back a `History`. A new
 //! feature needs a `Feature`, its requests, and a rule with a history in `controls` that breaks it. `undrawn.txt` lists the parts
@@ -11,7 +11,11 @@ mod controls;
 pub mod coverage;
 mod expiry;
 pub mod formats;
+pub mod guarded;
+pub mod guarded_write;
 pub mod history;
+#[allow(dead_code, reason = "only the simulator has the time for it")]
+pub mod lifelong;
 mod order;
 pub mod request;
 pub mod rules;

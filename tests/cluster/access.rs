@@ -82,6 +82,10 @@ const WRITTEN: &[(&str, &[Kind])] = &[
     ("/rejoin.v1.Plugins/Activate", &[Kind::Author, Kind::Admin]),
     ("/rejoin.v1.Plugins/Rollback", &[Kind::Author, Kind::Admin]),
     (
+        "/rejoin.v1.Plugins/RollbackRole",
+        &[Kind::Author, Kind::Admin],
+    ),
+    (
         "/rejoin.v1.Plugins/Push",
         &[Kind::Author, Kind::Elsewhere, Kind::Admin],
     ),

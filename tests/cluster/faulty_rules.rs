@@ -17,14 +17,14 @@ async fn with_resolvers() -> Harness {
 }
 
 /// The standard error of a command that succeeds.
-async fn warnings(harness: &Harness, line: &str) -> String {
+pub async fn warnings(harness: &Harness, line: &str) -> String {
     let output = harness.command(0, line).output().await.expect("it runs");
     let errors = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(output.status.success(), "{line}: {errors}");
     errors
 }
 
-async fn assert_warns(harness: &Harness, line: &str, parts: &[&str]) {
+pub async fn assert_warns(harness: &Harness, line: &str, parts: &[&str]) {
     let said = warnings(harness, line).await;
     assert!(
         parts.iter().all(|part| said.contains(part)),

@@ -369,3 +369,30 @@ async fn each_call_is_authorized_and_audited_and_revocation_reaches_an_open_stre
     drop(stream);
     secured.end().await;
 }
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn forced_delete_needs_an_admin_and_is_audited() {
+    let secured = SecuredNode::open(&[]).await;
+    secured.fill("mine").await;
+    let delete = |force| proto::DeleteRequest {
+        bucket: "mine".to_owned(),
+        key: "k".into(),
+        force,
+        ..Default::default()
+    };
+    let mut writer = RawStream::open(secured.url(), secured.header(Kind::Writer)).await;
+    let mut admin = RawStream::open(secured.url(), secured.header(Kind::Admin)).await;
+    assert_eq!(
+        refusal(writer.ask(call(1, delete(true))).await),
+        "NOT_PERMITTED"
+    );
+    assert_eq!(admin.ask(call(1, delete(true))).await.error, None);
+    assert_eq!(writer.ask(call(2, delete(false))).await.error, None);
+    let mut lines = secured.audit();
+    lines.retain(|line| line["stage"] == "begun" && line["rpc"] == "/rejoin.v1.Kv/Delete");
+    assert_eq!(lines.len(), 1, "{lines:?}");
+    assert_eq!(lines[0]["who"], "admin");
+    drop((writer, admin));
+    secured.end().await;
+}

@@ -18,24 +18,24 @@ const QUIET: [(&str, &str); 2] = [
 const PATIENT: (&str, &str) = ("rejoin-timeout", "10s");
 
 /// One key, as one node serves it.
-struct Key {
+pub struct Key {
     http: Http,
     path: String,
 }
 
 impl Key {
-    fn at(harness: &Harness, place: usize, bucket: &str) -> Self {
+    pub fn at(harness: &Harness, place: usize, bucket: &str) -> Self {
         Self::named(harness, place, bucket, "k")
     }
 
-    fn named(harness: &Harness, place: usize, bucket: &str, key: &str) -> Self {
+    pub fn named(harness: &Harness, place: usize, bucket: &str, key: &str) -> Self {
         Self {
             http: Http::at(harness.cluster.url(place)),
             path: format!("/v1/buckets/{bucket}/keys/{key}"),
         }
     }
 
-    async fn send(
+    pub async fn send(
         &self,
         method: &str,
         query: &str,
@@ -57,7 +57,7 @@ impl Key {
         last.expect("a reply")
     }
 
-    async fn apply(&self, query: &str, id: &str, operation: Value) -> Reply {
+    pub async fn apply(&self, query: &str, id: &str, operation: Value) -> Reply {
         let id = (!id.is_empty()).then_some(("idempotency-key", id));
         let reply = self
             .send("PATCH", query, id.as_slice(), operation.to_string())
@@ -66,16 +66,16 @@ impl Key {
         reply
     }
 
-    async fn add(&self, query: &str, id: &str, amount: i64) -> Reply {
+    pub async fn add(&self, query: &str, id: &str, amount: i64) -> Reply {
         self.apply(query, id, json!({"increment": amount})).await
     }
 
-    async fn get(&self) -> Reply {
+    pub async fn get(&self) -> Reply {
         self.send("GET", "", &[], "").await
     }
 }
 
-async fn cluster(nodes: usize, buckets: &[&str]) -> Harness {
+pub async fn cluster(nodes: usize, buckets: &[&str]) -> Harness {
     let harness = Harness::with_settings(StorageEngine::Sled, nodes, 0, &QUIET).await;
     for bucket in buckets {
         harness

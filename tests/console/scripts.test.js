@@ -218,16 +218,16 @@ test("the_warnings_of_bindings_and_puts_are_shown", async (t) => {
   await dismiss("title");
 });
 
-test("the_validator_template_sees_writes_and_allows_deletes", async (t) => {
+test("the_validator_template_sees_outcomes_and_allows_deletes", async (t) => {
   await cluster.call("Buckets/Create", { bucket: "notes" });
   const page = await open(t, "plugins?bucket=notes");
   await press(page, "Validator template");
   const source = page.getByLabel("Source");
-  await eventually(async () => assert.match(await source.inputValue(), /export const validates = "writes"/));
+  await eventually(async () => assert.match(await source.inputValue(), /export const validates = "outcomes"/));
   const stricter = (await source.inputValue()).replace("10000", "10");
   await source.fill(stricter);
   await tryScript(page);
-  await see(card(page, "Law report"), "it sees whole writes");
+  await see(card(page, "Law report"), "it sees outcomes");
   await activate(page);
   await assert.rejects(cluster.put("notes", "long", '"more than ten"'), /too large/);
   const target = { bucket: "notes", key: base64("short") };

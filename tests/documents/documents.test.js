@@ -320,6 +320,37 @@ for (const [type, Client] of Object.entries(CLIENTS)) {
       assert.equal(printed, `${program.match(/console\.log.*\/\/ (.*)/)[1]}\n`);
     });
 
+    test("a script guards documents by their key, and a dry run judges the stored ones", async () => {
+      const post = async (path, body) => {
+        const response = await fetch(`${NODES[0]}/v1/${path}`, { method: "POST", body });
+        const text = await response.text();
+        assert.ok(response.ok, text);
+        return JSON.parse(text);
+      };
+      const source = `export const validates = "outcomes";
+        export function validate(next, { key }) {
+          if (!(next instanceof Uint8Array) || key !== "open") throw new Error("not yours");
+        }`;
+      await post("plugins?script=guard.js", source);
+      const guarded = `${type}-guarded`;
+      const unguarded = `${type}-unguarded`;
+      await createBucket(type, { validator: "guard" }, guarded);
+      await createBucket(type, {}, unguarded);
+
+      const client = new Client();
+      await put(0, guarded, "open", client.save());
+      await put(1, guarded, "open", append(client, "mine"));
+      const reader = new Client();
+      reader.load(await get(2, guarded, "open"));
+      assert.equal(reader.text(), "mine");
+      assert.match(`${(await tryPut(0, guarded, "closed", client.save())).body}`, /not yours/);
+
+      for (const key of ["open", "closed"]) await put(0, unguarded, key, client.save());
+      const report = await post("rpc/Buckets/DryRun", JSON.stringify({ bucket: unguarded, validator: { plugin: "guard" } }));
+      assert.deepEqual([report.keys_judged, report.keys_refused], ["2", "1"]);
+      assert.equal(atob(report.findings[0].key), "closed");
+    });
+
     SPECIAL[type]();
   });
 }

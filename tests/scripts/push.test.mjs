@@ -39,6 +39,7 @@ function push(source, searches = 0) {
     warnings: extras("warning").join("\n"),
     merge: (siblings, ancestor) => ask("resolve", siblings.map(json), ancestor ? { ancestor: json(ancestor) } : {}),
     put: (next, previous = {}) => ask("validate", json(next), { action: { text: "put" }, previous: json(previous) }),
+    judge: (value, given) => ask("validate", { text: value }, Object.fromEntries(Object.entries(given).map(([name, text]) => [name, { text }]))),
     apply: (state, operation) => ask("apply", json(state), json(operation), "actor", 1, 1),
     view: (state) => ask("view", json(state)),
   };
@@ -168,8 +169,8 @@ test("validator's slip is refused at the push, or named in a warning", () => {
     [/never "DELETE"/, "next, { action }", 'if (action === "DELETE") throw 1;'],
     [/never "update"/, "next, write", 'switch (write.action) { case "update": throw 1; }'],
     [/as a number/, "next, last", "if (next < last) throw 1;"],
-    [/only with `export const validates = "writes"`/, "next, { previous }", "if (previous) throw 1;", VIEWS],
-    [/must be "views" or "writes"/, "next", "", 'export const validates = "write";'],
+    [/only with `export const validates = "outcomes"`/, "next, { previous }", "if (previous) throw 1;", VIEWS],
+    [/must be "outcomes", "views" or "writes"/, "next", "", 'export const validates = "write";'],
   ]) {
     assert.throws(() => push(validator(...parts)), reason, parts.join(" | "));
   }
@@ -193,6 +194,95 @@ test("validator's slip that the push cannot see refuses the write, even if it is
   assert.equal(put({ name: "previous" }), "");
   assert.throws(() => put({ name: "oldDoc" }), /reads `oldDoc`/);
   assert.throws(() => push(validator("next, write", body, VIEWS)).put({ name: "previous" }), /only with/);
+});
+
+const OUTCOMES = 'export const validates = "outcomes";';
+const WRITES = 'export const validates = "writes";';
+const OUTCOME_EXTRAS = {
+  action: "put",
+  "now-ms": "1700000000000",
+  "expires-at-ms": "1700000000001",
+  "content-type": "text/new",
+  metadata: '{"by":"bert"}',
+  "previous-expires-at-ms": "1700000000002",
+  "previous-content-type": "text/old",
+  "previous-metadata": '{"by":"anna"}',
+};
+const OUTCOME = {
+  now: 1700000000000,
+  expiresAt: 1700000000001,
+  contentType: "text/new",
+  metadata: { by: "bert" },
+  previousExpiresAt: 1700000000002,
+  previousContentType: "text/old",
+  previousMetadata: { by: "anna" },
+};
+
+test("only a validator of outcomes gets the expiry, content type and metadata", () => {
+  for (const [level, extras, parts] of [
+    [OUTCOMES, OUTCOME_EXTRAS, OUTCOME],
+    [OUTCOMES, { action: "put", "now-ms": "5" }, { now: 5, metadata: {}, previousMetadata: {} }],
+    [WRITES, OUTCOME_EXTRAS, {}],
+  ]) {
+    const { judge } = push(validator("next, write", "throw JSON.stringify(write);", level));
+    assert.throws(() => judge("1", extras), { message: JSON.stringify({ key: "key", params: {}, action: "put", ...parts }) });
+  }
+});
+
+test("level of outcomes is never inferred, and reading its parts without it names it", () => {
+  const named = /only with `export const validates = "outcomes"`/;
+  const parts = Object.keys(OUTCOME);
+  const { extras, warnings } = push(validator(`next, { ${parts} }`, `console.log(${parts}, metadata.by, previousMetadata.by);`, OUTCOMES));
+  assert.deepEqual([...extras("validates"), warnings], ["outcomes", ""]);
+  for (const level of ["", VIEWS, WRITES]) assert.throws(() => push(validator("next, { expiresAt }", "if (expiresAt) throw 1;", level)), named);
+  const { put } = push(validator("next, write", "if (next?.name) try { write[next.name]; } catch {}"));
+  for (const name of parts) assert.throws(() => put({ name }), named);
+  assert.throws(() => push(validator("next, { ttl }", "if (ttl) throw 1;", OUTCOMES)), /reads `ttl`.*expiresAt/);
+  assert.match(push(validator("next", "if (next.n) throw 1;", OUTCOMES)).warnings, /deletes will be refused/);
+
+  const withDefault = push(validator("next, { now = 7 }", "if (now !== 7) throw 1;"));
+  assert.deepEqual(withDefault.extras("validates"), ["writes"]);
+  assert.match(withDefault.warnings, named);
+  assert.equal(withDefault.judge("1", OUTCOME_EXTRAS), "");
+});
+
+test("validator of outcomes gets documents as bytes, and no other value that is not JSON", () => {
+  const write = { action: "apply", previous: "1", operation: "\u0002", document: "" };
+  const body = `console.log(next, previous);
+    throw [next, previous, operation].map((bytes) => bytes instanceof Uint8Array && [bytes.length, ...bytes.slice(0, 1)]).join(" ");`;
+  const { judge } = push(validator("next, { previous, operation }", body, OUTCOMES));
+  assert.throws(() => judge("\u0003\u0000", write), { message: "2,3 1,49 1,2" });
+  assert.throws(() => judge("", { action: "delete", previous: "1", document: "" }), { message: "false 1,49 false" });
+  assert.throws(() => judge("\u0003", { action: "put" }), /cannot read the value/);
+  assert.throws(() => push(validator("", "", WRITES)).judge("\u0003", write), /cannot read the value/);
+  const decoding = push(validator("next", "throw new TextDecoder().decode(structuredClone(next)) + new TextDecoder().decode(next);", OUTCOMES));
+  assert.throws(() => decoding.judge("a", write), { message: "aa" });
+});
+
+test("rule that was written for JSON refuses a document", () => {
+  const write = { action: "put", previous: "\u0001", document: "" };
+  const locking = push(validator("next, { previous }", "try { if (previous?.locked) return false; } catch {}", OUTCOMES));
+  assert.throws(() => locking.judge("\u0003", write), /reads `locked` of a binary document/);
+  const shaped = push(validator("", "", `${OUTCOMES} export const shape = { n: "integer" };`));
+  assert.throws(() => shaped.judge("\u0003", write), /does not fit `shape`/);
+});
+
+test("case gives the parts of an outcome, and documents", () => {
+  const cases = `export const cases = [{ next: new Uint8Array([255]), previous: new Uint8Array(), ...${JSON.stringify(OUTCOME)}, ok: true }];`;
+  assert.deepEqual(JSON.parse(push(validator("", "", OUTCOMES + cases)).extras("fixture")[0]), {
+    name: "cases[0]",
+    action: "put",
+    caller: "",
+    incoming: { value: { base64: "/w==" }, written_at_ms: OUTCOME.now, content_type: "text/new", metadata: { by: "bert" } },
+    expires_at_ms: OUTCOME.expiresAt,
+    previous: { base64: "" },
+    previous_expires_at_ms: OUTCOME.previousExpiresAt,
+    previous_content_type: "text/old",
+    previous_metadata: { by: "anna" },
+    document: true,
+    expect: { ok: true },
+  });
+  assert.throws(() => push(validator("", "", `${WRITES} export const cases = [{ next: 1, now: 1, ok: true }];`)), /has `now`.*"outcomes"/);
 });
 
 test("endless loop is reported with its line, wherever in a round it is interrupted", () => {

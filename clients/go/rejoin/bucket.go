@@ -87,10 +87,21 @@ func (b *Bucket) Put(ctx context.Context, key string, value []byte, options ...W
 // Delete deletes the versions that its causal context covers; without any context, all that a majority of the
 // replicas holds. The result's Survivors counts those that remain.
 func (b *Bucket) Delete(ctx context.Context, key string, options ...WriteOption) (Written, error) {
+	return b.delete(ctx, key, false, options)
+}
+
+// ForceDelete is [Bucket.Delete] without the bucket's validator. It is only for administrators, and audited. All nodes
+// must run 0.4.0 or later.
+func (b *Bucket) ForceDelete(ctx context.Context, key string, options ...WriteOption) (Written, error) {
+	return b.delete(ctx, key, true, options)
+}
+
+func (b *Bucket) delete(ctx context.Context, key string, force bool, options []WriteOption) (Written, error) {
 	request, err := b.deleteRequest(key, options)
 	if err != nil {
 		return Written{}, err
 	}
+	request.Force = force
 	reply, err := callKey(ctx, b, writes, key, func(ctx context.Context, n *node) (*rejoinpb.DeleteResponse, error) {
 		return n.kv.Delete(ctx, request)
 	})

@@ -127,3 +127,27 @@ def test_a_feed_begins_with_the_content_and_resumes_at_its_cursor(db: rejoin.Cli
     assert changes == [(b"a", b"milk")]
     posts.delete("a")
     assert [(change.key, change.deleted) for change in next(posts.changes(page.cursor)).changes] == [(b"a", True)]
+
+
+def test_an_operation_returns_its_warnings_or_logs_them(db: rejoin.Client, caplog: pytest.LogCaptureFixture) -> None:
+    best = db.max(create(db, type="max"))
+    for key in ("returned", "logged"):
+        assert not best.apply_detailed(key, {"offer": 1}).warnings
+    assert best.apply_detailed("returned", {"offer": "9"}).warnings
+    best.apply("logged", {"offer": "9"})
+    assert f"bucket {best.bucket.name}: " in caplog.text
+
+
+def test_an_update_starts_again_after_a_write_conflict(db: rejoin.Client) -> None:
+    notes = db.bucket(create(db))
+    send = rejoin.aio.Bucket._put
+    refusals = [rejoin.RefusedError("it would leave siblings", "WRITE_CONFLICT")]
+
+    async def refuse_once(*arguments: Any) -> rejoin.Written:
+        if refusals:
+            raise refusals.pop()
+        return await send(*arguments)
+
+    with mock.patch.object(rejoin.aio.Bucket, "_put", refuse_once):
+        notes.update("k", mock.Mock(side_effect=["first", "second"]))
+    assert notes.get("k").value == b"second"

@@ -32,3 +32,15 @@ def test_an_unlawful_script_is_pushed_and_bound_with_warnings(caplog: pytest.Log
         assert any(line.startswith(f"bucket {name}: ") and "not commutative" in line for line in caplog.messages)
         written = client.bucket(name).put("k", '{"items": [], "title": "new"}')
         assert "title" in "".join(written.warnings)
+
+
+def test_a_forced_delete_skips_the_validator() -> None:
+    keep = SCRIPT.with_name("keep.js")
+    with rejoin.connect(NODES, tls=TLS, timeout=10) as client:
+        kept = client.bucket(uuid4().hex)
+        client.create_bucket(kept.name, validator=client.push_script(keep.name, keep.read_text()))
+        kept.put("k", "1")
+        with pytest.raises(rejoin.RefusedError, match="keys are kept"):
+            kept.delete("k")
+        kept.delete("k", force=True)
+        assert kept.get("k").value is None

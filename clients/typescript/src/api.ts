@@ -2,7 +2,7 @@
 
 export type { BatchResult } from "./batch.js";
 export type { Attributes, Bucket, KeysOptions, PutItem, ReadQuorum, WriteQuorum } from "./bucket.js";
-export type { DeleteOptions, GetOptions, PutOptions, UpdateOptions } from "./bucket.js";
+export type { DeleteOptions, ForceOption, GetOptions, PutOptions, UpdateOptions } from "./bucket.js";
 export type { ApplyItem, ApplyOptions, OmitValueOption, RawOption, ScanOptions, WriteOptions } from "./bucket.js";
 export type { ChangePage, ChangesOptions, FeedChange } from "./changes.js";
 export type { Token } from "./channel.js";

@@ -111,6 +111,11 @@ export interface DeleteOptions extends WriteOptions {
   onlyIf?: keyof typeof CONDITIONS;
 }
 
+export interface ForceOption {
+  /** Skips the bucket's validator. Only for administrators, and audited. All nodes must run 0.4.0 or later. */
+  force?: boolean;
+}
+
 export interface OmitValueOption {
   /**
    * Leaves `merged` out of the answer to a put, and `view` out of the answer to an operation. The context of such an
@@ -258,8 +263,8 @@ export class Bucket<T> {
   }
 
   /** Deletes the versions that the context covers. Without a context: all that a majority of replicas holds. */
-  async delete(key: Key, options: DeleteOptions = {}): Promise<Deleted> {
-    const request = create(kv.DeleteRequestSchema, this.#writeFields(key, options));
+  async delete(key: Key, options: DeleteOptions & ForceOption = {}): Promise<Deleted> {
+    const request = create(kv.DeleteRequestSchema, { ...this.#writeFields(key, options), force: options.force });
     const response = await this.#call("write", request.key, this.#nodes.deadline(options), (channel, attempt) =>
       channel.kv.delete(request, attempt),
     );
@@ -354,8 +359,9 @@ export class Bucket<T> {
         const stored = await this.#put(request, this.#nodes.deadline(options));
         return { ...stored, value: stored.merged ? stored.merged.value : value, isUnconditional };
       } catch (error) {
-        if (!(error instanceof RefusedError && error.reason === "CONDITION_FAILED")) throw error;
-        if (options.strict && deadline.hasPassed) throw error;
+        if (!(error instanceof RefusedError && ["CONDITION_FAILED", "WRITE_CONFLICT"].includes(error.reason)))
+          throw error;
+        if (isUnconditional || (options.strict && deadline.hasPassed)) throw error;
       }
       const pauseMs = Math.random() * Math.min(UPDATE_PAUSE_MS * 2 ** conflicts, UPDATE_PAUSE_MS_MAX);
       await sleep(Math.min(pauseMs, deadline.left().timeoutMs), options.signal);

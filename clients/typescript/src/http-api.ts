@@ -60,6 +60,7 @@ interface ApplyJson {
   replayed: boolean;
   changed?: boolean;
   view_is_later?: boolean;
+  warnings?: string[];
 }
 
 export function encodeBatchGet(requests: kv.GetRequest[]) {
@@ -140,7 +141,7 @@ export function decodePutReplies(body: string) {
 }
 
 export function decodeApplyReplies(body: string) {
-  return decodeReplies(body, ({ view, context, replayed, zones, changed, view_is_later }: ApplyJson) =>
+  return decodeReplies(body, ({ view, context, replayed, zones, changed, view_is_later, warnings }: ApplyJson) =>
     create(kv.ApplyResponseSchema, {
       view: view && decodeValue(view),
       context: base64Decode(context),
@@ -148,6 +149,7 @@ export function decodeApplyReplies(body: string) {
       replayed,
       changed,
       viewIsLater: view_is_later,
+      warnings,
     }),
   );
 }

@@ -31,6 +31,23 @@ export interface ValidateCall<Value, Operation = unknown, Params = AnyParams> ex
   operation?: Operation;
 }
 
+/** What a validator sees if its script has `export const validates = "outcomes"`. Times are milliseconds since 1970. */
+export interface OutcomeCall<Value, Operation = unknown, Params = AnyParams> extends ValidateCall<
+  Value,
+  Operation,
+  Params
+> {
+  /** When `next` was written, by the coordinator's clock. */
+  now: number;
+  /** Undefined if the value never expires. */
+  expiresAt?: number;
+  contentType?: string;
+  metadata: Record<string, string>;
+  previousExpiresAt?: number;
+  previousContentType?: string;
+  previousMetadata: Record<string, string>;
+}
+
 export interface ApplyCall<Params = AnyParams> extends ScriptCall<Params> {
   /** With `counter`, it names this operation. */
   actor: string;
@@ -44,6 +61,15 @@ export type Merge<Value, Params = AnyParams> = (a: Value, b: Value, call: MergeC
 
 /** The export `validate`. It throws to refuse a value. */
 export type Validate<Value, Params = AnyParams> = (next: Value, call: ScriptCall<Params>) => undefined;
+
+/**
+ * The export `validate` beside `export const validates = "outcomes"`. `next` is what a get will show, and is undefined
+ * for a delete. For a Yjs, Automerge or Loro document, `Value` is `Uint8Array`.
+ */
+export type ValidateOutcome<Value, Operation = unknown, Params = AnyParams> = (
+  next: Value | undefined,
+  call: OutcomeCall<Value, Operation, Params>,
+) => undefined;
 
 /** The export `validate` beside `export const validates = "writes"`. `next` is undefined for a delete. */
 export type ValidateWrite<Value, Operation = unknown, Params = AnyParams> = (
@@ -71,8 +97,7 @@ export type Upgrade<Value, Earlier = Partial<Value>, Params = AnyParams> = (
 export type Case<Value = unknown, Operation = unknown> = { name?: string } & Partial<ScriptCall<unknown>> &
   (
     | ({ siblings: Value[]; ancestor?: Value } & ({ merged: Value } | { keepSiblings: true }))
-    | ({ next?: Value } & Partial<ValidateCall<Value, Operation, unknown>> &
-        ({ ok: true } | { refused: true | string }))
+    | ({ next?: Value } & Partial<OutcomeCall<Value, Operation, unknown>> & ({ ok: true } | { refused: true | string }))
     | ({ operations: Operation[]; siblings?: Value[] } & ({ view: unknown } | { refused: true | string }))
   );
 

@@ -31,7 +31,9 @@ export abstract class Handle<View> {
 
   /** Applies any operation of the type, such as several changes of a map at once. */
   async apply(key: Key, operation: object, options: ApplyOptions = {}): Promise<View | undefined> {
-    return (await this.applyDetailed(key, operation, options)).view;
+    const { view, warnings = [] } = await this.applyDetailed(key, operation, options);
+    for (const warning of warnings) console.warn(`rejoin: bucket ${this.bucket.name}: ${warning}`);
+    return view;
   }
 
   /** As `apply`, with the rest of the answer: `changed`, `isViewLater`, and the context for `applyIf`. */

@@ -90,6 +90,8 @@ export interface Applied<T> extends Zones {
   changed?: boolean;
   /** The view may include later operations: a replay's first answer is forgotten, or a node predates 0.3.0. */
   isViewLater?: boolean;
+  /** For people, as those of a put. */
+  warnings?: string[];
 }
 
 /** One item of a scan: a key, and what a get would return. In a scan of keys only, `kind` is always `absent`. */
@@ -202,10 +204,10 @@ export function storedOf<T>(response: kv.PutResponse, codec: Codec<T>): Stored<T
 }
 
 export function appliedOf<T>(response: kv.ApplyResponse, codec: Codec<T>): Applied<T> {
-  const { view, replayed, changed } = response;
+  const { view, replayed, changed, warnings } = response;
   // Nodes before 0.3.0 set neither field.
   const isViewLater = response.viewIsLater || (view !== undefined && changed === undefined);
-  const applied = { view: undefined, ...seenBy(response), isReplayed: replayed, changed, isViewLater };
+  const applied = { view: undefined, ...seenBy(response), isReplayed: replayed, changed, isViewLater, warnings };
   try {
     return { ...applied, view: view && codec.decode(view.value) };
   } catch {

@@ -179,6 +179,27 @@ for (const [transport, client] of Object.entries(clients)) {
       assert.equal((await counts.bucket.delete("k")).survivors, 0);
     });
 
+    test("an operation returns its warnings, or logs them", async (t) => {
+      const best = client.max(await newBucket({ type: "max" }));
+      const warn = t.mock.method(console, "warn", () => {});
+      const operation = { offer: "9" };
+      for (const key of ["single", "batched", "logged"]) await best.apply(key, { offer: 1 });
+      assert.equal((await best.applyDetailed("single", operation)).warnings?.length, 1);
+      assert.equal(onlyResult(await best.bucket.batchApply([{ key: "batched", operation }])).warnings?.length, 1);
+      await best.apply("logged", operation);
+      assert.equal(warn.mock.callCount(), 1);
+    });
+
+    test("a forced delete skips the validator", async () => {
+      const source = readFileSync(new URL("../../conformance/keep.js", import.meta.url), "utf8");
+      await client.pushScript("keep.js", source);
+      const kept = client.bucket(await newBucket({ validator: "keep" }), rejoin.text);
+      await kept.put("k", "1");
+      await assert.rejects(kept.delete("k"), { reason: "REFUSED_BY_VALIDATOR" });
+      await kept.delete("k", { force: true });
+      assert.equal((await kept.get("k")).kind, "absent");
+    });
+
     test("a put with an id is stored once", async () => {
       const notes = client.bucket(await newBucket({ requestIds: "per-caller" }), rejoin.text);
       const described = await client.call(Buckets, (stub, attempt) => stub.describe({ bucket: notes.name }, attempt));

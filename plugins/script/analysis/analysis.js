@@ -162,7 +162,7 @@ class Analysis {
   describe() {
     const { module, domain } = this.script;
     const { extras } = this.plan;
-    const { fixtures, warnings } = fixturesOf(module, domain.sight.level === "writes");
+    const { fixtures, warnings } = fixturesOf(module, domain.sight.level);
     extras.push(["script", `${file}:${lineOf(this.tokens, module.merge ? "merge" : "validate")}`]);
     if (module.validate) extras.push(["validates", domain.sight.level]);
     if (module.serial === false) extras.push(["not-serial", ""]);

@@ -1,7 +1,10 @@
 // Turns the export `cases` into fixtures, which the node runs against the packed plugin.
 
 import { native } from "../runtime/native.js";
+import { DECLARATION, OUTCOME_PARTS, WRITE_PARTS } from "../runtime/write.js";
 import { isObject } from "./inference.js";
+
+/** @typedef {import("../runtime/write.js").Level} Level */
 
 const CASES_MAX = 64;
 /** They are part of the plugin's description, which has at most 256 KiB. */
@@ -12,23 +15,23 @@ const DOCUMENTS = ["params", "ancestor", "previous", "operation"];
 const FORMS = [
   { role: "apply", inputs: ["operations"], options: ["siblings"], results: ["view", "refused"] },
   { role: "merge", inputs: ["siblings"], options: ["ancestor"], results: ["merged", "keepSiblings"] },
-  { role: "validate", inputs: ["next", "action"], options: ["previous", "caller", "operation"], results: ["ok", "refused"] },
+  { role: "validate", inputs: ["next", "action"], options: ["previous", "caller", "operation", ...OUTCOME_PARTS], results: ["ok", "refused"] },
 ];
 const USAGE = "write { siblings: [a, b], merged }, { next, ok: true } or { operations: […], view }";
 
 /**
  * @param {Record<string, any>} module
- * @param {boolean} seesWrites
+ * @param {Level} level
  * @returns {{ fixtures: string[], warnings: string[] }}
  */
-export function fixturesOf(module, seesWrites) {
+export function fixturesOf(module, level) {
   const { cases = [] } = module;
   if (!Array.isArray(cases) || (cases.length && !cases.some(formOf))) {
     return { fixtures: [], warnings: [`the export \`cases\` is not checked, because it is no array of cases; ${USAGE}`] };
   }
   const fixtures = cases.map((given, index) => {
     try {
-      return native.write({ name: `cases[${index}]`, ...fixture(given, module, seesWrites) });
+      return native.write({ name: `cases[${index}]`, ...fixture(given, module, level) });
     } catch (error) {
       throw `\`cases[${index}]\` ${error instanceof Error ? `is not JSON: ${error.message}` : error}`;
     }
@@ -59,10 +62,10 @@ function formOf(given) {
 /**
  * @param {Record<string, any>} given
  * @param {Record<string, any>} module
- * @param {boolean} seesWrites
+ * @param {Level} level
  * @returns {Record<string, unknown>}
  */
-function fixture(given, module, seesWrites) {
+function fixture(given, module, level) {
   const form = formOf(given);
   if (!form) throw `is no case; ${USAGE}`;
   const { role, inputs, options, results } = form;
@@ -73,24 +76,51 @@ function fixture(given, module, seesWrites) {
   if (unknown) throw `has the unknown field \`${unknown}\`; a case of \`${role}\` has ${known.join(", ")}`;
   if (!module[role]) throw `is a case of \`${role}\`, which the script does not export`;
   if (!result || another) throw `needs either \`${results.join("` or `")}\``;
+  const written = level === "outcomes" && role === "validate" ? jsonOrBytes : native.write;
   /** @type {Record<string, unknown>} */
   const made = { expect: expectation(result, given[result]) };
   for (const name of names) {
     const value = given[name];
     if (TEXTS.includes(name) && typeof value !== "string") throw `needs a string as its \`${name}\``;
     if (TEXTS.includes(name)) made[name] = value;
-    if (DOCUMENTS.includes(name)) made[name] = native.write(value);
+    if (DOCUMENTS.includes(name)) made[name] = written(value);
     if (name !== "siblings" && name !== "operations") continue;
     if (!Array.isArray(value)) throw `needs an array as its \`${name}\``;
     made[name] = value.map((item) => (name === "siblings" ? { value: native.write(item) } : native.write(item)));
   }
   if (role !== "validate") return made;
-  const part = names.find((name) => name === "action" || options.includes(name));
-  if (part && !seesWrites) throw `has \`${part}\`, which \`validate\` sees only with \`export const validates = "writes"\``;
-  const incoming = { value: given.action === "delete" ? "" : native.write(given.next) };
+  const hidden = { views: [...WRITE_PARTS, ...OUTCOME_PARTS], writes: OUTCOME_PARTS, outcomes: undefined }[level];
+  const part = names.find((name) => hidden?.includes(name));
+  if (part) throw `has \`${part}\`, which \`validate\` sees only with ${DECLARATION}`;
+  const incoming = { value: given.action === "delete" ? "" : written(given.next) };
   const action = given.action ?? (given.operation === undefined ? "put" : "apply");
   const caller = action === "merge" || action === "check" ? undefined : "";
-  return { ...(seesWrites && { action, caller }), incoming, ...made };
+  return { ...(level !== "views" && { action, caller }), incoming, ...made, ...(level === "outcomes" && outcomeFields(given, incoming)) };
+}
+
+/**
+ * The node checks the types of these fields.
+ * @param {Record<string, any>} given
+ * @param {object} incoming
+ * @returns {Record<string, unknown>}
+ */
+function outcomeFields(given, incoming) {
+  return {
+    incoming: { ...incoming, written_at_ms: given.now, content_type: given.contentType, metadata: given.metadata },
+    expires_at_ms: given.expiresAt,
+    previous_expires_at_ms: given.previousExpiresAt,
+    previous_content_type: given.previousContentType,
+    previous_metadata: given.previousMetadata,
+    document: [given.next, given.previous, given.operation].some((value) => value instanceof Uint8Array),
+  };
+}
+
+/**
+ * @param {unknown} value
+ * @returns {string | { base64: string }}
+ */
+function jsonOrBytes(value) {
+  return value instanceof Uint8Array ? { base64: btoa(Array.from(value, (byte) => String.fromCharCode(byte)).join("")) } : native.write(value);
 }
 
 /**

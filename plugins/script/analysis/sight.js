@@ -3,7 +3,7 @@
 // The text of the function gives only the first guess. runtime/write.js refuses every write for which that guess was too narrow.
 
 import { native } from "../runtime/native.js";
-import { CALL_PARTS, missingPart, PROBED, SIGNATURE, Slip, WRITE_PARTS } from "../runtime/write.js";
+import { CALL_PARTS, DECLARATION, missingPart, OUTCOME_PARTS, PROBED, SIGNATURE, Slip, WRITE_PARTS } from "../runtime/write.js";
 import { OLDER_VALUE, Parameters } from "./parameters.js";
 import { lineOf } from "./source.js";
 import { closing, reads } from "./tokens.js";
@@ -12,6 +12,8 @@ import { CALL } from "./trials.js";
 /** @typedef {import("../runtime/script.js").Script} Script */
 
 const ACTIONS = ["put", "delete", "apply", "merge", "check"];
+/** The parts of a write that has no expiry, content type or metadata. */
+const PLAIN_OUTCOME = { ...Object.fromEntries(OUTCOME_PARTS.map((name) => [name, undefined])), now: 0, metadata: {}, previousMetadata: {} };
 
 /**
  * Sets the sight of the script's domain. Throws if the validator cannot work.
@@ -25,45 +27,45 @@ export function chooseSight(script, tokens, examples) {
   const declared = declaredLevel(script.module);
   const parameters = new Parameters(script.module.validate);
   const write = parameters.use(1);
-  const isKnown = (/** @type {string} */ name) => [CALL_PARTS, WRITE_PARTS, PROBED].some((names) => names.includes(name));
+  const known = [...CALL_PARTS, ...WRITE_PARTS, ...PROBED, ...(declared === "outcomes" ? OUTCOME_PARTS : [])];
   const asked = [...write.needed, ...write.optional].find((name) => WRITE_PARTS.includes(name));
   const warnings = checkedPositions(parameters, place);
-  const unknown = [...write.needed, ...write.optional].filter((name) => !isKnown(name));
+  const unknown = [...write.needed, ...write.optional].filter((name) => !known.includes(name));
   const isVital = (/** @type {string} */ name) =>
     write.needed.includes(name) ? !isAlternative(parameters, name) : OLDER_VALUE.test(name) && parameters.mentions(name).length > 1;
   const missing = unknown.find(isVital) ?? (declared === "views" && asked);
-  if (missing) throw `${missingPart(missing)} ${place}`;
+  if (missing) throw `${missingPart(missing, declared)} ${place}`;
 
   const { sight } = script.domain;
   sight.optional = unknown;
   sight.isDeclared = Boolean(declared);
   const mayReadMore = write.escapes || [...write.needed, ...write.optional].some((name) => !CALL_PARTS.includes(name));
   sight.level = declared ?? (mayReadMore ? "writes" : "views");
-  warnings.push(...sight.optional.map((name) => `${missingPart(name)} ${place}`));
+  warnings.push(...sight.optional.map((name) => `${missingPart(name, declared)} ${place}`));
   if (write.needed.includes("action") && !parameters.use(0).needed.includes("action")) warnings.push(...checkedActions(parameters, place));
 
   const values = examples.length ? examples.slice(0, 3) : ["{}"];
   const onPut = values.map((value) => errorOf(script, value, "put", value));
   const [value = ""] = values;
-  const onDelete = sight.level === "writes" ? errorOf(script, undefined, "delete", value) : undefined;
+  const onDelete = sight.level !== "views" ? errorOf(script, undefined, "delete", value) : undefined;
   const lacksNext = onDelete instanceof TypeError && /undefined/.test(onDelete.message) && String(onDelete) !== String(onPut[0]);
   if (lacksNext && !declared && !tokens.some(({ text }) => WRITE_PARTS.includes(text))) {
     sight.level = "views";
   } else if (lacksNext) {
     warnings.push(`deletes will be refused, because \`next\` is undefined for them: ${script.explain(onDelete)}; test for \`action === "delete"\``);
   } else if (sight.level === "views" && !declared && (parameters.use(0).mayBeUndefined || /delet/i.test(String(script.module.validate)))) {
-    warnings.push(`\`validate\` sees deletes only with \`export const validates = "writes"\` ${place}`);
+    warnings.push(`\`validate\` sees deletes only with ${DECLARATION} ${place}`);
   }
   return warnings;
 }
 
 /**
  * @param {Record<string, any>} module
- * @returns {"views" | "writes" | undefined}
+ * @returns {import("../runtime/write.js").Level | undefined}
  */
 function declaredLevel({ validates }) {
   if (validates === undefined || typeof validates === "function") return undefined;
-  if (validates !== "views" && validates !== "writes") throw `\`validates\` must be "views" or "writes"`;
+  if (!["outcomes", "views", "writes"].includes(validates)) throw `\`validates\` must be "outcomes", "views" or "writes"`;
   return validates;
 }
 
@@ -139,8 +141,9 @@ function checkedActions({ tokens, starts }, place) {
  * @returns {unknown}
  */
 function errorOf(script, next, action, previous) {
+  const outcome = script.domain.sight.level === "outcomes" && PLAIN_OUTCOME;
   try {
-    native.bounded(() => script.validate(next, { ...CALL, action, caller: "", previous: JSON.parse(previous), operation: undefined }));
+    native.bounded(() => script.validate(next, { ...CALL, ...outcome, action, caller: "", previous: JSON.parse(previous), operation: undefined }));
     return undefined;
   } catch (error) {
     if (error instanceof Slip) throw error;

@@ -78,12 +78,17 @@ export function resolve(key, siblings, extras, params) {
 export function validate(key, value, extras, params) {
   return refusing("", () => {
     const action = extras.action && native.text(extras.action);
-    script.validate(action === "delete" ? undefined : value, {
+    const seesOutcomes = plan.domain.sight.level === "outcomes";
+    const isDocument = seesOutcomes && extras.document !== undefined;
+    const read = (/** @type {ArrayBuffer} */ bytes) => (isDocument ? new Uint8Array(bytes) : jsonOrText(bytes));
+    const next = isDocument ? new Uint8Array(value) : value;
+    script.validate(action === "delete" ? undefined : next, {
       ...call(key, params),
       action,
       caller: extras.caller && native.text(extras.caller),
-      previous: extras.previous && jsonOrText(extras.previous),
-      operation: extras.operation && jsonOrText(extras.operation),
+      previous: extras.previous && read(extras.previous),
+      operation: extras.operation && read(extras.operation),
+      ...(seesOutcomes && outcomeParts(extras)),
     });
     return "";
   });
@@ -109,6 +114,24 @@ export function view(key, state, params) {
  */
 function call(key, params) {
   return { key, params: params.byteLength ? script.read(params, "the params", { any: true }, "") : {} };
+}
+
+/**
+ * @param {Record<string, ArrayBuffer | undefined>} extras
+ * @returns {Record<string, unknown>}
+ */
+function outcomeParts(extras) {
+  const text = (/** @type {ArrayBuffer | undefined} */ bytes) => bytes && native.text(bytes);
+  const time = (/** @type {ArrayBuffer | undefined} */ bytes) => bytes && Number(native.text(bytes));
+  return {
+    now: time(extras["now-ms"]) ?? 0,
+    expiresAt: time(extras["expires-at-ms"]),
+    contentType: text(extras["content-type"]),
+    metadata: script.read(extras.metadata ?? "{}", "the metadata", { any: true }, ""),
+    previousExpiresAt: time(extras["previous-expires-at-ms"]),
+    previousContentType: text(extras["previous-content-type"]),
+    previousMetadata: native.parse(extras["previous-metadata"] ?? "{}", nearestNumber),
+  };
 }
 
 /**

@@ -91,15 +91,17 @@ export class Script {
   }
 
   /**
-   * @param {Json | undefined} next
+   * @param {Json | Uint8Array | undefined} next A Uint8Array is a binary document.
    * @param {Call & { previous?: unknown, operation?: unknown, caller?: string, action?: string }} call
    */
   validate(next, call) {
     const { isDeclared, values, sight } = this.domain;
     const shape = isDeclared && !this.module.apply ? values : { any: true };
+    const isDocument = next instanceof Uint8Array;
+    if (isDocument && !shape.any) throw new UnfitValue(`a binary document does not fit \`shape\` in ${this.file}`);
     // Nothing is written back, so a rounded number changes nothing.
-    const value = next === undefined ? undefined : this.read(next, "the value", shape, "`shape`", nearestNumber);
-    const verdict = withGuard(call, sight, (write) => this.module.validate(value, write));
+    const value = next === undefined || isDocument ? next : this.read(next, "the value", shape, "`shape`", nearestNumber);
+    const verdict = withGuard(value, call, sight, (write) => this.module.validate(value, write));
     if (verdict !== undefined && verdict !== true) {
       throw new UnfitValue(`\`validate\` in ${this.file} returned ${String(verdict)}; it accepts by returning nothing`);
     }

@@ -2,39 +2,47 @@
 //
 // Invariant: a validator that asks for something that it does not get refuses the write, even if it catches the error.
 
+/** @typedef {"views" | "writes" | "outcomes"} Level */
+
 /**
  * @typedef {object} Sight
- * @property {"views" | "writes"} level
+ * @property {Level} level
  * @property {boolean} isDeclared Whether the level is the export `validates`.
  * @property {string[]} optional Unknown names that the validator can do without.
  */
 
 export const CALL_PARTS = ["key", "params"];
 export const WRITE_PARTS = ["previous", "caller", "action", "operation"];
+/** Below the level "outcomes" these are unknown names, so a validator that has a default for one gets that default. */
+export const OUTCOME_PARTS = ["now", "expiresAt", "contentType", "metadata", "previousExpiresAt", "previousContentType", "previousMetadata"];
+export const DECLARATION = '`export const validates = "outcomes"`';
 export const SIGNATURE = "validate(next, { previous, caller, action, operation, key, params })";
 /** What the language, or code that prints an object, asks of any object. */
 export const PROBED = ["toJSON", "then", ...Object.getOwnPropertyNames(Object.prototype)];
 
-/** A validator's misuse of its second argument. */
+/** A validator's misuse of its arguments. */
 export class Slip extends Error {}
 
 /**
  * @param {string} name
+ * @param {Level | undefined} level
  * @returns {string}
  */
-export function missingPart(name) {
-  return WRITE_PARTS.includes(name)
-    ? `\`validate\` reads \`${name}\`, which it gets only with \`export const validates = "writes"\``
-    : `\`validate\` reads \`${name}\`, which its second argument does not have; it is called as ${SIGNATURE}`;
+export function missingPart(name, level) {
+  const others = level === "outcomes" ? `, and also gets ${OUTCOME_PARTS.join(", ")}` : "";
+  return WRITE_PARTS.includes(name) || OUTCOME_PARTS.includes(name)
+    ? `\`validate\` reads \`${name}\`, which it gets only with ${DECLARATION}`
+    : `\`validate\` reads \`${name}\`, which its second argument does not have; it is called as ${SIGNATURE}${others}`;
 }
 
 /**
+ * @param {unknown} next
  * @param {Record<string, unknown>} write
  * @param {Sight} sight
  * @param {(write: object) => unknown} validate
  * @returns {unknown} What `validate` returns.
  */
-export function withGuard(write, { level, isDeclared, optional }, validate) {
+export function withGuard(next, write, { level, isDeclared, optional }, validate) {
   const hidden = level === "views" ? WRITE_PARTS : [];
   /** @type {Slip | undefined} */
   let slip;
@@ -46,7 +54,7 @@ export function withGuard(write, { level, isDeclared, optional }, validate) {
     hint === "number" ? trip(`\`validate\` uses its second argument as a number; it is called as ${SIGNATURE}`) : "[object Object]";
   const checked = (/** @type {string | symbol} */ name) => {
     const isGiven = typeof name === "symbol" || (Object.hasOwn(write, name) && !hidden.includes(name));
-    return isGiven || PROBED.includes(name) || optional.includes(name) ? name : trip(missingPart(name));
+    return isGiven || PROBED.includes(name) || optional.includes(name) ? name : trip(missingPart(name, level));
   };
   // Where the level is declared, a copy such as `{ ...write }` counts as reading the hidden parts.
   const guarded = new Proxy(hidden.length && !isDeclared ? { key: write.key, params: write.params } : write, {
@@ -54,7 +62,25 @@ export function withGuard(write, { level, isDeclared, optional }, validate) {
     has: (target, name) => checked(name) in target,
     getOwnPropertyDescriptor: (target, name) => Reflect.getOwnPropertyDescriptor(target, checked(name)),
   });
+  if (level === "outcomes") {
+    for (const value of [next, write.previous, write.operation]) if (value instanceof Uint8Array) forbidFields(value, trip);
+  }
   const verdict = validate(guarded);
   if (slip) throw slip;
   return verdict;
+}
+
+/**
+ * A rule that was written for JSON, such as `if (previous.locked) throw …`, would otherwise accept every write to a document.
+ * @param {Uint8Array} document
+ * @param {(problem: string) => never} trip
+ */
+function forbidFields(document, trip) {
+  const prototype = new Proxy(Object.create(Uint8Array.prototype), {
+    get: (target, name, receiver) =>
+      typeof name === "symbol" || name in target || PROBED.includes(name)
+        ? Reflect.get(target, name, receiver)
+        : trip(`\`validate\` reads \`${name}\` of a binary document, which is a Uint8Array; decide by \`key\` and \`caller\``),
+  });
+  Object.setPrototypeOf(document, prototype);
 }

@@ -41,6 +41,8 @@ pub async fn run(delete: DeleteArgs, server: &Server) -> anyhow::Result<()> {
         Some(context) => input::context(context)?,
         // The node finds the versions itself, together with the condition.
         None if delete.if_present => Bytes::new(),
+        // A get of such a key may fail.
+        None if delete.force && !delete.if_context => Bytes::new(),
         None => {
             current_context(
                 &connection,
@@ -55,6 +57,7 @@ pub async fn run(delete: DeleteArgs, server: &Server) -> anyhow::Result<()> {
         bucket: delete.bucket,
         key: delete.key,
         context,
+        force: delete.force,
         condition: condition(false, delete.if_context, delete.if_present).into(),
         ..proto::DeleteRequest::default().with_options(delete.write.options())
     };

@@ -219,6 +219,7 @@ mod tests {
             (Unavailable, "STOPPING", "unknown", Kind::UnknownOutcome),
             (Aborted, "OVERTAKEN", "unknown", Kind::UnknownOutcome),
             (Aborted, "OVERTAKEN", "not-stored", Kind::Refused),
+            (Aborted, "WRITE_CONFLICT", "not-stored", Kind::Refused),
             (
                 ResourceExhausted,
                 "OVERLOADED",

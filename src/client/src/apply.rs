@@ -50,6 +50,8 @@ pub struct AppliedView<V = Bytes> {
     pub zones: Vec<String>,
     /// The address that was asked.
     pub asked: String,
+    /// The node's warnings, which are also logged with `tracing`.
+    pub warnings: Vec<String>,
 }
 
 /// Why an operation has no result.
@@ -169,6 +171,7 @@ impl<V: Send + 'static> IntoFuture for Apply<V> {
                     zones: reply.zones,
                     coordinator: reply.coordinator,
                     asked,
+                    warnings: reply.warnings,
                 }),
                 Err(error) => Err(FailedApply {
                     error,
@@ -218,6 +221,9 @@ async fn send(
                 }
                 check_zones(request.write_zones, &reply.zones, &target.url)?;
                 check_condition(request, &reply, &target.url)?;
+                for warning in &reply.warnings {
+                    tracing::warn!(bucket = %bucket.name, "{warning}");
+                }
                 return Ok((reply, target.url.to_string()));
             }
             Err(error) => error,

@@ -446,6 +446,12 @@ impl Delete {
         self
     }
 
+    /// Skips the bucket's validator. Only for administrators, and audited. Needs all nodes on 0.4.0 or later.
+    pub fn force(mut self) -> Self {
+        self.asked.force = true;
+        self
+    }
+
     /// Refuses the delete with `CONDITION_FAILED` unless the condition holds: `IfContext` or `IfPresent`.
     pub fn condition(mut self, condition: proto::Condition) -> Self {
         self.asked.condition = condition.into();

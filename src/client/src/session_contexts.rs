@@ -6,7 +6,9 @@
 
 use bytes::Bytes;
 use rejoin_core::causality::context;
-use rejoin_core::limits::{CLIENT_CONTEXTS_MAX, CLIENT_SEEN_MS, CONTEXT_BYTES_MAX};
+use rejoin_core::limits::{
+    ACTORS_RETIRE_FROM, CLIENT_CONTEXTS_MAX, CLIENT_SEEN_MS, CONTEXT_BYTES_MAX,
+};
 use rejoin_core::names::Key;
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
@@ -32,7 +34,7 @@ struct Known {
 pub struct Seen {
     /// Empty if the session has seen no version, or the context was evicted.
     pub context: Bytes,
-    /// Whether all nodes may have dropped these versions since, by reaping a tombstone or removing the bucket.
+    /// Whether all nodes may have dropped these versions since, by reaping a tombstone, retiring actors or removing the bucket.
     pub may_be_forgotten: bool,
 }
 
@@ -45,7 +47,8 @@ impl SessionContexts {
         let age = now.saturating_duration_since(known.since);
         Seen {
             context: known.context.clone(),
-            may_be_forgotten: age >= Duration::from_millis(CLIENT_SEEN_MS),
+            may_be_forgotten: age >= Duration::from_millis(CLIENT_SEEN_MS)
+                || may_lose_actors(key, &known.context),
         }
     }
 
@@ -71,6 +74,12 @@ impl SessionContexts {
             self.contexts.remove(&oldest);
         }
     }
+}
+
+/// Nodes retire actors from a long clock at any time, also right after a read.
+fn may_lose_actors(key: &Key, seen: &Bytes) -> bool {
+    context::Context::decode(seen.clone(), key)
+        .is_ok_and(|seen| seen.clock().count() > ACTORS_RETIRE_FROM)
 }
 
 /// From this size on, a context may have been truncated, so a missing entry proves nothing. The shortest truncated
@@ -146,6 +155,18 @@ mod tests {
             after(CLIENT_SEEN_MS),
         );
         assert!(!may(&remembered, CLIENT_SEEN_MS + 1).may_be_forgotten);
+    }
+
+    #[test]
+    fn only_a_long_clock_may_be_forgotten_at_once() {
+        for more in [0, 1] {
+            let clock =
+                Vec::from_iter((0..ACTORS_RETIRE_FROM as u64 + more).map(|actor| (actor, 1)));
+            let mut remembered = SessionContexts::default();
+            let now = Instant::now();
+            remembered.put(&key("k"), context(&key("k"), &clock), now);
+            assert_eq!(remembered.get(&key("k"), now).may_be_forgotten, more == 1);
+        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Read-modify-write: a get, the caller's function, and a put on the condition that nothing came between.
 //!
-//! Invariant: contention alone fails an update only if its caller has asked for that.
+//! Invariant: contention alone fails an update only if its caller has asked for that, or the validator allows no siblings.
 
 use crate::bucket::{Bucket, Put};
 use crate::error::Error;
@@ -18,6 +18,9 @@ const CONDITIONAL_PUTS_MIN: u32 = 32;
 const PAUSE: Duration = Duration::from_millis(4);
 /// Short, because a writer that rarely tries is starved by those that have just succeeded and do not pause.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
+
+/// The reasons which say that another write came between.
+const CONFLICTS: [&str; 2] = ["CONDITION_FAILED", "WRITE_CONFLICT"];
 
 /// The options of [`Bucket::update_with`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -124,9 +127,8 @@ impl Bucket {
                 Err(error) => error,
             };
             let left = deadline.saturating_sub(start.elapsed());
-            let is_conflict =
-                matches!(&error, Error::Refused { reason, .. } if reason == "CONDITION_FAILED");
-            if !is_conflict || (options.is_strict && left.is_zero()) {
+            let is_conflict = matches!(&error, Error::Refused { reason, .. } if CONFLICTS.contains(&reason.as_str()));
+            if !is_conflict || is_unconditional || (options.is_strict && left.is_zero()) {
                 return Err(error.into());
             }
             let longest = (PAUSE * (1 << conflicts.min(16))).min(PAUSE_MAX);

@@ -21,6 +21,7 @@ use rejoin_core::reconcile::review::{ReviewedWrite, WriteAction};
 use rejoin_core::reconcile::update::{Update, UpdateOutcome, UpdateWriter};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use std::collections::BTreeMap;
 
 /// Two values of this length fit into the message of a refused push.
 const JSON_SHOWN_BYTES_MAX: usize = 300;
@@ -147,6 +148,13 @@ struct Fixture {
     caller: Option<String>,
     previous: Option<Document>,
     operation: Option<Document>,
+    /// This and the next four are for a validator of outcomes.
+    expires_at_ms: Option<u64>,
+    previous_expires_at_ms: Option<u64>,
+    previous_content_type: Option<String>,
+    previous_metadata: Option<BTreeMap<String, String>>,
+    #[serde(default, rename = "document")]
+    is_document: bool,
     /// Applied in order by one actor, to the merged `siblings` if there are any.
     operations: Option<Vec<Document>>,
     expect: Expect,
@@ -282,12 +290,16 @@ fn question(
 }
 
 fn validation(fixture: &Fixture, next: Version) -> Result<Ask, MalformedFixture> {
+    let previous = previous_version(fixture)?;
     let Some(action) = &fixture.action else {
-        let has_parts =
-            fixture.caller.is_some() || fixture.previous.is_some() || fixture.operation.is_some();
+        let has_parts = fixture.caller.is_some()
+            || previous.is_some()
+            || fixture.operation.is_some()
+            || fixture.expires_at_ms.is_some()
+            || fixture.is_document;
         if has_parts {
             return Err(malformed(
-                "`caller`, `previous` and `operation` need an `action`, such as \"put\"",
+                "`caller`, `previous`, `operation`, `expires_at_ms` and `document` need an `action`, such as \"put\"",
             ));
         }
         return Ok(Ask::Validate(next));
@@ -304,9 +316,33 @@ fn validation(fixture: &Fixture, next: Version) -> Result<Ask, MalformedFixture>
             .as_ref()
             .map(Document::bytes)
             .transpose()?,
-        previous: fixture.previous.as_ref().map(Document::bytes).transpose()?,
-        next,
+        previous,
+        next: Version {
+            expires_at_ms: fixture.expires_at_ms,
+            ..next
+        },
+        is_document: fixture.is_document,
     })))
+}
+
+fn previous_version(fixture: &Fixture) -> Result<Option<Version>, MalformedFixture> {
+    let Some(previous) = &fixture.previous else {
+        let has_parts = fixture.previous_expires_at_ms.is_some()
+            || fixture.previous_content_type.is_some()
+            || fixture.previous_metadata.is_some();
+        if has_parts {
+            return Err(malformed(
+                "a previous expiry, content type or metadata needs a `previous` value",
+            ));
+        }
+        return Ok(None);
+    };
+    Ok(Some(Version {
+        expires_at_ms: fixture.previous_expires_at_ms,
+        content_type: fixture.previous_content_type.clone().unwrap_or_default(),
+        metadata: fixture.previous_metadata.clone().unwrap_or_default(),
+        ..Version::value(previous.bytes()?, 0)
+    }))
 }
 
 /// The first operation that was not accepted, with its index.

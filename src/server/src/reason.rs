@@ -108,7 +108,8 @@ reasons! {
         InvalidState = "INVALID_STATE", [InvalidArgument], [NotStored], "The value of a put is not a state of the bucket's type, or the bucket's resolver cannot parse it.", "Apply an operation, or put what the library's client or a raw get returned.";
         RequestIdReused = "REQUEST_ID_REUSED", [InvalidArgument], [NotStored], "The request id was already used for a different write to this key.", "Use a new id for each write, and repeat it only in retries.";
         TypeFailed = "TYPE_FAILED", [FailedPrecondition], [NotStored], "The plugin of the bucket's type failed on this input, or is paused.", "See [failed plugin calls](#failed-plugin-calls).";
-        KeyFull = "KEY_FULL", [ResourceExhausted], [NotStored], "The operation would make the key's state too large. In an exact bucket every operation adds to it.", "Remove something, or continue under another key.";
+        WriteConflict = "WRITE_CONFLICT", [Aborted], [NotStored], "The bucket's validator judges outcomes, and the write would leave siblings, or remove only some.", "Get the key, and write with the new context.";
+        KeyFull = "KEY_FULL", [ResourceExhausted], [NotStored], "The write would make the key's state too large. In an exact bucket every operation adds to it.", "Remove something, or continue under another key.";
         ObjectTooLarge = "OBJECT_TOO_LARGE", [ResourceExhausted], [NotStored], "The key's siblings would exceed their limit, 48 MiB in total.", "Get the key, and put one value with its context.";
         BadName = "BAD_NAME", [InvalidArgument], [NotStored], "A bucket name, node name or key is empty, too long or malformed.", "Fix the name.";
         BadValue = "BAD_VALUE", [InvalidArgument], [NotStored], "The value, its content type or its metadata exceeds a limit.", "Send less.";

@@ -198,6 +198,7 @@ fn of_rejection(kind: Rejection) -> (Code, Reason) {
         Rejection::BucketNotTyped => (Code::FailedPrecondition, Reason::BucketNotTyped),
         Rejection::InvalidState => (Code::InvalidArgument, Reason::InvalidState),
         Rejection::RequestIdReused => (Code::InvalidArgument, Reason::RequestIdReused),
+        Rejection::Conflict => (Code::Aborted, Reason::WriteConflict),
         Rejection::KeyFull => (Code::ResourceExhausted, Reason::KeyFull),
         Rejection::TypeFailed => (Code::FailedPrecondition, Reason::TypeFailed),
         Rejection::TypeUnavailable => (Code::Unavailable, Reason::NotStored),

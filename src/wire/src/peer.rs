@@ -381,6 +381,9 @@ fn encode_forward(request: &PutRequest, timeout_ms: u64) -> proto::Forward {
         request_id: request.terms.request_id.clone(),
         omits_view: request.terms.omits_view,
         caller: request.terms.caller.as_deref().map(str::to_owned),
+        is_admin: request.terms.is_admin,
+        is_forced: request.terms.is_forced,
+        sender: request.terms.sender.as_deref().map(str::to_owned),
         require_first_primary,
         is_local: zones.quorum.map(|scope| scope == QuorumScope::Local),
         write_zones: zones.write_zones.map(u32::from),
@@ -421,6 +424,9 @@ fn decode_forward(request_id: RequestId, forward: proto::Forward) -> Decoded<Mes
         terms: WriteTerms {
             omits_view: forward.omits_view,
             caller: forward.caller.map(Into::into),
+            is_admin: forward.is_admin,
+            is_forced: forward.is_forced,
+            sender: forward.sender.map(Into::into),
             kind: if forward.is_operation {
                 WriteKind::Operation
             } else {

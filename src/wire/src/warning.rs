@@ -8,7 +8,7 @@ use rejoin_core::coordinator::warning::Warning;
 use rejoin_core::reconcile::answer::shown;
 
 /// Kinds of warnings that there are.
-const KINDS: usize = 4;
+const KINDS: usize = 6;
 
 pub fn encode(warning: &Warning) -> proto::Warning {
     let kind = match warning.clone() {
@@ -19,6 +19,7 @@ pub fn encode(warning: &Warning) -> proto::Warning {
         Warning::Refused { code, message } => {
             Kind::Refused(proto::ValidatorRefusal { code, message })
         }
+        Warning::MixedOffer { is_string } => Kind::MixedOffer(is_string),
         Warning::Unconfirmed => Kind::Unconfirmed(true),
         Warning::Unjudged { reason } => Kind::Unjudged(reason),
     };
@@ -37,6 +38,7 @@ pub fn decode(warnings: Vec<proto::Warning>) -> Vec<Warning> {
                 code: shown(&code),
                 message: shown(&message),
             },
+            Kind::MixedOffer(is_string) => Warning::MixedOffer { is_string },
             Kind::Unconfirmed(_) => Warning::Unconfirmed,
             Kind::Unjudged(reason) => Warning::Unjudged {
                 reason: shown(&reason),

@@ -70,6 +70,14 @@ pub enum Record {
         key: String,
         history: Box<crate::checker::history::History>,
     },
+    /// The rounds of one key of `combinations::guarded`.
+    Guarded {
+        key: String,
+        /// The wall clock when the history began.
+        origin_ms: u64,
+        began_ms: u64,
+        history: crate::checker::guarded::GuardedHistory,
+    },
     Strikes {
         window: usize,
         kind: Kind,

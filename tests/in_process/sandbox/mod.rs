@@ -17,6 +17,7 @@ mod isolation;
 mod large_values;
 mod laws;
 mod operation_laws;
+mod outcomes;
 mod plugin_contract;
 mod plugin_test;
 mod plugins;

@@ -31,6 +31,7 @@ const (
 	Plugins_Logs_FullMethodName         = "/rejoin.v1.Plugins/Logs"
 	Plugins_Activate_FullMethodName     = "/rejoin.v1.Plugins/Activate"
 	Plugins_Rollback_FullMethodName     = "/rejoin.v1.Plugins/Rollback"
+	Plugins_RollbackRole_FullMethodName = "/rejoin.v1.Plugins/RollbackRole"
 	Plugins_Pause_FullMethodName        = "/rejoin.v1.Plugins/Pause"
 	Plugins_Unmerge_FullMethodName      = "/rejoin.v1.Plugins/Unmerge"
 	Plugins_Shadow_FullMethodName       = "/rejoin.v1.Plugins/Shadow"
@@ -67,6 +68,8 @@ type PluginsClient interface {
 	Activate(ctx context.Context, in *ActivateRequest, opts ...grpc.CallOption) (*ActivateResponse, error)
 	// Restores the binding of an earlier epoch immediately, under a new epoch: its plugin was activated before.
 	Rollback(ctx context.Context, in *RollbackRequest, opts ...grpc.CallOption) (*RollbackResponse, error)
+	// Like Rollback, for the resolver or the validator alone. Nodes before 0.4.0 refuse it, and change nothing.
+	RollbackRole(ctx context.Context, in *RollbackRoleRequest, opts ...grpc.CallOption) (*RollbackResponse, error)
 	// Pauses or resumes a bucket's resolver. While it is paused, gets return siblings and puts add siblings; the validator still
 	// runs.
 	Pause(ctx context.Context, in *PauseRequest, opts ...grpc.CallOption) (*PauseResponse, error)
@@ -259,6 +262,16 @@ func (c *pluginsClient) Rollback(ctx context.Context, in *RollbackRequest, opts 
 	return out, nil
 }
 
+func (c *pluginsClient) RollbackRole(ctx context.Context, in *RollbackRoleRequest, opts ...grpc.CallOption) (*RollbackResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RollbackResponse)
+	err := c.cc.Invoke(ctx, Plugins_RollbackRole_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *pluginsClient) Pause(ctx context.Context, in *PauseRequest, opts ...grpc.CallOption) (*PauseResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(PauseResponse)
@@ -352,6 +365,8 @@ type PluginsServer interface {
 	Activate(context.Context, *ActivateRequest) (*ActivateResponse, error)
 	// Restores the binding of an earlier epoch immediately, under a new epoch: its plugin was activated before.
 	Rollback(context.Context, *RollbackRequest) (*RollbackResponse, error)
+	// Like Rollback, for the resolver or the validator alone. Nodes before 0.4.0 refuse it, and change nothing.
+	RollbackRole(context.Context, *RollbackRoleRequest) (*RollbackResponse, error)
 	// Pauses or resumes a bucket's resolver. While it is paused, gets return siblings and puts add siblings; the validator still
 	// runs.
 	Pause(context.Context, *PauseRequest) (*PauseResponse, error)
@@ -400,6 +415,9 @@ func (UnimplementedPluginsServer) Activate(context.Context, *ActivateRequest) (*
 }
 func (UnimplementedPluginsServer) Rollback(context.Context, *RollbackRequest) (*RollbackResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Rollback not implemented")
+}
+func (UnimplementedPluginsServer) RollbackRole(context.Context, *RollbackRoleRequest) (*RollbackResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method RollbackRole not implemented")
 }
 func (UnimplementedPluginsServer) Pause(context.Context, *PauseRequest) (*PauseResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Pause not implemented")
@@ -625,6 +643,24 @@ func _Plugins_Rollback_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Plugins_RollbackRole_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RollbackRoleRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PluginsServer).RollbackRole(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Plugins_RollbackRole_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PluginsServer).RollbackRole(ctx, req.(*RollbackRoleRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Plugins_Pause_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(PauseRequest)
 	if err := dec(in); err != nil {
@@ -734,6 +770,10 @@ var Plugins_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Rollback",
 			Handler:    _Plugins_Rollback_Handler,
+		},
+		{
+			MethodName: "RollbackRole",
+			Handler:    _Plugins_RollbackRole_Handler,
 		},
 		{
 			MethodName: "Pause",

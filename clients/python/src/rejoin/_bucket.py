@@ -150,7 +150,8 @@ class Bucket:
     async def delete(self, key: str | bytes, **options: Unpack[DeleteOptions]) -> Written:
         """Deletes the versions that the context covers; without any context, all that a majority of replicas holds.
 
-        The result's `survivors` counts the versions that remain. The other arguments are those of `put`.
+        The result's `survivors` counts the versions that remain. With `force`, an administrator skips the bucket's
+        validator. The other arguments are those of `put`.
         """
         request = kv_pb2.DeleteRequest(**self._addressed(key, request_fields(options, DeleteOptions)))
 
@@ -269,7 +270,8 @@ class Bucket:
                 written = await self._put(request, self._deadline(timeout))
                 break
             except RefusedError as error:
-                if error.reason != "CONDITION_FAILED" or (strict and time.monotonic() >= deadline):
+                is_conflict = error.reason in ("CONDITION_FAILED", "WRITE_CONFLICT")
+                if not is_conflict or is_last or (strict and time.monotonic() >= deadline):
                     raise
             pause = random.uniform(0, min(UPDATE_PAUSE_S * (1 << min(conflicts, 16)), UPDATE_PAUSE_S_MAX))
             await asyncio.sleep(min(pause, deadline - time.monotonic()))

@@ -28,6 +28,8 @@ class WriteOptions(TypedDict, total=False):
 class DeleteOptions(WriteOptions, total=False):
     context: bytes | None
     condition: Literal["if-context", "if-present"] | None
+    force: bool
+    """Skip the bucket's validator. Only for administrators, and audited. All nodes must run 0.4.0 or later."""
 
 
 class UpdateOptions(WriteOptions, total=False):

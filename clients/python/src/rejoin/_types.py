@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import logging
 from collections.abc import Mapping
 from typing import Any, Generic, Unpack
 
@@ -68,7 +69,10 @@ class Handle(Generic[View]):
         self, key: str | bytes, operation: Mapping[str, Any], **options: Unpack[ApplyOptions]
     ) -> View | None:
         """Applies any operation of the type, such as several changes of a map at once."""
-        return (await self.apply_detailed(key, operation, **options)).view
+        applied = await self.apply_detailed(key, operation, **options)
+        for warning in applied.warnings:
+            logging.getLogger("rejoin").warning("bucket %s: %s", self.bucket.name, warning)
+        return applied.view
 
     async def apply_detailed(
         self, key: str | bytes, operation: Mapping[str, Any], **options: Unpack[ApplyOptions]
@@ -80,7 +84,13 @@ class Handle(Generic[View]):
         except ValueError:
             view = None
         return AppliedView(
-            view, applied.context, applied.is_replayed, applied.zones, applied.changed, applied.is_view_later
+            view,
+            applied.context,
+            applied.is_replayed,
+            applied.zones,
+            applied.changed,
+            applied.is_view_later,
+            applied.warnings,
         )
 
     def _missing(self) -> View:

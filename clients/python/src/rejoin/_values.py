@@ -170,6 +170,7 @@ class Applied:
     """Whether the operation changed the view or created the key. None without a view, and with `is_view_later`."""
     is_view_later: bool = field(default=False, compare=False)
     """Whether the view may include later operations: a replay's first answer is forgotten, or a node predates 0.3.0."""
+    warnings: tuple[str, ...] = field(default=(), compare=False)
 
     @classmethod
     def _of(cls, reply: kv_pb2.ApplyResponse) -> Applied:
@@ -177,7 +178,9 @@ class Applied:
         changed = reply.changed if reply.HasField("changed") else None
         # Nodes before 0.3.0 set neither field.
         is_view_later = reply.view_is_later or (view is not None and changed is None)
-        return cls(view, reply.context, reply.replayed, tuple(reply.zones), changed, is_view_later)
+        return cls(
+            view, reply.context, reply.replayed, tuple(reply.zones), changed, is_view_later, tuple(reply.warnings)
+        )
 
 
 @dataclass(frozen=True)
@@ -190,6 +193,7 @@ class AppliedView(Generic[View]):
     zones: tuple[str, ...]
     changed: bool | None
     is_view_later: bool
+    warnings: tuple[str, ...] = field(default=(), compare=False)
 
 
 @dataclass(frozen=True)

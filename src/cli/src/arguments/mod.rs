@@ -283,6 +283,9 @@ pub struct DeleteArgs {
     /// Fail if the key has no value.
     #[arg(long, conflicts_with_all = ["context", "if_context"])]
     pub if_present: bool,
+    /// Skip the bucket's validator. Only for administrators, and written to the audit log.
+    #[arg(long)]
+    pub force: bool,
     #[command(flatten)]
     pub write: WriteArgs,
 }

@@ -21,9 +21,13 @@ pub enum Versions {
     Upgrade(UpgradeArgs),
     /// Restore an earlier binding. Use `unmerge` to undo the merges made since.
     #[command(example = "rejoin plugin rollback lists")]
+    #[command(example = "rejoin plugin rollback lists --role resolver")]
     Rollback {
         /// The bucket's name.
         bucket: String,
+        /// Roll back only this role; without `--to`, to its last different binding [default: both].
+        #[arg(long)]
+        role: Option<RoleChoice>,
         /// Epoch to go back to, as `history` shows it [default: the previous epoch].
         #[arg(long, value_name = "EPOCH")]
         to: Option<u64>,
@@ -131,7 +135,7 @@ pub enum RoleChoice {
 pub struct Unmerge {
     /// The bucket's name.
     pub bucket: String,
-    /// Undo the merges since this epoch, or the merges by this plugin [default: the previously bound plugin].
+    /// Undo the merges since this epoch, or the merges by this plugin [default: the previous resolver].
     #[arg(long, value_name = "EPOCH|PLUGIN")]
     pub from: Option<String>,
     /// Only count the changes; do not make them.

@@ -227,6 +227,18 @@ impl Restore {
                         "the bucket {name} already exists with other properties, and keeps them"
                     );
                 }
+                if found
+                    .properties
+                    .is_some_and(|found| found.validator.is_some())
+                {
+                    errln!(
+                        "{name}: warning: the bucket's validator does not check restored records; `rejoin bucket validate {name} --plugin NAME` lists those that it would refuse"
+                    );
+                } else if wanted.validator.is_some() {
+                    errln!(
+                        "{name}: warning: the backup has a validator, but the existing bucket stays without one"
+                    );
+                }
                 return Ok(false);
             }
             Err(status) if status.code() == Code::NotFound => {}

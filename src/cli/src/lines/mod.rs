@@ -61,6 +61,7 @@ const LINE_REASONS: &[&str] = &[
     "REQUEST_ID_REUSED",
     "VALIDATOR_FAILED",
     "VIEW_FAILED",
+    "WRITE_CONFLICT",
 ];
 
 /// Why a line had no success.

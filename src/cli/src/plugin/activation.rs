@@ -2,6 +2,7 @@
 
 use crate::arguments::plugin::{Activate, RoleChoice};
 use crate::connection::Connection;
+use crate::failure::FailureKind;
 use crate::input::plugin_input;
 use crate::output::{Format, each, warn_all, warn_unreached};
 use crate::plugin_names::{PluginLabel, PluginNames, short};
@@ -49,7 +50,9 @@ pub async fn activate(
     }
     if format == Format::Text && !reply.dry_run {
         warn_unreached(reply.nodes_reached, reply.nodes_total);
-        errln!("to undo it: rejoin plugin rollback {bucket}");
+        errln!(
+            "to undo it: rejoin plugin rollback {bucket} (with --role after a later change of the other role)"
+        );
     }
     Ok(())
 }
@@ -76,6 +79,7 @@ pub async fn send(
 
 pub async fn rollback(
     bucket: String,
+    role: Option<RoleChoice>,
     to_epoch: Option<u64>,
     force: bool,
     connection: &Connection,
@@ -87,19 +91,50 @@ pub async fn rollback(
         force,
     };
     let attempt = || async {
-        let request = connection.binding_request(request.clone());
-        connection.plugins().rollback(request).await
+        let role = match role {
+            Some(RoleChoice::Resolver) => proto::PluginRole::Resolver,
+            Some(RoleChoice::Validator) => proto::PluginRole::Validator,
+            Some(RoleChoice::Both) | None => {
+                let request = connection.binding_request(request.clone());
+                return connection.plugins().rollback(request).await;
+            }
+        };
+        let request = connection.binding_request(proto::RollbackRoleRequest {
+            bucket: bucket.clone(),
+            to_epoch,
+            force,
+            role: role.into(),
+        });
+        connection.plugins().rollback_role(request).await
     };
-    let reply = when_staged(attempt, |why| format.note(why))
-        .await?
-        .into_inner();
+    let reply = match when_staged(attempt, |why| format.note(why)).await {
+        Err(status) if role.is_some() && status.code() == tonic::Code::Unimplemented => {
+            let error = "--role needs a node of 0.4.0 or later; nothing was changed";
+            return Err(FailureKind::Refused.error(error));
+        }
+        reply => reply?.into_inner(),
+    };
+    let may_unmerge = reply.bucket.as_ref().is_some_and(has_replaced_resolver);
     print_history(reply.bucket, connection, format).await;
     warn_all(&reply.warnings);
     warn_unreached(reply.nodes_reached, reply.nodes_total);
-    format.note(format_args!(
-        "to count the merges made since: rejoin plugin unmerge {bucket} --dry-run"
-    ));
+    if may_unmerge {
+        format.note(format_args!(
+            "to count the merges made since: rejoin plugin unmerge {bucket} --dry-run"
+        ));
+    }
     Ok(())
+}
+
+/// Whether the previous epoch had another resolver.
+fn has_replaced_resolver(bucket: &proto::Bucket) -> bool {
+    let previous = bucket
+        .activation
+        .as_ref()
+        .and_then(|activation| activation.past.first());
+    previous
+        .zip(bucket.properties.as_ref())
+        .is_some_and(|(previous, now)| previous.resolver != now.resolver)
 }
 
 pub async fn pause(
@@ -111,6 +146,7 @@ pub async fn pause(
     let request = connection.request(proto::PauseRequest { bucket, is_paused });
     let reply = connection.plugins().pause(request).await?.into_inner();
     print_history(reply.bucket, connection, format).await;
+    warn_all(&reply.warnings);
     warn_unreached(reply.nodes_reached, reply.nodes_total);
     Ok(())
 }

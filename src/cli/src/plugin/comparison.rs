@@ -23,6 +23,7 @@ use rejoin_sandbox::laws::report::LawReport;
 use rejoin_sandbox::library::{Admitted, Library};
 use rejoin_wire::proto::v1 as proto;
 use serde::Serialize;
+use serde::de::IgnoredAny;
 use std::collections::BTreeSet;
 use std::fmt::{self, Display, Formatter};
 
@@ -133,7 +134,7 @@ impl Contender {
             return Ok(None);
         };
         let ask = match ask {
-            Ask::Review(write) if self.admitted.description.sight != ValidatorSight::Writes => {
+            Ask::Review(write) if self.admitted.description.sight < ValidatorSight::Writes => {
                 if write.action == WriteAction::Delete {
                     return Ok(Some(ACCEPTED.to_owned()));
                 }
@@ -329,11 +330,17 @@ impl<'a> Comparison<'a> {
         let sees_writes = self
             .contenders
             .iter()
-            .any(|contender| contender.admitted.description.sight == ValidatorSight::Writes);
+            .any(|contender| contender.admitted.description.sight >= ValidatorSight::Writes);
+        // The type's plugin is not loaded here. Documents are the only views besides JSON that a script can judge.
+        let is_document = self.is_typed
+            && values
+                .iter()
+                .any(|view| serde_json::from_slice::<IgnoredAny>(view).is_err());
         let write = |action, next: &Bytes, previous: Option<&Bytes>| {
             Ask::Review(Box::new(ReviewedWrite {
                 caller: Some("".into()),
-                previous: previous.cloned(),
+                previous: previous.map(|value| Version::value(value.clone(), 0)),
+                is_document,
                 ..ReviewedWrite::new(action, Version::value(next.clone(), 0))
             }))
         };
@@ -475,6 +482,7 @@ fn changed_inputs(old: &Contender, new: &Contender) -> Vec<String> {
             ValidatorSight::Stored => "stored values",
             ValidatorSight::Views => "new values",
             ValidatorSight::Writes => "whole writes (which include deletes, and need R primaries)",
+            ValidatorSight::Outcomes => "outcomes (which include deletes, and need R primaries)",
         });
         changes.push(format!("`validate` sees {after} instead of {before}"));
     }

@@ -76,9 +76,12 @@ async fn versions(
     match command {
         Versions::Activate(activate) => activation::activate(*activate, connection, format).await,
         Versions::Upgrade(upgrade) => upgrade::run(&upgrade, connection, format).await,
-        Versions::Rollback { bucket, to, force } => {
-            activation::rollback(bucket, to, force, connection, format).await
-        }
+        Versions::Rollback {
+            bucket,
+            role,
+            to,
+            force,
+        } => activation::rollback(bucket, role, to, force, connection, format).await,
         Versions::History { bucket } => activation::history(bucket, connection, format).await,
         Versions::Pause { bucket } => activation::pause(bucket, true, connection, format).await,
         Versions::Resume { bucket } => activation::pause(bucket, false, connection, format).await,

@@ -5,15 +5,27 @@
 //! Invariant: every binding change records the previous binding under its own epoch.
 
 use super::activation::{Blame, PAUSED, Past};
-use super::{Binding, MergeOff, Properties};
+use super::{Binding, MergeOff, Properties, ValidatorMode};
 use crate::bucket::activation::QUARANTINED;
 use crate::names::Digest;
+
+/// One of a bucket's two bindings.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BindingRole {
+    /// The policy, with merge on put.
+    Resolver,
+    Validator,
+}
 
 /// Why a rollback failed. Nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RollbackError {
     #[error("nothing was bound before; there is nothing to go back to")]
     NoPast,
+    #[error(
+        "this role has the same binding in every remembered epoch; there is nothing to go back to"
+    )]
+    RoleUnchanged,
     #[error("epoch {wanted} is not remembered; give one of {known}")]
     Unknown { wanted: u64, known: String },
 }
@@ -51,18 +63,59 @@ impl Properties {
 
     /// Restores the binding of an earlier epoch under a new epoch; without an epoch, the previous binding.
     pub fn rolled_back(&self, to: Option<u64>) -> Result<Properties, RollbackError> {
-        let past = &self.activation.past;
         let wanted = match to {
-            None => past.first().ok_or(RollbackError::NoPast)?,
-            Some(wanted) => {
-                let found = past.iter().find(|past| past.epoch == wanted);
-                found.ok_or_else(|| {
-                    let known: Vec<String> = past.iter().map(|p| p.epoch.to_string()).collect();
-                    let known = known.join(", ");
-                    RollbackError::Unknown { wanted, known }
-                })?
-            }
+            None => self.activation.past.first().ok_or(RollbackError::NoPast)?,
+            Some(epoch) => self.remembered(epoch)?,
         };
+        Ok(self.restored(wanted))
+    }
+
+    /// Like `rolled_back`, for one role alone; without an epoch, to the last binding that differs from its current one.
+    pub fn role_rolled_back(
+        &self,
+        role: BindingRole,
+        to: Option<u64>,
+    ) -> Result<Properties, RollbackError> {
+        let differs = |past: &&Past| match role {
+            BindingRole::Resolver => past.policy != self.policy,
+            BindingRole::Validator => past.validator != self.validator,
+        };
+        let wanted = match to {
+            None => self
+                .activation
+                .past
+                .iter()
+                .find(differs)
+                .ok_or(RollbackError::RoleUnchanged)?,
+            Some(epoch) => self.remembered(epoch)?,
+        };
+        Ok(match role {
+            BindingRole::Resolver => self.restored(&Past {
+                validator: self.validator.clone(),
+                ..wanted.clone()
+            }),
+            BindingRole::Validator => {
+                let mut back = self.restored(&Past {
+                    validator: wanted.validator.clone(),
+                    ..self.as_past()
+                });
+                back.activation.is_paused = self.activation.is_paused;
+                back
+            }
+        })
+    }
+
+    fn remembered(&self, wanted: u64) -> Result<&Past, RollbackError> {
+        let past = &self.activation.past;
+        let found = past.iter().find(|past| past.epoch == wanted);
+        found.ok_or_else(|| {
+            let known: Vec<String> = past.iter().map(|p| p.epoch.to_string()).collect();
+            let known = known.join(", ");
+            RollbackError::Unknown { wanted, known }
+        })
+    }
+
+    fn restored(&self, wanted: &Past) -> Properties {
         // The operator's choice makes no epoch if merge on put was off already, so going back does not undo it.
         let stays_off = !wanted.merge_on_put && wanted.policy.resolver().is_some();
         let chosen = self
@@ -73,18 +126,23 @@ impl Properties {
             merge_on_put: wanted.merge_on_put,
             merge_off: chosen.or(wanted.merge_off),
             validator: wanted.validator.clone(),
+            // Properties that warn without a validator are invalid.
+            validator_mode: match wanted.validator {
+                Some(_) => self.validator_mode,
+                None => ValidatorMode::Enforce,
+            },
             ..self.clone()
         };
-        Ok(back.after(self))
+        back.after(self)
     }
 
-    /// Selects the merges of resolvers that are no longer bound: since an epoch, by digest, or else of the previous binding.
+    /// Selects the merges of resolvers that are no longer bound: since an epoch, by digest, or else of the previous resolver.
     pub fn blame(&self, since: Option<u64>, by: Option<Digest>) -> Blame {
         let mut past: Vec<&Past> = self.activation.past.iter().collect();
         match (since, by) {
             (Some(since), _) => past.retain(|past| past.epoch >= since),
             (None, Some(_)) => {}
-            (None, None) => past.truncate(1),
+            (None, None) => past = self.epochs_of_previous_resolver(),
         }
         let mut blame = Blame::default();
         for past in past.into_iter().filter(|past| past.policy != self.policy) {
@@ -98,6 +156,29 @@ impl Properties {
         // The binding is older than the history: select all its merges.
         blame.digests.extend(by);
         blame
+    }
+
+    /// A resolver spans several epochs if the validator or a limit changed while it was bound.
+    fn epochs_of_previous_resolver(&self) -> Vec<&Past> {
+        let past = &self.activation.past;
+        let is_current = |past: &Past| past.policy == self.policy;
+        // After a rollback that undid something else, the bad resolver may still be bound, and the previous one be the good one.
+        if let [undone, restored, ..] = &past[..]
+            && is_current(undone)
+            && is_current(restored)
+            && restored.validator == self.validator
+            && restored.merge_on_put == self.merge_on_put
+        {
+            return Vec::new();
+        }
+        let rule = |past: &Past| {
+            past.policy
+                .resolver()
+                .map(|bound| (bound.digest, bound.params.clone()))
+        };
+        let earlier = past.iter().skip_while(|past| is_current(past));
+        let previous = earlier.clone().next().and_then(rule);
+        earlier.take_while(|past| rule(past) == previous).collect()
     }
 
     /// The resolver of an epoch, if it had one and is still in the history.
@@ -173,6 +254,49 @@ mod tests {
         ));
         let nothing = Properties::default().rolled_back(None);
         assert_eq!(nothing, Err(RollbackError::NoPast));
+    }
+
+    fn validated(before: &Properties, name: u8) -> Properties {
+        Properties {
+            validator: Some(Binding::new(Digest([name; 32]))),
+            ..before.clone()
+        }
+        .after(before)
+    }
+
+    #[test]
+    fn rollback_of_one_role_leaves_the_other_alone() {
+        let mut now = validated(&bound(2).after(&bound(1)), 9);
+        now.activation.is_paused = true;
+        now.validator_mode = ValidatorMode::Warn;
+        let back = now.role_rolled_back(BindingRole::Resolver, None).unwrap();
+        assert_eq!(back.policy, bound(1).policy);
+        assert_eq!(back.validator, now.validator);
+        assert_eq!(back.validator_mode, ValidatorMode::Warn);
+
+        let back = now
+            .role_rolled_back(BindingRole::Validator, Some(0))
+            .unwrap();
+        assert_eq!((&back.policy, &back.validator), (&now.policy, &None));
+        assert!(back.activation.is_paused);
+        assert_eq!(back.validator_mode, ValidatorMode::Enforce);
+        assert_eq!(
+            validated(&bound(1), 9).role_rolled_back(BindingRole::Resolver, None),
+            Err(RollbackError::RoleUnchanged)
+        );
+    }
+
+    #[test]
+    fn blame_looks_past_changes_of_the_validator() {
+        let bad = validated(&bound(2).after(&bound(1)), 9);
+        let back = bad.role_rolled_back(BindingRole::Resolver, None).unwrap();
+        for now in [validated(&back, 8), back] {
+            let blame = now.blame(None, None);
+            assert_eq!(Vec::from_iter(blame.digests), [Digest([2; 32])]);
+            assert_eq!(Vec::from_iter(blame.epochs), [1, 2]);
+        }
+        let still_bad = bad.rolled_back(None).unwrap();
+        assert_eq!(still_bad.blame(None, None), Blame::default());
     }
 
     #[test]

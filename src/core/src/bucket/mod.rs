@@ -35,8 +35,8 @@ pub mod zones;
 pub use activation::MergeOff;
 pub use allowance::Allowance;
 pub use binding::{Binding, Policy, Scaling};
-pub use data_type::DataType;
-pub use sight::{SIGHT_SINCE, ValidatorSight};
+pub use data_type::{DataType, RESPELLINGS_SINCE};
+pub use sight::{OUTCOMES_SINCE, SIGHT_SINCE, ValidatorSight};
 
 use activation::{Activation, Retention, RetentionError};
 use binding::decode_flag;
@@ -108,6 +108,8 @@ pub struct Properties {
     pub parses_puts: bool,
     /// Likewise derived, from the validator's row.
     pub validator_sight: ValidatorSight,
+    /// An exact bucket recognises a retry whose JSON is spelt differently. Derived from the cluster version.
+    pub knows_respellings: bool,
 }
 
 impl Default for Properties {
@@ -141,6 +143,7 @@ impl Default for Properties {
             has_caller_ids: false,
             feed: None,
             parses_puts: false,
+            knows_respellings: false,
             validator_sight: ValidatorSight::Stored,
         }
     }
@@ -291,7 +294,22 @@ impl Properties {
 
     /// Whether the validator is shown whole writes.
     pub fn sees_writes(&self) -> bool {
-        self.validator.is_some() && self.validator_sight == ValidatorSight::Writes
+        self.validator.is_some() && self.validator_sight >= ValidatorSight::Writes
+    }
+
+    /// Whether the validator is shown what a write does.
+    pub fn sees_outcomes(&self) -> bool {
+        self.validator.is_some() && self.validator_sight == ValidatorSight::Outcomes
+    }
+
+    /// Whether it also refuses writes.
+    pub fn guards_outcomes(&self) -> bool {
+        self.sees_outcomes() && self.validator_mode == ValidatorMode::Enforce
+    }
+
+    /// Whether its type is one whose clients put their updates.
+    pub fn has_documents(&self) -> bool {
+        self.data_type.is_some() && self.parses_puts
     }
 
     /// Whether a write fails unless R primaries tell the key's previous value: the one exception to invariant 2 that a bucket can choose.
@@ -428,6 +446,7 @@ impl Properties {
             has_caller_ids: false,
             feed: None,
             parses_puts: false,
+            knows_respellings: false,
             validator_sight: ValidatorSight::Stored,
         };
         if tag & TAG_GRANTS != 0 {

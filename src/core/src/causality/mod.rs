@@ -10,6 +10,7 @@ pub mod context;
 pub mod dot;
 pub mod lifetime;
 pub mod lineage;
+pub mod marks;
 pub mod object;
 pub mod trail;
 pub mod version;

@@ -12,7 +12,7 @@ use super::version::Version;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::{ACTORS_MAX, SIBLINGS_MAX};
 use bytes::Bytes;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_128;
@@ -183,13 +183,19 @@ impl Object {
     }
 
     /// A context that covers the selected actors' versions that had expired at `wall_ms`. Only each actor's oldest versions
-    /// qualify, because covering a version covers all earlier ones.
+    /// qualify, because covering a version covers all earlier ones. Tombstones among them do not stand in the way.
     pub fn expired(&self, wall_ms: u64, is_meant: impl Fn(Actor) -> bool) -> Context {
         let meant = self.entries.iter().filter(|(actor, _)| is_meant(*actor));
         Context::from_clock(meant.map(|(actor, entry)| {
             let oldest_first = entry.versions.iter().rev();
-            let expired = oldest_first.take_while(|version| version.is_expired(wall_ms));
-            (*actor, entry.covered() + expired.count() as u64)
+            let dead = oldest_first.take_while(|version| !version.is_live(wall_ms));
+            let expired = dead
+                .zip(1..)
+                .filter(|(version, _)| version.is_expired(wall_ms));
+            (
+                *actor,
+                entry.covered() + expired.last().map_or(0, |(_, count)| count),
+            )
         }))
     }
 
@@ -218,22 +224,30 @@ impl Object {
         self.entries.len()
     }
 
-    /// Whether the clock has an actor without a version.
-    pub fn has_idle_actors(&self) -> bool {
-        self.entries
+    /// The actors without a version, with their counts.
+    pub fn idle_actors(&self) -> impl Iterator<Item = (Actor, u64)> {
+        let idle = self
+            .entries
             .iter()
-            .any(|(_, entry)| entry.versions.is_empty())
+            .filter(|(_, entry)| entry.versions.is_empty());
+        idle.map(|(actor, entry)| (*actor, entry.n))
     }
 
-    /// Forgets the actors that have no version. Only with proof that none of their versions is left anywhere: one that came back
-    /// would look like a new write.
-    pub fn retire_idle_actors(&mut self) -> BTreeSet<Actor> {
-        let idle = self.entries.iter();
-        let idle = idle.filter(|(_, entry)| entry.versions.is_empty());
-        let idle: BTreeSet<Actor> = idle.map(|(actor, _)| *actor).collect();
-        self.entries_mut()
-            .retain(|(actor, _)| !idle.contains(actor));
-        idle
+    /// The actors of which this object knows something that `before` did not.
+    pub fn changed_actors(&self, before: &Object) -> impl Iterator<Item = Actor> {
+        let counts = |entry: &Entry| (entry.n, entry.covered());
+        let entries = self.entries.iter();
+        entries.filter_map(move |(actor, entry)| {
+            (before.entry(*actor).map(counts) != Some(counts(entry))).then_some(*actor)
+        })
+    }
+
+    /// Forgets the actors without a version that `proven` covers. Only with proof that none of those versions is left anywhere: one
+    /// that came back would look like a new write.
+    pub fn retire(&mut self, proven: &Context) {
+        self.entries_mut().retain(|(actor, entry)| {
+            !entry.versions.is_empty() || entry.n > proven.count_of(*actor)
+        });
     }
 
     /// Every version, tombstones included, with its dot.

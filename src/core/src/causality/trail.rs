@@ -1,10 +1,8 @@
 //! What a version remembers of the requests behind it: marks, receipts and a checkpoint.
 //!
 //! Not in the paper. Only the coordinators of reads and writes use it; `Object::sync`, resolvers and clients never do.
-//!
-//! Invariant: a mark is true of the value that carries it. Dropping one is always safe.
 
-use super::dot::{Actor, Dot, Incarnation};
+use super::dot::Dot;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::writes::{MARKS_MAX, RECEIPT_AGE_MS_MAX, RECEIPTS_MAX};
 use std::cmp::Reverse;
@@ -16,7 +14,7 @@ pub const ORDERED_WRITES_SINCE: u32 = 6;
 /// The optional part of a version that operations and request ids need.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Trail {
-    /// The value holds every operation of each dot's actor up to that dot. The latest writer comes first.
+    /// See `marks`.
     pub marks: Vec<Dot>,
     /// The latest first.
     pub receipts: Vec<Receipt>,
@@ -52,65 +50,14 @@ pub struct StateCheckpoint {
     pub epoch: u64,
 }
 
-/// No process has this actor. Its mark holds the time at which a typed key began, counted down from `BIRTH_ORIGIN_MS`. Release
-/// 0.2.0 passes on the highest mark of each actor from live values only, which is what this time needs too.
-const BIRTH: Actor = Actor {
-    incarnation: Incarnation(0),
-    epoch: 0,
-};
-const BIRTH_ORIGIN_MS: u64 = 1 << 48;
-
 const NO_CHECKPOINT: u8 = 0;
 const CHECKPOINT: u8 = 1;
 const CHECKPOINT_WITH_ENTRY: u8 = 2;
 
 impl Trail {
-    /// The trail of a value whose key began at this wall-clock time; 0: unknown.
-    pub fn since(since_ms: u64) -> Self {
-        let birth = (1..BIRTH_ORIGIN_MS).contains(&since_ms).then(|| Dot {
-            actor: BIRTH,
-            counter: BIRTH_ORIGIN_MS - since_ms,
-        });
-        Self {
-            marks: Vec::from_iter(birth),
-            ..Self::default()
-        }
-    }
-
-    pub fn since_ms(&self) -> u64 {
-        let birth = self.marks.iter().find(|mark| mark.actor == BIRTH);
-        birth.map_or(0, |birth| BIRTH_ORIGIN_MS.saturating_sub(birth.counter))
-    }
-
-    /// The trail of a merged value, given the marks of all values in it.
-    pub fn from_marks<'a>(since_ms: u64, marks: impl Iterator<Item = &'a Dot>) -> Self {
-        let mut trail = Self::since(since_ms);
-        for mark in marks.filter(|mark| mark.actor != BIRTH) {
-            let known = trail.marks.iter().position(|dot| dot.actor == mark.actor);
-            match known {
-                Some(index) => trail.marks[index] = trail.marks[index].max(*mark),
-                None if trail.marks.len() < MARKS_MAX => trail.marks.push(*mark),
-                None => {}
-            }
-        }
-        trail
-    }
-
     /// The form in which a version holds it: none if it is empty.
     pub fn shared(self) -> Option<Arc<Self>> {
         (self != Self::default()).then(|| Arc::new(self))
-    }
-
-    /// Notes that the value is stored under `dot`. It holds all of that actor's operations if this write has the first ones, or
-    /// if it held them all before.
-    pub fn mark(&mut self, dot: Dot) {
-        let follows = |mark: &Dot| mark.actor == dot.actor && mark.counter == dot.counter - 1;
-        if self.checkpoint.is_some() || self.marks.iter().any(follows) {
-            self.marks.retain(|mark| mark.actor != dot.actor);
-            let has_birth = self.marks.first().is_some_and(|mark| mark.actor == BIRTH);
-            self.marks.insert(usize::from(has_birth), dot);
-            self.marks.truncate(MARKS_MAX);
-        }
     }
 
     /// Sets the receipts: those of the requests that are stored under `dot` now, and the latest of the earlier ones.

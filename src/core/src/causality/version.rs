@@ -121,7 +121,7 @@ impl Version {
         }
     }
 
-    /// The actors whose operations the value holds, each up to a dot.
+    /// The writers whose operations the value holds, each up to a dot.
     pub fn marks(&self) -> &[Dot] {
         self.trail.as_ref().map_or(&[], |trail| &trail.marks)
     }

@@ -38,6 +38,8 @@ pub struct Merge {
     lineage: Option<Arc<Lineage>>,
     /// The marks of the live inputs, for a resolver's result.
     trail: Option<Arc<Trail>>,
+    /// That of the client's state, for a result that differs from all stored ones.
+    put_trail: Option<Arc<Trail>>,
 }
 
 impl Merge {
@@ -46,10 +48,14 @@ impl Merge {
         let mut covered = context.clone();
         covered.join(&local.context());
         let wall_ms = version.written_at_ms;
+        let put_trail = version.trail.clone();
         let versions = uncovered.versions();
         let versions = versions.map(|(dot, version)| (version.clone(), Some(dot)));
         let inputs = versions.chain([(version, None)]).collect();
-        Self::again(inputs, covered, wall_ms).with_marks(uncovered)
+        Self {
+            put_trail,
+            ..Self::again(inputs, covered, wall_ms).with_marks(uncovered)
+        }
     }
 
     /// Merges earlier or current versions again, replacing all that `covered` covers.
@@ -75,6 +81,7 @@ impl Merge {
             wall_ms,
             origin: None,
             lineage: None,
+            put_trail: None,
             trail: None,
         }
     }
@@ -90,9 +97,8 @@ impl Merge {
     }
 
     fn with_marks(mut self, inputs: &Object) -> Self {
-        let marks = inputs.live(self.wall_ms).flat_map(Version::marks);
         let since_ms = Lifetime::of(inputs.live(self.wall_ms)).map_or(0, |life| life.since_ms);
-        self.trail = Trail::from_marks(since_ms, marks).shared();
+        self.trail = Trail::merged(since_ms, inputs.live(self.wall_ms)).shared();
         self
     }
 
@@ -183,9 +189,14 @@ impl Merge {
     ) -> PendingWrite {
         let is_value = !version.is_tombstone();
         version.lineage = self.lineage.take().filter(|_| is_value);
-        version.trail = self
-            .trail
-            .take()
+        let is_result = |(stored, dot): &(Version, Option<Dot>)| {
+            dot.is_some() && stored.content == version.content
+        };
+        let put_trail = self
+            .put_trail
+            .take_if(|_| !self.siblings.iter().any(is_result));
+        version.trail = put_trail
+            .or(self.trail.take())
             .filter(|_| is_value && merged_by.is_some());
         let covered = std::mem::take(&mut self.covered);
         let shown = self.siblings.len();

@@ -14,6 +14,7 @@ use crate::causality::trail::RequestTag;
 use crate::causality::version::{Version, VersionError};
 use crate::limits::{SHARD_WAITING_MAX, TTL_MS_MAX};
 use crate::names::{BucketName, Digest, Key, NodeId};
+use crate::reconcile::question::Sender;
 use bytes::Bytes;
 use std::sync::Arc;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -77,6 +78,12 @@ pub struct WriteTerms {
     pub omits_view: bool,
     /// Who writes. Set only for a bucket whose validator sees whole writes.
     pub caller: Option<Arc<str>>,
+    /// Of that caller.
+    pub is_admin: bool,
+    /// An admin's delete that skips the validator.
+    pub is_forced: bool,
+    /// The authenticated writer in any bucket. Unlike `caller`, it does not make the write an ordered one.
+    pub sender: Option<Arc<str>>,
 }
 
 /// What the coordinator does with a request's version.
@@ -109,7 +116,19 @@ impl PutRequest {
 
     /// Whether the key's first reachable primary must coordinate it, in turn with the key's other ordered writes.
     pub fn is_ordered(&self) -> bool {
-        self.terms != WriteTerms::default() || self.options.require_first_primary
+        let terms = &self.terms;
+        terms.kind == WriteKind::Operation
+            || terms.condition.is_some()
+            || !terms.request_id.is_empty()
+            || terms.caller.is_some()
+            || self.options.require_first_primary
+    }
+
+    pub fn sender(&self) -> Sender {
+        Sender {
+            name: self.terms.sender.clone(),
+            input_bytes: self.version.bytes().map_or(0, Bytes::len),
+        }
     }
 
     /// Which replicas count, unless that is left to the bucket. A key has one first primary, whichever zone asks.
@@ -267,7 +286,7 @@ pub struct GetReply {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PutReply {
     pub dot: Dot,
-    /// Covers what the client had seen, and this write if it is the only version or follows what the client had seen. Never a
+    /// Covers what the client had seen, and this write if there is no other value or it follows what the client had seen. Never a
     /// sibling that the client was not shown, nor what a merge took in.
     pub context: Context,
     /// The number of the key's live versions at the coordinator.
@@ -397,6 +416,8 @@ pub enum Rejection {
     InvalidState,
     RequestIdReused,
     KeyFull,
+    /// The validator judges outcomes, and the write would not have just one.
+    Conflict,
     /// The plugin of the bucket's type fails on this input, or may not be run.
     TypeFailed,
     /// That plugin did not answer on this node; a retry is safe.

@@ -7,8 +7,10 @@
 
 use super::merge::Merge;
 use super::request::PutError;
+use crate::bucket::Properties;
 use crate::bucket::activation::Blame;
 use crate::causality::dot::Dot;
+use crate::causality::lifetime::Lifetime;
 use crate::causality::object::Object;
 use crate::causality::trail::StateCheckpoint;
 use crate::causality::version::Version;
@@ -70,6 +72,7 @@ pub enum UnmergePlan {
 struct Walk<'a> {
     retained: &'a [MergeLogEntry],
     blame: &'a Blame,
+    is_typed: bool,
     /// Set if every entry is later than the bad merges. A merged input that was written since then and has no entry was
     /// displaced by later ones, and may hide a bad merge.
     displaced_since_ms: Option<u64>,
@@ -80,13 +83,13 @@ struct Walk<'a> {
 }
 
 impl UnmergePlan {
-    /// For an object and what is retained beside it, at this wall-clock time. The log keeps entries up to `age_ms`.
+    /// For an object and what is retained beside it, at this wall-clock time.
     pub fn of(
         object: &Object,
         retained: &[MergeLogEntry],
         blame: &Blame,
         wall_ms: u64,
-        age_ms: u64,
+        bucket: &Properties,
     ) -> Self {
         if object.is_empty() {
             return Self::Absent;
@@ -98,16 +101,17 @@ impl UnmergePlan {
         let mut walk = Walk {
             retained,
             blame,
+            is_typed: bucket.data_type.is_some(),
             displaced_since_ms: retained
                 .iter()
                 .all(is_later)
-                .then(|| wall_ms.saturating_sub(age_ms)),
+                .then(|| wall_ms.saturating_sub(bucket.retention.age_ms)),
             seen: BTreeSet::new(),
             inputs: Vec::new(),
             undone: 0,
             missing: 0,
         };
-        for (dot, version) in object.versions() {
+        for (dot, version) in bucket.with_expiry(object).versions() {
             walk.visit(Some(dot), version);
         }
         match (walk.undone, walk.missing) {
@@ -137,8 +141,8 @@ impl Walk<'_> {
         match merge {
             Some(merge) if is_bad => {
                 self.undone += 1;
-                for (dot, input) in merge.named_inputs() {
-                    self.visit(dot, input);
+                for (dot, input) in self.inputs_of(merge, version) {
+                    self.visit(dot, &input);
                 }
             }
             Some(merge) => self.visit_good(version, merge),
@@ -153,7 +157,7 @@ impl Walk<'_> {
     fn visit_good(&mut self, version: &Version, merge: &MergeLogEntry) {
         let kept = self.inputs.len();
         let undone_before = self.undone;
-        for (dot, input) in merge.named_inputs() {
+        for &(dot, ref input) in &self.inputs_of(merge, version) {
             // An unmerge keeps a state that operations computed, so a second one would find it again here.
             if input.checkpoint().is_some() {
                 self.inputs.push((input.clone(), dot));
@@ -188,19 +192,39 @@ impl Walk<'_> {
             self.missing += usize::from(is_bad);
             return;
         };
-        for (dot, input) in entry.named_inputs() {
-            self.visit(dot, input);
+        for (dot, input) in self.inputs_of(entry, version) {
+            self.visit(dot, &input);
         }
         if !is_bad && self.undone + self.missing == found_before {
             return self.inputs.truncate(kept);
         }
         self.undone += 1;
         self.missing += 1;
-        for (earlier, _) in &mut self.inputs[kept..] {
-            if !earlier.is_tombstone() {
-                earlier.expires_at_ms = version.expires_at_ms; // An operation may have changed it since.
-            }
-        }
+    }
+
+    /// The inputs of a merge. Those that were live then last as long as its result, whose expiry later writes may have changed.
+    /// Without a type, a bad resolver may have shortened that expiry by picking one input, so the latest of all counts.
+    fn inputs_of(&self, merge: &MergeLogEntry, result: &Version) -> Vec<(Option<Dot>, Version)> {
+        let was_live = |input: &Version| input.is_live(merge.merged_at_ms);
+        let result = Some(result).filter(|result| !result.is_tombstone());
+        let counted = merge
+            .inputs
+            .iter()
+            .filter(|input| was_live(input) && (!self.is_typed || result.is_none()));
+        let life = Lifetime::of(counted.chain(result));
+        let inputs = merge.named_inputs().map(|(dot, input)| {
+            let expires_at_ms = life
+                .filter(|_| was_live(input))
+                .map_or(input.expires_at_ms, |life| life.expires_at_ms);
+            (
+                dot,
+                Version {
+                    expires_at_ms,
+                    ..input.clone()
+                },
+            )
+        });
+        inputs.collect()
     }
 }
 
@@ -220,6 +244,12 @@ mod tests {
             incarnation: Incarnation(name),
             epoch: 0,
         }
+    }
+
+    fn bucket() -> Properties {
+        let mut bucket = Properties::default();
+        bucket.retention.age_ms = AGE_MS;
+        bucket
     }
 
     fn blame() -> Blame {
@@ -293,7 +323,7 @@ mod tests {
                 ],
             ),
         ];
-        let whole = inputs(UnmergePlan::of(&object, &retained, &blame(), 1, AGE_MS));
+        let whole = inputs(UnmergePlan::of(&object, &retained, &blame(), 1, &bucket()));
         assert_eq!(
             whole,
             (vec!["eggs".into(), "jam".into(), "milk".into()], true)
@@ -303,11 +333,11 @@ mod tests {
             &retained[..1],
             &blame(),
             1,
-            AGE_MS,
+            &bucket(),
         ));
         assert_eq!(part, (vec!["bad".into(), "eggs".into()], false));
         assert_eq!(
-            UnmergePlan::of(&object, &[], &blame(), 1, AGE_MS),
+            UnmergePlan::of(&object, &[], &blame(), 1, &bucket()),
             UnmergePlan::NotRetained
         );
     }
@@ -334,7 +364,7 @@ mod tests {
             merge(first, 5, vec![put("a"), put("b")]),
         ];
         let plan = |entries: usize, wall_ms| {
-            UnmergePlan::of(&object, &retained[..entries], &blame(), wall_ms, AGE_MS)
+            UnmergePlan::of(&object, &retained[..entries], &blame(), wall_ms, &bucket())
         };
         let (back, is_whole) = inputs(plan(3, 1));
         assert_eq!((back.concat().as_str(), is_whole), ("abcd", true));
@@ -366,8 +396,37 @@ mod tests {
                 vec![(Some(shared), Version::value("shared", 1)), (None, one())],
             ),
         ];
-        let back = inputs(UnmergePlan::of(&object, &retained, &blame(), 1, AGE_MS));
+        let back = inputs(UnmergePlan::of(&object, &retained, &blame(), 1, &bucket()));
         assert_eq!(back.0, ["one", "one", "shared"]);
+    }
+
+    #[test]
+    fn inputs_last_as_long_as_what_they_went_into_unless_they_had_expired() {
+        let until = |at_ms, version| Version {
+            expires_at_ms: Some(at_ms),
+            ..version
+        };
+        let put = |text: &'static str, at_ms| (None, until(at_ms, Version::value(text, 0)));
+        let mut object = Object::default();
+        let first = object.event(actor(1), until(20, bad("b")));
+        object.discard(&object.context());
+        let second = object.event(actor(1), until(900, bad("c")));
+        let retained = [
+            merge(
+                second,
+                5,
+                vec![(Some(first), until(20, bad("b"))), put("c", 900)],
+            ),
+            merge(first, 5, vec![put("a", 10), put("b", 20), put("gone", 1)]),
+        ];
+        let back = inputs(UnmergePlan::of(
+            &object,
+            &retained,
+            &blame(),
+            100,
+            &bucket(),
+        ));
+        assert_eq!(back.0, ["a", "b", "c"]);
     }
 
     #[test]
@@ -376,17 +435,17 @@ mod tests {
         let dot = object.event(actor(1), bad("by other params"));
         let retained = [merge(dot, 4, vec![(None, Version::value("milk", 1))])];
         assert_eq!(
-            UnmergePlan::of(&object, &retained, &blame(), 1, AGE_MS),
+            UnmergePlan::of(&object, &retained, &blame(), 1, &bucket()),
             UnmergePlan::Unchanged
         );
         let mut written = Object::default();
         written.event(actor(1), Version::value("milk", 1));
         assert_eq!(
-            UnmergePlan::of(&written, &[], &blame(), 1, AGE_MS),
+            UnmergePlan::of(&written, &[], &blame(), 1, &bucket()),
             UnmergePlan::Unchanged
         );
         assert_eq!(
-            UnmergePlan::of(&Object::default(), &[], &blame(), 1, AGE_MS),
+            UnmergePlan::of(&Object::default(), &[], &blame(), 1, &bucket()),
             UnmergePlan::Absent
         );
     }

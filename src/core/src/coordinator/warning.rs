@@ -21,6 +21,8 @@ pub enum Warning {
     Unjudged { reason: String },
     /// The write went on although no whole replica had shown it the key.
     Unconfirmed,
+    /// A number was offered to a key that had a string, or the reverse.
+    MixedOffer { is_string: bool },
 }
 
 impl Warning {
@@ -67,6 +69,13 @@ impl fmt::Display for Warning {
                  the validator is enforced"
             ),
 Self::Unconfirmed => f.write_str("no owner with the whole partition answered, so the key may have a value that this write has not seen, and does not remove"),
+            Self::MixedOffer { is_string } => {
+                let [offer, key] = if *is_string { ["string", "number"] } else { ["number", "string"] };
+                write!(
+                    f,
+                    "the offer is a {offer}, but the key had a {key}, and every string is greater than every number; offer one kind only, and delete the key if it has the wrong one"
+                )
+            }
             Self::Unjudged { reason } => {
                 write!(f, "{reason}; it is stored, since the bucket only warns")
             }

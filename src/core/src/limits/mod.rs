@@ -360,6 +360,12 @@ pub const TOMBSTONE_HORIZON_MS_MIN: u64 = 30_000;
 pub const TOMBSTONE_HORIZON_MS_MAX: u64 = 60 * 60 * 1_000;
 /// Actors of one key from which those without a version are retired; a clock of this many is about 1 KiB.
 pub const ACTORS_RETIRE_FROM: usize = 64;
+/// Actors of such keys whose writes one watch remembers. The keys of further ones wait for the next proof.
+pub const WATCHED_ACTORS_MAX: usize = 1024;
+/// Actors that a shard remembers while they retire, in about 6 MiB: the batches of several proofs.
+pub const RETIRING_ACTORS_MAX: usize = 8 * ACTORS_MAX;
+/// For how long it does so: longer than the owners take to hear of a retirement.
+pub const RETIRING_MS: u64 = 2 * ATTESTATION_TIMEOUT_MS;
 /// Keys in one attestation request.
 pub const REAP_BATCH_MAX: usize = 128;
 /// What such a batch costs in background items while there are clients: at the full rate, 8,192 keys a second in a shard.

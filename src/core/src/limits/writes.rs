@@ -12,7 +12,7 @@ pub const RECEIPT_AGE_MS_MAX: u64 = 24 * 60 * 60 * 1_000;
 pub const RECENT_RECEIPTS_MAX: usize = 16 * 1024;
 /// The largest view that such a receipt keeps for a replay: any counter, and small sets and maps.
 pub const REMEMBERED_VIEW_BYTES_MAX: usize = 128;
-/// Marks in one stored version. An actor whose mark is dropped is replaced by a new one, which is always safe.
+/// Marks in one stored version. A writer whose mark is dropped is replaced by a new one, which is always safe.
 pub const MARKS_MAX: usize = 8;
 /// Writes, or batches of operations, that wait for their turn at one key.
 pub const KEY_QUEUE_MAX: usize = 1024;
@@ -25,6 +25,11 @@ pub const CATCH_UP_MS: u64 = 10 * 60 * 1_000;
 pub const CATCH_UP_NEW_KEYS_MS: u64 = 2 * 60 * 1_000;
 /// What a state of the largest size leaves free, because a removal records its writer.
 pub const REMOVAL_RESERVE_BYTES: usize = 1024;
+/// How far puts may fill a typed key whose siblings no longer merge into one value. The shipped types can show and shrink half as much
+/// again, which leaves room for a partition.
+pub const PUT_STATE_BYTES_MAX: usize = 2 * super::VALUE_BYTES_MAX;
+/// A larger put to a typed key is never stored out of turn, because a few of them at once could overfill it.
+pub const UNORDERED_STATE_BYTES_MAX: usize = 16 * 1024;
 /// The shortest time between two checkpoints of a key, however short its bucket's retention is.
 pub const CHECKPOINT_SPACING_MS_MIN: u64 = 1_000;
 /// The share of a bucket's value limit that an exact key may fill. The rest is for the other side of a partition.

@@ -8,7 +8,7 @@ use crate::coordinator::restore::RestoreError;
 use crate::coordinator::scan::ScannedPage;
 use crate::coordinator::unmerge::{UnmergeError, Unmerged};
 use crate::names::{ClientId, NodeId, RequestId};
-use crate::reconcile::question::Question;
+use crate::reconcile::question::{Question, Sender};
 use crate::repair::backfill::Reported;
 use crate::repair::schedule::ShardShare;
 use crate::repair::transfer::TransferStage;
@@ -30,6 +30,7 @@ pub enum Effect {
     Ask {
         request_id: RequestId,
         question: Question,
+        sender: Option<Sender>,
         timeout_ms: u64,
     },
     /// Run it away from the shard, and hand the result back as `Event::Read`.

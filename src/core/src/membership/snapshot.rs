@@ -5,7 +5,7 @@
 use super::gossip::Gossip;
 use super::memo::MembershipMemo;
 use super::plan::{ChangePlan, PlanError};
-use crate::bucket::{Binding, BucketTable, Policy, Properties};
+use crate::bucket::{Binding, BucketTable, Policy, Properties, RESPELLINGS_SINCE};
 use crate::metadata::catalog::groups::{CHANGE_GROUP, PROGRESS_GROUP};
 use crate::metadata::catalog::{Catalog, EditError};
 use crate::metadata::departure::{Departure, DiskId};
@@ -120,6 +120,7 @@ impl Snapshot {
     pub fn apply_plugin_facts(&self, bucket: &mut Properties) {
         bucket.parses_puts = self.catalog.parses_puts(bucket);
         bucket.validator_sight = self.catalog.validator_sight(bucket);
+        bucket.knows_respellings = bucket.is_exact() && self.cluster_version() >= RESPELLINGS_SINCE;
         if let Policy::Resolver(resolver) = &mut bucket.policy {
             self.scale(resolver);
         }

@@ -25,7 +25,7 @@ const ROWS_END: &[u8] = b"m/row0";
 const FORMAT_GUARDED: u8 = 3;
 /// The same for release 0.2.0, while a bucket has request ids per caller or a change feed.
 const FORMAT_CALLER_IDS: u8 = 4;
-/// The same for release 0.3.0, while a bucket keeps its keys' expiry on a put.
+/// The same for release 0.3.0, while a bucket keeps its keys' expiry on a put, or has a validator of outcomes.
 const FORMAT_KEEP_EXPIRY: u8 = 5;
 
 /// What is to be done under a key: a value to put there, or none to delete it.
@@ -126,10 +126,11 @@ impl CatalogJournal {
 
 fn guard_for(catalog: &Catalog) -> Option<u8> {
     let guards = catalog.buckets().filter_map(|(_, properties)| {
-        if properties.keeps_expiry {
+        let sight = catalog.validator_sight(properties);
+        if properties.keeps_expiry || sight == ValidatorSight::Outcomes {
             return Some(FORMAT_KEEP_EXPIRY);
         }
-        let sees_more = catalog.validator_sight(properties) != ValidatorSight::Stored;
+        let sees_more = sight != ValidatorSight::Stored;
         if properties.has_caller_ids || properties.feed.is_some() || sees_more {
             return Some(FORMAT_CALLER_IDS);
         }

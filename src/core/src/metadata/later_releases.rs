@@ -43,7 +43,7 @@ fn a_row_of_a_later_release_is_kept_merged_and_passed_on_as_it_is() {
     let rows: [(&[u8], &[u8]); 4] = [
         (b"A subject of the future", b"whatever it says"),
         (b"~", b""),
-        (b"y", b"Y a policy of another kind"), // A known subject of which something new is said.
+        (b"y", b"? a policy of another kind"), // A known subject of which something new is said.
         (b"b\x05carts", b"B a bucket of another kind"),
     ];
     for (subject, fact) in rows {

@@ -426,13 +426,13 @@ impl Fact {
                 writer.number(*generation);
             }
             Self::Plugin(facts) => {
-                facts.encode_kind(writer, *b"peV");
+                facts.encode_kind(writer, *b"peVX");
                 facts.encode(writer);
                 facts.encode_more(writer);
             }
             Self::RemovedPlugin(removed) => {
                 // An earlier release keeps it as it is, and has no such plugin.
-                removed.facts.encode_kind(writer, *b"xzW");
+                removed.facts.encode_kind(writer, *b"xzWY");
                 writer.number(removed.number);
                 removed.facts.encode(writer);
                 removed.facts.encode_more(writer);
@@ -536,11 +536,11 @@ impl Fact {
             b'r' => Ok(Self::Removed {
                 generation: reader.number()?,
             }),
-            kind @ (b'p' | b'e' | b'V') => {
+            kind @ (b'p' | b'e' | b'V' | b'X') => {
                 let needs = PluginFacts::decode_needs(kind, reader)?;
                 Ok(Self::Plugin(PluginFacts::decode(reader, needs)?))
             }
-            kind @ (b'x' | b'z' | b'W') => {
+            kind @ (b'x' | b'z' | b'W' | b'Y') => {
                 let needs = PluginFacts::decode_needs(kind, reader)?;
                 Ok(Self::RemovedPlugin(RemovedPlugin {
                     number: reader.number()?,
@@ -579,22 +579,28 @@ impl Fact {
 impl PluginFacts {
     /// An earlier release would store writes without parsing them, or without showing them to the validator. So such plugins have
     /// kinds of rows in which it sees no plugin.
-    fn encode_kind(&self, writer: &mut Writer, [plain, editor, sighted]: [u8; 3]) {
+    fn encode_kind(&self, writer: &mut Writer, [plain, editor, sighted, outcomes]: [u8; 4]) {
         if self.sight == ValidatorSight::Stored {
             writer.byte(if self.is_editor { editor } else { plain });
         } else {
-            writer.raw(&[sighted, self.sight as u8, u8::from(self.is_editor)]);
+            let kind = if self.sight == ValidatorSight::Outcomes {
+                outcomes
+            } else {
+                sighted
+            };
+            writer.raw(&[kind, self.sight as u8, u8::from(self.is_editor)]);
         }
     }
 
     /// The rest of what `encode_kind` wrote. Returns `sight` and `is_editor`.
     fn decode_needs(kind: u8, reader: &mut Reader) -> Result<(ValidatorSight, bool), DecodeError> {
-        if !matches!(kind, b'V' | b'W') {
+        if !matches!(kind, b'V' | b'W' | b'X' | b'Y') {
             return Ok((ValidatorSight::Stored, matches!(kind, b'e' | b'z')));
         }
-        match (reader.byte()?, reader.byte()?) {
-            (1, editor @ (0 | 1)) => Ok((ValidatorSight::Views, editor == 1)),
-            (2, editor @ (0 | 1)) => Ok((ValidatorSight::Writes, editor == 1)),
+        match (kind, reader.byte()?, reader.byte()?) {
+            (b'V' | b'W', 1, editor @ (0 | 1)) => Ok((ValidatorSight::Views, editor == 1)),
+            (b'V' | b'W', 2, editor @ (0 | 1)) => Ok((ValidatorSight::Writes, editor == 1)),
+            (b'X' | b'Y', 3, editor @ (0 | 1)) => Ok((ValidatorSight::Outcomes, editor == 1)),
             _ => Err(DecodeError::Malformed("what a validator sees")),
         }
     }
@@ -736,18 +742,23 @@ mod tests {
 
     #[test]
     fn stored_form_of_a_validator_that_sees_writes_stays_as_it_is() {
-        let fact = Fact::Plugin(PluginFacts {
-            name: "v".to_owned(),
-            version: "1".to_owned(),
-            is_validator: true,
-            sight: ValidatorSight::Writes,
-            ..facts(None)
-        });
-        let golden = Bytes::from_static(b"V\x02\0\x01v\x011\x07\x03\0");
-        let mut writer = Writer::default();
-        fact.encode(&mut writer);
-        assert_eq!(writer.finish(), golden);
-        assert_eq!(Fact::decode(&mut Reader::new(golden)), Ok(fact));
+        for (sight, golden) in [
+            (ValidatorSight::Writes, b"V\x02\0\x01v\x011\x07\x03\0"),
+            (ValidatorSight::Outcomes, b"X\x03\0\x01v\x011\x07\x03\0"),
+        ] {
+            let fact = Fact::Plugin(PluginFacts {
+                name: "v".to_owned(),
+                version: "1".to_owned(),
+                is_validator: true,
+                sight,
+                ..facts(None)
+            });
+            let golden = Bytes::from_static(golden);
+            let mut writer = Writer::default();
+            fact.encode(&mut writer);
+            assert_eq!(writer.finish(), golden);
+            assert_eq!(Fact::decode(&mut Reader::new(golden)), Ok(fact));
+        }
     }
 
     #[test]

@@ -5,6 +5,9 @@
 
 use crate::names::Digest;
 
+/// Part of the message about a result beyond the size limit.
+const TOO_LARGE: &str = "the limit here";
+
 /// Why a guest gave no usable answer. The siblings stay; the message goes to the caller.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum GuestFailure {
@@ -63,6 +66,11 @@ impl GuestFailure {
         }
     }
 
+    /// Whether the guest's result exceeds the size limit.
+    pub fn is_too_large(&self) -> bool {
+        matches!(self, Self::BadAnswer { message, .. } if message.contains(TOO_LARGE))
+    }
+
     /// The stable code that its message begins with.
     pub fn code(&self) -> &'static str {
         match self {
@@ -82,7 +90,7 @@ impl GuestFailure {
 
 /// A correct resolver also exceeds the size limit once its key has grown too large.
 fn bad_answer_advice(message: &str) -> &'static str {
-    if message.contains("the limit here") {
+    if message.contains(TOO_LARGE) {
         "if the key has outgrown the bucket's value limit, split its data over several keys; otherwise the plugin's author must fix it"
     } else {
         "its author must fix it"

@@ -16,6 +16,7 @@ use crate::limits::{
 };
 use crate::names::{BucketName, Key};
 use bytes::Bytes;
+use std::sync::Arc;
 
 /// Stands where a merge has its scaling, and is none of its values, so that an earlier release refuses the question. Release
 /// 0.2.0 has `o` here; it batches operations differently, so the two do not audit each other's.
@@ -27,6 +28,15 @@ pub struct Question {
     pub key: Key,
     pub binding: Binding,
     pub ask: Ask,
+}
+
+/// Whose input a question is about, if that is not stored yet. A guest's failure on it must cost nobody else (invariant 14).
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Sender {
+    /// None without authentication.
+    pub name: Option<Arc<str>>,
+    /// The size of the value, operation or query.
+    pub input_bytes: usize,
 }
 
 /// What is asked.

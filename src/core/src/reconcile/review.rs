@@ -14,9 +14,11 @@ pub struct ReviewedWrite {
     pub caller: Option<Arc<str>>,
     pub operation: Option<Bytes>,
     /// In a typed bucket this is a view, and so is `next`.
-    pub previous: Option<Bytes>,
+    pub previous: Option<Version>,
     /// An empty value for a delete.
     pub next: Version,
+    /// The values and the operation are those of a document type, and so not JSON.
+    pub is_document: bool,
 }
 
 /// How a value comes to be judged.
@@ -40,11 +42,15 @@ impl ReviewedWrite {
             operation: None,
             previous: None,
             next,
+            is_document: false,
         }
     }
 
     pub fn size_bytes(&self) -> usize {
-        let others = self.operation.iter().chain(&self.previous);
+        let others = self
+            .operation
+            .iter()
+            .chain(self.previous.as_ref().and_then(Version::bytes));
         self.next.size_bytes() + others.map(Bytes::len).sum::<usize>()
     }
 }

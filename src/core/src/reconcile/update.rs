@@ -10,7 +10,9 @@ use crate::causality::version::Version;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::VALUE_BYTES_MAX;
 use crate::limits::resolving::{UPDATE_BATCH_BYTES, UPDATES_PER_CALL_MAX};
+use crate::limits::writes::REQUEST_ID_BYTES_MAX;
 use bytes::Bytes;
+use xxhash_rust::xxh3::Xxh3;
 
 /// One operation with its writer.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,7 +20,13 @@ pub struct Update {
     pub operation: Bytes,
     pub by: UpdateWriter,
     pub view: WantedView,
+    /// If set, `by` is the exact writer of this id and the operation's bytes. Unless the state knows that writer, the one for the
+    /// operation's canonical JSON takes its place.
+    pub request_id: Option<Bytes>,
 }
+
+/// Added to the byte of the view.
+const HAS_REQUEST_ID: u8 = 128;
 
 /// The view that is computed for the sake of one operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,6 +44,7 @@ impl Update {
             operation,
             by,
             view: WantedView::Last,
+            request_id: None,
         }
     }
 
@@ -44,18 +53,28 @@ impl Update {
         writer.bytes(self.by.actor.as_bytes());
         writer.number(self.by.counter);
         writer.number(self.by.now_ms);
-        writer.byte(self.view as u8);
+        let Some(request_id) = &self.request_id else {
+            return writer.byte(self.view as u8);
+        };
+        writer.byte(self.view as u8 | HAS_REQUEST_ID);
+        writer.bytes(request_id);
     }
 
     pub(super) fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
+        let operation = reader.bytes("an operation", VALUE_BYTES_MAX)?;
+        let by = UpdateWriter {
+            actor: reader.text("an operation's actor", VALUE_BYTES_MAX)?,
+            counter: reader.number()?,
+            now_ms: reader.number()?,
+        };
+        let tag = reader.byte()?;
         Ok(Self {
-            operation: reader.bytes("an operation", VALUE_BYTES_MAX)?,
-            by: UpdateWriter {
-                actor: reader.text("an operation's actor", VALUE_BYTES_MAX)?,
-                counter: reader.number()?,
-                now_ms: reader.number()?,
-            },
-            view: match reader.byte()? {
+            operation,
+            by,
+            request_id: (tag & HAS_REQUEST_ID != 0)
+                .then(|| reader.bytes("a request id", REQUEST_ID_BYTES_MAX))
+                .transpose()?,
+            view: match tag & !HAS_REQUEST_ID {
                 0 => WantedView::None,
                 1 => WantedView::Last,
                 2 => WantedView::Own,
@@ -96,6 +115,8 @@ pub enum UpdateEffect {
     Shown {
         view: StateView,
         is_changed: bool,
+        /// The view before it.
+        earlier: Option<Bytes>,
     },
     /// The state already held this writer's operation.
     Repeated,
@@ -119,4 +140,15 @@ pub struct StateView {
 /// How many operations to put into one question. Each passes over the whole state, so a large state gets fewer.
 pub fn updates_per_call(siblings: &[Version]) -> usize {
     (UPDATE_BATCH_BYTES / input_bytes(siblings).max(1)).clamp(1, UPDATES_PER_CALL_MAX)
+}
+
+/// 96 bits of a hash, the same at every coordinator. It includes the operation: under an id that is reused after its receipt is
+/// gone, the plugin would take another operation for a retry, and drop it. States hold these names, so the hash must
+/// never change.
+pub fn exact_actor(request_id: &[u8], operation: &[u8]) -> String {
+    let mut hasher = Xxh3::new();
+    hasher.update(&(request_id.len() as u64).to_be_bytes());
+    hasher.update(request_id);
+    hasher.update(operation);
+    format!("{:024x}", hasher.digest128() >> 32)
 }

@@ -3,16 +3,22 @@
 //! Not in the paper, which is silent on deletes. A watch covers all records that were stored when it opened, and lists none of them.
 //! A later write shows in the stamp of the record's index entry. What leaves nothing on the disk, such as a hint that was delivered,
 //! sets a bit in a small filter. The filter has a new seed for each proof, so a key that shares a bit waits for one proof only.
+//! Of a long clock, a watch lists the actors that change, so that the others can retire while the key is in use.
 //!
 //! Invariant: a watch has seen no restart, no pause of the process and no membership change.
 
-use crate::causality::dot::Incarnation;
-use crate::limits::{ATTESTATION_LIFE_MS, ATTESTATION_PAUSE_MS_MAX, ATTESTATION_PULSE_MS};
+use super::candidates::is_worn;
+use crate::causality::context::Context;
+use crate::causality::dot::{Actor, Incarnation};
+use crate::causality::object::Object;
+use crate::limits::{
+    ATTESTATION_LIFE_MS, ATTESTATION_PAUSE_MS_MAX, ATTESTATION_PULSE_MS, WATCHED_ACTORS_MAX,
+};
 use crate::names::{Key, Millis, NodeId, Now};
 use crate::ring::change::ChangeId;
 use crate::ring::partition::PartitionId;
 use bytes::Bytes;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 const STAMP_FORMAT: u8 = 1;
@@ -34,8 +40,14 @@ pub struct PartitionWatch {
     stamp: Bytes,
     since: Millis,
     used_at: Millis,
-    struck: BTreeMap<u64, Box<[u64; FILTER_ROW_WORDS]>>,
+    struck: KeyFilter,
+    /// Keys that a write in progress keeps, though not their idle actors.
+    busy: KeyFilter,
+    /// The actors of long clocks that have changed here, or of which a version was on its way from here.
+    active: BTreeSet<Actor>,
 }
+
+type KeyFilter = BTreeMap<u64, Box<[u64; FILTER_ROW_WORDS]>>;
 
 /// The watches of one shard: at most one for each partition and collecting member. They end with the process.
 #[derive(Debug)]
@@ -60,14 +72,42 @@ impl PartitionWatch {
     }
 
     pub fn is_struck(&self, key: &Key) -> bool {
-        let (row, word, bit) = self.cell(key);
-        self.struck
-            .get(&row)
-            .is_some_and(|row| row[word] & bit != 0)
+        self.is_in(&self.struck, key)
+    }
+
+    pub fn is_busy(&self, key: &Key) -> bool {
+        self.is_in(&self.busy, key)
     }
 
     pub fn has_struck_any(&self) -> bool {
-        !self.struck.is_empty()
+        !self.struck.is_empty() || !self.busy.is_empty()
+    }
+
+    /// The actors of this node's record that have had no version here since the watch opened.
+    pub fn rested(&self, object: &Object) -> Context {
+        Context::from_clock(
+            object
+                .idle_actors()
+                .filter(|(actor, _)| !self.active.contains(actor)),
+        )
+    }
+
+    fn strike(&mut self, key: &Key) {
+        let (row, word, bit) = self.cell(key);
+        self.struck.entry(row).or_default()[word] |= bit;
+    }
+
+    fn note_active(&mut self, key: &Key, actors: impl Iterator<Item = Actor>) {
+        let new = Vec::from_iter(actors.filter(|actor| !self.active.contains(actor)));
+        if self.active.len() + new.len() > WATCHED_ACTORS_MAX {
+            return self.strike(key);
+        }
+        self.active.extend(new);
+    }
+
+    fn is_in(&self, filter: &KeyFilter, key: &Key) -> bool {
+        let (row, word, bit) = self.cell(key);
+        filter.get(&row).is_some_and(|row| row[word] & bit != 0)
     }
 
     fn cell(&self, key: &Key) -> (u64, usize, u64) {
@@ -160,6 +200,8 @@ impl Attestations {
             since: now.monotonic,
             used_at: now.monotonic,
             struck: BTreeMap::new(),
+            busy: BTreeMap::new(),
+            active: BTreeSet::new(),
         };
         let watches = self.watches.entry(partition).or_default();
         watches.retain(|watch| watch.collector != *collector);
@@ -192,14 +234,48 @@ impl Attestations {
     /// Takes a key out of the open proofs, because this node has had something of it that the disk may not show later.
     pub fn strike(&mut self, partition: PartitionId, key: &Key) {
         for watch in self.watches.get_mut(&partition).into_iter().flatten() {
-            let (row, word, bit) = watch.cell(key);
-            watch.struck.entry(row).or_default()[word] |= bit;
+            watch.strike(key);
         }
     }
 
     /// The same for keys that are not known.
     pub fn strike_all(&mut self, partition: PartitionId) {
         self.watches.remove(&partition);
+    }
+
+    /// A write of the key is in progress, and may still send this object.
+    pub fn on_busy(&mut self, partition: PartitionId, key: &Key, sent: Option<&Object>) {
+        for watch in self.watches.get_mut(&partition).into_iter().flatten() {
+            let (row, word, bit) = watch.cell(key);
+            watch.busy.entry(row).or_default()[word] |= bit;
+            match sent {
+                Some(sent) if is_worn(sent) => {
+                    watch.note_active(key, sent.versions().map(|(dot, _)| dot.actor))
+                }
+                Some(_) => watch.strike(key),
+                None => {}
+            }
+        }
+    }
+
+    /// A record is about to change. `before` matters only if its clock is long: the changes of a short one were not followed.
+    pub fn on_changed(
+        &mut self,
+        partition: PartitionId,
+        key: &Key,
+        before: &Object,
+        after: &Object,
+    ) {
+        if !is_worn(after) {
+            return;
+        }
+        for watch in self.watches.get_mut(&partition).into_iter().flatten() {
+            if is_worn(before) {
+                watch.note_active(key, after.changed_actors(before));
+            } else {
+                watch.strike(key);
+            }
+        }
     }
 }
 

@@ -48,6 +48,13 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         if Removable::of(&object) == Some(candidate.removable) {
             return Ok(Some(object));
         }
+        // An earlier release has listed it as deleted.
+        if let Some(removable @ Removable::IdleActors) = Removable::of(&object) {
+            self.index(&RemovalCandidate {
+                removable,
+                ..candidate.clone()
+            })?;
+        }
         self.unindex(candidate);
         Ok(None)
     }

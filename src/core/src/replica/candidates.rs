@@ -39,12 +39,13 @@ impl Removable {
         if object.is_empty() {
             return None;
         }
+        // First, because a key that is deleted and written in turn is never removed as a whole.
+        if is_worn(object) && object.idle_actors().next().is_some() {
+            return Some(Self::IdleActors);
+        }
         if object.values().next().is_none() {
             let times = object.versions().map(|(_, version)| version.written_at_ms);
             return Some(Self::Deleted(times.max().unwrap_or(0)));
-        }
-        if object.actors() > ACTORS_RETIRE_FROM && object.has_idle_actors() {
-            return Some(Self::IdleActors);
         }
         object
             .values()
@@ -102,6 +103,11 @@ impl RemovalCandidate {
     pub fn place(&self) -> Bytes {
         candidate_key(self.partition, self.removable.rank(), &self.key)
     }
+}
+
+/// Whether its clock is so long that actors are to be retired from it.
+pub fn is_worn(object: &Object) -> bool {
+    object.actors() > ACTORS_RETIRE_FROM
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //!
 //! Invariant: a dot is made only under an actor that this process drew for this life of the record (law 4).
 
+use super::candidates::is_worn;
 use super::layout::ReplicaRole;
 use super::pending_write::{Coordinated, MergeInputs, PendingWrite};
 use super::record::{Arrival, MergeLogEntry, Record};
@@ -13,7 +14,7 @@ use crate::causality::dot::{Actor, Dot};
 use crate::causality::object::Object;
 use crate::causality::trail::Receipt;
 use crate::causality::version::{Content, Version};
-use crate::limits::{ACTORS_MAX, CLOCK_SKEW_MS_MAX, OBJECT_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::limits::{ACTORS_MAX, CLOCK_SKEW_MS_MAX, OBJECT_BYTES_MAX};
 use crate::names::Key;
 use crate::ring::partition::PartitionId;
 use std::sync::Arc;
@@ -40,22 +41,15 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
     }
 
     /// The dot for operations on `known`, which holds at least this node's `own` record.
-    ///
-    /// A plugin adds to what the state has under the dot's actor. So the record's actor goes on only if a live value holds all its
-    /// operations. After a delete or an expiry it would start from zero, and a surviving copy of its old total would swallow the
-    /// new operations. Siblings that may be too large to merge are each changed alone, so all of them must hold its operations.
-    pub fn reserve_dot(&mut self, own: &Record, known: &Object, wall_ms: u64) -> Dot {
+    pub fn reserve_dot(&mut self, own: &Record, known: &Object) -> Dot {
         let last = own.header.map(|actor| Dot {
             actor,
             counter: own.object.count_of(actor),
         });
         let is_usable = |last: &Dot| {
-            let holds_all = |value: &Version| value.marks().contains(last);
             self.actors.owns(last.actor)
                 && known.count_of(last.actor) == last.counter
                 && last.counter < u64::from(u32::MAX) // Leaves room for a range of counters for each dot.
-                && known.live(wall_ms).any(holds_all)
-                && (known.size_bytes() <= VALUE_BYTES_MAX || known.live(wall_ms).all(holds_all))
         };
         match last.filter(is_usable) {
             Some(last) => Dot {
@@ -89,6 +83,11 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         } = write;
         self.guard().check_open(place, partition, key)?;
         let counted = self.count(place, (partition, key), &record.object, merge.is_some())?;
+        let before = if is_worn(&record.object) {
+            record.object.clone()
+        } else {
+            Object::default()
+        };
         if let ReplicaRole::Hint(_) = place {
             let known = self.known(partition, key)?;
             self.forget_overtaken_header(&mut record, |actor| known.count_of(actor));
@@ -98,6 +97,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         let size_before = record.object.size_bytes();
         let receipts = covered_receipts(&record.object, &context);
         record.object.discard(&context);
+        self.retirements.keep_out(place, key, &mut record);
         if !keeps_expired {
             self.forget_own_expired(&mut record.object);
         }
@@ -128,10 +128,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             "a write's context does not cover its own dot {dot}"
         );
         let mut trail = version.trail.map(Arc::unwrap_or_clone).unwrap_or_default();
-        trail.mark(Dot {
-            actor,
-            counter: dot.counter + parts.len() as u64,
-        });
+        trail.advance(dot, 1 + parts.len() as u64);
         trail.set_receipts(dot, &requests, receipts, version.written_at_ms);
         version.trail = trail.shared();
         record.header = Some(actor);
@@ -157,6 +154,8 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             return Err(CoordinateError::TooManyActors { found });
         }
         record.object.cache_encoding();
+        self.attestations
+            .on_changed(partition, key, &before, &record.object);
         let replaced = merge.map(|merge| MergeLogEntry {
             dot,
             merged_by: merge.merged_by,

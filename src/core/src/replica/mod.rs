@@ -30,6 +30,7 @@ mod pending_write;
 mod probes;
 pub mod record;
 mod refusal;
+mod retirements;
 pub mod span_read;
 pub mod steady_clock;
 pub mod storage;

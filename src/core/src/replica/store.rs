@@ -16,6 +16,7 @@ use super::layout::ReplicaRole;
 pub use super::pending_write::{Coordinated, MergeInputs, PendingWrite};
 use super::record::{Arrival, MergeLogEntry, Presence, Record};
 pub use super::refusal::{CoordinateError, WriteError};
+use super::retirements::Retirements;
 use super::steady_clock::SteadyClock;
 use super::storage::{Batch, Storage, StorageError};
 use super::usage::{Usage, UsageCounts};
@@ -67,6 +68,7 @@ pub struct ReplicaStore<S: ?Sized> {
     /// Updates for the hash trees; the store's owner takes them at every turn.
     pub(super) noted: Vec<TreeUpdate>,
     pub(super) attestations: Attestations,
+    pub(super) retirements: Retirements,
     pub(super) journals: Journals,
     /// The merge log retention of the buckets that set one.
     pub(super) retentions: BTreeMap<BucketName, Retention>,
@@ -96,6 +98,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             usage: UsageCounts::default(),
             noted: Vec::new(),
             attestations: Attestations::new(incarnation),
+            retirements: Retirements::default(),
             journals: Journals::default(),
             guard: WriteGuard::new(),
             retentions: BTreeMap::new(),
@@ -109,6 +112,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         self.clock.on_time(now);
         self.storage.begin_step(now.monotonic);
         self.attestations.on_time(now);
+        self.retirements.on_time(now.monotonic);
     }
 
     /// The tree updates since the last call.
@@ -283,6 +287,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         self.forget_overtaken_header(&mut record, |actor| incoming.count_of(actor));
         let before = record.clone();
         record.object.sync(incoming);
+        self.retirements.keep_out(place, key, &mut record);
         let fresh = self.not_retained(partition, key, replaced, arrival)?;
         if record == before && fresh.is_empty() {
             return Ok(false);
@@ -295,6 +300,8 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         if let (Presence::Absent, Some(counted)) = (presence, &mut counted) {
             counted.with_merges = !fresh.is_empty();
         }
+        self.attestations
+            .on_changed(partition, key, &before.object, &record.object);
         let merges = (fresh, arrival);
         self.store(place, partition, key, &record, merges)?;
         self.note(counted, partition, key, &record);

@@ -11,6 +11,7 @@ use super::candidates::{Removable, RemovalCandidate};
 use super::fingerprint::fingerprint;
 use super::layout::{ReplicaRole, hint_key, object_key, retained_key};
 use super::record::{MergeLogEntry, Record};
+use super::retirements::name_of;
 use super::storage::{Batch, Storage, StorageError};
 use super::store::{Removal, ReplicaStore};
 use super::usage::Usage;
@@ -40,6 +41,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
     }
 
     /// Whether this node has had only this object of a key since the proof opened: its own copy, if it must keep one, and no hint.
+    /// Of a long clock, `wanted` names only the actors that have rested.
     pub fn attest(
         &mut self,
         partition: PartitionId,
@@ -48,13 +50,11 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         is_primary: bool,
         now: Now,
     ) -> bool {
-        if self
-            .attestations
-            .watch(partition, proof)
-            .is_none_or(|watch| watch.is_struck(key))
-        {
+        let watch = self.attestations.watch(partition, proof);
+        let Some(watch) = watch.filter(|watch| !watch.is_struck(key)) else {
             return false;
-        }
+        };
+        let is_quiet = !watch.is_busy(key);
         let is_hinted = |home| {
             let hint = self.storage.get(&hint_key(home, partition, key));
             !matches!(hint, Ok(None)) // An unreadable item may be a hint.
@@ -64,20 +64,44 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             return false;
         }
         let object = match self.storage.get(&object_key(partition, key)) {
-            Ok(None) => return !is_primary,
+            Ok(None) => return !is_primary && is_quiet,
             Ok(Some(bytes)) => match Record::decode(bytes) {
                 Ok(record) => record.object,
                 Err(_) => return false,
             },
             Err(_) => return false,
         };
+        if Removable::of(&object) == Some(Removable::IdleActors) {
+            let rested = watch.rested(&object);
+            let is_wanted = name_of(key, &rested) == wanted;
+            if is_wanted {
+                self.retirements.on_attested(key, rested, now.monotonic);
+            }
+            return is_wanted;
+        }
         RemovalCandidate::of(partition, key, &object).is_some_and(|candidate| {
-            fingerprint(key, &object) == wanted
+            is_quiet
+                && fingerprint(key, &object) == wanted
                 && self.is_due(&candidate, now)
                 && self
                     .ensure_indexed(&candidate)
                     .is_ok_and(|stamp| self.covers(partition, proof, &stamp))
         })
+    }
+
+    /// What a collector asks the members to attest of a record.
+    pub fn name_removal(
+        &self,
+        candidate: &RemovalCandidate,
+        proof: ProofId,
+        object: &Object,
+    ) -> u128 {
+        match self.attestations.watch(candidate.partition, proof) {
+            Some(watch) if candidate.removable == Removable::IdleActors => {
+                name_of(&candidate.key, &watch.rested(object))
+            }
+            _ => fingerprint(&candidate.key, object),
+        }
     }
 
     /// Whether a record with this stamp is part of a proof.
@@ -107,7 +131,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         }
     }
 
-    /// Removes the collectable data from the record of a key, if it is still this object. Returns whether it did.
+    /// Removes the attested actors of a key, or its record if that is still the attested object. Returns whether it did.
     pub fn reap(
         &mut self,
         partition: PartitionId,
@@ -118,12 +142,16 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         let mut record = self.record(partition, key)?;
         let Some(candidate) =
             RemovalCandidate::of(partition, key, &record.object).filter(|candidate| {
+                if candidate.removable == Removable::IdleActors {
+                    return self.retirements.on_proven(key, wanted);
+                }
                 fingerprint(key, &record.object) == wanted && self.is_due(candidate, now)
             })
         else {
             return Ok(false);
         };
         let before = self.tree_number(partition, key, &record.object)?;
+        let stood = fingerprint(key, &record.object);
         let mut batch = Batch::default();
         let place = ReplicaRole::Home.storage_key(partition, key);
         let is_whole = candidate.removable != Removable::IdleActors;
@@ -138,20 +166,23 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
                 batch.delete(retained_key(partition, key, replaced.dot));
             }
         } else {
-            let gone = record.object.retire_idle_actors();
-            retired = gone.len();
+            let actors = record.object.actors();
+            self.retirements
+                .keep_out(&ReplicaRole::Home, key, &mut record);
+            retired = actors - record.object.actors();
+            if retired == 0 {
+                return Ok(false);
+            }
             if let Some(expiring) = RemovalCandidate::of(partition, key, &record.object) {
                 self.index(&expiring)?;
             }
-            // Never write under an actor that other nodes have retired.
-            record.header = record.header.filter(|actor| !gone.contains(actor));
             batch.put(place, record.encode());
         }
         // The merge log stays if the record stays.
         let after = match is_whole {
             true => 0,
             false => before
-                .wrapping_sub(wanted)
+                .wrapping_sub(stood)
                 .wrapping_add(fingerprint(key, &record.object)),
         };
         self.remove(Removal {
@@ -163,7 +194,9 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             values: record.object.values().count(),
             actors: retired,
         })?;
-        self.unindex(&candidate);
+        if is_whole || Removable::of(&record.object) != Some(candidate.removable) {
+            self.unindex(&candidate);
+        }
         if is_whole {
             let usage = Usage::new(key, &record.object);
             self.usage

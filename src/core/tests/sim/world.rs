@@ -697,6 +697,7 @@ impl World {
                 request_id,
                 question,
                 timeout_ms,
+                ..
             } => {
                 if let Some(attempt) = attempt {
                     let asks = &mut self.nodes[node].process.asks;

@@ -5,24 +5,23 @@ use super::library_calls::LibraryCaller;
 use super::report::CallReport;
 use super::updater::TypeCaller;
 use super::wit_types::ExtraGiven;
+use super::write_extras::write_extras;
 use rejoin_core::bucket::ValidatorSight;
 use rejoin_core::reconcile::answer::GuestFailure;
 use rejoin_core::reconcile::question::{Ask, Question};
-use rejoin_core::reconcile::review::WriteAction;
+use rejoin_core::reconcile::review::{ReviewedWrite, WriteAction};
 
 impl Caller<'_> {
     /// Puts a question of the core.
     pub(crate) fn answer(&self, question: &Question) -> CallReport {
         let answered = match &question.ask {
             Ask::Resolve(siblings) => self.resolve(question, siblings),
-            Ask::Validate(incoming) => {
-                let action = ExtraGiven::action(WriteAction::Check);
-                let extras = (self.plugin.sight == ValidatorSight::Writes).then_some(action);
-                self.validate(question, incoming, extras.as_slice())
-            }
-            Ask::Review(write) => {
-                self.validate(question, &write.next, &ExtraGiven::of_write(write))
-            }
+            Ask::Validate(incoming) if self.plugin.sight >= ValidatorSight::Writes => self.review(
+                question,
+                &ReviewedWrite::new(WriteAction::Check, incoming.clone()),
+            ),
+            Ask::Validate(incoming) => self.validate(question, incoming, &[]),
+            Ask::Review(write) => self.review(question, write),
             Ask::Parse(value) => LibraryCaller::new(self, question).parse(value),
             Ask::Apply {
                 siblings,
@@ -39,5 +38,15 @@ impl Caller<'_> {
         };
         let digest = self.plugin.digest;
         answered.unwrap_or_else(|role| CallReport::failed(GuestFailure::WrongRole { digest, role }))
+    }
+
+    fn review(
+        &self,
+        question: &Question,
+        write: &ReviewedWrite,
+    ) -> Result<CallReport, &'static str> {
+        let extras = write_extras(write, self.plugin.sight);
+        let extras = Vec::from_iter(extras.iter().map(ExtraGiven::new));
+        self.validate(question, &write.next, &extras)
     }
 }

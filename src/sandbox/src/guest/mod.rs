@@ -17,6 +17,7 @@ mod plugin;
 mod report;
 pub mod updater;
 mod wit_types;
+mod write_extras;
 
 pub use declared_limits::DeclaredLimits;
 pub use host::{GuestLog, LogLine};

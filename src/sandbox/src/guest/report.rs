@@ -167,7 +167,10 @@ impl From<DescriptionTaken> for Description {
             None => Ok(ValidatorSight::Stored),
             Some(b"views") => Ok(ValidatorSight::Views),
             Some(b"writes") => Ok(ValidatorSight::Writes),
-            Some(_) => Err("its extra `validates` is neither `views` nor `writes`".to_owned()),
+            Some(b"outcomes") => Ok(ValidatorSight::Outcomes),
+            Some(_) => {
+                Err("its extra `validates` is not `outcomes`, `writes` or `views`".to_owned())
+            }
         };
         let script_texts = |name: &'static str| {
             let all = if extra("script").is_some() {

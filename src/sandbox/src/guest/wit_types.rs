@@ -8,7 +8,6 @@ use super::call_types::EditKind;
 use bytes::Bytes;
 use rejoin_core::causality::version::Version;
 use rejoin_core::reconcile::answer::{Judgement, Resolution, shown};
-use rejoin_core::reconcile::review::{ReviewedWrite, WriteAction};
 use rejoin_core::reconcile::update::{TypeRefusal, UpdateWriter};
 use std::collections::BTreeMap;
 use wasmtime::component::{ComponentType, Lift, Lower, flags};
@@ -28,26 +27,8 @@ impl<'a> ExtraGiven<'a> {
         }
     }
 
-    pub(super) fn action(action: WriteAction) -> Self {
-        Self {
-            name: "action",
-            value: action.name().as_bytes(),
-        }
-    }
-
-    pub(super) fn of_write(write: &'a ReviewedWrite) -> Vec<Self> {
-        let optional = [
-            ("caller", write.caller.as_deref().map(str::as_bytes)),
-            ("operation", write.operation.as_deref()),
-            ("previous", write.previous.as_deref()),
-        ];
-        let present = optional.into_iter().filter_map(|(name, value)| {
-            Some(Self {
-                name,
-                value: value?,
-            })
-        });
-        present.chain([Self::action(write.action)]).collect()
+    pub(super) fn new((name, value): &'a (&'static str, Bytes)) -> Self {
+        Self { name, value }
     }
 }
 

@@ -55,12 +55,19 @@ pub struct Terms {
 }
 
 impl Terms {
-    fn candidate(&self, admitted: &Admitted) -> Candidate {
+    fn candidate(&self, library: &Library, admitted: &Admitted) -> Candidate {
+        // A validator that is missing stays, so that its first call ends the check.
+        let validator = self.validator.clone().filter(|validator| {
+            library
+                .admitted(validator.digest)
+                .ok()
+                .is_none_or(|found| must_accept_merges(found.description.sight, self.is_typed))
+        });
         Candidate {
             digest: admitted.digest,
             fuel: self.resolver.fuel,
             value_bytes_max: self.value_bytes_max,
-            validator: self.validator.clone(),
+            validator,
             is_resolver: true,
             is_validator: false,
             is_upcaster: admitted.is_upcaster,
@@ -194,12 +201,22 @@ pub fn examine_upload_with(
     Ok(with_stories(library, admitted, report))
 }
 
+/// Whether the law check requires a validator to accept the merge of any values that it accepts.
+///
+/// The check has a type's states, which a validator of views never gets. A validator of outcomes exists to refuse some merges.
+pub fn must_accept_merges(sight: ValidatorSight, is_typed: bool) -> bool {
+    match sight {
+        ValidatorSight::Stored => true,
+        ValidatorSight::Views | ValidatorSight::Writes => !is_typed,
+        ValidatorSight::Outcomes => false,
+    }
+}
+
 /// The terms under which an upload is graded.
 fn upload_candidate(admitted: &Admitted) -> Candidate {
     let fuel = admitted.description.limits.fuel_or_default();
-    // The law check has states, which a validator of views never gets.
-    let sees_views = admitted.is_updater && admitted.description.sight != ValidatorSight::Stored;
-    let validator = (admitted.roles.validator && !sees_views).then(|| Binding {
+    let must_accept = must_accept_merges(admitted.description.sight, admitted.is_updater);
+    let validator = (admitted.roles.validator && must_accept).then(|| Binding {
         fuel,
         ..Binding::new(admitted.digest)
     });
@@ -227,7 +244,7 @@ pub fn upload_covers_binding(
 ) -> Result<bool, UploadError> {
     let admitted = library.admitted(terms.resolver.digest);
     let admitted = admitted.map_err(|failure| unchecked(failure.to_string()))?;
-    let candidate = terms.candidate(&admitted);
+    let candidate = terms.candidate(library, &admitted);
     let tried = Candidate {
         is_validator: false,
         ..upload_candidate(&admitted)
@@ -263,7 +280,7 @@ pub fn examine_binding(
         // The upload made this very search, and found nothing.
         return Ok(with_stories(library, &admitted, checked.report));
     }
-    let candidate = terms.candidate(&admitted);
+    let candidate = terms.candidate(library, &admitted);
     let options = SearchOptions::default();
     let report = search(library, &admitted, &candidate, &[params], &options, checked)?;
     Ok(with_stories(library, &admitted, report))
@@ -339,7 +356,7 @@ fn check_terms(
             case.origin = CaseOrigin::Mutated;
         }
     }
-    let candidate = terms.candidate(admitted);
+    let candidate = terms.candidate(library, admitted);
     check_fixed(
         library,
         admitted,
@@ -416,7 +433,7 @@ fn check_fixed(
         };
         report.declared_fuel = admitted.description.limits.fuel;
         report.script_warnings = admitted.description.warnings.clone();
-        report.sees_writes = admitted.description.sight == ValidatorSight::Writes;
+        report.sight = admitted.description.sight;
         if let Some((operations, fuels)) = operations {
             report.operations = Some(operations);
             report.fuels.extend(fuels);
@@ -435,7 +452,7 @@ pub fn examine_live(
     terms: &Terms,
     live: Vec<LiveSet>,
 ) -> Option<Counterexample> {
-    let candidate = terms.candidate(&library.admitted(terms.resolver.digest).ok()?);
+    let candidate = terms.candidate(library, &library.admitted(terms.resolver.digest).ok()?);
     library
         .turns
         .share(|| first_violation(library, &candidate, &terms.cases(live)))

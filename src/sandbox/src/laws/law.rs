@@ -120,7 +120,9 @@ impl Law {
             Self::Associative => {
                 "let the answer depend on the contents only, not on how many siblings there are or when they were merged"
             }
-            Self::Acceptable => "keep what is merged within the validator's rules",
+            Self::Acceptable => {
+                "keep what is merged within the validator's rules, or set its `validates` to `outcomes`"
+            }
             Self::Convergent => "make it associative and idempotent for these values",
             Self::Judging => "judge by the arguments only, and refuse instead of trapping",
             Self::Stable => "let `upgrade` return values of the new format unchanged",

@@ -10,6 +10,7 @@ use super::law::Law;
 use super::operations::report::{OperationReport, TypeGrade};
 use super::outcome::{TrialOutcome, shown, shown_json};
 use super::script_story::{PLAIN_KEY, ScriptStory};
+use rejoin_core::bucket::ValidatorSight;
 use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::limits::{FUEL_DEFAULT, FUEL_GRANTED_MAX, FUEL_TIMES_MOST};
 use rejoin_core::metadata::grade::{Grade, Graded};
@@ -71,7 +72,7 @@ pub struct LawReport {
     /// From the plugin's extra `limits`.
     pub declared_fuel: Option<u64>,
     /// From its extra `validates`.
-    pub sees_writes: bool,
+    pub sight: ValidatorSight,
     /// What was noticed when it was packed.
     pub script_warnings: Vec<String>,
 }
@@ -210,8 +211,10 @@ impl LawReport {
         for warning in &self.script_warnings {
             remarks.push(format!("warning: {warning}"));
         }
-        if self.sees_writes {
-            remarks.push("validator: it sees whole writes, deletes included, so a write to its bucket needs R primaries".to_owned());
+        match self.sight {
+            ValidatorSight::Stored | ValidatorSight::Views => {}
+            ValidatorSight::Writes => remarks.push("validator: it sees whole writes, deletes included, so a write to its bucket needs R primaries; its level is `writes`, and `outcomes` would also judge the merged result and the expiry".to_owned()),
+            ValidatorSight::Outcomes => remarks.push("validator: it sees outcomes, deletes included, so a write to its bucket needs R primaries, and is refused if it would leave siblings".to_owned()),
         }
         if self.keeps_growing {
             remarks.push("warning: a value grows each time that it is merged with itself, so keys will fill up; drop what is there twice".to_owned());

@@ -14,6 +14,7 @@ mod memo;
 mod plugin_limits;
 mod queue;
 mod streak;
+mod waste;
 
 pub use breaker::Breaker;
 pub use plugin_limits::Tenant;
@@ -28,7 +29,7 @@ use queue::{FairQueue, Pushed};
 use rejoin_core::limits::{GUEST_OPTIONAL_CALLS_MAX, GUEST_OPTIONAL_INLINE_BYTES};
 use rejoin_core::names::Digest;
 use rejoin_core::reconcile::answer::{Answer, GuestFailure};
-use rejoin_core::reconcile::question::Question;
+use rejoin_core::reconcile::question::{Question, Sender};
 use rejoin_system::platform;
 use rejoin_system::supervisor::{Supervisor, breakable};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -96,6 +97,7 @@ struct State {
 
 struct Job {
     question: Question,
+    sender: Option<Sender>,
     kind: JobKind,
     deadline: Option<Instant>,
     reply: oneshot::Sender<CallReport>,
@@ -187,24 +189,35 @@ impl Workers {
 
     /// Asks a plugin. Busy at once if too many wait, and busy later if the deadline passes in the queue.
     pub async fn ask(&self, question: Question, deadline: Option<Instant>) -> CallReport {
+        self.ask_for(None, question, deadline).await
+    }
+
+    /// The same about a sender's input that is not stored.
+    pub async fn ask_for(
+        &self,
+        sender: Option<Sender>,
+        question: Question,
+        deadline: Option<Instant>,
+    ) -> CallReport {
         let (digest, shared) = (question.binding.digest, &self.shared);
         let name = Name::of(&question);
         let remembered = name.and_then(|name| lock(&shared.memo).get(&name));
         if let Some(answer) = remembered {
             return CallReport::remembered(answer);
         }
-        let admitted = lock(&shared.tenants).admit(shared.now_ms(), &question);
+        let admitted = lock(&shared.tenants).admit(shared.now_ms(), sender.as_ref(), &question);
         let number = match admitted {
             Ok(number) => number,
             Err(failure) => return CallReport::failed(failure),
         };
         if let Some(report) = shared.try_inline(&question) {
-            shared.note(&question, number, name, &report);
+            shared.note(sender.as_ref(), &question, number, name, &report);
             return report;
         }
         let (reply, answered) = oneshot::channel();
         shared.push(Job {
             question,
+            sender,
             kind: JobKind::Counted { number, name },
             deadline,
             reply,
@@ -230,6 +243,7 @@ impl Workers {
             let (reply, answered) = oneshot::channel();
             shared.push(Job {
                 question,
+                sender: None,
                 kind: JobKind::Optional { _permit: permit },
                 deadline: Some(deadline),
                 reply,
@@ -275,7 +289,7 @@ impl Shared {
     }
 
     fn push(&self, job: Job) {
-        let lane = Lane::of(&job.question);
+        let lane = lock(&self.tenants).lane(self.now_ms(), job.sender.as_ref(), &job.question);
         let mut state = lock(&self.state);
         let pushed = match state.open {
             true => state.queue.push(&lane, job),
@@ -364,8 +378,15 @@ impl Shared {
         report
     }
 
-    fn note(&self, question: &Question, number: u64, name: Option<Name>, report: &CallReport) {
-        lock(&self.tenants).on_report(self.now_ms(), number, question, report);
+    fn note(
+        &self,
+        sender: Option<&Sender>,
+        question: &Question,
+        number: u64,
+        name: Option<Name>,
+        report: &CallReport,
+    ) {
+        lock(&self.tenants).on_report(self.now_ms(), number, sender, question, report);
         if let Some(name) = name {
             lock(&self.memo).put(name, &report.answer);
         }
@@ -373,7 +394,7 @@ impl Shared {
 
     fn finish(&self, job: Job, report: CallReport) {
         if let JobKind::Counted { number, name } = job.kind {
-            self.note(&job.question, number, name, &report);
+            self.note(job.sender.as_ref(), &job.question, number, name, &report);
         }
         // Whoever asked may be gone.
         let _ = job.reply.send(report);

@@ -2,18 +2,25 @@
 //!
 //! Is told what time it is. Runs nothing and queues nothing.
 //!
-//! Invariant: a bucket's trouble with a plugin is no other bucket's, and a key's trouble is no other key's (law 14).
+//! Invariant: a bucket's trouble with a plugin is no other bucket's, a key's is no other key's (law 14), and input that was
+//! never stored troubles only its sender.
 
 use super::breaker::Breaker;
 use super::budget::Budget;
 use super::key_breakers::KeyBreakers;
 use super::streak::Streak;
+use super::waste::Waste;
 use crate::guest::CallReport;
 use rejoin_core::limits::{FUEL_DEFAULT, GUEST_FUEL_PER_SECOND_DEFAULT, GUEST_TENANTS_MAX};
 use rejoin_core::names::{BucketId, Digest};
-use rejoin_core::reconcile::answer::{Answer, GuestFailure};
-use rejoin_core::reconcile::question::{Ask, Question};
+use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement};
+use rejoin_core::reconcile::question::{Ask, Question, Sender};
+use rejoin_core::reconcile::update::UpdateOutcome;
 use std::collections::BTreeMap;
+use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128_with_seed};
+
+/// Smaller inputs of one sender share a breaker. Larger ones have one for each power of two.
+const SIZE_CLASS_BYTES: usize = 256;
 
 /// One plugin in one bucket.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,6 +43,8 @@ impl Tenant {
 pub struct Lane {
     pub tenant: Tenant,
     pub is_large: bool,
+    /// The plugin has lately failed on input from these senders, so others do not wait behind them.
+    pub is_suspect: bool,
 }
 
 impl Lane {
@@ -43,6 +52,7 @@ impl Lane {
         Self {
             tenant: Tenant::of(question),
             is_large: question.is_large(),
+            is_suspect: false,
         }
     }
 }
@@ -51,11 +61,13 @@ impl Lane {
 struct Known {
     /// Of the whole bucket: for a plugin that fails on whatever it is given.
     breaker: Breaker,
-    /// Of merges, and of all other calls: a key that is too large to merge must still be shown and shrunk.
-    keys: [KeyBreakers; 3],
+    /// Of merges, and of all other calls: a key that is too large to merge must still be shown and shrunk. Then of queries, and
+    /// the same three for input that is not stored.
+    keys: [KeyBreakers; 6],
     /// The plugin works in this bucket, so its failures are caused by the data of single keys.
     has_answered: bool,
     budget: Budget,
+    waste: Waste,
     /// Of the small lane and of the large one.
     streaks: [Streak; 2],
     used_ms: u64,
@@ -71,7 +83,12 @@ pub struct Tenants {
 
 impl Tenants {
     /// The number of a question that may be put now. Whoever puts it says afterwards what came of it.
-    pub fn admit(&mut self, now_ms: u64, question: &Question) -> Result<u64, GuestFailure> {
+    pub fn admit(
+        &mut self,
+        now_ms: u64,
+        sender: Option<&Sender>,
+        question: &Question,
+    ) -> Result<u64, GuestFailure> {
         self.questions += 1;
         let number = self.questions;
         let tenant = Tenant::of(question);
@@ -85,6 +102,7 @@ impl Tenants {
             keys: Default::default(),
             has_answered: false,
             budget: Budget::full(rate, now_ms),
+            waste: Waste::default(),
             streaks: Default::default(),
             used_ms: now_ms,
         });
@@ -102,18 +120,20 @@ impl Tenants {
             | Ask::Query { .. }
             | Ask::Parse(_) => false,
         };
-        if !known.budget.admit(rate, now_ms) && is_limited {
+        let has_own_fuel = sender.is_none_or(|sender| known.waste.admit(sender, rate, now_ms));
+        if !(known.budget.admit(rate, now_ms) && has_own_fuel) && is_limited {
             return Err(GuestFailure::OverBudget {
                 digest,
                 fuel_per_second: rate,
             });
         }
+        let key = breaker_key(question, sender);
         let rests = |left_ms| GuestFailure::Resting { digest, left_ms };
-        known.keys[kind_of(question)]
-            .admit(&question.key, now_ms, number)
+        known.keys[kind_of(question, sender)]
+            .admit(key, now_ms, number)
             .map_err(rests)?;
         if let Err(left_ms) = known.breaker.admit(now_ms, number) {
-            known.keys[kind_of(question)].on_nothing(&question.key, now_ms, number);
+            known.keys[kind_of(question, sender)].on_nothing(key, now_ms, number);
             return Err(rests(left_ms));
         }
         Ok(number)
@@ -124,28 +144,39 @@ impl Tenants {
         &mut self,
         now_ms: u64,
         number: u64,
+        sender: Option<&Sender>,
         question: &Question,
         report: &CallReport,
     ) {
-        let Lane { tenant, is_large } = Lane::of(question);
+        let Lane {
+            tenant, is_large, ..
+        } = Lane::of(question);
         let Some(known) = self.known.get_mut(&tenant) else {
             return;
         };
-        known.budget.spend(charge(question, report));
+        let fuel = charge(question, report);
+        match sender.zip(waste_of(question, &report.answer)) {
+            Some((sender, has_failed)) => {
+                let rate = question.binding.limits.fuel_per_second;
+                known.waste.spend(sender, (fuel, rate), has_failed, now_ms);
+            }
+            None => known.budget.spend(fuel),
+        }
         known.streaks[usize::from(is_large)].on_report(report);
-        let key = &question.key;
+        let key = breaker_key(question, sender);
         match &report.answer {
             Answer::Failed(failure) if is_plugins_fault(failure, question) => {
-                let is_new_key = known.keys[kind_of(question)].on_failure(key, now_ms, number);
+                let is_new_key =
+                    known.keys[kind_of(question, sender)].on_failure(key, now_ms, number);
                 let is_query = matches!(question.ask, Ask::Query { .. });
-                if is_new_key && !is_large && !is_query && !known.has_answered {
+                if is_new_key && !is_large && !is_query && sender.is_none() && !known.has_answered {
                     known.breaker.on_failure(now_ms, number);
                 } else {
                     known.breaker.on_nothing(now_ms, number);
                 }
             }
             Answer::Failed(_) => {
-                known.keys[kind_of(question)].on_nothing(key, now_ms, number);
+                known.keys[kind_of(question, sender)].on_nothing(key, now_ms, number);
                 known.breaker.on_nothing(now_ms, number);
             }
             Answer::Resolved { .. }
@@ -153,9 +184,19 @@ impl Tenants {
             | Answer::Applied { .. }
             | Answer::Viewed { .. } => {
                 known.has_answered = true;
-                known.keys[kind_of(question)].on_success(key);
+                known.keys[kind_of(question, sender)].on_success(key);
                 known.breaker.on_success(number);
             }
+        }
+    }
+
+    /// Where a question waits for a thread.
+    pub fn lane(&self, now_ms: u64, sender: Option<&Sender>, question: &Question) -> Lane {
+        let lane = Lane::of(question);
+        let known = self.known.get(&lane.tenant).zip(sender);
+        Lane {
+            is_suspect: known.is_some_and(|(known, sender)| known.waste.is_suspect(sender, now_ms)),
+            ..lane
         }
     }
 
@@ -201,11 +242,48 @@ fn charge(question: &Question, report: &CallReport) -> u64 {
 }
 
 /// Queries have breakers of their own, or a reader's failing query would stop the writes of its key.
-fn kind_of(question: &Question) -> usize {
-    match question.ask {
+fn kind_of(question: &Question, sender: Option<&Sender>) -> usize {
+    let kind = match question.ask {
         Ask::Resolve(_) => 0,
         Ask::Validate(_) | Ask::Review(_) | Ask::Apply { .. } | Ask::View(_) | Ask::Parse(_) => 1,
         Ask::Query { .. } => 2,
+    };
+    kind + 3 * usize::from(sender.is_some())
+}
+
+/// A caller is often a service for many users, so its oversized inputs do not stop its ordinary ones either.
+fn breaker_key(question: &Question, sender: Option<&Sender>) -> u128 {
+    let seed = sender.map_or(0, |sender| {
+        let size_class = (sender.input_bytes / SIZE_CLASS_BYTES + 1).ilog2();
+        xxh3_64_with_seed(
+            sender.name.as_deref().unwrap_or_default().as_bytes(),
+            size_class.into(),
+        )
+    });
+    xxh3_128_with_seed(question.key.bytes(), seed)
+}
+
+/// None if the input was taken; otherwise whether the plugin failed on it.
+fn waste_of(question: &Question, answer: &Answer) -> Option<bool> {
+    match answer {
+        Answer::Failed(failure) => Some(is_plugins_fault(failure, question)),
+        Answer::Judged {
+            judgement: Judgement::Refused { .. },
+            ..
+        }
+        | Answer::Viewed { view: Err(_), .. } => Some(false),
+        Answer::Applied { outcomes, .. } => {
+            let is_taken = outcomes.is_empty()
+                || outcomes
+                    .iter()
+                    .any(|it| matches!(it, UpdateOutcome::Accepted { .. }));
+            (!is_taken).then(|| {
+                outcomes
+                    .iter()
+                    .any(|it| matches!(it, UpdateOutcome::Failed(_)))
+            })
+        }
+        _ => None,
     }
 }
 
@@ -270,7 +348,7 @@ mod tests {
     fn fail(tenants: &mut Tenants, question: &Question, failure: GuestFailure, times: u32) {
         for _ in 0..times {
             let report = CallReport::failed(failure.clone());
-            tenants.on_report(0, 1, question, &report);
+            tenants.on_report(0, 1, None, question, &report);
         }
     }
 
@@ -278,15 +356,15 @@ mod tests {
     fn a_plugin_rests_in_the_bucket_that_it_fails_and_in_no_other() {
         let mut tenants = Tenants::default();
         let (bad, good) = (resolving("bad"), resolving("good"));
-        assert!(tenants.admit(0, &bad).is_ok() && tenants.admit(0, &good).is_ok());
+        assert!(tenants.admit(0, None, &bad).is_ok() && tenants.admit(0, None, &good).is_ok());
         fail(&mut tenants, &bad, trap(), BREAKER_FAILURES);
         let rests = GuestFailure::Resting {
             digest: DIGEST,
             left_ms: BREAKER_REST_MS,
         };
-        assert_eq!(tenants.admit(0, &bad), Err(rests));
-        assert!(tenants.admit(0, &good).is_ok());
-        assert!(tenants.admit(BREAKER_REST_MS, &bad).is_ok());
+        assert_eq!(tenants.admit(0, None, &bad), Err(rests));
+        assert!(tenants.admit(0, None, &good).is_ok());
+        assert!(tenants.admit(BREAKER_REST_MS, None, &bad).is_ok());
     }
 
     #[test]
@@ -303,18 +381,62 @@ mod tests {
                 query.key =
                     Key::new(query.key.bucket().clone(), number.to_string().into()).unwrap();
             }
-            tenants.admit(0, &query).unwrap();
+            tenants.admit(0, None, &query).unwrap();
             fail(&mut tenants, &query, trap(), BREAKER_FAILURES);
-            assert!(tenants.admit(0, &query).is_err());
+            assert!(tenants.admit(0, None, &query).is_err());
         }
-        assert!(tenants.admit(0, &question("b", Ask::View(state))).is_ok());
+        assert!(
+            tenants
+                .admit(0, None, &question("b", Ask::View(state)))
+                .is_ok()
+        );
+    }
+
+    #[test]
+    fn input_that_was_not_stored_costs_only_its_sender() {
+        let sender = |name: &str, input_bytes| Sender {
+            name: Some(name.into()),
+            input_bytes,
+        };
+        let [bert, small, anna] = [
+            sender("bert", 7_800),
+            sender("bert", 20),
+            sender("anna", 7_800),
+        ];
+        let mut tenants = Tenants::default();
+        let mut asked = question("b", Ask::Validate(Version::value("v", 1)));
+        let report = CallReport {
+            fuel: FUEL_DEFAULT,
+            ..CallReport::failed(trap())
+        };
+        for key in 0..2 * BREAKER_FAILURES {
+            asked.key = Key::new(asked.key.bucket().clone(), key.to_string().into()).unwrap();
+            for _ in 0..BREAKER_FAILURES {
+                let number = tenants.admit(0, Some(&bert), &asked).unwrap();
+                tenants.on_report(0, number, Some(&bert), &asked, &report);
+            }
+            assert!(tenants.admit(0, Some(&bert), &asked).is_err());
+            for other in [Some(&anna), Some(&small), None] {
+                assert!(tenants.admit(0, other, &asked).is_ok());
+            }
+        }
+        assert!(tenants.admit(0, Some(&anna), &resolving("b")).is_ok());
+        assert!(tenants.admit(0, Some(&bert), &resolving("b")).is_err());
+        assert_ne!(
+            tenants.lane(0, Some(&bert), &asked),
+            tenants.lane(0, Some(&anna), &asked)
+        );
+        assert_eq!(
+            tenants.lane(BREAKER_REST_MS, Some(&bert), &asked),
+            Lane::of(&asked)
+        );
     }
 
     #[test]
     fn a_node_that_is_busy_is_not_the_plugins_fault() {
         let mut tenants = Tenants::default();
         let asked = resolving("b");
-        tenants.admit(0, &asked).unwrap();
+        tenants.admit(0, None, &asked).unwrap();
         let hurried = GuestFailure::OutOfTime {
             digest: DIGEST,
             limit_ms: 3,
@@ -322,29 +444,29 @@ mod tests {
         for failure in [GuestFailure::Busy, hurried] {
             fail(&mut tenants, &asked, failure, 2 * BREAKER_FAILURES);
         }
-        assert!(tenants.admit(0, &asked).is_ok());
+        assert!(tenants.admit(0, None, &asked).is_ok());
         let limit_ms = asked.allowance().wall_ms;
         let digest = DIGEST;
         let endless = GuestFailure::OutOfTime { digest, limit_ms };
         fail(&mut tenants, &asked, endless, BREAKER_FAILURES);
-        assert!(tenants.admit(0, &asked).is_err());
+        assert!(tenants.admit(0, None, &asked).is_err());
     }
 
     #[test]
     fn over_its_budget_a_resolver_is_not_asked_and_a_validator_is() {
         let mut tenants = Tenants::default();
         let asked = resolving("b");
-        tenants.admit(0, &asked).unwrap();
+        tenants.admit(0, None, &asked).unwrap();
         let fuel_per_second = asked.binding.limits.fuel_per_second;
-        tenants.on_report(0, 1, &asked, &answered(2 * fuel_per_second));
+        tenants.on_report(0, 1, None, &asked, &answered(2 * fuel_per_second));
         let over = GuestFailure::OverBudget {
             digest: DIGEST,
             fuel_per_second,
         };
-        assert_eq!(tenants.admit(0, &asked), Err(over));
+        assert_eq!(tenants.admit(0, None, &asked), Err(over));
         let validating = question("b", Ask::Validate(Version::value("v", 1)));
-        assert!(tenants.admit(0, &validating).is_ok());
-        assert!(tenants.admit(1_100, &asked).is_ok());
+        assert!(tenants.admit(0, None, &validating).is_ok());
+        assert!(tenants.admit(1_100, None, &asked).is_ok());
     }
 
     #[test]
@@ -357,9 +479,13 @@ mod tests {
                 ask: Ask::Resolve(vec![Version::value(vec![0; 500_000], 1); 2]),
                 ..small.clone()
             };
-            tenants.admit(0, &large).unwrap();
-            tenants.on_report(0, 1, &large, &answered(5 * rate));
-            assert_eq!(tenants.admit(0, &small).is_err(), is_charged, "{rate}");
+            tenants.admit(0, None, &large).unwrap();
+            tenants.on_report(0, 1, None, &large, &answered(5 * rate));
+            assert_eq!(
+                tenants.admit(0, None, &small).is_err(),
+                is_charged,
+                "{rate}"
+            );
         }
     }
 
@@ -368,7 +494,7 @@ mod tests {
         let mut tenants = Tenants::default();
         for number in 0..GUEST_TENANTS_MAX + 5 {
             tenants
-                .admit(number as u64, &resolving(&format!("b{number}")))
+                .admit(number as u64, None, &resolving(&format!("b{number}")))
                 .unwrap();
         }
         assert_eq!(tenants.breakers().count(), GUEST_TENANTS_MAX);

@@ -121,6 +121,7 @@ mod tests {
         Lane {
             tenant,
             is_large: false,
+            is_suspect: false,
         }
     }
 

@@ -70,9 +70,10 @@ impl Clients {
                 };
             }
             Action::Delete | Action::BlindDelete => Version::tombstone(0),
-            Action::Put if self.kind != Plugin::Resolver => {
-                Version::value(self.state_of(request), 0)
-            }
+            Action::Put if self.kind != Plugin::Resolver => Version::value(
+                self.state_after(operation(self.kind, request.change), request.call),
+                0,
+            ),
             Action::Put | Action::Apply => Version::value(operation(self.kind, request.change), 0),
         };
         let mut put = PutRequest::new(key, context, version);
@@ -80,11 +81,7 @@ impl Clients {
             .expect("in bounds")
             .or_kept(request.keeps_expiry);
         put.terms.request_id = request.id().into();
-        put.terms.condition = request.condition.map(|condition| match condition {
-            Condition::Absent => WriteCondition::IfAbsent,
-            Condition::Present => WriteCondition::IfPresent,
-            Condition::Unchanged => WriteCondition::IfContext,
-        });
+        put.terms.condition = request.condition.map(write_condition);
         if request.action == Action::Apply {
             put.terms.kind = WriteKind::Operation;
             put.terms.omits_view = request.omits_view;
@@ -106,7 +103,7 @@ impl Clients {
         let read = |versions, is_from_primary| {
             Outcome::Done(Reply {
                 is_from_primary,
-                view: Some(self.read(versions)),
+                view: Some(self.view(&self.views(versions))),
                 ..Reply::default()
             })
         };
@@ -153,12 +150,30 @@ impl Clients {
     }
 
     /// A node shows the states of a typed key as one view.
-    fn read(&self, versions: Vec<Version>) -> View {
+    pub fn views(&self, versions: Vec<Version>) -> Vec<Version> {
         if self.kind == Plugin::Resolver || versions.is_empty() {
-            return self.view(&versions);
+            return versions;
         }
         let (_, view) = self.apply(canonical(versions.clone()), Vec::new());
-        self.view(&[merged_version(view, &versions)])
+        vec![merged_version(view, &versions)]
+    }
+
+    pub fn query(&self, states: Vec<Version>, query: &'static str) -> serde_json::Value {
+        let (state, _) = self.apply(canonical(states), Vec::new());
+        let question = Question {
+            key: self.key.clone(),
+            binding: self.plugin.binding.clone(),
+            ask: Ask::Query {
+                state,
+                query: query.into(),
+            },
+        };
+        match self.plugin.answer(&question) {
+            Answer::Viewed { view: Ok(view), .. } => {
+                serde_json::from_slice(&view.value).expect("JSON")
+            }
+            other => panic!("{question:?} gives {other:?}"),
+        }
     }
 
     fn view(&self, views: &[Version]) -> View {
@@ -171,22 +186,19 @@ impl Clients {
         View::of(views.iter().map(read).collect())
     }
 
-    /// What a raw get of another key returns after this change.
-    fn state_of(&self, request: &Request) -> Bytes {
+    /// What a raw get of another key returns after this operation.
+    pub fn state_after(&self, operation: Vec<u8>, call: usize) -> Bytes {
         let by = UpdateWriter {
-            actor: format!("elsewhere.{}", request.call),
+            actor: format!("elsewhere.{call}"),
             counter: 2,
             now_ms: 0,
         };
-        self.apply(
-            Vec::new(),
-            vec![Update::new(operation(self.kind, request.change).into(), by)],
-        )
-        .0
+        self.apply(Vec::new(), vec![Update::new(operation.into(), by)])
+            .0
     }
 
     /// The state and its view.
-    fn apply(&self, siblings: Vec<Version>, operations: Vec<Update>) -> (Bytes, Bytes) {
+    pub fn apply(&self, siblings: Vec<Version>, operations: Vec<Update>) -> (Bytes, Bytes) {
         let question = Question {
             key: self.key.clone(),
             binding: self.plugin.binding.clone(),
@@ -203,5 +215,13 @@ impl Clients {
             } => (state, view.value),
             other => panic!("{question:?} gives {other:?}"),
         }
+    }
+}
+
+pub fn write_condition(condition: Condition) -> WriteCondition {
+    match condition {
+        Condition::Absent => WriteCondition::IfAbsent,
+        Condition::Present => WriteCondition::IfPresent,
+        Condition::Unchanged => WriteCondition::IfContext,
     }
 }

@@ -21,17 +21,21 @@ mod defects;
 #[allow(dead_code, reason = "shared with the core's simulator")]
 #[path = "../../../core/tests/sim/disk.rs"]
 mod disk;
+mod guarded;
+mod lifelong;
 #[path = "../../../core/tests/sim/ordered/membership.rs"]
 mod membership;
 #[allow(dead_code, reason = "shared with the core's simulator")]
 #[path = "../../../core/tests/sim/node.rs"]
 mod node;
 mod plugins;
+mod recipes;
 mod run;
 mod script;
 #[allow(dead_code, reason = "the testkit itself would bring the whole server")]
 #[path = "../../../testkit/src/suite.rs"]
 mod suite;
+mod survey;
 
 use checker::combination::{Combination, Feature, Plugin, Quorums};
 use checker::coverage::Coverage;
@@ -43,10 +47,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 const SEEDS_DEFAULT: u64 = 3_000;
-
-fn number(variable: &str) -> Option<u64> {
-    Some(std::env::var(variable).ok()?.parse().expect("a number"))
-}
 
 fn breaks(script: &Script, plugin: &Arc<Compiled>, rule: Rule) -> bool {
     judge(&run::play(script, plugin))
@@ -100,10 +100,7 @@ fn survey(seeds: impl Iterator<Item = u64>) -> Coverage {
 
 #[test]
 fn clients_get_right_answers_in_fresh_seeds() {
-    let base = number("REJOIN_SEED_BASE").unwrap_or_else(|| rand::random::<u32>().into());
-    let count = number("REJOIN_SEEDS").unwrap_or(suite::size(SEEDS_DEFAULT));
-    let (base, count) = number("REJOIN_SEED").map_or((base, count), |seed| (seed, 1));
-    println!("{count} seeds from {base} on");
+    let (base, count) = survey::seeds(SEEDS_DEFAULT);
     let coverage = survey((0..count).map(|index| base.wrapping_add(index)));
     assert!(
         count < 100 || coverage.replies > 10 * coverage.histories,

@@ -1,21 +1,31 @@
 //! The real plugins, and the bucket that a combination binds one to.
 
 use crate::checker::combination::{Combination, Feature, Plugin, Quorums};
+use crate::checker::guarded::SCRIPT;
 use rejoin_core::bucket::zones::QuorumScope;
 use rejoin_core::bucket::{Binding, DataType, Policy, Properties};
 use rejoin_core::collection::Separator;
-use rejoin_core::limits::GUEST_WALL_MS_MAX;
+use rejoin_core::limits::{GUEST_WALL_MS_MAX, PLUGIN_BYTES_MAX};
 use rejoin_core::names::Digest;
 use rejoin_core::reconcile::answer::{Answer, Judgement};
 use rejoin_core::reconcile::question::{Ask, Question};
-use rejoin_sandbox::library::digest_of;
+use rejoin_sandbox::library::{Library, LibrarySettings, digest_of};
 use rejoin_sandbox::local::LocalResolver;
+use rejoin_sandbox::script::{FIRST_VERSION, Script};
 use std::path::Path;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use xxhash_rust::xxh3::xxh3_64;
+
+pub static GUARDS: LazyLock<Guards> = LazyLock::new(Guards::pack);
 
 pub struct Compiled {
     resolver: LocalResolver,
+    pub binding: Binding,
+}
+
+/// The checker's script, packed and compiled as on a node.
+pub struct Guards {
+    library: Arc<Library>,
     pub binding: Binding,
 }
 
@@ -73,6 +83,7 @@ impl Compiled {
         let mut bucket = Properties {
             policy: Policy::Resolver(self.binding.clone()),
             merge_on_put: true,
+            knows_respellings: true,
             data_type: combination.is_typed().then_some(data_type),
             ttl_ms: combination.bucket_ttl_ms(),
             keeps_expiry: combination.has(Feature::KeepExpiry),
@@ -95,5 +106,37 @@ impl Compiled {
             [bucket.n, bucket.r, bucket.w] = [replicas_per_zone; 3];
         }
         bucket
+    }
+}
+
+impl Guards {
+    pub fn answer(&self, question: &Question) -> Answer {
+        let answer = self.library.answer(question).answer;
+        assert!(
+            matches!(answer, Answer::Judged { .. }),
+            "{question:?} gives {answer:?}"
+        );
+        answer
+    }
+
+    fn pack() -> Self {
+        let test = std::env::current_exe().expect("a path");
+        let compiler = std::env::var_os("REJOIN_BINARY")
+            .map_or_else(|| test.with_file_name("../rejoin"), Into::into);
+        let compiler = compiler
+            .canonicalize()
+            .expect("the binary compiles scripts: run `cargo build`, or set REJOIN_BINARY");
+        let mut settings = LibrarySettings::new(compiler, 1, PLUGIN_BYTES_MAX);
+        settings.native_cache = rejoin_system::files::native_cache();
+        let folder = tempfile::tempdir().expect("a folder");
+        let library = Arc::new(Library::open(folder.path(), settings).expect("a library"));
+        let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+        let packer = runtime.block_on(library.packer()).expect("the engine");
+        let script = Script::new("guards.js", SCRIPT.as_bytes()).expect("a script");
+        let bytes = script.pack(&packer, FIRST_VERSION).expect("a validator");
+        let mut binding = Binding::new(digest_of(&bytes));
+        binding.limits.wall_ms = GUEST_WALL_MS_MAX;
+        runtime.block_on(library.admit(bytes)).expect("a plugin");
+        Self { library, binding }
     }
 }

@@ -1,15 +1,18 @@
-//! Plays a script on the simulated cluster, and records the history.
+//! Plays a script on the simulated cluster, and records the history. Other workloads use its faults, and send their own requests.
 
+use crate::checker::combination::Combination;
 use crate::checker::history::{Attempt, History, Outcome};
-use crate::checker::request::Request;
+use crate::checker::lifelong::Sizes;
+use crate::checker::request::{Action, Request};
 use crate::clients::Clients;
-use crate::cluster::{Cluster, Layout, NODES, SKEW_MS, TIMEOUT_MS};
-use crate::plugins::Compiled;
+use crate::cluster::{self, Cluster, Guests, Layout, NODES, RUN_MS_MAX, SKEW_MS, TIMEOUT_MS};
+use crate::plugins::{Compiled, shipped};
 use crate::script::{Script, Step};
 use rejoin_core::bucket::{BucketTable, Properties};
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::version::Version;
-use rejoin_core::coordinator::request::PutRequest;
+use rejoin_core::coordinator::request::{GetReply, PutError, PutReply, PutRequest, WriteKind};
+use rejoin_core::limits::REAP_INTERVAL_MS_DEFAULT;
 use rejoin_core::machine::event::Event;
 use rejoin_core::names::{BucketName, ClientId, Key, NodeId};
 use std::collections::BTreeMap;
@@ -20,9 +23,9 @@ const BACKLOG_KEYS: u64 = 8;
 /// The time that a forwarded write can gain on its way.
 const TRANSIT_MS: u64 = 20;
 
-struct Run {
-    cluster: Cluster,
-    clients: Clients,
+pub struct Run {
+    pub cluster: Cluster,
+    pub clients: Clients,
     bucket: Properties,
     history: History,
     /// The attempts without a reply, and whether it is to be lost.
@@ -36,51 +39,21 @@ struct Run {
 pub fn play(script: &Script, plugin: &Arc<Compiled>) -> History {
     let combination = &script.combination;
     let bucket = plugin.bucket(combination, 1 + (script.seed % 2) as u8);
-    let key = key("typed", format!("c/{}", script.seed % 16));
-    let stored_name = bucket.stored_name(key.bucket());
-    let layout = Layout {
-        buckets: BucketTable::from([
-            (stored_name.clone(), bucket.clone()),
-            (
-                BucketName::new("backlog").expect("a name"),
-                Properties::default(),
-            ),
-        ]),
-        key: key.clone().within(stored_name),
-        zones: if bucket.zoning.is_per_zone {
-            ["a", "a", "b", "b", "b"]
-        } else {
-            [""; NODES]
-        },
-        has_skew: true,
-    };
     let guests = Arc::clone(plugin);
-    let mut run = Run {
-        cluster: Cluster::healthy(
-            script.seed,
-            layout,
-            Box::new(move |_, question| guests.answer(question)),
-        ),
-        clients: Clients {
-            kind: combination.plugin,
-            plugin: Arc::clone(plugin),
-            key,
-            primaries: Vec::new(),
-        },
+    let mut run = Run::new(
+        script.seed,
+        combination,
         bucket,
-        history: History::new(combination.clone(), SKEW_MS as u64),
-        open: BTreeMap::new(),
-        context: None,
-        last_writer: CLOCK.0,
-    };
-    run.clients.primaries = run.primaries();
-    run.history.calms.push(0..u64::MAX);
+        format!("c/{}", script.seed % 16),
+        Box::new(move |_, question| guests.answer(question)),
+    );
+    run.clients.plugin = Arc::clone(plugin);
     script.steps.iter().for_each(|step| run.take(step));
     run.drain();
     run.history
 }
 
-fn key(bucket: &str, key: String) -> Key {
+pub fn key(bucket: &str, key: String) -> Key {
     Key::new(
         BucketName::new(bucket).expect("a name"),
         bytes::Bytes::from(key),
@@ -89,7 +62,114 @@ fn key(bucket: &str, key: String) -> Key {
 }
 
 impl Run {
-    fn take(&mut self, step: &Step) {
+    pub fn new(
+        seed: u64,
+        combination: &Combination,
+        bucket: Properties,
+        name: String,
+        guests: Guests,
+    ) -> Self {
+        let key = key("typed", name);
+        let stored_name = bucket.stored_name(key.bucket());
+        let layout = Layout {
+            buckets: BucketTable::from([
+                (stored_name.clone(), bucket.clone()),
+                (
+                    BucketName::new("backlog").expect("a name"),
+                    Properties::default(),
+                ),
+            ]),
+            key: key.clone().within(stored_name),
+            zones: if bucket.zoning.is_per_zone {
+                ["a", "a", "b", "b", "b"]
+            } else {
+                [""; NODES]
+            },
+            has_skew: true,
+        };
+        let mut run = Self {
+            cluster: Cluster::healthy(seed, layout, guests),
+            clients: Clients {
+                kind: combination.plugin,
+                plugin: shipped(combination.plugin),
+                key,
+                primaries: Vec::new(),
+            },
+            bucket,
+            history: History::new(combination.clone(), SKEW_MS as u64),
+            open: BTreeMap::new(),
+            context: None,
+            last_writer: CLOCK.0,
+        };
+        run.clients.primaries = run.primaries();
+        run.history.calms.push(0..u64::MAX);
+        run
+    }
+
+    /// A write without a context.
+    pub fn request(&self, version: Version) -> PutRequest {
+        PutRequest::new(self.clients.key.clone(), Context::default(), version)
+    }
+
+    /// An operation in a typed bucket, and otherwise a put.
+    pub fn update(&self, body: &str) -> PutRequest {
+        let mut request = self.request(Version::value(body.to_owned(), 0));
+        if self.bucket.data_type.is_some() {
+            request.terms.kind = WriteKind::Operation;
+        }
+        request
+    }
+
+    /// Waits for the reply, like `get`. Neither is recorded, and no other request may be open.
+    pub fn write(&mut self, request: PutRequest) -> Result<Box<PutReply>, PutError> {
+        self.cluster.write(ClientId(0), request);
+        match self.cluster.next_outcome() {
+            (_, cluster::Outcome::Put(reply)) => reply,
+            _ => panic!("not the outcome of a write"),
+        }
+    }
+
+    pub fn get(&mut self) -> Option<Box<GetReply>> {
+        let event = self.clients.event(
+            ClientId(0),
+            &Request::new(0, Action::Get),
+            Context::default(),
+        );
+        self.cluster.submit(ClientId(0), event, false);
+        match self.cluster.next_outcome() {
+            (_, cluster::Outcome::Got(reply)) => reply,
+            _ => panic!("not the outcome of a get"),
+        }
+    }
+
+    pub fn sizes(&mut self) -> Sizes {
+        let context = self.get().expect("all members are up").context;
+        Sizes {
+            context_bytes: context.encode(&self.clients.key).len(),
+            record_bytes: self.cluster.stored().0.encode().len(),
+        }
+    }
+
+    /// Lets any time pass, and then starts the collection of tombstones if it is due.
+    pub fn idle(&mut self, ms: u64) {
+        let is_due =
+            self.cluster.now_ms % REAP_INTERVAL_MS_DEFAULT + ms >= REAP_INTERVAL_MS_DEFAULT;
+        self.cluster.end_ms = self.cluster.now_ms + ms + RUN_MS_MAX;
+        self.cluster.expiring.clear();
+        self.wait(ms);
+        if is_due {
+            (0..NODES).for_each(|node| self.cluster.step(node, Event::ReapNow));
+        }
+    }
+
+    pub fn is_calm(&self) -> bool {
+        self.history
+            .calms
+            .last()
+            .is_some_and(|calm| calm.end == u64::MAX)
+    }
+
+    pub fn take(&mut self, step: &Step) {
         match *step {
             Step::Send {
                 ref request,

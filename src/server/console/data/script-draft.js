@@ -27,9 +27,9 @@ const MERGE_HEAD = `import {
 //   byId("id", rule)     an array of objects, item by item
 `;
 
-const VALIDATE = `// The validator also sees deletes, the previous value and the caller.
-// In return, a write needs R of its key's primaries.
-export const validates = "writes";
+const VALIDATE = `// The validator also sees deletes, the previous value, the caller and the expiry.
+// In return, a write needs R of its key's primaries, and must not leave siblings.
+export const validates = "outcomes";
 
 // Throw an error to refuse a write. next is what readers would see.
 export function validate(next, { action, previous, caller }) {

@@ -28,7 +28,9 @@ pub(crate) fn about_plugin<R>(digest: Option<String>, reply: R) -> Response<R> {
 impl Permission {
     /// The line to write before a request begins; `None` for most requests, which are not audited.
     pub(crate) fn line(&self, asked: &impl RequestScope) -> Option<AuditLine> {
-        let rule = self.rule.filter(|rule| rule.noted == AuditLevel::Yes)?;
+        let rule = self
+            .rule
+            .filter(|rule| rule.noted == AuditLevel::Yes || asked.is_privileged())?;
         self.client.access.audit.as_ref()?;
         let detail = asked.detail();
         Some(AuditLine {

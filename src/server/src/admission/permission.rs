@@ -42,6 +42,9 @@ impl Permission {
     /// Checks the request against the current access file.
     #[allow(clippy::result_large_err)] // Its callers return it as it is.
     pub(crate) fn admit(&self, asked: &impl RequestScope) -> Result<(), Status> {
+        if asked.is_privileged() && !self.is_admin() {
+            return Err(self.refuse(&AccessRefusal::NotAdmin));
+        }
         let bucket = match self.rule.map(|rule| rule.need) {
             // The stream itself names no bucket.
             Some(Requirement::InEach(_)) | None => None,
@@ -119,6 +122,13 @@ impl Permission {
     /// Empty if no authentication was required.
     pub(crate) fn caller_name(&self) -> &str {
         &self.client.caller.name
+    }
+
+    /// The same, or none instead of an empty one.
+    pub(crate) fn sender_name(&self) -> Option<Arc<str>> {
+        Some(&self.client.caller.name)
+            .filter(|name| !name.is_empty())
+            .cloned()
     }
 
     pub(crate) fn is_admin(&self) -> bool {

@@ -25,6 +25,11 @@ pub trait RequestScope {
         None
     }
 
+    /// Whether an option makes it an administrator's request, which is audited whatever its rule says.
+    fn is_privileged(&self) -> bool {
+        false
+    }
+
     /// Other details of the change; no keys and no values.
     fn detail(&self) -> Option<String> {
         None
@@ -63,6 +68,14 @@ impl RequestScope for proto::DeleteRequest {
 
     fn also(&self) -> Option<Role> {
         role_for_condition(self.condition)
+    }
+
+    fn is_privileged(&self) -> bool {
+        self.force
+    }
+
+    fn detail(&self) -> Option<String> {
+        Some(format!("force={}", self.force))
     }
 }
 

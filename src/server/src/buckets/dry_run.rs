@@ -19,6 +19,7 @@ use rejoin_core::limits::DRY_RUN_SHOWN_MAX;
 use rejoin_core::names::Key;
 use rejoin_core::reconcile::answer::{Answer, Judgement, shown};
 use rejoin_core::reconcile::question::{Ask, Question};
+use rejoin_core::reconcile::review::{ReviewedWrite, WriteAction};
 use rejoin_system::supervisor::blocking;
 use rejoin_wire::bucket::decode_unbound;
 use rejoin_wire::keys::decode_page;
@@ -118,7 +119,10 @@ async fn judge(
     let versions = found.siblings.into_iter().map(|(_, version)| version);
     let mut versions: Vec<Version> = versions.filter(|version| !version.is_tombstone()).collect();
     let admitted = host.plugins.library().admitted(binding.digest);
-    if admitted.is_ok_and(|admitted| admitted.description.sight != ValidatorSight::Stored)
+    let sight = admitted.map_or(ValidatorSight::Stored, |admitted| {
+        admitted.description.sight
+    });
+    if sight != ValidatorSight::Stored
         && let Some(viewer) = Viewer::new(node, key.bucket())
     {
         versions = found.versions;
@@ -134,11 +138,22 @@ async fn judge(
                 message: status.message().to_owned(),
             }));
         }
+    } else if sight == ValidatorSight::Outcomes {
+        versions = found.versions;
+        versions.retain(|version| !version.is_tombstone());
     } else if matches!(found.resolved, Resolved::Merged { .. }) {
         versions.extend(found.versions); // What gets show can break a rule that each sibling keeps.
     }
     for version in versions {
-        if let Some((code, message)) = refusal(host, binding, &key, version, turn).await {
+        let ask = if sight == ValidatorSight::Outcomes {
+            Ask::Review(Box::new(ReviewedWrite {
+                is_document: is_document(host, &key),
+                ..ReviewedWrite::new(WriteAction::Check, version)
+            }))
+        } else {
+            Ask::Validate(version)
+        };
+        if let Some((code, message)) = refusal(host, binding, &key, ask, turn).await {
             let key = key.bytes().clone();
             return Ok(Word::Bad(proto::DryRunFinding { key, code, message }));
         }
@@ -146,19 +161,26 @@ async fn judge(
     Ok(Word::Good)
 }
 
+fn is_document(host: &PluginHost, key: &Key) -> bool {
+    let catalog = host.node.membership.catalog();
+    catalog
+        .bucket(key.bucket())
+        .is_some_and(|bucket| bucket.data_type.is_some() && catalog.parses_puts(bucket))
+}
+
 /// The code and message of a value's refusal; no code means that the validator gave no usable answer.
 async fn refusal(
     host: &PluginHost,
     binding: &Binding,
     key: &Key,
-    version: Version,
+    ask: Ask,
     turn: &DryRunLock,
 ) -> Option<(String, String)> {
     let library = Arc::clone(host.plugins.library());
     let question = Question {
         key: key.clone(),
         binding: binding.clone(),
-        ask: Ask::Validate(version),
+        ask,
     };
     let turn = Arc::clone(turn);
     let asked = blocking("a dry run", move || {

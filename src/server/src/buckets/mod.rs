@@ -68,6 +68,9 @@ impl Buckets for BucketsService {
         };
         let nodes_reached = nodes_reached as u32;
         if let Some(before) = replaced {
+            let checks = self.host.checks();
+            warnings.extend(checks.removal_warnings(&before, &properties));
+            warnings.extend(checks.change_warnings(&name, &before, &properties));
             warnings.extend(protection::report(
                 &name,
                 self.node.snapshot().placement.members(),
@@ -129,6 +132,9 @@ impl Buckets for BucketsService {
         let after = wanted.after(&before);
         if paths.iter().any(|path| concerns_rules(path)) || update.touches_merging {
             warnings.extend(checks.warnings(&name, Some(&before), &after, &laws));
+        } else {
+            warnings.extend(checks.setting_warnings(&name, &before, &after));
+            warnings.extend(checks.change_warnings(&name, &before, &after));
         }
         let edited = self
             .node

@@ -9,6 +9,7 @@ pub mod claims;
 use crate::admission::deadline::Deadline;
 use crate::admission::permission::Permission;
 use crate::kv::listing;
+use crate::kv::preview::try_write;
 use crate::kv::watch::watch;
 use crate::kv::write::name_caller;
 use crate::node::{Node, lookup};
@@ -32,7 +33,7 @@ use rejoin_core::limits::{DEADLINE_DEFAULT_MS, TTL_MS_MAX};
 use rejoin_core::metadata::facts::LINEAGE_SINCE;
 use rejoin_core::metadata::incident::IncidentScope;
 use rejoin_core::names::Key;
-use rejoin_core::reconcile::question::{Ask, Question, canonical};
+use rejoin_core::reconcile::question::{Ask, Question, Sender, canonical};
 use rejoin_core::reconcile::verdict::{Verdict, believe};
 use rejoin_wire::bucket::decode_unbound;
 use rejoin_wire::key_value::{decode_key, encode_value};
@@ -180,7 +181,7 @@ impl Inbox for InboxService {
         &self,
         request: Request<proto::InboxResolveRequest>,
     ) -> Result<Response<proto::InboxResolveResponse>, Status> {
-        let caller = Permission::of(&request)?.caller_name().to_owned();
+        let permission = Permission::of(&request)?;
         let (node, deadline, request) = (
             &self.node,
             Deadline::of_write(&request)?,
@@ -205,7 +206,16 @@ impl Inbox for InboxService {
             binding: binding.clone(),
             ask: Ask::Resolve(siblings.clone()),
         };
-        let answer = self.host.guests.ask(question, deadline.left_ms()).await;
+        // The caller has chosen the params.
+        let sender = Sender {
+            name: permission.sender_name(),
+            input_bytes: binding.params.len(),
+        };
+        let answer = self
+            .host
+            .guests
+            .ask(Some(sender), question, deadline.left_ms())
+            .await;
         let version = match believe(answer, &binding, &siblings, properties.value_bytes_max) {
             Verdict::One { version, .. } => Version {
                 merged_by: None,
@@ -218,18 +228,20 @@ impl Inbox for InboxService {
                 ));
             }
         };
-        if !request.dry_run {
-            let ttl = version.expires_at_ms.map_or(Ttl::Never, |at| {
-                Ttl::Of(
-                    at.saturating_sub(node.clock.now().wall_ms)
-                        .clamp(1, TTL_MS_MAX),
-                )
-            });
-            let mut put = PutRequest {
-                ttl,
-                ..PutRequest::new(key, found.context, version.clone())
-            };
-            name_caller(node, &mut put, &caller);
+        let ttl = version.expires_at_ms.map_or(Ttl::Never, |at| {
+            Ttl::Of(
+                at.saturating_sub(node.clock.now().wall_ms)
+                    .clamp(1, TTL_MS_MAX),
+            )
+        });
+        let mut put = PutRequest {
+            ttl,
+            ..PutRequest::new(key, found.context, version.clone())
+        };
+        name_caller(node, &mut put, &permission);
+        if request.dry_run {
+            try_write(&self.host, put, deadline).await?;
+        } else {
             node.shards
                 .put(put, deadline.instant())
                 .await

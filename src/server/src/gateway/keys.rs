@@ -283,6 +283,8 @@ with_write_options! {
     pub struct DeleteQuery {
         /// Fail with 412, and change nothing, unless the ETag or context is current.
         strict: Option<bool>,
+        /// Skip the bucket's validator. Only for administrators, and written to the audit log.
+        force: Option<bool>,
     }
     #[param(inline)]
 }
@@ -329,6 +331,7 @@ pub async fn delete(
         key: addressed.key.clone(),
         context: guard.context,
         condition: guard.condition.into(),
+        force: query.force.unwrap_or_default(),
         ..proto::DeleteRequest::default().with_options(query.options())
     };
     let answered: Answered<proto::DeleteResponse> = call.ask("Kv/Delete", request).await?;

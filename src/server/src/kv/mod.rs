@@ -8,7 +8,7 @@ mod condition;
 mod fit;
 pub mod listing;
 pub(crate) mod pipeline;
-mod preview;
+pub(crate) mod preview;
 mod rpc;
 mod scan;
 mod unary;
@@ -62,9 +62,10 @@ impl KvService {
         &self,
         request: proto::GetRequest,
         timeout_ms: u64,
+        permission: &Permission,
     ) -> Result<proto::GetResponse, Status> {
         let timer = RequestTimer::new(&request.bucket, Operation::Get);
-        self.timed(timer, || self.try_get(request, timeout_ms))
+        self.timed(timer, || self.try_get(request, timeout_ms, permission))
             .await
     }
 
@@ -72,6 +73,7 @@ impl KvService {
         &self,
         mut request: proto::GetRequest,
         timeout_ms: u64,
+        permission: &Permission,
     ) -> Result<proto::GetResponse, Status> {
         let with_siblings = request.with_siblings;
         let is_raw = request.raw;
@@ -88,6 +90,7 @@ impl KvService {
                 &self.node,
                 key.bucket(),
                 query,
+                permission,
             )?)),
             None if is_raw => None,
             None => Viewer::new(&self.node, key.bucket()).map(Box::new),
@@ -117,11 +120,13 @@ impl KvService {
         &self,
         request: proto::PutRequest,
         deadline: Deadline,
-        caller: &str,
+        permission: &Permission,
     ) -> Result<proto::PutResponse, Status> {
         let timer = RequestTimer::new(&request.bucket, Operation::Put);
-        self.timed(timer, || write::put(&self.host, request, deadline, caller))
-            .await
+        self.timed(timer, || {
+            write::put(&self.host, request, deadline, permission)
+        })
+        .await
     }
 
     /// The view, and a context that covers it, go only to a caller who may read.
@@ -134,7 +139,7 @@ impl KvService {
         let may_read = permission.may(Role::Read, &request.bucket);
         request.omit_value |= !may_read;
         let timer = RequestTimer::new(&request.bucket, Operation::Apply);
-        let applied = || write::apply(&self.node, request, deadline, permission.caller_name());
+        let applied = || write::apply(&self.node, request, deadline, permission);
         let mut reply = self.timed(timer, applied).await?;
         if !may_read {
             reply.warnings.clear(); // They tell the size of the state.
@@ -146,11 +151,11 @@ impl KvService {
         &self,
         request: proto::DeleteRequest,
         deadline: Deadline,
-        caller: &str,
+        permission: &Permission,
     ) -> Result<proto::DeleteResponse, Status> {
         let timer = RequestTimer::new(&request.bucket, Operation::Delete);
         self.timed(timer, || {
-            write::delete(&self.node, request, deadline, caller)
+            write::delete(&self.node, request, deadline, permission)
         })
         .await
     }

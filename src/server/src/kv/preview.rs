@@ -3,31 +3,44 @@
 //! Invariant: validation and merge are the put's own code (`coordinator::put::preview`).
 
 use super::fit::FitCheck;
+use super::write::name_caller;
 use crate::admission::deadline::Deadline;
+use crate::admission::permission::Permission;
 use crate::node::lookup;
 use crate::plugins::host::PluginHost;
 use crate::status;
 use rejoin_core::causality::object::Object;
 use rejoin_core::coordinator::put::preview::{PreviewReply, PreviewStep, PutPreview};
-use rejoin_core::coordinator::request::{PutError, Resolved};
+use rejoin_core::coordinator::request::{PutError, PutRequest, Resolved};
 use rejoin_wire::key_value as wire;
 use rejoin_wire::proto::v1 as proto;
-use std::sync::Arc;
 use tonic::Status;
 
 pub async fn preview(
     host: &PluginHost,
     request: proto::PutRequest,
     deadline: Deadline,
-    caller: Arc<str>,
+    permission: &Permission,
 ) -> Result<proto::PreviewResponse, Status> {
-    let node = &host.node;
-    let (name, properties) = lookup::known_bucket(node, &request.bucket)?;
-    let mut properties = node.membership.catalog().restricted(&properties);
-    node.snapshot().apply_plugin_facts(&mut properties);
+    lookup::known_bucket(&host.node, &request.bucket)?;
     let omit_value = request.omit_value;
     let mut request = wire::decode_put(request).map_err(status::of_request)?;
-    request.terms.caller = Some(caller);
+    name_caller(&host.node, &mut request, permission);
+    let mut response = try_write(host, request, deadline).await?;
+    response.merged.take_if(|_| omit_value);
+    Ok(response)
+}
+
+/// What a put or a delete would do, or the error that it would get.
+pub async fn try_write(
+    host: &PluginHost,
+    mut request: PutRequest,
+    deadline: Deadline,
+) -> Result<proto::PreviewResponse, Status> {
+    let node = &host.node;
+    let (name, properties) = lookup::known_bucket(node, request.key.bucket().as_str())?;
+    let mut properties = node.membership.catalog().restricted(&properties);
+    node.snapshot().apply_plugin_facts(&mut properties);
     let fit = FitCheck::new(host, &request);
     let found = lookup::get_within(
         node,
@@ -68,7 +81,7 @@ pub async fn preview(
     Ok(proto::PreviewResponse {
         is_concurrent: reply.is_concurrent,
         siblings: reply.siblings as u32,
-        merged: (is_merged && !omit_value).then(|| wire::encode_value(reply.stored)),
+        merged: is_merged.then(|| wire::encode_value(reply.stored)),
         resolved: Some(wire::encode_resolved(reply.resolved)),
         warnings,
     })
@@ -84,7 +97,9 @@ async fn run(
     loop {
         match step {
             PreviewStep::Ask(question) => {
-                step = preview.on_answer(host.guests.ask(*question, deadline.left_ms()).await)?
+                let sender = Some(preview.sender());
+                step = preview
+                    .on_answer(host.guests.ask(sender, *question, deadline.left_ms()).await)?
             }
             PreviewStep::Done(reply) => return Ok(*reply),
         }

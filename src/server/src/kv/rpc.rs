@@ -58,8 +58,8 @@ impl Kv for KvService {
         request: Request<proto::PutRequest>,
     ) -> Result<Response<proto::PreviewResponse>, Status> {
         let deadline = Deadline::of(&request)?;
-        let caller = Permission::of(&request)?.caller_name().into();
-        preview::preview(&self.host, request.into_inner(), deadline, caller)
+        let permission = Permission::of(&request)?;
+        preview::preview(&self.host, request.into_inner(), deadline, &permission)
             .await
             .map(Response::new)
     }

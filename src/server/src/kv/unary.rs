@@ -110,9 +110,9 @@ impl Method for proto::GetRequest {
         self,
         kv: &KvService,
         deadline: Deadline,
-        _: &Permission,
+        permission: &Permission,
     ) -> impl Future<Output = Result<Self::Response, Status>> + Send {
-        kv.get_one(self, deadline.timeout_ms())
+        kv.get_one(self, deadline.timeout_ms(), permission)
     }
 }
 
@@ -141,7 +141,7 @@ impl Method for proto::PutRequest {
         permission: &Permission,
     ) -> Result<Self::Response, Status> {
         let bucket = self.bucket.clone();
-        let reply = kv.put_one(self, deadline, permission.caller_name()).await?;
+        let reply = kv.put_one(self, deadline, permission).await?;
         Ok(permission.veiled(&bucket, reply))
     }
 }
@@ -170,6 +170,6 @@ impl Method for proto::DeleteRequest {
         deadline: Deadline,
         permission: &Permission,
     ) -> impl Future<Output = Result<Self::Response, Status>> + Send {
-        kv.delete_one(self, deadline, permission.caller_name())
+        kv.delete_one(self, deadline, permission)
     }
 }

@@ -4,6 +4,7 @@
 //!
 //! Invariant: a reader gets a view or an error, never a state that is labelled as a view.
 
+use crate::admission::permission::Permission;
 use crate::node::Node;
 use crate::plugins::host::PluginHost;
 use crate::plugins::upgrades;
@@ -16,7 +17,7 @@ use rejoin_core::coordinator::request::Resolved;
 use rejoin_core::limits::resolving::QUERY_BYTES_MAX;
 use rejoin_core::names::{BucketName, Key};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure};
-use rejoin_core::reconcile::question::{Ask, Question, canonical};
+use rejoin_core::reconcile::question::{Ask, Question, Sender, canonical};
 use rejoin_core::reconcile::update::TypeRefusal;
 use rejoin_core::reconcile::verdict::merged_version;
 use std::time::{Duration, Instant};
@@ -32,6 +33,8 @@ pub struct Viewer {
     stored_name: BucketName,
     properties: Properties,
     query: Option<Bytes>,
+    /// Of the query.
+    sender: Option<Sender>,
 }
 
 impl Viewer {
@@ -48,12 +51,18 @@ impl Viewer {
             stored_name: properties.stored_name(bucket),
             properties,
             query: None,
+            sender: None,
         })
     }
 
     /// Shows the answer to this query instead of the view.
     #[allow(clippy::result_large_err)] // Its caller returns it as it is.
-    pub fn for_query(node: &Node, bucket: &BucketName, query: Bytes) -> Result<Self, Status> {
+    pub fn for_query(
+        node: &Node,
+        bucket: &BucketName,
+        query: Bytes,
+        permission: &Permission,
+    ) -> Result<Self, Status> {
         let Some(viewer) = Self::new(node, bucket) else {
             let error = format!(
                 "the bucket {bucket} has no type; a query needs a bucket that was created with a type"
@@ -66,6 +75,10 @@ impl Viewer {
             ));
         };
         Ok(Self {
+            sender: Some(Sender {
+                name: permission.sender_name(),
+                input_bytes: query.len(),
+            }),
             query: Some(query),
             ..viewer
         })
@@ -107,7 +120,9 @@ impl Viewer {
                 ask,
             };
             let left_ms = timeout_ms.saturating_sub(begun.elapsed().as_millis() as u64);
-            host.guests.ask(question, left_ms).await
+            host.guests
+                .ask(self.sender.clone(), question, left_ms)
+                .await
         };
         // The read leaves siblings if the resolver is over its budget, or if together they exceed the limit of a value.
         let mut answer = if needs_merge {

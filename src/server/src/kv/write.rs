@@ -7,12 +7,13 @@
 use super::condition;
 use super::fit::FitCheck;
 use crate::admission::deadline::Deadline;
+use crate::admission::permission::Permission;
 use crate::node::{Node, lookup};
 use crate::plugins::host::PluginHost;
 use crate::plugins::upgrades;
 use crate::reason::Reason;
 use crate::status;
-use rejoin_core::bucket::{Ack, ValidatorSight};
+use rejoin_core::bucket::{Ack, OUTCOMES_SINCE, ValidatorSight};
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::trail::ORDERED_WRITES_SINCE;
 use rejoin_core::coordinator::condition::CONDITIONAL_OPERATIONS_SINCE;
@@ -28,15 +29,15 @@ pub async fn put(
     host: &PluginHost,
     request: proto::PutRequest,
     deadline: Deadline,
-    caller: &str,
+    permission: &Permission,
 ) -> Result<proto::PutResponse, Status> {
     let node = &*host.node;
     let omit_value = request.omit_value;
     let mut request = wire::decode_put(request).map_err(status::of_request)?;
-    scope_request_id(node, &mut request, caller)?;
+    scope_request_id(node, &mut request, permission.caller_name())?;
     let key = request.key.clone();
     let fit = FitCheck::new(host, &request);
-    let mut reply = store(node, request, deadline, caller).await?;
+    let mut reply = store(node, request, deadline, permission).await?;
     let misfit = match fit {
         Some(fit) => fit.warning(host, &reply.resolved, deadline).await,
         None => None,
@@ -54,11 +55,11 @@ pub async fn apply(
     node: &Node,
     request: proto::ApplyRequest,
     deadline: Deadline,
-    caller: &str,
+    permission: &Permission,
 ) -> Result<proto::ApplyResponse, Status> {
     let omit_value = request.omit_value;
     let mut request = wire::decode_apply(request).map_err(status::of_request)?;
-    scope_request_id(node, &mut request, caller)?;
+    scope_request_id(node, &mut request, permission.caller_name())?;
     let key = request.key.clone();
     if request.terms.condition.is_some() {
         lookup::require_version(
@@ -68,7 +69,7 @@ pub async fn apply(
             CONDITIONAL_OPERATIONS_SINCE,
         )?;
     }
-    let mut reply = store(node, request, deadline, caller).await?;
+    let mut reply = store(node, request, deadline, permission).await?;
     if omit_value {
         omit_view(&mut reply);
     }
@@ -84,11 +85,21 @@ pub async fn delete(
     node: &Node,
     request: proto::DeleteRequest,
     deadline: Deadline,
-    caller: &str,
+    permission: &Permission,
 ) -> Result<proto::DeleteResponse, Status> {
-    let request = wire::decode_delete(request).map_err(status::of_request)?;
+    let is_forced = request.force;
+    let mut request = wire::decode_delete(request).map_err(status::of_request)?;
+    if is_forced {
+        lookup::require_version(
+            node,
+            request.key.bucket(),
+            "a forced delete",
+            OUTCOMES_SINCE,
+        )?;
+        request.terms.is_forced = true;
+    }
     let key = request.key.clone();
-    let reply = store(node, request, deadline, caller).await?;
+    let reply = store(node, request, deadline, permission).await?;
     let survivors = (reply.siblings > 0).then(|| survivors_warning(node, &key).to_owned());
     let unconfirmed = reply
         .warnings
@@ -137,12 +148,14 @@ fn scope_request_id(node: &Node, request: &mut PutRequest, caller: &str) -> Resu
     Ok(())
 }
 
-/// Adds the caller to a write, if the bucket's validator sees it.
-pub(crate) fn name_caller(node: &Node, request: &mut PutRequest, caller: &str) {
+/// Adds the caller to a write: for the plugins' breakers, and for a validator that sees it.
+pub(crate) fn name_caller(node: &Node, request: &mut PutRequest, permission: &Permission) {
+    request.terms.sender = permission.sender_name();
     let catalog = &node.membership.peek().catalog;
     let bucket = catalog.bucket(request.key.bucket());
-    if bucket.is_some_and(|bucket| catalog.validator_sight(bucket) == ValidatorSight::Writes) {
-        request.terms.caller = Some(caller.into());
+    if bucket.is_some_and(|bucket| catalog.validator_sight(bucket) >= ValidatorSight::Writes) {
+        request.terms.caller = Some(permission.caller_name().into());
+        request.terms.is_admin = permission.is_admin();
     }
 }
 
@@ -158,9 +171,9 @@ async fn store(
     node: &Node,
     mut request: PutRequest,
     deadline: Deadline,
-    caller: &str,
+    permission: &Permission,
 ) -> Result<PutReply, Status> {
-    name_caller(node, &mut request, caller);
+    name_caller(node, &mut request, permission);
     let is_durable =
         request.options.ack == Some(Ack::Durable) || request.options.dw.is_some_and(|dw| dw > 0);
     if is_durable && !node.store.is_durable() {

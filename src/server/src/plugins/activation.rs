@@ -14,6 +14,7 @@ use crate::node::lookup::known_bucket;
 use crate::node::{Node, lookup};
 use crate::reason::Reason;
 use crate::status;
+use rejoin_core::bucket::history::BindingRole;
 use rejoin_core::bucket::{Binding, Policy, Properties};
 use rejoin_core::metadata::incident::Incident;
 use rejoin_core::names::{BucketName, Digest, NodeId};
@@ -44,6 +45,7 @@ pub async fn activate(
         given => given.into(),
     };
     let laws = checks.check_laws(&name, merging, &mut wanted).await?;
+    let wanted = wanted.after(&before);
     warnings.extend(checks.warnings(&name, Some(&before), &wanted, &laws));
     let binding = match wanted.policy.resolver() {
         Some(binding) if binding.digest == digest => binding.clone(),
@@ -58,7 +60,7 @@ pub async fn activate(
     })?;
     let (after, nodes_reached) = match request.dry_run {
         true => (before.clone(), 0),
-        false => edit(node, &name, &before, wanted.after(&before)).await?,
+        false => edit(node, &name, &before, wanted).await?,
     };
     Ok(proto::ActivateResponse {
         digest: digest.to_string(),
@@ -146,12 +148,17 @@ fn bound(
 pub async fn rollback(
     host: &PluginHost,
     request: proto::RollbackRequest,
+    role: Option<BindingRole>,
 ) -> Result<proto::RollbackResponse, Status> {
     let node = &host.node;
     let (name, before) = known_bucket(node, &request.bucket)?;
-    let back = before.rolled_back(request.to_epoch);
+    let back = match role {
+        None => before.rolled_back(request.to_epoch),
+        Some(role) => before.role_rolled_back(role, request.to_epoch),
+    };
     let back = back.map_err(|error| status::not_now(Reason::NoWayBack, error))?;
     if !request.force
+        && role != Some(BindingRole::Validator)
         && before.data_type.is_some()
         && let Some((active, earlier)) = before.policy.resolver().zip(back.policy.resolver())
         && let Some(why) = host
@@ -165,21 +172,48 @@ pub async fn rollback(
         return Err(status::not_now(Reason::UnreadableStates, error));
     }
     let (after, nodes_reached) = edit(node, &name, &before, back).await?;
+    let checks = host.checks();
+    let mut warnings = Vec::new();
+    if role.is_none() {
+        warnings.extend(checks.rollback_warning(&name, &before, &after));
+    }
+    warnings.extend(checks.removal_warnings(&before, &after));
+    warnings.extend(checks.warnings(&name, Some(&before), &after, &LawVerdict::NotChecked));
     Ok(proto::RollbackResponse {
-        warnings: host
-            .checks()
-            .warnings(&name, Some(&before), &after, &LawVerdict::NotChecked),
+        warnings,
         bucket: Some(encode_bucket_at(&node.snapshot(), &name, &after)),
         nodes_reached,
         nodes_total: node.nodes_total() as u32,
     })
 }
 
+/// A method of its own, because an earlier release would ignore a new field, and roll back both roles.
+pub async fn rollback_role(
+    host: &PluginHost,
+    request: proto::RollbackRoleRequest,
+) -> Result<proto::RollbackResponse, Status> {
+    let role = match request.role() {
+        proto::PluginRole::Resolver => BindingRole::Resolver,
+        proto::PluginRole::Validator => BindingRole::Validator,
+        proto::PluginRole::Unspecified | proto::PluginRole::Both => {
+            let error = "the role must be 1 (resolver) or 2 (validator); for both, call Rollback";
+            return Err(status::invalid(Reason::BadRole, error));
+        }
+    };
+    let request = proto::RollbackRequest {
+        bucket: request.bucket,
+        to_epoch: request.to_epoch,
+        force: request.force,
+    };
+    rollback(host, request, Some(role)).await
+}
+
 /// Pauses or resumes a bucket's resolver.
 pub async fn pause(
-    node: &Node,
+    host: &PluginHost,
     request: proto::PauseRequest,
 ) -> Result<proto::PauseResponse, Status> {
+    let node = &host.node;
     let (name, before) = known_bucket(node, &request.bucket)?;
     if before.policy.resolver().is_none() {
         let error = format!("{name} has no resolver to pause");
@@ -189,6 +223,7 @@ pub async fn pause(
     after.activation.is_paused = request.is_paused;
     let (after, nodes_reached) = edit(node, &name, &before, after).await?;
     Ok(proto::PauseResponse {
+        warnings: host.checks().setting_warnings(&name, &before, &after),
         bucket: Some(encode_bucket_at(&node.snapshot(), &name, &after)),
         nodes_reached,
         nodes_total: node.nodes_total() as u32,

@@ -16,7 +16,7 @@ use rejoin_core::metadata::row::PluginFacts;
 use rejoin_core::names::{BucketName, Digest};
 use rejoin_core::reconcile::answer::GuestFailure;
 use rejoin_sandbox::guest::ParamsError;
-use rejoin_sandbox::laws::admission::Terms;
+use rejoin_sandbox::laws::admission::{Terms, must_accept_merges};
 use rejoin_sandbox::laws::report::LawReport;
 use rejoin_sandbox::upload_error::UploadError;
 use std::sync::Arc;
@@ -232,14 +232,14 @@ impl BindingChecks<'_> {
         }
     }
 
-    /// The validator, unless it sees views, which the law check does not make.
+    /// The validator, if the law check shows it the resolver's merges.
     pub(super) fn validator_of_states<'a>(
         &self,
         properties: &'a Properties,
     ) -> Option<&'a Binding> {
         let sight = self.node.membership.catalog().validator_sight(properties);
-        let sees_states = properties.data_type.is_none() || sight == ValidatorSight::Stored;
-        properties.validator.as_ref().filter(|_| sees_states)
+        let must_accept = must_accept_merges(sight, properties.data_type.is_some());
+        properties.validator.as_ref().filter(|_| must_accept)
     }
 
     /// Grades the resolver of a bucket under its terms; none without a resolver. The plugins have to be ready here.

@@ -4,7 +4,8 @@
 
 use super::binding::BindingChecks;
 use super::merging::LawVerdict;
-use rejoin_core::bucket::{MergeOff, Properties};
+use rejoin_core::bucket::zones::QuorumScope;
+use rejoin_core::bucket::{Binding, MergeOff, Properties, ValidatorMode, ValidatorSight};
 use rejoin_core::names::{BucketName, Digest};
 use rejoin_sandbox::guest::Description;
 use std::collections::BTreeSet;
@@ -23,6 +24,11 @@ impl BindingChecks<'_> {
                 .or_else(|| self.correction_warning(bucket, before?, after)),
         );
         warnings.extend(self.ancestors_warning(bucket, after));
+        warnings.extend(self.roles_warning(bucket, after));
+        warnings.extend(self.validator_warnings(bucket, after));
+        if let Some(before) = before {
+            warnings.extend(self.change_warnings(bucket, before, after));
+        }
         for digest in BTreeSet::from_iter(after.plugins()) {
             if let Some(description) = self.description(digest) {
                 let plugin = self.label(digest);
@@ -31,6 +37,182 @@ impl BindingChecks<'_> {
             }
         }
         warnings
+    }
+
+    /// What a rollback that names no role did to each. Without a validator it can only have meant the resolver.
+    pub fn rollback_warning(
+        &self,
+        bucket: &BucketName,
+        before: &Properties,
+        after: &Properties,
+    ) -> Option<String> {
+        before.validator.as_ref().or(after.validator.as_ref())?;
+        let resolver = self.change_text(
+            "resolver",
+            before.policy.resolver(),
+            after.policy.resolver(),
+        );
+        let validator = self.change_text(
+            "validator",
+            before.validator.as_ref(),
+            after.validator.as_ref(),
+        );
+        Some(format!(
+            "the rollback {resolver} and {validator}; to roll back one of them alone, use `rejoin plugin rollback {bucket} --role resolver` or `--role validator`"
+        ))
+    }
+
+    /// For requests that can unbind a plugin without naming it.
+    pub fn removal_warnings(&self, before: &Properties, after: &Properties) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if let (Some(old), None) = (before.policy.resolver(), after.policy.resolver()) {
+            let plugin = self.label(old.digest);
+            warnings.push(format!(
+                "{plugin} no longer merges: the bucket has no resolver now"
+            ));
+        }
+        if let (Some(old), None) = (&before.validator, &after.validator) {
+            let plugin = self.label(old.digest);
+            let mode = match before.validator_mode {
+                ValidatorMode::Warn => ", and the next one will refuse writes instead of warning",
+                ValidatorMode::Enforce => "",
+            };
+            warnings.push(format!(
+                "{plugin} no longer checks writes: the bucket has no validator now{mode}"
+            ));
+        }
+        warnings
+    }
+
+    /// The side effects of going from one binding to another.
+    pub fn change_warnings(
+        &self,
+        bucket: &BucketName,
+        before: &Properties,
+        after: &Properties,
+    ) -> Vec<String> {
+        let catalog = self.node.membership.catalog();
+        let mut warnings = Vec::new();
+        if let (Some(old), Some(new)) = (&before.validator, &after.validator) {
+            let earlier = self.label(old.digest);
+            let plugin = self.label(new.digest);
+            if !self.is_same_plugin(old, new) {
+                warnings.push(format!(
+                    "{earlier} no longer checks writes: {plugin} replaces it as the validator"
+                ));
+            }
+            let sight = catalog.validator_sight(after);
+            let loss = match catalog.validator_sight(before) {
+                level if level <= sight => None,
+                ValidatorSight::Outcomes if sight == ValidatorSight::Writes => {
+                    Some("the outcome of a write, or its expiry")
+                }
+                ValidatorSight::Outcomes | ValidatorSight::Writes => {
+                    Some("deletes, callers or previous values")
+                }
+                _ => after.data_type.is_some().then_some("views"),
+            };
+            if let Some(loss) = loss {
+                warnings.push(format!("unlike {earlier}, {plugin} does not see {loss}; check what it declares as `validates`"));
+            }
+        }
+        if let Some(resolver) = after.policy.resolver()
+            && before
+                .policy
+                .resolver()
+                .is_some_and(|old| old.digest == resolver.digest)
+            && before.activation.is_paused
+            && !after.activation.is_paused
+        {
+            let plugin = self.label(resolver.digest);
+            warnings.push(format!("this change resumes the paused resolver {plugin}; `rejoin plugin pause {bucket}` pauses it again"));
+        }
+        if let (Some(shadow), None) = (&before.activation.shadow, after.policy.resolver()) {
+            let plugin = self.label(shadow.binding.digest);
+            warnings.push(format!(
+                "the shadow {plugin} is removed together with the resolver"
+            ));
+        }
+        warnings
+    }
+
+    /// For a change that binds nothing: only the warnings about the validator that it causes.
+    pub fn setting_warnings(
+        &self,
+        bucket: &BucketName,
+        before: &Properties,
+        after: &Properties,
+    ) -> Vec<String> {
+        let known = self.validator_warnings(bucket, before);
+        let mut warnings = self.validator_warnings(bucket, after);
+        warnings.retain(|warning| !known.contains(warning));
+        warnings
+    }
+
+    /// The settings under which the validator refuses less, or more, than its author expects.
+    fn validator_warnings(&self, bucket: &BucketName, after: &Properties) -> Vec<String> {
+        let Some(validator) = &after.validator else {
+            return Vec::new();
+        };
+        let plugin = self.label(validator.digest);
+        if after.validator_mode == ValidatorMode::Warn {
+            return vec![format!(
+                "the validator {plugin} only warns, so writes that it refuses are stored; `rejoin bucket set {bucket} --reset validator-warns` enforces it"
+            )];
+        }
+        let mut warnings = Vec::new();
+        if self.node.membership.catalog().validator_sight(after) != ValidatorSight::Outcomes {
+            return warnings;
+        }
+        if after.policy.resolver().is_some() && (after.activation.is_paused || !after.merge_on_put)
+        {
+            let cause = if after.activation.is_paused {
+                "the resolver is paused"
+            } else {
+                "merge on put is off"
+            };
+            warnings.push(format!("{plugin} validates outcomes, so concurrent puts are refused with WRITE_CONFLICT while {cause}"));
+        }
+        if after.ttl_ms.is_some() && after.data_type.is_none() {
+            warnings.push(format!("a put that gives the bucket's time to live to a longer-lived key must also pass {plugin} as a delete; such a put can name its own time to live"));
+        }
+        if after.zoning.quorum == QuorumScope::Local {
+            warnings.push(format!("with local quorums, {plugin} may not see the writes of other zones, so its rule can be broken; use the global quorum"));
+        } else if !after.zoning.is_per_zone && after.r.saturating_add(after.w) <= after.n {
+            warnings.push(format!("R + W does not exceed N, so {plugin} may not see an acknowledged write, and its rule can be broken; raise R or W"));
+        }
+        warnings
+    }
+
+    /// For a plugin that has both roles, of which one is unbound or has another version.
+    fn roles_warning(&self, bucket: &BucketName, after: &Properties) -> Option<String> {
+        let catalog = self.node.membership.catalog();
+        let resolver = after.policy.resolver()?;
+        let plugin = self.label(resolver.digest);
+        let validates = catalog.plugin(resolver.digest)?.is_validator;
+        let Some(validator) = after
+            .validator
+            .as_ref()
+            .filter(|validator| self.is_same_plugin(resolver, validator))
+        else {
+            // Only a script takes both roles by default.
+            return (validates && self.description(resolver.digest)?.script.is_some()).then(|| {
+                format!("{plugin} exports `validate`, which is not called because it is not the bucket's validator; `rejoin plugin activate {bucket} {plugin} --role both` binds it")
+            });
+        };
+        if validator.digest == resolver.digest {
+            return None;
+        }
+        let other = self.label(validator.digest);
+        Some(if validates {
+            format!(
+                "the resolver is {plugin}, but the validator is {other}; to use one version for both, activate it with `--role both`"
+            )
+        } else {
+            format!(
+                "{plugin} does not export `validate`, and {other} is still the validator; `rejoin bucket set {bucket} --unbind-validator` removes it"
+            )
+        })
     }
 
     fn law_warning(
@@ -112,6 +294,27 @@ impl BindingChecks<'_> {
             )),
             _ => None,
         }
+    }
+
+    fn change_text(&self, role: &str, before: Option<&Binding>, after: Option<&Binding>) -> String {
+        let label = |binding: &Binding| self.label(binding.digest);
+        match (before.map(label), after.map(label)) {
+            (None, None) => format!("bound no {role}"),
+            (None, Some(new)) => format!("bound the {role} {new}"),
+            (Some(old), None) => format!("removed the {role} {old}"),
+            (Some(old), Some(_)) if before == after => format!("kept the {role} {old}"),
+            (Some(old), Some(new)) if old == new => {
+                format!("changed the params or limits of the {role} {old}")
+            }
+            (Some(old), Some(new)) => format!("changed the {role} from {old} to {new}"),
+        }
+    }
+
+    /// Whether both are versions of one plugin.
+    fn is_same_plugin(&self, one: &Binding, other: &Binding) -> bool {
+        let catalog = self.node.membership.catalog();
+        let name = |digest| catalog.plugin(digest).map(|facts| &facts.name);
+        name(one.digest) == name(other.digest)
     }
 
     fn description(&self, digest: Digest) -> Option<Description> {

@@ -160,15 +160,24 @@ impl Plugins for PluginsService {
         &self,
         request: Request<proto::RollbackRequest>,
     ) -> Result<Response<proto::RollbackResponse>, Status> {
-        let rolled_back = activation::rollback(&self.host, request.into_inner()).await;
+        let rolled_back = activation::rollback(&self.host, request.into_inner(), None).await;
         rolled_back.map(Response::new)
+    }
+
+    async fn rollback_role(
+        &self,
+        request: Request<proto::RollbackRoleRequest>,
+    ) -> Result<Response<proto::RollbackResponse>, Status> {
+        activation::rollback_role(&self.host, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
     async fn pause(
         &self,
         request: Request<proto::PauseRequest>,
     ) -> Result<Response<proto::PauseResponse>, Status> {
-        let paused = activation::pause(&self.node, request.into_inner()).await;
+        let paused = activation::pause(&self.host, request.into_inner()).await;
         paused.map(Response::new)
     }
 

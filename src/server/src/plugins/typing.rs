@@ -9,7 +9,7 @@ use super::binding::BindingChecks;
 use super::shipped::{SHIPPED, ShippedPlugin, find};
 use crate::reason::Reason;
 use crate::status;
-use rejoin_core::bucket::{Binding, Properties, SIGHT_SINCE, ValidatorMode, ValidatorSight};
+use rejoin_core::bucket::{Binding, Properties, ValidatorMode, ValidatorSight};
 use rejoin_core::limits::PLUGIN_NAME_BYTES_MAX;
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::names::{BucketName, Digest};
@@ -162,21 +162,24 @@ impl BindingChecks<'_> {
             return Ok(());
         };
         let admitted = self.plugins.library().admitted(validator.digest);
-        let sees_views =
-            admitted.is_ok_and(|admitted| admitted.description.sight != ValidatorSight::Stored);
+        let sight = admitted.map_or(ValidatorSight::Stored, |admitted| {
+            admitted.description.sight
+        });
+        let sees_views = sight != ValidatorSight::Stored;
         if sees_views {
             let snapshot = self.node.snapshot();
-            let ready = snapshot.require("a validator of views", SIGHT_SINCE);
+            let ready = snapshot.require("a validator of views", sight.since());
             ready.map_err(status::of_too_early)?;
         }
         let shipped = |binding: &Binding| ShippedPlugin::by_any_version(binding.digest);
         let has_shipped_type = properties.policy.resolver().and_then(shipped).is_some();
-        let reads_json = shipped(validator).is_some() || self.plugins.is_script(validator.digest);
-        if !has_shipped_type || !reads_json || self.is_restored {
+        let reads_only_json = shipped(validator).is_some()
+            || (self.plugins.is_script(validator.digest) && sight != ValidatorSight::Outcomes);
+        if !has_shipped_type || !reads_only_json || self.is_restored {
             return Ok(());
         }
         let why = if DOCUMENT_TYPES.contains(&data_type.name.as_str()) {
-            "its documents are binary"
+            "its documents are binary; use a script with `export const validates = \"outcomes\"`, which gets them as bytes"
         } else if !sees_views && properties.validator_mode == ValidatorMode::Enforce {
             "it would see the stored state, which is binary; use the current `json-schema` or a script, which see views"
         } else {

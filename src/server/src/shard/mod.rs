@@ -34,7 +34,7 @@ use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::machine::router::Machine;
 use rejoin_core::names::{Millis, Now, RequestId};
-use rejoin_core::reconcile::question::Question;
+use rejoin_core::reconcile::question::{Question, Sender};
 use rejoin_core::repair::admission::ClientWork;
 use rejoin_core::replica::disk::jobs::{FinishedJob, ReadJob};
 use rejoin_system::supervisor::Supervisor;
@@ -495,8 +495,9 @@ impl Shard {
             Effect::Ask {
                 request_id,
                 question,
+                sender,
                 timeout_ms,
-            } => self.ask(request_id, question, timeout_ms),
+            } => self.ask(request_id, sender, question, timeout_ms),
             Effect::Progress {
                 change,
                 partition,
@@ -531,13 +532,19 @@ impl Shard {
     }
 
     /// The job is not awaited: the workers answer every call, and a stopped shard needs no answer.
-    fn ask(&self, request_id: RequestId, question: Question, timeout_ms: u64) {
+    fn ask(
+        &self,
+        request_id: RequestId,
+        sender: Option<Sender>,
+        question: Question,
+        timeout_ms: u64,
+    ) {
         let guests = Arc::clone(&self.io.guests);
         let inbox = self.io.inbox.clone();
         let shadows = Arc::clone(&self.io.shadows);
         let tried = shadows.sample(&question);
         drop(self.io.supervisor.job("asking a guest", async move {
-            let answer = guests.ask(question, timeout_ms).await;
+            let answer = guests.ask(sender, question, timeout_ms).await;
             let said = tried.is_some().then(|| answer.clone());
             drop(inbox.send(Input::Answered { request_id, answer }).await);
             // The client has its answer already.

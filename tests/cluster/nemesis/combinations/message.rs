@@ -1,13 +1,15 @@
 //! The call of `Kv` that a request of the checker stands for.
 //!
-//! Invariant: `calls` sends every field that is set here, so `undrawn` learns from this file what the checker covers.
+//! Invariant: `calls` and `guarded` send every field that is set here, so `undrawn` learns from this file what the checker covers.
 
 use crate::checker::combination::Plugin;
 use crate::checker::formats::operation;
+use crate::checker::guarded_write::{Verb, Write};
 use crate::checker::request::{Action, Condition, Request};
 use crate::harness::{getting, putting};
 use bytes::Bytes;
 use rejoin_wire::proto::v1 as proto;
+use std::collections::BTreeSet;
 
 pub enum Message {
     Apply(proto::ApplyRequest),
@@ -27,7 +29,7 @@ impl Message {
         request: &Request,
         context: Bytes,
     ) -> Option<Self> {
-        let condition = condition(request).into();
+        let condition = condition(request.condition).into();
         Some(match request.action {
             Action::Apply => Self::Apply(proto::ApplyRequest {
                 bucket: bucket.to_owned(),
@@ -65,10 +67,70 @@ impl Message {
             Action::Export => return None,
         })
     }
+
+    /// `gets` has the members and the context of each get so far.
+    pub fn guarded(
+        bucket: &str,
+        key: &str,
+        write: &Write,
+        gets: &[(BTreeSet<u32>, Bytes)],
+        wall_ms: u64,
+    ) -> Self {
+        let (members, context) = write.basis(gets);
+        let ack = match write.is_durable {
+            None => proto::Ack::Unspecified,
+            Some(false) => proto::Ack::Buffered,
+            Some(true) => proto::Ack::Durable,
+        };
+        let quorum = match write.is_local {
+            None => proto::Quorum::Unspecified,
+            Some(false) => proto::Quorum::Global,
+            Some(true) => proto::Quorum::Local,
+        };
+        macro_rules! with_options {
+            ($request:ident { $($field:ident: $value:expr,)* }) => {
+                proto::$request {
+                    bucket: bucket.to_owned(),
+                    key: key.to_owned().into(),
+                    context,
+                    condition: condition(write.condition).into(),
+                    w: write.w.map(u32::from),
+                    pw: write.pw.map(u32::from),
+                    dw: write.dw.map(u32::from),
+                    ack: ack.into(),
+                    quorum: quorum.into(),
+                    write_zones: write.write_zones.map(u32::from),
+                    require_first_primary: write.requires_first_primary,
+                    $($field: $value,)*
+                }
+            };
+        }
+        match write.verb {
+            Verb::Put | Verb::PutState => Self::Put(with_options!(PutRequest {
+                value: write.body(members).into(),
+                request_id: write.request_id().into(),
+                ttl_ms: write.ttl_ms,
+                expires_at_ms: write.expires_in_ms.map(|ms| wall_ms + ms),
+                keep_expiry: write.keeps_expiry,
+                omit_value: write.omits_value,
+                content_type: write.content_type.clone(),
+                metadata: write.metadata.clone().into_iter().collect(),
+            })),
+            Verb::Apply => Self::Apply(with_options!(ApplyRequest {
+                operation: write.body(members).into(),
+                request_id: write.request_id().into(),
+                ttl_ms: write.ttl_ms,
+                omit_value: write.omits_value,
+            })),
+            Verb::Delete | Verb::ForcedDelete => Self::Delete(with_options!(DeleteRequest {
+                force: write.verb == Verb::ForcedDelete,
+            })),
+        }
+    }
 }
 
-fn condition(request: &Request) -> proto::Condition {
-    match request.condition {
+fn condition(condition: Option<Condition>) -> proto::Condition {
+    match condition {
         None => proto::Condition::Unspecified,
         Some(Condition::Absent) => proto::Condition::IfAbsent,
         Some(Condition::Present) => proto::Condition::IfPresent,

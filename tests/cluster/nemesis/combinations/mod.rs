@@ -1,6 +1,7 @@
 //! Clients that combine the features of typed buckets as `tests/checker` draws them, each on one key after the other.
 
 mod calls;
+mod guarded;
 mod message;
 mod undrawn;
 pub mod verdict;
@@ -52,6 +53,10 @@ impl Combinations {
             node.create(&name, properties(&combination, &like)).await;
             buckets.push((name, combination));
         }
+        let is_guarded = like.replicas_per_zone() == 0;
+        if is_guarded {
+            guarded::create_buckets(&faults.harness).await;
+        }
         faults.harness.all_agree().await;
         for node in faults.harness.nodes().await {
             until("the node has the plugins", async || {
@@ -67,7 +72,15 @@ impl Combinations {
                 StdRng::seed_from_u64(rng.random()),
             )
         };
-        Self((0..teams * CLIENTS_PER_TEAM).map(client).collect())
+        let mut clients: JoinSet<_> = (0..teams * CLIENTS_PER_TEAM).map(client).collect();
+        if is_guarded {
+            let guarded = guarded::work(Arc::clone(crowd), rng);
+            clients.spawn(async move {
+                guarded.await;
+                Vec::new()
+            });
+        }
+        Self(clients)
     }
 
     pub async fn join(self) -> Vec<(KeyClient, History)> {

@@ -5,8 +5,9 @@
 //! Invariant: each bucket property, method of `Kv` and field of its requests is either drawn or listed, and never both.
 
 use super::message::Message;
-use super::{properties, quorums};
+use super::{guarded, properties, quorums};
 use crate::checker::combination::{Combination, Plugin};
+use crate::checker::guarded_write::{Store, Write};
 use crate::checker::request::Requests;
 use crate::nemesis::zones::zoned;
 use bytes::Bytes;
@@ -76,29 +77,47 @@ impl Api {
     fn drawn(&self) -> BTreeSet<String> {
         let mut rng = ChaCha8Rng::seed_from_u64(0);
         let (mut methods, mut values) = (BTreeSet::new(), BTreeSet::new());
+        let mut messages = Vec::new();
         let plugins = Plugin::ALL.repeat(COMBINATIONS_PER_PLUGIN);
         let runs = [proto::Properties::default(), zoned(2)];
         for (index, (plugin, like)) in plugins.into_iter().zip(runs.iter().cycle()).enumerate() {
             let combination = Combination::draw(plugin, quorums(like), &mut rng);
-            let bucket = properties(&combination, like).encode_to_vec();
-            values.extend(fields(self.message("Properties"), &bucket));
+            let store = Store::ALL[index % Store::ALL.len()];
+            let combined = properties(&combination, like);
+            // No history depends on these limits, so their absence must not count as a second value.
+            let guarded = proto::Properties {
+                resolver_limits: crate::harness::most_time(),
+                ..guarded::properties(store)
+            };
+            for bucket in [combined, guarded] {
+                values.extend(fields(self.message("Properties"), &bucket.encode_to_vec()));
+            }
             let name = index.to_string();
             let mut requests = Requests::new(&combination, &mut rng);
             for _ in 0..REQUESTS_PER_COMBINATION {
                 let mut request = requests.any(&mut rng);
                 let (_, context) = request.choose_context(Some((0, Bytes::from("seen"))));
                 let context = context.unwrap_or_default();
-                let (method, bytes) = match Message::new(plugin, &name, &name, &request, context) {
-                    Some(Message::Apply(apply)) => ("Apply", apply.encode_to_vec()),
-                    Some(Message::Put(put)) => ("Put", put.encode_to_vec()),
-                    Some(Message::Delete(delete)) => ("Delete", delete.encode_to_vec()),
-                    Some(Message::Get(get)) => ("Get", get.encode_to_vec()),
-                    Some(Message::Scan(scan)) => ("Scan", scan.encode_to_vec()),
-                    None => continue,
-                };
-                methods.insert(format!("Kv.{method}"));
-                values.extend(fields(self.request_of(method), &bytes));
+                messages.extend(Message::new(plugin, &name, &name, &request, context));
+                messages.push(Message::guarded(
+                    &name,
+                    &name,
+                    &Write::draw(store, &mut rng),
+                    &[],
+                    0,
+                ));
             }
+        }
+        for message in messages {
+            let (method, bytes) = match message {
+                Message::Apply(apply) => ("Apply", apply.encode_to_vec()),
+                Message::Put(put) => ("Put", put.encode_to_vec()),
+                Message::Delete(delete) => ("Delete", delete.encode_to_vec()),
+                Message::Get(get) => ("Get", get.encode_to_vec()),
+                Message::Scan(scan) => ("Scan", scan.encode_to_vec()),
+            };
+            methods.insert(format!("Kv.{method}"));
+            values.extend(fields(self.request_of(method), &bytes));
         }
         let names = Vec::from_iter(values.into_iter().map(|(name, _)| name));
         let varied = names.windows(2).filter(|pair| pair[0] == pair[1]);

@@ -52,7 +52,45 @@ pub fn wrong_keys(lines: &[Line]) -> usize {
     }
     println!("{coverage}");
     assert!(coverage.replies > 0, "no combination was tried");
-    wrong
+    wrong + breached_keys(lines, &windows)
+}
+
+/// Judges each guarded key up to the first fault that takes copies, changes its primaries or sets a clock.
+fn breached_keys(lines: &[Line], windows: &[Window]) -> usize {
+    let excuses = |kind: &Kind| kind.takes_copies() || matches!(kind, Kind::Join | Kind::Clock);
+    let (mut keys, mut judged, mut breached) = (0, 0, 0);
+    for line in lines {
+        let Record::Guarded {
+            key,
+            origin_ms,
+            began_ms,
+            history,
+        } = &line.record
+        else {
+            continue;
+        };
+        let mut history = history.clone();
+        for window in windows {
+            if *began_ms <= window.settled_ms && window.kinds.iter().any(excuses) {
+                history
+                    .rounds
+                    .retain(|round| round.wall_ms < origin_ms + window.struck_ms);
+            }
+        }
+        keys += 1;
+        match history.judge() {
+            Ok(writes) => judged += writes,
+            Err((breach, round)) => {
+                breached += 1;
+                if breached <= PRINTED_MAX {
+                    println!("{key}: {breach:?} after {:?}", &history.rounds[..=round]);
+                }
+            }
+        }
+    }
+    println!("{judged} accepted writes to {keys} guarded keys judged");
+    assert!(keys == 0 || judged > 0, "no guarded write was accepted");
+    breached
 }
 
 /// A run cannot be repeated, so this forgets as many replies as the violation can do without, and returns the others.

@@ -840,6 +840,7 @@ class DeleteRequest(_message.Message):
     DW_FIELD_NUMBER: _builtins.int
     CONDITION_FIELD_NUMBER: _builtins.int
     REQUIRE_FIRST_PRIMARY_FIELD_NUMBER: _builtins.int
+    FORCE_FIELD_NUMBER: _builtins.int
     QUORUM_FIELD_NUMBER: _builtins.int
     WRITE_ZONES_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
@@ -855,6 +856,10 @@ class DeleteRequest(_message.Message):
     """CONDITION_IF_CONTEXT or CONDITION_IF_PRESENT. Nodes before 0.2.0 ignore it, and delete what the context covers."""
     require_first_primary: _builtins.bool
     """As in PutRequest."""
+    force: _builtins.bool
+    """Skip the bucket's validator. Only for administrators, and written to the audit log. Needs all nodes on 0.4.0 or later; if the
+    queried node is older, it makes an ordinary delete.
+    """
     quorum: Global___Quorum.ValueType
     """These two as in PutRequest."""
     write_zones: _builtins.int
@@ -870,12 +875,13 @@ class DeleteRequest(_message.Message):
         dw: _builtins.int | None = ...,
         condition: Global___Condition.ValueType = ...,
         require_first_primary: _builtins.bool = ...,
+        force: _builtins.bool = ...,
         quorum: Global___Quorum.ValueType = ...,
         write_zones: _builtins.int | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_w", b"_w", "_write_zones", b"_write_zones", "dw", b"dw", "pw", b"pw", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_w", b"_w", "_write_zones", b"_write_zones", "ack", b"ack", "bucket", b"bucket", "condition", b"condition", "context", b"context", "dw", b"dw", "key", b"key", "pw", b"pw", "quorum", b"quorum", "require_first_primary", b"require_first_primary", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_w", b"_w", "_write_zones", b"_write_zones", "ack", b"ack", "bucket", b"bucket", "condition", b"condition", "context", b"context", "dw", b"dw", "force", b"force", "key", b"key", "pw", b"pw", "quorum", b"quorum", "require_first_primary", b"require_first_primary", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__dw: _TypeAlias = _typing.Literal["dw"]  # noqa: Y015
     _WhichOneofArgType__dw: _TypeAlias = _typing.Literal["_dw", b"_dw"]  # noqa: Y015

@@ -946,6 +946,39 @@ class RollbackRequest(_message.Message):
 Global___RollbackRequest: _TypeAlias = RollbackRequest  # noqa: Y015
 
 @_typing.final
+class RollbackRoleRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    TO_EPOCH_FIELD_NUMBER: _builtins.int
+    FORCE_FIELD_NUMBER: _builtins.int
+    ROLE_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    to_epoch: _builtins.int
+    """None: the latest epoch in which the role had another binding."""
+    force: _builtins.bool
+    """As in RollbackRequest."""
+    role: Global___PluginRole.ValueType
+    """PLUGIN_ROLE_RESOLVER, which includes merge on put, or PLUGIN_ROLE_VALIDATOR."""
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        to_epoch: _builtins.int | None = ...,
+        force: _builtins.bool = ...,
+        role: Global___PluginRole.ValueType = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_to_epoch", b"_to_epoch", "to_epoch", b"to_epoch"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_to_epoch", b"_to_epoch", "bucket", b"bucket", "force", b"force", "role", b"role", "to_epoch", b"to_epoch"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__to_epoch: _TypeAlias = _typing.Literal["to_epoch"]  # noqa: Y015
+    _WhichOneofArgType__to_epoch: _TypeAlias = _typing.Literal["_to_epoch", b"_to_epoch"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__to_epoch) -> _WhichOneofReturnType__to_epoch | None: ...
+
+Global___RollbackRoleRequest: _TypeAlias = RollbackRoleRequest  # noqa: Y015
+
+@_typing.final
 class RollbackResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1006,20 +1039,26 @@ class PauseResponse(_message.Message):
     BUCKET_FIELD_NUMBER: _builtins.int
     NODES_REACHED_FIELD_NUMBER: _builtins.int
     NODES_TOTAL_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     nodes_reached: _builtins.int
     nodes_total: _builtins.int
     @_builtins.property
     def bucket(self) -> _buckets_pb2.Bucket: ...
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """For people: what the pause means for the bucket's validator."""
+
     def __init__(
         self,
         *,
         bucket: _buckets_pb2.Bucket | None = ...,
         nodes_reached: _builtins.int = ...,
         nodes_total: _builtins.int = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "nodes_reached", b"nodes_reached", "nodes_total", b"nodes_total"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "nodes_reached", b"nodes_reached", "nodes_total", b"nodes_total", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1037,7 +1076,7 @@ class UnmergeRequest(_message.Message):
     bucket: _builtins.str
     from_epoch: _builtins.int
     """All merges since this epoch by resolvers that are not bound now. If unset and no plugin is given: those of the previous
-    binding.
+    resolver.
     """
     plugin: _builtins.str
     """All merges by this plugin, named as in ActivateRequest."""

@@ -64,6 +64,11 @@ class PluginsStub(object):
                 request_serializer=rejoin_dot_v1_dot_plugins__pb2.RollbackRequest.SerializeToString,
                 response_deserializer=rejoin_dot_v1_dot_plugins__pb2.RollbackResponse.FromString,
                 )
+        self.RollbackRole = channel.unary_unary(
+                '/rejoin.v1.Plugins/RollbackRole',
+                request_serializer=rejoin_dot_v1_dot_plugins__pb2.RollbackRoleRequest.SerializeToString,
+                response_deserializer=rejoin_dot_v1_dot_plugins__pb2.RollbackResponse.FromString,
+                )
         self.Pause = channel.unary_unary(
                 '/rejoin.v1.Plugins/Pause',
                 request_serializer=rejoin_dot_v1_dot_plugins__pb2.PauseRequest.SerializeToString,
@@ -165,6 +170,13 @@ class PluginsServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def RollbackRole(self, request, context):
+        """Like Rollback, for the resolver or the validator alone. Nodes before 0.4.0 refuse it, and change nothing.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def Pause(self, request, context):
         """Pauses or resumes a bucket's resolver. While it is paused, gets return siblings and puts add siblings; the validator still
         runs.
@@ -248,6 +260,11 @@ def add_PluginsServicer_to_server(servicer, server):
             'Rollback': grpc.unary_unary_rpc_method_handler(
                     servicer.Rollback,
                     request_deserializer=rejoin_dot_v1_dot_plugins__pb2.RollbackRequest.FromString,
+                    response_serializer=rejoin_dot_v1_dot_plugins__pb2.RollbackResponse.SerializeToString,
+            ),
+            'RollbackRole': grpc.unary_unary_rpc_method_handler(
+                    servicer.RollbackRole,
+                    request_deserializer=rejoin_dot_v1_dot_plugins__pb2.RollbackRoleRequest.FromString,
                     response_serializer=rejoin_dot_v1_dot_plugins__pb2.RollbackResponse.SerializeToString,
             ),
             'Pause': grpc.unary_unary_rpc_method_handler(
@@ -446,6 +463,23 @@ class Plugins(object):
             metadata=None):
         return grpc.experimental.unary_unary(request, target, '/rejoin.v1.Plugins/Rollback',
             rejoin_dot_v1_dot_plugins__pb2.RollbackRequest.SerializeToString,
+            rejoin_dot_v1_dot_plugins__pb2.RollbackResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def RollbackRole(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/rejoin.v1.Plugins/RollbackRole',
+            rejoin_dot_v1_dot_plugins__pb2.RollbackRoleRequest.SerializeToString,
             rejoin_dot_v1_dot_plugins__pb2.RollbackResponse.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)

@@ -8,6 +8,7 @@ use crate::bucket::{Binding, Properties};
 use crate::causality::context::Context;
 use crate::causality::dot::Dot;
 use crate::causality::lifetime::Lifetime;
+use crate::causality::marks::PluginWriter;
 use crate::causality::object::Object;
 use crate::causality::trail::{StateCheckpoint, Trail};
 use crate::causality::version::Version;
@@ -18,11 +19,12 @@ use crate::limits::resolving::UPDATES_PER_CALL_MAX;
 use crate::limits::writes::{CHECKPOINT_SPACING_MS_MIN, EXACT_VALUE_PARTS, REMOVAL_RESERVE_BYTES};
 use crate::names::{Digest, Key, NodeId};
 use crate::reconcile::question::{Ask, Question, canonical_siblings};
-use crate::reconcile::update::{StateView, Update, UpdateWriter, WantedView, updates_per_call};
+use crate::reconcile::update::{
+    StateView, Update, UpdateWriter, WantedView, exact_actor, updates_per_call,
+};
 use crate::reconcile::verdict::merged_version;
 use crate::replica::store::PendingWrite;
 use bytes::Bytes;
-use xxhash_rust::xxh3::Xxh3;
 
 /// What operations are applied to, and the dot that their result will get.
 #[derive(Debug)]
@@ -30,6 +32,7 @@ pub struct ApplyAttempt {
     base: Object,
     siblings: Vec<Version>,
     dot: Dot,
+    writer: PluginWriter,
     wall_ms: u64,
 }
 
@@ -39,6 +42,7 @@ impl ApplyAttempt {
             siblings: canonical_siblings(base, wall_ms),
             base: base.clone(),
             dot,
+            writer: PluginWriter::choose(base, dot, wall_ms),
             wall_ms,
         }
     }
@@ -76,7 +80,7 @@ impl ApplyAttempt {
             .min(VALUE_BYTES_MAX - REMOVAL_RESERVE_BYTES);
         let operations = requests.zip(1..).map(|((request, view), number)| Update {
             view,
-            ..self.update(request, number, is_exact)
+            ..self.update(request, number, properties)
         });
         Question {
             key: key.clone(),
@@ -135,17 +139,17 @@ impl ApplyAttempt {
         let epoch = properties.activation.epoch;
         let current = self.current_checkpoint(version.merged_by, properties);
         let is_logged = current.is_none() && !self.siblings.is_empty();
-        let marks = self.base.live(self.wall_ms).flat_map(Version::marks);
         let since_ms =
             Lifetime::of(self.base.live(self.wall_ms)).map_or(self.wall_ms, |life| life.since_ms);
-        let trail = Trail {
+        let mut trail = Trail {
             checkpoint: current.or(Some(StateCheckpoint {
                 entry: is_logged.then_some(self.dot),
                 at_ms: self.wall_ms,
                 epoch,
             })),
-            ..Trail::from_marks(since_ms, marks)
+            ..Trail::merged(since_ms, self.base.live(self.wall_ms))
         };
+        trail.add_writer(self.writer, self.dot);
         version.trail = trail.shared();
         let merge = is_logged.then(|| {
             let live = self
@@ -187,10 +191,11 @@ impl ApplyAttempt {
     }
 
     /// The operation with this number in its batch, counted from 1.
-    fn update(&self, request: &PutRequest, number: u64, is_exact: bool) -> Update {
+    fn update(&self, request: &PutRequest, number: u64, properties: &Properties) -> Update {
         let operation = request.version.bytes().cloned().unwrap_or_default();
         let id = &request.terms.request_id;
-        let by = if is_exact && !id.is_empty() {
+        let is_exact = properties.is_exact() && !id.is_empty();
+        let by = if is_exact {
             UpdateWriter {
                 actor: exact_actor(id, &operation),
                 counter: 1,
@@ -200,22 +205,14 @@ impl ApplyAttempt {
             // Each dot has its own range of counters. They start at 2, which tells a type that no retry has the same writer.
             let earlier = (self.dot.counter - 1) * UPDATES_PER_CALL_MAX as u64;
             UpdateWriter {
-                actor: self.dot.actor.to_string(),
+                actor: self.writer.name(self.dot.actor),
                 counter: earlier + number + 1,
                 now_ms: self.wall_ms,
             }
         };
-        Update::new(operation, by)
+        Update {
+            request_id: (is_exact && properties.knows_respellings).then(|| id.clone()),
+            ..Update::new(operation, by)
+        }
     }
-}
-
-/// 96 bits of a hash, the same at every coordinator. It includes the operation: under an id that is reused after its receipt is
-/// gone, the plugin would take another operation for a retry, and drop it. States hold these names, so the hash must
-/// never change.
-fn exact_actor(request_id: &[u8], operation: &[u8]) -> String {
-    let mut hasher = Xxh3::new();
-    hasher.update(&(request_id.len() as u64).to_be_bytes());
-    hasher.update(request_id);
-    hasher.update(operation);
-    format!("{:024x}", hasher.digest128() >> 32)
 }

@@ -8,7 +8,9 @@
 
 mod answers;
 mod attempt;
+mod offers;
 mod operations;
+mod outcome;
 mod preparation;
 pub mod preview;
 pub mod receipts;
@@ -19,11 +21,13 @@ mod validation;
 
 use super::merge::Merge;
 use super::request::{GetError, PutError, PutRequest, WriteKind};
+use super::unmerge::Unmerged;
 use crate::causality::dot::Dot;
 use crate::causality::object::Object;
-use crate::names::{Millis, NodeId};
+use crate::names::{ClientId, Millis, NodeId};
 use crate::reconcile::answer::Answer;
-use crate::reconcile::question::Question;
+use crate::reconcile::question::{Question, Sender};
+use crate::replica::store::PendingWrite;
 use operations::OperationBatch;
 use preparation::Preparation;
 use receipts::RecentReceipts;
@@ -39,6 +43,7 @@ pub struct PutCoordinator {
     pub is_unconfirmed: bool,
     /// Its validator must be shown the caller and the previous value.
     needs_previous: bool,
+    guards_outcome: bool,
 }
 
 #[derive(Debug)]
@@ -53,7 +58,11 @@ enum Work {
 
 impl PutCoordinator {
     /// A write that this node coordinates between now and its deadline.
-    pub fn start(write: ClientWrite, me: NodeId, route: PutRoute, wall_ms: u64) -> Self {
+    pub fn start(write: ClientWrite, me: NodeId, mut route: PutRoute, wall_ms: u64) -> Self {
+        if write.request.terms.is_forced && write.request.version.is_tombstone() {
+            route.properties.validator = None;
+        }
+        let guards_outcome = route.properties.guards_outcomes();
         let needs_previous = route.properties.needs_previous();
         let work = match write.request.terms.kind {
             WriteKind::Version => {
@@ -67,6 +76,7 @@ impl PutCoordinator {
             work,
             is_unconfirmed: false,
             needs_previous,
+            guards_outcome,
             replication: Replication::new(
                 route.tracker,
                 route.owners,
@@ -103,6 +113,21 @@ impl PutCoordinator {
     /// Whether this is a background merge, for which no client waits.
     pub fn is_background(&self) -> bool {
         matches!(&self.work, Work::Value(value) if value.is_background())
+    }
+
+    /// The client of an unmerge that is only tried, and what it is told instead of a store.
+    pub fn trial(&self) -> Option<(ClientId, Unmerged)> {
+        let Work::Value(value) = &self.work else {
+            return None;
+        };
+        match value.write().origin {
+            PutOrigin::Unmerge {
+                client,
+                is_whole,
+                is_trial: true,
+            } => Some((client, Unmerged::WouldRewrite { is_whole })),
+            _ => None,
+        }
     }
 
     /// Whether it brings a client's value, rather than a delete or a merge of stored versions.
@@ -160,6 +185,7 @@ impl PutCoordinator {
             replication: self.replication.clone(),
             is_unconfirmed: self.is_unconfirmed,
             needs_previous: self.needs_previous,
+            guards_outcome: self.guards_outcome,
         })
     }
 
@@ -246,8 +272,24 @@ impl PutCoordinator {
             return PutStep::Fail(GetError::NoWholeReplica.into());
         }
         match &mut self.work {
-            Work::Value(value) => value.on_replicas(found),
+            Work::Value(value) => value.on_replicas(found, !self.is_unconfirmed),
             Work::Operations(batch) => batch.on_replicas(),
+        }
+    }
+
+    /// Fails if the validator's verdict does not hold for this copy of the key, which may have changed while it ran.
+    pub fn check_judged(&self, local: &Object, write: &PendingWrite) -> Result<(), PutError> {
+        if self.guards_outcome && !write.version.is_tombstone() {
+            outcome::check_unchanged(local, &write.context)?;
+        }
+        Ok(())
+    }
+
+    /// Whose input the next question is about, unless that input is stored whatever the answer.
+    pub fn sender(&self) -> Option<Sender> {
+        match &self.work {
+            Work::Value(value) => value.sender(),
+            Work::Operations(batch) => Some(batch.sender()),
         }
     }
 

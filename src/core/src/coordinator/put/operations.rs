@@ -6,6 +6,7 @@
 
 use super::answers::{FirstAnswer, OwnAnswer};
 use super::attempt::ApplyAttempt;
+use super::offers::{mixed_offer, takes_offers};
 use super::receipts::RecentReceipts;
 use super::replication::Acknowledgements;
 use super::review::Review;
@@ -24,6 +25,7 @@ use crate::coordinator::warning::Warning;
 use crate::limits::resolving::{UPDATE_BATCH_BYTES, UPDATES_PER_CALL_MAX};
 use crate::names::{Millis, NodeId};
 use crate::reconcile::answer::{Answer, GuestFailure};
+use crate::reconcile::question::Sender;
 use crate::reconcile::update::{StateView, UpdateEffect, UpdateOutcome, WantedView};
 use crate::replica::store::{Coordinated, PendingWrite};
 use bytes::Bytes;
@@ -60,6 +62,7 @@ struct Member {
     /// Its condition does not hold. In an exact bucket the cause may be its own first attempt, which only the type can tell.
     unmet: Option<PutError>,
     answer: OwnAnswer,
+    warning: Option<Warning>,
 }
 
 #[derive(Debug)]
@@ -121,6 +124,14 @@ impl OperationBatch {
         &self.template
     }
 
+    /// A batch of several is nobody's: if its call fails, each member tries alone.
+    pub fn sender(&self) -> Sender {
+        match self.members.as_slice() {
+            [only] => only.write.request.sender(),
+            _ => Sender::default(),
+        }
+    }
+
     pub fn deadline(&self) -> Millis {
         self.deadlines().max().unwrap_or_default()
     }
@@ -152,6 +163,7 @@ impl OperationBatch {
         let bytes: usize = self.requests().map(|it| it.version.size_bytes()).sum();
         request.terms.kind == WriteKind::Operation
             && request.terms.condition.is_none()
+            && request.terms.caller.is_none() // The bucket has got a validator since this batch began.
             && self.is_in_line()
             && self.members.len() < self.size_max
             && bytes + request.version.size_bytes() <= UPDATE_BATCH_BYTES
@@ -168,6 +180,7 @@ impl OperationBatch {
             is_repeated: false,
             unmet: None,
             answer: OwnAnswer::default(),
+            warning: None,
         });
         self.has_read_replicas = false;
     }
@@ -262,6 +275,7 @@ impl OperationBatch {
             || self.requests().any(|request| !request.terms.omits_view);
         let requests = fresh.map(|member| {
             let view = match (member.write.request.terms.omits_view, is_seen) {
+                _ if takes_offers(&self.properties) => WantedView::Own,
                 (false, _) => WantedView::Own,
                 (true, true) => WantedView::Last,
                 (true, false) => WantedView::None,
@@ -402,7 +416,7 @@ impl OperationBatch {
                 durable_answered: acks.durable,
                 zones: acks.zones.to_vec(),
                 coordinator: self.me.clone(),
-                warnings: shown.warnings.clone(),
+                warnings: [&shown.warnings, member.warning.as_slice()].concat(),
             }))
         };
         let conclude = |member: &Member| (member.write.origin.clone(), reply(member));
@@ -548,7 +562,19 @@ impl OperationBatch {
             if member.write.request.ttl.is_named() && !member.is_repeated {
                 ttl = member.write.request.ttl;
             }
-            if let UpdateEffect::Shown { view, is_changed } = effect {
+            let UpdateEffect::Shown {
+                view,
+                is_changed,
+                earlier,
+            } = effect
+            else {
+                continue;
+            };
+            let request = &member.write.request;
+            member.warning = earlier
+                .filter(|_| takes_offers(&self.properties))
+                .and_then(|earlier| mixed_offer(request.version.bytes()?, &earlier));
+            if !request.terms.omits_view {
                 member.answer = OwnAnswer {
                     view: Some(attempt.shown(view, ttl, &self.properties)),
                     changed: Some(is_changed),

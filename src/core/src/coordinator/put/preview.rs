@@ -13,7 +13,7 @@ use crate::coordinator::request::{PutError, PutRequest, Resolved};
 use crate::coordinator::warning::Warning;
 use crate::names::{ClientId, Millis, NodeId, Now};
 use crate::reconcile::answer::Answer;
-use crate::reconcile::question::Question;
+use crate::reconcile::question::{Question, Sender};
 
 /// A put that is only tried.
 #[derive(Debug)]
@@ -73,6 +73,10 @@ impl PutPreview {
     pub fn begin(&mut self) -> Result<PreviewStep, PutError> {
         let step = self.put.begin();
         self.follow(step)
+    }
+
+    pub fn sender(&self) -> Sender {
+        self.put.write().request.sender()
     }
 
     pub fn on_answer(&mut self, answer: Answer) -> Result<PreviewStep, PutError> {
@@ -243,6 +247,21 @@ mod tests {
     }
 
     #[test]
+    fn put_that_would_make_a_key_of_any_other_type_unreadable_is_refused() {
+        for failure in [kept("another reason"), trapped()] {
+            let without_parser = Properties {
+                parses_puts: false,
+                ..documents()
+            };
+            let error = put_y(without_parser, &["x"], &failure).unwrap_err();
+            assert!(
+                error.to_string().contains("cannot be merged with"),
+                "{error}"
+            );
+        }
+    }
+
+    #[test]
     fn document_that_is_unreadable_already_stays_writable() {
         for failure in [kept("incompatible: one id"), trapped()] {
             assert_eq!(put_y(documents(), &["x", "y"], &failure), Ok(3));
@@ -257,12 +276,6 @@ mod tests {
             data_type: None,
             ..documents()
         };
-        let without_parser = Properties {
-            parses_puts: false,
-            ..documents()
-        };
-        for properties in [untyped, without_parser] {
-            assert_eq!(put_y(properties, &["x"], &trapped()), Ok(2));
-        }
+        assert_eq!(put_y(untyped, &["x"], &trapped()), Ok(2));
     }
 }

@@ -12,8 +12,10 @@ use crate::names::Key;
 use crate::reconcile::answer::{Answer, Judgement};
 use crate::reconcile::question::{Ask, Question, canonical};
 use crate::reconcile::review::{ReviewedWrite, WriteAction};
-use crate::reconcile::verdict::{Verdict, believe, last_write_wins};
+use crate::reconcile::verdict::{Verdict, believe, last_write_wins, merged_version};
 use bytes::Bytes;
+
+const SHORTENS_LIFE: &str = "the write's time to live, or else the bucket's, makes the key expire sooner (name a longer one, or 0 for none), which counts as a delete: ";
 
 /// The questions about one write.
 #[derive(Debug, PartialEq, Eq)]
@@ -24,9 +26,23 @@ pub struct Review {
     write: ReviewedWrite,
     /// Those that have not been judged yet.
     previous: Vec<Version>,
+    stage: Stage,
+    /// The most that one verdict has taken.
+    fuel: u64,
     /// What the resolver still has to be asked; the last comes first.
     pending: Vec<(Side, Question)>,
     value_bytes_max: usize,
+}
+
+/// What the validator is shown. Only one of outcomes gets beyond the first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Write,
+    /// A delete, because the write ends the life of the previous value sooner.
+    Shortening,
+    /// The new value beside itself. Fuel grows with the input, so a large previous value can pay for a new one that would exhaust
+    /// every later call.
+    Echo,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,8 +52,8 @@ enum Side {
 }
 
 impl Review {
-    /// A client's write to a key with these live values, in canonical order. For an operation, `next` is the new state. None
-    /// without a validator.
+    /// A client's write to a key with these live values, in canonical order. For an operation, and for a validator of outcomes,
+    /// `next` is what will be stored. None without a validator.
     pub fn of_client(
         request: &PutRequest,
         mut next: Version,
@@ -47,6 +63,9 @@ impl Review {
         let (action, states) = match request.terms.kind {
             WriteKind::Operation => (WriteAction::Apply, vec![next.clone()]),
             WriteKind::Version if next.is_tombstone() => (WriteAction::Delete, Vec::new()),
+            WriteKind::Version if properties.sees_outcomes() => {
+                (WriteAction::Put, vec![next.clone()])
+            }
             // A put to a typed key is merged into its state.
             WriteKind::Version => (WriteAction::Put, [live, &[next.clone()]].concat()),
         };
@@ -81,10 +100,25 @@ impl Review {
             ValidatorSight::Stored | ValidatorSight::Views => {
                 Ask::Validate(self.write.next.clone())
             }
-            ValidatorSight::Writes => Ask::Review(Box::new(ReviewedWrite {
-                previous: self.previous.last().and_then(Version::bytes).cloned(),
-                ..self.write.clone()
-            })),
+            ValidatorSight::Writes | ValidatorSight::Outcomes => {
+                let mut write = Box::new(self.write.clone());
+                write.previous = self
+                    .previous
+                    .last()
+                    .filter(|it| !it.is_tombstone())
+                    .cloned();
+                if self.stage == Stage::Echo {
+                    write.action = WriteAction::Put;
+                    write.operation = None;
+                    write.previous = Some(write.next.clone());
+                    write.next.metadata.clear(); // It would buy fuel too.
+                } else if self.stage == Stage::Shortening {
+                    write.action = WriteAction::Delete;
+                    write.operation = None;
+                    write.next = Version::value(Bytes::new(), write.next.written_at_ms);
+                }
+                Ask::Review(write)
+            }
         };
         Box::new(Question {
             key: self.key.clone(),
@@ -96,17 +130,15 @@ impl Review {
     /// Returns the answer that decides; none if there is another question.
     pub fn on_answer(&mut self, answer: Answer) -> Option<Answer> {
         let Some((side, question)) = self.pending.pop() else {
-            self.previous.pop();
-            let is_accepted = matches!(
-                answer,
-                Answer::Judged {
-                    judgement: Judgement::Accepted,
-                    ..
-                }
-            );
-            return (!is_accepted || self.previous.is_empty()).then_some(answer);
+            return self.on_verdict(answer);
         };
         match (question.ask, answer) {
+            // A short deadline must not decide what counts as the previous value.
+            (_, Answer::Failed(failure))
+                if self.sight == ValidatorSight::Outcomes && !failure.is_deterministic() =>
+            {
+                return Some(Answer::Failed(failure));
+            }
             (Ask::Resolve(siblings), answer) => {
                 let verdict = believe(answer, &question.binding, &siblings, self.value_bytes_max);
                 if let Verdict::One { version, .. } = verdict {
@@ -114,12 +146,17 @@ impl Review {
                 }
             }
             (
-                _,
+                Ask::Apply { siblings, .. },
                 Answer::Applied {
                     view: Some(view), ..
                 },
             ) => match side {
-                Side::Previous => self.previous = vec![Version::value(view.value, 0)],
+                Side::Previous => {
+                    self.previous = vec![Version {
+                        content_type: view.content_type,
+                        ..merged_version(view.value, &siblings)
+                    }]
+                }
                 Side::Next => {
                     self.write.next.content = Content::Value(view.value);
                     self.write.next.content_type = view.content_type;
@@ -128,6 +165,59 @@ impl Review {
             (_, failure) => return Some(failure),
         }
         None
+    }
+
+    fn on_verdict(&mut self, answer: Answer) -> Option<Answer> {
+        let Answer::Judged {
+            mut judgement,
+            fuel,
+        } = answer
+        else {
+            return Some(answer);
+        };
+        match (self.stage, &mut judgement) {
+            // A quarter is left for the next write's own changes.
+            (Stage::Echo, _) if fuel > self.question().allowance().fuel / 4 * 3 => {
+                judgement = Judgement::Refused {
+                    code: "too-costly".to_owned(),
+                    message: "later writes could not be judged beside this value; make it simpler, or raise the validator's fuel".to_owned(),
+                };
+            }
+            (Stage::Echo, _) => judgement = Judgement::Accepted,
+            (Stage::Shortening, Judgement::Refused { message, .. }) => {
+                message.insert_str(0, SHORTENS_LIFE)
+            }
+            (_, Judgement::Accepted) if self.advance(fuel) => return None,
+            _ => {}
+        }
+        Some(Answer::Judged { judgement, fuel })
+    }
+
+    /// Goes on after an acceptance. Returns whether there is another question.
+    fn advance(&mut self, fuel: u64) -> bool {
+        self.fuel = self.fuel.max(fuel);
+        if self.stage == Stage::Write && self.shortens_life() {
+            self.stage = Stage::Shortening;
+            return true;
+        }
+        self.stage = Stage::Write;
+        self.previous.pop();
+        if !self.previous.is_empty() {
+            return true;
+        }
+        // Reading the value twice costs at most twice as much, so a cheap write needs no echo.
+        self.stage = Stage::Echo;
+        self.sight == ValidatorSight::Outcomes
+            && matches!(self.write.action, WriteAction::Put | WriteAction::Apply)
+            && self.fuel > self.question().allowance().fuel / 3
+    }
+
+    fn shortens_life(&self) -> bool {
+        let end_ms = |version: &Version| version.expires_at_ms.unwrap_or(u64::MAX);
+        self.sight == ValidatorSight::Outcomes
+            && self.previous.last().is_some_and(|previous| {
+                !previous.is_tombstone() && end_ms(&self.write.next) < end_ms(previous)
+            })
     }
 
     fn new(
@@ -140,8 +230,13 @@ impl Review {
             key: key.clone(),
             validator: properties.validator.clone()?,
             sight: properties.validator_sight,
-            write,
+            write: ReviewedWrite {
+                is_document: properties.has_documents(),
+                ..write
+            },
             previous: Vec::new(),
+            stage: Stage::Write,
+            fuel: 0,
             pending: Vec::new(),
             value_bytes_max: properties.value_bytes_max,
         });
@@ -153,7 +248,9 @@ impl Review {
 
     fn show_previous(&mut self, live: &[Version], properties: &Properties) {
         self.previous = live.to_vec();
-        self.previous.dedup_by(|a, b| a.content == b.content);
+        if !properties.sees_outcomes() {
+            self.previous.dedup_by(|a, b| a.content == b.content);
+        }
         if properties.sees_views() && !live.is_empty() {
             self.ask_resolver(Side::Previous, view_of(live.to_vec()), properties);
         } else if properties.policy == Policy::LastWriteWins {

@@ -97,6 +97,8 @@ pub enum PutOrigin {
     Unmerge {
         client: ClientId,
         is_whole: bool,
+        /// A dry run, which only asks the plugins.
+        is_trial: bool,
     },
 }
 

@@ -9,8 +9,9 @@ use crate::bucket::{Binding, ValidatorMode};
 use crate::causality::version::Version;
 use crate::coordinator::request::{PutError, Rejection};
 use crate::coordinator::warning::Warning;
+use crate::limits::writes::PUT_STATE_BYTES_MAX;
 use crate::names::Key;
-use crate::reconcile::answer::{Answer, GuestFailure, Judgement, shown};
+use crate::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution, shown};
 use crate::reconcile::question::{Ask, Question};
 use crate::reconcile::update::UpdateOutcome;
 
@@ -36,14 +37,23 @@ pub fn weigh(answer: Answer, mode: ValidatorMode) -> Result<Option<Warning>, Put
         Answer::Failed(failure) => PutError::Unvalidated(failure.to_string()),
         _ => PutError::Unvalidated("a resolver answered instead".to_owned()),
     };
+    enforce(error, mode).map(Some)
+}
+
+/// The same for any reason to refuse a write on the validator's behalf.
+pub fn enforce(error: PutError, mode: ValidatorMode) -> Result<Warning, PutError> {
     match (mode, error) {
         (ValidatorMode::Enforce, error) => Err(error),
         (ValidatorMode::Warn, PutError::Refused { code, message }) => {
-            Ok(Some(Warning::Refused { code, message }))
+            Ok(Warning::Refused { code, message })
         }
-        (ValidatorMode::Warn, error) => Ok(Some(Warning::Unjudged {
+        (ValidatorMode::Warn, PutError::Rejected { message, .. }) => Ok(Warning::Refused {
+            code: "conflict".to_owned(),
+            message,
+        }),
+        (ValidatorMode::Warn, error) => Ok(Warning::Unjudged {
             reason: error.to_string(),
-        })),
+        }),
     }
 }
 
@@ -77,12 +87,18 @@ pub fn check_state(answer: Answer) -> Result<(), PutError> {
     )))
 }
 
-/// Why a document type will never merge these states, if that is what its answer means. A wrapped library may panic on a change
+/// Why a type will never merge these states, if that is what its answer means. A wrapped library may panic on a change
 /// that it has parsed, once the change meets the document.
-pub fn incompatibility(answer: &Answer) -> Option<String> {
+pub fn incompatibility(answer: &Answer, is_document: bool) -> Option<String> {
     match answer {
+        Answer::Resolved {
+            resolution: Resolution::KeepSiblings(reason),
+            ..
+        } if !is_document => Some(shown(reason)),
         Answer::Resolved { resolution, .. } => resolution.incompatibility().map(shown),
-        Answer::Failed(failure @ GuestFailure::Trap { .. }) => Some(failure.to_string()),
+        Answer::Failed(failure @ (GuestFailure::Trap { .. } | GuestFailure::OutOfFuel { .. })) => {
+            Some(failure.to_string())
+        }
         _ => None,
     }
 }
@@ -91,6 +107,26 @@ pub fn incompatibility(answer: &Answer) -> Option<String> {
 pub fn incompatible(why: &str) -> PutError {
     Rejection::InvalidState.error(format!(
         "nothing was stored: the value cannot be merged with the key's state: {why}"
+    ))
+}
+
+/// Whether a type could show a key with one more sibling, and would still be able to shrink it.
+pub fn check_fit(answer: Answer) -> Result<(), PutError> {
+    match answer {
+        Answer::Applied { state, .. } => match state.map_or(0, |state| state.len()) {
+            0..=PUT_STATE_BYTES_MAX => Ok(()),
+            bytes => Err(overfull(&format!("its state would have {bytes} bytes"))),
+        },
+        Answer::Failed(failure) => Err(overfull(&format!(
+            "its siblings could not be merged ({failure})"
+        ))),
+        _ => Err(overfull("its siblings were not merged in time")),
+    }
+}
+
+pub fn overfull(why: &str) -> PutError {
+    Rejection::KeyFull.error(format!(
+        "nothing was stored: the key is full; with this put, {why}; remove something, or continue under another key"
     ))
 }
 

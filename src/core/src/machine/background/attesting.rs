@@ -45,11 +45,11 @@ pub fn answer(
             .attestations()
             .open(partition, collector, proof, cx.now);
     }
-    for key in requests
-        .keys_being_put()
-        .chain(cx.disk_queue.written_keys())
-        .filter(|key| cx.view.partition_of(key) == partition)
-    {
+    let is_here = |key: &Key| cx.view.partition_of(key) == partition;
+    for (key, sent) in requests.open_writes().filter(|(key, _)| is_here(key)) {
+        cx.store.attestations().on_busy(partition, key, sent);
+    }
+    for key in cx.disk_queue.written_keys().filter(|key| is_here(key)) {
         cx.store.attestations().strike(partition, key);
     }
     let watched_ms = cx

@@ -21,7 +21,7 @@ use crate::coordinator::quorum::WaitRound;
 use crate::limits::DEADLINE_MAX_MS;
 use crate::limits::reads::DISK_WAIT_MS;
 use crate::names::{Key, Millis, NodeId, Now, RequestId};
-use crate::reconcile::question::Question;
+use crate::reconcile::question::{Question, Sender};
 use crate::repair::admission::{Admission, WorkKind};
 use crate::repair::hash_trees::HashTrees;
 use crate::repair::hint_inflow::HintInflow;
@@ -201,12 +201,19 @@ impl ShardContext {
     }
 
     /// Asks a guest, which has until `deadline` to answer.
-    pub fn ask_guest(&mut self, request_id: RequestId, question: Question, deadline: Millis) {
+    pub fn ask_guest(
+        &mut self,
+        request_id: RequestId,
+        question: Question,
+        sender: Option<Sender>,
+        deadline: Millis,
+    ) {
         self.activity.guest_calls += 1;
         let timeout_ms = deadline.since(self.now.monotonic);
         self.outbox.push(Effect::Ask {
             request_id,
             question,
+            sender,
             timeout_ms,
         });
     }

@@ -159,7 +159,7 @@ impl Gets {
         let (client, now) = (get.client, cx.now.monotonic);
         match step {
             GetStep::Wait => {}
-            GetStep::Reconcile(question) => cx.ask_guest(id, *question, get.on_asked(now)),
+            GetStep::Reconcile(question) => cx.ask_guest(id, *question, None, get.on_asked(now)),
             GetStep::Answer(mut reply) => {
                 // No replica is the fastest if all have handed the key over. The context must still not look absent.
                 if reply.context.is_absent() {

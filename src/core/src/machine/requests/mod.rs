@@ -27,6 +27,7 @@ use super::context::in_flight::{InFlightKind, QueuedRequest};
 use super::effect::Effect;
 use super::event::Event;
 use super::message::{Message, ReplicaFailure, ReplicaWrite};
+use crate::causality::object::Object;
 use crate::coordinator::put::step::PutStep;
 use crate::coordinator::request::{GetError, PutError};
 use crate::limits::SHARD_TURN_BYTES;
@@ -349,9 +350,9 @@ impl ClientRequests {
         self.puts.start_merge(cx, key);
     }
 
-    /// The keys of open puts. Until a put has ended, it may store a version or a hint.
-    pub fn keys_being_put(&self) -> impl Iterator<Item = &Key> {
-        self.puts.keys()
+    /// The keys of open puts, with what they are sending. Until a put has ended, it may store a version or a hint.
+    pub fn open_writes(&self) -> impl Iterator<Item = (&Key, Option<&Object>)> {
+        self.puts.open_writes()
     }
 }
 

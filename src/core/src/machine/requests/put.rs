@@ -9,7 +9,7 @@ use super::consultation::Consultation;
 use super::forward::{ForwardDedup, Forwards};
 use super::heavy_keys::HeavyKeys;
 use super::merge_queue::MergeQueue;
-use super::put_entry::{await_disk, keep_loaded, other_primaries, route_here};
+use super::put_entry::{await_disk, keep_loaded, other_primaries, route_here, uphold_bucket};
 use super::put_plan::PutPlan;
 use super::put_store::{read_local, resend, send_requests, store};
 use super::relay::{RelayReport, Relays};
@@ -55,9 +55,10 @@ impl Puts {
         &mut self,
         cx: &mut ShardContext,
         client: ClientId,
-        request: PutRequest,
+        mut request: PutRequest,
         deadline: Millis,
     ) {
+        uphold_bucket(cx, &mut request);
         let origin = PutOrigin::Client(client);
         let plan = match PutPlan::admit(cx, &request) {
             Ok(plan) => plan,
@@ -254,11 +255,17 @@ impl Puts {
             .filter_map(|(id, put)| put.replication().asks(peer).then_some(*id))
     }
 
-    pub fn keys(&self) -> impl Iterator<Item = &Key> {
-        self.open
-            .values()
-            .map(|put| &put.request().key)
-            .chain(self.relays.keys())
+    /// The key of each write in progress, and the object that it is sending.
+    pub fn open_writes(&self) -> impl Iterator<Item = (&Key, Option<&Object>)> {
+        let own = self.open.values().map(|put| {
+            let stored = put.replication().stored();
+            (&put.request().key, stored.map(|stored| &stored.object))
+        });
+        own.chain(
+            self.relays
+                .writes()
+                .map(|write| (&write.key, Some(&write.object))),
+        )
     }
 
     /// Opens a put. The caller gives it its first input.
@@ -340,7 +347,8 @@ impl Puts {
         }
     }
 
-    fn take(&mut self, cx: &mut ShardContext, write: ClientWrite, is_last_resort: bool) {
+    fn take(&mut self, cx: &mut ShardContext, mut write: ClientWrite, is_last_resort: bool) {
+        uphold_bucket(cx, &mut write.request);
         let route = route_here(cx, &write, is_last_resort);
         self.coordinate(cx, write, route, is_last_resort);
     }
@@ -441,7 +449,7 @@ impl Puts {
                 PutStep::Wait | PutStep::Close => return self.finish(cx, id),
                 PutStep::Ask(question) => {
                     let deadline = put.on_asked(now, &question);
-                    cx.ask_guest(id, *question, deadline);
+                    cx.ask_guest(id, *question, put.sender(), deadline);
                     Ok(PutStep::Wait)
                 }
                 PutStep::ReadReplicas(purpose) => match Consultation::plan(cx, id, put, purpose) {
@@ -604,7 +612,9 @@ fn reply(cx: &mut ShardContext, origin: PutOrigin, outcome: PutOutcome) {
                 cx.outbox.notify(Notice::MergeFailed(key));
             }
         }
-        PutOrigin::Unmerge { client, is_whole } => {
+        PutOrigin::Unmerge {
+            client, is_whole, ..
+        } => {
             let outcome = outcome.map(|reply| Unmerged::Rewritten {
                 dot: reply.dot,
                 is_whole,

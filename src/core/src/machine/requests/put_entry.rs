@@ -3,6 +3,8 @@
 //! Invariant: an open put holds its key in memory until it has stored its version, so none of its steps waits for the disk.
 
 use super::put_plan::PutPlan;
+use crate::bucket::zones::QuorumScope;
+use crate::coordinator::durable::Durable;
 use crate::coordinator::put::PutCoordinator;
 use crate::coordinator::put::step::{ClientWrite, PutOrigin, PutRoute};
 use crate::coordinator::request::{PutError, PutRequest};
@@ -12,6 +14,37 @@ use crate::machine::context::disk_queue::{DeferredPut, DeferredWork};
 use crate::names::{NodeId, RequestId};
 use crate::replica::disk::waiter::{DiskWaiter, ReadClass};
 use crate::replica::layout::ReplicaRole;
+
+/// Where a validator guards outcomes, drops the options of a client that ask for less than the bucket does. With them, a write could
+/// miss an acknowledged one, or be missed by the next.
+pub fn uphold_bucket(cx: &ShardContext, request: &mut PutRequest) {
+    if request.terms.caller.is_none() || request.terms.is_forced {
+        return;
+    }
+    let Some(bucket) = cx
+        .view
+        .properties(&request.key)
+        .filter(|it| it.guards_outcomes())
+    else {
+        return;
+    };
+    let zones = &mut request.options.zones;
+    zones.quorum.take_if(|quorum| *quorum == QuorumScope::Local);
+    zones
+        .write_zones
+        .take_if(|count| *count < bucket.zoning.write_zones);
+    let Ok(scope) = PutPlan::new(cx, request).map(PutPlan::into_scope) else {
+        return;
+    };
+    let usual = scope.write_quorum(bucket, None, None);
+    let options = &mut request.options;
+    options.w.take_if(|w| (1..usual.answers).contains(w));
+    options.pw.take_if(|pw| *pw < usual.primaries);
+    let durable = |asked| Durable::of(asked, bucket, usual.answers, cx.view.me()).needed;
+    if durable((options.dw, options.ack)) < durable((None, None)) {
+        (options.dw, options.ack) = (None, None);
+    }
+}
 
 /// The route on which this node coordinates a put. As the last resort, it need not be a primary.
 pub fn route_here(

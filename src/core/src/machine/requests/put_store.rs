@@ -17,6 +17,7 @@ use crate::coordinator::request::PutError;
 use crate::limits::TRANSITION_HOLD_MS;
 use crate::machine::context::ShardContext;
 use crate::machine::context::outbox::Notice;
+use crate::machine::effect::Effect;
 use crate::machine::message::{Message, ReplicaWrite};
 use crate::names::{NodeId, RequestId};
 use crate::replica::layout::ReplicaRole;
@@ -61,7 +62,7 @@ pub fn read_local(
             Some(own) => own.clone(),
             None => cx.store.record_at(&role, partition, &key)?,
         };
-        Ok(cx.store.reserve_dot(&own, &object, cx.now.wall_ms))
+        Ok(cx.store.reserve_dot(&own, &object))
     })
 }
 
@@ -75,6 +76,13 @@ pub fn store(
     recent: &mut RecentReceipts,
     relays: &mut Relays,
 ) -> Result<PutStep, StorageError> {
+    if let Some((client, outcome)) = put.trial() {
+        cx.outbox.push(Effect::ReplyUnmerge {
+            client,
+            outcome: Ok(outcome),
+        });
+        return Ok(PutStep::Close);
+    }
     if let Some(error) = obstacle(cx, put)? {
         return Ok(PutStep::Fail(error));
     }
@@ -86,6 +94,9 @@ pub fn store(
     if put.is_background() && record.object.context() != write.context {
         let why = "the key was written meanwhile".to_owned();
         return Ok(PutStep::Fail(PutError::NotStored(why)));
+    }
+    if let Err(error) = put.check_judged(&record.object, &write) {
+        return Ok(PutStep::Fail(error));
     }
     let requests = write.requests.clone();
     match cx.store.coordinate_on(role, partition, key, record, write) {

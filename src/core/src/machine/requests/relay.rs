@@ -7,7 +7,7 @@ use crate::limits::zones::{RELAY_WAIT_MS, RELAYS_MAX};
 use crate::machine::context::ShardContext;
 use crate::machine::context::in_flight::InFlightKind;
 use crate::machine::message::{Message, ReplicaWrite};
-use crate::names::{Key, Millis, NodeId, RequestId};
+use crate::names::{Millis, NodeId, RequestId};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The writes that a shard is passing on.
@@ -166,8 +166,8 @@ impl Relays {
         self.reports.pop_front()
     }
 
-    pub fn keys(&self) -> impl Iterator<Item = &Key> {
-        self.open.values().map(|open| &open.write.key)
+    pub fn writes(&self) -> impl Iterator<Item = &ReplicaWrite> {
+        self.open.values().map(|open| &open.write)
     }
 
     /// A node of each unacknowledged leg, and when its write set out.

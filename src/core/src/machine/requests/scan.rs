@@ -149,7 +149,7 @@ impl Scans {
                 }
                 ScanStep::Resolve(question, until) => {
                     id = renew(cx, id, &scan);
-                    cx.ask_guest(id, *question, until);
+                    cx.ask_guest(id, *question, None, until);
                     break;
                 }
                 ScanStep::End(outcome) => {

@@ -7,7 +7,6 @@
 use super::put::Puts;
 use super::put_plan::PutPlan;
 use crate::causality::context::Context;
-use crate::causality::lifetime::{Lifetime, with_shared_expiry};
 use crate::causality::version::Version;
 use crate::coordinator::put::step::{ClientWrite, PutOrigin};
 use crate::coordinator::request::{PutError, PutRequest, Ttl};
@@ -20,7 +19,6 @@ use crate::names::{ClientId, Key, Millis};
 use crate::repair::admission::WorkKind;
 use crate::replica::disk::waiter::ReadClass;
 use crate::replica::layout::ReplicaRole;
-use crate::replica::record::MergeLogEntry;
 use crate::replica::storage::StorageError;
 use bytes::Bytes;
 
@@ -79,33 +77,28 @@ fn try_start(
     let partition = cx.view.partition_of(&key);
     let not_stored = |error: StorageError| PutError::NotStored(error.to_string());
     let record = cx.store.record(partition, &key).map_err(not_stored)?;
-    let mut retained = cx.store.retained(partition, &key).map_err(not_stored)?;
-    let mut object = record.object;
-    if cx
-        .view
-        .properties(&key)
-        .is_some_and(|bucket| bucket.data_type.is_some())
-    {
-        object = with_shared_expiry(&object).into_owned();
-        if let Some(life) = Lifetime::of(object.values()) {
-            retained
-                .iter_mut()
-                .for_each(|merge| follow_expiry(merge, life));
-        }
-    }
-    let retention = cx.view.properties(&key).map(|bucket| bucket.retention);
-    let age_ms = retention.unwrap_or_default().age_ms;
-    let (merge, is_whole) =
-        match UnmergePlan::of(&object, &retained, &request.blame, cx.now.wall_ms, age_ms) {
-            UnmergePlan::Unchanged => return Ok(Some(Unmerged::Unchanged)),
-            UnmergePlan::Absent => return Ok(Some(Unmerged::Absent)),
-            UnmergePlan::NotRetained => return Ok(Some(Unmerged::NotRetained)),
-            UnmergePlan::Rewrite { merge, is_whole } => (merge, is_whole),
-        };
+    let retained = cx.store.retained(partition, &key).map_err(not_stored)?;
+    let Some(bucket) = cx.view.properties(&key) else {
+        return Err(PutError::NoSuchBucket(key.bucket().clone()));
+    };
+    let (merge, is_whole) = match UnmergePlan::of(
+        &record.object,
+        &retained,
+        &request.blame,
+        cx.now.wall_ms,
+        bucket,
+    ) {
+        UnmergePlan::Unchanged => return Ok(Some(Unmerged::Unchanged)),
+        UnmergePlan::Absent => return Ok(Some(Unmerged::Absent)),
+        UnmergePlan::NotRetained => return Ok(Some(Unmerged::NotRetained)),
+        UnmergePlan::Rewrite { merge, is_whole } => (merge, is_whole),
+    };
+    let can_be_refused = bucket.validator.is_some() && bucket.paused().is_none();
+    let is_trial = request.effort == Effort::Look;
     match request.effort {
-        Effort::Look => return Ok(Some(Unmerged::WouldRewrite { is_whole })),
+        Effort::Look if !can_be_refused => return Ok(Some(Unmerged::WouldRewrite { is_whole })),
         Effort::Whole if !is_whole => return Ok(Some(Unmerged::NotRetained)),
-        Effort::Whole | Effort::Best => {}
+        Effort::Look | Effort::Whole | Effort::Best => {}
     }
     // The result of the merge takes the place of this value.
     let put = PutRequest {
@@ -116,22 +109,17 @@ fn try_start(
     plan.check_reachable(plan.needed())?;
     let route = plan.route(ReplicaRole::Home);
     let write = ClientWrite {
-        origin: PutOrigin::Unmerge { client, is_whole },
+        origin: PutOrigin::Unmerge {
+            client,
+            is_whole,
+            is_trial,
+        },
         request: put,
         deadline: cx.deadline(timeout_ms),
     };
     let id = puts.open(cx, write, route);
     puts.step(cx, id, |put| put.begin_unmerge(*merge));
     Ok(None)
-}
-
-/// What went into a typed key lasts as long as the key does now.
-fn follow_expiry(merge: &mut MergeLogEntry, life: Lifetime) {
-    for input in &mut merge.inputs {
-        if input.is_live(merge.merged_at_ms) {
-            input.expires_at_ms = life.expires_at_ms;
-        }
-    }
 }
 
 /// The answer if the key has to be asked for at another node, or later.

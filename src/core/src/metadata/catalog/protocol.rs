@@ -6,7 +6,6 @@
 //! Invariant: a catalog without such a bucket accepts every version.
 
 use super::Catalog;
-use crate::bucket::{SIGHT_SINCE, ValidatorSight};
 use crate::metadata::row::LIBRARIES_SINCE;
 use crate::names::{BucketName, NodeId};
 
@@ -30,9 +29,7 @@ impl Catalog {
             if self.parses_puts(properties) {
                 needed = needed.max(LIBRARIES_SINCE);
             }
-            if self.validator_sight(properties) != ValidatorSight::Stored {
-                needed = needed.max(SIGHT_SINCE);
-            }
+            needed = needed.max(self.validator_sight(properties).since());
             if found < needed {
                 return Err(NodeTooOld {
                     node: node.clone(),

@@ -35,6 +35,7 @@ mod slow_disks;
 mod summary;
 mod trees;
 mod upkeep;
+mod worn_keys;
 mod zones;
 
 use cluster::{Cluster, key, node};

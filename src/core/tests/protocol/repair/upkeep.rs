@@ -16,7 +16,7 @@ use rejoin_core::replica::candidates::{Removable, RemovalCandidate};
 use rejoin_core::replica::storage::{Batch, Storage as _};
 use rejoin_core::ring::partition::PartitionId;
 
-const HORIZON_MS: u64 = 30_000;
+pub const HORIZON_MS: u64 = 30_000;
 const OVERDUE_MS: u64 = CLOCK_SKEW_MS_MAX + 3 * HORIZON_MS;
 
 pub fn cluster(names: &[&str]) -> Cluster {

@@ -34,6 +34,7 @@ use std::sync::Arc;
 
 pub const NODES: usize = 5;
 pub const TIMEOUT_MS: u64 = 300;
+pub const RUN_MS_MAX: u64 = 600_000;
 /// How far a clock may be off.
 pub const SKEW_MS: i64 = 50;
 /// Every node learns of a placement within this time, each at its own moment.
@@ -78,6 +79,8 @@ enum Happening {
 pub struct Cluster {
     pub rng: ChaCha8Rng,
     pub now_ms: u64,
+    /// A run that gets this far is stuck.
+    pub end_ms: u64,
     /// The versions with an expiry that were sent to a replica.
     pub expiring: Vec<Version>,
     pub guest_calls: usize,
@@ -196,6 +199,7 @@ impl Cluster {
             },
             rng,
             now_ms: 0,
+            end_ms: RUN_MS_MAX,
             expiring: Vec::new(),
             guest_calls: 0,
             nodes,
@@ -276,9 +280,15 @@ impl Cluster {
     /// Changes the bucket on all nodes at once.
     pub fn edit(&mut self, change: impl FnOnce(&mut Properties)) {
         let buckets = Arc::make_mut(&mut self.buckets);
-        change(buckets.values_mut().next().expect("one bucket"));
+        change(
+            buckets
+                .get_mut(self.key.bucket())
+                .expect("the key's bucket"),
+        );
         for node in 0..NODES {
-            self.step(node, Event::Buckets(self.buckets.clone()));
+            if self.nodes[node].is_up() {
+                self.step(node, Event::Buckets(self.buckets.clone()));
+            }
         }
     }
 
@@ -295,7 +305,7 @@ impl Cluster {
     /// Runs until a client learns something.
     pub fn next_outcome(&mut self) -> (ClientId, Outcome) {
         loop {
-            assert!(self.now_ms < 600_000, "a client is never answered");
+            assert!(self.now_ms < self.end_ms, "a client is never answered");
             let alarms = (0..NODES).filter_map(|node| Some((self.nodes[node].wakes_at()?, node)));
             let due_ms = self.agenda.keys().next().map_or(u64::MAX, |(at, _)| *at);
             if let Some((at_ms, node)) = alarms.min().filter(|(at_ms, _)| *at_ms < due_ms) {
@@ -397,7 +407,7 @@ impl Cluster {
         self.execute(node, effects);
     }
 
-    fn submit(&mut self, client: ClientId, event: Event, is_write: bool) {
+    pub fn submit(&mut self, client: ClientId, event: Event, is_write: bool) {
         let members = self.membership.placement.nodes();
         let serves = |node: &Node| node.is_up() && members.contains(&node.id);
         let up: Vec<usize> = (0..NODES).filter(|it| serves(&self.nodes[*it])).collect();

@@ -114,6 +114,7 @@ impl CounterType {
                         outcome,
                         UpdateEffect::Shown {
                             is_changed: counter.view() != before,
+                            earlier: Some(before.value),
                             view: counter.view(),
                         },
                     )

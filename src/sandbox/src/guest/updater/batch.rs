@@ -6,6 +6,7 @@
 //! Invariant: an operation that is refused or fails changes neither the state nor another operation's outcome.
 
 use super::TypeCaller;
+use super::spelling::respelled;
 use crate::guest::host::Host;
 use crate::guest::{CallReport, refuel};
 use bytes::Bytes;
@@ -127,7 +128,11 @@ impl Steps<'_> {
             .get(self.batch.outcomes.len())
             .filter(|_| !self.batch.is_full())
         {
-            let (outcome, effect) = self.apply(update).await?;
+            let (outcome, effect) = match respelled(update) {
+                // Before cluster version 9, a first attempt had the writer of its bytes.
+                Some(other) if !self.holds(update).await? => self.apply(&other).await?,
+                _ => self.apply(update).await?,
+            };
             self.batch.outcomes.push(outcome);
             self.batch.effects.push(effect);
         }
@@ -136,6 +141,15 @@ impl Steps<'_> {
             return Ok(None);
         }
         self.current_view().await
+    }
+
+    /// Whether the operation would leave the state as it is.
+    async fn holds(&mut self, update: &Update) -> wasmtime::Result<bool> {
+        let Some(state) = self.batch.state.clone() else {
+            return Ok(false);
+        };
+        let after = self.state_after(Some(&state), update).await?;
+        Ok(after.is_ok_and(|(after, _)| after.content == state.content))
     }
 
     /// Changes the batch's state only if the operation is accepted.
@@ -176,6 +190,7 @@ impl Steps<'_> {
                 effect = UpdateEffect::Shown {
                     is_changed: earlier.as_ref() != Some(&later),
                     view: later.clone(),
+                    earlier: earlier.map(|earlier| earlier.value),
                 };
             }
             view = Some(later);

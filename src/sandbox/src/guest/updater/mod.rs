@@ -3,6 +3,7 @@
 //! `batch` strings them together.
 
 mod batch;
+mod spelling;
 
 use super::call_types::{TypeCall, UpdateDelta};
 use super::host::{Budget, GuestLog, Host};

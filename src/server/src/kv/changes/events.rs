@@ -164,7 +164,7 @@ impl<'a> EventWriter<'a> {
         let answer = self
             .host
             .guests
-            .ask(question, self.deadline.left_ms() / 2)
+            .ask(None, question, self.deadline.left_ms() / 2)
             .await;
         self.fuel += answer.fuel().unwrap_or(0);
         let error = match &answer {

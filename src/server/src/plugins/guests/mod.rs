@@ -13,7 +13,7 @@ use crate::runtime::clock::Clock;
 use meter::{Measured, Meter};
 use plugin_log::PluginLog;
 use rejoin_core::reconcile::answer::Answer;
-use rejoin_core::reconcile::question::{Ask, Question};
+use rejoin_core::reconcile::question::{Ask, Question, Sender};
 use rejoin_sandbox::guest::CallReport;
 use rejoin_sandbox::workers::{Tenant, Workers, WorkersStatus};
 use sampler::Sampler;
@@ -49,12 +49,12 @@ impl Guests {
     }
 
     /// Calls a guest, with a timeout.
-    pub async fn ask(&self, question: Question, timeout_ms: u64) -> Answer {
+    pub async fn ask(&self, sender: Option<Sender>, question: Question, timeout_ms: u64) -> Answer {
         let deadline = Instant::now() + Duration::from_millis(timeout_ms);
         let (tenant, role) = (Tenant::of(&question), role(&question));
         let key = question.key.clone();
         let audited = self.sampler.on_question(&question);
-        let report = self.workers.ask(question, Some(deadline)).await;
+        let report = self.workers.ask_for(sender, question, Some(deadline)).await;
         lock(&self.meter).on_report(&tenant, role, &report);
         self.note(&tenant, &report);
         if let Answer::Failed(failure) = &report.answer {

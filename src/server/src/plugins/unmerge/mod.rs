@@ -68,7 +68,7 @@ pub fn unmerge(node: &Arc<Node>, request: proto::UnmergeRequest) -> Result<Steps
     let blame = properties.blame(request.from_epoch, by);
     if blame.digests.is_empty() {
         let error = format!(
-            "{name} has no earlier resolver whose merges could be undone; specify an epoch or a plugin from `rejoin plugin history {name}`"
+            "{name} has no earlier resolver whose merges could be undone, or its last rollback kept the resolver; specify an epoch or a plugin from `rejoin plugin history {name}`"
         );
         return Err(status::not_now(Reason::NobodyToBlame, error));
     }

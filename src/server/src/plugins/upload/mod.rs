@@ -12,7 +12,7 @@ use super::distribution::{Plugins, PushError};
 use super::shipped::ShippedPlugin;
 use crate::peers::client::client;
 use bytes::Bytes;
-use rejoin_core::bucket::{SIGHT_SINCE, ValidatorSight};
+use rejoin_core::bucket::ValidatorSight;
 use rejoin_core::limits::FUEL_DEFAULT;
 use rejoin_core::limits::resolving::QUERIES_SINCE;
 use rejoin_core::limits::versions::{STAGE_TIMEOUT_MS, UPLOAD_STAGE_MS_MAX};
@@ -322,19 +322,25 @@ impl Plugins {
             let what = "a data type with queries or the extra `whole-state`";
             self.membership.snapshot().require(what, QUERIES_SINCE)?;
         }
-        if admitted.description.sight == ValidatorSight::Writes {
-            let what = "a validator that sees whole writes";
-            self.membership.snapshot().require(what, SIGHT_SINCE)?;
-        }
+        let sight = admitted.description.sight;
+        let what = match sight {
+            ValidatorSight::Stored | ValidatorSight::Views => return Ok(()),
+            ValidatorSight::Writes => "a validator that sees whole writes",
+            ValidatorSight::Outcomes => "a validator of outcomes",
+        };
+        self.membership.snapshot().require(what, sight.since())?;
         Ok(())
     }
 
-    /// What a plugin's row may say that it sees.
+    /// What a plugin's row may say that it sees. Only `Views` has a fallback, which is the same in a bucket without a type.
     pub(super) fn usable_sight(&self, admitted: &Admitted) -> ValidatorSight {
-        if self.membership.snapshot().cluster_version() >= SIGHT_SINCE {
-            admitted.description.sight
-        } else {
+        let sight = admitted.description.sight;
+        if sight == ValidatorSight::Views
+            && self.membership.snapshot().cluster_version() < sight.since()
+        {
             ValidatorSight::Stored
+        } else {
+            sight
         }
     }
 

@@ -15,7 +15,6 @@ use crate::repair::proof::{ProofStep, RemovalProof};
 use crate::repair::tombstone_gc::Reaping;
 use crate::replica::attestations::ProofId;
 use crate::replica::candidates::{Removable, RemovalCandidate};
-use crate::replica::fingerprint::fingerprint;
 use crate::replica::layout::ReplicaRole;
 use crate::replica::storage::StorageError;
 use crate::replica::store::CoordinateError;
@@ -108,7 +107,10 @@ impl Collection {
         let mut keys: Vec<(Key, u128)> = Vec::new();
         for (candidate, object) in &batch {
             if cx.store.is_due(candidate, cx.now) {
-                keys.push((candidate.key.clone(), fingerprint(&candidate.key, object)));
+                keys.push((
+                    candidate.key.clone(),
+                    cx.store.name_removal(candidate, self.id, object),
+                ));
             } else {
                 cx.store.note_last_merge(candidate)?;
             }
@@ -201,7 +203,9 @@ impl Collection {
         if self.proof.step == ProofStep::Release {
             releases(cx, candidate)
         } else {
-            collects(cx, candidate, stamp) && cx.store.covers(candidate.partition, self.id, stamp)
+            collects(cx, candidate, stamp)
+                && (candidate.removable == Removable::IdleActors
+                    || cx.store.covers(candidate.partition, self.id, stamp))
         }
     }
 
@@ -229,7 +233,7 @@ impl Collection {
             if self.is_wanted(cx, &candidate, &stamp)
                 && let Some(object) = cx.store.verify(&candidate)?
             {
-                bytes += object.size_bytes();
+                bytes += object.size_bytes().max(object.encode().len());
                 batch.push((candidate, object));
             }
         }

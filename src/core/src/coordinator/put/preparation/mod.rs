@@ -6,28 +6,32 @@
 //! Invariant: a resolver that fails costs the merge, never a client's write (law 1): a guest has a share of the client's time, so
 //! that what is left is enough to store and replicate without it.
 
-use super::replication::Acknowledgements;
+mod reply;
+mod typed;
+
+use super::outcome::{check_raw_state, check_single};
 use super::review::Review;
 use super::step::{ClientWrite, LocalCopy, PutOrigin, PutStep, ReadPurpose};
 use super::validation::{
-    check_parsed, check_state, incompatibility, incompatible, validate, weigh,
+    check_fit, check_parsed, check_state, enforce, incompatibility, incompatible, overfull,
+    type_failure, validate, weigh,
 };
 use crate::bucket::{Policy, Properties};
 use crate::causality::ancestry::lineage_of;
 use crate::causality::context::Context;
-use crate::causality::lifetime::{Lifetime, with_expiries};
+use crate::causality::lifetime::with_expiries;
 use crate::causality::object::Object;
-use crate::causality::trail::Trail;
 use crate::causality::version::Version;
 use crate::coordinator::condition::WriteCondition;
 use crate::coordinator::guest_deadline::{judge_by, out_of_time, resolve_by};
 use crate::coordinator::merge::Merge;
-use crate::coordinator::request::{GetError, PutError, PutReply, Resolved, Ttl};
+use crate::coordinator::request::{GetError, PutError, Resolved};
 use crate::coordinator::warning::Warning;
+use crate::limits::ACTORS_RETIRE_FROM;
 use crate::names::{Millis, NodeId};
 use crate::reconcile::answer::{Answer, Resolution};
-use crate::reconcile::question::{Ask, Question, canonical_siblings};
-use crate::replica::store::{Coordinated, PendingWrite};
+use crate::reconcile::question::{Ask, Question, Sender, canonical_siblings};
+use crate::replica::store::PendingWrite;
 use bytes::Bytes;
 
 /// One put or delete, up to the point where it is stored.
@@ -39,8 +43,10 @@ pub struct Preparation {
     /// What the write replaces: the client's context, unless a condition or the bucket's type says otherwise.
     context: Context,
     names_expiry: bool,
-    /// What a typed key has after this put.
-    lifetime: Option<Lifetime>,
+    /// A whole replica has shown it the key.
+    knows_key: bool,
+    /// The key as a client's write has last read it, until the write is stored.
+    base: Option<Object>,
     /// When a guest was asked or the put was queued, and until when it waits.
     wait: (Millis, Millis),
     phase: Phase,
@@ -62,8 +68,8 @@ enum Phase {
     ReadingLocal,
     /// Waits for another write of this node to the same key.
     InLine,
-    /// The validator judges the write beside this copy of the key.
-    Reviewing(Box<Review>, Box<Object>),
+    /// The validator judges the write, before any merge.
+    Reviewing(Box<Review>),
     Merging(Merge),
     /// The bucket's type can never merge the value with the stored states, for this reason. It is asked whether those merge.
     MergingStored(String),
@@ -73,6 +79,10 @@ enum Phase {
         store: Box<PendingWrite>,
         fuel: u64,
     },
+    /// The validator judges the outcome.
+    Judging(Box<Review>, Box<PendingWrite>),
+    /// The bucket's type is asked to show the key with this sibling.
+    Fitting(Box<PendingWrite>),
     /// The request id has a receipt.
     Replayed,
     Done,
@@ -90,7 +100,8 @@ impl Preparation {
         }
         Self {
             names_expiry,
-            lifetime: None,
+            knows_key: false,
+            base: None,
             context,
             wait: (write.deadline, write.deadline),
             write,
@@ -131,7 +142,17 @@ impl Preparation {
                 | Phase::Merging(_)
                 | Phase::MergingStored(_)
                 | Phase::ValidatingMerged { .. }
+                | Phase::Judging(..)
+                | Phase::Fitting(_)
         )
+    }
+
+    /// None if the value is stored whatever the guest answers, or has been already.
+    pub fn sender(&self) -> Option<Sender> {
+        let is_kept = matches!(self.phase, Phase::Merging(_))
+            && self.properties.data_type.is_none()
+            && !self.properties.guards_outcomes();
+        (self.write.origin.is_client() && !is_kept).then(|| self.write.request.sender())
     }
 
     /// Whether the put is ordered, or may call a resolver on the stored versions.
@@ -151,6 +172,7 @@ impl Preparation {
         let is_delete = self.version().is_tombstone() && self.write.origin.is_client();
         self.write.request.is_ordered()
             || self.is_reviewed()
+            || self.may_overfill()
             || (is_delete && self.properties.data_type.is_some())
     }
 
@@ -160,7 +182,18 @@ impl Preparation {
         self.write.origin.is_client() && (needs_view || self.properties.sees_writes())
     }
 
+    /// Whether it does so after the merge.
+    fn is_judged_last(&self) -> bool {
+        self.write.origin.is_client() && self.properties.sees_outcomes()
+    }
+
     pub fn begin(&mut self) -> PutStep {
+        if self.is_judged_last()
+            && let Err(error) = check_raw_state(&self.write.request, &self.properties)
+            && let Err(error) = self.enforce(error)
+        {
+            return self.fail(error);
+        }
         if self.properties.parses_puts {
             self.ask_about_value(Ask::Parse, Phase::Parsing)
         } else {
@@ -189,9 +222,12 @@ impl Preparation {
         }
     }
 
-    pub fn on_replicas(&mut self, found: &Object) -> PutStep {
+    pub fn on_replicas(&mut self, found: &Object, is_confirmed: bool) -> PutStep {
+        self.knows_key = is_confirmed;
         // A put that waits too long for its turn is stored without another look at the key.
-        self.lifetime = self.lifetime_after(&self.properties.with_expiry(found));
+        if self.properties.data_type.is_some() {
+            self.base = Some(self.properties.with_expiry(found).into_owned());
+        }
         self.read_local()
     }
 
@@ -235,6 +271,17 @@ impl Preparation {
                 Err(failure) => return self.fail(failure.into()),
             }
         }
+        // So many unknown actors are retired or invented, and would lengthen every reader's context.
+        let unknown = self
+            .context
+            .clock()
+            .filter(|(actor, _)| !object.names(*actor));
+        let is_bloated = unknown.count() > ACTORS_RETIRE_FROM && self.knows_key;
+        if is_bloated || (self.properties.sees_writes() && !self.context.is_absent()) {
+            self.context.restrict_to(&object.context());
+            self.context.fastest = Some(self.me.clone()); // If nothing is left of it, it is still not blind.
+        }
+        self.base = Some(object.clone());
         if self.is_reviewed() {
             self.review(object)
         } else {
@@ -243,16 +290,15 @@ impl Preparation {
     }
 
     fn review(&mut self, object: &Object) -> PutStep {
-        if self.properties.sees_writes() && !self.context.is_absent() {
-            self.context.restrict_to(&object.context());
-            self.context.fastest = Some(self.me.clone()); // If nothing is left of it, it is still not blind.
+        if self.is_judged_last() {
+            return self.decide(object);
         }
         let live = canonical_siblings(object, self.version().written_at_ms);
         let next = self.version().clone();
         match Review::of_client(&self.write.request, next, &live, &self.properties) {
             Some(review) => {
                 let question = review.question();
-                self.phase = Phase::Reviewing(review, Box::new(object.clone()));
+                self.phase = Phase::Reviewing(review);
                 PutStep::Ask(question)
             }
             None => self.decide(object),
@@ -266,7 +312,6 @@ impl Preparation {
             return self.store_plain(is_blind.then(|| object.context()));
         }
         let wall_ms = self.version().written_at_ms;
-        self.lifetime = self.lifetime_after(object);
         if self.properties.data_type.is_some() {
             self.context = match object.live(wall_ms).next() {
                 Some(_) => Context::default(),
@@ -277,10 +322,14 @@ impl Preparation {
             lineage_of(&self.context, object, self.properties.ancestors);
         let mut uncovered = object.clone();
         uncovered.discard(&self.context);
-        if !self.properties.merge_on_put || uncovered.live(wall_ms).next().is_none() {
+        // With the last write as the winner, there is always one outcome.
+        let is_picked =
+            self.properties.guards_outcomes() && self.properties.policy == Policy::LastWriteWins;
+        if !(self.properties.merge_on_put || is_picked) || uncovered.live(wall_ms).next().is_none()
+        {
             return self.store_plain(None);
         }
-        if let Some(life) = self.lifetime {
+        if let Some(life) = self.lifetime() {
             // A merge lasts as long as its inputs.
             uncovered = with_expiries(&uncovered, |value| {
                 if value.is_live(wall_ms) {
@@ -327,13 +376,13 @@ impl Preparation {
                 // The value may not be at fault, so the key stays writable (invariant 2).
                 _ => self.keep_siblings(why),
             },
-            Phase::Reviewing(mut review, object) => {
+            Phase::Reviewing(mut review) => {
                 match review.on_answer(answer).map(|answer| self.weigh(answer)) {
-                    Some(Ok(())) => self.decide(&object),
+                    Some(Ok(())) => self.decide(&self.base().clone()),
                     Some(Err(error)) => self.fail(error),
                     None => {
                         let question = review.question();
-                        self.phase = Phase::Reviewing(review, object);
+                        self.phase = Phase::Reviewing(review);
                         PutStep::Ask(question)
                     }
                 }
@@ -348,6 +397,17 @@ impl Preparation {
                     self.keep_siblings(format!("the merged value was not taken: {error}"))
                 }
                 None => self.review_merged(review, store, fuel),
+            },
+            Phase::Judging(mut review, store) => {
+                match review.on_answer(answer).map(|answer| self.weigh(answer)) {
+                    Some(Ok(())) => self.store(*store),
+                    Some(Err(error)) => self.fail(error),
+                    None => self.ask_judge(review, store),
+                }
+            }
+            Phase::Fitting(store) => match check_fit(answer) {
+                Ok(()) => self.store(*store),
+                Err(error) => self.fail(error),
             },
             later => {
                 self.phase = later; // It answered after its time.
@@ -369,12 +429,15 @@ impl Preparation {
     pub fn on_timer(&mut self) -> PutStep {
         self.is_review_late |= matches!(self.phase, Phase::Reviewing(..));
         let guest = match self.phase {
-            Phase::Parsing | Phase::CheckingState | Phase::Merging(_) | Phase::MergingStored(_) => {
-                self.properties.policy.resolver()
-            }
-            Phase::Validating | Phase::Reviewing(..) | Phase::ValidatingMerged { .. } => {
-                self.properties.validator.as_ref()
-            }
+            Phase::Parsing
+            | Phase::CheckingState
+            | Phase::Merging(_)
+            | Phase::MergingStored(_)
+            | Phase::Fitting(_) => self.properties.policy.resolver(),
+            Phase::Validating
+            | Phase::Reviewing(..)
+            | Phase::ValidatingMerged { .. }
+            | Phase::Judging(..) => self.properties.validator.as_ref(),
             Phase::InLine if !self.is_ordered() => {
                 if self.properties.data_type.is_some() {
                     self.context = Context::default();
@@ -392,118 +455,12 @@ impl Preparation {
         }
     }
 
-    /// How the stored value came about.
-    pub fn resolved(&self) -> &Resolved {
-        &self.resolved
-    }
-
-    /// The warnings for storing this version with so many live siblings.
-    pub fn warnings(&self, stored: &Version, siblings: usize) -> Vec<Warning> {
-        let value_bytes = stored.bytes().map_or(0, Bytes::len);
-        let mut warnings = Warning::of(&self.properties, value_bytes, siblings);
-        warnings.extend(self.warning.clone());
-        warnings
-    }
-
-    pub fn reply(&self, stored: &Coordinated, acks: Acknowledgements) -> PutReply {
-        let Coordinated { dot, object, .. } = stored;
-        let siblings = self
-            .properties
-            .with_expiry(object)
-            .live(self.version().written_at_ms)
-            .count();
-        let merged = match &self.resolved {
-            Resolved::Merged { .. } => object.version(*dot).cloned(),
-            Resolved::Single | Resolved::Siblings { .. } => None,
-        };
-        let mut context = self.seen(stored);
-        context.fastest = Some(self.me.clone());
-        context.saw_no_value = false;
-        // Only a get clears it: covering this write does not cover the one that was omitted before.
-        context.omits_own_write = self.context.omits_own_write
-            || (self.properties.ancestors > 0 && context.count_of(dot.actor) < dot.counter);
-        PutReply {
-            dot: *dot,
-            context,
-            siblings,
-            warnings: self.warnings(merged.as_ref().unwrap_or(self.version()), siblings),
-            merged,
-            view: None,
-            changed: None,
-            is_replayed: self.phase == Phase::Replayed,
-            resolved: self.resolved.clone(),
-            replicas_answered: acks.replicas,
-            primaries_answered: acks.primaries,
-            durable_answered: acks.durable,
-            zones: acks.zones.to_vec(),
-            coordinator: self.me.clone(),
-        }
-    }
-
-    /// What the client has now seen: what it had seen before, and its own write where a clock can say so.
-    ///
-    /// Excludes the remaining siblings and the inputs of a merge: a client that builds its next value on its last one, without
-    /// looking at the reply, would drop them with the next put.
-    fn seen(&self, stored: &Coordinated) -> Context {
-        let Coordinated { dot, object, .. } = stored;
-        let mut context = self.context.clone();
-        // A replayed write may have been merged or replaced since.
-        let own = object.version(*dot);
-        if stored.replaced.is_some() || own.is_some_and(|own| own.merged_by.is_some()) {
-            return context;
-        }
-        if own.is_some() && object.versions().count() == 1 {
-            return object.context();
-        }
-        let has_replaced_all =
-            self.write.request.terms.condition.is_some() && self.properties.data_type.is_none();
-        if has_replaced_all || context.count_of(dot.actor).checked_add(1) == Some(dot.counter) {
-            context.join(&Context::from_clock([(dot.actor, dot.counter)].into_iter()));
-        }
-        context
-    }
-
     fn version(&self) -> &Version {
         &self.write.request.version
     }
 
-    /// A put sets a typed key's expiry if it names one that lies ahead. If it names none, it can only extend it. None for other
-    /// writes.
-    fn lifetime_after(&self, object: &Object) -> Option<Lifetime> {
-        let own = self.version();
-        if self.properties.data_type.is_none() || own.is_tombstone() {
-            return None;
-        }
-        let (wall_ms, expires_at_ms) = (own.written_at_ms, own.expires_at_ms);
-        Some(match Lifetime::of(object.live(wall_ms)) {
-            Some(life) if self.names_expiry && own.is_live(wall_ms) => Lifetime {
-                expires_at_ms,
-                ..life
-            },
-            Some(life) if self.renews() => {
-                expires_at_ms.map_or(life, |at_ms| life.extended_to(at_ms))
-            }
-            Some(life) => life,
-            None => Lifetime {
-                since_ms: wall_ms,
-                expires_at_ms,
-            },
-        })
-    }
-
-    /// Whether the bucket's time to live starts again with this put.
-    fn renews(&self) -> bool {
-        !self.names_expiry && self.write.request.ttl != Ttl::Kept && !self.properties.keeps_expiry
-    }
-
-    /// The client's version, as it is stored or merged.
-    fn own_version(&self) -> Version {
-        let mut version = self.version().clone();
-        if let Some(life) = self.lifetime {
-            version.expires_at_ms = life.expires_at_ms;
-            version.trail = Trail::since(life.since_ms).shared();
-        }
-        version
+    fn base(&self) -> &Object {
+        self.base.as_ref().expect("the key has been read")
     }
 
     fn check_state(&mut self) -> PutStep {
@@ -547,6 +504,11 @@ impl Preparation {
         Ok(())
     }
 
+    fn enforce(&mut self, error: PutError) -> Result<(), PutError> {
+        self.warning = Some(enforce(error, self.properties.validator_mode)?);
+        Ok(())
+    }
+
     /// The replicas are read before the key's turn, so that a slow one holds up no other write. What the writes ahead in the
     /// queue store meanwhile is in the local copy.
     fn read(&mut self) -> PutStep {
@@ -558,6 +520,7 @@ impl Preparation {
         } else if terms.condition.is_some() {
             ReadPurpose::Condition
         } else if is_blind
+            || self.context.clock().count() > ACTORS_RETIRE_FROM
             || self.is_reviewed()
             || self.properties.data_type.is_some()
             || !terms.request_id.is_empty()
@@ -624,14 +587,25 @@ impl Preparation {
             return self.keep_siblings("the bucket has no resolver");
         };
         if self.properties.data_type.is_some()
-            && self.properties.parses_puts
             && self.write.origin.is_client()
-            && let Some(why) = incompatibility(&answer)
+            && let Some(why) = incompatibility(&answer, self.properties.has_documents())
         {
             let key = self.write.request.key.clone();
             let question = merge.question_of_stored(key, binding.clone());
             self.phase = Phase::MergingStored(why);
             return PutStep::Ask(Box::new(question));
+        }
+        // In a typed bucket this is no conflict, because no context would help.
+        if self.is_judged_last()
+            && self.properties.guards_outcomes()
+            && self.properties.data_type.is_some()
+            && let Answer::Failed(failure) = &answer
+        {
+            return self.fail(if failure.is_too_large() {
+                overfull("its state would exceed the value limit")
+            } else {
+                type_failure(failure)
+            });
         }
         match merge.by_resolver(answer, binding, self.properties.value_bytes_max) {
             Ok((store, fuel)) => self.check_merged(store, fuel),
@@ -641,7 +615,8 @@ impl Preparation {
 
     fn check_merged(&mut self, store: PendingWrite, fuel: u64) -> PutStep {
         // The view that a typed put was judged by is that of this merge.
-        let is_judged = self.is_reviewed() && self.properties.sees_views();
+        let is_judged =
+            self.is_judged_last() || (self.is_reviewed() && self.properties.sees_views());
         let review = Review::of_merge(&self.write.request.key, &store.version, &self.properties);
         match review.filter(|_| !is_judged && !store.version.is_tombstone()) {
             Some(review) => self.review_merged(review, Box::new(store), fuel),
@@ -677,22 +652,60 @@ impl Preparation {
     /// Stores the client's version, with its own context unless another is given.
     fn store_plain(&mut self, context: Option<Context>) -> PutStep {
         let context = context.unwrap_or_else(|| self.context.clone());
-        self.store(PendingWrite::new(context, self.own_version()))
+        let store = PendingWrite::new(context, self.own_version());
+        if !self.is_judged_last() {
+            return self.fit(store);
+        }
+        let wall_ms = self.version().written_at_ms;
+        match check_single(&store, &self.resolved, self.base(), wall_ms)
+            .map_err(|error| self.enforce(error))
+        {
+            Ok(()) => self.judge(store),
+            Err(Ok(())) => self.fit(store),
+            Err(Err(error)) => self.fail(error),
+        }
     }
 
     fn store_merged(&mut self, store: PendingWrite, fuel: u64) -> PutStep {
         let by = store.merge.as_ref().and_then(|merge| merge.merged_by);
         self.resolved = Resolved::Merged { by, fuel };
-        self.store(store)
+        if self.is_judged_last() {
+            self.judge(store)
+        } else {
+            self.store(store)
+        }
+    }
+
+    /// Shows the validator the one value that the key will have.
+    fn judge(&mut self, mut store: PendingWrite) -> PutStep {
+        if self.properties.guards_outcomes() && !store.version.is_tombstone() {
+            // A slower clock would still show what has just expired.
+            store.context.join(&self.base().context());
+        }
+        let written_at_ms = self.version().written_at_ms;
+        let live = canonical_siblings(self.base(), written_at_ms);
+        let next = Version {
+            written_at_ms,
+            ..store.version.clone()
+        };
+        let review = Review::of_client(&self.write.request, next, &live, &self.properties);
+        self.ask_judge(review.expect("the bucket has a validator"), Box::new(store))
+    }
+
+    fn ask_judge(&mut self, review: Box<Review>, store: Box<PendingWrite>) -> PutStep {
+        let question = review.question();
+        self.phase = Phase::Judging(review, store);
+        PutStep::Ask(question)
     }
 
     fn store(&mut self, mut store: PendingWrite) -> PutStep {
         debug_assert!(
-            self.lifetime.is_none_or(|life| {
+            self.lifetime().is_none_or(|life| {
                 store.version.is_tombstone() || store.version.expires_at_ms == life.expires_at_ms
             }),
             "a typed key has one expiry, whatever a put is merged with"
         );
+        self.base = None;
         store.keeps_expired = self.properties.data_type.is_some();
         store.requests.extend(self.write.request.tag());
         self.phase = Phase::Done;

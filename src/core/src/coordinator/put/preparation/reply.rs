@@ -1,0 +1,86 @@
+//! What the client of a stored put or delete is told.
+//!
+//! Invariant: its context covers nothing that the client has not seen or written.
+
+use super::{Phase, Preparation};
+use crate::causality::context::Context;
+use crate::causality::version::Version;
+use crate::coordinator::put::replication::Acknowledgements;
+use crate::coordinator::request::{PutReply, Resolved};
+use crate::coordinator::warning::Warning;
+use crate::replica::store::Coordinated;
+use bytes::Bytes;
+
+impl Preparation {
+    /// How the stored value came about.
+    pub fn resolved(&self) -> &Resolved {
+        &self.resolved
+    }
+
+    /// The warnings for storing this version with so many live siblings.
+    pub fn warnings(&self, stored: &Version, siblings: usize) -> Vec<Warning> {
+        let value_bytes = stored.bytes().map_or(0, Bytes::len);
+        let mut warnings = Warning::of(&self.properties, value_bytes, siblings);
+        warnings.extend(self.warning.clone());
+        warnings
+    }
+
+    pub fn reply(&self, stored: &Coordinated, acks: Acknowledgements) -> PutReply {
+        let Coordinated { dot, object, .. } = stored;
+        let siblings = self
+            .properties
+            .with_expiry(object)
+            .live(self.version().written_at_ms)
+            .count();
+        let merged = match &self.resolved {
+            Resolved::Merged { .. } => object.version(*dot).cloned(),
+            Resolved::Single | Resolved::Siblings { .. } => None,
+        };
+        let mut context = self.seen(stored);
+        context.fastest = Some(self.me.clone());
+        context.saw_no_value = false;
+        // Only a get clears it: covering this write does not cover the one that was omitted before.
+        context.omits_own_write = self.context.omits_own_write
+            || (self.properties.ancestors > 0 && context.count_of(dot.actor) < dot.counter);
+        PutReply {
+            dot: *dot,
+            context,
+            siblings,
+            warnings: self.warnings(merged.as_ref().unwrap_or(self.version()), siblings),
+            merged,
+            view: None,
+            changed: None,
+            is_replayed: self.phase == Phase::Replayed,
+            resolved: self.resolved.clone(),
+            replicas_answered: acks.replicas,
+            primaries_answered: acks.primaries,
+            durable_answered: acks.durable,
+            zones: acks.zones.to_vec(),
+            coordinator: self.me.clone(),
+        }
+    }
+
+    /// What the client has now seen: what it had seen before, and its own write where a clock can say so.
+    ///
+    /// Excludes the remaining siblings and the inputs of a merge: a client that builds its next value on its last one, without
+    /// looking at the reply, would drop them with the next put.
+    fn seen(&self, stored: &Coordinated) -> Context {
+        let Coordinated { dot, object, .. } = stored;
+        let mut context = self.context.clone();
+        // A replayed write may have been merged or replaced since.
+        let own = object.version(*dot);
+        if stored.replaced.is_some() || own.is_some_and(|own| own.merged_by.is_some()) {
+            return context;
+        }
+        let is_unseen = |(other, version): (_, &Version)| other != *dot && !version.is_tombstone();
+        if own.is_some() && !object.versions().any(is_unseen) {
+            return object.context();
+        }
+        let has_replaced_all =
+            self.write.request.terms.condition.is_some() && self.properties.data_type.is_none();
+        if has_replaced_all || context.count_of(dot.actor).checked_add(1) == Some(dot.counter) {
+            context.join(&Context::from_clock([(dot.actor, dot.counter)].into_iter()));
+        }
+        context
+    }
+}

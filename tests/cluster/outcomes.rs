@@ -1,0 +1,302 @@
+//! Validators that judge what a write does (`docs/validators.md`).
+
+use super::access::callers::{Kind, SecuredNode};
+use super::harness::{Harness, putting, rejoin_binary};
+use super::http_client::{Http, Reply};
+use super::scripts::{PATIENT, push};
+use super::typed_answers::Key;
+use bytes::Bytes;
+use futures_util::future::join_all;
+use rejoin_server::config::StorageEngine;
+use rejoin_wire::proto::v1 as proto;
+use serde_json::json;
+
+const SEATS: &str = r#"export const validates = "outcomes";
+export function validate(next) {
+  if (next?.length > 3) throw new Error("at most three seats");
+}"#;
+const POSTS: &str = r#"export const validates = "outcomes";
+export function validate(next, { previous, caller, action, expiresAt, now, contentType, metadata }) {
+  while (next?.spins);
+  if (metadata.tell) throw new Error(`saw ${expiresAt - now} ${contentType} ${metadata.tell}`);
+  if (action === "merge" || action === "check" || (previous ?? next)?.owner === caller) return;
+  if (!previous || next?.owner !== previous.owner) throw new Error("only the owner");
+}"#;
+const FIRST: &str = r#"export const examples = [["a"], ["b"]];
+export const merge = (a, b) => (JSON.stringify(a) < JSON.stringify(b) ? a : b);"#;
+const WALL: &str = "--validator-limit wall=2s";
+
+/// A node on which the admin plays Anna, and the writer Bert.
+struct Forum(SecuredNode);
+
+impl Forum {
+    async fn open(bucket: &str) -> Self {
+        let secured = SecuredNode::open(&[]).await;
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::write(folder.path().join("posts.js"), POSTS).unwrap();
+        for line in [
+            "plugin push posts.js".to_owned(),
+            format!("bucket create mine --n 1 --validator posts {WALL} {bucket}"),
+        ] {
+            let mut command = tokio::process::Command::new(rejoin_binary());
+            command
+                .args(line.split_whitespace())
+                .args(["--server", &secured.url()]);
+            command
+                .env("REJOIN_TOKEN", secured.token(Kind::Admin))
+                .current_dir(&folder);
+            let output = command.output().await.unwrap();
+            assert!(output.status.success(), "{output:?}");
+        }
+        Self(secured)
+    }
+
+    async fn send(
+        &self,
+        kind: Kind,
+        method: &str,
+        query: &str,
+        headers: &[(&str, &str)],
+        body: impl Into<Bytes>,
+    ) -> Reply {
+        let token = self.0.header(kind).unwrap();
+        let headers = [
+            headers,
+            &[("authorization", &token), ("rejoin-timeout", "10s")],
+        ]
+        .concat();
+        Http::at(self.0.url())
+            .send(
+                &format!("{method} /v1/buckets/mine/keys/k?{query}"),
+                &headers,
+                body,
+            )
+            .await
+    }
+
+    async fn get(&self, query: &str) -> Reply {
+        self.send(Kind::Reader, "GET", query, &[], "").await
+    }
+
+    async fn replace(&self, kind: Kind, query: &str, value: impl Into<Bytes>) -> Reply {
+        let read = self.get("").await;
+        self.send(
+            kind,
+            "PUT",
+            query,
+            &[("rejoin-context", read.header("rejoin-context"))],
+            value,
+        )
+        .await
+    }
+}
+
+#[track_caller]
+fn assert_refused(reply: &Reply, why: &str) {
+    assert!(
+        reply.status >= 400 && String::from_utf8_lossy(&reply.body).contains(why),
+        "{reply:?}"
+    );
+}
+
+#[tokio::test]
+async fn like_can_neither_end_a_post_nor_bring_a_state_of_its_own() {
+    let forum = Forum::open(&format!("--type lww-map {PATIENT}")).await;
+    let like = async |kind, query| {
+        forum
+            .send(kind, "PATCH", query, &[], r#"{"increment":{"likes":1}}"#)
+            .await
+    };
+    let created = forum
+        .send(
+            Kind::Admin,
+            "PATCH",
+            "",
+            &[],
+            r#"{"set":{"owner":"admin"}}"#,
+        )
+        .await;
+    assert_eq!(created.status, 200, "{created:?}");
+    assert_refused(&like(Kind::Writer, "ttl=1ms").await, "counts as a delete");
+    like(Kind::Writer, "").await;
+    like(Kind::Admin, "ttl=1h").await;
+    like(Kind::Writer, "ttl=2h").await;
+    assert_refused(&like(Kind::Writer, "ttl=1h").await, "only the owner");
+    assert_eq!(
+        forum.get("").await.json(),
+        json!({"owner": "admin", "likes": 3})
+    );
+
+    let state = forum.get("raw=true").await.body;
+    assert_refused(
+        &forum
+            .send(Kind::Writer, "PUT", "", &[], state.clone())
+            .await,
+        "raw-state",
+    );
+    assert_eq!(
+        forum.send(Kind::Admin, "PUT", "", &[], state).await.status,
+        200
+    );
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn document_has_one_owner_and_bad_input_costs_only_its_sender() {
+    let forum = Forum::open("").await;
+    let [annas, berts] = [r#"{"owner":"admin"}"#, r#"{"owner":"writer"}"#];
+    assert_eq!(
+        forum.send(Kind::Admin, "PUT", "", &[], annas).await.status,
+        200
+    );
+    assert_refused(
+        &forum.replace(Kind::Writer, "ttl=1ms", annas).await,
+        "counts as a delete",
+    );
+    forum
+        .send(Kind::Admin, "PUT", "", &[], berts)
+        .await
+        .is_problem(409, "WRITE_CONFLICT");
+    let headers = [
+        ("if-match", "*"),
+        ("content-type", "text/x-post"),
+        ("rejoin-metadata", "tell=me"),
+    ];
+    assert_refused(
+        &forum
+            .send(Kind::Admin, "PUT", "ttl=5s", &headers, annas)
+            .await,
+        "saw 5000 text/x-post me",
+    );
+    assert_eq!(forum.replace(Kind::Admin, "", berts).await.status, 200);
+
+    for code in ["R00"; 5].into_iter().chain(["R010"]) {
+        assert_refused(
+            &forum.replace(Kind::Admin, "", r#"{"spins":true}"#).await,
+            code,
+        );
+    }
+    assert_eq!(forum.replace(Kind::Writer, "", berts).await.status, 200);
+    assert_eq!(
+        forum.send(Kind::Writer, "DELETE", "", &[], "").await.status,
+        200
+    );
+    assert_eq!(forum.get("").await.status, 404);
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn three_seats_stay_three_whichever_node_is_asked() {
+    let harness = Harness::of(3).await;
+    push(&harness, "seats.js", SEATS).await;
+    for (bucket, policy, taken) in [
+        ("merged", "--resolver grow-only-set", 3),
+        (
+            "unmerged",
+            "--resolver grow-only-set --merge-on-put false",
+            1,
+        ),
+    ] {
+        harness
+            .edit(&format!(
+                "bucket create {bucket} {policy} {PATIENT} --validator seats {WALL}"
+            ))
+            .await;
+        let nodes = harness.nodes().await;
+        let puts = (0..9).map(|seat| {
+            nodes[seat % 3].try_put(proto::PutRequest {
+                w: Some(1),
+                dw: Some(0),
+                ..putting(bucket, "k", &format!("[\"{seat}\"]"))
+            })
+        });
+        let replies = Vec::from_iter(join_all(puts).await.into_iter().flatten());
+        assert_eq!(replies.len(), taken);
+        assert!(
+            replies.iter().all(|reply| reply.durable_answered >= 2),
+            "{replies:?}"
+        );
+        let seats = Key::at(&harness, 0, bucket).get().await.json();
+        assert_eq!(seats.as_array().map(Vec::len), Some(taken));
+    }
+
+    // Siblings from before the rule.
+    harness.edit("bucket create old").await;
+    let key = Key::at(&harness, 0, "old");
+    let first = key.send("PUT", "", &[], r#"["a","b"]"#).await;
+    key.send("PUT", "", &[], r#"["c","d"]"#).await;
+    harness
+        .edit(&format!("bucket set old --validator seats {WALL}"))
+        .await;
+    let context = [("rejoin-context", first.header("rejoin-context"))];
+    key.send("DELETE", "", &context, "")
+        .await
+        .is_problem(409, "WRITE_CONFLICT");
+    let error = harness
+        .run(0, "inbox resolve old k --plugin grow-only-set --dry-run")
+        .await
+        .unwrap_err();
+    assert!(error.contains("at most three seats"), "{error}");
+
+    push(&harness, "first.js", FIRST).await;
+    harness
+        .edit(&format!(
+            "bucket create lossy --resolver first {PATIENT} --validator seats {WALL}"
+        ))
+        .await;
+    for seats in [r#"["a","b"]"#, r#"["c","d"]"#] {
+        harness
+            .run(0, &format!("put lossy k {seats}"))
+            .await
+            .unwrap();
+    }
+    harness.edit("plugin activate lossy grow-only-set").await;
+    let output = harness
+        .command(0, "plugin unmerge lossy --dry-run")
+        .output()
+        .await
+        .unwrap();
+    assert!(
+        !output.status.success() && format!("{output:?}").contains("at most three seats"),
+        "{output:?}"
+    );
+    harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn large_post_does_not_pay_for_a_value_that_would_lock_its_owner_out() {
+    let forum = Forum::open("").await;
+    let post = format!(r#"{{"owner":"admin","text":"{}"}}"#, "x".repeat(20_000));
+    assert_eq!(
+        forum.send(Kind::Admin, "PUT", "", &[], post).await.status,
+        200
+    );
+    let costly = format!(
+        r#"{{"owner":"admin","likes":[{}]}}"#,
+        ["9e-323"; 2_000].join(",")
+    );
+    assert_refused(
+        &forum.replace(Kind::Writer, "", costly).await,
+        "VALIDATOR_FAILED",
+    );
+    assert_eq!(
+        forum.send(Kind::Admin, "DELETE", "", &[], "").await.status,
+        200
+    );
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn level_waits_for_the_cluster_version() {
+    let harness =
+        Harness::with_settings(StorageEngine::Sled, 1, 0, &[("REJOIN_PROTOCOL_MAX", "8")]).await;
+    let file = harness.folder().join("seats.js");
+    std::fs::write(&file, SEATS).unwrap();
+    let error = harness
+        .run(0, &format!("plugin push {}", file.display()))
+        .await
+        .unwrap_err();
+    assert!(error.contains("a validator of outcomes"), "{error}");
+    harness.end().await;
+}
