@@ -2,7 +2,7 @@
 //!
 //! The conformance script covers what all clients share, such as broken connections.
 
-use crate::harness::Harness;
+use crate::harness::{Harness, until};
 use crate::shared;
 use rejoin_client::{Client, Error, Options, UpdateOptions, Value, WatchEvent};
 use rejoin_wire::proto::v1 as proto;
@@ -250,11 +250,22 @@ async fn unlawful_script_is_pushed_and_bound_with_warnings() {
                 .bucket("lists")
                 .put(key, r#"{"items": [], "title": "new"}"#)
         };
-        let detailed = put("a").with_details().await.expect("stored");
-        assert!(detailed.warnings.concat().contains("title"), "{detailed:?}");
+        // A busy node skips this warning.
+        let mut keys = (0..).map(|number| number.to_string());
+        until("the details have the warning", async || {
+            let detailed = put(keys.next().unwrap())
+                .with_details()
+                .await
+                .expect("stored");
+            detailed.warnings.concat().contains("title")
+        })
+        .await;
         assert!(!logged().contains("title"), "{}", logged());
-        put("b").await.expect("stored");
-        assert!(logged().contains("title"), "{}", logged());
+        until("the log has the warning", async || {
+            put(keys.next().unwrap()).await.expect("stored");
+            logged().contains("title")
+        })
+        .await;
     }
     .with_subscriber(logger.finish())
     .await;

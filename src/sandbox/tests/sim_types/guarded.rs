@@ -259,3 +259,9 @@ fn gets_show_nothing_that_a_rule_forbids_in_fresh_seeds() {
         })
     });
 }
+
+#[test]
+fn forced_delete_waits_for_as_many_primaries_as_its_bucket() {
+    let (setting, moves) = draw(64_001_943);
+    assert_eq!(play(&setting, &moves).judge().err(), None);
+}

@@ -18,7 +18,7 @@ use crate::replica::layout::ReplicaRole;
 /// Where a validator guards outcomes, drops the options of a client that ask for less than the bucket does. With them, a write could
 /// miss an acknowledged one, or be missed by the next.
 pub fn uphold_bucket(cx: &ShardContext, request: &mut PutRequest) {
-    if request.terms.caller.is_none() || request.terms.is_forced {
+    if request.terms.caller.is_none() {
         return;
     }
     let Some(bucket) = cx
