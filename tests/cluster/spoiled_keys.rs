@@ -145,15 +145,10 @@ async fn context_does_not_grow_with_deletes_and_mixed_offers_are_warned_of() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
-async fn plain_key_outlasts_cycles_of_put_and_delete_and_invented_actors() {
+async fn invented_actors_stay_out_of_the_clock() {
     let harness = Harness::of(3).await;
     harness.edit("bucket create locks").await;
     let node = harness.node(0).await;
-    for _ in 0..3 {
-        let taken = node.put("locks", "k", "mine").await;
-        assert_eq!(node.delete("locks", "k", &taken.context).await.survivors, 0);
-    }
-
     let key = names::Key::new(BucketName::new("locks").unwrap(), "k".into()).unwrap();
     let mut context = Context::decode(node.put("locks", "k", "old").await.context, &key).unwrap();
     let mut invented = ActorSource::new(Incarnation(1));

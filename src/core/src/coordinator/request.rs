@@ -286,7 +286,7 @@ pub struct GetReply {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PutReply {
     pub dot: Dot,
-    /// Covers what the client had seen, and this write if there is no other value or it follows what the client had seen. Never a
+    /// Covers what the client had seen, and this write if it is the only version or follows what the client had seen. Never a
     /// sibling that the client was not shown, nor what a merge took in.
     pub context: Context,
     /// The number of the key's live versions at the coordinator.

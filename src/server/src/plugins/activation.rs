@@ -192,6 +192,7 @@ pub async fn rollback_role(
     host: &PluginHost,
     request: proto::RollbackRoleRequest,
 ) -> Result<proto::RollbackResponse, Status> {
+    known_bucket(&host.node, &request.bucket)?;
     let role = match request.role() {
         proto::PluginRole::Resolver => BindingRole::Resolver,
         proto::PluginRole::Validator => BindingRole::Validator,

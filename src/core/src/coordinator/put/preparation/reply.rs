@@ -72,8 +72,7 @@ impl Preparation {
         if stored.replaced.is_some() || own.is_some_and(|own| own.merged_by.is_some()) {
             return context;
         }
-        let is_unseen = |(other, version): (_, &Version)| other != *dot && !version.is_tombstone();
-        if own.is_some() && !object.versions().any(is_unseen) {
+        if own.is_some() && object.versions().count() == 1 {
             return object.context();
         }
         let has_replaced_all =
