@@ -46,10 +46,14 @@ impl Combinations {
             .into_iter()
             .enumerate()
         {
-            let (name, combination) = (
+            let (name, mut combination) = (
                 format!("combined-{index}"),
                 Combination::draw(plugin, quorums(&like), &mut rng),
             );
+            if plugin == Plugin::Yjs {
+                // A node binds no validator of JSON to binary documents.
+                combination.features.remove(&Feature::Validator);
+            }
             node.create(&name, properties(&combination, &like)).await;
             buckets.push((name, combination));
         }
