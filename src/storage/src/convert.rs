@@ -131,6 +131,9 @@ pub(crate) fn copy_verified(
         damaged => return Err(ConvertError::Damaged(damaged)),
     }
     let mut copy = AnyEngine::open(scratch, engine, options)?;
+    // The copy's witness replaces the original's, and decides whether a node may start without its database.
+    let redundancy = original.guard().witness().redundancy();
+    copy.guard().witness().set_redundancy(redundancy);
     if original.guard().is_marked_compressed() {
         copy.guard().start_compressing()?;
     }
@@ -353,6 +356,21 @@ mod tests {
         holds_all_on_redb(folder.path());
         let again = convert(folder.path(), EngineName::Redb, &options(), drop);
         assert!(matches!(again, Err(ConvertError::Already(_))));
+    }
+
+    #[test]
+    fn only_copy_that_is_lost_right_after_a_conversion_is_refused() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let data = folder.path();
+        let original = SledStorage::open(data, options()).expect("it opens");
+        original
+            .storage
+            .set_redundancy(witness::Redundancy::OnlyCopy);
+        drop(original);
+        convert(data, EngineName::Redb, &options(), drop).expect("converted");
+        fs::remove_dir_all(data.join("redb")).expect("removed");
+        let opened = RedbStorage::open(data, options());
+        assert!(matches!(opened, Err(OpenError::OnlyCopy { .. })));
     }
 
     #[test]

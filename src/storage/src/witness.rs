@@ -131,6 +131,10 @@ impl Witness {
         self.lock().record.syncs
     }
 
+    pub fn redundancy(&self) -> Redundancy {
+        self.lock().record.redundancy
+    }
+
     /// Records that the sync with this number has completed.
     pub fn advance(&self, syncs: u64) {
         let mut state = self.lock();
