@@ -1,8 +1,9 @@
-/* Preload this library to give a process a slow disk that serves any number of reads at once.
+/* Preload this library to give a process a slow or faulty disk that serves any number of reads at once.
  *
- * SLOW_DISK names a file with three 64-bit numbers, which all processes share. See `struct disk`.
+ * SLOW_DISK names a file with up to seven 64-bit numbers, which all processes share. See `struct disk`.
  */
 #define _GNU_SOURCE
+#include <errno.h>
 #include <fcntl.h>
 #include <stdatomic.h>
 #include <stdint.h>
@@ -18,6 +19,13 @@ struct disk {
     _Atomic uint64_t delay_ms;
     _Atomic uint64_t reads;
     _Atomic uint64_t waiting;
+    /* Like `delay_ms`, for syncs. */
+    _Atomic uint64_t sync_delay_ms;
+    /* Unless 0, reads fail with EIO. */
+    _Atomic uint64_t fails_reads;
+    /* Unless 0, only this process is affected. */
+    _Atomic uint64_t process;
+    _Atomic uint64_t syncs;
 };
 
 static struct disk unshared;
@@ -33,6 +41,11 @@ __attribute__((constructor)) static void share(void) {
     }
 }
 
+static int is_spared(void) {
+    uint64_t process = disk->process;
+    return process != 0 && process != (uint64_t)getpid();
+}
+
 /* Rejoin's committing thread never hangs, because that would end the node. */
 static int hangs(void) {
     char thread[16];
@@ -40,7 +53,14 @@ static int hangs(void) {
 }
 
 ssize_t pread64(int file, void *buffer, size_t bytes, off64_t offset) {
+    if (is_spared()) {
+        return syscall(SYS_pread64, file, buffer, bytes, offset);
+    }
     disk->reads++;
+    if (disk->fails_reads) {
+        errno = EIO;
+        return -1;
+    }
     disk->waiting++;
     while (hangs()) {
         usleep(50000);
@@ -55,4 +75,28 @@ ssize_t pread64(int file, void *buffer, size_t bytes, off64_t offset) {
 
 ssize_t pread(int file, void *buffer, size_t bytes, off_t offset) {
     return pread64(file, buffer, bytes, offset);
+}
+
+static void delay_sync(void) {
+    if (is_spared()) {
+        return;
+    }
+    disk->syncs++;
+    uint64_t delay_ms;
+    while ((delay_ms = disk->sync_delay_ms) == UINT64_MAX) {
+        usleep(50000);
+    }
+    if (delay_ms > 0) {
+        usleep(delay_ms * 1000);
+    }
+}
+
+int fsync(int file) {
+    delay_sync();
+    return syscall(SYS_fsync, file);
+}
+
+int fdatasync(int file) {
+    delay_sync();
+    return syscall(SYS_fdatasync, file);
 }

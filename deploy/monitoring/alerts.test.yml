@@ -201,6 +201,20 @@ tests:
           - {labels: '{alertname="RejoinPartitionsLost"}', value: 1}
           - {labels: '{alertname="RejoinPolicyHeld"}', value: 1}
 
+  - name: one node is slow for a moment, and the reads of another keep failing
+    interval: 1m
+    input_series:
+      - {series: 'rejoin_ailments{job="rejoin",instance="n1",ailment="slow_syncs"}', values: 0x6 1x2 0x20}
+      - {series: 'rejoin_ailments{job="rejoin",instance="n2",ailment="failing_reads"}', values: 0x9 1x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 9m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{alertname="RejoinNodeSick"}', value: 1}
+
   - name: one refill stalls, one fetches keys, one finishes empty partitions, and one is done
     interval: 1m
     input_series:

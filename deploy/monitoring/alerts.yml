@@ -44,6 +44,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has restarted {{ $value }} times in 30 minutes"
           description: "The last line that each process logged says why it ended."
+      - alert: RejoinNodeSick
+        expr: rejoin_ailments > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is up, but cannot do all of its work: {{ $labels.ailment }}"
+          description: "`rejoin cluster status` says what waits for it, and what to do."
       - alert: RejoinPolicyHeld
         expr: max by (job) (rejoin_policy_holds) > 0
         for: 1m

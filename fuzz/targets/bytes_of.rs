@@ -308,7 +308,10 @@ pub fn messages() -> Vec<Message> {
             standing: Standing::GaveAway,
         },
         Message::Ping { request_id },
-        Message::Pong { request_id },
+        Message::Pong {
+            request_id,
+            health: Default::default(),
+        },
     ];
     messages.extend(asks().into_iter().map(|ask| Message::Repair {
         request_id,

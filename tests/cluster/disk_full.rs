@@ -6,6 +6,8 @@
 //! Invariant: the file systems are gone when a test is over, also when it fails.
 #![cfg(target_os = "linux")]
 
+mod moves;
+
 use crate::harness::{Node, converged, error_info, getting, putting, rejoin_binary, texts, until};
 use crate::metrics::ask;
 use rand::distr::{Alphanumeric, SampleString as _};
@@ -27,18 +29,18 @@ use tonic::Code;
 
 const DISK_MIB: u64 = 160;
 /// Too little for values, enough for all else that these tests do.
-const SCARCE_BYTES: u64 = (FULL_BYTES + CRITICAL_BYTES) / 2;
+pub const SCARCE_BYTES: u64 = (FULL_BYTES + CRITICAL_BYTES) / 2;
 /// Too little for anything.
-const SPENT_BYTES: u64 = CRITICAL_BYTES / 2;
+pub const SPENT_BYTES: u64 = CRITICAL_BYTES / 2;
 const WAITS: &str = "this node will restart automatically";
 const STARTS_OVER: &str = ": restarting";
 const ENGINES: [StorageEngine; 2] = [StorageEngine::Sled, StorageEngine::Redb];
 
 /// A file system in memory.
-struct Disk(PathBuf);
+pub struct Disk(PathBuf);
 
 impl Disk {
-    fn mount(folder: &Path) -> Self {
+    pub fn mount(folder: &Path) -> Self {
         std::fs::create_dir_all(folder).expect("a folder");
         let size = format!("size={DISK_MIB}m,mode=700");
         let mut mount = Command::new("mount");
@@ -61,7 +63,7 @@ impl Disk {
     }
 
     /// Leaves so many bytes at once, as far as there are more.
-    fn leave(&self, left: u64) {
+    pub fn leave(&self, left: u64) {
         let mut options = OpenOptions::new();
         let mut file = options
             .append(true)
@@ -77,7 +79,7 @@ impl Disk {
         while left == 0 && file.write(&[1; 4096]).is_ok() {}
     }
 
-    fn empty(&self) {
+    pub fn empty(&self) {
         let _ = std::fs::remove_file(self.ballast());
         self.resize(DISK_MIB << 20);
     }
@@ -220,7 +222,7 @@ async fn put(node: &Node, key: &str) -> Result<proto::PutResponse, tonic::Status
     node.try_put(putting("notes", key, "value")).await
 }
 
-async fn try_delete(node: &Node, key: &str) -> Result<(), tonic::Status> {
+pub async fn try_delete(node: &Node, key: &str) -> Result<(), tonic::Status> {
     let asked = proto::DeleteRequest {
         bucket: "notes".to_owned(),
         key: key.to_owned().into(),
@@ -394,7 +396,7 @@ async fn below_the_critical_mark_a_node_writes_nothing_whatever_the_others_repai
 }
 
 /// Text that compression shrinks by only a quarter.
-fn noise(bytes: usize) -> String {
+pub fn noise(bytes: usize) -> String {
     Alphanumeric.sample_string(&mut rand::rng(), bytes)
 }
 

@@ -1,12 +1,11 @@
 //! While reads of its disk hang, a node has many of them under way, serves the keys in its cache, and says that it is stuck.
 
+use super::faulty_disk::{FaultyDisk, Field, HUNG};
 use super::harness::{Harness, getting, putting, texts, until};
 use super::probes::{address, says};
 use futures_util::future::join_all;
 use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
-use std::os::unix::fs::FileExt as _;
-use std::process::Command;
 
 /// However small its cache, sled keeps 256 pages of about ten keys each.
 const KEYS: usize = 8_000;
@@ -19,25 +18,11 @@ fn value(number: usize) -> String {
 }
 
 async fn cached_key_is_served_beside_reads_that_hang(engine: StorageEngine) -> anyhow::Result<()> {
-    let folder = tempfile::tempdir()?;
-    let library = folder.path().join("slow.so");
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/slow_disk.c");
-    assert!(
-        Command::new("cc")
-            .args(["-shared", "-fPIC", source, "-o"])
-            .arg(&library)
-            .status()?
-            .success()
-    );
-    let control = tempfile::NamedTempFile::new()?;
-    let disk = control.as_file();
-    disk.set_len(24)?;
-    let settings = [
-        ("LD_PRELOAD", &*library.to_string_lossy()),
-        ("SLOW_DISK", &*control.path().to_string_lossy()),
+    let disk = FaultyDisk::build();
+    let settings = disk.settings(&[
         ("REJOIN_CACHE_BYTES", "1MiB"),
         ("REJOIN_SYNC_TIMEOUT", "10s"),
-    ];
+    ]);
     let harness = Harness::with_settings(engine, 1, 0, &settings).await;
     let node = harness.node(0).await;
     let properties = proto::Properties {
@@ -58,7 +43,7 @@ async fn cached_key_is_served_beside_reads_that_hang(engine: StorageEngine) -> a
     node.try_put(putting("notes", "hot", "milk")).await?;
     node.try_get(getting("notes", "hot")).await?; // A second use protects it from eviction.
 
-    disk.write_all_at(&u64::MAX.to_ne_bytes(), 0)?;
+    disk.strike(harness.process(0), Field::ReadDelayMs, HUNG);
     let cold = (0..56).map(async |number: usize| {
         until("a cold key is read", async || {
             let found = node.try_get(getting("notes", &number.to_string())).await;
@@ -68,8 +53,7 @@ async fn cached_key_is_served_beside_reads_that_hang(engine: StorageEngine) -> a
     });
     let beside = async {
         until("eight reads wait at once", async || {
-            let mut waiting = [0; 8];
-            disk.read_exact_at(&mut waiting, 16).is_ok() && u64::from_ne_bytes(waiting) >= 8
+            disk.get(Field::WaitingReads) >= 8
         })
         .await;
         assert_eq!(
@@ -77,7 +61,8 @@ async fn cached_key_is_served_beside_reads_that_hang(engine: StorageEngine) -> a
             ["milk"]
         );
         says(address(&harness), "/livez", "stuck").await;
-        anyhow::Ok(disk.write_all_at(&0u64.to_ne_bytes(), 0)?)
+        disk.heal();
+        anyhow::Ok(())
     };
     tokio::join!(join_all(cold), beside).1?;
     assert_eq!(node.counter("blocking_reads").await, 0);

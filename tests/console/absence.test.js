@@ -43,4 +43,9 @@ test("a_key_whose_owner_is_cut_off_may_exist", async (t) => {
   });
   const page = await open(t, `keys?bucket=b&key=${key}`, { expectedErrors: /status of 503/ });
   await see(page, "Not found, but the key may exist.");
+  for (const route of ["", "nodes"]) {
+    const status = await open(t, route);
+    await see(status, "n2 cannot be reached.");
+    await see(status, "rejoin cluster remove n2");
+  }
 });

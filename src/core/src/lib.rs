@@ -20,6 +20,7 @@ pub mod codec;
 pub mod collection;
 pub mod coordinator;
 pub mod escape;
+pub mod health;
 pub mod limits;
 pub mod machine;
 pub mod membership;

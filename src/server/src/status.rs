@@ -108,7 +108,9 @@ pub fn of_get(error: GetError) -> Status {
     let (code, reason) = match &error {
         GetError::NoSuchBucket(_) => (Code::NotFound, Reason::NoSuchBucket),
         GetError::Quorum(_) => (Code::InvalidArgument, Reason::BadQuorum),
-        GetError::TooFewReplicas { .. } => (Code::Unavailable, Reason::TooFewReplicas),
+        GetError::TooFewReplicas { .. } | GetError::Damaged(_) => {
+            (Code::Unavailable, Reason::TooFewReplicas)
+        }
         GetError::TooFewPrimaries { .. } => (Code::Unavailable, Reason::TooFewPrimaries),
         GetError::Deadline { .. } | GetError::NoAnswer => {
             (Code::DeadlineExceeded, Reason::Deadline)

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// A reading of an engine's counters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Health {
+pub struct EngineHealth {
     /// Items met whose checksum did not hold; each wants repair from the other replicas.
     pub corrupt_items: u64,
     /// Syncs that succeeded.
@@ -18,7 +18,7 @@ pub struct Health {
     pub stray_blobs: u64,
 }
 
-/// The counters behind a [`Health`].
+/// The counters behind a [`EngineHealth`].
 #[derive(Debug, Default)]
 pub struct EngineCounters {
     corrupt_items: AtomicU64,
@@ -54,8 +54,8 @@ impl EngineCounters {
     }
 
     /// The counters as they stand.
-    pub fn read(&self) -> Health {
-        Health {
+    pub fn read(&self) -> EngineHealth {
+        EngineHealth {
             corrupt_items: self.corrupt_items.load(Relaxed),
             syncs: self.syncs.load(Relaxed),
             stray_blobs: self.stray_blobs.load(Relaxed),

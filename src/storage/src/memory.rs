@@ -5,7 +5,7 @@
 //!
 //! Invariant: it holds the items that there are, each in bytes of its own, and nothing of those that were.
 
-use crate::health::{EngineCounters, Health};
+use crate::health::{EngineCounters, EngineHealth};
 use bytes::Bytes;
 use rejoin_core::owned_bytes::OwnedBytes;
 use rejoin_core::replica::storage::{
@@ -32,7 +32,7 @@ impl MemoryStorage {
     }
 
     /// The counters of this store.
-    pub fn health(&self) -> Health {
+    pub fn health(&self) -> EngineHealth {
         self.counters.read()
     }
 

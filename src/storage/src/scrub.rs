@@ -1,7 +1,7 @@
 //! What a scrub of some items has found: reading them all while the copies elsewhere are still good.
 //!
 //! An item that nobody reads may rot for years. The engines walk, check each envelope, and look each key up
-//! as a get does. Repairs nothing: a corrupt item is a missing one, and the other replicas have it.
+//! as a get does. Repairs nothing: the shards do that.
 //!
 //! Invariant: a walk that goes on from `next` passes over no item that was there all the time.
 
@@ -92,6 +92,17 @@ mod tests {
             .scan(Bytes::new()..Bytes::from("z"), 10)
             .expect("it scans");
         assert_eq!(Vec::from_iter(told.try_iter()), [KEY, KEY]);
+    }
+
+    #[test]
+    fn sled_scan_shows_a_damaged_record_and_skips_other_damaged_items() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let opened = SledStorage::open(folder.path(), options()).expect("it opens");
+        let record = Bytes::from_static(b"o\0\0\x05noteskey");
+        opened.storage.write_raw(KEY, GARBAGE);
+        opened.storage.write_raw(&record, GARBAGE);
+        let found = opened.storage.scan(Bytes::new()..Bytes::from("z"), 10);
+        assert_eq!(found, Ok(vec![(record, Bytes::new())]));
     }
 
     #[test]

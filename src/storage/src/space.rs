@@ -64,16 +64,24 @@ impl Space {
         })
     }
 
+    /// The bytes that can be written before values are refused, with about so many free inside the database.
+    pub fn spare(self, reusable: u64) -> u64 {
+        let reserve = u64::try_from(self.mark(FULL_BYTES, FULL_PER_MILLE)).unwrap_or(u64::MAX);
+        self.free.saturating_add(reusable).saturating_sub(reserve)
+    }
+
+    fn mark(self, bytes: u64, per_mille: u128) -> u128 {
+        (u128::from(self.total) * per_mille)
+            .div_ceil(1_000)
+            .max(bytes.into())
+    }
+
     /// What this much free space allows, with about so many bytes free inside the database.
     ///
     /// Those count in proportion to what is left of the reserve. So if the engine cannot use them and grows, values are refused
     /// again while there is still room to delete.
     pub fn watermark(self, reusable: u64) -> Watermark {
-        let mark = |bytes: u64, per_mille: u128| {
-            (u128::from(self.total) * per_mille)
-                .div_ceil(1_000)
-                .max(bytes.into())
-        };
+        let mark = |bytes, per_mille| self.mark(bytes, per_mille);
         let critical = mark(CRITICAL_BYTES, CRITICAL_PER_MILLE);
         let full = mark(FULL_BYTES, FULL_PER_MILLE);
         match u128::from(self.free) {

@@ -21,6 +21,8 @@ use tokio::time::Instant;
 
 /// Bytes that are carried at a time, and so the most that is late at a time.
 const CHUNK_BYTES: usize = 64 * 1024;
+/// Enough that bytes trickle over a narrow link, and few enough for the resolution of a timer.
+const NARROW_CHUNKS_PER_SECOND: usize = 20;
 /// Chunks on their way over a distant link; beyond that the sender waits, as for a full window.
 const IN_FLIGHT_MAX: usize = 1024;
 
@@ -52,6 +54,8 @@ pub enum Flow {
     /// Of so many chunks in a hundred, the packets are lost, as TCP shows it: they come after a retransmission, late and in
     /// order.
     Lossy(u32),
+    /// Each connection carries so many bytes a second.
+    Narrow(usize),
     /// Nothing passes, and nobody is told.
     Stalled,
 }
@@ -206,7 +210,7 @@ async fn pump(
     let mut is_open = true;
     loop {
         while let Some((_, bytes)) = in_flight.pop_front_if(|(due, _)| *due <= Instant::now()) {
-            pass(&mut flow).await;
+            pass(&mut flow, bytes.len()).await;
             if bytes.is_empty() {
                 return to.shutdown().await;
             }
@@ -214,8 +218,12 @@ async fn pump(
             carried.fetch_add(bytes.len() as u64, Relaxed);
         }
         let next_due = in_flight.front().map(|(due, _)| *due);
+        let chunk_bytes = match *flow.borrow() {
+            Flow::Narrow(rate) => (rate / NARROW_CHUNKS_PER_SECOND).clamp(1, CHUNK_BYTES),
+            _ => CHUNK_BYTES,
+        };
         let length = tokio::select! {
-            read = from.read(&mut chunk), if is_open && in_flight.len() < IN_FLIGHT_MAX => read?,
+            read = from.read(&mut chunk[..chunk_bytes]), if is_open && in_flight.len() < IN_FLIGHT_MAX => read?,
             () = tokio::time::sleep_until(next_due.unwrap_or_else(Instant::now)), if next_due.is_some() => continue,
         };
         is_open = length > 0;
@@ -228,13 +236,17 @@ async fn pump(
 }
 
 /// Waits until a chunk may pass.
-async fn pass(flow: &mut watch::Receiver<Flow>) {
+async fn pass(flow: &mut watch::Receiver<Flow>, bytes: usize) {
     loop {
         let now = *flow.borrow_and_update();
         match now {
             Flow::Free | Flow::Distant(_) => return,
             Flow::Late(delay) => return tokio::time::sleep(delay).await,
             Flow::Lossy(percent) => return tokio::time::sleep(retransmitted(percent)).await,
+            Flow::Narrow(rate) => {
+                let seconds = bytes as f64 / rate.max(1) as f64;
+                return tokio::time::sleep(Duration::from_secs_f64(seconds)).await;
+            }
             Flow::Stalled => {
                 if flow.changed().await.is_err() {
                     return; // The link is gone, and its connections with it.
@@ -311,6 +323,18 @@ mod tests {
         let began = std::time::Instant::now();
         assert!(passes(&mut far, &mut near, PATIENCE).await);
         assert!(began.elapsed() >= SHORT);
+    }
+
+    #[tokio::test]
+    async fn a_narrow_direction_carries_no_more_than_its_rate() {
+        let (link, mut near, mut far) = connected().await;
+        link.set_flow(Direction::Forth, Flow::Narrow(10_000));
+        let began = std::time::Instant::now();
+        near.write_all(&[7; 1_001]).await.unwrap();
+        let mut arrived = [0; 1_001];
+        far.read_exact(&mut arrived).await.unwrap();
+        assert_eq!(arrived, [7; 1_001]);
+        assert!(began.elapsed() >= Duration::from_millis(100));
     }
 
     #[test]

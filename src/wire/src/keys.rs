@@ -213,6 +213,7 @@ pub fn encode_listed(listed: &Listed) -> peer::ListReply {
     });
     peer::ListReply {
         is_unfilled: false,
+        is_behind: false,
         keys: keys.collect(),
         more: listed.more,
         failure: None,

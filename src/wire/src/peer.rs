@@ -21,6 +21,7 @@ use rejoin_core::coordinator::replica_slot::Standing;
 use rejoin_core::coordinator::request::{
     PutReply, PutRequest, Ttl, TtlError, WriteKind, WriteOptions, WriteTerms, ZoneTerms,
 };
+use rejoin_core::health::Health;
 use rejoin_core::limits::versions::RETAINED_MERGES_READ_MAX;
 use rejoin_core::limits::{N_MAX, ZONE_BYTES_MAX};
 use rejoin_core::machine::message::{Message, ReplicaFailure};
@@ -90,7 +91,7 @@ pub fn decode(envelope: proto::Envelope) -> Decoded<Message> {
                 Some(failure) => Err(decode_failure(failure)),
                 None => Ok(decode_object(reply.object)?),
             },
-            standing: decode_standing(reply.standing, reply.is_unfilled),
+            standing: decode_standing(reply.standing, reply.is_unfilled, reply.is_behind),
         }),
         Body::Write(write) => decode_write(request_id, write),
         Body::WriteReply(reply) => Ok(Message::WriteReply {
@@ -135,7 +136,10 @@ pub fn decode(envelope: proto::Envelope) -> Decoded<Message> {
         Body::Repair(repair) => Ok(repair::decode_ask(request_id, repair)?),
         Body::Repaired(repaired) => Ok(repair::decode_answer(request_id, repaired)?),
         Body::Ping(_) => Ok(Message::Ping { request_id }),
-        Body::Pong(_) => Ok(Message::Pong { request_id }),
+        Body::Pong(pong) => Ok(Message::Pong {
+            request_id,
+            health: Health::from_bits(pong.health),
+        }),
     }
 }
 
@@ -162,6 +166,7 @@ fn encode_body(message: &Message) -> Body {
             failure: outcome.as_ref().err().map(encode_failure),
             standing: encode_standing(*standing),
             is_unfilled: *standing == Standing::Unfilled,
+            is_behind: *standing == Standing::Behind,
         }),
         Message::Write {
             key,
@@ -212,6 +217,7 @@ fn encode_body(message: &Message) -> Body {
         } => Body::ListReply(proto::ListReply {
             standing: encode_standing(*standing),
             is_unfilled: *standing == Standing::Unfilled,
+            is_behind: *standing == Standing::Behind,
             ..encode_list_reply(outcome)
         }),
         Message::Scan { query, .. } => Body::Scan(scan_query::encode_query(query)),
@@ -244,7 +250,9 @@ fn encode_body(message: &Message) -> Body {
             }),
         }),
         Message::Ping { .. } => Body::Ping(proto::Ping {}),
-        Message::Pong { .. } => Body::Pong(proto::Pong {}),
+        Message::Pong { health, .. } => Body::Pong(proto::Pong {
+            health: health.bits(),
+        }),
     }
 }
 
@@ -264,7 +272,7 @@ fn encode_list_reply(outcome: &Result<Listed, ReplicaFailure>) -> proto::ListRep
 }
 
 fn decode_list_reply(request_id: RequestId, mut reply: proto::ListReply) -> Decoded<Message> {
-    let standing = decode_standing(reply.standing, reply.is_unfilled);
+    let standing = decode_standing(reply.standing, reply.is_unfilled, reply.is_behind);
     let outcome = match reply.failure.take() {
         Some(failure) => Err(decode_failure(failure)),
         None => Ok(keys::decode_listed(reply)?),

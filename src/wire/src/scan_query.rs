@@ -77,6 +77,7 @@ pub fn encode_answer(answer: &ScanAnswer) -> proto::ScanReply {
         partition: u32::from(part.partition.0),
         standing: encode_standing(part.standing),
         is_unfilled: part.standing == Standing::Unfilled,
+        is_behind: part.standing == Standing::Behind,
         is_read: part.is_read,
     });
     let items = answer.found.items.iter().map(|(key, copy)| {
@@ -102,7 +103,7 @@ pub fn decode_answer(reply: proto::ScanReply) -> Result<ScanAnswer, DecodeError>
     let parts = reply.parts.into_iter().map(|part| {
         Ok(PartAnswer {
             partition: decode_partition(part.partition)?,
-            standing: decode_standing(part.standing, part.is_unfilled),
+            standing: decode_standing(part.standing, part.is_unfilled, part.is_behind),
             is_read: part.is_read,
         })
     });
@@ -112,22 +113,24 @@ pub fn decode_answer(reply: proto::ScanReply) -> Result<ScanAnswer, DecodeError>
         found: SpanItems {
             items: items.collect::<Result<_, _>>()?,
             more: reply.more,
+            damaged: Vec::new(),
         },
     })
 }
 
 pub fn encode_standing(standing: Standing) -> u32 {
     match standing {
-        Standing::Asked | Standing::Unfilled => 0,
+        Standing::Asked | Standing::Unfilled | Standing::Behind => 0,
         Standing::GaveAway => 1,
         Standing::Outsider => 2,
     }
 }
 
 /// What a later release may add says no more than that the sender is no replica.
-pub fn decode_standing(standing: u32, is_unfilled: bool) -> Standing {
+pub fn decode_standing(standing: u32, is_unfilled: bool, is_behind: bool) -> Standing {
     match standing {
         0 if is_unfilled => Standing::Unfilled,
+        0 if is_behind => Standing::Behind,
         0 => Standing::Asked,
         1 => Standing::GaveAway,
         _ => Standing::Outsider,

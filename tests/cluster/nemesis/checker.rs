@@ -167,7 +167,7 @@ fn judge_nodes(lines: &[Line], verdict: &mut Verdict) {
             }
             Record::Strikes {
                 window,
-                kind: Kind::Flip | Kind::ReadOnly,
+                kind: Kind::Flip | Kind::ReadOnly | Kind::Damaged | Kind::FailingReads,
                 victims,
             } => bad_disks.extend(victims.iter().map(|node| (*window, *node))),
             Record::Died { node, window } => {

@@ -8,6 +8,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::fs::{self, File};
 use std::io::Write as _;
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -115,6 +116,8 @@ pub fn flip(data: &Path, rng: u64) -> String {
     let mut done = Vec::new();
     for path in paths {
         let mut bytes = fs::read(&path).expect("reads");
+        // In place, because the node may be running.
+        let file = File::options().write(true).open(&path).expect("opens");
         let mut flipped = 0;
         for _ in 0..rng.random_range(1..400) {
             let mut places = (0..1_000).map(|_| rng.random_range(0..bytes.len().max(1)));
@@ -122,9 +125,9 @@ pub fn flip(data: &Path, rng: u64) -> String {
                 continue;
             };
             bytes[at] ^= 1 << (at % 8);
+            file.write_all_at(&[bytes[at]], at as u64).expect("writes");
             flipped += 1;
         }
-        fs::write(&path, &bytes).expect("writes");
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         done.push(format!("{flipped} of {name}"));
     }

@@ -10,8 +10,10 @@ use super::doors::Doors;
 use super::flood::Flood;
 use super::history::{History, Record};
 use super::membership::Changes;
+use super::progress::Progress;
 use super::schedule::{Fault, Kind, NODES, Window};
 use super::settling::{Rounds, unrest};
+use crate::faulty_disk::{FaultyDisk, Field, HUNG};
 use crate::harness::{Harness, Node};
 use rejoin_core::limits::TOMBSTONE_HORIZON_MS_MIN;
 use rejoin_testkit::proxy::Flow;
@@ -35,12 +37,21 @@ const DEATHS_MAX: usize = 20;
 const HOUR_MS: i64 = 3_600_000;
 /// Packets that a lossy link loses.
 const LOST_PERCENT: u32 = 10;
+/// Enough for deletes on the small disk, but not for values.
+const NEARLY_FULL_BYTES: u64 = 40 * 1024 * 1024;
+/// A request that waits for a few such reads or syncs misses its deadline.
+const SLOW_DISK_MS: u64 = 1_000;
+const NARROW_BYTES_PER_SECOND: usize = 16_000;
 
 /// A cluster, and what is wrong with it at the moment.
 pub struct Faults {
     // Unmounted before the harness removes its folders.
     pub small: Option<SmallDisk>,
     pub harness: Harness,
+    /// If the nodes were started with it.
+    pub disk: Option<FaultyDisk>,
+    /// If it is measured at the end of each window.
+    pub progress: Option<Progress>,
     pub names: Vec<String>,
     pub doors: Arc<Doors>,
     pub history: Arc<History>,
@@ -67,6 +78,8 @@ impl Faults {
         }
         Self {
             small: None,
+            disk: None,
+            progress: None,
             harness,
             names,
             doors,
@@ -179,6 +192,25 @@ impl Faults {
                 small.fill(left);
                 self.history.note(format!("{left} bytes are left"));
             }
+            Kind::NearlyFull => {
+                let small = self.small.as_ref().expect("the kind was chosen");
+                small.fill(NEARLY_FULL_BYTES);
+            }
+            Kind::SlowReads => self.strike_disk(fault, Field::ReadDelayMs, SLOW_DISK_MS),
+            Kind::HungReads => self.strike_disk(fault, Field::ReadDelayMs, HUNG),
+            Kind::SlowSyncs => self.strike_disk(fault, Field::SyncDelayMs, SLOW_DISK_MS),
+            Kind::HungSyncs => self.strike_disk(fault, Field::SyncDelayMs, HUNG),
+            Kind::FailingReads => {
+                self.left_down.insert(fault.victims[0]);
+                self.strike_disk(fault, Field::FailsReads, 1);
+            }
+            Kind::Damaged => {
+                self.harness.pause(fault.victims[0]).await;
+                let flipped = disk::flip(&self.harness.cluster.folder(fault.victims[0]), fault.rng);
+                self.harness.cluster.resume(fault.victims[0]);
+                self.history.note(format!("flipped {flipped}"));
+            }
+            Kind::Narrow => self.each_way(fault, Flow::Narrow(NARROW_BYTES_PER_SECOND)),
             Kind::ReadOnly => self.make_read_only(fault.victims[0]).await,
             Kind::Replace => self.replace(fault.victims[0]).await,
             Kind::Outage => self.begin_outage(&fault.victims).await,
@@ -202,7 +234,9 @@ impl Faults {
             Kind::Pause | Kind::LongPause => self.harness.cluster.resume(fault.victims[0]),
             Kind::Clock => self.set_clock(fault.victims[0], 0).await,
             Kind::Cut => self.mend_cut(fault),
-            Kind::OneWay | Kind::Slow | Kind::Lossy => self.each_way(fault, Flow::Free),
+            Kind::OneWay | Kind::Slow | Kind::Lossy | Kind::Narrow => {
+                self.each_way(fault, Flow::Free)
+            }
             Kind::Wipe if fault.victims.len() == NODES - 1 => {
                 self.accept_loss(&fault.victims).await?
             }
@@ -219,8 +253,12 @@ impl Faults {
                 disk::wipe(&backup);
                 self.start(place).await;
             }
-            Kind::Flip => self.scrub(fault.victims[0]).await,
-            Kind::Full => {
+            Kind::Flip | Kind::Damaged => self.scrub(fault.victims[0]).await,
+            Kind::SlowReads | Kind::HungReads | Kind::FailingReads => {
+                self.heal_disk(fault, Field::Reads).await
+            }
+            Kind::SlowSyncs | Kind::HungSyncs => self.heal_disk(fault, Field::Syncs).await,
+            Kind::Full | Kind::NearlyFull => {
                 let small = self.small.as_ref().expect("the kind was chosen");
                 small.free();
                 self.after_full(fault.victims[0]).await;
@@ -368,6 +406,19 @@ impl Faults {
                 self.start(place).await;
             }
         }
+    }
+
+    fn strike_disk(&self, fault: &Fault, field: Field, value: u64) {
+        let disk = self.disk.as_ref().expect("the kind was chosen");
+        disk.strike(self.harness.process(fault.victims[0]), field, value);
+    }
+
+    async fn heal_disk(&mut self, fault: &Fault, calls: Field) {
+        let disk = self.disk.as_ref().expect("the kind was chosen");
+        assert!(disk.get(calls) > 0, "the node never met {:?}", fault.kind);
+        disk.heal();
+        self.tend().await;
+        self.start(fault.victims[0]).await;
     }
 
     async fn set_clock(&mut self, place: usize, offset_ms: i64) {

@@ -6,6 +6,7 @@
 
 use super::schedule::Kind;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
@@ -82,6 +83,11 @@ pub enum Record {
         window: usize,
         kind: Kind,
         victims: Vec<usize>,
+    },
+    /// How many requests of each kind succeeded while a fault lasted.
+    Progress {
+        kind: Kind,
+        achieved: BTreeMap<String, usize>,
     },
     /// Nothing of this window is left in the way.
     Healed { window: usize },

@@ -138,7 +138,10 @@ fn print_faults(lines: &[Line], operations: &[Operation], strikes: &[Strike]) {
         tally.all(),
         tally.percent()
     );
-    for kind in Kind::ALL {
+    let sick = Kind::SICK
+        .into_iter()
+        .filter(|kind| !Kind::ALL.contains(kind));
+    for kind in Kind::ALL.into_iter().chain(sick) {
         let own: Vec<&Strike> = strikes.iter().filter(|one| one.kind == kind).collect();
         let (mut all, mut others, mut noticed) = <(Tally, Tally, Tally)>::default();
         for operation in operations {

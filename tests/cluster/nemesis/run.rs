@@ -14,6 +14,7 @@ use super::disk::{self, SmallDisk};
 use super::faults::Faults;
 use super::follower::{FOLLOWED, Follower};
 use super::history::{self, History, Record};
+use super::progress;
 use super::report;
 use super::schedule::{Fault, Kind, NODES, SMALL_DISK, Window, drawn};
 use super::workloads::{self, Crowd};
@@ -85,13 +86,15 @@ pub fn number_from(variable: &str) -> Option<u64> {
     Some(number.unwrap_or_else(|_| panic!("{variable} is {text:?}, not a number")))
 }
 
-fn chosen_kinds() -> Vec<Kind> {
-    let Ok(list) = std::env::var("REJOIN_NEMESIS_FAULTS") else {
-        return Kind::ALL.to_vec();
+pub fn chosen_kinds(variable: &str, all: &[Kind]) -> Vec<Kind> {
+    let Ok(list) = std::env::var(variable) else {
+        return all.to_vec();
     };
+    let known: Vec<String> = all.iter().map(|kind| kind.name()).collect();
     let kind = |name: &str| {
-        let known = || Kind::ALL.map(Kind::name).join(", ");
-        Kind::named(name.trim()).unwrap_or_else(|| panic!("{name:?} is none of {}", known()))
+        Kind::named(name.trim())
+            .filter(|kind| all.contains(kind))
+            .unwrap_or_else(|| panic!("{name:?} is none of {known:?}"))
     };
     list.split(',').map(kind).collect()
 }
@@ -109,8 +112,8 @@ async fn what_was_acknowledged_survives_every_fault_of_a_schedule() {
     println!("REJOIN_SEED={seed} REJOIN_NEMESIS_SECONDS={seconds} REJOIN_NEMESIS_TEAMS={teams}");
     let kept = Kept::new();
     let history = Arc::new(History::create(kept.file()));
-    let kinds = chosen_kinds();
-    let mut faults = set_up(&history, &kinds).await;
+    let kinds = chosen_kinds("REJOIN_NEMESIS_FAULTS", &Kind::ALL);
+    let mut faults = set_up(&history, &kinds, &SETTINGS).await;
     bind_script(&faults.harness).await;
     let windows = drawn(seed, WINDOWS_MAX, &kinds);
     let clients = Clients { seed, teams };
@@ -131,7 +134,7 @@ async fn four_disks_wiped_at_once_are_found_to_have_lost_what_was_acknowledged()
     let _alone = ONE_AT_A_TIME.lock().await;
     let kept = Kept::new();
     let history = Arc::new(History::create(kept.file()));
-    let mut faults = set_up(&history, &[]).await;
+    let mut faults = set_up(&history, &[], &SETTINGS).await;
     let wiped = Window {
         rest: WARM_UP,
         lasts: WARM_UP,
@@ -188,6 +191,8 @@ pub fn conclude(file: &Path) {
     report::print(&lines, &verdict);
     let wrong = combinations::verdict::wrong_keys(&lines);
     assert!(verdict.findings.is_empty(), "{:#?}", verdict.findings);
+    let shortfalls = progress::shortfalls(&lines);
+    assert!(shortfalls.is_empty(), "{shortfalls:#?}");
     assert_eq!(wrong, 0, "keys with wrong answers");
     assert!(
         verdict.keys_compared > 0,
@@ -196,10 +201,14 @@ pub fn conclude(file: &Path) {
 }
 
 /// Five nodes with their buckets and plugins, and a small disk if it is wanted and can be had.
-async fn set_up(history: &Arc<History>, kinds: &[Kind]) -> Faults {
-    let harness = Harness::with_settings(StorageEngine::Sled, NODES, 1, &SETTINGS).await;
+pub async fn set_up(
+    history: &Arc<History>,
+    kinds: &[Kind],
+    settings: &[(&'static str, &str)],
+) -> Faults {
+    let harness = Harness::with_settings(StorageEngine::Sled, NODES, 1, settings).await;
     let mut faults = Faults::new(harness, Arc::clone(history)).await;
-    let takes_room = |kind: &Kind| matches!(kind, Kind::Full | Kind::ReadOnly);
+    let takes_room = |kind: &Kind| matches!(kind, Kind::Full | Kind::NearlyFull | Kind::ReadOnly);
     if kinds.iter().any(takes_room) {
         faults.kill(SMALL_DISK).await;
         let folder = faults.harness.cluster.folder(SMALL_DISK);
@@ -307,6 +316,12 @@ async fn play(faults: &mut Faults, windows: &[Window], time: Duration) -> Result
         );
         faults.strike(number, window).await;
         faults.wait(window.lasts).await;
+        if let Some(progress) = &faults.progress {
+            let achieved = progress.measure(number, faults.doors.all()).await;
+            println!("{achieved:?}");
+            let kind = window.faults[0].kind;
+            faults.history.write(Record::Progress { kind, achieved });
+        }
         faults.heal(number, window).await?;
         let settled = faults
             .settle()

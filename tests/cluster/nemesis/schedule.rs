@@ -49,6 +49,14 @@ pub enum Kind {
     Flood,
     Outage,
     WrongMembers,
+    NearlyFull,
+    SlowReads,
+    HungReads,
+    SlowSyncs,
+    HungSyncs,
+    Narrow,
+    FailingReads,
+    Damaged,
 }
 
 /// Faults of one class exclude each other in a window.
@@ -88,6 +96,19 @@ impl Kind {
         Self::WrongMembers,
     ];
 
+    /// The lasting states of `sickness`. Damage comes last, because some of it may stay unnoticed.
+    pub const SICK: [Self; 9] = [
+        Self::NearlyFull,
+        Self::Full,
+        Self::SlowReads,
+        Self::HungReads,
+        Self::SlowSyncs,
+        Self::HungSyncs,
+        Self::Narrow,
+        Self::FailingReads,
+        Self::Damaged,
+    ];
+
     /// As it is written in `REJOIN_NEMESIS_FAULTS` and in histories.
     pub fn name(self) -> String {
         let name = serde_json::to_value(self).expect("a unit variant");
@@ -95,7 +116,10 @@ impl Kind {
     }
 
     pub fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|kind| kind.name() == name)
+        Self::ALL
+            .into_iter()
+            .chain(Self::SICK)
+            .find(|kind| kind.name() == name)
     }
 
     fn class(self) -> Class {
@@ -107,12 +131,20 @@ impl Kind {
             | Self::Pause
             | Self::LongPause
             | Self::Clock
-            | Self::Outage => Class::Process,
-            Self::Cut | Self::OneWay | Self::Slow | Self::Lossy => Class::Network,
-            Self::Wipe | Self::Restore | Self::Flip | Self::Replace | Self::WrongMembers => {
-                Class::Loss
-            }
-            Self::Full | Self::ReadOnly => Class::Space,
+            | Self::Outage
+            | Self::SlowReads
+            | Self::HungReads
+            | Self::SlowSyncs
+            | Self::HungSyncs
+            | Self::FailingReads => Class::Process,
+            Self::Cut | Self::OneWay | Self::Slow | Self::Lossy | Self::Narrow => Class::Network,
+            Self::Wipe
+            | Self::Restore
+            | Self::Flip
+            | Self::Replace
+            | Self::WrongMembers
+            | Self::Damaged => Class::Loss,
+            Self::Full | Self::ReadOnly | Self::NearlyFull => Class::Space,
             Self::Join | Self::Plugin => Class::Change,
             Self::Flood => Class::Load,
         }

@@ -273,6 +273,16 @@ impl Speaker {
                     .map(drop),
             ),
             (
+                "PullPlugin",
+                calls
+                    .pull_plugin(tokio_stream::once(peer_proto::PullPluginRequest {
+                        digest: digest.clone(),
+                        chunk_bytes: 1,
+                    }))
+                    .await
+                    .map(drop),
+            ),
+            (
                 "StagePlugin",
                 calls
                     .stage_plugin(peer_proto::StagePluginRequest {

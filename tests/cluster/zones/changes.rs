@@ -126,10 +126,14 @@ async fn a_backup_restores_into_every_zone_and_drops_zone_settings_only_if_asked
         let error = plain.run(0, command).await.expect_err("it has no zones");
         assert!(error.contains("--without-zones"), "{error}");
     }
-    plain
-        .run(0, &format!("{with_new_n} --without-zones"))
-        .await
-        .expect("the restore");
+    let mut command = plain.command(0, &format!("{with_new_n} --without-zones"));
+    let output = command.output().await.expect("it runs");
+    let warnings = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{warnings}");
+    assert!(
+        warnings.contains("N = 2 in each zone, and now has N = 1 in all"),
+        "{warnings}"
+    );
     assert_keys(&plain.node(0).await, "b").await;
     plain.end().await;
     harness.end().await;

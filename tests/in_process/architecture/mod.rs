@@ -85,7 +85,7 @@ const SERVER: &[&[&str]] = &[
 /// The core from the ground up. Membership changes catalogs, so it is above them; shards know nothing of it.
 const CORE: &[&[&str]] = &[
     &["limits"],
-    &["escape", "collection", "pem"],
+    &["escape", "collection", "pem", "health"],
     &["owned_bytes"],
     &["names"],
     &["codec"],

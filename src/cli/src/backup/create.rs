@@ -8,6 +8,7 @@
 use super::block::{Block, Census, Header};
 use super::chain::BackupChain;
 use super::file::{FileOffset, FileWriter};
+use super::gaps::BackupGaps;
 use super::generations::removed_since;
 use super::increment::{Increment, IncrementCounts, UNREADABLE_BASE};
 use super::index::{BackupName, IndexEntry};
@@ -155,6 +156,7 @@ struct Target {
     file: String,
     sink: Box<dyn BackupSink>,
     left: Option<Checkpoint>,
+    gaps: BackupGaps,
     increment: Option<Increment>,
 }
 
@@ -166,12 +168,18 @@ impl Target {
         catalog: &Catalog,
         format: Format,
     ) -> anyhow::Result<Self> {
+        let mut gaps = BackupGaps::default();
         let (sink, left): (Box<dyn BackupSink>, _) = match location {
             BackupLocation::Folder(folder) => return Self::dated(folder, create, header, format),
             BackupLocation::Pipe => (Box::new(PipeSink), None),
             BackupLocation::File(BackupFolder::Local(folder), name) => {
                 let file = folder.join(name);
                 let mut part = PartFile::claim(&file, file.clone())?;
+                gaps = BackupGaps::for_file(&file);
+                if gaps.is_marked() {
+                    part.truncate(0)?;
+                    gaps.unmark()?;
+                }
                 let left = part.resume(header, catalog)?;
                 (Box::new(part), left)
             }
@@ -183,6 +191,7 @@ impl Target {
             file: create.out.clone(),
             sink,
             left,
+            gaps,
             increment: None,
         })
     }
@@ -220,6 +229,7 @@ impl Target {
             sink: folder.create(&file, &name.cluster, create.part_size)?,
             file: folder.path_of(&file),
             left: None,
+            gaps: BackupGaps::default(),
         })
     }
 }
@@ -254,6 +264,7 @@ struct Run {
     output: FileWriter<Box<dyn BackupSink>>,
     increment: Option<Increment>,
     catalog: Catalog,
+    gaps: BackupGaps,
     /// Partitions that are written to their end.
     done: u32,
 }
@@ -285,6 +296,7 @@ impl Run {
             output,
             increment,
             catalog,
+            gaps: target.gaps,
             done: 0,
         })
     }
@@ -298,6 +310,7 @@ impl Run {
             output: FileWriter::resume(target.sink, left.place),
             increment: None,
             catalog: left.catalog,
+            gaps: target.gaps,
             done,
         }
     }
@@ -348,8 +361,12 @@ impl Run {
         if !self.describes(&record) {
             return Ok(());
         }
+        if record.object.is_empty() {
+            self.gaps.add(&record.key)?;
+        }
         match &mut self.increment {
             Some(increment) => increment.record(u64::from(self.done), record, &mut self.output),
+            None if record.object.is_empty() => Ok(()),
             None => Ok(self.output.record(record)?),
         }
     }
@@ -370,6 +387,7 @@ impl Run {
         self.output.block(&Block::Census(census))?;
         let (sink, place) = self.output.end()?;
         sink.commit()?;
+        self.gaps.finish(&self.file)?;
         let counts = self.increment.map(|increment| increment.counts());
         Ok(CreateView::new(&place, self.file, &self.catalog, counts))
     }

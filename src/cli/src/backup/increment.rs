@@ -65,7 +65,7 @@ impl Increment {
         self.plugins.contains(&digest)
     }
 
-    /// Writes a record unless the base has the same.
+    /// Writes a record unless the base has the same. An empty one is damaged, and the base's stays in its place.
     pub fn record(
         &mut self,
         partition: u64,
@@ -76,11 +76,14 @@ impl Increment {
         self.remove_while(|at, key| (at, order(key)) < position, output)?;
         if let Some((_, old)) = self.head.take_if(|(_, old)| old.key == record.key) {
             self.advance()?;
-            if old == record {
+            if old == record || record.object.is_empty() {
                 self.counts.unchanged += 1;
-                self.unchanged_values += record.object.values().count() as u64;
+                self.unchanged_values += old.object.values().count() as u64;
                 return Ok(());
             }
+        }
+        if record.object.is_empty() {
+            return Ok(());
         }
         Ok(output.record(record)?)
     }

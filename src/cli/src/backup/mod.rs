@@ -10,6 +10,7 @@ pub mod block;
 mod chain;
 mod create;
 pub mod file;
+mod gaps;
 mod generations;
 mod increment;
 mod index;

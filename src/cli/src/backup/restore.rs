@@ -202,6 +202,13 @@ impl Restore {
                     properties.n
                 );
             }
+            if saved.zoning.is_per_zone && self.drops_zones {
+                errln!(
+                    "{name}: it had N = {} in each zone, and now has N = {} in all; raise that with `rejoin bucket set {name} --n COUNT`",
+                    saved.n,
+                    properties.n
+                );
+            }
             if let Some(finding) = finding {
                 let bucket = name.to_string();
                 let off = MergeOnPutOff { bucket, finding };

@@ -27,6 +27,9 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// How long a node may be silent. It reads its disk in between, and skips what was not asked for.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// After so much of that, the operator is told.
+const SILENCE_NOTICE: Duration = Duration::from_secs(10);
+
 /// One node that is read.
 pub struct BackupSource {
     pub node: String,
@@ -76,7 +79,7 @@ impl BackupSource {
         let mut failures = 0;
         let mut breaks = 0;
         loop {
-            match self.next_hint(&mut stream).await {
+            match watched(&self.node, self.next_hint(&mut stream)).await {
                 Ok(None) => return Ok(()),
                 Ok(Some(record)) => {
                     if taken.insert(xxh3_128(&record.encode())) {
@@ -150,7 +153,7 @@ impl BackupSource {
     async fn advance(&mut self) -> anyhow::Result<()> {
         let mut failures = 0;
         self.head = loop {
-            match self.try_advance().await {
+            match watched(&self.node.clone(), self.try_advance()).await {
                 Ok(head) => break head,
                 Err(error) => {
                     self.stream = None;
@@ -175,6 +178,7 @@ impl BackupSource {
                 });
                 let request = proto::ReadRequest {
                     hints: false,
+                    with_damaged: true,
                     partition: self.partition,
                     after,
                     buckets: self.buckets.clone(),
@@ -204,6 +208,19 @@ impl BackupSource {
     }
 }
 
+/// A node with a slow disk may still finish, so it is the operator who decides to go without it.
+async fn watched<T>(node: &str, read: impl Future<Output = T>) -> T {
+    let mut read = std::pin::pin!(read);
+    if let Ok(done) = tokio::time::timeout(SILENCE_NOTICE, &mut read).await {
+        return done;
+    }
+    errln!(
+        "{node} has sent nothing for {} s; if `rejoin cluster status` says that its disk is sick, start again with --without {node}",
+        SILENCE_NOTICE.as_secs()
+    );
+    read.await
+}
+
 async fn next(stream: &mut Streaming<proto::RecordPiece>) -> anyhow::Result<StreamItem> {
     let mut bytes = BytesMut::new();
     loop {
@@ -226,7 +243,8 @@ async fn next(stream: &mut Streaming<proto::RecordPiece>) -> anyhow::Result<Stre
     }
 }
 
-/// The records of one partition, each united from all nodes that have it, handed to `take` in their order.
+/// The records of one partition, each united from all nodes that have it, handed to `take` in their order. The object of
+/// a key is empty if all its copies are damaged.
 pub async fn unite_partition(
     sources: &mut [BackupSource],
     partition: u32,

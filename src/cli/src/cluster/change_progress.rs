@@ -8,6 +8,7 @@ use crate::connection::Connection;
 use crate::output::Format;
 use crate::progress::ProgressLine;
 use crate::readable::duration;
+use rejoin_core::escape::one_line;
 use rejoin_wire::proto::v1 as proto;
 use std::time::{Duration, Instant};
 use tonic::Status;
@@ -53,7 +54,7 @@ pub async fn settle(
             && reply
                 .nodes
                 .iter()
-                .all(|node| node.is_connected || node.role() != proto::Role::Member);
+                .all(|node| supplies_refills(node) || node.role() != proto::Role::Member);
         if is_settled(&reply) && (plan.is_some() || (refilling == 0 && !is_catching_up)) {
             return check_last(plan, &reply);
         }
@@ -176,10 +177,27 @@ pub fn awaited(reply: &proto::MembersResponse) -> Option<String> {
             replace.unwrap_or_default()
         ));
     }
+    let blocks_move =
+        |obstacle: &&proto::Obstacle| obstacle.delays.iter().any(|work| work == "move");
+    if let Some(obstacle) = reply.obstacles.iter().find(blocks_move) {
+        return Some(format!(
+            "{} {}",
+            one_line(&obstacle.reason),
+            one_line(&obstacle.remedy)
+        ));
+    }
     let awaited = reply.nodes.iter();
     let awaited = awaited.filter(|node| node.partitions_awaited > 0);
     let awaited: Vec<String> = awaited
         .map(|node| format!("{} ({})", node.node, node.partitions_awaited))
         .collect();
     (!awaited.is_empty()).then(|| format!("they wait for {}", awaited.join(", ")))
+}
+
+/// A refill goes on without a member that is away or slow, and catches up with it later.
+fn supplies_refills(node: &proto::NodeInfo) -> bool {
+    let is_left_out = |ailment: &String| {
+        ["failing_reads", "slow_syncs", "no_progress"].contains(&ailment.as_str())
+    };
+    node.is_connected && !node.ailments.iter().any(is_left_out)
 }

@@ -178,6 +178,7 @@ views! {
         partitions_awaited: u32,
         partitions_refilling: u32,
         is_read_only: bool,
+        ailments: Vec<String>,
         process: Option<String> = (node.process != 0).then(|| hex64(node.process)),
         #[serde(skip)]
         was_asked: bool = node.node == asked_node,
@@ -313,10 +314,10 @@ impl NodeView {
     /// Writes what is unusual about the node.
     fn write_notes(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let node = &self.node;
-        if self.is_read_only {
+        if self.is_read_only && self.departed.is_empty() {
             writeln!(
                 f,
-                "{node} TAKES NO NEW VALUES: its disk is nearly full, and other nodes keep them"
+                "{node} TAKES NO NEW VALUES: its disk is nearly full or full, and other nodes keep them"
             )?;
         }
         if self.partitions_refilling > 0 {

@@ -158,7 +158,7 @@ impl Display for ScrubView {
         if self.corrupt > 0 {
             writeln!(
                 f,
-                "corrupt records count as missing; the other replicas were asked for them"
+                "the node's log names the corrupt records; the other replicas were asked for them"
             )?;
         }
         Ok(())

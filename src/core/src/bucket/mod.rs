@@ -110,6 +110,8 @@ pub struct Properties {
     pub validator_sight: ValidatorSight,
     /// An exact bucket recognises a retry whose JSON is spelt differently. Derived from the cluster version.
     pub knows_respellings: bool,
+    /// A member runs a release in which merge logs do not expire. Derived from the cluster version.
+    pub keeps_expired_merges: bool,
 }
 
 impl Default for Properties {
@@ -144,6 +146,7 @@ impl Default for Properties {
             feed: None,
             parses_puts: false,
             knows_respellings: false,
+            keeps_expired_merges: false,
             validator_sight: ValidatorSight::Stored,
         }
     }
@@ -447,6 +450,7 @@ impl Properties {
             feed: None,
             parses_puts: false,
             knows_respellings: false,
+            keeps_expired_merges: false,
             validator_sight: ValidatorSight::Stored,
         };
         if tag & TAG_GRANTS != 0 {

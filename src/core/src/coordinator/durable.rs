@@ -59,8 +59,9 @@ impl Durable {
         }
     }
 
-    /// For a write that has to survive the loss of the coordinator's zone, and with it the one durable copy.
-    pub fn across_zones(mut self) -> Self {
+    /// For a write that has to survive the loss of the coordinator's zone, and with it the one durable copy; or whose
+    /// coordinator's syncs are late.
+    pub fn by_everybody(mut self) -> Self {
         if let By::Only(_) = self.by {
             self.by = By::Everybody;
         }

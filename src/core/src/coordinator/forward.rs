@@ -9,6 +9,9 @@ use super::request::{PutError, PutReply, PutRequest, UnknownCause};
 use crate::names::{ClientId, Millis, NodeId};
 use std::collections::VecDeque;
 
+/// Why a sick primary has left a put to the others. Peers recognize the text, which to an earlier release is a refusal like any.
+pub const YIELDED: &str = "its disk is slow, failing or nearly full";
+
 /// What the router has to do next.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ForwardStep {
@@ -58,6 +61,12 @@ pub struct Forward {
     pub deadline: Millis,
     tried: Option<NodeId>,
     candidates: VecDeque<NodeId>,
+    /// Asked after the primaries and before the resort, with no right to yield.
+    detours: VecDeque<NodeId>,
+    /// If no primary takes the put, the first one that has yielded must.
+    insists: bool,
+    was_yielded: bool,
+    is_past_primaries: bool,
     resort: Resort,
     /// A full disk was among the reasons.
     lacks_room: bool,
@@ -78,6 +87,10 @@ impl Forward {
             deadline,
             tried: None,
             candidates: primaries.into(),
+            detours: VecDeque::new(),
+            insists: false,
+            was_yielded: false,
+            is_past_primaries: false,
             resort,
             lacks_room: false,
         }
@@ -89,9 +102,19 @@ impl Forward {
         self
     }
 
+    /// The same, with these fallbacks tried before the resort. With `insists`, a key whose primaries are all sick keeps one
+    /// coordinator.
+    pub fn around_sick_nodes(mut self, fallbacks: Vec<NodeId>, insists: bool) -> Self {
+        self.detours = fallbacks.into();
+        self.insists = insists;
+        self
+    }
+
     pub fn next(&mut self, failure: String) -> ForwardStep {
         let primary = self.candidates.pop_front().map(|node| (node, false));
-        let next = primary.or_else(|| match &mut self.resort {
+        self.is_past_primaries = primary.is_none();
+        let next = primary.or_else(|| Some((self.detours.pop_front()?, true)));
+        let next = next.or_else(|| match &mut self.resort {
             Resort::Others(others) if !others.is_empty() => Some((others.remove(0), true)),
             Resort::Fallback | Resort::Others(_) => None,
         });
@@ -120,7 +143,18 @@ impl Forward {
             {
                 ForwardStep::Fail(error)
             }
-            Err(PutError::NotStored(reason)) => self.next(format!("{from}: {reason}")),
+            Err(PutError::NotStored(reason)) if reason == YIELDED && self.is_past_primaries => {
+                ForwardStep::Wait // A second copy of its first answer.
+            }
+            Err(PutError::NotStored(reason)) => {
+                if reason == YIELDED
+                    && !std::mem::replace(&mut self.was_yielded, true)
+                    && self.insists
+                {
+                    self.detours.push_front(from.clone());
+                }
+                self.next(format!("{from}: {reason}"))
+            }
             Err(PutError::DiskFull(reason)) => {
                 self.lacks_room = true;
                 self.next(format!("{from}: {reason}"))
@@ -168,6 +202,11 @@ impl Forward {
             cause: UnknownCause::Shortage,
             reason: "the coordinator stopped answering".to_owned(),
         })
+    }
+
+    /// Whether a primary has yielded the put, and none is made to take it back.
+    pub fn is_next_in_line(&self) -> bool {
+        self.was_yielded && !self.insists
     }
 
     /// The node that currently has the put.

@@ -151,7 +151,7 @@ impl GetCoordinator {
     /// the others with the next call.
     pub fn take_replica_requests(&mut self, first: &NodeId) -> Vec<ReplicaRequest> {
         self.replica_requests
-            .extend(self.tracker.take_distant_requests());
+            .extend(self.tracker.take_further_requests());
         let requests = &mut self.replica_requests;
         match requests.iter().position(|request| request.to == *first) {
             Some(place) => vec![requests.remove(place)],
@@ -185,7 +185,7 @@ impl GetCoordinator {
         }
         let is_unsettled =
             || object.is_empty() || self.replies.values().any(|held| *held != object);
-        if self.hedge.is_some() && is_unsettled() {
+        if self.hedge.is_some() && (standing == Standing::Behind || is_unsettled()) {
             self.ask_all();
         }
         self.fastest.get_or_insert_with(|| from.clone());

@@ -13,7 +13,7 @@ use super::quorum_tracker::QuorumTracker;
 use super::replica_slot::{ReplicaRequest, Standing};
 use super::request::GetError;
 use crate::names::{ClientId, Millis, NodeId};
-use crate::replica::key_range::{KeyRange, Listed};
+use crate::replica::key_range::{KeyRange, Listed, ListedKey};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,6 +46,8 @@ pub struct Listing {
     replica_requests: Vec<ReplicaRequest>,
     round: WaitRound,
     found: BTreeMap<NodeId, Listed>,
+    /// Those of them that may have missed deletes.
+    behind: BTreeSet<NodeId>,
     /// Without a quorum, answer with the keys that were found.
     pub allows_partial: bool,
 }
@@ -67,6 +69,7 @@ impl Listing {
             tracker,
             round,
             found: BTreeMap::new(),
+            behind: BTreeSet::new(),
             allows_partial: false,
         }
     }
@@ -74,7 +77,7 @@ impl Listing {
     /// The replicas that the router must send requests to, without duplicates.
     pub fn take_replica_requests(&mut self) -> Vec<ReplicaRequest> {
         self.replica_requests
-            .extend(self.tracker.take_distant_requests());
+            .extend(self.tracker.take_further_requests());
         std::mem::take(&mut self.replica_requests)
     }
 
@@ -106,6 +109,8 @@ impl Listing {
             return ListStep::Wait; // The network delivered it twice.
         }
         self.found.insert(from.clone(), listed);
+        self.behind
+            .extend((standing == Standing::Behind).then(|| from.clone()));
         // Only a primary can know all keys.
         let verdict = self.tracker.on_read(from, standing, false);
         self.advance(verdict)
@@ -213,10 +218,22 @@ impl Listing {
         let ends = found.values().filter(|listed| listed.more);
         let ends = ends.filter_map(|listed| listed.keys.last());
         let end = ends.map(|listed| listed.key.clone()).min();
-        let keys = found.into_values().flat_map(|listed| listed.keys);
+        let keys = found.iter().flat_map(|(node, listed)| {
+            let is_behind = self.behind.contains(node);
+            listed.keys.iter().map(move |listed| (is_behind, listed))
+        });
+        // A replica that is behind speaks only for the keys that no other knows.
+        let is_deleted = |(is_behind, listed): &(bool, &ListedKey)| !is_behind && !listed.is_live;
+        let deleted = BTreeSet::from_iter(
+            keys.clone()
+                .filter(is_deleted)
+                .map(|(_, listed)| &listed.key),
+        );
         let live: BTreeSet<Bytes> = keys
-            .filter(|listed| listed.is_live)
-            .map(|listed| listed.key)
+            .filter(|(is_behind, listed)| {
+                listed.is_live && !(*is_behind && deleted.contains(&listed.key))
+            })
+            .map(|(_, listed)| listed.key.clone())
             .filter(|key| end.as_ref().is_none_or(|end| key <= end))
             .collect();
         LiveKeys {
@@ -232,7 +249,6 @@ mod tests {
     use super::*;
     use crate::coordinator::quorum::Needed;
     use crate::names::BucketName;
-    use crate::replica::key_range::ListedKey;
     use crate::ring::partition::PartitionId;
     use crate::ring::placement::PreferenceList;
 

@@ -5,7 +5,6 @@
 //!
 //! Invariant: every node of the list stays in it; load affects only the order.
 
-use crate::limits::disk::FULL_REMEMBERED_MS;
 use crate::limits::{BUSY_MS, FALLBACK_AFTER_MS};
 use crate::names::{Millis, NodeId, RequestId};
 use std::collections::BTreeMap;
@@ -20,8 +19,6 @@ pub struct PeerLoad {
     passed: BTreeMap<NodeId, BTreeMap<RequestId, Millis>>,
     /// The nodes that reported overload, and when each report expires.
     busy: BTreeMap<NodeId, Millis>,
-    /// The nodes that reported a full disk, and when each report expires.
-    full: BTreeMap<NodeId, Millis>,
 }
 
 impl PeerLoad {
@@ -49,16 +46,6 @@ impl PeerLoad {
         self.busy.get(node).is_some_and(|until| *until > now)
     }
 
-    /// Records that a node's disk is full. The entry expires soon, so that the node is tried again.
-    pub fn on_full(&mut self, node: NodeId, now: Millis) {
-        self.full.retain(|_, until| *until > now);
-        self.full.insert(node, now.after(FULL_REMEMBERED_MS));
-    }
-
-    pub fn is_full(&self, node: &NodeId, now: Millis) -> bool {
-        self.full.get(node).is_some_and(|until| *until > now)
-    }
-
     /// The same nodes, those that will answer soonest first. Among equals `fastest` comes first, then the input order.
     pub fn order(
         &self,
@@ -72,7 +59,7 @@ impl PeerLoad {
             let is_late = oldest.is_some_and(|at| now.since(*at) >= FALLBACK_AFTER_MS);
             let class = open.map_or(0, BTreeMap::len) / PASSED_ON_CLASS;
             (
-                is_late || self.is_busy(node, now) || self.is_full(node, now),
+                is_late || self.is_busy(node, now),
                 class,
                 Some(node) != fastest,
             )
@@ -132,14 +119,6 @@ mod tests {
             firsts.values().all(|puts| *puts == PASSED_ON_CLASS),
             "{firsts:?}"
         );
-    }
-
-    #[test]
-    fn a_node_whose_disk_is_full_comes_last_for_a_moment() {
-        let mut pressure = PeerLoad::default();
-        pressure.on_full(node("a"), Millis(0));
-        assert_eq!(order(&pressure, Some("a"), FULL_REMEMBERED_MS - 1), "bca");
-        assert_eq!(order(&pressure, Some("a"), FULL_REMEMBERED_MS), "abc");
     }
 
     #[test]

@@ -66,6 +66,17 @@ impl Relay {
         }
     }
 
+    /// Gives a node more time. With `is_last`, no other node of its leg is tried, and a hint is kept for this one.
+    pub fn wait_for(&mut self, node: &NodeId, until: Millis, is_last: bool) {
+        for leg in self.legs.iter_mut().filter(|leg| leg.silent.contains(node)) {
+            leg.late_at = leg.late_at.max(until);
+            if is_last {
+                leg.untried.clear();
+                leg.home = node.clone();
+            }
+        }
+    }
+
     /// Makes the next step end all legs.
     pub fn give_up(&mut self) {
         for leg in &mut self.legs {

@@ -19,6 +19,8 @@ pub enum Standing {
     Asked,
     /// The same, but its disk may lack the partition: its values count, and its silence about a key does not.
     Unfilled,
+    /// The same, but it has lately been unable to take writes, which may be hints on other nodes.
+    Behind,
     /// The node has handed off the partition under the change that the request named: its heirs hold all its data.
     GaveAway,
     /// It keeps no copy as far as it knows, and cannot say which node does.
@@ -27,7 +29,7 @@ pub enum Standing {
 
 impl Standing {
     pub fn is_as_asked(self) -> bool {
-        matches!(self, Self::Asked | Self::Unfilled)
+        matches!(self, Self::Asked | Self::Unfilled | Self::Behind)
     }
 }
 
@@ -37,6 +39,8 @@ pub(super) enum State {
     Answered,
     /// The node no longer owns the key. Its remaining data was merged, and may be older than that of its heirs.
     Former,
+    /// Its data was merged, and may be older than that of the fallbacks after it.
+    Behind,
     /// The node is a fallback or unfilled, and has no data for the key.
     Empty,
     Failed,

@@ -338,9 +338,13 @@ pub enum GetError {
     )]
     Deadline { answered: usize, needed: usize },
     #[error(
-        "no replica with the whole partition answered, so keys may exist that cannot be seen; `rejoin cluster members` shows which nodes are down or being refilled"
+        "no replica with the whole partition answered, so keys may exist that cannot be seen; `rejoin cluster members` shows which nodes are down or being refilled, and `rejoin cluster scrub --now` finds damaged records"
     )]
     NoWholeReplica,
+    #[error(
+        "this node's record of {0} is damaged, and too few other replicas answered; retry, or if there is no other copy, restore the key from a backup, write it, or remove it with `rejoin delete --force`"
+    )]
+    Damaged(Key),
     /// The deadline passed, and the answers were not counted.
     #[error("the node did not answer before the deadline; retry, or allow more time")]
     NoAnswer,

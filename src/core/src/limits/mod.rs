@@ -6,6 +6,7 @@
 //! Invariant: the relations between bounds are checked by the compiler, at the end of the file.
 
 pub mod access;
+pub mod damage;
 pub mod disk;
 pub mod feeds;
 pub mod gossip;

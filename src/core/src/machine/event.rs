@@ -13,7 +13,7 @@ use crate::repair::admission::ClientWork;
 use crate::repair::settings::RepairSettings;
 use crate::replica::backup_record::BackupRecord;
 use crate::replica::disk::jobs::FinishedJob;
-use crate::replica::disk_space::DiskSpace;
+use crate::replica::disk_space::{DiskReport, DiskSpace};
 use crate::replica::key_range::KeyRange;
 use crate::ring::placement::Placement;
 use bytes::Bytes;
@@ -99,10 +99,17 @@ pub enum Event {
         node: NodeId,
         is_connected: bool,
     },
+    /// These requests to a peer, or its replies, are still crossing a link that has just made progress.
+    InTransit {
+        peer: NodeId,
+        requests: Vec<RequestId>,
+    },
     /// Sets the shard's share, times and bounds; must precede other events to be useful.
     Settings(RepairSettings),
     /// The disk space level has changed.
     Room(DiskSpace),
+    /// What the shell has measured of the disk has changed.
+    Disk(DiskReport),
     /// All nodes remember a mark that the disk made at this time, so attestations from before it count.
     Witnessed(Millis),
     /// The number of inputs queued for this shard.

@@ -11,6 +11,7 @@ use crate::coordinator::feed::query::{FeedQuery, JournalAnswer};
 use crate::coordinator::replica_slot::Standing;
 use crate::coordinator::request::{PutError, PutReply, PutRequest};
 use crate::coordinator::scan::query::{ScanAnswer, ScanQuery};
+use crate::health::Health;
 use crate::names::{BucketName, Key, NodeId, RequestId};
 use crate::repair::admission::ClientWork;
 use crate::repair::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
@@ -39,9 +40,7 @@ pub enum Message {
         standing: Standing,
     },
     /// Stands for a `ReadReply` with the `known` object and `Standing::Asked`.
-    ReadMatch {
-        request_id: RequestId,
-    },
+    ReadMatch { request_id: RequestId },
     /// Merge this object into the receiver's replica: a replica write or a read repair.
     Write {
         request_id: RequestId,
@@ -65,7 +64,8 @@ pub enum Message {
         request_id: RequestId,
         outcome: Result<(), ReplicaFailure>,
     },
-    /// Coordinate this put; do not forward it. With `is_fallback`, a receiver that is not a primary coordinates as a fallback.
+    /// Coordinate this put; do not forward it. With `is_fallback`, a receiver that is not a primary coordinates as a fallback,
+    /// and a sick one does not yield.
     Forward {
         request_id: RequestId,
         request: Box<PutRequest>,
@@ -116,11 +116,11 @@ pub enum Message {
         bucket: BucketName,
     },
     /// A probe of the failure detector (4.8.3).
-    Ping {
-        request_id: RequestId,
-    },
+    Ping { request_id: RequestId },
+    /// A sick shard also sends one, now and then, beside its reply to any other request.
     Pong {
         request_id: RequestId,
+        health: Health,
     },
     /// A query to compare the replicas of a partition, for buckets that keep `n` copies.
     Repair {
@@ -207,7 +207,7 @@ impl Message {
             Self::Scan { request_id, .. } | Self::ScanReply { request_id, .. } => *request_id,
             Self::Feed { request_id, .. } | Self::FeedReply { request_id, .. } => *request_id,
             Self::ReadMatch { request_id } | Self::FeedChanged { request_id, .. } => *request_id,
-            Self::Ping { request_id } | Self::Pong { request_id } => *request_id,
+            Self::Ping { request_id } | Self::Pong { request_id, .. } => *request_id,
         }
     }
 
@@ -339,6 +339,12 @@ impl Message {
                 object.size_bytes() + kept.map(|version| version.size_bytes()).sum::<usize>()
             }
             Self::Forward { request, .. } => request.version.size_bytes(),
+            Self::ForwardReply {
+                outcome: Ok(reply), ..
+            } => {
+                let versions = reply.merged.iter().chain(&reply.view);
+                versions.map(|version| version.size_bytes()).sum()
+            }
             Self::List { key_range, .. } => key_range.prefix.len() + key_range.after.len(),
             Self::ListReply {
                 outcome: Ok(listed),

@@ -2,7 +2,8 @@
 //!
 //! Keeps no state between requests.
 //!
-//! Invariant: only a node that would have the key answers that there is none, unless it says that it is unfilled.
+//! Invariant: only a node that would have the key answers that there is none, unless it says that it is unfilled or
+//! behind.
 
 use super::context::ShardContext;
 use super::context::view::ShardView;
@@ -58,6 +59,7 @@ pub fn serve(cx: &mut ShardContext, from: NodeId, message: Message) -> Option<Re
         } => {
             if is_from_hint {
                 cx.hint_inflow.on_hint(cx.now.monotonic);
+                cx.vitals.on_hint(cx.now.monotonic);
             }
             let copy = passes_on.then(|| object.clone());
             let call = ReplicaCall::new(cx, &from, hint_for, placement_version);
@@ -93,7 +95,7 @@ pub fn serve(cx: &mut ShardContext, from: NodeId, message: Message) -> Option<Re
         } => {
             let call = ReplicaCall::new(cx, &from, hint_for, placement_version);
             let standing = call.standing(cx, key_range.partition, &key_range.bucket);
-            let outcome = call.list(cx, &key_range, standing);
+            let (outcome, standing) = call.list_checked(cx, &key_range, standing);
             cx.outbox.send(
                 from,
                 Message::ListReply {
@@ -131,8 +133,10 @@ pub fn is_whole_owner(
     partition.0 < cx.view.placement().partitions().count()
         && cx.view.holds(partition)
         && cx.view.keeps(partition, bucket)
-        && ReplicaCall::new(cx, from, None, placement_version).standing(cx, partition, bucket)
-            == Standing::Asked
+        && matches!(
+            ReplicaCall::new(cx, from, None, placement_version).standing(cx, partition, bucket),
+            Standing::Asked | Standing::Behind
+        )
 }
 
 /// Tries the reads of `serve`.
@@ -143,7 +147,7 @@ pub fn probe(cx: &ShardContext, from: &NodeId, message: &Message) {
         Message::Read { key, hint_for, .. } => {
             let partition = cx.view.partition_of(key);
             cx.store.probe_record(partition, key);
-            if hint_for.is_some() {
+            if hint_for.is_some() || cx.is_behind(partition) {
                 cx.store.probe_hints(partition, key);
             }
         }
@@ -166,7 +170,10 @@ pub fn probe(cx: &ShardContext, from: &NodeId, message: &Message) {
             key_range,
             hint_for,
             ..
-        } => cx.store.probe_listing(key_range, hint_for.is_some()),
+        } => cx.store.probe_listing(
+            key_range,
+            hint_for.is_some() || cx.is_behind(key_range.partition),
+        ),
         Message::Scan { request_id, query } => drop(scan(cx, from, *request_id, query)),
         _ => {}
     }
@@ -203,6 +210,9 @@ fn scan(
             standing,
             is_read,
         });
+        if standing == Standing::Behind {
+            part.hint_for.get_or_insert_with(|| cx.view.me().clone()); // Its hints are read too.
+        }
         parts.extend(is_read.then_some(part));
     }
     let standings = Vec::from_iter(answers.iter().map(|answer| answer.standing as u8));
@@ -218,10 +228,20 @@ fn scan(
         query.span.clone(),
         limit,
     );
-    let found = cx.store.disk().read_span(&read);
+    let mut found = cx.store.disk().read_span(&read).map_err(storage_failure)?;
+    for (partition, key) in found.damaged.drain(..) {
+        if let Ok(key) = Key::new(query.bucket.clone(), key) {
+            cx.store.damage().report_key(partition, key);
+        }
+        match answers.iter_mut().find(|part| part.partition == partition) {
+            Some(part) if part.standing.is_as_asked() => part.standing = Standing::Unfilled,
+            Some(part) => part.is_read = false,
+            None => {}
+        }
+    }
     Ok(ScanAnswer {
         parts: answers,
-        found: found.map_err(storage_failure)?,
+        found,
     })
 }
 
@@ -279,8 +299,16 @@ impl ReplicaCall {
         standing: Standing,
     ) -> Result<Object, ReplicaFailure> {
         self.check_readable(cx, key.bucket())?;
+        // Its value would count at once, although it may be stale.
+        if standing == Standing::Unfilled && cx.health().lacks_room() {
+            return Err(ReplicaFailure::Full);
+        }
         let partition = cx.view.partition_of(key);
         let object = match self.role {
+            // It may have been a fallback before it became an owner.
+            ReplicaRole::Home if standing == Standing::Behind => {
+                cx.store.known(partition, key).map_err(storage_failure)?
+            }
             ReplicaRole::Hint(_) => cx.store.known(partition, key).map_err(storage_failure)?,
             ReplicaRole::Home => {
                 cx.store
@@ -289,10 +317,33 @@ impl ReplicaCall {
                     .object
             }
         };
+        if self.role == ReplicaRole::Home {
+            cx.store
+                .check_intact(partition, key)
+                .map_err(storage_failure)?;
+        }
         if object.is_empty() && (!standing.is_as_asked() || self.is_stale_fallback()) {
             return Err(ReplicaFailure::NotKept);
         }
         Ok(object)
+    }
+
+    /// A replica that meets a damaged record does not count as whole for this range.
+    fn list_checked(
+        &self,
+        cx: &mut ShardContext,
+        range: &KeyRange,
+        standing: Standing,
+    ) -> (Result<Listed, ReplicaFailure>, Standing) {
+        let sightings = cx.store.damage().sightings();
+        let listed = self.list(cx, range, standing);
+        if cx.store.damage().sightings() == sightings {
+            (listed, standing)
+        } else if standing.is_as_asked() {
+            (listed, Standing::Unfilled)
+        } else {
+            (Err(ReplicaFailure::NotKept), standing)
+        }
     }
 
     fn list(
@@ -305,6 +356,9 @@ impl ReplicaCall {
         let is_complete = may_list(&cx.view, range.partition, &range.bucket, standing);
         let listed = match self.role {
             _ if !is_complete => return Err(ReplicaFailure::NotKept),
+            ReplicaRole::Home if standing == Standing::Behind => {
+                cx.store.list_known(range, cx.now.wall_ms)
+            }
             ReplicaRole::Hint(_) => cx.store.list_known(range, cx.now.wall_ms),
             ReplicaRole::Home => cx.store.list(range, cx.now.wall_ms),
         };
@@ -366,8 +420,9 @@ impl ReplicaCall {
             return match is_home && (self.is_former_owner(view, partition, bucket) || has_no_copy())
             {
                 true => Standing::Outsider,
-                false if is_filled(view, partition, properties) => Standing::Asked,
-                false => Standing::Unfilled,
+                false if !is_filled(view, partition, properties) => Standing::Unfilled,
+                false if cx.is_behind(partition) => Standing::Behind,
+                false => Standing::Asked,
             };
         }
         if self.their_view.is_ne() {

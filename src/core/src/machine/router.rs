@@ -21,6 +21,7 @@ use super::watch_checks::WatchChecks;
 use crate::causality::dot::Incarnation;
 use crate::causality::object::Object;
 use crate::codec::DecodeError;
+use crate::health::{Ability, Health};
 use crate::names::{BucketName, Key, Millis, NodeId, Now};
 use crate::repair::convergence::Converged;
 use crate::repair::hints::HintBacklog;
@@ -283,6 +284,19 @@ impl<S: Storage> Machine<S> {
         self.cx.peers.detector.opinions(self.cx.now.monotonic)
     }
 
+    /// What is wrong with this shard.
+    pub fn health(&self) -> Health {
+        ShardContext::health(&self.cx)
+    }
+
+    /// What this shard has lately heard or inferred of its peers.
+    pub fn ailing_peers(&self) -> Vec<(NodeId, Health)> {
+        let ailing = self.cx.peers.reports.ailing(self.cx.now.monotonic);
+        ailing
+            .map(|(peer, health)| (peer.clone(), health))
+            .collect()
+    }
+
     /// The peers that this shard suspects, or considers down.
     pub fn doubted(&self) -> Vec<NodeId> {
         self.cx.peers.detector.doubted()
@@ -337,10 +351,29 @@ impl Router {
         if let Some(work) = event.client_work() {
             cx.rate.on_request(now, work);
         }
+        let before = cx.health();
+        cx.check_vitals(matches!(&event, Event::Read(job) if job.has_failed()));
         self.on_event(cx, event);
+        if cx.health() != before {
+            cx.tell_new_health();
+            let me = cx.view.me().clone();
+            self.on_health(cx, &me, before);
+        }
         self.settle(cx);
         start_reads(cx, effects);
         effects.extend(cx.outbox.drain_effects());
+    }
+
+    /// Lets the work go on that waits for a node which has just fallen sick.
+    fn on_health(&mut self, cx: &mut ShardContext, node: &NodeId, before: Health) {
+        let health = cx.health_of(node);
+        let has_lost = |ability| before.can(ability) && !health.can(ability);
+        if has_lost(Ability::Read) {
+            self.requests.stop_waiting_for(cx, node);
+        }
+        if has_lost(Ability::Upkeep) {
+            self.background.on_node_sick(cx.now.monotonic);
+        }
     }
 
     /// Reads what the shard keeps in memory of its hints and journals, once.
@@ -386,6 +419,7 @@ impl Router {
             | Event::ExchangeNow
             | Event::ReapNow
             | Event::Pause(_)
+            | Event::Disk(_)
             | Event::Room(_) => self.background.on_event(cx, &mut self.requests, event),
             Event::Message { from, message } => self.on_message(cx, from, message),
             Event::Peer { node, is_connected } if is_connected => {
@@ -393,9 +427,16 @@ impl Router {
                 self.background.hints.on_peer_up(&node, now);
             }
             Event::Peer { node, .. } => cx.peers.on_disconnected(&cx.view, &node, now),
+            Event::InTransit { peer, requests } => {
+                for id in requests {
+                    self.requests.on_in_transit(id, &peer, now);
+                    self.background.hints.on_in_transit(cx, id);
+                    self.background.exchanges.on_in_transit(id, now);
+                }
+            }
             Event::Watched(bucket) => self.watch_checks.on_watched(bucket, now),
             Event::Read(job) => cx.store.disk_mut().on_finished(job),
-            Event::Damaged(key) => cx.store.disk_mut().on_damage(&key),
+            Event::Damaged(key) => cx.store.on_damage(&key),
             Event::Witnessed(time) => cx.store.attestations().on_witnessed(time),
             Event::Waiting(inputs) => cx.in_flight.set_backlog(inputs),
             Event::Settings(settings) => {
@@ -412,9 +453,12 @@ impl Router {
             if is_ignored(cx, &from, &message) {
                 return;
             }
+            let before = cx.health_of(&from);
             if cx.peers.on_message(&cx.view, &from, &message, now) {
                 hints.on_peer_up(&from, now);
             }
+            self.on_health(cx, &from, before);
+            cx.tell_health(&from, &message);
             if message.is_sign_of_life() {
                 self.requests.on_sign_of_life(cx, &from);
             }
@@ -465,7 +509,10 @@ impl Router {
                 self.background
                     .on_message(cx, &mut self.requests, from, message)
             }
-            Message::Ping { request_id } => cx.outbox.send(from, Message::Pong { request_id }),
+            Message::Ping { request_id } => {
+                let health = cx.health();
+                cx.outbox.send(from, Message::Pong { request_id, health })
+            }
             Message::Pong { .. } => {}
         }
         self.background.take_notices(cx);
@@ -482,7 +529,7 @@ impl Router {
         self.requests.on_tick(cx);
         self.watch_checks.report(cx);
         let detected = cx.peers.detector.on_time(now);
-        for to in detected.probes {
+        for to in [detected.probes, cx.peers.reports.on_time(now)].concat() {
             let request_id = cx.in_flight.next_id();
             cx.outbox.send(to, Message::Ping { request_id });
         }
@@ -490,7 +537,7 @@ impl Router {
             self.requests.on_peer_down(cx, &peer);
         }
         for peer in cx.peers.contacts.on_time(now) {
-            self.requests.on_contact_timeout(cx, &peer);
+            self.requests.stop_waiting_for(cx, &peer);
         }
         self.background.take_notices(cx);
         self.background.hints.on_tick(cx);
@@ -551,6 +598,11 @@ impl Router {
             self.requests.has_deferred(cx).then_some(cx.now.monotonic),
             cx.disk_queue.next_deadline(cx.now.monotonic),
             cx.peers.next_deadline(),
+            cx.vitals.next_deadline(),
+            cx.store
+                .disk()
+                .stalls_at()
+                .filter(|at| *at > cx.now.monotonic),
             cx.store.wakes_at(),
             self.watch_checks.next_deadline(),
             self.background.next_deadline(cx),

@@ -2,6 +2,7 @@
 //!
 //! Invariant: a catalog is stored before it is published, and published before the others hear of it.
 
+use super::blockers::SickNodes;
 use super::copies;
 use super::gossip::{Gossip, Reply};
 use super::heard::Heard;
@@ -9,8 +10,9 @@ use super::memo::MembershipMemo;
 use super::node_set::NodeSet;
 use super::open_departures;
 use super::overlay::{OVERLAY_SINCE, Overlay, Shape};
-use super::plan::{ChangePlan, PlanError, Requester, Wish, check_survivors, plan};
+use super::plan::{ChangePlan, PlanError, Requester, Wish, check_survivors, plan_beside};
 use super::snapshot::{CommitError, MembershipEffect, NodeIdentity, Snapshot, placement_of};
+use crate::health::{Ability, Ailment};
 use crate::limits::PROGRESS_INTERVAL_MS;
 use crate::limits::gossip::{
     EARLIER_HASHES_MAX, NEWS_PAUSE_MS_MAX, NEWS_PAUSE_MS_MIN, PULL_STALLED_MS,
@@ -47,6 +49,7 @@ pub struct MembershipContext {
     progress_due: Option<Millis>,
     /// The peers that this node suspects.
     pub unreachable: BTreeSet<NodeId>,
+    pub sick: SickNodes,
 }
 
 impl MembershipContext {
@@ -76,6 +79,7 @@ impl MembershipContext {
             heard,
             rng: seed,
             unreachable: BTreeSet::new(),
+            sick: SickNodes::new(),
             member_under,
             progress_due: Some(now.monotonic.after(PROGRESS_INTERVAL_MS)), // Earlier progress may be unreported.
         }
@@ -210,11 +214,24 @@ impl MembershipContext {
             catalog, placement, ..
         } = &*self.snapshot;
         let force = asked.force;
-        let plan = plan(catalog, placement, wish, asked)?;
+        let plan = plan_beside(&self.sick, catalog, placement, wish, asked)?;
         if !force {
-            check_survivors(catalog, placement, wish, &self.unreachable)?;
+            check_survivors(catalog, placement, wish, &self.unreadable())?;
         }
         Ok(plan)
+    }
+
+    /// The nodes from which some copies cannot be fetched now.
+    pub fn unreadable(&self) -> BTreeSet<NodeId> {
+        let failing = self
+            .sick
+            .iter()
+            .filter(|(_, health)| !health.can(Ability::Read) || health.has(Ailment::Damaged));
+        failing
+            .map(|(node, _)| node)
+            .chain(&self.unreachable)
+            .cloned()
+            .collect()
     }
 
     /// Edits rows locally, and lets the other nodes know.

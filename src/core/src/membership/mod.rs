@@ -5,6 +5,7 @@
 //!
 //! Invariant: every membership action of a node follows from its catalog; there is no leader.
 
+pub mod blockers;
 mod commit;
 mod context;
 pub mod copies;

@@ -5,6 +5,7 @@
 //!
 //! Invariant: each component owns its state; this file passes inputs to them, and chooses the answer to a message.
 
+use super::blockers::SickNodes;
 use super::context::MembershipContext;
 use super::departures::Departures;
 use super::difference::{self, Difference};
@@ -14,7 +15,7 @@ use super::joining::Joining;
 use super::memo::{MembershipMemo, NoMemo};
 use super::opinions::Suspicion;
 use super::plan::{ChangePlan, PlanError, Requester, Wish};
-use super::policy::{PolicyHold, PolicyView, decide};
+use super::policy::{PolicyHold, PolicyView, RemovalForecast, decide};
 use super::progress::{BucketReport, Progress};
 use super::proposals::Proposals;
 use super::pulls::Pulls;
@@ -25,6 +26,7 @@ use super::snapshot::{
 use super::{commit, departures, introduction, joining, merging};
 use super::{founding, refill};
 use crate::codec::DecodeError;
+use crate::health::Ability;
 use crate::limits::{POLICY_INTERVAL_MS, STANDSTILL_MS};
 use crate::metadata::catalog::{Catalog, EditError};
 use crate::metadata::departure::DiskId;
@@ -52,6 +54,7 @@ pub struct MembershipNode {
     policy_due: Millis,
     several_away_at: Option<Millis>,
     hold: Option<PolicyHold>,
+    forecast: RemovalForecast,
 }
 
 impl MembershipNode {
@@ -89,6 +92,7 @@ impl MembershipNode {
             departures: Departures::default(),
             several_away_at: None,
             hold: None,
+            forecast: RemovalForecast::default(),
             policy_due: now.monotonic.after(POLICY_INTERVAL_MS),
         }
     }
@@ -282,6 +286,11 @@ impl MembershipNode {
         self.cx.set_time(now);
         self.failures.on_suspects(&self.cx, suspects);
         self.cx.unreachable = self.failures.suspects();
+    }
+
+    /// Replaces the list of sick nodes, which may include this one.
+    pub fn on_health(&mut self, sick: SickNodes) {
+        self.cx.sick = sick;
     }
 
     /// A node that the configuration names as a seed is reachable (4.8.2).
@@ -589,7 +598,13 @@ impl MembershipNode {
 
     fn follow_policy(&mut self, effects: &mut Vec<MembershipEffect>) {
         departures::give_up_silent_leavers(&mut self.cx, &mut self.failures, effects);
-        let ready = self.joining.ready(&self.cx);
+        let mut ready = self.joining.ready(&self.cx);
+        ready.retain(|node| {
+            self.cx
+                .sick
+                .get(node)
+                .is_none_or(|health| health.can(Ability::Store))
+        });
         if self.cx.unreachable.len() > 1 {
             self.several_away_at = Some(self.cx.now().monotonic);
         }
@@ -603,6 +618,7 @@ impl MembershipNode {
             opinions: self.failures.opinions(),
             unreachable: &self.cx.unreachable,
             several_away_at: self.several_away_at,
+            sick: &self.cx.sick,
             ready: &ready,
             is_gathering: self.joining.is_gathering(self.cx.now().monotonic),
             now: self.cx.now().monotonic,
@@ -610,7 +626,7 @@ impl MembershipNode {
         if self.cx.is_sparse() && view.is_first() {
             self.rounds.poll(&self.cx, &self.failures, effects);
         }
-        let hold = match decide(&view) {
+        let hold = match decide(&view, &mut self.forecast) {
             Ok(Some(wish)) if !self.proposals.is_proposed(&wish) => {
                 self.propose_by_policy(&wish, effects)
             }
@@ -641,10 +657,7 @@ impl MembershipNode {
             )));
             return None;
         };
-        Some(PolicyHold {
-            node,
-            reason: error.to_string(),
-        })
+        Some(PolicyHold::new(node, error.to_string()))
     }
 }
 

@@ -5,8 +5,9 @@
 //! it (`docs/design.md#membership-changes`).
 //!
 //! Invariant: one change at a time. While partitions move, only a change that helps them to end is planned:
-//! to cancel, or to give up a node that will not come back.
+//! to cancel, to give up a node that will not come back, or to take load off a sick node that blocks them.
 
+use super::blockers::{SickNodes, blockers};
 use super::copies;
 use super::zone_rules::{self, ZonePlanError};
 use crate::limits::{
@@ -121,11 +122,11 @@ pub enum PlanError {
     #[error("no member would be left; name fewer nodes, or join others first")]
     Everybody,
     #[error(
-        "every copy of {partitions} partitions of the bucket {bucket} is on a node that is given up, unreachable or still being refilled; bring some of them back and let refills finish, use `leave` for a node that runs, or give that data up with `force`"
+        "every copy of {partitions} partitions of the bucket {bucket} is on a node that is given up, unreadable, unreachable or still being refilled; bring some of them back and let refills finish, use `leave` for a node that runs, or give that data up with `force`"
     )]
     AllCopies { bucket: String, partitions: usize },
     #[error(
-        "the nodes that are given up, unreachable or lately emptied ({nodes}) are enough to acknowledge a write to the bucket {bucket}, so they may hold its only copies; bring them back and use `leave`, or ask with `force` if their disks are gone for good"
+        "the nodes that are given up, unreadable, unreachable or lately emptied ({nodes}) are enough to acknowledge a write to the bucket {bucket}, so they may hold its only copies; bring them back and use `leave`, or ask with `force` if their disks are gone for good"
     )]
     RecentWrites { bucket: String, nodes: usize },
     #[error(
@@ -186,15 +187,28 @@ pub fn electorate(last: &RingChange, wish: &Wish) -> BTreeSet<NodeId> {
     members.chain(last.unproven.iter().cloned()).collect()
 }
 
-/// Plans the requested change, starting from the current placement.
+/// Plans the requested change, starting from the current placement, as if no node were sick.
 pub fn plan(
     catalog: &Catalog,
     placement: &Placement,
     wish: &Wish,
     asked: Requester,
 ) -> Result<ChangePlan, PlanError> {
+    plan_beside(&SickNodes::new(), catalog, placement, wish, asked)
+}
+
+/// The same beside these sick nodes.
+pub(super) fn plan_beside(
+    sick: &SickNodes,
+    catalog: &Catalog,
+    placement: &Placement,
+    wish: &Wish,
+    asked: Requester,
+) -> Result<ChangePlan, PlanError> {
     let last = catalog.change().ok_or(PlanError::NoCluster)?;
-    check_time(placement, wish)?;
+    if !may_relieve(placement, wish) || blockers(catalog, placement, sick).is_empty() {
+        check_time(placement, wish)?;
+    }
     let members = members_after(catalog, last, wish, placement)?;
     let departing = wish.departing();
     if members.is_empty() {
@@ -251,8 +265,33 @@ pub fn plan(
         mandates,
         unproven,
     };
-    let warnings = copies::warnings(catalog, placement, &change, &wish.given_up());
-    Ok(ChangePlan::of(change, placement, copies(catalog), warnings))
+    let mut warnings = copies::warnings(catalog, placement, &change, &wish.given_up());
+    let goal = Placement::new(&change, BTreeMap::new()).expect("the members were checked");
+    warnings.extend(blockers(catalog, &goal, sick).iter().map(|node| {
+        format!("this change may not finish until {node} has recovered or left; `rejoin cluster status` says what is wrong with it")
+    }));
+    Ok(ChangePlan::of(
+        change,
+        placement,
+        &goal,
+        copies(catalog),
+        warnings,
+    ))
+}
+
+/// Whether a change may interrupt one that a sick node blocks.
+fn may_relieve(placement: &Placement, wish: &Wish) -> bool {
+    placement.owing().is_empty()
+        && match wish {
+            Wish::Join(nodes) => nodes.iter().all(|node| is_uninvolved(placement, node)),
+            Wish::Leave(_) | Wish::Resize { zone: None, .. } => true,
+            _ => false,
+        }
+}
+
+/// Whether the change under way counts on no disk of this name, so that a new node cannot be taken for an old owner.
+pub(super) fn is_uninvolved(placement: &Placement, node: &NodeId) -> bool {
+    !placement.is_dead(node) && !placement.nodes().contains(node)
 }
 
 fn check_time(placement: &Placement, wish: &Wish) -> Result<(), PlanError> {
@@ -485,8 +524,13 @@ impl std::fmt::Display for Wish {
 }
 
 impl ChangePlan {
-    fn of(change: RingChange, now: &Placement, n: Replicas, warnings: Vec<String>) -> Self {
-        let goal = Placement::new(&change, BTreeMap::new()).expect("the members were checked");
+    fn of(
+        change: RingChange,
+        now: &Placement,
+        goal: &Placement,
+        n: Replicas,
+        warnings: Vec<String>,
+    ) -> Self {
         let mut shares: BTreeMap<NodeId, NodeShare> = BTreeMap::new();
         let (mut copies_moved, mut copies_total) = (0, 0);
         for partition in now.partitions().all() {

@@ -4,13 +4,15 @@
 //! and one change wins. Commits nothing itself.
 //!
 //! Invariant: nothing happens while the policy is paused; no node is given up by fewer than two observers, nor by a minority, nor
-//! while that could lose an acknowledged write.
+//! while that could lose an acknowledged write. No ailment makes the policy give a node up.
 
+use super::blockers::{SickNodes, blockers, is_out_of_room};
 use super::copies;
 use super::opinions::Opinions;
-use super::plan::Wish;
+use super::plan::{Requester, Wish, is_uninvolved, plan};
 use super::zone_rules;
 use crate::bucket::zones::Zoning;
+use crate::health::Ailment;
 use crate::limits::REPLACE_AFTER_MS_MIN;
 use crate::metadata::catalog::Catalog;
 use crate::metadata::facts::MembershipPolicy;
@@ -18,7 +20,7 @@ use crate::names::{Millis, NodeId};
 use crate::ring::change::RingChange;
 use crate::ring::member::{self, Member};
 use crate::ring::placement::Placement;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Fewer observers than this prove nothing: it may be their own link.
 const OBSERVERS_MIN: usize = 2;
@@ -30,7 +32,8 @@ pub struct PolicyView<'a> {
     pub placement: &'a Placement,
     pub opinions: &'a Opinions,
     pub unreachable: &'a BTreeSet<NodeId>,
-    /// Nodes that want to join, have been known for long enough, and were in contact recently.
+    pub sick: &'a SickNodes,
+    /// Nodes that want to join, can store values, have been known for long enough, and were in contact recently.
     pub ready: &'a BTreeSet<NodeId>,
     /// More newcomers are likely to follow.
     pub is_gathering: bool,
@@ -41,16 +44,60 @@ pub struct PolicyView<'a> {
 
 /// Why the policy leaves a member that is overdue to the operator.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the policy does not replace {node}, because {reason}. Bring the nodes back, or remove those whose disks are gone for good"
-)]
+#[error("the policy does not replace {node}, because {reason}. {remedy}")]
 pub struct PolicyHold {
     pub node: NodeId,
     pub reason: String,
+    pub remedy: &'static str,
+}
+
+impl PolicyHold {
+    /// A hold that protects the copies on nodes that are away.
+    pub fn new(node: NodeId, reason: String) -> Self {
+        Self {
+            node,
+            reason,
+            remedy: "Bring the nodes back, or remove those whose disks are gone for good",
+        }
+    }
+}
+
+/// The placement that a removal would start. It is kept during a hold, because a large ring takes long to assign.
+#[derive(Debug, Default)]
+pub struct RemovalForecast {
+    /// The hash of the placement that it starts from, and the removal.
+    basis: Option<(u64, Wish)>,
+    placement: Option<Placement>,
+}
+
+impl RemovalForecast {
+    /// A sick node that could not do its part.
+    fn blocker(&mut self, view: &PolicyView<'_>, wish: &Wish) -> Option<NodeId> {
+        if view.sick.is_empty() {
+            return None;
+        }
+        let basis = Some((view.placement.hash(), wish.clone()));
+        if self.basis != basis {
+            // Only the owners matter here. The proposal makes the checks that force skips.
+            let asked = Requester {
+                by: view.me.clone(),
+                at_ms: 0,
+                force: true,
+                has_majority: true,
+            };
+            let change = plan(view.catalog, view.placement, wish, asked).ok()?.change;
+            self.placement = Placement::new(&change, BTreeMap::new()).ok();
+            self.basis = basis;
+        }
+        blockers(view.catalog, self.placement.as_ref()?, view.sick).pop()
+    }
 }
 
 /// What this node has to commit now, if anything. Every node reports a hold, whether or not it is the one that acts.
-pub fn decide(view: &PolicyView<'_>) -> Result<Option<Wish>, PolicyHold> {
+pub fn decide(
+    view: &PolicyView<'_>,
+    forecast: &mut RemovalForecast,
+) -> Result<Option<Wish>, PolicyHold> {
     let policy = view.catalog.policy();
     let Some(change) = view.catalog.change().filter(|_| !policy.paused) else {
         return Ok(None);
@@ -63,10 +110,8 @@ pub fn decide(view: &PolicyView<'_>) -> Result<Option<Wish>, PolicyHold> {
     {
         let wish = view
             .replacement(change, gone, window_ms)
-            .map_err(|reason| PolicyHold {
-                node: gone.clone(),
-                reason,
-            })?;
+            .map_err(|reason| PolicyHold::new(gone.clone(), reason))?;
+        view.check_health(gone, &wish, forecast)?;
         if is_confirmed {
             return Ok(view.is_first().then_some(wish));
         }
@@ -106,7 +151,13 @@ fn admission(
     change: &RingChange,
     policy: &MembershipPolicy,
 ) -> Option<Wish> {
-    let may_join = policy.auto_join && !view.is_gathering && view.placement.is_settled();
+    if !policy.auto_join || view.is_gathering || view.ready.is_empty() {
+        return None;
+    }
+    let is_settled = view.placement.is_settled();
+    if !is_settled && !is_out_of_room(view.catalog, view.placement, view.sick) {
+        return None;
+    }
     // In a full ring the plan for one more says why it is refused.
     let space = view
         .placement
@@ -114,8 +165,14 @@ fn admission(
         .members_max()
         .saturating_sub(change.members.len())
         .max(1);
-    (may_join && !view.ready.is_empty())
-        .then(|| Wish::Join(view.ready.iter().take(space).cloned().collect()))
+    let nodes: BTreeSet<NodeId> = view
+        .ready
+        .iter()
+        .filter(|node| is_settled || is_uninvolved(view.placement, node))
+        .take(space)
+        .cloned()
+        .collect();
+    (!nodes.is_empty()).then_some(Wish::Join(nodes))
 }
 
 impl PolicyView<'_> {
@@ -142,6 +199,41 @@ impl PolicyView<'_> {
                 .contains(&self.me)
                 .then_some((suspect, is_confirmed))
         })
+    }
+
+    /// Beside a disk in trouble, the missing member may have the last good copy, or may only be as overloaded as the others. A lack
+    /// of room holds back a removal, but not a newcomer, which brings room.
+    fn check_health(
+        &self,
+        gone: &NodeId,
+        wish: &Wish,
+        forecast: &mut RemovalForecast,
+    ) -> Result<(), PolicyHold> {
+        let troubles = [Ailment::FailingReads, Ailment::SlowSyncs, Ailment::Damaged];
+        let troubled = self.sick.iter().find(|(node, health)| {
+            *node != gone
+                && self.placement.nodes().contains(*node)
+                && troubles.iter().any(|ailment| health.has(*ailment))
+        });
+        if let Some((node, _)) = troubled {
+            return Err(PolicyHold {
+                node: gone.clone(),
+                reason: format!("the disk of {node} is slow, failing or damaged"),
+                remedy: "Bring the missing member back, or repair that disk first",
+            });
+        }
+        if matches!(wish, Wish::Remove(_))
+            && let Some(node) = forecast.blocker(self, wish)
+        {
+            return Err(PolicyHold {
+                node: gone.clone(),
+                reason: format!(
+                    "{node} is full or makes no progress, and could not finish the removal"
+                ),
+                remedy: "Bring the missing member back, free space, or start a new node",
+            });
+        }
+        Ok(())
     }
 
     /// A newcomer takes the place of a dead member, preferably one of its zone. Without one its copies go to the others. The error

@@ -210,7 +210,7 @@ impl Proposal {
         if self.is_replacement && !silent.is_empty() {
             return Some(CommitError::SeveralAway(silent));
         }
-        let mut unreachable = cx.unreachable.clone();
+        let mut unreachable = cx.unreadable();
         unreachable.extend(silent);
         check_survivors(
             &cx.snapshot().catalog,

@@ -6,6 +6,7 @@ use super::gossip::Gossip;
 use super::memo::MembershipMemo;
 use super::plan::{ChangePlan, PlanError};
 use crate::bucket::{Binding, BucketTable, Policy, Properties, RESPELLINGS_SINCE};
+use crate::limits::versions::MERGE_EXPIRY_SINCE;
 use crate::metadata::catalog::groups::{CHANGE_GROUP, PROGRESS_GROUP};
 use crate::metadata::catalog::{Catalog, EditError};
 use crate::metadata::departure::{Departure, DiskId};
@@ -102,9 +103,11 @@ impl Snapshot {
     /// The buckets as shards use them.
     pub fn bucket_table(&self) -> BucketTable {
         let mut table = self.catalog.bucket_table();
-        table
-            .values_mut()
-            .for_each(|bucket| self.apply_plugin_facts(bucket));
+        let keeps_expired_merges = self.cluster_version() < MERGE_EXPIRY_SINCE;
+        for bucket in table.values_mut() {
+            self.apply_plugin_facts(bucket);
+            bucket.keeps_expired_merges = keeps_expired_merges;
+        }
         table
     }
 

@@ -3,19 +3,22 @@
 //! As in the paper: the 99th percentile of the last 60 seconds against a threshold. The last full second is also checked, since a
 //! closed loop of slow requests weighs little in a minute of fast ones. Above the threshold the rate is halved each second, below
 //! it grows by a sixteenth of its ceiling. A second without requests always counts as good, since work done in it delays no
-//! client. Waiting for other nodes does not count: holding back here would not shorten it. The floor rises with the writes.
+//! client. Waiting for other nodes does not count: holding back here would not shorten it. The floor rises with the writes,
+//! and to what the operator has set while lost copies are restored.
 //!
 //! Every kind of work gets its share: a kind that was refused comes before those that ask later.
 //!
 //! Invariant: the rate stays between its floor and its ceiling, so work goes on, under any load, and no kind of it waits for more
 //! than one item of each other kind.
 
+use super::settings::RepairSettings;
 use crate::limits::{
     BACKGROUND_ITEMS_PER_WRITE, BACKGROUND_RATE_MAX, BACKGROUND_RATE_MIN, BATCH_ITEMS_SAVED_MAX,
     BATCHED_RECORDS_PER_ITEM, EXCHANGE_BATCH_KEYS, EXCHANGE_BATCH_KEYS_BUSY,
     FOREGROUND_P99_MS_DEFAULT, FOREGROUND_WINDOW_S, WALKED_RECORDS_PER_ITEM,
 };
 use crate::names::Millis;
+use crate::ring::placement::Placement;
 use std::collections::VecDeque;
 
 /// Requests of one second: all, the writes, and those above the threshold.
@@ -51,6 +54,7 @@ pub enum WorkKind {
 pub struct Admission {
     threshold_ms: u64,
     rate: u64,
+    rate_min: u64,
     /// In thousandths of an item; below zero after one that weighs more than was there.
     saved: i64,
     counted_at: Millis,
@@ -69,6 +73,7 @@ impl Default for Admission {
         Self {
             threshold_ms: FOREGROUND_P99_MS_DEFAULT,
             rate: BACKGROUND_RATE_MAX,
+            rate_min: BACKGROUND_RATE_MIN,
             saved: 1_000,
             counted_at: Millis(0),
             turns: VecDeque::new(),
@@ -88,9 +93,21 @@ impl Second {
 }
 
 impl Admission {
-    /// Sets the wait above which a request counts as slow.
-    pub fn set_threshold_ms(&mut self, threshold_ms: u64) {
-        self.threshold_ms = threshold_ms;
+    /// Sets the wait above which a request counts as slow, and the floor. Call it when either argument has changed.
+    ///
+    /// All nodes raise their floor while copies are lost, since any may be a source. It allows one item for each record: moving a
+    /// record costs half of that, and the rest pays for trees, listings and the other kinds of work.
+    pub fn configure(&mut self, settings: &RepairSettings, placement: &Placement) {
+        self.threshold_ms = settings.foreground_p99_ms;
+        self.rate_min = if placement.lacks_copies() {
+            settings
+                .refill_rate_min
+                .div_ceil(u64::from(settings.share.shards.max(1)))
+                .clamp(BACKGROUND_RATE_MIN, BACKGROUND_RATE_MAX)
+        } else {
+            BACKGROUND_RATE_MIN
+        };
+        self.rate = self.rate.max(self.rate_min);
     }
 
     pub fn on_request(&mut self, now: Millis, work: ClientWork) {
@@ -240,13 +257,17 @@ impl Admission {
         };
         self.rate = rate
             .max(BACKGROUND_ITEMS_PER_WRITE * ended.writes)
-            .clamp(BACKGROUND_RATE_MIN, BACKGROUND_RATE_MAX);
+            .clamp(self.rate_min, BACKGROUND_RATE_MAX);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::names::NodeId;
+    use crate::repair::schedule::ShardShare;
+    use crate::ring::partition::Partitions;
+    use crate::ring::refill::{Refill, RefillCause};
     use proptest::prelude::*;
 
     impl Admission {
@@ -264,6 +285,35 @@ mod tests {
             admission.on_wait(400);
         }
         assert_eq!(admission.rate(), 2_000);
+    }
+
+    #[test]
+    fn refill_rate_is_shared_by_the_shards_and_holds_only_while_copies_are_lost() {
+        let node = NodeId::new("a").unwrap();
+        let partitions = Partitions::new(16).unwrap();
+        let whole = Placement::alone(partitions, node.clone());
+        let refill = Refill::finished(1, 1, RefillCause::Loss).begun(partitions);
+        let emptied = whole.clone().with_refills([(node, refill)].into());
+        let mut admission = Admission::default();
+        let mut now = Millis(0);
+        for (placement, refill_rate_min, expected) in [
+            (&emptied, 0, BACKGROUND_RATE_MIN),
+            (&emptied, 2_000, 1_000),
+            (&emptied, u64::MAX, BACKGROUND_RATE_MAX),
+            (&whole, 2_000, BACKGROUND_RATE_MIN),
+        ] {
+            let settings = RepairSettings {
+                share: ShardShare {
+                    shard: 0,
+                    shards: 2,
+                },
+                refill_rate_min,
+                ..RepairSettings::default()
+            };
+            admission.configure(&settings, placement);
+            live(&mut admission, &mut now, 20, 5, 60);
+            assert_eq!(admission.rate(), expected);
+        }
     }
 
     /// Milliseconds that the next item is waited for, at most.

@@ -4,13 +4,13 @@
 //! interrupted exchange resumes by starting again. If few leaves of a large partition differ, it bisects the key ranges, and lists
 //! only those that differ.
 //!
-//! Invariant: an exchange ends: every answer advances it, and without one for `EXCHANGE_STALL_MS` it has failed (law 12).
+//! Invariant: an exchange ends: every answer advances it, and without progress for `EXCHANGE_STALL_MS` it has failed (law 12).
 
 use super::difference::{KeyRepair, Mode, differences, up_to};
 use super::hash_tree::{LeafSet, Tree};
 use super::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
 use super::key_ranges::{KeyRanges, KeySpan};
-use crate::limits::{EXCHANGE_STALL_MS, EXCHANGE_WINDOW, TREE_WAIT_MS};
+use crate::limits::{EXCHANGE_STALL_MS, EXCHANGE_WINDOW, MESSAGE_LIFE_MS_MAX, TREE_WAIT_MS};
 use crate::names::{Key, Millis, NodeId};
 use crate::replica::layout::order;
 use crate::replica::listing::Slice;
@@ -102,6 +102,8 @@ pub struct Exchange {
     todo: BTreeMap<Key, KeyRepair>,
     /// Batches.
     in_flight: usize,
+    /// Batches that were too old when they arrived, and have not been begun again.
+    repeats_due: usize,
     found: u64,
     repaired: u64,
     failed: u64,
@@ -122,6 +124,7 @@ impl Exchange {
             differs_upto: None,
             todo: BTreeMap::new(),
             in_flight: 0,
+            repeats_due: 0,
             found: 0,
             repaired: 0,
             failed: 0,
@@ -296,7 +299,8 @@ impl Exchange {
         }
     }
 
-    fn on_progress(&mut self, now: Millis) {
+    /// Something has advanced, if only a part of a large message.
+    pub fn on_progress(&mut self, now: Millis) {
         self.deadline = now.after(EXCHANGE_STALL_MS);
     }
 
@@ -401,6 +405,19 @@ impl Exchange {
     pub fn on_batch_begun(&mut self, now: Millis) {
         self.on_progress(now);
         self.in_flight += 1;
+        self.repeats_due = self.repeats_due.saturating_sub(1);
+    }
+
+    /// Ends a batch whose answer `is_outlived`. Its keys are read and sent again.
+    pub fn repeat_batch(&mut self, now: Millis, need: KeyRepair, keys: Vec<Key>) {
+        self.put_back(need, keys);
+        self.repeats_due += 1;
+        self.on_batch_ended(now);
+    }
+
+    /// A repeat should not wait: it costs little only while the link remembers the first attempt.
+    pub fn is_repeat_due(&self) -> bool {
+        self.repeats_due > 0
     }
 
     pub fn on_batch_ended(&mut self, now: Millis) {
@@ -440,6 +457,16 @@ impl Exchange {
         if matches!(self.stage, Stage::Settle) {
             self.end(Ok(()));
         }
+    }
+}
+
+/// Whether the records of a batch were too long on their way to be merged: they may have been deleted, and their tombstones removed
+/// (invariant 9). A peer refuses those that it is given by its own estimate of their age, which errs on the high side.
+pub fn is_outlived(answer: &TreeAnswer, took_ms: u64) -> bool {
+    match answer {
+        TreeAnswer::Copies(_) => took_ms > MESSAGE_LIFE_MS_MAX,
+        TreeAnswer::Refused(TreeRefusal::Unreachable) => took_ms > MESSAGE_LIFE_MS_MAX / 2,
+        _ => false,
     }
 }
 

@@ -6,7 +6,7 @@
 //! Invariant: a delivery is complete only when all recipients have the hint on disk.
 
 use super::link_window::LinkWindow;
-use crate::limits::{HINT_RETRY_MS_MAX, LINK_QUEUE_MS_IDLE};
+use crate::limits::{HINT_DELIVERY_MS, HINT_RETRY_MS_MAX, LINK_QUEUE_MS_IDLE};
 use crate::names::{Millis, NodeId};
 use crate::replica::hints::Hint;
 use crate::replica::layout::hint_key;
@@ -32,8 +32,8 @@ struct Turn {
     failures: u32,
     /// The hint that was sent last; the next one follows it.
     after: Option<Bytes>,
-    /// With the time at which each was sent.
-    on_the_way: BTreeMap<Bytes, Millis>,
+    /// With the time at which each was sent, and the hint before it.
+    on_the_way: BTreeMap<Bytes, (Millis, Option<Bytes>)>,
     bytes_on_the_way: usize,
     link: LinkWindow,
     /// The size of the last hint, which the next are expected to have too.
@@ -43,7 +43,7 @@ struct Turn {
 impl Turn {
     /// Returns when the hint was sent.
     fn on_answered(&mut self, hint: &Hint) -> Option<Millis> {
-        let sent_at = self.on_the_way.remove(&place(hint))?;
+        let (sent_at, _) = self.on_the_way.remove(&place(hint))?;
         self.bytes_on_the_way -= size_bytes(hint);
         Some(sent_at)
     }
@@ -110,11 +110,11 @@ impl Offers {
     pub fn on_sent(&mut self, hint: &Hint, now: Millis) -> bool {
         let place = place(hint);
         self.turns.get_mut(&hint.home).is_some_and(|turn| {
-            turn.after = Some(place.clone());
+            let before = turn.after.replace(place.clone());
             turn.next_at = None;
             let is_new = !turn.on_the_way.contains_key(&place);
             if is_new {
-                turn.on_the_way.insert(place, now);
+                turn.on_the_way.insert(place, (now, before));
                 turn.hint_bytes = size_bytes(hint);
                 turn.bytes_on_the_way += turn.hint_bytes;
             }
@@ -149,6 +149,21 @@ impl Offers {
             turn.failures = 0;
             turn.next_at = Some(now);
         }
+    }
+
+    /// A hint that was refused after a slow crossing was too old. It is read and sent again next, while the link remembers its
+    /// pieces. Returns whether this is such a hint.
+    pub fn repeat_if_outlived(&mut self, hint: &Hint, now: Millis) -> bool {
+        if let Some(turn) = self.turns.get_mut(&hint.home)
+            && let Some((sent_at, before)) = turn.on_the_way.get(&place(hint)).cloned()
+            && now.since(sent_at) > HINT_DELIVERY_MS
+        {
+            turn.on_answered(hint);
+            turn.after = turn.after.take().min(before);
+            turn.next_at = Some(now);
+            return true;
+        }
+        false
     }
 
     /// The hint was refused or not answered: delivery goes on after a pause, and the next pass offers it again.
@@ -215,7 +230,7 @@ impl Delivery {
 mod tests {
     use super::*;
     use crate::causality::object::Object;
-    use crate::limits::{HINT_DELIVERY_MS, HINT_WINDOW, LINK_WINDOW_BYTES_MAX, SUSPECT_MS};
+    use crate::limits::{HINT_WINDOW, LINK_WINDOW_BYTES_MAX, SUSPECT_MS};
     use crate::names::{BucketName, Key};
     use crate::ring::partition::PartitionId;
     use std::collections::VecDeque;
@@ -327,6 +342,18 @@ mod tests {
             pauses.push(offers.next_at(nobody).expect("a turn").0);
         }
         assert_eq!(pauses, [2_000, 4_000, 8_000, 16_000, 16_000, 16_000]);
+    }
+
+    #[test]
+    fn hint_that_arrived_too_late_is_the_next_to_be_sent() {
+        let mut offers = Offers::default();
+        offers.note(&node("c"), Millis(0), 100);
+        offers.on_sent(&hint(b"one"), Millis(0));
+        offers.on_sent(&hint(b"two"), Millis(0));
+        assert!(!offers.repeat_if_outlived(&hint(b"two"), Millis(1)));
+        assert!(offers.repeat_if_outlived(&hint(b"two"), Millis(12_000)));
+        assert_eq!(offers.room(&node("c"), 2), (Some(place(&hint(b"one"))), 1));
+        assert_eq!(offers.next_at(nobody), Some(Millis(12_000)));
     }
 
     #[test]

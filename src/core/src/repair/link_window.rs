@@ -31,6 +31,13 @@ impl Default for LinkWindow {
 }
 
 impl LinkWindow {
+    pub fn starting_at(bytes: usize) -> Self {
+        Self {
+            bytes: bytes.clamp(LINK_WINDOW_BYTES_MIN, LINK_WINDOW_BYTES_MAX),
+            ..Self::default()
+        }
+    }
+
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -51,6 +58,13 @@ impl LinkWindow {
             self.bytes.saturating_sub(bytes / 2)
         };
         self.bytes = bytes.clamp(LINK_WINDOW_BYTES_MIN, LINK_WINDOW_BYTES_MAX);
+    }
+
+    /// The same for a sender that may have used only `used_bytes` of the window: a trickle does not show that a link is wide.
+    pub fn on_carried(&mut self, bytes: usize, used_bytes: usize, took_ms: u64, queue_ms: u64) {
+        let proven = self.bytes.max(2 * used_bytes);
+        self.on_stored(bytes, took_ms, queue_ms);
+        self.bytes = self.bytes.min(proven);
     }
 }
 

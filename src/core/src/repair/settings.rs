@@ -40,6 +40,8 @@ pub struct RepairSettings {
     pub anti_entropy_interval_ms: u64,
     /// Background work backs off when the 99th percentile of requests waits longer for this node.
     pub foreground_p99_ms: u64,
+    /// Records a second, of all shards together, below which it does not back off while lost copies are restored.
+    pub refill_rate_min: u64,
     /// The interval between scans for collectable tombstones; 0: only on command.
     pub reap_interval_ms: u64,
     /// How long all nodes must hold only the tombstone before it is removed.
@@ -64,6 +66,7 @@ impl Default for RepairSettings {
             hint_window: HINT_WINDOW,
             anti_entropy_interval_ms: ANTI_ENTROPY_INTERVAL_MS_DEFAULT,
             foreground_p99_ms: FOREGROUND_P99_MS_DEFAULT,
+            refill_rate_min: 0,
             reap_interval_ms: REAP_INTERVAL_MS_DEFAULT,
             tombstone_horizon_ms: TOMBSTONE_HORIZON_MS_DEFAULT,
             converge_quiet_ms: CONVERGE_QUIET_MS_DEFAULT,

@@ -36,6 +36,8 @@ pub struct BackupRecord {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct BackupPage {
     pub items: Vec<BackupRecord>,
+    /// The keys between them whose records are damaged.
+    pub damaged: Vec<Key>,
     /// Where to continue; none at the end.
     pub next: Option<Bytes>,
 }
@@ -52,6 +54,12 @@ impl BackupRecord {
         let replaced = std::mem::take(&mut self.replaced);
         self.replaced = as_much_as_fits(replaced);
         self.replaced.truncate(RETAINED_MERGES_MAX);
+    }
+
+    /// Drops the merge log entries that are older than a bucket's retention.
+    pub fn drop_expired_merges(&mut self, age_ms: u64, wall_ms: u64) {
+        self.replaced
+            .retain(|merge| wall_ms.saturating_sub(merge.merged_at_ms) <= age_ms);
     }
 
     /// Whether only nodes of `ORDERED_WRITES_SINCE` can read it.
@@ -154,13 +162,15 @@ fn page(
 ) -> Result<BackupPage, StorageError> {
     let mut next = range.start.clone();
     let mut found = Vec::new();
+    let mut damaged = Vec::new();
     let is_last = walk(storage, range, SLICE_ITEMS_MAX, |place, value| {
         next = behind(&place);
-        // A corrupt record counts as missing; the other replicas have it.
-        if let (Some(named), Ok(record)) = (name(&place), Record::decode(value))
-            && !record.object.is_empty()
-        {
-            found.push((named, record.object));
+        match (name(&place), Record::decode(value)) {
+            (Some(named), Ok(record)) if !record.object.is_empty() => {
+                found.push((named, record.object));
+            }
+            (Some((_, key)), Err(_)) => damaged.push(key),
+            _ => {}
         }
     })?;
     let mut items = Vec::new();
@@ -174,6 +184,7 @@ fn page(
     }
     Ok(BackupPage {
         items,
+        damaged,
         next: (!is_last).then_some(next),
     })
 }

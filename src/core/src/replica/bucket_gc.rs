@@ -95,16 +95,16 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         let mut batch = Batch::default();
         let partition = bucket_range.partition;
         let mut objects = Vec::new();
+        let mut damaged = Vec::new();
         let mut entries = Vec::new();
         let mut next = bucket_range.range.start.clone();
         let is_last = self.walk(
             bucket_range.range.clone(),
             SLICE_ITEMS_MAX,
             |place, value| {
-                if let Some(key) = object_at(&place)
-                    && let Ok(record) = Record::decode(value.clone())
-                {
-                    objects.push((key, record.object));
+                match (object_at(&place), Record::decode(value.clone())) {
+                    (Some(key), Ok(record)) => objects.push((key, record.object)),
+                    (key, _) => damaged.extend(key),
                 }
                 if let (Some(home), Ok(_)) = (&bucket_range.home, decode_hint_key(&place)) {
                     entries.push((home.clone(), value.len()));
@@ -133,6 +133,10 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
                 after: 0,
                 values: 0,
             });
+        }
+        for key in &damaged {
+            self.clear_damage(partition, key);
+            self.noted.push(TreeUpdate::Doubtful(partition));
         }
         self.counters.records_cleared += records;
         for (home, bytes) in entries {

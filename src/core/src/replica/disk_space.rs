@@ -4,9 +4,20 @@
 //!
 //! Invariant: less space never allows more writes.
 
+use crate::health::{Ailment, Health};
+
 /// Why a repair was refused. Peers recognize the text, because an earlier release could not decode a new kind of refusal.
 pub const NEARLY_FULL: &str =
     "the disk of this node is nearly full; delete data or free some space";
+
+/// What the shell has measured of the disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct DiskReport {
+    /// What can be written before the disk is nearly full; none without a disk.
+    pub spare_bytes: Option<u64>,
+    /// How long the running sync has taken so far, or else the last one.
+    pub sync_ms: u64,
+}
 
 /// Which writes the free disk space allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -27,6 +38,16 @@ impl DiskSpace {
             Self::Ok => true,
             Self::Low => is_delete,
             Self::Exhausted => false,
+        }
+    }
+}
+
+impl From<DiskSpace> for Health {
+    fn from(room: DiskSpace) -> Self {
+        match room {
+            DiskSpace::Ok => Self::default(),
+            DiskSpace::Low => Ailment::NearlyFull.into(),
+            DiskSpace::Exhausted => Ailment::Full.into(),
         }
     }
 }

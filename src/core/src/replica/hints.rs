@@ -148,6 +148,15 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         }
     }
 
+    /// Tries the reads that compare a slice of hints with this node's own copies, and forget them.
+    pub fn probe_shedding(&self, home: &NodeId, from: Option<Bytes>) {
+        let hints = self.read_hints(home, from, HINT_SLICE_ITEMS, &mut Vec::new());
+        for hint in hints.unwrap_or_default() {
+            self.probe_record(hint.partition, &hint.key);
+            self.probe_forgetting(&hint);
+        }
+    }
+
     /// Tries the reads of `forget_hint`.
     pub fn probe_forgetting(&self, hint: &Hint) {
         drop(self.hint_bytes(&hint.home, hint.partition, &hint.key));
@@ -256,7 +265,8 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
 
     /// The merge log entries of a hint's key, for its home.
     pub fn retained_with(&mut self, hint: &Hint) -> Result<Vec<MergeLogEntry>, StorageError> {
-        self.retained(hint.partition, &hint.key)
+        let merges = self.retained(hint.partition, &hint.key)?;
+        Ok(self.without_expired(hint.partition, &hint.key, merges))
     }
 }
 

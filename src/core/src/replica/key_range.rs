@@ -68,9 +68,13 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
     pub fn list(&self, key_range: &KeyRange, wall_ms: u64) -> Result<Listed, StorageError> {
         let mut keys = Vec::new();
         let is_last = self.walk_key_range(key_range, &ReplicaRole::Home, |key, record| {
-            // A corrupt record counts as missing; the other replicas have it.
-            let is_live = Record::decode(record)
-                .is_ok_and(|kept| key_range.wanted.is_met(&kept.object, wall_ms));
+            let record = Record::decode(record);
+            if record.is_err()
+                && let Ok(key) = Key::new(key_range.bucket.clone(), key.clone())
+            {
+                self.damage.report_key(key_range.partition, key);
+            }
+            let is_live = record.is_ok_and(|kept| key_range.wanted.is_met(&kept.object, wall_ms));
             keys.push(ListedKey { key, is_live });
         })?;
         Ok(Listed {

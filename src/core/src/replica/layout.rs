@@ -355,6 +355,20 @@ pub fn retained_key(partition: PartitionId, key: &Key, dot: Dot) -> Bytes {
     place.into()
 }
 
+/// The key that has a merge log entry here.
+pub fn retained_at(place: &Bytes) -> Option<Key> {
+    let end = merge_log_prefix(place)?.len();
+    let bucket_end = HEAD_BYTES + usize::from(*place.get(HEAD_BYTES - 1)?);
+    let bucket = std::str::from_utf8(place.get(HEAD_BYTES..bucket_end)?).ok()?;
+    let bucket = BucketName::stored(bucket).ok()?;
+    Key::new(bucket, place.slice(bucket_end + 2..end)).ok()
+}
+
+/// All merge logs of the node.
+pub fn retained_of_all() -> Range<Bytes> {
+    Bytes::from_static(&[KIND_RETAINED])..Bytes::from_static(&[KIND_RETAINED + 1])
+}
+
 /// The merge log range of a bucket in a partition.
 pub fn retained_of_bucket(partition: PartitionId, bucket: &BucketName) -> Range<Bytes> {
     let head = place(KIND_RETAINED, partition, bucket, 0);

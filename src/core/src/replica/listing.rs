@@ -30,7 +30,7 @@ pub(super) const SLICE_LIMIT: ReadLimit = ReadLimit {
     bytes: SLICE_BYTES,
 };
 
-/// Fewer keys are read one by one. That is as cheap, and notices a damaged record, which a scan passes over.
+/// Fewer keys are read one by one, which is as cheap.
 const PROBED_KEYS_MIN: usize = 8;
 
 impl<S: Storage + ?Sized> ReplicaStore<S> {
@@ -48,10 +48,12 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             let mut found = Vec::new();
             slice.is_last = self.walk(range.clone(), SLICE_ITEMS_MAX, |place, value| {
                 next = behind(&place);
-                // A record that cannot be read is skipped: it counts as missing.
+                // A damaged record is left out, so that an exchange fetches it.
                 if let (Some(key), Ok(record)) = (object_at(&place), Record::decode(value)) {
                     let fingerprint = fingerprint(&key, &record.object);
                     found.push((key, fingerprint, record.object));
+                } else {
+                    self.damage.report(&place);
                 }
             })?;
             for (key, fingerprint, object) in found {
@@ -165,6 +167,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         let applied = self.storage.apply(batch);
         if applied.is_ok() {
             self.counters.storage_writes += 1;
+            self.clear_damage(partition, key);
             if let Some(candidate) = RemovalCandidate::of(partition, key, &object) {
                 self.unindex(&candidate);
             }

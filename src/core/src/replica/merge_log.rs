@@ -1,7 +1,7 @@
 //! The merge log: the inputs of merges on put, kept beside a record so that a wrong resolver can be undone (Dynamo 4.4).
 //!
 //! Replicas converge on the same entries: the latest of their union, by merge time and dot, up to the bucket's limit. Age does
-//! not affect that choice, because clocks differ; an old entry is dropped when a new one arrives.
+//! not affect that choice, because clocks differ; `merge_expiry` deletes old entries.
 //!
 //! Invariant: an entry that arrives with a put or a hint is kept, whatever its timestamp; only older merges give way to it (law
 //! 1).
@@ -31,6 +31,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         kept.retain(|bucket, _| self.removed().contains(bucket));
         kept.extend(retentions);
         self.retentions = kept;
+        self.merge_ages.on_buckets(buckets);
     }
 
     /// The retention of a key; the default if its bucket is not known yet.
@@ -54,6 +55,8 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         let is_new = |merge: &&MergeLogEntry| !kept.iter().any(|old| old.dot == merge.dot);
         let mut new: Vec<MergeLogEntry> = replaced.iter().filter(is_new).cloned().collect();
         if arrival == Arrival::Compared {
+            let cutoff_ms = self.merge_cutoff_ms(&(partition, key.bucket().clone()));
+            new.retain(|merge| merge.merged_at_ms >= cutoff_ms);
             let all = kept.iter().chain(&new).cloned().collect();
             let chosen = chosen(all, self.retention_of(key));
             new.retain(|merge| chosen.iter().any(|kept| kept.dot == merge.dot));
@@ -111,6 +114,10 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         arrival: Arrival,
         batch: &mut Batch,
     ) -> Result<(), StorageError> {
+        let section = (partition, key.bucket().clone());
+        for merge in &replaced {
+            self.merge_ages.note(section.clone(), merge.merged_at_ms);
+        }
         if arrival == Arrival::Compared {
             return self.retain_compared(partition, key, replaced, batch);
         }
@@ -125,8 +132,11 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         replaced.sort_by_key(latest_first);
         replaced.truncate(merges);
         let latest_ms = replaced.first().map_or(0, |merge| merge.merged_at_ms);
+        self.note_sent_merge(&section, latest_ms);
         // An entry must have expired by both the merging node's clock and the local clock.
-        let now_ms = self.clock.shown_ms().map_or(0, |own| own.min(latest_ms));
+        let since_ms = self
+            .retained_since_ms(&section)
+            .min(latest_ms.saturating_sub(age_ms));
         let mut left = bytes;
         let mut fits = |merge: &MergeLogEntry| {
             let fits = merge.size_bytes() <= left;
@@ -141,7 +151,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             }
         }
         for (place, old) in kept.iter().enumerate() {
-            let is_old = now_ms.saturating_sub(old.merged_at_ms) > age_ms;
+            let is_old = old.merged_at_ms < since_ms;
             if place + many >= merges || is_old || !fits(old) {
                 batch.delete(retained_key(partition, key, old.dot));
             }

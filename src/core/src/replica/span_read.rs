@@ -40,6 +40,8 @@ pub struct SpanItems {
     pub items: Vec<(Bytes, HeldCopy)>,
     /// Whether the span has more keys. Then there is at least one item.
     pub more: bool,
+    /// The items whose records are damaged. They are not sent: the standing of their partitions says so.
+    pub damaged: Vec<(PartitionId, Bytes)>,
 }
 
 impl SpanItems {
@@ -85,6 +87,7 @@ impl SpanRead {
             let roles = hints.map(|home| ReplicaRole::Hint(home.clone()));
             cursors.extend(roles.chain([ReplicaRole::Home]).map(|role| SpanCursor {
                 number,
+                partition: part.partition,
                 head: role.head(part.partition, bucket),
                 with_objects: part.with_objects,
                 last: None,
@@ -130,6 +133,7 @@ impl SpanRead {
             .filter(|part| part.more)
             .filter_map(|part| Some(part.items.last()?.0.clone()));
         let end = ends.min_by(|a, b| order.compare(a, b));
+        let mut damaged = Vec::from_iter(parts.iter().flat_map(|part| &part.damaged).cloned());
         let mut items = Vec::from_iter(parts.into_iter().flat_map(|part| part.items));
         items.retain(|(key, _)| {
             end.as_ref()
@@ -144,7 +148,16 @@ impl SpanRead {
         let fitting = fitting.count().max(1);
         let more = end.is_some() || fitting < items.len();
         items.truncate(fitting);
-        SpanItems { items, more }
+        damaged.retain(|(_, key)| {
+            items
+                .last()
+                .is_some_and(|(last, _)| order.compare(key, last).is_le())
+        });
+        SpanItems {
+            items,
+            more,
+            damaged,
+        }
     }
 
     /// The first keys of the span in these partitions: at least one, if there is one, and otherwise within the limit.
@@ -185,7 +198,7 @@ impl SpanRead {
             for (place, record) in found {
                 let key = place.slice(cursor.head.len()..);
                 cursor.last = Some(key.clone());
-                window.add(key, record, cursor.with_objects);
+                window.add(key, record, &cursor);
             }
             if has_more {
                 cursor.turns += 1;
@@ -201,6 +214,7 @@ impl SpanRead {
 struct SpanCursor {
     /// The place of its partition among those of the read.
     number: usize,
+    partition: PartitionId,
     head: Bytes,
     with_objects: bool,
     last: Option<Bytes>,
@@ -221,7 +235,7 @@ struct SpanWindow {
 #[derive(Default)]
 struct WindowEntry {
     /// The node's own copy and its hints.
-    records: Vec<Bytes>,
+    records: Vec<(PartitionId, Bytes)>,
     with_object: bool,
 }
 
@@ -236,18 +250,22 @@ impl SpanWindow {
         }
     }
 
-    fn add(&mut self, key: Bytes, record: Bytes, with_object: bool) {
+    fn add(&mut self, key: Bytes, record: Bytes, cursor: &SpanCursor) {
         if !self.span.contains(&key) {
             return;
         }
         self.bytes += record.len();
         let entry = self.entries.entry(key).or_default();
-        entry.records.push(record);
-        entry.with_object = with_object;
+        entry.records.push((cursor.partition, record));
+        entry.with_object = cursor.with_objects;
         while self.is_overfull()
             && let Some((key, entry)) = self.pop_furthest()
         {
-            self.bytes -= entry.records.iter().map(Bytes::len).sum::<usize>();
+            self.bytes -= entry
+                .records
+                .iter()
+                .map(|(_, record)| record.len())
+                .sum::<usize>();
             self.span.stop_before(&key);
             self.more = true;
         }
@@ -267,9 +285,13 @@ impl SpanWindow {
 
     fn finish(self) -> SpanItems {
         let entries = self.span.order.arrange(self.entries.into_iter());
+        let mut damaged = Vec::new();
         let items = entries.map(|(key, entry)| {
-            // A corrupt record counts as missing; the other replicas have it.
-            let records = entry.records.into_iter().flat_map(Record::decode);
+            let records = entry.records.into_iter().filter_map(|(partition, record)| {
+                Record::decode(record)
+                    .inspect_err(|_| damaged.push((partition, key.clone())))
+                    .ok()
+            });
             let object = records.map(|record| record.object).reduce(|mut all, one| {
                 all.sync(one);
                 all
@@ -284,6 +306,7 @@ impl SpanWindow {
         SpanItems {
             items: items.collect(),
             more: self.more,
+            damaged,
         }
     }
 }

@@ -5,6 +5,7 @@
 //!
 //! Invariant: after `sync` returns, every batch applied before it was called survives power loss.
 
+use super::layout::object_at;
 use bytes::Bytes;
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -12,7 +13,7 @@ use std::ops::Range;
 /// Why the engine did not do what it was asked.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StorageError {
-    /// The item fails its checksum. Treat it as missing and repair it from the other replicas.
+    /// The item fails its checksum. Repair it from the other replicas.
     #[error("a stored item fails its checksum: {0}")]
     Corrupt(String),
     /// Reading still works, writing does not, and of this batch nothing was written.
@@ -62,6 +63,12 @@ impl Batch {
 
 /// One item of a scan: its key and its value.
 pub type Item = (Bytes, Bytes);
+
+/// The value that a scan returns for a damaged item. A record gets an empty one, which does not decode, so that its reader sees
+/// the gap. Other items are skipped.
+pub fn damaged_value(key: &Bytes) -> Option<Bytes> {
+    object_at(key).map(|_| Bytes::new())
+}
 
 /// The direction in which keys are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -150,8 +157,8 @@ impl ReadLimit {
 pub trait Storage: 'static {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageError>;
 
-    /// The first `items_max` items of `range`, in ascending order of the keys. A corrupt item is skipped and counted by the
-    /// engine; `get` reports it.
+    /// The first `items_max` items of `range`, in ascending order of the keys. A corrupt item is counted by the engine, and
+    /// has its [`damaged_value`]; `get` reports it.
     fn scan(&self, range: Range<Bytes>, items_max: usize) -> Result<Vec<Item>, StorageError>;
 
     /// The items at one end of `range`, in this order; corrupt ones as in `scan`. An engine for real data must seek to that

@@ -8,11 +8,13 @@ use super::candidates::{Removable, RemovalCandidate};
 use super::change::KeyChange;
 use super::change_journal::ends::Journals;
 use super::counters::ReplicaCounters;
+use super::damaged_records::DamagedRecords;
 use super::disk::ShardDisk;
 use super::disk_space::DiskSpace;
 use super::fingerprint::{TreeUpdate, fingerprint};
 use super::hint_index::HintIndex;
 use super::layout::ReplicaRole;
+use super::merge_ages::MergeAges;
 pub use super::pending_write::{Coordinated, MergeInputs, PendingWrite};
 use super::record::{Arrival, MergeLogEntry, Presence, Record};
 pub use super::refusal::{CoordinateError, WriteError};
@@ -63,6 +65,7 @@ pub(super) struct Counted {
 pub struct ReplicaStore<S: ?Sized> {
     pub(super) actors: ActorSource,
     pub(super) counters: ReplicaCounters,
+    pub(super) damage: DamagedRecords,
     pub(super) hint_index: HintIndex,
     pub(super) usage: UsageCounts,
     /// Updates for the hash trees; the store's owner takes them at every turn.
@@ -72,6 +75,7 @@ pub struct ReplicaStore<S: ?Sized> {
     pub(super) journals: Journals,
     /// The merge log retention of the buckets that set one.
     pub(super) retentions: BTreeMap<BucketName, Retention>,
+    pub(super) merge_ages: MergeAges,
     guard: WriteGuard,
     /// Changes not yet taken; the machine takes them after every step.
     changes: Vec<KeyChange>,
@@ -93,6 +97,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             merging: RefCell::default(),
             actors: ActorSource::new(incarnation),
             counters: ReplicaCounters::default(),
+            damage: DamagedRecords::default(),
             changes: Vec::new(),
             hint_index: HintIndex::default(),
             usage: UsageCounts::default(),
@@ -102,6 +107,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             journals: Journals::default(),
             guard: WriteGuard::new(),
             retentions: BTreeMap::new(),
+            merge_ages: MergeAges::default(),
             walked: Cell::default(),
             clock: SteadyClock::default(),
         }
@@ -202,7 +208,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         std::mem::take(&mut self.changes)
     }
 
-    /// This node's own record of a key; empty if there is none or it is corrupt.
+    /// This node's own record of a key; empty if there is none or it is damaged. `check_intact` says which.
     pub fn record(&mut self, partition: PartitionId, key: &Key) -> Result<Record, StorageError> {
         self.record_at(&ReplicaRole::Home, partition, key)
     }
@@ -214,21 +220,19 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         partition: PartitionId,
         key: &Key,
     ) -> Result<Record, StorageError> {
-        match self.storage.get(&place.storage_key(partition, key)) {
-            Ok(None) => Ok(Record::default()),
-            Ok(Some(bytes)) => {
-                Ok(Record::decode(bytes).unwrap_or_else(|_| self.corrupt(partition)))
-            }
-            Err(StorageError::Corrupt(_)) => Ok(self.corrupt(partition)),
-            Err(error) => Err(error),
+        let record = match self.storage.get(&place.storage_key(partition, key)) {
+            Ok(None) => Some(Record::default()),
+            Ok(Some(bytes)) => Record::decode(bytes).ok(),
+            Err(StorageError::Corrupt(_)) => None,
+            Err(error) => return Err(error),
+        };
+        match (place, &record) {
+            (ReplicaRole::Home, Some(_)) => self.clear_damage(partition, key),
+            (ReplicaRole::Home, None) => self.confirm_damage(partition, key),
+            (ReplicaRole::Hint(_), Some(_)) => {}
+            (ReplicaRole::Hint(_), None) => self.counters.checksum_errors += 1,
         }
-    }
-
-    /// A corrupt record counts as missing; the other replicas have it.
-    fn corrupt(&mut self, partition: PartitionId) -> Record {
-        self.counters.checksum_errors += 1;
-        self.noted.push(TreeUpdate::Doubtful(partition));
-        Record::default()
+        Ok(record.unwrap_or_default())
     }
 
     /// Merges an object that arrived by any path. Returns whether anything changed.
@@ -349,6 +353,8 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         let applied = self.apply(batch, record);
         if applied.is_err() {
             self.noted.push(TreeUpdate::Doubtful(partition));
+        } else if matches!(place, ReplicaRole::Home) {
+            self.clear_damage(partition, key);
         }
         match (hint, &applied) {
             (Some(entry), Ok(())) => self.hint_index.enter(entry),

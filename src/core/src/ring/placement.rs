@@ -129,6 +129,12 @@ impl Placement {
         &self.refills
     }
 
+    /// Whether copies are being restored: to a node that is refilled, or in place of a member that was given up.
+    pub fn lacks_copies(&self) -> bool {
+        let replaces_dead = !self.switchover.dead().is_empty() && !self.is_switched_everywhere();
+        replaces_dead || !self.refills.is_empty()
+    }
+
     /// How much an owner has of a partition. Only the owner's own placement is sure to be up to date.
     pub fn holding(&self, partition: PartitionId, n: Replicas, node: &NodeId) -> Holding {
         match self

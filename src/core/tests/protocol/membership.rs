@@ -5,6 +5,8 @@
 //!
 //! Invariant: whatever happens, every partition has distinct primaries, and all views agree in the end.
 
+mod sick_nodes;
+
 use crate::gossip_network::GossipNetwork;
 use bytes::Bytes;
 use rand::{RngExt, SeedableRng};
@@ -66,6 +68,8 @@ struct Town {
     names_of_disks: BTreeMap<NodeId, DiskId>,
     /// The highest protocol version of the nodes that run an earlier release.
     protocols: BTreeMap<NodeId, u32>,
+    /// A node that cannot become an owner of further partitions.
+    full: Option<NodeId>,
 }
 
 impl Town {
@@ -80,6 +84,7 @@ impl Town {
             decided: BTreeMap::new(),
             names_of_disks: BTreeMap::new(),
             protocols: BTreeMap::new(),
+            full: None,
         };
         for place in 0..founders {
             let disk = DiskId(place as u64 + 1);
@@ -244,7 +249,13 @@ impl Town {
         }
         for partition in placement.unsettled() {
             let is_mover = placement.movers(partition).contains(id);
-            if !is_mover || self.network.rng.random_bool(0.7) {
+            let lacks_room = self.full.as_ref().is_some_and(|full| {
+                placement
+                    .preference_list(partition, 3)
+                    .pending
+                    .contains(full)
+            });
+            if !is_mover || lacks_room || self.network.rng.random_bool(0.7) {
                 continue;
             }
             let stage = match placement.is_copied(partition) {

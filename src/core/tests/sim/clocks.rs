@@ -61,21 +61,28 @@ pub fn without_merges(mut message: Message) -> Message {
 }
 
 impl World {
-    /// What merges replaced is kept alike by all replicas of a key.
+    /// What merges replaced is kept alike by all replicas of a key, each until its own clock says that the retention is over.
     pub fn check_merges(&mut self) {
         for key in 0..self.setup.plan.keys.len() {
             let name = self.setup.plan.keys[key].clone();
-            let mut kept: Vec<Vec<Dot>> = Vec::new();
+            let age_ms = self.setup.plan.buckets[name.bucket()].retention.age_ms;
+            let mut kept: Vec<(u64, Vec<(Dot, u64)>)> = Vec::new();
             for node in self.setup.replicas(key) {
+                let wall_ms = self.nodes[node].now(self.now_ms).wall_ms;
                 let Some(machine) = self.nodes[node].machine.as_mut() else {
                     continue;
                 };
                 let (_, replaced) = machine.inspect(&name).expect("all disks are good");
-                let mut dots: Vec<Dot> = replaced.iter().map(|merge| merge.dot).collect();
-                dots.sort();
-                kept.push(dots);
+                let ends = replaced
+                    .iter()
+                    .map(|merge| (merge.dot, merge.merged_at_ms + age_ms));
+                kept.push((wall_ms, ends.collect()));
             }
-            if kept.iter().any(|dots| *dots != kept[0]) {
+            let mut all = kept.iter().flat_map(|(_, merges)| merges);
+            if all.any(|merge| {
+                kept.iter()
+                    .any(|(wall_ms, merges)| *wall_ms <= merge.1 && !merges.contains(merge))
+            }) {
                 let what = format!("key {key}: merges are kept apart: {kept:?}");
                 self.history.accuse(Check::Diverged, what);
             }

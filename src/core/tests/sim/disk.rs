@@ -7,7 +7,7 @@
 //! Invariant: what a sync covered is there after every crash, unless the disk was wiped or told to forget.
 
 use bytes::Bytes;
-use rejoin_core::replica::storage::{Batch, Item, Mutation, Storage, StorageError};
+use rejoin_core::replica::storage::{Batch, Item, Mutation, Storage, StorageError, damaged_value};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -169,9 +169,8 @@ impl Disk {
 
     fn accept(&mut self, batch: Batch) {
         for change in &batch.changes {
-            if let Mutation::Put { key, .. } = change {
-                self.corrupt.remove(key);
-            }
+            let (Mutation::Put { key, .. } | Mutation::Delete { key }) = change;
+            self.corrupt.remove(key);
         }
         play(&batch, &mut self.applied);
     }
@@ -240,9 +239,15 @@ impl Storage for Handle {
     fn scan(&self, range: Range<Bytes>, items_max: usize) -> Result<Vec<Item>, StorageError> {
         let disk = self.0.borrow();
         let items = disk.applied.range(range);
-        let items = items.filter(|(key, _)| !disk.corrupt.contains(*key));
-        let items = items.take(items_max);
-        Ok(items.map(|(k, v)| (k.clone(), v.clone())).collect())
+        let items = items.filter_map(|(key, value)| {
+            let value = if disk.corrupt.contains(key) {
+                damaged_value(key)?
+            } else {
+                value.clone()
+            };
+            Some((key.clone(), value))
+        });
+        Ok(items.take(items_max).collect())
     }
 
     fn apply(&mut self, batch: Batch) -> Result<(), StorageError> {

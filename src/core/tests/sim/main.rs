@@ -41,6 +41,7 @@ mod returning;
 mod rollback;
 mod run;
 mod scanning;
+mod sick;
 mod slips;
 #[allow(dead_code, reason = "the testkit itself would bring the whole server")]
 #[path = "../../../testkit/src/suite.rs"]

@@ -222,7 +222,11 @@ impl World {
             .unwrap_or_default();
         let machine = self.nodes[node].machine.as_ref();
         let is_empty = machine.is_some_and(|machine| machine.holds_nothing());
+        let sick = machine
+            .map(|machine| machine.ailing_peers())
+            .unwrap_or_default();
         self.with_membership(node, |membership, now, effects| {
+            membership.on_health(sick.into_iter().collect());
             membership.on_suspects(now, suspects);
             if is_empty && membership.has_left() {
                 membership.on_empty(now, effects);

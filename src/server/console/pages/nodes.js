@@ -19,6 +19,7 @@ import {
   nodeHealth,
   nodeName,
   notice,
+  obstacleFindings,
   problemNotice,
   table,
 } from "../views/widgets.js";
@@ -30,7 +31,7 @@ export function nodesPage(_params, signal) {
   let details = { hints: [], transfers: [] };
   const render = () =>
     patch(region, [
-      h("div", { class: "stack" }, membershipFindings(), changeCard()),
+      h("div", { class: "stack" }, membershipFindings(), obstacleFindings(), changeCard()),
       h(
         "div",
         { class: "cards" },
@@ -67,21 +68,14 @@ function changeCard() {
       `${count(moving)} of ${count(total)} partitions still have to move.`,
     ),
     h("progress", { max: total, value: total - moving, "aria-label": "Partitions in place" }),
-    moving > 0 && obstacle(),
+    moving > 0 && awaitedNodes(),
     draining.length > 0 &&
       notice("info", "Draining:", `${names(draining)} must hand off data before the change can finish.`),
   );
 }
 
-function obstacle() {
-  if (cluster.members.policy?.paused)
-    return notice("warn", "Transfers are paused.", code("rejoin cluster policy --paused false"), " resumes them.");
+function awaitedNodes() {
   const awaited = cluster.members.nodes.filter((node) => node.partitions_awaited > 0);
-  const absent = awaited.map(({ node }) => node).filter((node) => cluster.healthOf(node) !== "up");
-  if (absent.length > 0) {
-    const remedy = ["Start it again. If it will not come back, run ", code(`rejoin cluster remove ${absent[0]}`), "."];
-    return notice("bad", `The change is waiting for ${names(absent)}, which cannot be reached.`, remedy);
-  }
   return (
     awaited.length > 0 &&
     hint(

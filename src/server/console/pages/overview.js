@@ -22,6 +22,7 @@ import {
   nodeHealth,
   nodeName,
   notice,
+  obstacleFindings,
   table,
   tiles,
   tourLink,
@@ -30,6 +31,8 @@ import { zoneFindings, zonesCard } from "../views/zones.js";
 
 /** A cluster has up to 4,096 buckets and 2,048 nodes. */
 const FINDINGS_MAX = 8;
+/** The page of the nodes shows all of them. */
+const OBSTACLES_MAX = 3;
 const BUCKETS_MAX = 6;
 
 export function overviewPage(_params, signal) {
@@ -134,6 +137,7 @@ function nodeFindings() {
       ),
     members.partitions_moving > 0 &&
       notice("info", `${plural(members.partitions_moving, "partition")} still to move.`, link("See progress", "nodes")),
+    ...obstacleFindings().slice(0, OBSTACLES_MAX),
   ];
 }
 

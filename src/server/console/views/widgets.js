@@ -192,6 +192,15 @@ export function membershipFindings() {
   ];
 }
 
+/** What removals, refills and moves wait for. Leaves out what `membershipFindings` shows. */
+export function obstacleFindings() {
+  return (cluster.status.obstacles ?? [])
+    .filter(({ cause }) => !["policy", "lost"].includes(cause))
+    .map(({ cause, reason, effect, remedy }) =>
+      notice(["moving", "draining"].includes(cause) ? "info" : "warn", message(reason), message(`${effect} ${remedy}`)),
+    );
+}
+
 export function problemNotice(problem) {
   const { role, bucket } = problem.metadata ?? {};
   if (problem.isDenial && role) {

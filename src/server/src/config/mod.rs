@@ -158,6 +158,9 @@ pub struct Config {
     /// Background work backs off when one in a hundred requests takes longer.
     #[serde(default = "defaults::foreground_p99", with = "duration")]
     pub foreground_p99: Duration,
+    /// Records a second below which background work does not back off while lost copies are restored.
+    #[serde(default)]
+    pub refill_rate_min: u32,
     /// How long a suspected peer has to answer before it counts as down.
     #[serde(default = "defaults::suspect", with = "duration")]
     pub suspect: Duration,
@@ -255,6 +258,7 @@ impl Config {
             quarantine: defaults::yes(),
             anti_entropy_interval: defaults::anti_entropy_interval(),
             foreground_p99: defaults::foreground_p99(),
+            refill_rate_min: 0,
             suspect: defaults::suspect(),
             audit_one_in: defaults::audit_one_in(),
             probe: defaults::probe(),
@@ -561,6 +565,7 @@ impl Config {
             hint_retry_ms: milliseconds(self.hint_retry),
             anti_entropy_interval_ms: milliseconds(self.anti_entropy_interval),
             foreground_p99_ms: milliseconds(self.foreground_p99),
+            refill_rate_min: self.refill_rate_min.into(),
             reap_interval_ms: milliseconds(self.reap_interval),
             tombstone_horizon_ms: milliseconds(self.tombstone_horizon),
             converge_quiet_ms: milliseconds(self.converge_quiet),

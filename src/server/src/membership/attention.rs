@@ -2,6 +2,7 @@
 
 use super::handle::MembershipHandle;
 use crate::peers::links::Peers;
+use rejoin_core::health::Ability;
 use rejoin_core::membership::policy::doubt_about_zone;
 use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::metadata::catalog::refills::PartitionsByBucket;
@@ -43,9 +44,13 @@ pub fn policy_holds(membership: &MembershipHandle, peers: &Peers) -> Vec<String>
         })
         .filter(|(node, _)| peers.link(node).is_some_and(|link| link.is_connected()))
         .filter_map(|(node, facts)| {
-            Some(format!(
-                "the policy does not admit {node}, because {}",
+            let reason = if peers.link(node)?.health().can(Ability::Store) {
                 doubt_about_zone(catalog, &facts.zone)?
+            } else {
+                "its disk is full, slow or failing; run `rejoin cluster status` there".to_owned()
+            };
+            Some(format!(
+                "the policy does not admit {node}, because {reason}"
             ))
         });
     membership

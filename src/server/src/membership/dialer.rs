@@ -7,12 +7,15 @@
 use super::handle::Hearing;
 use super::streams::{PeerContext, PeerFilter, PeerMisfit, check_fit, until_misfit};
 use crate::peers::certificates::{connect, peer_url};
-use crate::peers::client::{client, frames, messages};
+use crate::peers::client::{client, messages};
 use crate::peers::handshake::{PeerProcess, check_named};
 use crate::peers::link::PeerLink;
 use crate::peers::name_claim::NameTaken;
+use crate::peers::pacing::{self, FrameReader};
 use crate::peers::queue::{FrameAge, OutgoingMessage, Queued};
+use crate::runtime::inbox::Input;
 use anyhow::Context as _;
+use futures_util::stream::BoxStream;
 use futures_util::{FutureExt as _, StreamExt as _};
 use rejoin_core::limits::links::{REDIAL_MS_MAX, REDIAL_MS_PER_NODE};
 use rejoin_core::limits::transport::{PEER_CONNECTION_WINDOW_BYTES, PEER_STREAM_WINDOW_BYTES};
@@ -210,7 +213,7 @@ impl PeerContext {
             self.membership.seed(peer);
             return Ok(Dialled::NotNeeded);
         };
-        opened.start(queue)?;
+        let reader = opened.start(queue)?;
         tracing::info!(%peer, address, "connected");
         if is_seed {
             self.membership.seed(peer.clone());
@@ -218,7 +221,7 @@ impl PeerContext {
         self.membership.met(peer.clone());
         let disk = opened.disk;
         let reason = tokio::select! {
-            reason = self.serve_link(address, &link, opened) => reason,
+            reason = self.serve_link(address, &link, opened, reader) => reason,
             why = self.peers.closed() => why,
             () = claim.displaced() => "another process has taken its name".to_owned(),
             () = self.rollback.held() => "the disk of this node went backwards".to_owned(),
@@ -239,14 +242,20 @@ impl PeerContext {
     }
 
     /// Serves one stream after another, with rests in between, until one breaks or cannot be opened; says why.
-    async fn serve_link(&self, address: &str, link: &PeerLink, mut opened: Opened) -> String {
+    async fn serve_link(
+        &self,
+        address: &str,
+        link: &PeerLink,
+        mut opened: Opened,
+        mut reader: FrameReader,
+    ) -> String {
         let (node, process) = (
             opened.peer.node.clone(),
             (opened.peer.process, opened.peer.disk),
         );
         loop {
             tokio::select! {
-                ended = self.serve(&opened.peer, link, &mut opened.incoming) => match ended {
+                ended = self.serve(&opened.peer, link, &mut opened.incoming, reader) => match ended {
                     Ok(()) if link.is_resting() => {}
                     Ok(()) => return "the peer closed the stream".to_owned(),
                     Err(status) => return status.message().to_owned(),
@@ -261,11 +270,11 @@ impl PeerContext {
                 anyhow::ensure!(found == process, "another process has its address");
                 self.admit(&opened.peer)?;
                 let queue = link.resume(opened.channel.clone());
-                opened.start(queue.context("the link did not rest")?)?;
-                Ok(opened)
+                let reader = opened.start(queue.context("the link did not rest")?)?;
+                Ok((opened, reader))
             };
-            opened = match resuming.await {
-                Ok(opened) => opened,
+            (opened, reader) = match resuming.await {
+                Ok(resumed) => resumed,
                 Err(error) => return format!("{error:#}"),
             };
         }
@@ -353,6 +362,7 @@ impl PeerContext {
         peer: &PeerProcess,
         link: &PeerLink,
         incoming: &mut Streaming<Frame>,
+        mut reader: FrameReader,
     ) -> Result<(), Status> {
         let reception = PeerFilter {
             peer,
@@ -364,10 +374,21 @@ impl PeerContext {
             access: &self.access,
         };
         let mut age = FrameAge::new(Instant::now());
-        while let Some(frame) = incoming.message().await? {
+        while let Some(mut frame) = incoming.message().await? {
             let now = Instant::now();
             link.on_heard(now);
             let since = age.read(now, frame.waited_ms);
+            reader
+                .read(&mut frame)
+                .map_err(|error| Status::invalid_argument(error.to_string()))?;
+            let requests = reader.in_transit(&frame);
+            if !requests.is_empty() {
+                let input = || Input::InTransit {
+                    peer: peer.node.clone(),
+                    requests: requests.clone(),
+                };
+                self.shard_router.tell_all(input).await;
+            }
             for received in messages(frame) {
                 if let Ok(OutgoingMessage::Message(message)) = &received {
                     link.on_answer(message);
@@ -387,18 +408,20 @@ struct Opened {
     /// This node's disk id, as sent in the handshake.
     disk: DiskId,
     channel: Channel,
-    /// Passes the queue of outgoing messages to the stream.
-    first: mpsc::Sender<mpsc::Receiver<Queued<OutgoingMessage>>>,
+    /// Passes the outgoing frames to the stream.
+    first: mpsc::Sender<BoxStream<'static, Frame>>,
     incoming: Streaming<Frame>,
     revocation_guard: Option<RevocationGuard>,
 }
 
 impl Opened {
-    fn start(&self, queue: mpsc::Receiver<Queued<OutgoingMessage>>) -> anyhow::Result<()> {
+    fn start(&self, queue: mpsc::Receiver<Queued<OutgoingMessage>>) -> anyhow::Result<FrameReader> {
+        let (frames, reader) = pacing::open(queue, self.peer.is_paced);
         self.first
-            .try_send(queue)
+            .try_send(frames)
             .ok()
-            .context("the stream broke at once")
+            .context("the stream broke at once")?;
+        Ok(reader)
     }
 }
 
@@ -424,11 +447,11 @@ fn endpoint(url: String) -> anyhow::Result<Endpoint> {
 /// The handshake frame and then, once the peer has answered it, the queued messages.
 fn outgoing(
     hello: Frame,
-    mut queue: mpsc::Receiver<mpsc::Receiver<Queued<OutgoingMessage>>>,
+    mut queue: mpsc::Receiver<BoxStream<'static, Frame>>,
 ) -> impl Stream<Item = Frame> + Send + 'static {
     let frames = async move {
         match queue.recv().await {
-            Some(queue) => frames(queue).left_stream(),
+            Some(frames) => frames.left_stream(),
             None => futures_util::stream::empty().right_stream(),
         }
     };

@@ -11,6 +11,7 @@ use crate::status;
 use arc_swap::{ArcSwap, Guard};
 use rejoin_core::bucket::Properties;
 use rejoin_core::limits::PLUGINS_MAX;
+use rejoin_core::membership::blockers::SickNodes;
 use rejoin_core::membership::gossip::Gossip;
 use rejoin_core::membership::opinions::Suspicion;
 use rejoin_core::membership::plan::{ChangePlan, PlanError, Requester, Wish};
@@ -143,7 +144,7 @@ pub(crate) enum Order {
     Seed(NodeId),
     /// A node is connected.
     Met(NodeId),
-    Suspects(Vec<Suspicion>),
+    Suspects(Vec<Suspicion>, SickNodes),
     /// A message came from a disk that has left the cluster.
     Departed(NodeId, DiskId),
     /// This node holds neither replicas nor hints.
@@ -334,9 +335,9 @@ impl MembershipHandle {
         self.order(Order::Met(node));
     }
 
-    /// Reports the peers that the shards cannot reach.
-    pub fn suspect(&self, suspects: Vec<Suspicion>) {
-        self.order(Order::Suspects(suspects));
+    /// Reports the peers that the shards cannot reach, and the nodes that are sick.
+    pub fn suspect(&self, suspects: Vec<Suspicion>, sick: SickNodes) {
+        self.order(Order::Suspects(suspects, sick));
     }
 
     fn order(&self, order: Order) {

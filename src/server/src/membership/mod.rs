@@ -9,6 +9,7 @@ pub mod copying;
 pub mod dialer;
 pub mod handle;
 mod idle_links;
+pub mod obstacles;
 pub mod reachability;
 pub mod rollback;
 pub mod rpc;

@@ -1,11 +1,14 @@
-//! Which members this node reaches, for probes, metrics and the log.
+//! Which members this node reaches and how healthy they are, for the policy, probes, metrics and the log.
 //!
 //! Routes nothing: each shard has its own failure detector (Dynamo 4.8.3), and this sums up their reports.
 //!
 //! Invariant: an outage is logged once when it has lasted for a while, and once when it ends.
 
 use crate::peers::links::Peers;
+use arc_swap::ArcSwap;
+use rejoin_core::health::{Ailment, Health};
 use rejoin_core::limits::FIRST_CONTACT_MS;
+use rejoin_core::membership::blockers::SickNodes;
 use rejoin_core::names::NodeId;
 use rejoin_core::ring::member::Member;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +20,8 @@ pub struct Reachability {
     peers: Arc<Peers>,
     /// Held to replace or read the report; never over an await.
     report: Mutex<DetectorReport>,
+    /// The ailments that the shards last reported, of this node and of its peers.
+    ailments: ArcSwap<SickNodes>,
 }
 
 /// What the shards said last.
@@ -35,7 +40,11 @@ impl Reachability {
             is_cut_off: false,
             at: Instant::now(),
         });
-        Self { peers, report }
+        Self {
+            peers,
+            report,
+            ailments: ArcSwap::default(),
+        }
     }
 
     /// All shards have answered, and consider these peers down.
@@ -54,6 +63,51 @@ impl Reachability {
             is_cut_off,
             at,
         };
+    }
+
+    /// All shards have said which nodes they find sick.
+    pub fn on_health(&self, shards: Vec<Vec<(NodeId, Health)>>) {
+        let mut ailments = SickNodes::new();
+        for (node, health) in shards.into_iter().flatten() {
+            let known = ailments.entry(node).or_default();
+            *known = known.and(health);
+        }
+        self.ailments.store(Arc::new(ailments));
+    }
+
+    /// What the shards last reported of a node.
+    pub fn reported_health(&self, node: &NodeId) -> Health {
+        self.ailments.load().get(node).copied().unwrap_or_default()
+    }
+
+    /// The same, together with what the node announces. A lack of progress is left out if another ailment explains it.
+    pub fn health_of(&self, node: &NodeId) -> Health {
+        let announced = if node == self.peers.me() {
+            self.peers.health()
+        } else {
+            self.peers
+                .link(node)
+                .map(|link| link.health())
+                .unwrap_or_default()
+        };
+        let health = announced.and(self.reported_health(node));
+        let causes: Health = health
+            .ailments()
+            .filter(|ailment| *ailment != Ailment::NoProgress)
+            .collect();
+        if causes.is_sound() { health } else { causes }
+    }
+
+    /// The nodes that are up and have an ailment, newcomers and this node included.
+    pub fn sick(&self) -> SickNodes {
+        let peers = self.peers.all().into_iter().map(|(node, _)| node);
+        peers
+            .chain([self.peers.me().clone()])
+            .filter_map(|node| {
+                let health = self.health_of(&node);
+                (!health.is_sound() && self.reaches(&node)).then_some((node, health))
+            })
+            .collect()
     }
 
     /// The time since all shards and their disk last answered; they are asked every second.

@@ -14,6 +14,7 @@ use crate::runtime::inbox::Input;
 use crate::runtime::shard_router::ShardRouter;
 use crate::runtime::store::Store;
 use bytes::Bytes;
+use rejoin_core::health::Health;
 use rejoin_core::membership::rollback::{
     DiskActivity, DiskAtStart, LEDGER_SINCE, OnlyCopies, PeerLedger, RollbackEffect, RollbackGuard,
     has_only_copy, is_trusted,
@@ -80,8 +81,8 @@ pub struct RollbackTask {
     redundancy: Option<Redundancy>,
     needs_repair: bool,
     findings: DiskFindings,
-    /// Whether the disk was full at the last tick.
-    was_full: bool,
+    /// This node's health at the last tick.
+    health: Health,
 }
 
 impl RollbackHandle {
@@ -178,7 +179,7 @@ impl RollbackTask {
             redundancy: None,
             needs_repair: findings.is_rolled_back || findings.is_accepted,
             findings,
-            was_full: false,
+            health: Health::default(),
         };
         (task, handle)
     }
@@ -222,9 +223,9 @@ impl RollbackTask {
     }
 
     async fn tick(&mut self, effects: &mut Vec<RollbackEffect>) {
-        // The flag travels with gossip, which in a large cluster goes to a few nodes only.
-        if self.was_full != self.io.peers.is_full() {
-            self.was_full = !self.was_full;
+        // Health travels with gossip, which in a large cluster goes to a few nodes only.
+        let health = self.io.peers.health();
+        if std::mem::replace(&mut self.health, health) != health {
             self.guard.announce(&self.io.membership.snapshot(), effects);
         }
         if *self.io.watermark.borrow() >= Watermark::Critical {

@@ -2,7 +2,8 @@
 
 use super::attention;
 use super::handle::{MembershipHandle, Suspected};
-use crate::peers::link::PeerLink;
+use super::obstacles::{ailment_name, obstacles};
+use super::reachability::Reachability;
 use crate::peers::links::Peers;
 use crate::reason::Reason;
 use crate::runtime::clock::Clock;
@@ -10,6 +11,7 @@ use crate::status;
 use proto::change_request::Wish as Asks;
 use rejoin_core::limits::NODES_KNOWN_MAX;
 use rejoin_core::limits::ZONE_BYTES_MAX;
+use rejoin_core::membership::blockers::MoveRole;
 use rejoin_core::membership::plan::{ChangePlan, Requester, Wish};
 use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::metadata::facts::{MembershipPolicy, NodeFacts, PolicyChange};
@@ -24,6 +26,7 @@ use tonic::Status;
 pub struct Observer<'a> {
     pub membership: &'a MembershipHandle,
     pub peers: &'a Peers,
+    pub reachability: &'a Reachability,
     pub clock: Clock,
     pub is_disk_full: bool,
 }
@@ -73,6 +76,7 @@ pub fn members(node: &Observer<'_>) -> proto::MembersResponse {
         partitions_lost: attention::partitions_lost(&snapshot) as u32,
         nodes_catching_up: attention::nodes_catching_up(&snapshot),
         policy_holds: attention::policy_holds(node.membership, node.peers),
+        obstacles: obstacles(node.membership, node.reachability),
     }
 }
 
@@ -140,8 +144,15 @@ fn info(
         partitions_awaited: awaited.get(id).copied().unwrap_or(0) as u32,
         is_read_only: match is_me {
             true => node.is_disk_full,
-            false => link.is_some_and(PeerLink::is_full),
+            false => link.is_some_and(|link| link.health().lacks_room()),
         },
+        ailments: node
+            .reachability
+            .health_of(id)
+            .ailments()
+            .filter(|_| node.reachability.reaches(id))
+            .map(|ailment| ailment_name(ailment).to_owned())
+            .collect(),
         process: process.unwrap_or(0),
         partitions_refilling: attention::partitions_refilling(snapshot, id) as u32,
     }
@@ -192,6 +203,7 @@ pub async fn change(
     let what = wish.to_string();
     let running: Vec<String> = wish.given_up().into_iter()
         .filter(|id| *id == node.peers.me() || node.peers.link(id).is_some_and(|link| link.is_connected()))
+        .filter(|id| !MoveRole::Sender.is_blocked_by(node.reachability.health_of(id)))
         .map(|id| format!("{id} is running; `rejoin cluster leave {id}` would hand its data over instead of giving it up"))
         .collect();
     let plan = match request.commit {

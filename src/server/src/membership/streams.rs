@@ -9,11 +9,12 @@ use super::rollback::RollbackHandle;
 use crate::admission::authorization::ResponseStream;
 use crate::admission::pauses::{Arrival, DelayedMessages};
 use crate::admission::slots::ConnectionUse;
-use crate::peers::client::{frames, messages};
+use crate::peers::client::messages;
 use crate::peers::handshake::{PeerIdentity, PeerProcess, check_named};
 use crate::peers::link::PeerLink;
 use crate::peers::links::Peers;
 use crate::peers::name_claim::NameClaim;
+use crate::peers::pacing::{self, FrameReader};
 use crate::peers::queue::{FrameAge, OutgoingMessage, Queued};
 use crate::runtime::shard_router::ShardRouter;
 use crate::status;
@@ -152,6 +153,7 @@ pub async fn accept(
     }
     let incoming = arrival.messages(incoming, PEER_STREAM_WINDOW_BYTES);
     let (replies, queue) = link.accept();
+    let (frames, reader) = pacing::open(queue, peer.is_paced);
     let (shard_router, membership) = (
         context.shard_router.clone(),
         Arc::clone(&context.membership),
@@ -178,7 +180,7 @@ pub async fn accept(
             }
         };
         tokio::select! {
-            () = receive(incoming, &replies, reception) => {}
+            () = receive(incoming, reader, &replies, reception) => {}
             () = displaced => {}
             _ = until_misfit(&membership, &peer) => {}
             () = rollback.held() => {}
@@ -188,7 +190,7 @@ pub async fn accept(
     }));
     let disk = context.membership.snapshot().disk;
     let hello = tokio_stream::once(context.hello(disk, Some(dialler), is_resumed));
-    let frames = hello.chain(frames(queue)).map(Ok);
+    let frames = hello.chain(frames).map(Ok);
     let (me, peers) = (context.identity.node.clone(), Arc::clone(&context.peers));
     let closed = peers.closed();
     // A stream that ends for another reason, as when its name was taken, has nothing to wait for.
@@ -247,13 +249,20 @@ fn connection<T>(request: &Request<T>) -> ConnectionInfo {
 /// Receives the messages of a stream that a peer dialled, until it ends.
 async fn receive(
     mut incoming: DelayedMessages<proto::Frame>,
+    mut reader: FrameReader,
     replies: &mpsc::Sender<Queued<OutgoingMessage>>,
     reception: PeerFilter<'_>,
 ) {
     let mut age = FrameAge::new(Instant::now());
-    while let Some(Ok((frame, paused))) = incoming.next().await {
+    while let Some(Ok((mut frame, paused))) = incoming.next().await {
         let waited_ms = frame.waited_ms.saturating_add(paused.as_millis() as u64);
         let since = age.read(Instant::now(), waited_ms);
+        if let Err(error) = reader.read(&mut frame) {
+            return reception.refuse(&format!(
+                "a stream of {} cannot be read: {error}",
+                reception.peer.node
+            ));
+        }
         reception.link.on_spoken(replies);
         for received in messages(frame) {
             if let Some(refusal) = reception.take(received, since).await {
@@ -291,8 +300,8 @@ impl PeerFilter<'_> {
                 self.membership.on_departed(peer.clone(), disk);
                 None
             }
-            (Ok(OutgoingMessage::Gossip { gossip, is_full }), _) => {
-                self.link.note_full(is_full);
+            (Ok(OutgoingMessage::Gossip { gossip, health }), _) => {
+                self.link.note_health(health);
                 if let Gossip::Ledger {
                     ledger,
                     wants_answer,

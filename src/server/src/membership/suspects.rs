@@ -1,4 +1,4 @@
-//! Reports the peers that the shards suspect to the membership node and to `reachability`, every second (Dynamo 4.8.3).
+//! Reports the peers that the shards suspect or find sick to the membership node and to `reachability`, every second (Dynamo 4.8.3).
 //!
 //! Decides nothing: the policy that replaces a dead member asks whether several nodes agree.
 //!
@@ -36,7 +36,8 @@ pub async fn report_suspects(
         let suspects = together(shards.ask_all(Input::Opinions).await);
         let silent = suspects.iter().map(|(peer, _)| peer.clone()).collect();
         reachability.on_report(silent, shards.read_age_ms().await);
-        membership.suspect(suspects);
+        reachability.on_health(shards.ask_all(Input::Health).await);
+        membership.suspect(suspects, reachability.sick());
         let snapshot = membership.snapshot();
         // Members do not answer a node that has left.
         if !snapshot.placement.has_departed(&me) {

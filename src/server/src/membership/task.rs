@@ -237,7 +237,10 @@ impl MembershipTask {
             }
             Order::Seed(node) => self.membership_node.on_seed(now, node, effects),
             Order::Met(node) => self.membership_node.on_met(now, node, effects),
-            Order::Suspects(suspects) => self.membership_node.on_suspects(now, suspects),
+            Order::Suspects(suspects, sick) => {
+                self.membership_node.on_suspects(now, suspects);
+                self.membership_node.on_health(sick);
+            }
             Order::Departed(node, disk) => {
                 self.membership_node.on_departed(now, node, disk, effects)
             }

@@ -25,6 +25,7 @@ use crate::runtime::shard_router::ShardRouter;
 use crate::runtime::store::Store;
 use crate::telemetry::Instruments;
 use rejoin_core::bucket::Properties;
+use rejoin_core::health::Health;
 use rejoin_core::limits::FIRST_CONTACT_MS;
 use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::names::NodeId;
@@ -172,6 +173,14 @@ impl Node {
     /// Whether clients' values are left to other nodes; deletes and repairs are still accepted, up to a limit.
     pub fn is_disk_full(&self) -> bool {
         *self.watermark.borrow() >= Watermark::Full
+    }
+
+    /// What is wrong with this node. The shards' part is about a second old.
+    pub fn health(&self) -> Health {
+        let room = self.watermark.borrow().room();
+        self.reachability
+            .reported_health(self.id())
+            .and(room.into())
     }
 
     pub fn has_cluster(&self) -> bool {

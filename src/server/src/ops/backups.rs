@@ -12,6 +12,7 @@ use crate::plugins::host::PluginHost;
 use crate::reason::{Outcome, Reason};
 use crate::status;
 use bytes::{Bytes, BytesMut};
+use rejoin_core::causality::object::Object;
 use rejoin_core::causality::trail::ORDERED_WRITES_SINCE;
 use rejoin_core::limits::operations::{
     BACKUP_BUCKETS_MAX, BACKUP_PIECE_BYTES, BACKUP_STREAMS_MAX, RESTORE_RECORDS_MAX,
@@ -22,6 +23,7 @@ use rejoin_core::repair::link_window::LinkWindow;
 use rejoin_core::replica::backup_record::{
     BackupPage, BackupRecord, behind_key, copies_page, hints_page,
 };
+use rejoin_core::replica::layout::order;
 use rejoin_core::replica::storage::StorageError;
 use rejoin_core::ring::partition::PartitionId;
 use rejoin_system::running_time::timeout;
@@ -138,6 +140,7 @@ impl Backups for BackupsService {
             node: Arc::clone(&self.node),
             next,
             buckets: bucket_names(&asked.buckets)?,
+            with_damaged: asked.with_damaged,
             records: VecDeque::new(),
             pieces: VecDeque::new(),
             _place: self.place()?,
@@ -250,6 +253,7 @@ struct Reading {
     next: Place,
     /// `None`: all buckets.
     buckets: BTreeSet<BucketName>,
+    with_damaged: bool,
     /// The remaining records of the last page read.
     records: VecDeque<Told>,
     /// The remaining chunks of the record that is being sent.
@@ -294,6 +298,9 @@ impl Reading {
             Place::Copies(partition, from) => {
                 let partition = *partition;
                 let mut page = saved_copies(&self.node, partition, from.clone()).await?;
+                if self.with_damaged {
+                    add_damaged(&mut page);
+                }
                 let next = match page.next.take() {
                     Some(from) => Place::Copies(partition, Some(from)),
                     None if partition.0 + 1 < partitions.count() => {
@@ -322,11 +329,32 @@ impl Reading {
             !removed.contains(bucket)
                 && (self.buckets.is_empty() || self.buckets.contains(&bucket.of(0)))
         };
-        let wanted = page.items.into_iter();
+        let snapshot = self.node.snapshot();
+        let wall_ms = self.node.clock.now().wall_ms;
+        let wanted = page.items.into_iter().map(|mut saved| {
+            if !saved.replaced.is_empty()
+                && !self.node.config.reap_interval.is_zero()
+                && let Some(bucket) = snapshot.catalog.bucket(&saved.key.bucket().of(0))
+            {
+                saved.drop_expired_merges(bucket.retention.age_ms, wall_ms);
+            }
+            saved
+        });
         let wanted = wanted.filter(|saved| is_wanted(saved.key.bucket()));
         let told = wanted.map(|saved| Told::Record(placement.partition_of(&saved.key), saved));
         self.records.extend(told);
     }
+}
+
+/// Puts an empty record in the place of each damaged one. It stays empty only if no other node has the key.
+fn add_damaged(page: &mut BackupPage) {
+    page.items
+        .extend(page.damaged.drain(..).map(|key| BackupRecord {
+            key,
+            object: Object::default(),
+            replaced: Vec::new(),
+        }));
+    page.items.sort_by(|a, b| order(&a.key).cmp(&order(&b.key)));
 }
 
 fn cut(partition: PartitionId, bytes: &Bytes) -> impl Iterator<Item = proto::RecordPiece> {

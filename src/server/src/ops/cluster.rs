@@ -11,6 +11,7 @@ use super::scrub::Scrubber;
 use crate::admission::deadline::timeout_ms;
 use crate::admission::permission::Permission;
 use crate::membership::attention;
+use crate::membership::obstacles::obstacles;
 use crate::membership::rpc as membership;
 use crate::membership::rpc::Observer;
 use crate::node::lookup::properties_of;
@@ -49,6 +50,7 @@ impl ClusterService {
         Observer {
             membership: &self.node.membership,
             peers: &self.node.peers,
+            reachability: &self.node.reachability,
             clock: self.node.clock,
             is_disk_full: self.node.is_disk_full(),
         }
@@ -97,6 +99,7 @@ impl Cluster for ClusterService {
                 Some(departure) => departure.to_string(),
                 None => String::new(),
             },
+            obstacles: obstacles(&node.membership, &node.reachability),
             shortages: shortages(&snapshot, &reached),
             usage: estimate
                 .by_name(&snapshot)

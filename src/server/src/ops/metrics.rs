@@ -9,6 +9,7 @@ use super::files;
 use super::repairs;
 use crate::admission::budget::{ListenerBudget, ListenerBudgets};
 use crate::membership::attention;
+use crate::membership::obstacles::ailment_name;
 use crate::node::{Node, Readiness, usage};
 use crate::peers::link::LinkCounts;
 use crate::plugins::guests::meter;
@@ -22,6 +23,7 @@ use crate::telemetry::metrics::page::Page;
 use crate::telemetry::metrics::process;
 #[cfg(feature = "otlp")]
 use crate::telemetry::otlp::{METRIC_EXPORTS, TRACE_EXPORTS};
+use rejoin_core::health::Ailment;
 use rejoin_core::limits::METRIC_TENANTS_MAX;
 use rejoin_core::metadata::catalog::remembered::Remembered;
 use rejoin_core::names::{BucketId, BucketName};
@@ -84,6 +86,17 @@ fn write_node(node: &Node, page: &mut Page) {
     page.samples(&metric::BUILD_INFO, [(build, 1)]);
     let is_serving = node.readiness() == Readiness::Serving;
     page.single(&metric::SERVING, u64::from(is_serving));
+    let health = node.health();
+    let ailments = Ailment::ALL
+        .into_iter()
+        .filter(|ailment| *ailment != Ailment::NoProgress)
+        .map(|ailment| {
+            (
+                [Label::ailment(ailment_name(ailment))],
+                u64::from(health.has(ailment)),
+            )
+        });
+    page.samples(&metric::AILMENTS, ailments);
     page.single(&metric::UPTIME, node.clock.uptime_ms() / 1000);
     page.single(&metric::LOG_LINES_DROPPED, log::dropped());
     let instruments = &node.instruments;

@@ -1,8 +1,8 @@
 //! Reads all of this node's data, to find corrupt records while their other replicas are still intact.
 //!
 //! Started by an operator. The scrub reads a batch of items outside the shards, then pauses for as long as that took, so that
-//! requests have the disk at least half of the time. A corrupt record counts as missing; its shard is notified and stops trusting
-//! the partition's hash tree, and the next comparison restores the record.
+//! requests have the disk at least half of the time. The shard of a corrupt record is notified, and fetches it from the other
+//! owners.
 //!
 //! Repairs nothing itself.
 //!
@@ -130,6 +130,7 @@ impl Scrubber {
             });
             for place in &slice.corrupt {
                 if let Some(key) = object_at(place) {
+                    tracing::warn!(%key, "a scrub found a damaged record");
                     self.tell(key).await;
                 } else if let Some(candidate) = RemovalCandidate::at(place) {
                     let inbox = self.shard_router.of_key(&candidate.key);

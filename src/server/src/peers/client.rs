@@ -4,6 +4,7 @@
 
 use super::queue::{OutgoingMessage, Queued};
 use crate::runtime::wake_batches::woken_in_batches;
+use rejoin_core::health::{Ailment, Health};
 use rejoin_core::limits::PEER_MESSAGE_BYTES_MAX;
 use rejoin_core::membership::gossip::Gossip;
 use rejoin_wire::peer::{decode, encode};
@@ -14,9 +15,9 @@ use tokio_stream::Stream;
 use tonic::transport::Channel;
 
 /// Messages of one frame.
-const BATCH_MAX: usize = 256;
+pub(super) const BATCH_MAX: usize = 256;
 /// The size at which a frame is full.
-const BATCH_BYTES: usize = 1024 * 1024;
+pub(super) const BATCH_BYTES: usize = 1024 * 1024;
 
 /// A client for the calls beside the stream.
 pub fn client(channel: Channel) -> PeerClient<Channel> {
@@ -25,7 +26,7 @@ pub fn client(channel: Channel) -> PeerClient<Channel> {
         .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX)
 }
 
-/// Batches queued peer messages into frames.
+/// Batches queued peer messages into frames, whole and in order, for a peer that knows no `pacing`.
 pub fn frames(
     queue: mpsc::Receiver<Queued<OutgoingMessage>>,
 ) -> impl Stream<Item = Frame> + Send + 'static {
@@ -36,11 +37,11 @@ pub fn frames(
             .envelopes
             .reserve_exact(BATCH_MAX.min(1 + queue.len()));
         frame.waited_ms = first.waited_ms(); // Later messages have waited less.
-        let mut bytes = enclose(&mut frame, first.outgoing);
+        let mut bytes = enclose(&mut frame, &first.outgoing);
         let mut count = 1;
         while count < BATCH_MAX && bytes < BATCH_BYTES {
             let Ok(next) = queue.try_recv() else { break };
-            bytes += enclose(&mut frame, next.outgoing);
+            bytes += enclose(&mut frame, &next.outgoing);
             count += 1;
         }
         Some((frame, queue))
@@ -48,14 +49,15 @@ pub fn frames(
 }
 
 /// Adds a peer message to a frame; returns its size.
-fn enclose(frame: &mut Frame, outgoing: OutgoingMessage) -> usize {
+pub(super) fn enclose(frame: &mut Frame, outgoing: &OutgoingMessage) -> usize {
     match outgoing {
         OutgoingMessage::Message(message) => {
-            frame.envelopes.push(encode(&message));
+            frame.envelopes.push(encode(message));
             message.size_bytes()
         }
-        OutgoingMessage::Gossip { gossip, is_full } => {
-            frame.is_full = is_full;
+        OutgoingMessage::Gossip { gossip, health } => {
+            frame.is_full = health.lacks_room();
+            frame.health = health.bits();
             let gossip = gossip.encode();
             let bytes = gossip.len();
             frame.gossip.push(gossip);
@@ -70,9 +72,12 @@ pub fn messages(frame: Frame) -> impl Iterator<Item = Result<OutgoingMessage, St
         Ok(message) => Ok(OutgoingMessage::Message(message)),
         Err(error) => Err(error.to_string()),
     };
-    let is_full = frame.is_full;
+    let health = match frame.health {
+        0 if frame.is_full => Health::from(Ailment::NearlyFull), // An earlier release says no more.
+        bits => Health::from_bits(bits),
+    };
     let gossip = move |bytes| match Gossip::decode(bytes) {
-        Ok(gossip) => Ok(OutgoingMessage::Gossip { gossip, is_full }),
+        Ok(gossip) => Ok(OutgoingMessage::Gossip { gossip, health }),
         Err(error) => Err(format!("gossip {error}")),
     };
     let messages = frame.envelopes.into_iter().map(message);

@@ -17,6 +17,9 @@ use tonic::Status;
 
 /// The most capabilities that a handshake may name.
 const CAPABILITIES_MAX: usize = 64;
+/// The capability to take large messages in pieces, and the protocol version from which a node has it.
+const PACING: &str = "pacing";
+const PACING_VERSION: u32 = 9;
 
 /// The identity that this node presents to its peers.
 #[derive(Debug, Clone)]
@@ -45,6 +48,8 @@ pub struct PeerProcess {
     pub ledger: Arc<Ledger>,
     /// The stream ends the rest of a link.
     pub is_resumed: bool,
+    /// Both sides pace their large messages.
+    pub is_paced: bool,
     pub origin: Option<ClusterOrigin>,
 }
 
@@ -65,7 +70,7 @@ impl PeerIdentity {
                 partitions: u32::from(self.partitions.count()),
                 version_min: self.speaks.min,
                 version_max: self.speaks.max,
-                capabilities: Vec::new(),
+                capabilities: Vec::from_iter(self.paces().then(|| PACING.to_owned())),
                 disk: disk.0,
                 origin: origin.map(|origin| origin.encode()).unwrap_or_default(),
                 process: self.process,
@@ -116,10 +121,15 @@ impl PeerIdentity {
             takes_over_ms: hello.takes_over_ms,
             ledger: Arc::new(ledger),
             is_resumed: hello.is_resumed,
+            is_paced: self.paces() && hello.capabilities.iter().any(|name| name == PACING),
             origin: origin.map_err(|error| {
                 Status::invalid_argument(format!("the origin in the hello {error}"))
             })?,
         })
+    }
+
+    fn paces(&self) -> bool {
+        self.speaks.max >= PACING_VERSION
     }
 
     /// Two nodes use the highest version that both speak; without one they do not talk.
@@ -195,6 +205,18 @@ mod tests {
         for (min, max) in [(1, 2), (6, 9)] {
             let refused = ours.check_speech(&hello(min, max)).expect_err("too far");
             assert!(refused.message().contains("3 to 5"), "{refused}");
+        }
+    }
+
+    #[test]
+    fn stream_is_paced_only_if_both_sides_can() {
+        for (ours, theirs, is_paced) in [(9, 9, true), (9, 8, false), (8, 9, false)] {
+            let frame = Frame {
+                hello: Some(hello(3, theirs)),
+                ..Frame::default()
+            };
+            let peer = identity(Speaks { min: 3, max: ours }).check(frame);
+            assert_eq!(peer.expect("they talk").is_paced, is_paced);
         }
     }
 

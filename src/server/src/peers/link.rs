@@ -13,6 +13,7 @@ use super::name_claim::NameHolder;
 use super::pending_requests::{Asked, Unanswered, asked, broken};
 use super::queue::{Load, OutgoingMessage, Queued};
 use crate::runtime::shard_router::ShardRouter;
+use rejoin_core::health::Health;
 use rejoin_core::limits::PEER_QUEUE_MAX;
 use rejoin_core::machine::message::Message;
 use rejoin_core::membership::gossip::Gossip;
@@ -92,8 +93,8 @@ struct LinkState {
     /// Requests that were sent and not answered, and when they were sent.
     asked: Unanswered<(Asked, Instant)>,
     totals: LinkTotals,
-    /// Its disk takes no new values, as it last said.
-    is_full: bool,
+    /// As the peer last said.
+    health: Health,
 }
 
 impl PeerLink {
@@ -172,7 +173,7 @@ impl PeerLink {
         }
     }
 
-    pub(super) fn send_gossip(&self, gossip: Gossip, is_full: bool) {
+    pub(super) fn send_gossip(&self, gossip: Gossip, health: Health) {
         let weight = self.load.take(gossip.size_bytes());
         let mut state = self.lock();
         let prefers_theirs = state.may_rest || state.channel().is_none();
@@ -183,7 +184,7 @@ impl PeerLink {
             state.requests.as_ref()
         };
         let sent = stream.zip(weight).map(|(stream, weight)| {
-            let queued = Queued::now(OutgoingMessage::Gossip { gossip, is_full }, weight);
+            let queued = Queued::now(OutgoingMessage::Gossip { gossip, health }, weight);
             stream.try_send(queued).is_ok()
         });
         if sent != Some(true) {
@@ -308,14 +309,13 @@ impl PeerLink {
         self.lock().demand.silence(Instant::now())
     }
 
-    /// The peer has said whether its disk takes new values.
-    pub fn note_full(&self, is_full: bool) {
-        self.lock().is_full = is_full;
+    pub fn note_health(&self, health: Health) {
+        self.lock().health = health;
     }
 
-    /// Whether its disk takes no new values, as it last said.
-    pub fn is_full(&self) -> bool {
-        self.lock().is_full
+    /// What is wrong with the peer, as its last gossip said.
+    pub fn health(&self) -> Health {
+        self.lock().health
     }
 
     /// Whether it is known if the peer can be reached: it was connected, or it refused, or it did not answer in time.
@@ -366,6 +366,9 @@ impl PeerLink {
     }
 
     pub fn on_answer(&self, message: &Message) {
+        if matches!(message, Message::Pong { .. }) {
+            return; // A sick peer sends one beside its reply, with the same id.
+        }
         let mut state = self.lock();
         if let Some((_, sent)) = state.asked.remove(message.request_id()) {
             state.totals.replies += 1;
@@ -481,7 +484,10 @@ mod tests {
 
     fn pong(count: u64) -> Message {
         let request_id = RequestId { life: 1, count };
-        Message::Pong { request_id }
+        Message::Pong {
+            request_id,
+            health: Health::default(),
+        }
     }
 
     #[test]
@@ -607,6 +613,13 @@ mod tests {
         let (channel, queue) = tokio::join!(link.reach(), async { link.resume(lazy_channel()) });
         assert!(channel.is_some() && inputs.is_empty());
         assert_eq!(queue.expect("it rested").len(), 1);
+    }
+
+    #[tokio::test]
+    async fn pong_with_the_id_of_a_request_is_not_its_reply() {
+        let (link, ..) = woken_by_a_put().await;
+        link.on_answer(&pong(1));
+        assert_eq!(link.unanswered(), 1);
     }
 
     #[tokio::test]

@@ -9,6 +9,7 @@ use super::link::PeerLink;
 use super::queue::Load;
 use arc_swap::ArcSwap;
 use futures_util::future::join_all;
+use rejoin_core::health::Health;
 use rejoin_core::limits::NODE_NAMES_MAX;
 use rejoin_core::limits::NODES_KNOWN_MAX;
 use rejoin_core::machine::message::Message;
@@ -16,7 +17,7 @@ use rejoin_core::membership::gossip::Gossip;
 use rejoin_core::names::NodeId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use tokio::sync::watch;
 use tonic::transport::Channel;
 
@@ -31,8 +32,8 @@ pub struct Peers {
     waiting: Arc<AtomicUsize>,
     /// The reason for closing all streams, once they are closed.
     closed: watch::Sender<Option<String>>,
-    /// Whether this node's disk takes no new values; peers display it.
-    is_full: AtomicBool,
+    /// The bits of this node's health.
+    health: AtomicU32,
 }
 
 impl Peers {
@@ -43,17 +44,17 @@ impl Peers {
             links: ArcSwap::default(),
             waiting: Arc::default(),
             closed: watch::Sender::new(None),
-            is_full: AtomicBool::new(false),
+            health: AtomicU32::new(0),
         }
     }
 
-    /// Sets whether the disk is full; peers learn it with the next gossip.
-    pub fn tell_full(&self, is_full: bool) {
-        self.is_full.store(is_full, Ordering::Relaxed);
+    /// Sets this node's health; peers learn it with the next gossip.
+    pub fn tell_health(&self, health: Health) {
+        self.health.store(health.bits(), Ordering::Relaxed);
     }
 
-    pub fn is_full(&self) -> bool {
-        self.is_full.load(Ordering::Relaxed)
+    pub fn health(&self) -> Health {
+        Health::from_bits(self.health.load(Ordering::Relaxed))
     }
 
     pub fn me(&self) -> &NodeId {
@@ -134,7 +135,7 @@ impl Peers {
     /// Queues gossip on any open stream, or wakes a resting link for it. Otherwise it is dropped; the next round repeats it.
     pub fn send_gossip(&self, to: &NodeId, gossip: Gossip) {
         if let Some(link) = self.link(to) {
-            link.send_gossip(gossip, self.is_full());
+            link.send_gossip(gossip, self.health());
         }
     }
 

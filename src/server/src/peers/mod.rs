@@ -11,5 +11,6 @@ pub mod handshake;
 pub mod link;
 pub mod links;
 pub mod name_claim;
+pub mod pacing;
 mod pending_requests;
 pub mod queue;

@@ -161,6 +161,7 @@ mod tests {
             takes_over_ms,
             ledger: Arc::default(),
             is_resumed: false,
+            is_paced: false,
         }
     }
 

@@ -7,6 +7,7 @@
 //! Invariant: a request that has waited for longer than `MESSAGE_LIFE_MS_MAX` is not served, and its sender is told. The bytes of a
 //! message are released once, when it leaves the queue or is dropped with it.
 
+use rejoin_core::health::Health;
 use rejoin_core::limits::{
     MESSAGE_LIFE_MS_MAX, PEER_MESSAGE_SMALL_BYTES, PEER_QUEUE_BYTES_MAX, PEER_QUEUES_BYTES_MAX,
 };
@@ -25,8 +26,8 @@ pub enum OutgoingMessage {
     /// From membership node to membership node.
     Gossip {
         gossip: Gossip,
-        /// The disk of the sender takes no new values.
-        is_full: bool,
+        /// That of the sender.
+        health: Health,
     },
 }
 

@@ -7,17 +7,13 @@
 //! apply to them: the cluster has accepted the plugin (law 10).
 
 use super::law_check::LawCheckRunner;
-use crate::admission::authorization::ResponseStream;
+use super::transfer::fetch_from;
 use crate::membership::handle::MembershipHandle;
-use crate::peers::client::client;
 use crate::peers::links::Peers;
 use crate::reason::{Outcome, Reason};
 use crate::status;
-use anyhow::Context as _;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use rand::seq::SliceRandom as _;
-use rejoin_core::codec::Reader;
-use rejoin_core::limits::PLUGIN_BYTES_MAX;
 use rejoin_core::limits::links::FETCH_DIALS_MAX;
 use rejoin_core::limits::versions::UPLOADS_MAX;
 use rejoin_core::membership::snapshot::TooEarly;
@@ -26,20 +22,14 @@ use rejoin_core::names::{BucketName, Digest};
 use rejoin_sandbox::library::{Library, Origin, name_of};
 use rejoin_sandbox::upload_error::UploadError;
 use rejoin_system::supervisor::{blocking, for_request, until_stopped};
-use rejoin_wire::proto::peer as proto;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex, RwLock, Semaphore, watch};
-use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-/// How long a fetch from one peer may take.
-const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
 /// The retry interval after a failed fetch.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Bytes of a plugin in one message.
-const CHUNK_BYTES: usize = 512 * 1024;
 
 /// The plugins of one node.
 pub struct Plugins {
@@ -168,16 +158,14 @@ impl Plugins {
             let Some(channel) = link.reach().await else {
                 continue;
             };
-            let fetched = tokio::time::timeout(FETCH_TIMEOUT, fetch_from(channel, digest)).await;
-            match fetched {
-                Ok(Ok(bytes)) if name_of(&bytes).await? == digest => return Ok(bytes),
-                Ok(Ok(_)) => {
+            match fetch_from(channel, digest).await {
+                Ok(bytes) if name_of(&bytes).await? == digest => return Ok(bytes),
+                Ok(_) => {
                     tracing::warn!(%peer, ?digest, "a peer sent a plugin with the wrong digest")
                 }
-                Ok(Err(error)) => {
+                Err(error) => {
                     tracing::debug!(%peer, ?digest, error = format!("{error:#}"), "fetching a plugin failed")
                 }
-                Err(_) => tracing::debug!(%peer, ?digest, "fetching a plugin timed out"),
             }
         }
         anyhow::bail!("no connected peer has the plugin {digest}")
@@ -277,22 +265,6 @@ impl Plugins {
     }
 }
 
-async fn fetch_from(channel: Channel, digest: Digest) -> anyhow::Result<Bytes> {
-    let request = proto::FetchPluginRequest {
-        digest: Bytes::copy_from_slice(&digest.0),
-    };
-    let mut chunks = client(channel).fetch_plugin(request).await?.into_inner();
-    let mut bytes = BytesMut::new();
-    while let Some(chunk) = chunks.message().await.context("a chunk")? {
-        anyhow::ensure!(
-            bytes.len() + chunk.chunk.len() <= PLUGIN_BYTES_MAX,
-            "more than {PLUGIN_BYTES_MAX} bytes"
-        );
-        bytes.extend_from_slice(&chunk.chunk);
-    }
-    Ok(bytes.freeze())
-}
-
 impl From<PushError> for Status {
     fn from(error: PushError) -> Self {
         match error {
@@ -310,36 +282,11 @@ impl From<PushError> for Status {
     }
 }
 
-/// The bytes of a plugin, for a peer that fetches it.
-pub async fn serve_fetch(
-    library: &Arc<Library>,
-    request: proto::FetchPluginRequest,
-) -> Result<ResponseStream<proto::FetchPluginResponse>, Status> {
-    let digest = decode_digest(request.digest)?;
-    let bytes = library.upload(digest);
-    let bytes = bytes
-        .await
-        .map_err(|error| Status::not_found(error.to_string()))?;
-    let size_bytes = bytes.len() as u64;
-    let chunks = (0..bytes.len()).step_by(CHUNK_BYTES).map(move |start| {
-        let end = bytes.len().min(start + CHUNK_BYTES);
-        Ok(proto::FetchPluginResponse {
-            size_bytes,
-            chunk: bytes.slice(start..end),
-        })
-    });
-    Ok(Box::pin(tokio_stream::iter(chunks)))
-}
-
-pub(super) fn decode_digest(bytes: Bytes) -> Result<Digest, Status> {
-    let digest = Reader::new(bytes).digest();
-    digest.map_err(|error| Status::invalid_argument(format!("the digest {error}")))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::membership::task::tests::working;
+    use crate::plugins::transfer::CHUNK_TIMEOUT;
     use crate::runtime::shard_router::ShardRouter;
     use rejoin_core::metadata::row::PluginFacts;
     use rejoin_core::names::NodeId;
@@ -397,7 +344,7 @@ mod tests {
         let working = tokio::spawn(Arc::new(plugins).keep_as_listed(stopping));
         let _asked = listener.accept().await.expect("somebody is asked for it");
         stop.send_replace(true);
-        let ended = tokio::time::timeout(6 * FETCH_TIMEOUT, working).await;
+        let ended = tokio::time::timeout(6 * CHUNK_TIMEOUT, working).await;
         ended.expect("it ends").expect("no panic");
     }
 }

@@ -21,6 +21,7 @@ pub mod shadow;
 pub mod shipped;
 pub mod stage;
 mod stored_sample;
+pub(crate) mod transfer;
 mod typing;
 pub(crate) mod unmerge;
 pub(crate) mod upgrades;

@@ -5,8 +5,9 @@
 //! Invariant: an activation proceeds only if all members that have the plugin got the same result, every member that lacks it was
 //! excluded by name, and more than half of the members have it.
 
-use super::distribution::{Plugins, decode_digest};
+use super::distribution::Plugins;
 use super::host::PluginHost;
+use super::transfer::decode_digest;
 use crate::peers::client::client;
 use bytes::Bytes;
 use rejoin_core::bucket::Binding;

@@ -18,6 +18,7 @@ use rejoin_core::coordinator::request::{
 use rejoin_core::coordinator::restore::RestoreError;
 use rejoin_core::coordinator::scan::{ScanRequest, ScannedPage};
 use rejoin_core::coordinator::unmerge::{UnmergeError, UnmergeRequest, Unmerged};
+use rejoin_core::health::Health;
 use rejoin_core::machine::activity::Activity;
 use rejoin_core::machine::message::Message;
 use rejoin_core::membership::opinions::Suspicion;
@@ -31,7 +32,7 @@ use rejoin_core::repair::transfer::{Transfer, TransferStage};
 use rejoin_core::repair::zone_lag::ZoneLag;
 use rejoin_core::replica::backup_record::BackupRecord;
 use rejoin_core::replica::candidates::RemovalCandidate;
-use rejoin_core::replica::disk_space::DiskSpace;
+use rejoin_core::replica::disk_space::{DiskReport, DiskSpace};
 use rejoin_core::replica::key_range::{KeyRange, Listed};
 use rejoin_core::replica::record::{MergeLogEntry, Record};
 use rejoin_core::replica::storage::StorageError;
@@ -193,8 +194,17 @@ pub enum Input {
     Repairs(oneshot::Sender<Repairs>),
     /// All nodes remember a mark that the disk made at this time.
     Witnessed(Millis),
+    /// These requests to a peer, or its replies, are still crossing the link.
+    InTransit {
+        peer: NodeId,
+        requests: Vec<RequestId>,
+    },
     /// The new level of disk space.
     Room(DiskSpace),
+    /// What the disk watcher has measured.
+    Disk(DiskReport),
+    /// The shard's own health under this node's name, and the peers that it finds sick.
+    Health(oneshot::Sender<Vec<(NodeId, Health)>>),
     /// Which peers are down in the shard's opinion, and for how long already.
     Opinions(oneshot::Sender<Vec<Suspicion>>),
     /// Which peers the shard suspects or considers down.

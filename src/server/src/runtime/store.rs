@@ -7,7 +7,7 @@ use rejoin_core::replica::disk::ReadSettings;
 use rejoin_core::replica::storage::{Batch, Item, KeyOrder, ReadLimit, Storage, StorageError};
 use rejoin_storage::engine_guard::EngineGuard;
 use rejoin_storage::folder::FolderError;
-use rejoin_storage::health::Health;
+use rejoin_storage::health::EngineHealth;
 use rejoin_storage::memory::MemoryStorage;
 use rejoin_storage::open::{Durability, EngineOptions, History, OnLoss, OpenError};
 use rejoin_storage::redb_engine::RedbStorage;
@@ -192,7 +192,7 @@ impl Store {
         }
     }
 
-    pub fn health(&self) -> Health {
+    pub fn health(&self) -> EngineHealth {
         match self {
             Self::Sled(sled) => sled.health(),
             Self::Redb(redb) => redb.health(),

@@ -203,7 +203,7 @@ impl Services {
             copying: watch::Sender::default(),
             watermark,
         })));
-        node.peers.tell_full(node.is_disk_full());
+        node.peers.tell_health(node.health());
         let (stopping, stop) = watch::channel(false);
         let host = Arc::new(PluginHost {
             node: Arc::clone(&node),

@@ -9,10 +9,10 @@ use crate::membership::streams::PeerContext;
 use crate::node::{Node, usage};
 use crate::ops::explain::serve_inspect;
 use crate::plugins::auditor;
-use crate::plugins::distribution::serve_fetch;
 use crate::plugins::host::PluginHost;
 use crate::plugins::shadow::rpc::serve_report;
 use crate::plugins::stage::serve_stage;
+use crate::plugins::transfer::{serve_fetch, serve_pull};
 use crate::plugins::unmerge::step::{serve_list, serve_step};
 use rejoin_core::reconcile::question::Question;
 use rejoin_system::opaque::Opaque;
@@ -41,6 +41,7 @@ impl PeerService {
 impl Peer for PeerService {
     type LinkStream = ResponseStream<proto::Frame>;
     type FetchPluginStream = ResponseStream<proto::FetchPluginResponse>;
+    type PullPluginStream = ResponseStream<proto::FetchPluginResponse>;
 
     async fn link(
         &self,
@@ -55,6 +56,16 @@ impl Peer for PeerService {
     ) -> Result<Response<Self::FetchPluginStream>, Status> {
         self.check_known(&request)?;
         serve_fetch(self.host.plugins.library(), request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn pull_plugin(
+        &self,
+        request: Request<Streaming<proto::PullPluginRequest>>,
+    ) -> Result<Response<Self::PullPluginStream>, Status> {
+        self.check_known(&request)?;
+        serve_pull(self.host.plugins.library(), request.into_inner())
             .await
             .map(Response::new)
     }

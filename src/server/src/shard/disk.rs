@@ -1,7 +1,7 @@
 //! Monitors the node's disk: whether syncs complete, whether the engine works, and how much space is left.
 //! It also turns compression on, because that takes a write to the disk which may have to be repeated.
 //!
-//! Repairs nothing, and decides nothing about requests: it reports the disk space to the shards.
+//! Repairs nothing, and decides nothing about requests: it reports the disk space and late syncs to the shards.
 //!
 //! Invariant: a disk that cannot be synced ends the node; a full disk only stops writes.
 
@@ -10,10 +10,12 @@ use crate::config::ValueCompression;
 use crate::node::Node;
 use crate::runtime::failure::NodeFailure;
 use crate::runtime::inbox::Input;
+use crate::runtime::store::Store;
 use rejoin_core::limits::disk::{DISK_LOOK_MS, DISK_LOOK_NEAR_MS};
+use rejoin_core::replica::disk_space::DiskReport;
 use rejoin_core::replica::storage::StorageError;
 use rejoin_storage::compression::COMPRESSION_SINCE;
-use rejoin_storage::space::Watermark;
+use rejoin_storage::space::{Space, Watermark};
 use rejoin_system::running_time::RunningTime;
 use rejoin_system::supervisor::blocking;
 use std::sync::Arc;
@@ -27,6 +29,9 @@ const LOOK_TIMEOUT_MS: u64 = 1_000;
 const LOOKED_EVERY: Duration = Duration::from_millis(DISK_LOOK_MS + LOOK_TIMEOUT_MS);
 /// How long an increase of free space must last before it counts.
 const ROOMIER_FOR: Duration = Duration::from_millis(DISK_LOOK_MS);
+
+/// Spare space is reported in such steps, so that not every write causes a report.
+const SPARE_STEP_BYTES: u64 = 1024 * 1024;
 
 /// Detects a sync that hangs because the engine's thread or the disk has died. Time in which the process was suspended does not
 /// count.
@@ -61,6 +66,8 @@ pub async fn watch_disk(
 ) {
     let sync_timeout = node.config.sync_timeout;
     let mut syncs = SyncWatch::default();
+    let mut whole_syncs = SyncWatch::default();
+    let (mut report, mut reported) = (DiskReport::default(), DiskReport::default());
     let mut roomier_since = None;
     let mut looking: Option<JoinHandle<_>> = None;
     loop {
@@ -76,6 +83,12 @@ pub async fn watch_disk(
             let ms = sync_timeout.as_millis();
             NodeFailure::Disk(format!("a sync of the disk has taken {ms} ms")).tell(&failing);
         }
+        let taken = whole_syncs.look(committing.sync_under_way(), Instant::now(), LOOKED_EVERY);
+        report.sync_ms = match taken.as_millis() as u64 {
+            taken_ms if taken_ms >= DISK_LOOK_MS => taken_ms,
+            taken_ms => taken_ms.max(committing.last_sync_ms()),
+        };
+        tell(&node, report, &mut reported).await;
         let (store, data) = (node.store.clone(), node.config.data.clone());
         let looked = looking.get_or_insert_with(|| {
             let may_compress = may_compress(&node);
@@ -84,7 +97,11 @@ pub async fn watch_disk(
                 if may_compress && let Err(error) = store.start_compressing() {
                     tracing::debug!(%error, "cannot mark the data folder for compression yet");
                 }
-                (store.check(), store.watermark(&data))
+                let space = Space::of(&data)
+                    .ok()
+                    .filter(|_| !matches!(store, Store::Memory(_)));
+                let spare = space.map(|space| space.spare(store.reusable_bytes()));
+                (store.check(), store.watermark(&data), spare)
             })
         });
         // A hanging disk does not answer; the check above then detects the hanging sync.
@@ -93,10 +110,11 @@ pub async fn watch_disk(
             continue;
         };
         looking = None;
-        let (checked, found) = match looked {
+        let (checked, found, spare) = match looked {
             Ok(looked) => looked,
-            Err(error) => (Err(StorageError::Failed(error.to_string())), None),
+            Err(error) => (Err(StorageError::Failed(error.to_string())), None, None),
         };
+        report.spare_bytes = spare.map(|spare| spare - spare % SPARE_STEP_BYTES);
         // Buffered writes request no sync that could reveal the failure.
         if let Err(error) = checked {
             NodeFailure::of(error).tell(&failing);
@@ -105,6 +123,16 @@ pub async fn watch_disk(
             let noted = note_watermark(&node, found, &committing, &mut roomier_since);
             noted.await;
         }
+    }
+}
+
+/// A shard that is stuck on the disk must not keep this task from finding a sync that hangs.
+async fn tell(node: &Node, report: DiskReport, reported: &mut DiskReport) {
+    node.peers.tell_health(node.health());
+    let telling = node.shards.tell_all(|| Input::Disk(report));
+    let patience = Duration::from_millis(DISK_LOOK_NEAR_MS);
+    if report != *reported && tokio::time::timeout(patience, telling).await.is_ok() {
+        *reported = report;
     }
 }
 
@@ -144,7 +172,7 @@ async fn note_watermark(
         return;
     }
     node.watermark.send_replace(found);
-    node.peers.tell_full(node.is_disk_full());
+    node.peers.tell_health(node.health());
     if before.room() != found.room() {
         node.shards.tell_all(|| Input::Room(found.room())).await;
     }

@@ -414,8 +414,16 @@ impl Shard {
             Input::Damaged(key) => self.step(Event::Damaged(key)),
             Input::ExchangeNow => self.step(Event::ExchangeNow),
             Input::ReapNow => self.step(Event::ReapNow),
+            Input::InTransit { peer, requests } => self.step(Event::InTransit { peer, requests }),
             Input::Witnessed(time) => self.step(Event::Witnessed(time)),
             Input::Room(room) => self.step(Event::Room(room)),
+            Input::Disk(report) => self.step(Event::Disk(report)),
+            Input::Health(reply) => {
+                let mut nodes = self.machine.ailing_peers();
+                nodes.retain(|(node, _)| node != self.io.peers.me());
+                nodes.push((self.io.peers.me().clone(), self.machine.health()));
+                drop(reply.send(nodes));
+            }
             Input::Pause(is_paused) => self.step(Event::Pause(is_paused)),
             Input::Repairs(reply) => drop(reply.send(Repairs {
                 anti_entropy: self.machine.anti_entropy(),

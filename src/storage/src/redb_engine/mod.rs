@@ -18,7 +18,7 @@ use crate::engine_guard::{EngineGuard, corrupt};
 use crate::envelope;
 use crate::fault::Fault;
 use crate::folder::FolderError;
-use crate::health::{EngineCounters, Health};
+use crate::health::{EngineCounters, EngineHealth};
 use crate::lanes::{Lanes, Share, Total};
 use crate::open::{self, EngineOptions, OpenError, Opened};
 use crate::scrub::Scrubbed;
@@ -26,7 +26,9 @@ use crate::witness::Redundancy;
 use bytes::Bytes;
 use file::{RedbFile, next};
 use rejoin_core::limits::{STORAGE_BUFFER_BYTES, STORAGE_BUFFER_BYTES_MAX};
-use rejoin_core::replica::storage::{Batch, Item, KeyOrder, ReadLimit, Storage, StorageError};
+use rejoin_core::replica::storage::{
+    Batch, Item, KeyOrder, ReadLimit, Storage, StorageError, damaged_value,
+};
 use std::ops::Range;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -116,7 +118,7 @@ impl RedbStorage {
     }
 
     /// What this engine has counted.
-    pub fn health(&self) -> Health {
+    pub fn health(&self) -> EngineHealth {
         self.engine.counters.read()
     }
 
@@ -340,7 +342,7 @@ impl Drop for Engine {
     }
 }
 
-/// The items of a range of the file that can be believed, until one cannot be read.
+/// The items of a range of the file, until one cannot be read.
 struct Stored<'a> {
     engine: &'a Engine,
     file: file::Range,
@@ -358,10 +360,12 @@ impl Iterator for Stored<'_> {
                 .engine_guard
                 .call(|| next(&mut self.file, self.order))
             {
-                Ok(Some((key, stored))) => match self.engine.believe(&key, &stored) {
-                    Ok(value) => return Some((key, Some(value))),
-                    Err(_) => continue, // Passed over, and counted.
-                },
+                Ok(Some((key, stored))) => {
+                    let value = self.engine.believe(&key, &stored).ok();
+                    if let Some(value) = value.or_else(|| damaged_value(&key)) {
+                        return Some((key, Some(value)));
+                    }
+                }
                 Ok(None) => return None,
                 Err(error) => *self.failed = Some(error),
             }

@@ -33,7 +33,7 @@ use crate::compression::unpack;
 use crate::engine_guard::{EngineGuard, corrupt};
 use crate::fault::Fault;
 use crate::folder::FolderError;
-use crate::health::{EngineCounters, Health};
+use crate::health::{EngineCounters, EngineHealth};
 use crate::open::{self, EngineOptions, OpenError, Opened};
 use crate::reusable;
 use crate::scrub::Scrubbed;
@@ -43,7 +43,9 @@ use bytes::Bytes;
 use pending::{Pending, SYNC_WEIGHT};
 use queue::Change;
 use rejoin_core::limits::STORAGE_BUFFER_BYTES_MAX;
-use rejoin_core::replica::storage::{Batch, Item, KeyOrder, ReadLimit, Storage, StorageError};
+use rejoin_core::replica::storage::{
+    Batch, Item, KeyOrder, ReadLimit, Storage, StorageError, damaged_value,
+};
 use startup::Started;
 use std::ops::Range;
 use std::path::Path;
@@ -142,7 +144,7 @@ impl SledStorage {
     }
 
     /// What this engine has counted.
-    pub fn health(&self) -> Health {
+    pub fn health(&self) -> EngineHealth {
         self.engine.counters.read()
     }
 
@@ -333,7 +335,11 @@ impl Engine {
                     bytes += value.len();
                     items.push((Bytes::copy_from_slice(&key), value));
                 }
-                Ok(None) | Err(StorageError::Corrupt(_)) => {}
+                Ok(None) => {}
+                Err(StorageError::Corrupt(_)) => {
+                    let key = Bytes::copy_from_slice(&key);
+                    items.extend(damaged_value(&key).map(|value| (key, value)));
+                }
                 Err(error) => return Err(error),
             }
         }

@@ -31,6 +31,8 @@ const CLIENTS_PER_TEAM: u64 = 3;
 const BURSTS_PER_KEY: usize = 12;
 /// Between the test's two clocks, and from rounding.
 const SKEW_MS: u64 = 25;
+/// For binary documents, to which a node binds no validator of JSON.
+const ANY_OUTCOME: &str = r#"export const validates = "outcomes"; export function validate() {}"#;
 
 pub struct Combinations(JoinSet<Vec<(KeyClient, History)>>);
 
@@ -46,13 +48,12 @@ impl Combinations {
             .into_iter()
             .enumerate()
         {
-            let (name, mut combination) = (
+            let (name, combination) = (
                 format!("combined-{index}"),
                 Combination::draw(plugin, quorums(&like), &mut rng),
             );
-            if plugin == Plugin::Yjs {
-                // A node binds no validator of JSON to binary documents.
-                combination.features.remove(&Feature::Validator);
+            if plugin == Plugin::Yjs && combination.has(Feature::Validator) {
+                crate::scripts::push(&faults.harness, "any-outcome.js", ANY_OUTCOME).await;
             }
             node.create(&name, properties(&combination, &like)).await;
             buckets.push((name, combination));
@@ -142,7 +143,10 @@ fn properties(combination: &Combination, like: &proto::Properties) -> proto::Pro
         properties.resolver = Some(bound(combination.plugin.name()));
     }
     if combination.has(Feature::Validator) {
-        properties.validator = Some(bound("cart-validator"));
+        properties.validator = Some(bound(match combination.plugin {
+            Plugin::Yjs => "any-outcome",
+            _ => "cart-validator",
+        }));
         properties.set_validator_mode(proto::ValidatorMode::Warn);
     }
     match combination.quorums {

@@ -206,6 +206,7 @@ class StatusResponse(_message.Message):
     DEPARTED_FIELD_NUMBER: _builtins.int
     SHORTAGES_FIELD_NUMBER: _builtins.int
     USAGE_FIELD_NUMBER: _builtins.int
+    OBSTACLES_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     version: _builtins.str
     uptime_ms: _builtins.int
@@ -234,6 +235,10 @@ class StatusResponse(_message.Message):
     def usage(self) -> _containers.MessageMap[_builtins.str, _buckets_pb2.BucketUsage]:
         """What each bucket holds in the whole cluster, by name; only the buckets that the caller may see."""
 
+    @_builtins.property
+    def obstacles(self) -> _containers.RepeatedCompositeFieldContainer[Global___Obstacle]:
+        """What removals, refills and moves wait for, as the queried node sees it."""
+
     def __init__(
         self,
         *,
@@ -249,14 +254,59 @@ class StatusResponse(_message.Message):
         departed: _builtins.str = ...,
         shortages: _abc.Iterable[Global___Shortage] | None = ...,
         usage: _abc.Mapping[_builtins.str, _buckets_pb2.BucketUsage] | None = ...,
+        obstacles: _abc.Iterable[Global___Obstacle] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["counters", b"counters", "departed", b"departed", "durable_available", b"durable_available", "metadata_hash", b"metadata_hash", "node", b"node", "peers", b"peers", "ring_hash", b"ring_hash", "shortages", b"shortages", "storage", b"storage", "uptime_ms", b"uptime_ms", "usage", b"usage", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counters", b"counters", "departed", b"departed", "durable_available", b"durable_available", "metadata_hash", b"metadata_hash", "node", b"node", "obstacles", b"obstacles", "peers", b"peers", "ring_hash", b"ring_hash", "shortages", b"shortages", "storage", b"storage", "uptime_ms", b"uptime_ms", "usage", b"usage", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___StatusResponse: _TypeAlias = StatusResponse  # noqa: Y015
+
+@_typing.final
+class Obstacle(_message.Message):
+    """Something that delays background work. Later releases may add causes and kinds of work."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_FIELD_NUMBER: _builtins.int
+    CAUSE_FIELD_NUMBER: _builtins.int
+    DELAYS_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    EFFECT_FIELD_NUMBER: _builtins.int
+    REMEDY_FIELD_NUMBER: _builtins.int
+    node: _builtins.str
+    """Empty if it concerns the whole cluster."""
+    cause: _builtins.str
+    """One of the `ailments` of `NodeInfo`, or `down`, `policy`, `refilling`, `lost`, `draining`, `unconfirmed`, `paused` or `moving`."""
+    reason: _builtins.str
+    """The node and the cause, as a sentence."""
+    effect: _builtins.str
+    """The delayed work, as a sentence."""
+    remedy: _builtins.str
+    """What an operator can safely do."""
+    @_builtins.property
+    def delays(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Some of `move`, `member_removal`, `refill`, `quorum_change`, `key_removal` and `bucket_removal`."""
+
+    def __init__(
+        self,
+        *,
+        node: _builtins.str = ...,
+        cause: _builtins.str = ...,
+        delays: _abc.Iterable[_builtins.str] | None = ...,
+        reason: _builtins.str = ...,
+        effect: _builtins.str = ...,
+        remedy: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "delays", b"delays", "effect", b"effect", "node", b"node", "reason", b"reason", "remedy", b"remedy"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Obstacle: _TypeAlias = Obstacle  # noqa: Y015
 
 @_typing.final
 class Shortage(_message.Message):
@@ -728,6 +778,7 @@ class MembersResponse(_message.Message):
     PARTITIONS_LOST_FIELD_NUMBER: _builtins.int
     POLICY_HOLDS_FIELD_NUMBER: _builtins.int
     NODES_CATCHING_UP_FIELD_NUMBER: _builtins.int
+    OBSTACLES_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     """Counts the membership changes. The next plan has the number after it."""
     partitions_moving: _builtins.int
@@ -765,6 +816,10 @@ class MembersResponse(_message.Message):
     def nodes_catching_up(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Refilled nodes that have yet to hear from a node that was away, and may lack recent writes."""
 
+    @_builtins.property
+    def obstacles(self) -> _containers.RepeatedCompositeFieldContainer[Global___Obstacle]:
+        """As in `StatusResponse`."""
+
     def __init__(
         self,
         *,
@@ -781,10 +836,11 @@ class MembersResponse(_message.Message):
         partitions_lost: _builtins.int = ...,
         policy_holds: _abc.Iterable[_builtins.str] | None = ...,
         nodes_catching_up: _abc.Iterable[_builtins.str] | None = ...,
+        obstacles: _abc.Iterable[Global___Obstacle] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["policy", b"policy"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_version", b"cluster_version", "log", b"log", "node", b"node", "nodes", b"nodes", "nodes_catching_up", b"nodes_catching_up", "nodes_draining", b"nodes_draining", "partitions_lost", b"partitions_lost", "partitions_moving", b"partitions_moving", "partitions_total", b"partitions_total", "policy", b"policy", "policy_holds", b"policy_holds", "unknown_rows", b"unknown_rows", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_version", b"cluster_version", "log", b"log", "node", b"node", "nodes", b"nodes", "nodes_catching_up", b"nodes_catching_up", "nodes_draining", b"nodes_draining", "obstacles", b"obstacles", "partitions_lost", b"partitions_lost", "partitions_moving", b"partitions_moving", "partitions_total", b"partitions_total", "policy", b"policy", "policy_holds", b"policy_holds", "unknown_rows", b"unknown_rows", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -811,6 +867,7 @@ class NodeInfo(_message.Message):
     IS_READ_ONLY_FIELD_NUMBER: _builtins.int
     PROCESS_FIELD_NUMBER: _builtins.int
     PARTITIONS_REFILLING_FIELD_NUMBER: _builtins.int
+    AILMENTS_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     role: Global___Role.ValueType
     weight: _builtins.int
@@ -841,6 +898,10 @@ class NodeInfo(_message.Message):
     def suspected_by(self) -> _containers.RepeatedCompositeFieldContainer[Global___Suspicion]:
         """The nodes that recently reported to the queried node that they cannot reach it."""
 
+    @_builtins.property
+    def ailments(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """What is wrong with it while it is up: `nearly_full`, `full`, `failing_reads`, `slow_syncs`, `damaged`, `crowded` or `no_progress`."""
+
     def __init__(
         self,
         *,
@@ -861,10 +922,11 @@ class NodeInfo(_message.Message):
         is_read_only: _builtins.bool = ...,
         process: _builtins.int = ...,
         partitions_refilling: _builtins.int = ...,
+        ailments: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["client_address", b"client_address", "departed", b"departed", "is_connected", b"is_connected", "is_read_only", b"is_read_only", "node", b"node", "partitions_awaited", b"partitions_awaited", "partitions_first", b"partitions_first", "partitions_held", b"partitions_held", "partitions_refilling", b"partitions_refilling", "peer_address", b"peer_address", "process", b"process", "protocol_max", b"protocol_max", "protocol_min", b"protocol_min", "role", b"role", "suspected_by", b"suspected_by", "weight", b"weight", "zone", b"zone"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ailments", b"ailments", "client_address", b"client_address", "departed", b"departed", "is_connected", b"is_connected", "is_read_only", b"is_read_only", "node", b"node", "partitions_awaited", b"partitions_awaited", "partitions_first", b"partitions_first", "partitions_held", b"partitions_held", "partitions_refilling", b"partitions_refilling", "peer_address", b"peer_address", "process", b"process", "protocol_max", b"protocol_max", "protocol_min", b"protocol_min", "role", b"role", "suspected_by", b"suspected_by", "weight", b"weight", "zone", b"zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1746,7 +1808,7 @@ class ScrubResponse(_message.Message):
     items: _builtins.int
     """Items read by the current scrub, or by the last one."""
     corrupt: _builtins.int
-    """Items that failed their checksum: they count as missing and are requested from the other replicas."""
+    """Items that failed their checksum: reads of them fail, and they are requested from the other replicas."""
     failed: _builtins.str
     """Why the last walk ended early."""
     def __init__(

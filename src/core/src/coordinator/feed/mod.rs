@@ -138,6 +138,27 @@ impl FeedCoordinator {
         self.page
     }
 
+    /// Leaves slow owners out of the partitions that have a quorum without them. A later page reads their journals.
+    pub fn spare_slow(&self, questions: &mut Questions, slow: &[NodeId]) {
+        let spared = Vec::from_iter(slow.iter().filter_map(|node| questions.remove_entry(node)));
+        let mut needed = Vec::new();
+        for (node, mut parts) in spared {
+            parts.retain(|part| {
+                let is_same = |other: &PartQuery| other.partition == part.partition;
+                let index = usize::from(part.partition.0 - self.page.cursor.first.0);
+                let followed = &self.page.cursor.parts[index].journals;
+                !self.scopes[index].is_read_quorum(&self.properties, |other| {
+                    (followed.is_empty() || followed.contains_key(other))
+                        && questions
+                            .get(other)
+                            .is_some_and(|its| its.iter().any(is_same))
+                })
+            });
+            needed.extend((!parts.is_empty()).then_some((node, parts)));
+        }
+        questions.extend(needed);
+    }
+
     pub fn on_asked(&mut self, questions: &Questions, wait: WaitRound, now: Millis) {
         self.round = FeedRound::new(questions);
         self.gives_up_at = now.after(self.deadline.since(now) / 2);

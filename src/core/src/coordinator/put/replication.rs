@@ -211,9 +211,13 @@ impl Replication {
         }
     }
 
+    pub fn is_answered(&self) -> bool {
+        self.sent.is_some() && self.open().is_none()
+    }
+
     /// The client has its answer, and all contacted replicas have responded.
     pub fn is_over(&self) -> bool {
-        self.sent.is_some() && self.open().is_none() && self.tracker.is_complete()
+        self.is_answered() && self.tracker.is_complete()
     }
 
     /// Whether the client waits, and no replica is late yet.

@@ -1,6 +1,7 @@
 //! Whether a read may report keys as absent, and when a local read turns to the other zones (invariant 17).
 //!
-//! Invariant: only an owner with the whole partition, or its heir, confirms a read. A replica of another zone never counts for PR.
+//! Invariant: only an owner with the whole partition, or its heir, confirms a read; one that is behind does so together
+//! with its fallbacks. A replica of another zone never counts for PR.
 
 use super::{QuorumTracker, ReadTerms};
 use crate::coordinator::quorum::{QuorumState, ReadKind};
@@ -10,9 +11,16 @@ use crate::coordinator::replica_slot::{
 use crate::names::NodeId;
 
 impl QuorumTracker {
-    pub fn for_read(mut self, kind: ReadKind, added: Vec<NodeId>, distant: Vec<NodeId>) -> Self {
+    pub fn for_read(
+        mut self,
+        kind: ReadKind,
+        write_quorum: u8,
+        added: Vec<NodeId>,
+        distant: Vec<NodeId>,
+    ) -> Self {
         self.read = ReadTerms {
             kind,
+            write_quorum,
             added,
             distant,
             ..ReadTerms::default()
@@ -20,19 +28,33 @@ impl QuorumTracker {
         self
     }
 
-    /// As `on_answer`, from a node that may not have been refilled.
+    /// As `on_answer`, from a node that may not have been refilled, or may be behind.
     pub fn on_read(&mut self, from: &NodeId, standing: Standing, knows: bool) -> QuorumState {
-        if let Some((_, asked)) = self
+        if let Some((is_owner, asked)) = self
             .find(from)
             .filter(|(_, asked)| asked.state == State::Silent)
         {
             asked.is_unfilled = standing == Standing::Unfilled;
+            if standing == Standing::Behind {
+                asked.state = if is_owner || knows {
+                    State::Behind
+                } else {
+                    State::Empty
+                };
+                // If it turns out to be an heir, this answer must not come to count as that of a whole owner.
+                asked.is_unfilled = !is_owner;
+                self.on_behind(from);
+            }
         }
         self.on_answer(from, knows)
     }
 
-    /// Whether a node with the whole partition has answered.
+    /// Whether the nodes that have answered hold the whole partition.
     pub fn is_confirmed(&self) -> bool {
+        self.has_whole_owner() || self.has_owner_and_its_hints()
+    }
+
+    pub(super) fn has_whole_owner(&self) -> bool {
         let mut settled = self
             .slots
             .iter()
@@ -53,8 +75,8 @@ impl QuorumTracker {
         self.read.kind == ReadKind::Range && !self.is_confirmed()
     }
 
-    /// The requests to other zones that have become necessary.
-    pub fn take_distant_requests(&mut self) -> Vec<ReplicaRequest> {
+    /// The requests to other zones, and beside nodes that are behind, that have become necessary.
+    pub fn take_further_requests(&mut self) -> Vec<ReplicaRequest> {
         std::mem::take(&mut self.read.unsent)
     }
 
@@ -78,9 +100,10 @@ impl QuorumTracker {
 
     /// Whether a primary counts for PR. An unfilled one without the key does only when no other could have known better.
     pub(super) fn has_primary_answered(&self, slot: &ReplicaSlot) -> bool {
-        let has_replied =
-            |slot: &ReplicaSlot| slot.home_is(State::Answered) || slot.home_is(State::Empty);
-        slot.home_is(State::Answered)
+        let has_its_copy =
+            |slot: &ReplicaSlot| slot.home_is(State::Answered) || slot.home_is(State::Behind);
+        let has_replied = |slot: &ReplicaSlot| has_its_copy(slot) || slot.home_is(State::Empty);
+        has_its_copy(slot)
             || (slot.home_is(State::Empty)
                 && self.near_slots().iter().all(has_replied)
                 && self.is_informed())
@@ -102,9 +125,15 @@ impl QuorumTracker {
             && !self.was_turned_away()
             && (!self.is_informed() || (counted == QuorumState::Impossible && is_short));
         if needs_distant {
-            if is_over {
+            let mut asked = self.slots.iter().flat_map(|slot| &slot.asked);
+            let are_slow =
+                asked.all(|one| one.state != State::Silent || self.slow.contains(&one.node));
+            if (are_slow || self.has_heard_enough()) && !self.is_awaiting() {
                 self.ask_distant();
             }
+            return QuorumState::Pending;
+        }
+        if self.ask_for_all_hints() {
             return QuorumState::Pending;
         }
         match counted {

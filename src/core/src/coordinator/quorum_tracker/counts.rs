@@ -25,7 +25,10 @@ impl QuorumTracker {
 
     /// Whether the end of a wait round matters: a node may be late, or a fallback could be asked.
     pub fn is_worth_waking(&self) -> bool {
-        self.rounds == 0 || !self.fallbacks.is_empty() || self.near_slots().len() < self.slots.len()
+        self.rounds == 0
+            || !self.fallbacks.is_empty()
+            || self.near_slots().len() < self.slots.len()
+            || self.slots.iter().any(|slot| slot.has(State::Behind))
     }
 
     /// Slots in which a node has answered.
@@ -69,12 +72,12 @@ impl QuorumTracker {
 
     fn answered_among<'a>(&self, slots: impl Iterator<Item = &'a ReplicaSlot>) -> usize {
         // An overloaded node may have newer data, and can answer when its load drops.
-        let is_over = self.is_complete() && !self.was_turned_away();
+        let is_over = self.has_heard_enough() && !self.was_turned_away();
         // A primary not yet contacted may have the data, whichever slot gave the empty answer.
         let is_news = is_over && !self.is_lost() && !self.is_awaiting();
         let counts = |slot: &&ReplicaSlot| {
             slot.has(State::Answered)
-                || (is_over && slot.has(State::Former))
+                || (is_over && (slot.has(State::Former) || slot.has(State::Behind)))
                 || (is_news && slot.has(State::Empty))
         };
         slots.filter(counts).count()

@@ -98,7 +98,7 @@ impl QuorumTracker {
         let answered = |node: &NodeId| {
             let asked = self.slots.iter().flat_map(|slot| &slot.asked);
             let mut of_node = asked.filter(|asked| asked.node == *node);
-            of_node.any(|asked| asked.state == State::Answered)
+            of_node.any(|asked| matches!(asked.state, State::Answered | State::Behind))
         };
         let is_found = |slot: &ReplicaSlot| {
             let mut heirs = slot.heirs.iter().filter(|_| slot.is_inherited);

@@ -13,6 +13,7 @@
 mod absence;
 mod counts;
 mod heirs;
+mod sickness;
 
 use super::durable::Durable;
 use super::quorum::{Needed, QuorumState, ReadKind, SlotGroup};
@@ -25,6 +26,8 @@ use std::collections::VecDeque;
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 struct ReadTerms {
     kind: ReadKind,
+    /// The bucket's W.
+    write_quorum: u8,
     /// Primaries that a transition adds, and that may not have their copies yet.
     added: Vec<NodeId>,
     /// The primaries of other zones, until they are needed.
@@ -44,6 +47,10 @@ pub struct QuorumTracker {
     slots: Vec<ReplicaSlot>,
     /// The unused fallbacks, best first.
     fallbacks: VecDeque<NodeId>,
+    reserve: Vec<NodeId>,
+    /// The nodes that are not expected to answer, and those that are expected to be late.
+    down: Vec<NodeId>,
+    slow: Vec<NodeId>,
     /// Wait rounds that are over.
     rounds: u32,
     /// The number of overload replies.
@@ -76,13 +83,19 @@ impl QuorumTracker {
             durable: Durable::nothing(),
             slots: Vec::new(),
             fallbacks,
+            reserve: Vec::new(),
+            down: unlikely.iter().cloned().collect(),
+            slow: Vec::new(),
             rounds: 0,
             turned_away: 0,
             verdict: QuorumState::Pending,
         };
         for home in preference_list.primaries.iter().cloned() {
             let fallback = match is_down(&home) {
-                true => tracker.fallbacks.pop_front(),
+                true => {
+                    tracker.down.push(home.clone());
+                    tracker.fallbacks.pop_front()
+                }
                 false => None,
             };
             let node = fallback.unwrap_or_else(|| home.clone());
@@ -135,8 +148,9 @@ impl QuorumTracker {
         Some(replica_request(node, node))
     }
 
-    /// Stops waiting for the first contact with a peer.
+    /// Stops waiting for the first contact with a peer, or for one that has turned out to be slow.
     pub fn on_given_up(&mut self, node: &NodeId) -> QuorumState {
+        self.slow.push(node.clone());
         for slot in &mut self.slots {
             slot.is_awaited &= slot.home != *node;
         }
@@ -202,6 +216,9 @@ impl QuorumTracker {
             return (self.verdict, None);
         }
         asked.state = State::Failed;
+        if self.needs_reserve() {
+            self.use_reserve();
+        }
         let slot = self.slots.iter().position(|slot| {
             slot.asked.iter().any(|asked| asked.node == *from)
                 && !slot.has(State::Answered)
@@ -227,6 +244,7 @@ impl QuorumTracker {
     /// Ends a wait round: each unanswered slot gets an additional node.
     pub fn on_late(&mut self) -> Vec<ReplicaRequest> {
         self.rounds += 1;
+        self.use_reserve();
         let late: Vec<usize> = (0..self.slots.len())
             .filter(|slot| {
                 let slot = &self.slots[*slot];

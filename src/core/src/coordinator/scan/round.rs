@@ -165,7 +165,7 @@ impl ScanRound {
                 // Only a primary can know all keys.
                 quorum.tracker.on_answer(from, false);
                 self.review(part.partition);
-            } else if part.is_read && part.standing == Standing::Unfilled {
+            } else if part.is_read && part.standing.is_as_asked() {
                 quorum.tracker.on_read(from, part.standing, false);
                 self.widen(part.partition, None);
             } else {
@@ -302,7 +302,7 @@ impl ScanRound {
         match tracker.verdict() {
             QuorumState::Reached => drop(self.open.remove(&partition)),
             QuorumState::Pending => {
-                let requests = tracker.take_distant_requests();
+                let requests = tracker.take_further_requests();
                 self.ask(partition, requests, true);
             }
             QuorumState::Impossible if tracker.is_complete() => self.close_if_partial(partition),

@@ -13,9 +13,9 @@ use crate::limits::{
 use crate::machine::context::ShardContext;
 use crate::machine::effect::Effect;
 use crate::machine::message::Message;
-use crate::names::{Key, Millis, RequestId};
+use crate::names::{Key, Millis, NodeId, RequestId};
 use crate::repair::difference::KeyRepair;
-use crate::repair::exchange::{Exchange, Job};
+use crate::repair::exchange::{Exchange, Job, is_outlived};
 use crate::repair::inquiry::{RecordCopy, TreeAnswer, TreeQuery, TreeRefusal};
 use crate::repair::link_window::LinkWindow;
 use crate::replica::disk::waiter::DiskWaiter;
@@ -23,6 +23,7 @@ use crate::replica::disk_space::{DiskSpace, NEARLY_FULL};
 use crate::replica::record::Presence;
 use crate::ring::partition::PartitionId;
 use crate::ring::refill::Holding;
+use crate::ring::replicas::Replicas;
 use std::collections::BTreeMap;
 
 /// The batches of an exchange.
@@ -150,6 +151,9 @@ impl RecordBatches {
             return;
         };
         let now = cx.now.monotonic;
+        if is_outlived(&answer, now.since(batch.begun)) {
+            return exchange.repeat_batch(now, batch.need, batch.keys);
+        }
         let mut keys = std::mem::take(&mut batch.keys).into_iter();
         let is_give = batch.need == KeyRepair::Give;
         let changes = match answer {
@@ -210,7 +214,7 @@ fn copies_to_give(
             exchange.on_not_moved(refusal);
             Vec::new()
         });
-    let is_full = cx.peers.load.is_full(&exchange.job.peer, cx.now.monotonic);
+    let is_full = cx.health_of(&exchange.job.peer).lacks_room();
     let mut given = Vec::new();
     for (copy, key) in copies.into_iter().zip(&mut keys) {
         if is_full && copy.object.values().next().is_some() {
@@ -271,17 +275,25 @@ fn refusal_in(answer: TreeAnswer) -> TreeRefusal {
 
 /// Returns the id that the answer will have.
 pub fn ask_peer(cx: &mut ShardContext, job: &Job, query: TreeQuery) -> RequestId {
+    ask_node(cx, job.peer.clone(), job.partition, job.n, query)
+}
+
+/// The same outside an exchange.
+pub fn ask_node(
+    cx: &mut ShardContext,
+    to: NodeId,
+    partition: PartitionId,
+    n: Replicas,
+    query: TreeQuery,
+) -> RequestId {
     let request_id = cx.in_flight.next_id();
     let message = Message::Repair {
         request_id,
-        partition: job.partition,
-        n: job.n,
+        partition,
+        n,
         ask: Box::new(query),
     };
-    cx.outbox.push(Effect::Send {
-        to: job.peer.clone(),
-        message,
-    });
+    cx.outbox.push(Effect::Send { to, message });
     request_id
 }
 

@@ -11,10 +11,9 @@ use crate::machine::context::ShardContext;
 use crate::names::{Key, Millis, NodeId, RequestId};
 use crate::repair::admission::WorkKind;
 use crate::repair::exchange::{Exchange, ExchangeError, ExchangeStep, Job};
-use crate::repair::inquiry::{TreeAnswer, TreeRefusal};
+use crate::repair::inquiry::TreeAnswer;
 use crate::repair::link_window::LinkWindow;
 use crate::replica::disk::waiter::DiskWaiter;
-use crate::replica::disk_space::NEARLY_FULL;
 use crate::replica::storage::StorageError;
 use crate::ring::partition::PartitionId;
 use crate::ring::refill::Holding;
@@ -65,6 +64,8 @@ struct RunningExchange {
     query: Option<RequestId>,
     batches: RecordBatches,
     is_throttled: bool,
+    /// Its next batch waits for the window.
+    lacks_room: bool,
     peer_holding: Holding,
 }
 
@@ -77,6 +78,7 @@ impl Exchanges {
             query: None,
             batches: RecordBatches::default(),
             is_throttled: false,
+            lacks_room: false,
             peer_holding: Holding::Whole,
         };
         self.running.insert(self.started, running);
@@ -122,6 +124,13 @@ impl Exchanges {
         cancelled.map(|(_, running)| running.exchange.job).collect()
     }
 
+    /// Ends those exchanges of a purpose that pass a test of their job and of the keys that they have repaired.
+    pub fn cancel_if(&mut self, purpose: ExchangePurpose, mut test: impl FnMut(&Job, u64) -> bool) {
+        self.running.retain(|_, one| {
+            one.purpose != purpose || !test(&one.exchange.job, one.exchange.repaired())
+        });
+    }
+
     pub fn ids(&self) -> Vec<u64> {
         self.running.keys().copied().collect()
     }
@@ -157,6 +166,7 @@ impl Exchanges {
             .map(bytes)
             .sum();
         to_peer == 0
+            || own.exchange.is_repeat_due()
             || (own.purpose == ExchangePurpose::Round && bytes(own) == 0)
             || (to_all < EXCHANGE_WINDOW_BYTES
                 && self
@@ -189,6 +199,20 @@ impl Exchanges {
         self.running.values().any(|running| running.awaits(id))
     }
 
+    /// A request or its answer is still crossing a narrow link. The exchanges that wait for its place in the window have not stalled either.
+    pub fn on_in_transit(&mut self, id: RequestId, now: Millis) {
+        if !self.awaits(id) {
+            return;
+        }
+        for running in self.running.values_mut() {
+            if running.awaits(id) {
+                running.exchange.on_progress(now);
+            } else if running.lacks_room {
+                running.exchange.on_held(now);
+            }
+        }
+    }
+
     /// Tries the reads of `on_answer`.
     pub fn probe(&self, cx: &ShardContext, id: RequestId, answer: &TreeAnswer) {
         for running in self.running.values() {
@@ -211,10 +235,6 @@ impl Exchanges {
             return;
         };
         let now = cx.now.monotonic;
-        if matches!(&answer, TreeAnswer::Refused(TreeRefusal::Storage(why)) if why.ends_with(NEARLY_FULL))
-        {
-            cx.peers.load.on_full(from.clone(), now);
-        }
         running.peer_holding = running.peer_holding.max(holding);
         let exchange = &mut running.exchange;
         let window = self.windows.entry(exchange.job.peer.clone()).or_default();
@@ -257,7 +277,8 @@ impl RunningExchange {
         let now = cx.now.monotonic;
         let Job { partition, n, .. } = self.exchange.job;
         let mut step = self.exchange.turn(now, cx.hash_trees.tree(partition, n));
-        if step == ExchangeStep::Move && !has_room {
+        self.lacks_room = step == ExchangeStep::Move && !has_room;
+        if self.lacks_room {
             self.exchange.on_held(now);
             step = ExchangeStep::Wait;
         }

@@ -137,8 +137,18 @@ impl Handoff {
         }
         self.transfers.on_moved(partition, ended.keys_repaired);
         let outcome = match ended.outcome {
-            Ok(()) if ended.peer_holding == Holding::Emptied => {
-                Err(format!("{} has not been refilled yet", ended.job.peer))
+            Ok(()) if ended.peer_holding == Holding::Emptied => Err(format!(
+                "{} has not been refilled yet, or has damaged records",
+                ended.job.peer
+            )),
+            Ok(())
+                if cx.has_damage_in(partition, ended.job.n)
+                    && cx.view.placement().primaries(partition, ended.job.n).len() == 1 =>
+            {
+                Err(
+                    "the only copy of a key is damaged, and would read as absent at the new owner"
+                        .to_owned(),
+                )
             }
             Ok(()) if cx.hash_trees.has_unknown_buckets(partition) => {
                 Err("records of an unknown bucket would stay behind".to_owned())

@@ -138,8 +138,18 @@ impl HintDelivery {
         {
             cx.activity.hints_delivered += u64::from(is_deleted);
             self.offers.on_delivered(&hint, cx.now.monotonic);
-        } else {
+        } else if outcome != Err(ReplicaFailure::Unreachable)
+            || !self.offers.repeat_if_outlived(&hint, cx.now.monotonic)
+        {
             self.on_failed(cx, &hint);
+        }
+    }
+
+    /// A delivery that is still crossing a narrow link has not timed out.
+    pub fn on_in_transit(&self, cx: &mut ShardContext, id: RequestId) {
+        if self.awaits(id) {
+            let deadline = cx.deadline(HINT_DELIVERY_MS);
+            cx.in_flight.set_timer(id, deadline);
         }
     }
 
@@ -173,6 +183,9 @@ impl HintDelivery {
             }
             cx.rate.charge_hints(hints.len());
             for hint in hints {
+                if self.offers.room(home, window).1 == 0 {
+                    break; // They are larger than expected.
+                }
                 if !self.offers.on_sent(&hint, now) {
                     continue;
                 }

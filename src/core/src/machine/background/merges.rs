@@ -127,7 +127,7 @@ impl BackgroundMerges {
             };
             let partition = cx.view.partition_of(&key);
             let list = cx.view.preference_list(partition, properties.replicas());
-            let first = list.primaries.iter().find(|node| !cx.peers.is_down(node));
+            let first = cx.first_fit(&list.primaries);
             let record = cx.store.record(partition, &key);
             match record
                 .map(|record| Merge::within(&record.object, &properties.policy, cx.now.wall_ms))

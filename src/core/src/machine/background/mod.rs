@@ -9,8 +9,11 @@ mod batches;
 mod bucket_gc;
 mod exchanges;
 mod handoff;
+mod hint_shedding;
 mod hints;
 mod journal_gc;
+mod mending;
+mod merge_log_gc;
 mod merges;
 mod refill;
 pub mod summary;
@@ -25,8 +28,10 @@ use super::event::Event;
 use super::message::Message;
 use super::requests::ClientRequests;
 use crate::bucket::BucketTable;
+use crate::health::Ability;
 use crate::names::{Key, Millis, NodeId};
 use crate::repair::admission::WorkKind;
+use crate::repair::difference::Mode;
 use crate::repair::exchange::ExchangeError;
 use crate::repair::schedule::Rounds;
 use crate::repair::settings::RepairSettings;
@@ -36,8 +41,11 @@ use crate::ring::placement::Placement;
 use bucket_gc::BucketGc;
 use exchanges::{EndedExchange, ExchangeProgress, ExchangePurpose, Exchanges};
 use handoff::Handoff;
+use hint_shedding::HintShedding;
 use hints::HintDelivery;
 use journal_gc::JournalGc;
+use mending::Mending;
+use merge_log_gc::MergeLogGc;
 use merges::BackgroundMerges;
 use refill::Refills;
 use std::sync::Arc;
@@ -50,6 +58,7 @@ use turn::TurnOutcome;
 #[derive(Debug)]
 pub struct Background {
     pub hints: HintDelivery,
+    shedding: HintShedding,
     pub rounds: Rounds,
     pub exchanges: Exchanges,
     pub handoff: Handoff,
@@ -59,6 +68,8 @@ pub struct Background {
     transitions: QuorumTransitions,
     pub buckets: BucketGc,
     journals: JournalGc,
+    merge_logs: MergeLogGc,
+    mending: Mending,
     /// From the previous process, until the buckets are known.
     pub summary: Option<ShardSummary>,
     next_turn: Option<Millis>,
@@ -69,6 +80,7 @@ impl Background {
     pub fn new(seed: u64) -> Self {
         Self {
             hints: HintDelivery::default(),
+            shedding: HintShedding::default(),
             rounds: Rounds::new(seed),
             exchanges: Exchanges::default(),
             handoff: Handoff::default(),
@@ -78,6 +90,8 @@ impl Background {
             transitions: QuorumTransitions::default(),
             buckets: BucketGc::default(),
             journals: JournalGc::default(),
+            merge_logs: MergeLogGc::default(),
+            mending: Mending::default(),
             summary: None,
             next_turn: None,
         }
@@ -111,6 +125,7 @@ impl Background {
                 self.transitions.resume();
                 self.handoff.resume();
             }
+            Event::Disk(report) => cx.vitals.on_report(report, now),
             Event::Room(space) => cx.store.set_room(space),
             _ => return,
         }
@@ -146,7 +161,7 @@ impl Background {
                     n,
                     *ask,
                 ));
-                let holding = cx.view.holding(partition, n);
+                let holding = cx.holding(partition, n);
                 let is_own = from == *cx.view.me();
                 cx.outbox.acknowledge(
                     from,
@@ -173,6 +188,13 @@ impl Background {
                 request_id,
                 answer,
                 holding,
+            } if self.mending.awaits(request_id) => {
+                self.mending.on_answer(cx, request_id, *answer, holding)
+            }
+            Message::Repaired {
+                request_id,
+                answer,
+                holding,
             } if self.exchanges.awaits(request_id) => self
                 .exchanges
                 .on_answer(cx, &from, request_id, *answer, holding),
@@ -187,6 +209,9 @@ impl Background {
             Message::Repair {
                 partition, n, ask, ..
             } => tree_queries::probe(cx, *partition, *n, ask),
+            Message::Repaired { request_id, .. } if self.mending.awaits(*request_id) => {
+                self.mending.probe(cx)
+            }
             Message::Repaired {
                 request_id, answer, ..
             } => self.exchanges.probe(cx, *request_id, answer),
@@ -203,6 +228,12 @@ impl Background {
         }
     }
 
+    /// A node has become unfit for upkeep, so its part may fall to this shard.
+    pub fn on_node_sick(&mut self, now: Millis) {
+        self.tombstones.on_node_sick();
+        self.next_turn = Some(now);
+    }
+
     pub fn on_tick(&mut self, cx: &mut ShardContext, requests: &mut ClientRequests) {
         if self
             .turn_due_at(cx)
@@ -213,12 +244,11 @@ impl Background {
     }
 
     pub fn next_deadline(&self, cx: &ShardContext) -> Option<Millis> {
-        let deadline = self
-            .turn_due_at(cx)
-            .into_iter()
-            .chain(self.hints.next_deadline(cx))
-            .min();
-        deadline.filter(|_| !cx.is_suspended())
+        if cx.is_suspended() {
+            return self.next_turn.filter(|_| !cx.view.has_departed());
+        }
+        let hints = self.hints.next_deadline(cx);
+        self.turn_due_at(cx).into_iter().chain(hints).min()
     }
 
     /// Brings the hash trees and the components up to date with what has been written.
@@ -249,6 +279,7 @@ impl Background {
     ) {
         if let Some(placement) = placement {
             cx.view.set_placement(placement);
+            cx.rate.configure(cx.view.settings(), cx.view.placement());
             cx.peers.on_placement(&cx.view, cx.now.monotonic);
         }
         if let Some(buckets) = buckets {
@@ -265,6 +296,7 @@ impl Background {
         }
         self.handoff
             .on_view(cx, &mut self.exchanges, &mut self.rounds);
+        self.mending.retry_later(cx);
         self.transitions.on_view(cx, &mut self.exchanges);
         self.refills.on_view(cx, &mut self.exchanges);
     }
@@ -275,29 +307,40 @@ impl Background {
             self.rounds.wakes_at(),
             self.tombstones.next_scan(),
             self.merges.next_deadline(),
+            self.shedding.next_deadline(cx),
             self.journals.next_deadline(cx),
+            self.merge_logs.next_deadline(cx),
+            self.mending.next_deadline(cx),
         ];
         times.into_iter().flatten().min()
     }
 
     /// Gives each component a bounded piece of work, and sets the time of the next turn.
     fn turn(&mut self, cx: &mut ShardContext, requests: &mut ClientRequests) {
-        if cx.is_suspended() {
+        if cx.view.has_departed() {
             return;
         }
+        self.mending.turn(cx);
         self.catch_up(cx);
         let walked = cx.store.records_walked();
         let next = cx.hash_trees.next_slice();
         self.build_tree(cx, next);
+        // A full disk can still be read, and a refill may need what it has.
+        if cx.is_suspended() {
+            self.next_turn = is_building(cx).then(|| cx.rate.next_permit_at(cx.now.monotonic));
+            return;
+        }
         let swept = self.handoff.sweep(cx, &mut self.exchanges);
         self.take_notices(cx);
         let building = cx.hash_trees.next_slice();
         let was_swept = self.handoff.is_swept();
         let outcomes = [
             swept,
+            self.shedding.turn(cx),
             self.tombstones.turn(cx),
             self.buckets.turn(cx, &self.hints),
             self.journals.turn(cx),
+            self.merge_logs.turn(cx),
             self.merge(cx, requests),
             self.exchange(cx),
             self.handoff
@@ -314,9 +357,7 @@ impl Background {
             || (was_swept && !self.handoff.is_swept());
         let is_throttled = outcomes.contains(&TurnOutcome::Throttled)
             || self.exchanges.is_throttled()
-            || cx.hash_trees.next_slice().is_some_and(|(partition, _)| {
-                !cx.store.disk().is_loading(&DiskWaiter::Tree(partition))
-            });
+            || is_building(cx);
         let times = [
             has_progressed.then_some(now),
             is_throttled.then(|| cx.rate.next_permit_at(now)),
@@ -378,6 +419,7 @@ impl Background {
         self.rounds
             .begin_all(view.me, view.placement, view.counts, view.share);
         cx.zone_gaps.on_round_begun();
+        cx.store.damage().requeue();
     }
 
     fn advance_exchange(&mut self, cx: &mut ShardContext, id: u64) {
@@ -398,6 +440,20 @@ impl Background {
     }
 
     fn on_exchange_ended(&mut self, cx: &mut ShardContext, ended: EndedExchange) {
+        let peer = &ended.job.peer;
+        if ended.outcome.is_ok() && ended.job.mode == Mode::Take {
+            cx.on_copied_from(peer, ended.job.partition);
+        }
+        // If this node is sick itself, a failure says nothing of the peer.
+        if ended.purpose != ExchangePurpose::Round
+            && cx.health().can(Ability::Upkeep)
+            && !cx.peers.is_unreachable(peer)
+        {
+            let has_progressed = ended.outcome.is_ok() || ended.keys_repaired > 0;
+            cx.peers
+                .reports
+                .on_exchange(peer, has_progressed, cx.now.monotonic);
+        }
         match ended.purpose {
             ExchangePurpose::Round => {
                 self.rounds.on_repaired(ended.keys_repaired);
@@ -406,7 +462,11 @@ impl Background {
                     cx.zone_gaps
                         .on_exchange_failed(cx.view.placement().zone_of(&ended.job.peer));
                 }
-                if let Err(ExchangeError::Unreachable | ExchangeError::Stalled) = ended.outcome {
+                if matches!(
+                    ended.outcome,
+                    Err(ExchangeError::Unreachable | ExchangeError::Stalled)
+                ) || (ended.outcome.is_err() && cx.health_of(peer).is_slow())
+                {
                     self.rounds.skip(ended.job.peer);
                 }
             }
@@ -423,7 +483,7 @@ impl Background {
     /// Builds the next slice of a partition's tree, so that the tree of a small partition is there at once.
     fn want_tree(&mut self, cx: &mut ShardContext, partition: PartitionId) {
         cx.hash_trees.want(partition, cx.now.monotonic);
-        if !cx.is_suspended() {
+        if !cx.view.has_departed() {
             let next = cx.hash_trees.slice_of(partition);
             self.build_tree(cx, next);
         }
@@ -453,4 +513,10 @@ impl Background {
             }
         }
     }
+}
+
+/// Whether a tree waits for nothing but its next turn.
+fn is_building(cx: &ShardContext) -> bool {
+    let next = cx.hash_trees.next_slice();
+    next.is_some_and(|(partition, _)| !cx.store.disk().is_loading(&DiskWaiter::Tree(partition)))
 }

@@ -127,7 +127,12 @@ pub fn answer(
                 .filter(|_| !cx.awaits_hints());
             Ok(match (tree, query) {
                 (None, _) => TreeAnswer::Building {
-                    records: cx.hash_trees.records(partition) + cx.hint_inflow.total(),
+                    records: cx.hash_trees.records(partition)
+                        + if cx.awaits_hints() {
+                            cx.hint_inflow.total()
+                        } else {
+                            0
+                        },
                 },
                 (Some(tree), TreeQuery::Root) => TreeAnswer::Root(tree.root()),
                 (Some(tree), _) => TreeAnswer::Leaves {
@@ -171,7 +176,14 @@ pub fn answer(
         TreeQuery::Sync if !cx.view.placement().keeps(partition, n, cx.view.me()) => {
             Err(TreeRefusal::NotKept)
         }
-        TreeQuery::Sync => Ok(TreeAnswer::Done { is_changed: false }),
+        TreeQuery::Sync => {
+            // A transfer has two passes, so at the end of the second an heir knows the health of the owners.
+            if !cx.view.is_primary(partition, n) {
+                cx.probe_owners(partition, n);
+                cx.on_copied_from(from, partition);
+            }
+            Ok(TreeAnswer::Done { is_changed: false })
+        }
         TreeQuery::Attest {
             change,
             proof,
@@ -287,6 +299,7 @@ pub fn read_batch(
             .map_or_else(|| cx.store.record(partition, key), Ok)
             .map_err(refusal_of)?
             .object;
+        cx.store.check_intact(partition, key).map_err(refusal_of)?;
         let replaced = as_much_as_fits(cx.store.retained(partition, key).map_err(refusal_of)?);
         Ok(RecordCopy { object, replaced })
     };

@@ -174,6 +174,18 @@ impl DiskQueue {
             .or(self.timers.first().map(|(until, _)| *until))
     }
 
+    /// The waiting requests of coordinators.
+    pub fn askers(&self) -> impl Iterator<Item = (&NodeId, RequestId)> {
+        self.waiting
+            .values()
+            .filter_map(|waiting| match &waiting.work {
+                DeferredWork::Message { from, message } if message.place().is_some() => {
+                    Some((from, message.request_id()))
+                }
+                _ => None,
+            })
+    }
+
     /// The keys of which waiting work may yet store or send a version.
     pub fn written_keys(&self) -> impl Iterator<Item = &Key> {
         self.waiting

@@ -6,10 +6,12 @@
 
 pub mod disk_queue;
 pub mod feed_listeners;
+mod health;
 pub mod in_flight;
 pub mod outbox;
 pub mod peer_health;
 pub mod view;
+pub mod vitals;
 
 use super::activity::Activity;
 use super::effect::Effect;
@@ -19,7 +21,7 @@ use crate::causality::dot::Incarnation;
 use crate::causality::object::Object;
 use crate::coordinator::quorum::WaitRound;
 use crate::limits::DEADLINE_MAX_MS;
-use crate::limits::reads::DISK_WAIT_MS;
+use crate::limits::reads::{DISK_WAIT_MS, PUT_DISK_WAIT_MS};
 use crate::names::{Key, Millis, NodeId, Now, RequestId};
 use crate::reconcile::question::{Question, Sender};
 use crate::repair::admission::{Admission, WorkKind};
@@ -44,6 +46,7 @@ use outbox::{Notice, Outbox};
 use peer_health::PeerHealth;
 use std::sync::Arc;
 use view::ShardView;
+use vitals::Vitals;
 
 /// What a component is given with each input.
 #[derive(Debug)]
@@ -51,6 +54,7 @@ pub struct ShardContext<S: ?Sized = dyn Storage> {
     pub now: Now,
     pub view: ShardView,
     pub peers: PeerHealth,
+    pub vitals: Vitals,
     pub in_flight: RequestTable,
     pub disk_queue: DiskQueue,
     pub outbox: Outbox,
@@ -80,6 +84,7 @@ impl<S: Storage> ShardContext<S> {
                 wall_ms: 0,
             },
             peers: PeerHealth::new(view.settings()),
+            vitals: Vitals::default(),
             view,
             in_flight: RequestTable::new(incarnation),
             disk_queue: DiskQueue::default(),
@@ -99,10 +104,11 @@ impl<S: Storage> ShardContext<S> {
 impl ShardContext {
     pub fn configure(&mut self, settings: RepairSettings) {
         self.view.set_settings(settings);
+        self.store.merge_ages_mut().keeps_all = settings.reap_interval_ms == 0;
         self.peers.on_settings(&self.view, self.now.monotonic);
         self.store
             .set_hints_max(settings.hints_max, settings.hint_bytes_max);
-        self.rate.set_threshold_ms(settings.foreground_p99_ms);
+        self.rate.configure(&settings, self.view.placement());
         self.in_flight.set_shards(settings.share.shards);
     }
 
@@ -174,6 +180,7 @@ impl ShardContext {
     pub fn defer(&mut self, line: u64, work: DeferredWork) {
         let now = self.now.monotonic;
         let until = match &work {
+            _ if self.store.disk().is_hung(now) => now.after(PUT_DISK_WAIT_MS),
             DeferredWork::Message {
                 message: Message::Scan { .. } | Message::List { .. } | Message::Feed { .. },
                 ..
@@ -252,7 +259,7 @@ impl ShardContext {
         written
     }
 
-    /// Stores a hint that was acknowledged to nobody. If the quota refuses it, anti-entropy repairs the primary.
+    /// Stores a hint that was acknowledged to nobody. If the quota or the free space refuses it, anti-entropy repairs the primary.
     pub fn keep_missed_write(
         &mut self,
         home: NodeId,
@@ -260,6 +267,9 @@ impl ShardContext {
         object: &Object,
         replaced: &[MergeLogEntry],
     ) {
+        if self.is_crowded() || self.vitals.disk.spare_bytes == Some(0) {
+            return self.drop_missed_write(&home);
+        }
         let write = MissedWrite {
             home,
             key: key.clone(),

@@ -1,4 +1,4 @@
-//! A shard's opinion of its peers: which are connected, down, busy or out of disk space (Dynamo 4.8.3).
+//! A shard's opinion of its peers: which are connected, down, busy or sick (Dynamo 4.8.3).
 //!
 //! Decides what counts as evidence. Sends nothing.
 //!
@@ -10,12 +10,15 @@ use crate::coordinator::peer_load::PeerLoad;
 use crate::coordinator::quorum::Needed;
 use crate::coordinator::quorum_tracker::QuorumTracker;
 use crate::coordinator::request::PutError;
+use crate::health::Ailment;
 use crate::machine::message::{Message, ReplicaFailure};
 use crate::names::{Millis, NodeId};
 use crate::repair::contacts::Contacts;
 use crate::repair::detector::Detector;
+use crate::repair::health_reports::HealthReports;
 use crate::repair::inquiry::{TreeAnswer, TreeRefusal};
 use crate::repair::settings::RepairSettings;
+use crate::replica::disk_space::NEARLY_FULL;
 use crate::ring::placement::PreferenceList;
 use std::sync::Arc;
 
@@ -25,6 +28,7 @@ pub struct PeerHealth {
     pub detector: Detector,
     pub contacts: Contacts,
     pub load: PeerLoad,
+    pub reports: HealthReports,
     /// When this process started, or a peer last came back.
     pub in_touch_since: Millis,
     /// The buckets of that time. A later one has no writes that this node could have missed.
@@ -37,6 +41,7 @@ impl PeerHealth {
             detector: Detector::new(settings.suspect_ms, settings.probe_ms),
             contacts: Contacts::default(),
             load: PeerLoad::default(),
+            reports: HealthReports::default(),
             in_touch_since: Millis(0),
             buckets_then: Arc::default(),
         }
@@ -52,6 +57,7 @@ impl PeerHealth {
     }
 
     pub fn on_placement(&mut self, view: &ShardView, now: Millis) {
+        self.reports.retain(|peer| is_monitored(view, peer));
         self.detector.retain(|peer| is_monitored(view, peer));
         self.contacts
             .on_nodes(view.me(), view.placement().nodes(), now);
@@ -89,12 +95,19 @@ impl PeerHealth {
             Message::ListReply { outcome, .. } => outcome.as_ref().err(),
             Message::ScanReply { outcome, .. } => outcome.as_ref().err(),
             Message::FeedReply { outcome, .. } => outcome.as_ref().err(),
-            Message::Repaired { answer, .. } => match **answer {
+            Message::Repaired { answer, .. } => match &**answer {
+                TreeAnswer::Refused(TreeRefusal::Storage(why)) if why.ends_with(NEARLY_FULL) => {
+                    Some(&ReplicaFailure::Full)
+                }
                 TreeAnswer::Refused(TreeRefusal::Unreachable) => Some(&ReplicaFailure::Unreachable),
                 _ => None,
             },
             Message::ForwardReply { outcome: Ok(_), .. } => None,
-            Message::ReadMatch { .. } | Message::Pong { .. } => None,
+            Message::ReadMatch { .. } => None,
+            Message::Pong { health, .. } => {
+                self.reports.on_pong(from, *health, now);
+                None
+            }
             // The shell reports an undelivered forward in the same form, so this proves nothing about the connection.
             Message::ForwardReply {
                 outcome: Err(error),
@@ -102,7 +115,9 @@ impl PeerHealth {
             } => {
                 match error {
                     PutError::Overloaded { .. } => self.load.on_busy(from.clone(), now),
-                    PutError::DiskFull(_) => self.load.on_full(from.clone(), now),
+                    PutError::DiskFull(_) => {
+                        self.reports.on_told(from, Ailment::NearlyFull.into(), now)
+                    }
                     _ => {}
                 }
                 return false;
@@ -126,7 +141,9 @@ impl PeerHealth {
                 return false;
             }
             Some(ReplicaFailure::Overloaded) => self.load.on_busy(from.clone(), now),
-            Some(ReplicaFailure::Full) => self.load.on_full(from.clone(), now),
+            Some(ReplicaFailure::Full) => {
+                self.reports.on_told(from, Ailment::NearlyFull.into(), now)
+            }
             _ => {}
         }
         self.contacts.on_met(from);
@@ -179,6 +196,7 @@ impl PeerHealth {
             .next_at()
             .into_iter()
             .chain(self.contacts.next_at())
+            .chain(self.reports.next_at())
             .min()
     }
 }

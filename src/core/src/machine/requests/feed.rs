@@ -8,6 +8,7 @@ use crate::coordinator::feed::query::{FeedQuery, JournalAnswer};
 use crate::coordinator::feed::round::Questions;
 use crate::coordinator::feed::{FeedCoordinator, FeedRequest, FeedStep};
 use crate::coordinator::request::GetError;
+use crate::health::Health;
 use crate::machine::context::ShardContext;
 use crate::machine::context::in_flight::InFlightKind;
 use crate::machine::effect::Effect;
@@ -95,6 +96,7 @@ impl Feeds {
                     cx.in_flight.close(id);
                     id = cx.in_flight.open(InFlightKind::Feed, now);
                     questions.retain(|node, _| !cx.peers.is_down(node));
+                    page.spare_slow(&mut questions, &cx.nodes_that(Health::is_slow));
                     page.on_asked(&questions, cx.wait_round(), now);
                     send_queries(cx, id, &page.bucket, questions, listens);
                 }

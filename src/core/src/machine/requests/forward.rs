@@ -157,7 +157,7 @@ fn is_alive(cx: &ShardContext, heard: &BTreeMap<NodeId, Millis>, node: &NodeId) 
 
 /// Without a connection, a put is refused at once, while a probe would just get no answer.
 fn is_ready(cx: &ShardContext, heard: &BTreeMap<NodeId, Millis>, node: &NodeId) -> bool {
-    is_alive(cx, heard, node) || cx.peers.contacts.is_unconnected(node)
+    node == cx.view.me() || is_alive(cx, heard, node) || cx.peers.contacts.is_unconnected(node)
 }
 
 /// An ordered write waits until its primary counts as down: beside a slow one, a second coordinator could let two writers win.
@@ -209,17 +209,17 @@ fn set_timer(cx: &mut ShardContext, id: RequestId, forward: &Forward) {
 /// Not persistent, because the connections on which a duplicate could arrive end with the process.
 #[derive(Debug, Default)]
 pub struct ForwardDedup {
-    known: BTreeSet<(NodeId, RequestId)>,
-    oldest_first: VecDeque<(NodeId, RequestId)>,
+    known: BTreeSet<(NodeId, RequestId, bool)>,
+    oldest_first: VecDeque<(NodeId, RequestId, bool)>,
 }
 
 impl ForwardDedup {
-    /// Records a put. Returns false for a duplicate.
-    pub fn insert(&mut self, from: &NodeId, id: RequestId) -> bool {
-        if !self.known.insert((from.clone(), id)) {
+    /// Records a put. Returns false for a duplicate. One that this node has yielded may come back as a last resort.
+    pub fn insert(&mut self, from: &NodeId, id: RequestId, is_fallback: bool) -> bool {
+        if !self.known.insert((from.clone(), id, is_fallback)) {
             return false;
         }
-        self.oldest_first.push_back((from.clone(), id));
+        self.oldest_first.push_back((from.clone(), id, is_fallback));
         if self.oldest_first.len() > FORWARDS_REMEMBERED_MAX
             && let Some(oldest) = self.oldest_first.pop_front()
         {
@@ -236,7 +236,7 @@ mod tests {
     #[test]
     fn the_latest_forwards_are_remembered() {
         let (mut dedup, from) = (ForwardDedup::default(), NodeId::new("a").unwrap());
-        let mut is_new = |count| dedup.insert(&from, RequestId { life: 1, count });
+        let mut is_new = |count| dedup.insert(&from, RequestId { life: 1, count }, false);
         assert!((0..=FORWARDS_REMEMBERED_MAX as u64).all(&mut is_new));
         assert!(!is_new(1));
         assert!(is_new(0));

@@ -16,7 +16,7 @@ use crate::machine::context::disk_queue::{DeferredWork, ReadRepair};
 use crate::machine::context::in_flight::{InFlightKind, QueuedRequest};
 use crate::machine::effect::Effect;
 use crate::machine::message::{Message, ReplicaFailure};
-use crate::names::{ClientId, Millis, NodeId, RequestId};
+use crate::names::{ClientId, Key, Millis, NodeId, RequestId};
 use crate::replica::disk::waiter::ReadClass;
 use crate::replica::merge_log::as_much_as_fits;
 use std::collections::{BTreeMap, VecDeque};
@@ -93,9 +93,7 @@ impl Gets {
         standing: Standing,
     ) {
         self.step(cx, id, |get| match (outcome, standing) {
-            (Ok(object), Standing::Asked | Standing::Unfilled) => {
-                get.on_reply(from, object, standing)
-            }
+            (Ok(object), _) if standing.is_as_asked() => get.on_reply(from, object, standing),
             (Ok(object), _) => get.on_released(&from, standing, Some(object)),
             (Err(ReplicaFailure::NotKept), _) => get.on_released(&from, standing, None),
             (Err(ReplicaFailure::Overloaded), _) => get.on_overloaded(&from),
@@ -200,7 +198,7 @@ impl Gets {
                     let found = write.on_failure(error, get.gathered());
                     self.finished_reads.push_back((write, found));
                 } else {
-                    let outcome = Err(error);
+                    let outcome = Err(name_damage(cx, &get.request.key, error));
                     cx.outbox.push(Effect::ReplyGet { client, outcome });
                 }
                 self.close(cx, id);
@@ -219,7 +217,8 @@ impl Gets {
         let Some(get) = self.close(cx, request_id) else {
             return;
         };
-        let (stale, object) = get.stale();
+        let (mut stale, object) = get.stale();
+        stale.retain(|node| object.values().next().is_none() || !cx.health_of(node).lacks_room());
         if stale.is_empty() {
             return;
         }
@@ -268,9 +267,11 @@ impl Gets {
 
 /// Replicas compare their merge logs too, so this node's entries go along.
 pub fn repair(cx: &mut ShardContext, repair: ReadRepair) {
+    let partition = cx.view.partition_of(&repair.key);
     let retained = cx
         .store
-        .retained(cx.view.partition_of(&repair.key), &repair.key);
+        .retained(partition, &repair.key)
+        .map(|merges| cx.store.without_expired(partition, &repair.key, merges));
     let message = Message::Write {
         request_id: repair.request_id,
         key: repair.key,
@@ -361,5 +362,14 @@ fn send_reads(cx: &mut ShardContext, request_id: RequestId, get: &mut GetCoordin
             known,
         };
         cx.outbox.send(to, message);
+    }
+}
+
+/// Says why replicas were lacking, if this node's own record is the reason.
+fn name_damage(cx: &ShardContext, key: &Key, error: GetError) -> GetError {
+    let is_damaged = cx.store.damage().contains(cx.view.partition_of(key), key);
+    match error {
+        GetError::TooFewReplicas { .. } if is_damaged => GetError::Damaged(key.clone()),
+        error => error,
     }
 }

@@ -58,9 +58,7 @@ impl Listings {
         standing: Standing,
     ) {
         self.step(cx, id, |listing| match (outcome, standing) {
-            (Ok(listed), Standing::Asked | Standing::Unfilled) => {
-                listing.on_reply(from, standing, listed)
-            }
+            (Ok(listed), _) if standing.is_as_asked() => listing.on_reply(from, standing, listed),
             (Ok(listed), _) => listing.on_released(from, standing, Some(listed)),
             (Err(ReplicaFailure::NotKept), _) => listing.on_released(from, standing, None),
             (Err(ReplicaFailure::Overloaded), _) => listing.on_overloaded(from),

@@ -20,6 +20,7 @@ mod relay;
 mod restore;
 mod scan;
 mod unmerge;
+mod yielding;
 
 use super::context::ShardContext;
 use super::context::disk_queue::DeferredWork;
@@ -257,8 +258,8 @@ impl ClientRequests {
         }
     }
 
-    /// The first contact with a peer has timed out: reads go on without it.
-    pub fn on_contact_timeout(&mut self, cx: &mut ShardContext, peer: &NodeId) {
+    /// The first contact with a peer has timed out, or its disk has stalled: reads go on without it.
+    pub fn stop_waiting_for(&mut self, cx: &mut ShardContext, peer: &NodeId) {
         self.scans.step_rounds(cx, |round| round.on_given_up(peer));
         for id in self.reads_of(peer) {
             self.gets.step(cx, id, |get| get.on_given_up(peer));
@@ -268,9 +269,11 @@ impl ClientRequests {
     }
 
     fn reads_of(&self, peer: &NodeId) -> BTreeSet<RequestId> {
-        let listings = self.listings.matching(|listing| listing.is_about(peer));
+        let listings = self
+            .listings
+            .matching(|listing| listing.is_about(peer) || listing.asks(peer));
         self.gets
-            .matching(|get| get.is_about(peer))
+            .matching(|get| get.is_about(peer) || get.asks(peer))
             .chain(listings)
             .collect()
     }
@@ -339,6 +342,10 @@ impl ClientRequests {
     /// The nodes that writes are being relayed to, and since when; oldest first.
     pub fn unconfirmed_relays(&self) -> impl Iterator<Item = (&NodeId, Millis)> {
         self.puts.relays().unconfirmed()
+    }
+
+    pub fn on_in_transit(&mut self, id: RequestId, peer: &NodeId, now: Millis) {
+        self.puts.relays_mut().on_in_transit(id, peer, now);
     }
 
     pub fn on_sign_of_life(&mut self, cx: &mut ShardContext, node: &NodeId) {

@@ -9,10 +9,13 @@ use super::consultation::Consultation;
 use super::forward::{ForwardDedup, Forwards};
 use super::heavy_keys::HeavyKeys;
 use super::merge_queue::MergeQueue;
-use super::put_entry::{await_disk, keep_loaded, other_primaries, route_here, uphold_bucket};
+use super::put_entry::{
+    await_disk, keep_loaded, other_primaries, route_here, stays_until_sick, uphold_bucket,
+};
 use super::put_plan::PutPlan;
 use super::put_store::{read_local, resend, send_requests, store};
 use super::relay::{RelayReport, Relays};
+use super::yielding::YieldedKeys;
 use crate::causality::object::Object;
 use crate::coordinator::forward::{Forward, ForwardStep, Resort};
 use crate::coordinator::put::PutCoordinator;
@@ -44,6 +47,7 @@ pub struct Puts {
     heavy_keys: HeavyKeys,
     forwards: Forwards,
     dedup: ForwardDedup,
+    yielded: YieldedKeys,
     relays: Relays,
     receipts: RecentReceipts,
     wanted_reads: VecDeque<Consultation>,
@@ -64,13 +68,16 @@ impl Puts {
             Ok(plan) => plan,
             Err(error) => return reply(cx, origin, Err(error)),
         };
-        let primaries = plan.primaries_ahead();
+        let may_yield = self.yielded.may_yield(cx, &request.key, plan.is_ordered());
+        let primaries = plan.primaries_ahead(may_yield);
         if let Some(failure) = plan.lack_of_space() {
+            let insists = plan.is_ordered() || plan.other_fallbacks().is_empty();
             let (primaries, resort) = (
                 plan.other_primaries(),
                 Resort::Others(plan.other_fallbacks()),
             );
             let forward = Forward::start(client, request, primaries, resort, deadline);
+            let forward = forward.around_sick_nodes(Vec::new(), insists);
             self.forward(cx, forward.for_want_of_room(), failure);
         } else if plan.is_primary() && primaries.is_empty() {
             let route = plan.checked_route(&origin);
@@ -85,7 +92,10 @@ impl Puts {
                 false,
             );
         } else {
-            let forward = Forward::start(client, request, primaries, Resort::Fallback, deadline);
+            let insists = plan.is_ordered() && (!plan.is_primary() || may_yield);
+            let fallbacks = plan.fitter_fallbacks();
+            let forward = Forward::start(client, request, primaries, Resort::Fallback, deadline)
+                .around_sick_nodes(fallbacks, insists);
             self.forward(cx, forward, "no replica could be reached".to_owned());
         }
     }
@@ -111,7 +121,7 @@ impl Puts {
                 request,
                 timeout_ms,
                 is_fallback,
-            } if self.dedup.insert(&from, request_id) => {
+            } if self.dedup.insert(&from, request_id, is_fallback) => {
                 let origin = PutOrigin::Forwarded { from, request_id };
                 let write = ClientWrite {
                     origin,
@@ -298,7 +308,7 @@ impl Puts {
     /// Goes on with a put whose key is now in memory. Its owners may have changed meanwhile.
     pub fn resume(&mut self, cx: &mut ShardContext, put: DeferredPut) {
         let write = put.write;
-        match (route_here(cx, &write, put.is_last_resort), &write.origin) {
+        match (self.route(cx, &write, put.is_last_resort), &write.origin) {
             (Ok(_), &PutOrigin::Client(client)) if !cx.in_flight.has_memory() => {
                 cx.in_flight.enqueue(
                     QueuedRequest::Put {
@@ -321,15 +331,19 @@ impl Puts {
         let write = put.write;
         let failure = format!("the disk of {} has not answered in time", cx.view.me());
         let limit = cx.disk_queue.count();
+        let may_move = !put.is_last_resort && cx.now.monotonic < write.deadline;
+        let starts_over = may_move && stays_until_sick(cx, &write.request);
         match write.origin {
             // With these two errors, a forwarding node asks no other primary for an ordered write.
             origin if is_shed => reply(cx, origin, Err(PutError::Overloaded { limit })),
             origin @ PutOrigin::Forwarded { .. } if cx.now.monotonic >= write.deadline => {
                 reply(cx, origin, Err(PutError::too_late()))
             }
-            PutOrigin::Client(client)
-                if !put.is_last_resort && cx.now.monotonic < write.deadline =>
-            {
+            PutOrigin::Client(client) if starts_over => {
+                self.start(cx, client, write.request, write.deadline)
+            }
+            _ if starts_over => self.take(cx, write, false),
+            PutOrigin::Client(client) if may_move => {
                 let primaries = other_primaries(cx, &write.request);
                 self.forward(
                     cx,
@@ -349,8 +363,27 @@ impl Puts {
 
     fn take(&mut self, cx: &mut ShardContext, mut write: ClientWrite, is_last_resort: bool) {
         uphold_bucket(cx, &mut write.request);
-        let route = route_here(cx, &write, is_last_resort);
+        let route = self.route(cx, &write, is_last_resort);
         self.coordinate(cx, write, route, is_last_resort);
+    }
+
+    fn route(
+        &mut self,
+        cx: &ShardContext,
+        write: &ClientWrite,
+        is_last_resort: bool,
+    ) -> Result<PutRoute, PutError> {
+        let route = route_here(cx, write, is_last_resort)?;
+        if !is_last_resort {
+            let is_ordered = write.request.is_ordered() || route.properties.data_type.is_some();
+            self.yielded.check(cx, write, is_ordered, || {
+                let mut open = self.open.values();
+                open.any(|put| {
+                    put.request().key == write.request.key && !put.replication().is_answered()
+                })
+            })?;
+        }
+        Ok(route)
     }
 
     fn coordinate(
@@ -412,16 +445,21 @@ impl Puts {
         let Some(forward) = refused else {
             return;
         };
-        let origin = PutOrigin::Client(forward.client);
-        self.take(
-            cx,
-            ClientWrite {
-                origin,
-                request: forward.request,
-                deadline: forward.deadline,
-            },
-            true,
-        );
+        let is_next = forward.is_next_in_line();
+        let write = ClientWrite {
+            origin: PutOrigin::Client(forward.client),
+            request: forward.request,
+            deadline: forward.deadline,
+        };
+        // It may fall sick itself while the put waits, and then has to yield in its turn.
+        let is_next = is_next
+            && PutPlan::new(cx, &write.request)
+                .is_ok_and(|plan| plan.is_primary() && plan.is_ordered());
+        if is_next && self.yielded.may_yield(cx, &write.request.key, true) {
+            self.start(cx, forward.client, write.request, write.deadline);
+        } else {
+            self.take(cx, write, !is_next);
+        }
     }
 
     /// Executes steps until the put has to wait, or has ended.
@@ -555,7 +593,8 @@ impl Puts {
             };
             let primaries = plan.other_primaries();
             let resort = Resort::Others(plan.other_fallbacks());
-            let forward = Forward::start(client, write.request, primaries, resort, write.deadline);
+            let forward = Forward::start(client, write.request, primaries, resort, write.deadline)
+                .around_sick_nodes(Vec::new(), true);
             self.forward(cx, forward, failure.to_owned());
         }
     }

@@ -8,7 +8,8 @@ use crate::coordinator::durable::Durable;
 use crate::coordinator::put::PutCoordinator;
 use crate::coordinator::put::step::{ClientWrite, PutOrigin, PutRoute};
 use crate::coordinator::request::{PutError, PutRequest};
-use crate::limits::reads::{DISK_HUNG_MS, PUT_DISK_WAIT_MS};
+use crate::limits::disk::SICK_AFTER_MS;
+use crate::limits::reads::PUT_DISK_WAIT_MS;
 use crate::machine::context::ShardContext;
 use crate::machine::context::disk_queue::{DeferredPut, DeferredWork};
 use crate::names::{NodeId, RequestId};
@@ -88,16 +89,16 @@ pub fn await_disk(
     let Some(line) = cx.line_for(Some(key), class, |cx| cx.probe_put(key, role)) else {
         return Some(write);
     };
-    let is_alone = is_last_resort
-        || write.request.options.require_first_primary
-        || other_primaries(cx, &write.request).is_empty();
-    // A second coordinator could let two ordered writes win, so a disk that is only slow keeps them.
-    let keeps_order = cx.store.disk().read_age_ms(now) <= DISK_HUNG_MS
-        && PutPlan::new(cx, &write.request).is_ok_and(|plan| plan.is_ordered());
-    let until = if is_alone || keeps_order {
+    let brief = now.after(PUT_DISK_WAIT_MS.min(write.deadline.since(now) / 2));
+    let is_forwarded = matches!(write.origin, PutOrigin::Forwarded { .. });
+    let until = if is_last_resort && is_forwarded && cx.store.disk().is_hung(now) {
+        brief
+    } else if is_last_resort {
         write.deadline
+    } else if stays_until_sick(cx, &write.request) {
+        now.after(SICK_AFTER_MS).min(write.deadline)
     } else {
-        now.after(PUT_DISK_WAIT_MS.min(write.deadline.since(now) / 2))
+        brief
     };
     let put = DeferredPut {
         write,
@@ -107,6 +108,13 @@ pub fn await_disk(
     cx.disk_queue
         .push(line, DeferredWork::Put(Box::new(put)), now, until);
     None
+}
+
+/// A second coordinator could let two ordered writes win, so they leave this node only when it yields all of them.
+pub fn stays_until_sick(cx: &ShardContext, request: &PutRequest) -> bool {
+    PutPlan::new(cx, request)
+        .is_ok_and(|plan| plan.is_ordered() || plan.other_primaries().is_empty())
+        || request.options.require_first_primary
 }
 
 pub fn other_primaries(cx: &ShardContext, request: &PutRequest) -> Vec<NodeId> {

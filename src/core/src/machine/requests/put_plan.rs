@@ -15,10 +15,12 @@ use crate::coordinator::quorum::Needed;
 use crate::coordinator::quorum_tracker::QuorumTracker;
 use crate::coordinator::request::{PutError, PutRequest, Rejection, WriteKind};
 use crate::coordinator::scope::{ReplicaScope, ScopeKind};
+use crate::health::{Ability, Ailment, Health};
 use crate::limits::SHARD_WAITING_MAX;
 use crate::machine::context::ShardContext;
 use crate::names::NodeId;
 use crate::replica::layout::ReplicaRole;
+use std::borrow::Cow;
 use std::sync::Arc;
 
 /// A put under the shard's current view.
@@ -87,13 +89,30 @@ impl<'a> PutPlan<'a> {
     }
 
     /// The primaries that are asked to coordinate before this node does, in that order.
-    pub fn primaries_ahead(&self) -> Vec<NodeId> {
+    pub fn primaries_ahead(&self, may_yield: bool) -> Vec<NodeId> {
         let primaries = &self.scope.list.primaries;
         match primaries.iter().position(|node| node == self.cx.view.me()) {
+            // It asks itself too, so that it is found in its place if all yield.
+            Some(own) if may_yield => [
+                self.candidates(&primaries[..own]),
+                vec![self.cx.view.me().clone()],
+                self.candidates(&primaries[own..]),
+            ]
+            .concat(),
             Some(own) if self.is_ordered() => self.candidates(&primaries[..own]),
             Some(_) => Vec::new(),
             None => self.candidates(primaries),
         }
+    }
+
+    /// The fallbacks that are fitter to coordinate than this node.
+    pub fn fitter_fallbacks(&self) -> Vec<NodeId> {
+        if self.cx.health().can(Ability::Read) {
+            return Vec::new();
+        }
+        let mut nodes = self.other_fallbacks();
+        nodes.retain(|node| self.cx.can(node, Ability::Store));
+        nodes
     }
 
     pub fn check_first_primary(&self) -> Result<(), PutError> {
@@ -199,15 +218,40 @@ impl<'a> PutPlan<'a> {
         let (needed, me) = (self.needed(), self.cx.view.me());
         let asked = (self.request.options.dw, self.request.options.ack);
         let mut durable = Durable::of(asked, self.properties, needed.answers, me);
-        if self.write_zones() > 0 {
-            durable = durable.across_zones();
+        if self.write_zones() > 0
+            || self.cx.vitals.disk.sync_ms >= self.cx.view.settings().fallback_after_ms
+            || self.cx.health().is_slow()
+        {
+            durable = durable.by_everybody();
         }
-        let tracker = QuorumTracker::new(&self.scope.list, |node| self.is_unlikely(node), needed)
-            .with_durable(durable);
-        match role {
+        let mut list = Cow::Borrowed(&*self.scope.list);
+        let reserve = self.spared_fallbacks(needed);
+        if !reserve.is_empty() {
+            list.to_mut()
+                .fallbacks
+                .retain(|node| !reserve.contains(node));
+        }
+        let tracker = QuorumTracker::new(&list, |node| self.is_unlikely(node), needed)
+            .with_durable(durable)
+            .with_reserve(reserve);
+        let tracker = match role {
             ReplicaRole::Hint(home) => tracker.led_by(me, home),
             ReplicaRole::Home => tracker,
-        }
+        };
+        tracker.beside_slow(self.cx.nodes_that(Health::is_slow))
+    }
+
+    /// The crowded fallbacks, if the primaries can make the quorum by themselves.
+    fn spared_fallbacks(&self, needed: Needed) -> Vec<NodeId> {
+        let (cx, list) = (self.cx, &self.scope.list);
+        let is_fit = |node: &&NodeId| cx.can(node, Ability::Store);
+        let mut crowded = cx.nodes_that(|health| health.has(Ailment::Crowded));
+        crowded.retain(|node| {
+            self.is_primary()
+                && list.fallbacks.contains(node)
+                && list.primaries.iter().filter(is_fit).count() >= usize::from(needed.answers)
+        });
+        crowded
     }
 
     /// The other primaries that are up, in the order in which they are tried.
@@ -239,7 +283,9 @@ impl<'a> PutPlan<'a> {
         let partition = cx.view.partition_of(&self.request.key);
         let mut others: Vec<NodeId> = others.cloned().collect();
         others.sort_by_key(|node| cx.view.is_remote(partition, node));
-        cx.peers.load.order(others, fastest, cx.now.monotonic)
+        let mut others = cx.peers.load.order(others, fastest, cx.now.monotonic);
+        others.sort_by_key(|node| !cx.can(node, Ability::Store));
+        others
     }
 
     /// A fallback replaces the first primary that takes nothing, or else the first. That tends to be the same one for all puts of
@@ -262,8 +308,8 @@ impl<'a> PutPlan<'a> {
     }
 
     fn is_full(&self, node: &NodeId) -> bool {
-        !self.request.version.is_tombstone()
-            && self.cx.peers.load.is_full(node, self.cx.now.monotonic)
+        let health = self.cx.health_of(node);
+        health.has(Ailment::Full) || (health.lacks_room() && !self.request.version.is_tombstone())
     }
 
     fn nodes(&self) -> impl Iterator<Item = &NodeId> {

@@ -136,6 +136,7 @@ pub fn resend(
         return Ok(PutStep::Fail(PutError::NotStored(error.to_string())));
     }
     let retained = cx.store.retained(partition, key)?;
+    let retained = cx.store.without_expired(partition, key, retained);
     let stored = Coordinated {
         dot,
         object,

@@ -6,6 +6,7 @@ use crate::bucket::zones::QuorumScope;
 use crate::bucket::{Properties, PropertiesError};
 use crate::coordinator::quorum::ReadKind;
 use crate::coordinator::quorum_tracker::QuorumTracker;
+use crate::health::Ability;
 use crate::machine::context::ShardContext;
 use crate::ring::partition::PartitionId;
 
@@ -53,7 +54,8 @@ impl<'a> ReadPlan<'a> {
         cx.peers
             .read_tracker(&scope.list, self.properties, needed)
             .with_groups(scope.read_groups(self.properties, needed))
-            .for_read(kind, scope.added.clone(), distant)
+            .for_read(kind, self.properties.w, scope.added.clone(), distant)
+            .beside_slow(cx.nodes_that(|health| !health.can(Ability::Read)))
     }
 
     /// Whether any R primaries will do, and each can be expected to answer at once.
@@ -63,5 +65,10 @@ impl<'a> ReadPlan<'a> {
             .open_transition()
             .is_none_or(|open| open.zoned.is_none())
             && cx.peers.is_calm(&scope.list, cx.now.monotonic)
+            && scope
+                .list
+                .primaries
+                .iter()
+                .all(|node| cx.can(node, Ability::Store))
     }
 }

@@ -3,6 +3,8 @@
 //! Invariant: only a write from another zone is passed on, and only within this one, so it takes at most two hops.
 
 use crate::coordinator::relay::Relay;
+use crate::health::Ability;
+use crate::limits::MESSAGE_LIFE_MS_MAX;
 use crate::limits::zones::{RELAY_WAIT_MS, RELAYS_MAX};
 use crate::machine::context::ShardContext;
 use crate::machine::context::in_flight::InFlightKind;
@@ -91,6 +93,17 @@ impl Relays {
                 .push_back((put.id, RelayReport::Acknowledged(from.clone())));
         }
         self.advance(cx, id);
+    }
+
+    /// A second copy would only share the narrow link, so none is sent unless a client waits. A write that may be too old when it
+    /// arrives stays with this peer, which has its pieces for the hint.
+    pub fn on_in_transit(&mut self, id: RequestId, peer: &NodeId, now: Millis) {
+        if let Some(open) = self.open.get_mut(&id)
+            && open.put.is_none_or(|put| put.zones == 0)
+        {
+            let is_last = now.since(open.since) > MESSAGE_LIFE_MS_MAX / 2;
+            open.relay.wait_for(peer, now.after(RELAY_WAIT_MS), is_last);
+        }
     }
 
     pub fn on_peer_down(&mut self, cx: &mut ShardContext, peer: &NodeId) {
@@ -199,6 +212,7 @@ impl Relays {
             nodes.sort_by_key(|node| {
                 (
                     cx.peers.is_unreachable(node),
+                    !cx.can(node, Ability::Store),
                     cx.peers.detector.is_doubted(node),
                 )
             });

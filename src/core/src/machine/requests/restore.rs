@@ -41,11 +41,13 @@ impl Restores {
             .in_flight
             .open(InFlightKind::Restore, cx.deadline(timeout_ms));
         self.open.insert(request_id, restore);
+        let partition = cx.view.partition_of(&key);
+        let replaced = cx.store.without_expired(partition, &key, record.replaced);
         let message = Message::Write {
             request_id,
             key,
             object: record.object,
-            replaced: record.replaced,
+            replaced,
             ack: Ack::Durable,
             hint_for: None,
             placement_version: cx.view.placement().precedence(),

@@ -223,17 +223,17 @@ fn objects(
     let mut objects = Vec::with_capacity(keys.len());
     let mut bytes = 0;
     for key in keys {
-        let record = unless_corrupt(storage.get(&[head, key].concat()))?;
+        // A damaged record fails the read: as an empty object, it would be delivered as a delete.
+        let record = storage.get(&[head, key].concat())?;
         bytes += record.as_ref().map_or(0, Bytes::len);
         if bytes > bytes_max && !(is_leading && objects.is_empty()) {
             break;
         }
-        objects.push(
-            record
-                .and_then(|record| Record::decode(record).ok())
-                .unwrap_or_default()
-                .object,
-        );
+        let record = record
+            .map(Record::decode)
+            .transpose()
+            .map_err(|error| StorageError::Corrupt(format!("a record {error}")))?;
+        objects.push(record.unwrap_or_default().object);
     }
     Ok(objects)
 }

@@ -28,6 +28,14 @@ pub struct FinishedJob {
     pub(super) found: Vec<(WindowId, Option<Result<Stretch, StorageError>>)>,
 }
 
+impl FinishedJob {
+    /// Whether the disk has failed a read. A damaged item says nothing of the rest of the disk.
+    pub fn has_failed(&self) -> bool {
+        let mut found = self.found.iter();
+        found.any(|(_, found)| matches!(found, Some(Err(StorageError::Failed(_)))))
+    }
+}
+
 impl ReadJob {
     /// Waits for the disk.
     pub fn run(self, storage: &dyn Storage) -> FinishedJob {
@@ -56,6 +64,8 @@ pub struct JobQueue {
     jobs_max: usize,
     /// The latest scan took less than half a millisecond for each partition.
     pub scans_quickly: bool,
+    /// When a job last ended.
+    pub finished_at: Millis,
 }
 
 #[derive(Debug, Default)]
@@ -78,6 +88,7 @@ impl JobQueue {
             lanes: [lane(), lane()],
             jobs_max,
             scans_quickly: false,
+            finished_at: Millis(0),
         }
     }
 
@@ -105,6 +116,14 @@ impl JobQueue {
             .min()
     }
 
+    /// The same for the jobs that read single keys, or scan for a client. Others may be long even on a good disk.
+    pub fn short_running_since(&self) -> Option<Millis> {
+        let [keys, bulk] = &self.lanes;
+        let scan = bulk.running.values().find(|(_, parts)| *parts > 0);
+        let oldest = keys.running.values().next().into_iter().chain(scan);
+        oldest.map(|(since, _)| *since).min()
+    }
+
     /// The last job is kept for bulk reads, so that clients cannot starve repair.
     pub fn next_job(&mut self, now: Millis) -> Option<ReadJob> {
         if self.running() >= self.jobs_max {
@@ -116,6 +135,7 @@ impl JobQueue {
     }
 
     pub fn on_finished(&mut self, job: &FinishedJob, now: Millis) {
+        self.finished_at = now;
         let lane = &mut self.lanes[usize::from(job.is_bulk)];
         if let Some((since, partitions @ 1..)) = job
             .found

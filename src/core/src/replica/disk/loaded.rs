@@ -223,7 +223,7 @@ impl LoadedData {
     }
 
     pub fn item(&mut self, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
-        // A range passes over damaged items, so it cannot say that a key is absent.
+        // A range passes over damaged hints, so it cannot say that a key is absent.
         let in_range = || {
             self.ranges_with(key)
                 .find_map(|(id, window)| Some((id, window.content().ok()?.value(key)?)))

@@ -17,6 +17,8 @@ use super::change_journal::read::{FeedItems, FeedRead};
 use super::layout::is_merge_log;
 use super::span_read::{SpanItems, SpanRead};
 use super::storage::{Batch, Item, KeyOrder, Mutation, ReadLimit, Storage, StorageError};
+use crate::limits::disk::SICK_AFTER_MS;
+use crate::limits::reads::DISK_HUNG_MS;
 use crate::names::Millis;
 use bytes::Bytes;
 use jobs::{FinishedJob, ReadJob};
@@ -131,6 +133,27 @@ impl<S: Storage + ?Sized> ShardDisk<S> {
             .jobs
             .running_since()
             .map_or(0, |since| now.since(since))
+    }
+
+    /// Whether a read has been running for longer than any client waits, and no other has ended meanwhile.
+    pub fn is_hung(&self, now: Millis) -> bool {
+        self.hangs_at().is_some_and(|at| at <= now)
+    }
+
+    /// When the running reads will have taken longer than they would on a healthy disk.
+    pub fn stalls_at(&self) -> Option<Millis> {
+        let since = self.loaded.borrow().jobs.short_running_since();
+        let short = since.map(|since| since.after(SICK_AFTER_MS));
+        short.into_iter().chain(self.hangs_at()).min()
+    }
+
+    fn hangs_at(&self) -> Option<Millis> {
+        let jobs = &self.loaded.borrow().jobs;
+        Some(
+            jobs.running_since()?
+                .max(jobs.finished_at)
+                .after(DISK_HUNG_MS),
+        )
     }
 
     pub fn cached_bytes(&self) -> usize {

@@ -16,12 +16,15 @@ pub enum DiskWaiter {
     Tree(PartitionId),
     Exchange(u64),
     Proof(PartitionId),
+    Shedding,
     Census,
     Sweep,
     Clearing,
     Journals,
+    MergeLogs,
     Conflicts,
     Merge,
+    Mending,
 }
 
 impl DiskWaiter {

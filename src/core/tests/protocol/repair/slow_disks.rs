@@ -4,7 +4,8 @@ use super::cluster::{Cluster, key, node};
 use super::keys;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::PutRequest;
-use rejoin_core::limits::reads::{DISK_HUNG_MS, DISK_WAIT_MS, PUT_DISK_WAIT_MS};
+use rejoin_core::limits::disk::SICK_AFTER_MS;
+use rejoin_core::limits::reads::{DISK_WAIT_MS, PUT_DISK_WAIT_MS};
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::{Message, ReplicaFailure};
 use rejoin_core::names::{ClientId, Key};
@@ -121,9 +122,9 @@ fn an_ordered_write_leaves_its_first_primary_only_once_that_disk_counts_as_faile
             request,
             timeout_ms: 9_000,
         };
-        for acknowledged in [0, 1] {
-            cluster.step(&node(via), put.clone());
-            cluster.run(DISK_HUNG_MS + 1_000);
+        cluster.step(&node(via), put);
+        for (ms, acknowledged) in [(SICK_AFTER_MS - 1, 0), (500, 1)] {
+            cluster.run(ms);
             assert_eq!(cluster.acknowledged, acknowledged, "{via}");
         }
     }

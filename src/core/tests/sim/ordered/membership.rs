@@ -21,7 +21,7 @@ pub struct Membership {
     pub placement: Arc<Placement>,
     /// Joins and departures that have ended.
     pub completed: usize,
-    catalog: Catalog,
+    pub catalog: Catalog,
     progress: BTreeMap<NodeId, ChangeProgress>,
     outsider: Option<NodeId>,
 }

@@ -6,7 +6,7 @@ mod cluster;
 mod conditions;
 mod counter;
 mod increments;
-mod membership;
+pub mod membership;
 mod scripted;
 
 use super::{number, suite};
@@ -18,11 +18,11 @@ const SEEDS_DEFAULT: u64 = 600;
 const BROKEN_SEEDS: u64 = 400;
 
 /// Runs fresh seeds, or the one in `REJOIN_SEED`.
-fn survey<T>(name: &str, run: impl Fn(u64) -> Result<T, String>) {
+pub fn survey<T>(name: &str, seeds: u64, run: impl Fn(u64) -> Result<T, String>) {
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH);
     let now = since_1970.expect("after 1970").as_nanos() as u64;
     let base = number("REJOIN_SEED_BASE").unwrap_or(now);
-    let count = number("REJOIN_SEEDS").unwrap_or(suite::size(SEEDS_DEFAULT));
+    let count = number("REJOIN_SEEDS").unwrap_or(suite::size(seeds));
     let (base, count) = number("REJOIN_SEED").map_or((base, count), |seed| (seed, 1));
     println!("{name}: {count} seeds from {base} on");
     for seed in (0..count).map(|index| base.wrapping_add(index)) {
@@ -33,21 +33,21 @@ fn survey<T>(name: &str, run: impl Fn(u64) -> Result<T, String>) {
 }
 
 #[track_caller]
-fn assert_caught<T>(wanted: &str, run: impl Fn(u64) -> Result<T, String>) {
+pub fn assert_caught<T>(wanted: &str, run: impl Fn(u64) -> Result<T, String>) {
     let is_caught = |seed| run(seed).is_err_and(|violation| violation.contains(wanted));
     assert!((0..BROKEN_SEEDS).any(is_caught), "no run says `{wanted}`");
 }
 
 #[test]
 fn survey_loses_no_increment_and_doubles_no_exact_one() {
-    survey("survey_loses_no_increment", |seed| {
+    survey("survey_loses_no_increment", SEEDS_DEFAULT, |seed| {
         increments::run(seed, ActorChoice::Given)
     });
 }
 
 #[test]
 fn survey_finds_one_winner_for_each_condition() {
-    survey("survey_finds_one_winner", |seed| {
+    survey("survey_finds_one_winner", SEEDS_DEFAULT, |seed| {
         conditions::run(seed, true)
     });
 }

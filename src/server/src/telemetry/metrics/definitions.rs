@@ -363,6 +363,9 @@ metrics! {
         PARTITIONS_LOST = Gauge "partitions_lost":
             "Partitions of the cluster that no member has whole, for at least one bucket";
             alert "above 0: restore a backup, and run `rejoin cluster accept-loss`";
+        AILMENTS = Gauge "ailments" by "ailment":
+            "1 for each ailment of this node: `nearly_full`, `full`, `failing_reads`, `slow_syncs`, `damaged` or `crowded`";
+            alert "1 for five minutes: `rejoin cluster status` gives the remedy";
         POLICY_HOLDS = Gauge "policy_holds":
             "Replacements and admissions that the membership policy leaves to an operator";
             alert "above 0: `rejoin cluster members` says why";

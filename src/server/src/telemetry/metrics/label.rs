@@ -75,6 +75,10 @@ impl Label {
         Self::new("plugin", digest.as_deref().unwrap_or(OTHER))
     }
 
+    pub fn ailment(name: &'static str) -> Self {
+        Self::new("ailment", name)
+    }
+
     pub fn zone(zone: &str) -> Self {
         Self::new("zone", zone)
     }

@@ -17,7 +17,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file rejoin/v1/cluster.proto.
  */
 export const file_rejoin_v1_cluster: GenFile = /*@__PURE__*/
-  fileDesc("ChdyZWpvaW4vdjEvY2x1c3Rlci5wcm90bxIJcmVqb2luLnYxIg8KDVN0YXR1c1JlcXVlc3Qi2QMKDlN0YXR1c1Jlc3BvbnNlEgwKBG5vZGUYASABKAkSDwoHdmVyc2lvbhgCIAEoCRIRCgl1cHRpbWVfbXMYAyABKAQSHgoFcGVlcnMYBCADKAsyDy5yZWpvaW4udjEuUGVlchIRCglyaW5nX2hhc2gYBSABKAQSFQoNbWV0YWRhdGFfaGFzaBgGIAEoBBIPCgdzdG9yYWdlGAcgASgJEhkKEWR1cmFibGVfYXZhaWxhYmxlGAggASgIEjkKCGNvdW50ZXJzGAkgAygLMicucmVqb2luLnYxLlN0YXR1c1Jlc3BvbnNlLkNvdW50ZXJzRW50cnkSEAoIZGVwYXJ0ZWQYCiABKAkSJgoJc2hvcnRhZ2VzGAsgAygLMhMucmVqb2luLnYxLlNob3J0YWdlEjMKBXVzYWdlGAwgAygLMiQucmVqb2luLnYxLlN0YXR1c1Jlc3BvbnNlLlVzYWdlRW50cnkaLwoNQ291bnRlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAQ6AjgBGkQKClVzYWdlRW50cnkSCwoDa2V5GAEgASgJEiUKBXZhbHVlGAIgASgLMhYucmVqb2luLnYxLkJ1Y2tldFVzYWdlOgI4ASJnCghTaG9ydGFnZRIOCgZidWNrZXQYASABKAkSCQoBbhgCIAEoDRISCgpwYXJ0aXRpb25zGAMgASgNEhgKEHBhcnRpdGlvbnNfdG90YWwYBCABKA0SEgoKb3duZXJzX21pbhgFIAEoDSJRCgRQZWVyEgwKBG5vZGUYASABKAkSDwoHYWRkcmVzcxgCIAEoCRIUCgxpc19jb25uZWN0ZWQYAyABKAgSFAoMaXNfc3VzcGVjdGVkGAQgASgIIhAKDk1ldHJpY3NSZXF1ZXN0IlgKD01ldHJpY3NSZXNwb25zZRIMCgRub2RlGAEgASgJEg0KBWF0X21zGAIgASgEEigKB3NhbXBsZXMYAyADKAsyFy5yZWpvaW4udjEuTWV0cmljU2FtcGxlIo8BCgxNZXRyaWNTYW1wbGUSDAoEbmFtZRgBIAEoCRIzCgZsYWJlbHMYAiADKAsyIy5yZWpvaW4udjEuTWV0cmljU2FtcGxlLkxhYmVsc0VudHJ5Eg0KBXZhbHVlGAMgASgBGi0KC0xhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiDQoLUmluZ1JlcXVlc3QikwEKDFJpbmdSZXNwb25zZRIiCgdtZW1iZXJzGAEgAygLMhEucmVqb2luLnYxLk1lbWJlchIlCgpwYXJ0aXRpb25zGAIgAygLMhEucmVqb2luLnYxLk93bmVycxIRCglyaW5nX2hhc2gYAyABKAQSFwoPcGFydGl0aW9uX2NvdW50GAQgASgNEgwKBG5vZGUYBSABKAkiRQoGTWVtYmVyEgwKBG5vZGUYASABKAkSDgoGd2VpZ2h0GAIgASgNEgwKBHpvbmUYAyABKAkSDwoHYWRkcmVzcxgEIAEoCSI7CgZPd25lcnMSDQoFbm9kZXMYASADKAkSDgoGZnV0dXJlGAIgAygJEhIKCnpvbmVfbm9kZXMYAyADKAkiNAoVUHJlZmVyZW5jZUxpc3RSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwicQoWUHJlZmVyZW5jZUxpc3RSZXNwb25zZRIRCglwYXJ0aXRpb24YASABKA0SDQoFbm9kZXMYAiADKAkSCQoBbhgDIAEoDRIPCgdwZW5kaW5nGAQgAygJEhkKEXJlcGxpY2FzX3Blcl96b25lGAUgASgNIjEKEkxvY2FsUmVjb3JkUmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMIowBChNMb2NhbFJlY29yZFJlc3BvbnNlEiQKCHNpYmxpbmdzGAEgAygLMhIucmVqb2luLnYxLlNpYmxpbmcSEwoLb2JqZWN0X2hhc2gYAiABKAQSDgoGYWN0b3JzGAMgASgNEioKCHJldGFpbmVkGAQgAygLMhgucmVqb2luLnYxLlJldGFpbmVkTWVyZ2UiowEKDVJldGFpbmVkTWVyZ2USCwoDZG90GAEgASgJEhEKCW1lcmdlZF9ieRgCIAEoCRIUCgxtZXJnZWRfYXRfbXMYAyABKAQSIgoGaW5wdXRzGAQgAygLMhIucmVqb2luLnYxLlNpYmxpbmcSDQoFZXBvY2gYBSABKAQSDAoEZnVlbBgGIAEoBBIMCgRub2RlGAcgASgJEg0KBXNob3duGAggASgNIhAKDk1lbWJlcnNSZXF1ZXN0IuwCCg9NZW1iZXJzUmVzcG9uc2USIgoFbm9kZXMYASADKAsyEy5yZWpvaW4udjEuTm9kZUluZm8SDwoHdmVyc2lvbhgCIAEoBBIZChFwYXJ0aXRpb25zX21vdmluZxgDIAEoDRIYChBwYXJ0aXRpb25zX3RvdGFsGAQgASgNEiMKA2xvZxgFIAMoCzIWLnJlam9pbi52MS5DaGFuZ2VFbnRyeRIrCgZwb2xpY3kYBiABKAsyGy5yZWpvaW4udjEuTWVtYmVyc2hpcFBvbGljeRIXCg9jbHVzdGVyX3ZlcnNpb24YByABKA0SFAoMdW5rbm93bl9yb3dzGAggASgNEhYKDm5vZGVzX2RyYWluaW5nGAkgAygJEgwKBG5vZGUYCiABKAkSFwoPcGFydGl0aW9uc19sb3N0GAsgASgNEhQKDHBvbGljeV9ob2xkcxgMIAMoCRIZChFub2Rlc19jYXRjaGluZ191cBgNIAMoCSKXAwoITm9kZUluZm8SDAoEbm9kZRgBIAEoCRIdCgRyb2xlGAIgASgOMg8ucmVqb2luLnYxLlJvbGUSDgoGd2VpZ2h0GAMgASgNEgwKBHpvbmUYBCABKAkSFAoMcGVlcl9hZGRyZXNzGAUgASgJEhYKDmNsaWVudF9hZGRyZXNzGAYgASgJEhQKDGlzX2Nvbm5lY3RlZBgHIAEoCBIYChBwYXJ0aXRpb25zX2ZpcnN0GAggASgNEhcKD3BhcnRpdGlvbnNfaGVsZBgJIAEoDRIqCgxzdXNwZWN0ZWRfYnkYCiADKAsyFC5yZWpvaW4udjEuU3VzcGljaW9uEhQKDHByb3RvY29sX21pbhgLIAEoDRIUCgxwcm90b2NvbF9tYXgYDCABKA0SEAoIZGVwYXJ0ZWQYDSABKAkSGgoScGFydGl0aW9uc19hd2FpdGVkGA4gASgNEhQKDGlzX3JlYWRfb25seRgPIAEoCBIPCgdwcm9jZXNzGBAgASgGEhwKFHBhcnRpdGlvbnNfcmVmaWxsaW5nGBEgASgNIjAKCVN1c3BpY2lvbhIQCghvYnNlcnZlchgBIAEoCRIRCgltaXNzZWRfbXMYAiABKAQiTgoLQ2hhbmdlRW50cnkSDwoHdmVyc2lvbhgBIAEoBBIUCgxpc3N1ZWRfYXRfbXMYAiABKAQSCgoCYnkYAyABKAkSDAoEd2hhdBgEIAEoCSJPChBNZW1iZXJzaGlwUG9saWN5EhEKCWF1dG9fam9pbhgBIAEoCBIYChByZXBsYWNlX2FmdGVyX21zGAIgASgEEg4KBnBhdXNlZBgDIAEoCCKMAQoQU2V0UG9saWN5UmVxdWVzdBIWCglhdXRvX2pvaW4YASABKAhIAIgBARIdChByZXBsYWNlX2FmdGVyX21zGAIgASgESAGIAQESEwoGcGF1c2VkGAMgASgISAKIAQFCDAoKX2F1dG9fam9pbkITChFfcmVwbGFjZV9hZnRlcl9tc0IJCgdfcGF1c2VkInIKEVNldFBvbGljeVJlc3BvbnNlEisKBnBvbGljeRgBIAEoCzIbLnJlam9pbi52MS5NZW1iZXJzaGlwUG9saWN5EhwKEHJlcGxhY2VfYWZ0ZXJfbXMYAiABKARCAhgBEhIKBnBhdXNlZBgDIAEoCEICGAEiUgoGUmVzaXplEgwKBG5vZGUYASABKAkSEwoGd2VpZ2h0GAIgASgNSACIAQESEQoEem9uZRgDIAEoCUgBiAEBQgkKB193ZWlnaHRCBwoFX3pvbmUi/gIKDUNoYW5nZVJlcXVlc3QSIAoEam9pbhgBIAEoCzIQLnJlam9pbi52MS5Ob2Rlc0gAEg8KBWxlYXZlGAIgASgJSAASEAoGcmVtb3ZlGAMgASgJSAASKQoHcmVwbGFjZRgEIAEoCzIWLnJlam9pbi52MS5SZXBsYWNlbWVudEgAEiMKBnJlc2l6ZRgFIAEoCzIRLnJlam9pbi52MS5SZXNpemVIABIQCgZjYW5jZWwYBiABKAhIABIqCgpqb2luX2dyb3VwGAogASgLMhQucmVqb2luLnYxLk5vZGVHcm91cEgAEisKC2xlYXZlX2dyb3VwGAsgASgLMhQucmVqb2luLnYxLk5vZGVHcm91cEgAEiwKDHJlbW92ZV9ncm91cBgMIAEoCzIULnJlam9pbi52MS5Ob2RlR3JvdXBIABIOCgZjb21taXQYByABKAgSGAoQZXhwZWN0ZWRfdmVyc2lvbhgIIAEoBBINCgVmb3JjZRgJIAEoCEIGCgR3aXNoIhYKBU5vZGVzEg0KBW5vZGVzGAEgAygJIigKCU5vZGVHcm91cBINCgVub2RlcxgBIAMoCRIMCgR6b25lGAIgASgJIigKC1JlcGxhY2VtZW50EgwKBGdvbmUYASABKAkSCwoDbmV3GAIgASgJIqUBCg5DaGFuZ2VSZXNwb25zZRIPCgd2ZXJzaW9uGAEgASgEEgwKBHdoYXQYAiABKAkSIAoGc2hhcmVzGAMgAygLMhAucmVqb2luLnYxLlNoYXJlEhQKDGNvcGllc19tb3ZlZBgEIAEoDRIUCgxjb3BpZXNfdG90YWwYBSABKA0SFAoMaXNfY29tbWl0dGVkGAYgASgIEhAKCHdhcm5pbmdzGAcgAygJIkQKBVNoYXJlEgwKBG5vZGUYASABKAkSDgoGYmVmb3JlGAIgASgNEg0KBWFmdGVyGAMgASgNEg4KBmdhaW5lZBgEIAEoDSIhChJBbnRpRW50cm9weVJlcXVlc3QSCwoDbm93GAEgASgIIroBChNBbnRpRW50cm9weVJlc3BvbnNlEhcKD3JvdW5kc19maW5pc2hlZBgBIAEoBBIWCg5maW5pc2hlZF9hdF9tcxgCIAEoBBIVCg1rZXlzX3JlcGFpcmVkGAMgASgEEhEKCWV4Y2hhbmdlcxgEIAEoBBIYChBleGNoYW5nZXNfZmFpbGVkGAUgASgEEhYKDmlzX2luX3Byb2dyZXNzGAYgASgIEhYKDmV4Y2hhbmdlc19sZWZ0GAcgASgEIg4KDEhpbnRzUmVxdWVzdCI2Cg1IaW50c1Jlc3BvbnNlEiUKBWhvbWVzGAEgAygLMhYucmVqb2luLnYxLkhpbnRzT2ZIb21lIk0KC0hpbnRzT2ZIb21lEgwKBGhvbWUYASABKAkSDQoFY291bnQYAiABKAQSDQoFYnl0ZXMYAyABKAQSEgoKd2FpdGluZ19tcxgEIAEoBCISChBUcmFuc2ZlcnNSZXF1ZXN0IjsKEVRyYW5zZmVyc1Jlc3BvbnNlEiYKCXRyYW5zZmVycxgBIAMoCzITLnJlam9pbi52MS5UcmFuc2ZlciK2AQoIVHJhbnNmZXISEQoJcGFydGl0aW9uGAEgASgNEicKBXN0YWdlGAIgASgOMhgucmVqb2luLnYxLlRyYW5zZmVyU3RhZ2USEgoKa2V5c19tb3ZlZBgDIAEoBBIYChBjb21wYXJpc29uc19kb25lGAQgASgEEhgKEGNvbXBhcmlzb25zX2xlZnQYBSABKAQSEAoIZmFpbHVyZXMYBiABKAQSFAoMbGFzdF9mYWlsdXJlGAcgASgJIhoKC1JlYXBSZXF1ZXN0EgsKA25vdxgBIAEoCCKgAQoMUmVhcFJlc3BvbnNlEhYKDndhbGtzX2ZpbmlzaGVkGAEgASgEEhIKCmlzX3dhbGtpbmcYAiABKAgSDwoHcGVuZGluZxgDIAEoBBIPCgdncmFudGVkGAQgASgEEg8KB3JlZnVzZWQYBSABKAQSGQoRdG9tYnN0b25lc19yZWFwZWQYBiABKAQSFgoOYWN0b3JzX3JldGlyZWQYByABKAQiLQoORXhwbGFpblJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDCK1AQoPRXhwbGFpblJlc3BvbnNlEgwKBG5vZGUYASABKAkSEQoJcGFydGl0aW9uGAIgASgNEgkKAW4YAyABKA0SKAoIcmVwbGljYXMYBCADKAsyFi5yZWpvaW4udjEuUmVwbGljYVZpZXcSJgoGYW5zd2VyGAUgASgLMhYucmVqb2luLnYxLkdldFJlc3BvbnNlEhIKCnVuYW5zd2VyZWQYBiABKAkSEAoIaXNfZXF1YWwYByABKAgirwIKC1JlcGxpY2FWaWV3EgwKBG5vZGUYASABKAkSJAoEcm9sZRgCIAEoDjIWLnJlam9pbi52MS5SZXBsaWNhUm9sZRIRCgl1bnJlYWNoZWQYAyABKAkSJAoIc2libGluZ3MYBCADKAsyEi5yZWpvaW4udjEuU2libGluZxITCgtvYmplY3RfaGFzaBgFIAEoBBIOCgZhY3RvcnMYBiABKA0SDQoFYWN0b3IYByABKAkSKgoIcmV0YWluZWQYCCADKAsyGC5yZWpvaW4udjEuUmV0YWluZWRNZXJnZRIiCgVoaW50cxgJIAMoCzITLnJlam9pbi52MS5IaW50VmlldxIhCgRzZWF0GAogASgOMg8ucmVqb2luLnYxLlNlYXRCAhgBEgwKBHpvbmUYCyABKAkiPgoISGludFZpZXcSDAoEaG9tZRgBIAEoCRIkCghzaWJsaW5ncxgCIAMoCzISLnJlam9pbi52MS5TaWJsaW5nIhsKDFNjcnViUmVxdWVzdBILCgNub3cYASABKAgiawoNU2NydWJSZXNwb25zZRIWCg53YWxrc19maW5pc2hlZBgBIAEoBBISCgppc193YWxraW5nGAIgASgIEg0KBWl0ZW1zGAMgASgEEg8KB2NvcnJ1cHQYBCABKAQSDgoGZmFpbGVkGAUgASgJIiIKEUFjY2VwdExvc3NSZXF1ZXN0Eg0KBWZvcmNlGAEgASgIIqwBChJBY2NlcHRMb3NzUmVzcG9uc2USSgoPcGFydGl0aW9uc19sb3N0GAEgAygLMjEucmVqb2luLnYxLkFjY2VwdExvc3NSZXNwb25zZS5QYXJ0aXRpb25zTG9zdEVudHJ5EhMKC2lzX2FjY2VwdGVkGAIgASgIGjUKE1BhcnRpdGlvbnNMb3N0RW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgNOgI4ASqLAQoEUm9sZRIUChBST0xFX1VOU1BFQ0lGSUVEEAASDwoLUk9MRV9NRU1CRVIQARIQCgxST0xFX0pPSU5JTkcQAhIQCgxST0xFX0xFQVZJTkcQAxIWChJST0xFX1dBTlRTX1RPX0pPSU4QBBINCglST0xFX1BBU1QQBRIRCg1ST0xFX0RSQUlOSU5HEAYqoQEKDVRyYW5zZmVyU3RhZ2USHgoaVFJBTlNGRVJfU1RBR0VfVU5TUEVDSUZJRUQQABIaChZUUkFOU0ZFUl9TVEFHRV9DT1BZSU5HEAESGQoVVFJBTlNGRVJfU1RBR0VfQ09QSUVEEAISHAoYVFJBTlNGRVJfU1RBR0VfUkVMRUFTSU5HEAMSGwoXVFJBTlNGRVJfU1RBR0VfUkVMRUFTRUQQBCp6CgtSZXBsaWNhUm9sZRIcChhSRVBMSUNBX1JPTEVfVU5TUEVDSUZJRUQQABIYChRSRVBMSUNBX1JPTEVfUFJJTUFSWRABEhkKFVJFUExJQ0FfUk9MRV9GQUxMQkFDSxACEhgKFFJFUExJQ0FfUk9MRV9QRU5ESU5HEAMqVwoEU2VhdBIUChBTRUFUX1VOU1BFQ0lGSUVEEAASEAoMU0VBVF9QUklNQVJZEAESEQoNU0VBVF9GQUxMQkFDSxACEhAKDFNFQVRfUEVORElORxADGgIYATKJCQoHQ2x1c3RlchJFCgZTdGF0dXMSGC5yZWpvaW4udjEuU3RhdHVzUmVxdWVzdBoZLnJlam9pbi52MS5TdGF0dXNSZXNwb25zZSIG6uAYAggBEkgKB01ldHJpY3MSGS5yZWpvaW4udjEuTWV0cmljc1JlcXVlc3QaGi5yZWpvaW4udjEuTWV0cmljc1Jlc3BvbnNlIgbq4BgCCAESPwoEUmluZxIWLnJlam9pbi52MS5SaW5nUmVxdWVzdBoXLnJlam9pbi52MS5SaW5nUmVzcG9uc2UiBurgGAIIARJdCg5QcmVmZXJlbmNlTGlzdBIgLnJlam9pbi52MS5QcmVmZXJlbmNlTGlzdFJlcXVlc3QaIS5yZWpvaW4udjEuUHJlZmVyZW5jZUxpc3RSZXNwb25zZSIG6uAYAhABEkgKB01lbWJlcnMSGS5yZWpvaW4udjEuTWVtYmVyc1JlcXVlc3QaGi5yZWpvaW4udjEuTWVtYmVyc1Jlc3BvbnNlIgbq4BgCCAESRwoGQ2hhbmdlEhgucmVqb2luLnYxLkNoYW5nZVJlcXVlc3QaGS5yZWpvaW4udjEuQ2hhbmdlUmVzcG9uc2UiCOrgGAQ4ASgBElAKCVNldFBvbGljeRIbLnJlam9pbi52MS5TZXRQb2xpY3lSZXF1ZXN0GhwucmVqb2luLnYxLlNldFBvbGljeVJlc3BvbnNlIgjq4BgEOAEoARJTCgpBY2NlcHRMb3NzEhwucmVqb2luLnYxLkFjY2VwdExvc3NSZXF1ZXN0Gh0ucmVqb2luLnYxLkFjY2VwdExvc3NSZXNwb25zZSII6uAYBDgBKAESVAoLTG9jYWxSZWNvcmQSHS5yZWpvaW4udjEuTG9jYWxSZWNvcmRSZXF1ZXN0Gh4ucmVqb2luLnYxLkxvY2FsUmVjb3JkUmVzcG9uc2UiBurgGAIYARJWCgtBbnRpRW50cm9weRIdLnJlam9pbi52MS5BbnRpRW50cm9weVJlcXVlc3QaHi5yZWpvaW4udjEuQW50aUVudHJvcHlSZXNwb25zZSII6uAYBDgBKAESQgoFSGludHMSFy5yZWpvaW4udjEuSGludHNSZXF1ZXN0GhgucmVqb2luLnYxLkhpbnRzUmVzcG9uc2UiBurgGAIoARJOCglUcmFuc2ZlcnMSGy5yZWpvaW4udjEuVHJhbnNmZXJzUmVxdWVzdBocLnJlam9pbi52MS5UcmFuc2ZlcnNSZXNwb25zZSIG6uAYAigBEkEKBFJlYXASFi5yZWpvaW4udjEuUmVhcFJlcXVlc3QaFy5yZWpvaW4udjEuUmVhcFJlc3BvbnNlIgjq4BgEOAEoARJICgdFeHBsYWluEhkucmVqb2luLnYxLkV4cGxhaW5SZXF1ZXN0GhoucmVqb2luLnYxLkV4cGxhaW5SZXNwb25zZSIG6uAYAhgBEkQKBVNjcnViEhcucmVqb2luLnYxLlNjcnViUmVxdWVzdBoYLnJlam9pbi52MS5TY3J1YlJlc3BvbnNlIgjq4BgEOAEoAWIGcHJvdG8z", [file_rejoin_v1_access, file_rejoin_v1_buckets, file_rejoin_v1_kv]);
+  fileDesc("ChdyZWpvaW4vdjEvY2x1c3Rlci5wcm90bxIJcmVqb2luLnYxIg8KDVN0YXR1c1JlcXVlc3QigQQKDlN0YXR1c1Jlc3BvbnNlEgwKBG5vZGUYASABKAkSDwoHdmVyc2lvbhgCIAEoCRIRCgl1cHRpbWVfbXMYAyABKAQSHgoFcGVlcnMYBCADKAsyDy5yZWpvaW4udjEuUGVlchIRCglyaW5nX2hhc2gYBSABKAQSFQoNbWV0YWRhdGFfaGFzaBgGIAEoBBIPCgdzdG9yYWdlGAcgASgJEhkKEWR1cmFibGVfYXZhaWxhYmxlGAggASgIEjkKCGNvdW50ZXJzGAkgAygLMicucmVqb2luLnYxLlN0YXR1c1Jlc3BvbnNlLkNvdW50ZXJzRW50cnkSEAoIZGVwYXJ0ZWQYCiABKAkSJgoJc2hvcnRhZ2VzGAsgAygLMhMucmVqb2luLnYxLlNob3J0YWdlEjMKBXVzYWdlGAwgAygLMiQucmVqb2luLnYxLlN0YXR1c1Jlc3BvbnNlLlVzYWdlRW50cnkSJgoJb2JzdGFjbGVzGA0gAygLMhMucmVqb2luLnYxLk9ic3RhY2xlGi8KDUNvdW50ZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgEOgI4ARpECgpVc2FnZUVudHJ5EgsKA2tleRgBIAEoCRIlCgV2YWx1ZRgCIAEoCzIWLnJlam9pbi52MS5CdWNrZXRVc2FnZToCOAEiZwoIT2JzdGFjbGUSDAoEbm9kZRgBIAEoCRINCgVjYXVzZRgCIAEoCRIOCgZkZWxheXMYAyADKAkSDgoGcmVhc29uGAQgASgJEg4KBmVmZmVjdBgFIAEoCRIOCgZyZW1lZHkYBiABKAkiZwoIU2hvcnRhZ2USDgoGYnVja2V0GAEgASgJEgkKAW4YAiABKA0SEgoKcGFydGl0aW9ucxgDIAEoDRIYChBwYXJ0aXRpb25zX3RvdGFsGAQgASgNEhIKCm93bmVyc19taW4YBSABKA0iUQoEUGVlchIMCgRub2RlGAEgASgJEg8KB2FkZHJlc3MYAiABKAkSFAoMaXNfY29ubmVjdGVkGAMgASgIEhQKDGlzX3N1c3BlY3RlZBgEIAEoCCIQCg5NZXRyaWNzUmVxdWVzdCJYCg9NZXRyaWNzUmVzcG9uc2USDAoEbm9kZRgBIAEoCRINCgVhdF9tcxgCIAEoBBIoCgdzYW1wbGVzGAMgAygLMhcucmVqb2luLnYxLk1ldHJpY1NhbXBsZSKPAQoMTWV0cmljU2FtcGxlEgwKBG5hbWUYASABKAkSMwoGbGFiZWxzGAIgAygLMiMucmVqb2luLnYxLk1ldHJpY1NhbXBsZS5MYWJlbHNFbnRyeRINCgV2YWx1ZRgDIAEoARotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIg0KC1JpbmdSZXF1ZXN0IpMBCgxSaW5nUmVzcG9uc2USIgoHbWVtYmVycxgBIAMoCzIRLnJlam9pbi52MS5NZW1iZXISJQoKcGFydGl0aW9ucxgCIAMoCzIRLnJlam9pbi52MS5Pd25lcnMSEQoJcmluZ19oYXNoGAMgASgEEhcKD3BhcnRpdGlvbl9jb3VudBgEIAEoDRIMCgRub2RlGAUgASgJIkUKBk1lbWJlchIMCgRub2RlGAEgASgJEg4KBndlaWdodBgCIAEoDRIMCgR6b25lGAMgASgJEg8KB2FkZHJlc3MYBCABKAkiOwoGT3duZXJzEg0KBW5vZGVzGAEgAygJEg4KBmZ1dHVyZRgCIAMoCRISCgp6b25lX25vZGVzGAMgAygJIjQKFVByZWZlcmVuY2VMaXN0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMInEKFlByZWZlcmVuY2VMaXN0UmVzcG9uc2USEQoJcGFydGl0aW9uGAEgASgNEg0KBW5vZGVzGAIgAygJEgkKAW4YAyABKA0SDwoHcGVuZGluZxgEIAMoCRIZChFyZXBsaWNhc19wZXJfem9uZRgFIAEoDSIxChJMb2NhbFJlY29yZFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDCKMAQoTTG9jYWxSZWNvcmRSZXNwb25zZRIkCghzaWJsaW5ncxgBIAMoCzISLnJlam9pbi52MS5TaWJsaW5nEhMKC29iamVjdF9oYXNoGAIgASgEEg4KBmFjdG9ycxgDIAEoDRIqCghyZXRhaW5lZBgEIAMoCzIYLnJlam9pbi52MS5SZXRhaW5lZE1lcmdlIqMBCg1SZXRhaW5lZE1lcmdlEgsKA2RvdBgBIAEoCRIRCgltZXJnZWRfYnkYAiABKAkSFAoMbWVyZ2VkX2F0X21zGAMgASgEEiIKBmlucHV0cxgEIAMoCzISLnJlam9pbi52MS5TaWJsaW5nEg0KBWVwb2NoGAUgASgEEgwKBGZ1ZWwYBiABKAQSDAoEbm9kZRgHIAEoCRINCgVzaG93bhgIIAEoDSIQCg5NZW1iZXJzUmVxdWVzdCKUAwoPTWVtYmVyc1Jlc3BvbnNlEiIKBW5vZGVzGAEgAygLMhMucmVqb2luLnYxLk5vZGVJbmZvEg8KB3ZlcnNpb24YAiABKAQSGQoRcGFydGl0aW9uc19tb3ZpbmcYAyABKA0SGAoQcGFydGl0aW9uc190b3RhbBgEIAEoDRIjCgNsb2cYBSADKAsyFi5yZWpvaW4udjEuQ2hhbmdlRW50cnkSKwoGcG9saWN5GAYgASgLMhsucmVqb2luLnYxLk1lbWJlcnNoaXBQb2xpY3kSFwoPY2x1c3Rlcl92ZXJzaW9uGAcgASgNEhQKDHVua25vd25fcm93cxgIIAEoDRIWCg5ub2Rlc19kcmFpbmluZxgJIAMoCRIMCgRub2RlGAogASgJEhcKD3BhcnRpdGlvbnNfbG9zdBgLIAEoDRIUCgxwb2xpY3lfaG9sZHMYDCADKAkSGQoRbm9kZXNfY2F0Y2hpbmdfdXAYDSADKAkSJgoJb2JzdGFjbGVzGA4gAygLMhMucmVqb2luLnYxLk9ic3RhY2xlIqkDCghOb2RlSW5mbxIMCgRub2RlGAEgASgJEh0KBHJvbGUYAiABKA4yDy5yZWpvaW4udjEuUm9sZRIOCgZ3ZWlnaHQYAyABKA0SDAoEem9uZRgEIAEoCRIUCgxwZWVyX2FkZHJlc3MYBSABKAkSFgoOY2xpZW50X2FkZHJlc3MYBiABKAkSFAoMaXNfY29ubmVjdGVkGAcgASgIEhgKEHBhcnRpdGlvbnNfZmlyc3QYCCABKA0SFwoPcGFydGl0aW9uc19oZWxkGAkgASgNEioKDHN1c3BlY3RlZF9ieRgKIAMoCzIULnJlam9pbi52MS5TdXNwaWNpb24SFAoMcHJvdG9jb2xfbWluGAsgASgNEhQKDHByb3RvY29sX21heBgMIAEoDRIQCghkZXBhcnRlZBgNIAEoCRIaChJwYXJ0aXRpb25zX2F3YWl0ZWQYDiABKA0SFAoMaXNfcmVhZF9vbmx5GA8gASgIEg8KB3Byb2Nlc3MYECABKAYSHAoUcGFydGl0aW9uc19yZWZpbGxpbmcYESABKA0SEAoIYWlsbWVudHMYEiADKAkiMAoJU3VzcGljaW9uEhAKCG9ic2VydmVyGAEgASgJEhEKCW1pc3NlZF9tcxgCIAEoBCJOCgtDaGFuZ2VFbnRyeRIPCgd2ZXJzaW9uGAEgASgEEhQKDGlzc3VlZF9hdF9tcxgCIAEoBBIKCgJieRgDIAEoCRIMCgR3aGF0GAQgASgJIk8KEE1lbWJlcnNoaXBQb2xpY3kSEQoJYXV0b19qb2luGAEgASgIEhgKEHJlcGxhY2VfYWZ0ZXJfbXMYAiABKAQSDgoGcGF1c2VkGAMgASgIIowBChBTZXRQb2xpY3lSZXF1ZXN0EhYKCWF1dG9fam9pbhgBIAEoCEgAiAEBEh0KEHJlcGxhY2VfYWZ0ZXJfbXMYAiABKARIAYgBARITCgZwYXVzZWQYAyABKAhIAogBAUIMCgpfYXV0b19qb2luQhMKEV9yZXBsYWNlX2FmdGVyX21zQgkKB19wYXVzZWQicgoRU2V0UG9saWN5UmVzcG9uc2USKwoGcG9saWN5GAEgASgLMhsucmVqb2luLnYxLk1lbWJlcnNoaXBQb2xpY3kSHAoQcmVwbGFjZV9hZnRlcl9tcxgCIAEoBEICGAESEgoGcGF1c2VkGAMgASgIQgIYASJSCgZSZXNpemUSDAoEbm9kZRgBIAEoCRITCgZ3ZWlnaHQYAiABKA1IAIgBARIRCgR6b25lGAMgASgJSAGIAQFCCQoHX3dlaWdodEIHCgVfem9uZSL+AgoNQ2hhbmdlUmVxdWVzdBIgCgRqb2luGAEgASgLMhAucmVqb2luLnYxLk5vZGVzSAASDwoFbGVhdmUYAiABKAlIABIQCgZyZW1vdmUYAyABKAlIABIpCgdyZXBsYWNlGAQgASgLMhYucmVqb2luLnYxLlJlcGxhY2VtZW50SAASIwoGcmVzaXplGAUgASgLMhEucmVqb2luLnYxLlJlc2l6ZUgAEhAKBmNhbmNlbBgGIAEoCEgAEioKCmpvaW5fZ3JvdXAYCiABKAsyFC5yZWpvaW4udjEuTm9kZUdyb3VwSAASKwoLbGVhdmVfZ3JvdXAYCyABKAsyFC5yZWpvaW4udjEuTm9kZUdyb3VwSAASLAoMcmVtb3ZlX2dyb3VwGAwgASgLMhQucmVqb2luLnYxLk5vZGVHcm91cEgAEg4KBmNvbW1pdBgHIAEoCBIYChBleHBlY3RlZF92ZXJzaW9uGAggASgEEg0KBWZvcmNlGAkgASgIQgYKBHdpc2giFgoFTm9kZXMSDQoFbm9kZXMYASADKAkiKAoJTm9kZUdyb3VwEg0KBW5vZGVzGAEgAygJEgwKBHpvbmUYAiABKAkiKAoLUmVwbGFjZW1lbnQSDAoEZ29uZRgBIAEoCRILCgNuZXcYAiABKAkipQEKDkNoYW5nZVJlc3BvbnNlEg8KB3ZlcnNpb24YASABKAQSDAoEd2hhdBgCIAEoCRIgCgZzaGFyZXMYAyADKAsyEC5yZWpvaW4udjEuU2hhcmUSFAoMY29waWVzX21vdmVkGAQgASgNEhQKDGNvcGllc190b3RhbBgFIAEoDRIUCgxpc19jb21taXR0ZWQYBiABKAgSEAoId2FybmluZ3MYByADKAkiRAoFU2hhcmUSDAoEbm9kZRgBIAEoCRIOCgZiZWZvcmUYAiABKA0SDQoFYWZ0ZXIYAyABKA0SDgoGZ2FpbmVkGAQgASgNIiEKEkFudGlFbnRyb3B5UmVxdWVzdBILCgNub3cYASABKAgiugEKE0FudGlFbnRyb3B5UmVzcG9uc2USFwoPcm91bmRzX2ZpbmlzaGVkGAEgASgEEhYKDmZpbmlzaGVkX2F0X21zGAIgASgEEhUKDWtleXNfcmVwYWlyZWQYAyABKAQSEQoJZXhjaGFuZ2VzGAQgASgEEhgKEGV4Y2hhbmdlc19mYWlsZWQYBSABKAQSFgoOaXNfaW5fcHJvZ3Jlc3MYBiABKAgSFgoOZXhjaGFuZ2VzX2xlZnQYByABKAQiDgoMSGludHNSZXF1ZXN0IjYKDUhpbnRzUmVzcG9uc2USJQoFaG9tZXMYASADKAsyFi5yZWpvaW4udjEuSGludHNPZkhvbWUiTQoLSGludHNPZkhvbWUSDAoEaG9tZRgBIAEoCRINCgVjb3VudBgCIAEoBBINCgVieXRlcxgDIAEoBBISCgp3YWl0aW5nX21zGAQgASgEIhIKEFRyYW5zZmVyc1JlcXVlc3QiOwoRVHJhbnNmZXJzUmVzcG9uc2USJgoJdHJhbnNmZXJzGAEgAygLMhMucmVqb2luLnYxLlRyYW5zZmVyIrYBCghUcmFuc2ZlchIRCglwYXJ0aXRpb24YASABKA0SJwoFc3RhZ2UYAiABKA4yGC5yZWpvaW4udjEuVHJhbnNmZXJTdGFnZRISCgprZXlzX21vdmVkGAMgASgEEhgKEGNvbXBhcmlzb25zX2RvbmUYBCABKAQSGAoQY29tcGFyaXNvbnNfbGVmdBgFIAEoBBIQCghmYWlsdXJlcxgGIAEoBBIUCgxsYXN0X2ZhaWx1cmUYByABKAkiGgoLUmVhcFJlcXVlc3QSCwoDbm93GAEgASgIIqABCgxSZWFwUmVzcG9uc2USFgoOd2Fsa3NfZmluaXNoZWQYASABKAQSEgoKaXNfd2Fsa2luZxgCIAEoCBIPCgdwZW5kaW5nGAMgASgEEg8KB2dyYW50ZWQYBCABKAQSDwoHcmVmdXNlZBgFIAEoBBIZChF0b21ic3RvbmVzX3JlYXBlZBgGIAEoBBIWCg5hY3RvcnNfcmV0aXJlZBgHIAEoBCItCg5FeHBsYWluUmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMIrUBCg9FeHBsYWluUmVzcG9uc2USDAoEbm9kZRgBIAEoCRIRCglwYXJ0aXRpb24YAiABKA0SCQoBbhgDIAEoDRIoCghyZXBsaWNhcxgEIAMoCzIWLnJlam9pbi52MS5SZXBsaWNhVmlldxImCgZhbnN3ZXIYBSABKAsyFi5yZWpvaW4udjEuR2V0UmVzcG9uc2USEgoKdW5hbnN3ZXJlZBgGIAEoCRIQCghpc19lcXVhbBgHIAEoCCKvAgoLUmVwbGljYVZpZXcSDAoEbm9kZRgBIAEoCRIkCgRyb2xlGAIgASgOMhYucmVqb2luLnYxLlJlcGxpY2FSb2xlEhEKCXVucmVhY2hlZBgDIAEoCRIkCghzaWJsaW5ncxgEIAMoCzISLnJlam9pbi52MS5TaWJsaW5nEhMKC29iamVjdF9oYXNoGAUgASgEEg4KBmFjdG9ycxgGIAEoDRINCgVhY3RvchgHIAEoCRIqCghyZXRhaW5lZBgIIAMoCzIYLnJlam9pbi52MS5SZXRhaW5lZE1lcmdlEiIKBWhpbnRzGAkgAygLMhMucmVqb2luLnYxLkhpbnRWaWV3EiEKBHNlYXQYCiABKA4yDy5yZWpvaW4udjEuU2VhdEICGAESDAoEem9uZRgLIAEoCSI+CghIaW50VmlldxIMCgRob21lGAEgASgJEiQKCHNpYmxpbmdzGAIgAygLMhIucmVqb2luLnYxLlNpYmxpbmciGwoMU2NydWJSZXF1ZXN0EgsKA25vdxgBIAEoCCJrCg1TY3J1YlJlc3BvbnNlEhYKDndhbGtzX2ZpbmlzaGVkGAEgASgEEhIKCmlzX3dhbGtpbmcYAiABKAgSDQoFaXRlbXMYAyABKAQSDwoHY29ycnVwdBgEIAEoBBIOCgZmYWlsZWQYBSABKAkiIgoRQWNjZXB0TG9zc1JlcXVlc3QSDQoFZm9yY2UYASABKAgirAEKEkFjY2VwdExvc3NSZXNwb25zZRJKCg9wYXJ0aXRpb25zX2xvc3QYASADKAsyMS5yZWpvaW4udjEuQWNjZXB0TG9zc1Jlc3BvbnNlLlBhcnRpdGlvbnNMb3N0RW50cnkSEwoLaXNfYWNjZXB0ZWQYAiABKAgaNQoTUGFydGl0aW9uc0xvc3RFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKA06AjgBKosBCgRSb2xlEhQKEFJPTEVfVU5TUEVDSUZJRUQQABIPCgtST0xFX01FTUJFUhABEhAKDFJPTEVfSk9JTklORxACEhAKDFJPTEVfTEVBVklORxADEhYKElJPTEVfV0FOVFNfVE9fSk9JThAEEg0KCVJPTEVfUEFTVBAFEhEKDVJPTEVfRFJBSU5JTkcQBiqhAQoNVHJhbnNmZXJTdGFnZRIeChpUUkFOU0ZFUl9TVEFHRV9VTlNQRUNJRklFRBAAEhoKFlRSQU5TRkVSX1NUQUdFX0NPUFlJTkcQARIZChVUUkFOU0ZFUl9TVEFHRV9DT1BJRUQQAhIcChhUUkFOU0ZFUl9TVEFHRV9SRUxFQVNJTkcQAxIbChdUUkFOU0ZFUl9TVEFHRV9SRUxFQVNFRBAEKnoKC1JlcGxpY2FSb2xlEhwKGFJFUExJQ0FfUk9MRV9VTlNQRUNJRklFRBAAEhgKFFJFUExJQ0FfUk9MRV9QUklNQVJZEAESGQoVUkVQTElDQV9ST0xFX0ZBTExCQUNLEAISGAoUUkVQTElDQV9ST0xFX1BFTkRJTkcQAypXCgRTZWF0EhQKEFNFQVRfVU5TUEVDSUZJRUQQABIQCgxTRUFUX1BSSU1BUlkQARIRCg1TRUFUX0ZBTExCQUNLEAISEAoMU0VBVF9QRU5ESU5HEAMaAhgBMokJCgdDbHVzdGVyEkUKBlN0YXR1cxIYLnJlam9pbi52MS5TdGF0dXNSZXF1ZXN0GhkucmVqb2luLnYxLlN0YXR1c1Jlc3BvbnNlIgbq4BgCCAESSAoHTWV0cmljcxIZLnJlam9pbi52MS5NZXRyaWNzUmVxdWVzdBoaLnJlam9pbi52MS5NZXRyaWNzUmVzcG9uc2UiBurgGAIIARI/CgRSaW5nEhYucmVqb2luLnYxLlJpbmdSZXF1ZXN0GhcucmVqb2luLnYxLlJpbmdSZXNwb25zZSIG6uAYAggBEl0KDlByZWZlcmVuY2VMaXN0EiAucmVqb2luLnYxLlByZWZlcmVuY2VMaXN0UmVxdWVzdBohLnJlam9pbi52MS5QcmVmZXJlbmNlTGlzdFJlc3BvbnNlIgbq4BgCEAESSAoHTWVtYmVycxIZLnJlam9pbi52MS5NZW1iZXJzUmVxdWVzdBoaLnJlam9pbi52MS5NZW1iZXJzUmVzcG9uc2UiBurgGAIIARJHCgZDaGFuZ2USGC5yZWpvaW4udjEuQ2hhbmdlUmVxdWVzdBoZLnJlam9pbi52MS5DaGFuZ2VSZXNwb25zZSII6uAYBDgBKAESUAoJU2V0UG9saWN5EhsucmVqb2luLnYxLlNldFBvbGljeVJlcXVlc3QaHC5yZWpvaW4udjEuU2V0UG9saWN5UmVzcG9uc2UiCOrgGAQ4ASgBElMKCkFjY2VwdExvc3MSHC5yZWpvaW4udjEuQWNjZXB0TG9zc1JlcXVlc3QaHS5yZWpvaW4udjEuQWNjZXB0TG9zc1Jlc3BvbnNlIgjq4BgEOAEoARJUCgtMb2NhbFJlY29yZBIdLnJlam9pbi52MS5Mb2NhbFJlY29yZFJlcXVlc3QaHi5yZWpvaW4udjEuTG9jYWxSZWNvcmRSZXNwb25zZSIG6uAYAhgBElYKC0FudGlFbnRyb3B5Eh0ucmVqb2luLnYxLkFudGlFbnRyb3B5UmVxdWVzdBoeLnJlam9pbi52MS5BbnRpRW50cm9weVJlc3BvbnNlIgjq4BgEOAEoARJCCgVIaW50cxIXLnJlam9pbi52MS5IaW50c1JlcXVlc3QaGC5yZWpvaW4udjEuSGludHNSZXNwb25zZSIG6uAYAigBEk4KCVRyYW5zZmVycxIbLnJlam9pbi52MS5UcmFuc2ZlcnNSZXF1ZXN0GhwucmVqb2luLnYxLlRyYW5zZmVyc1Jlc3BvbnNlIgbq4BgCKAESQQoEUmVhcBIWLnJlam9pbi52MS5SZWFwUmVxdWVzdBoXLnJlam9pbi52MS5SZWFwUmVzcG9uc2UiCOrgGAQ4ASgBEkgKB0V4cGxhaW4SGS5yZWpvaW4udjEuRXhwbGFpblJlcXVlc3QaGi5yZWpvaW4udjEuRXhwbGFpblJlc3BvbnNlIgbq4BgCGAESRAoFU2NydWISFy5yZWpvaW4udjEuU2NydWJSZXF1ZXN0GhgucmVqb2luLnYxLlNjcnViUmVzcG9uc2UiCOrgGAQ4ASgBYgZwcm90bzM", [file_rejoin_v1_access, file_rejoin_v1_buckets, file_rejoin_v1_kv]);
 
 /**
  * @generated from message rejoin.v1.StatusRequest
@@ -110,6 +110,13 @@ export type StatusResponse = Message<"rejoin.v1.StatusResponse"> & {
    * @generated from field: map<string, rejoin.v1.BucketUsage> usage = 12;
    */
   usage: { [key: string]: BucketUsage };
+
+  /**
+   * What removals, refills and moves wait for, as the queried node sees it.
+   *
+   * @generated from field: repeated rejoin.v1.Obstacle obstacles = 13;
+   */
+  obstacles: Obstacle[];
 };
 
 /**
@@ -118,6 +125,62 @@ export type StatusResponse = Message<"rejoin.v1.StatusResponse"> & {
  */
 export const StatusResponseSchema: GenMessage<StatusResponse> = /*@__PURE__*/
   messageDesc(file_rejoin_v1_cluster, 1);
+
+/**
+ * Something that delays background work. Later releases may add causes and kinds of work.
+ *
+ * @generated from message rejoin.v1.Obstacle
+ */
+export type Obstacle = Message<"rejoin.v1.Obstacle"> & {
+  /**
+   * Empty if it concerns the whole cluster.
+   *
+   * @generated from field: string node = 1;
+   */
+  node: string;
+
+  /**
+   * One of the `ailments` of `NodeInfo`, or `down`, `policy`, `refilling`, `lost`, `draining`, `unconfirmed`, `paused` or `moving`.
+   *
+   * @generated from field: string cause = 2;
+   */
+  cause: string;
+
+  /**
+   * Some of `move`, `member_removal`, `refill`, `quorum_change`, `key_removal` and `bucket_removal`.
+   *
+   * @generated from field: repeated string delays = 3;
+   */
+  delays: string[];
+
+  /**
+   * The node and the cause, as a sentence.
+   *
+   * @generated from field: string reason = 4;
+   */
+  reason: string;
+
+  /**
+   * The delayed work, as a sentence.
+   *
+   * @generated from field: string effect = 5;
+   */
+  effect: string;
+
+  /**
+   * What an operator can safely do.
+   *
+   * @generated from field: string remedy = 6;
+   */
+  remedy: string;
+};
+
+/**
+ * Describes the message rejoin.v1.Obstacle.
+ * Use `create(ObstacleSchema)` to create a new message.
+ */
+export const ObstacleSchema: GenMessage<Obstacle> = /*@__PURE__*/
+  messageDesc(file_rejoin_v1_cluster, 2);
 
 /**
  * @generated from message rejoin.v1.Shortage
@@ -156,7 +219,7 @@ export type Shortage = Message<"rejoin.v1.Shortage"> & {
  * Use `create(ShortageSchema)` to create a new message.
  */
 export const ShortageSchema: GenMessage<Shortage> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 2);
+  messageDesc(file_rejoin_v1_cluster, 3);
 
 /**
  * @generated from message rejoin.v1.Peer
@@ -193,7 +256,7 @@ export type Peer = Message<"rejoin.v1.Peer"> & {
  * Use `create(PeerSchema)` to create a new message.
  */
 export const PeerSchema: GenMessage<Peer> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 3);
+  messageDesc(file_rejoin_v1_cluster, 4);
 
 /**
  * @generated from message rejoin.v1.MetricsRequest
@@ -206,7 +269,7 @@ export type MetricsRequest = Message<"rejoin.v1.MetricsRequest"> & {
  * Use `create(MetricsRequestSchema)` to create a new message.
  */
 export const MetricsRequestSchema: GenMessage<MetricsRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 4);
+  messageDesc(file_rejoin_v1_cluster, 5);
 
 /**
  * @generated from message rejoin.v1.MetricsResponse
@@ -235,7 +298,7 @@ export type MetricsResponse = Message<"rejoin.v1.MetricsResponse"> & {
  * Use `create(MetricsResponseSchema)` to create a new message.
  */
 export const MetricsResponseSchema: GenMessage<MetricsResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 5);
+  messageDesc(file_rejoin_v1_cluster, 6);
 
 /**
  * One line of a page for Prometheus; see docs/metrics.md. A histogram has samples `_bucket`, which are cumulative and have the
@@ -267,7 +330,7 @@ export type MetricSample = Message<"rejoin.v1.MetricSample"> & {
  * Use `create(MetricSampleSchema)` to create a new message.
  */
 export const MetricSampleSchema: GenMessage<MetricSample> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 6);
+  messageDesc(file_rejoin_v1_cluster, 7);
 
 /**
  * @generated from message rejoin.v1.RingRequest
@@ -280,7 +343,7 @@ export type RingRequest = Message<"rejoin.v1.RingRequest"> & {
  * Use `create(RingRequestSchema)` to create a new message.
  */
 export const RingRequestSchema: GenMessage<RingRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 7);
+  messageDesc(file_rejoin_v1_cluster, 8);
 
 /**
  * @generated from message rejoin.v1.RingResponse
@@ -323,7 +386,7 @@ export type RingResponse = Message<"rejoin.v1.RingResponse"> & {
  * Use `create(RingResponseSchema)` to create a new message.
  */
 export const RingResponseSchema: GenMessage<RingResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 8);
+  messageDesc(file_rejoin_v1_cluster, 9);
 
 /**
  * @generated from message rejoin.v1.Member
@@ -357,7 +420,7 @@ export type Member = Message<"rejoin.v1.Member"> & {
  * Use `create(MemberSchema)` to create a new message.
  */
 export const MemberSchema: GenMessage<Member> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 9);
+  messageDesc(file_rejoin_v1_cluster, 10);
 
 /**
  * @generated from message rejoin.v1.Owners
@@ -391,7 +454,7 @@ export type Owners = Message<"rejoin.v1.Owners"> & {
  * Use `create(OwnersSchema)` to create a new message.
  */
 export const OwnersSchema: GenMessage<Owners> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 10);
+  messageDesc(file_rejoin_v1_cluster, 11);
 
 /**
  * @generated from message rejoin.v1.PreferenceListRequest
@@ -413,7 +476,7 @@ export type PreferenceListRequest = Message<"rejoin.v1.PreferenceListRequest"> &
  * Use `create(PreferenceListRequestSchema)` to create a new message.
  */
 export const PreferenceListRequestSchema: GenMessage<PreferenceListRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 11);
+  messageDesc(file_rejoin_v1_cluster, 12);
 
 /**
  * @generated from message rejoin.v1.PreferenceListResponse
@@ -456,7 +519,7 @@ export type PreferenceListResponse = Message<"rejoin.v1.PreferenceListResponse">
  * Use `create(PreferenceListResponseSchema)` to create a new message.
  */
 export const PreferenceListResponseSchema: GenMessage<PreferenceListResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 12);
+  messageDesc(file_rejoin_v1_cluster, 13);
 
 /**
  * @generated from message rejoin.v1.LocalRecordRequest
@@ -478,7 +541,7 @@ export type LocalRecordRequest = Message<"rejoin.v1.LocalRecordRequest"> & {
  * Use `create(LocalRecordRequestSchema)` to create a new message.
  */
 export const LocalRecordRequestSchema: GenMessage<LocalRecordRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 13);
+  messageDesc(file_rejoin_v1_cluster, 14);
 
 /**
  * @generated from message rejoin.v1.LocalRecordResponse
@@ -516,7 +579,7 @@ export type LocalRecordResponse = Message<"rejoin.v1.LocalRecordResponse"> & {
  * Use `create(LocalRecordResponseSchema)` to create a new message.
  */
 export const LocalRecordResponseSchema: GenMessage<LocalRecordResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 14);
+  messageDesc(file_rejoin_v1_cluster, 15);
 
 /**
  * @generated from message rejoin.v1.RetainedMerge
@@ -580,7 +643,7 @@ export type RetainedMerge = Message<"rejoin.v1.RetainedMerge"> & {
  * Use `create(RetainedMergeSchema)` to create a new message.
  */
 export const RetainedMergeSchema: GenMessage<RetainedMerge> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 15);
+  messageDesc(file_rejoin_v1_cluster, 16);
 
 /**
  * @generated from message rejoin.v1.MembersRequest
@@ -593,7 +656,7 @@ export type MembersRequest = Message<"rejoin.v1.MembersRequest"> & {
  * Use `create(MembersRequestSchema)` to create a new message.
  */
 export const MembersRequestSchema: GenMessage<MembersRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 16);
+  messageDesc(file_rejoin_v1_cluster, 17);
 
 /**
  * @generated from message rejoin.v1.MembersResponse
@@ -686,6 +749,13 @@ export type MembersResponse = Message<"rejoin.v1.MembersResponse"> & {
    * @generated from field: repeated string nodes_catching_up = 13;
    */
   nodesCatchingUp: string[];
+
+  /**
+   * As in `StatusResponse`.
+   *
+   * @generated from field: repeated rejoin.v1.Obstacle obstacles = 14;
+   */
+  obstacles: Obstacle[];
 };
 
 /**
@@ -693,7 +763,7 @@ export type MembersResponse = Message<"rejoin.v1.MembersResponse"> & {
  * Use `create(MembersResponseSchema)` to create a new message.
  */
 export const MembersResponseSchema: GenMessage<MembersResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 17);
+  messageDesc(file_rejoin_v1_cluster, 18);
 
 /**
  * @generated from message rejoin.v1.NodeInfo
@@ -802,6 +872,13 @@ export type NodeInfo = Message<"rejoin.v1.NodeInfo"> & {
    * @generated from field: uint32 partitions_refilling = 17;
    */
   partitionsRefilling: number;
+
+  /**
+   * What is wrong with it while it is up: `nearly_full`, `full`, `failing_reads`, `slow_syncs`, `damaged`, `crowded` or `no_progress`.
+   *
+   * @generated from field: repeated string ailments = 18;
+   */
+  ailments: string[];
 };
 
 /**
@@ -809,7 +886,7 @@ export type NodeInfo = Message<"rejoin.v1.NodeInfo"> & {
  * Use `create(NodeInfoSchema)` to create a new message.
  */
 export const NodeInfoSchema: GenMessage<NodeInfo> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 18);
+  messageDesc(file_rejoin_v1_cluster, 19);
 
 /**
  * @generated from message rejoin.v1.Suspicion
@@ -835,7 +912,7 @@ export type Suspicion = Message<"rejoin.v1.Suspicion"> & {
  * Use `create(SuspicionSchema)` to create a new message.
  */
 export const SuspicionSchema: GenMessage<Suspicion> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 19);
+  messageDesc(file_rejoin_v1_cluster, 20);
 
 /**
  * @generated from message rejoin.v1.ChangeEntry
@@ -869,7 +946,7 @@ export type ChangeEntry = Message<"rejoin.v1.ChangeEntry"> & {
  * Use `create(ChangeEntrySchema)` to create a new message.
  */
 export const ChangeEntrySchema: GenMessage<ChangeEntry> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 20);
+  messageDesc(file_rejoin_v1_cluster, 21);
 
 /**
  * @generated from message rejoin.v1.MembershipPolicy
@@ -902,7 +979,7 @@ export type MembershipPolicy = Message<"rejoin.v1.MembershipPolicy"> & {
  * Use `create(MembershipPolicySchema)` to create a new message.
  */
 export const MembershipPolicySchema: GenMessage<MembershipPolicy> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 21);
+  messageDesc(file_rejoin_v1_cluster, 22);
 
 /**
  * @generated from message rejoin.v1.SetPolicyRequest
@@ -929,7 +1006,7 @@ export type SetPolicyRequest = Message<"rejoin.v1.SetPolicyRequest"> & {
  * Use `create(SetPolicyRequestSchema)` to create a new message.
  */
 export const SetPolicyRequestSchema: GenMessage<SetPolicyRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 22);
+  messageDesc(file_rejoin_v1_cluster, 23);
 
 /**
  * @generated from message rejoin.v1.SetPolicyResponse
@@ -964,7 +1041,7 @@ export type SetPolicyResponse = Message<"rejoin.v1.SetPolicyResponse"> & {
  * Use `create(SetPolicyResponseSchema)` to create a new message.
  */
 export const SetPolicyResponseSchema: GenMessage<SetPolicyResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 23);
+  messageDesc(file_rejoin_v1_cluster, 24);
 
 /**
  * Changes a member's weight or zone. Unset fields stay unchanged.
@@ -995,7 +1072,7 @@ export type Resize = Message<"rejoin.v1.Resize"> & {
  * Use `create(ResizeSchema)` to create a new message.
  */
 export const ResizeSchema: GenMessage<Resize> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 24);
+  messageDesc(file_rejoin_v1_cluster, 25);
 
 /**
  * @generated from message rejoin.v1.ChangeRequest
@@ -1101,7 +1178,7 @@ export type ChangeRequest = Message<"rejoin.v1.ChangeRequest"> & {
  * Use `create(ChangeRequestSchema)` to create a new message.
  */
 export const ChangeRequestSchema: GenMessage<ChangeRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 25);
+  messageDesc(file_rejoin_v1_cluster, 26);
 
 /**
  * @generated from message rejoin.v1.Nodes
@@ -1118,7 +1195,7 @@ export type Nodes = Message<"rejoin.v1.Nodes"> & {
  * Use `create(NodesSchema)` to create a new message.
  */
 export const NodesSchema: GenMessage<Nodes> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 26);
+  messageDesc(file_rejoin_v1_cluster, 27);
 
 /**
  * The named nodes together with those of a zone.
@@ -1144,7 +1221,7 @@ export type NodeGroup = Message<"rejoin.v1.NodeGroup"> & {
  * Use `create(NodeGroupSchema)` to create a new message.
  */
 export const NodeGroupSchema: GenMessage<NodeGroup> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 27);
+  messageDesc(file_rejoin_v1_cluster, 28);
 
 /**
  * @generated from message rejoin.v1.Replacement
@@ -1168,7 +1245,7 @@ export type Replacement = Message<"rejoin.v1.Replacement"> & {
  * Use `create(ReplacementSchema)` to create a new message.
  */
 export const ReplacementSchema: GenMessage<Replacement> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 28);
+  messageDesc(file_rejoin_v1_cluster, 29);
 
 /**
  * @generated from message rejoin.v1.ChangeResponse
@@ -1221,7 +1298,7 @@ export type ChangeResponse = Message<"rejoin.v1.ChangeResponse"> & {
  * Use `create(ChangeResponseSchema)` to create a new message.
  */
 export const ChangeResponseSchema: GenMessage<ChangeResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 29);
+  messageDesc(file_rejoin_v1_cluster, 30);
 
 /**
  * Copies of partitions on one node.
@@ -1257,7 +1334,7 @@ export type Share = Message<"rejoin.v1.Share"> & {
  * Use `create(ShareSchema)` to create a new message.
  */
 export const ShareSchema: GenMessage<Share> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 30);
+  messageDesc(file_rejoin_v1_cluster, 31);
 
 /**
  * @generated from message rejoin.v1.AntiEntropyRequest
@@ -1276,7 +1353,7 @@ export type AntiEntropyRequest = Message<"rejoin.v1.AntiEntropyRequest"> & {
  * Use `create(AntiEntropyRequestSchema)` to create a new message.
  */
 export const AntiEntropyRequestSchema: GenMessage<AntiEntropyRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 31);
+  messageDesc(file_rejoin_v1_cluster, 32);
 
 /**
  * @generated from message rejoin.v1.AntiEntropyResponse
@@ -1331,7 +1408,7 @@ export type AntiEntropyResponse = Message<"rejoin.v1.AntiEntropyResponse"> & {
  * Use `create(AntiEntropyResponseSchema)` to create a new message.
  */
 export const AntiEntropyResponseSchema: GenMessage<AntiEntropyResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 32);
+  messageDesc(file_rejoin_v1_cluster, 33);
 
 /**
  * @generated from message rejoin.v1.HintsRequest
@@ -1344,7 +1421,7 @@ export type HintsRequest = Message<"rejoin.v1.HintsRequest"> & {
  * Use `create(HintsRequestSchema)` to create a new message.
  */
 export const HintsRequestSchema: GenMessage<HintsRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 33);
+  messageDesc(file_rejoin_v1_cluster, 34);
 
 /**
  * @generated from message rejoin.v1.HintsResponse
@@ -1363,7 +1440,7 @@ export type HintsResponse = Message<"rejoin.v1.HintsResponse"> & {
  * Use `create(HintsResponseSchema)` to create a new message.
  */
 export const HintsResponseSchema: GenMessage<HintsResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 34);
+  messageDesc(file_rejoin_v1_cluster, 35);
 
 /**
  * @generated from message rejoin.v1.HintsOfHome
@@ -1399,7 +1476,7 @@ export type HintsOfHome = Message<"rejoin.v1.HintsOfHome"> & {
  * Use `create(HintsOfHomeSchema)` to create a new message.
  */
 export const HintsOfHomeSchema: GenMessage<HintsOfHome> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 35);
+  messageDesc(file_rejoin_v1_cluster, 36);
 
 /**
  * @generated from message rejoin.v1.TransfersRequest
@@ -1412,7 +1489,7 @@ export type TransfersRequest = Message<"rejoin.v1.TransfersRequest"> & {
  * Use `create(TransfersRequestSchema)` to create a new message.
  */
 export const TransfersRequestSchema: GenMessage<TransfersRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 36);
+  messageDesc(file_rejoin_v1_cluster, 37);
 
 /**
  * @generated from message rejoin.v1.TransfersResponse
@@ -1431,7 +1508,7 @@ export type TransfersResponse = Message<"rejoin.v1.TransfersResponse"> & {
  * Use `create(TransfersResponseSchema)` to create a new message.
  */
 export const TransfersResponseSchema: GenMessage<TransfersResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 37);
+  messageDesc(file_rejoin_v1_cluster, 38);
 
 /**
  * @generated from message rejoin.v1.Transfer
@@ -1484,7 +1561,7 @@ export type Transfer = Message<"rejoin.v1.Transfer"> & {
  * Use `create(TransferSchema)` to create a new message.
  */
 export const TransferSchema: GenMessage<Transfer> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 38);
+  messageDesc(file_rejoin_v1_cluster, 39);
 
 /**
  * @generated from message rejoin.v1.ReapRequest
@@ -1503,7 +1580,7 @@ export type ReapRequest = Message<"rejoin.v1.ReapRequest"> & {
  * Use `create(ReapRequestSchema)` to create a new message.
  */
 export const ReapRequestSchema: GenMessage<ReapRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 39);
+  messageDesc(file_rejoin_v1_cluster, 40);
 
 /**
  * @generated from message rejoin.v1.ReapResponse
@@ -1560,7 +1637,7 @@ export type ReapResponse = Message<"rejoin.v1.ReapResponse"> & {
  * Use `create(ReapResponseSchema)` to create a new message.
  */
 export const ReapResponseSchema: GenMessage<ReapResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 40);
+  messageDesc(file_rejoin_v1_cluster, 41);
 
 /**
  * @generated from message rejoin.v1.ExplainRequest
@@ -1582,7 +1659,7 @@ export type ExplainRequest = Message<"rejoin.v1.ExplainRequest"> & {
  * Use `create(ExplainRequestSchema)` to create a new message.
  */
 export const ExplainRequestSchema: GenMessage<ExplainRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 41);
+  messageDesc(file_rejoin_v1_cluster, 42);
 
 /**
  * @generated from message rejoin.v1.ExplainResponse
@@ -1639,7 +1716,7 @@ export type ExplainResponse = Message<"rejoin.v1.ExplainResponse"> & {
  * Use `create(ExplainResponseSchema)` to create a new message.
  */
 export const ExplainResponseSchema: GenMessage<ExplainResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 42);
+  messageDesc(file_rejoin_v1_cluster, 43);
 
 /**
  * @generated from message rejoin.v1.ReplicaView
@@ -1717,7 +1794,7 @@ export type ReplicaView = Message<"rejoin.v1.ReplicaView"> & {
  * Use `create(ReplicaViewSchema)` to create a new message.
  */
 export const ReplicaViewSchema: GenMessage<ReplicaView> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 43);
+  messageDesc(file_rejoin_v1_cluster, 44);
 
 /**
  * A hint for the key, kept for another node.
@@ -1741,7 +1818,7 @@ export type HintView = Message<"rejoin.v1.HintView"> & {
  * Use `create(HintViewSchema)` to create a new message.
  */
 export const HintViewSchema: GenMessage<HintView> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 44);
+  messageDesc(file_rejoin_v1_cluster, 45);
 
 /**
  * @generated from message rejoin.v1.ScrubRequest
@@ -1760,7 +1837,7 @@ export type ScrubRequest = Message<"rejoin.v1.ScrubRequest"> & {
  * Use `create(ScrubRequestSchema)` to create a new message.
  */
 export const ScrubRequestSchema: GenMessage<ScrubRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 45);
+  messageDesc(file_rejoin_v1_cluster, 46);
 
 /**
  * @generated from message rejoin.v1.ScrubResponse
@@ -1784,7 +1861,7 @@ export type ScrubResponse = Message<"rejoin.v1.ScrubResponse"> & {
   items: bigint;
 
   /**
-   * Items that failed their checksum: they count as missing and are requested from the other replicas.
+   * Items that failed their checksum: reads of them fail, and they are requested from the other replicas.
    *
    * @generated from field: uint64 corrupt = 4;
    */
@@ -1803,7 +1880,7 @@ export type ScrubResponse = Message<"rejoin.v1.ScrubResponse"> & {
  * Use `create(ScrubResponseSchema)` to create a new message.
  */
 export const ScrubResponseSchema: GenMessage<ScrubResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 46);
+  messageDesc(file_rejoin_v1_cluster, 47);
 
 /**
  * @generated from message rejoin.v1.AcceptLossRequest
@@ -1822,7 +1899,7 @@ export type AcceptLossRequest = Message<"rejoin.v1.AcceptLossRequest"> & {
  * Use `create(AcceptLossRequestSchema)` to create a new message.
  */
 export const AcceptLossRequestSchema: GenMessage<AcceptLossRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 47);
+  messageDesc(file_rejoin_v1_cluster, 48);
 
 /**
  * @generated from message rejoin.v1.AcceptLossResponse
@@ -1846,7 +1923,7 @@ export type AcceptLossResponse = Message<"rejoin.v1.AcceptLossResponse"> & {
  * Use `create(AcceptLossResponseSchema)` to create a new message.
  */
 export const AcceptLossResponseSchema: GenMessage<AcceptLossResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 48);
+  messageDesc(file_rejoin_v1_cluster, 49);
 
 /**
  * @generated from enum rejoin.v1.Role

@@ -10,8 +10,11 @@ use crate::replica::candidates::{CandidatePage, Removable, RemovalCandidate};
 use crate::replica::storage::StorageError;
 use crate::replica::tombstone_gc::expired_by;
 use crate::ring::partition::PartitionId;
+use crate::ring::placement::PreferenceList;
 use bytes::Bytes;
+use std::collections::BTreeSet;
 use std::mem::{Discriminant, discriminant};
+use std::sync::Arc;
 
 #[derive(Debug)]
 pub struct DeadKeyCensus {
@@ -19,7 +22,8 @@ pub struct DeadKeyCensus {
     pub backlog: DeadKeyTally,
     /// The candidates that this node collects.
     pub own: usize,
-    pub has_releasable: bool,
+    /// The nodes that should free its overdue values.
+    pub overdue_at: BTreeSet<NodeId>,
     /// It has not counted everything, so there may be work for this node beyond it.
     pub is_cut_short: bool,
     from: Bytes,
@@ -33,7 +37,7 @@ impl DeadKeyCensus {
             partition,
             backlog: DeadKeyTally::default(),
             own: 0,
-            has_releasable: false,
+            overdue_at: BTreeSet::new(),
             is_cut_short: false,
             from: Removable::Deleted(0).start(partition),
             expired_by_ms: expired_by(wall_ms),
@@ -76,7 +80,7 @@ impl DeadKeyCensus {
                 oldest_ms,
             });
             self.own += usize::from(collects(cx, candidate, stamp));
-            self.has_releasable |= releases(cx, candidate);
+            self.overdue_at.extend(releaser(cx, candidate));
         }
         let Some(next) = page.next else {
             return Ok(false);
@@ -89,34 +93,25 @@ impl DeadKeyCensus {
 
 /// Whether this node is the first owner of a key that is not known to wait for its merge log.
 pub fn collects(cx: &ShardContext, candidate: &RemovalCandidate, stamp: &[u8]) -> bool {
-    is_first(cx, candidate, |_| true)
+    owners(cx, candidate).is_some_and(|list| list.primaries.first() == Some(cx.view.me()))
         && !cx.store.is_retained(&candidate.key, stamp, cx.now.wall_ms)
 }
 
-/// Whether this node is the first reachable owner of a plain value that a proof should have removed by now. An absent owner may
-/// have renewed a typed key, whose state would then be needed.
-pub fn releases(cx: &ShardContext, candidate: &RemovalCandidate) -> bool {
+/// The first fit owner of a plain value that a proof should have removed by now. An absent owner may have renewed a typed key,
+/// whose state would then be needed.
+pub fn releaser(cx: &ShardContext, candidate: &RemovalCandidate) -> Option<NodeId> {
     let overdue_ms =
         expired_by(cx.now.wall_ms).saturating_sub(2 * cx.view.settings().tombstone_horizon_ms);
-    matches!(candidate.removable, Removable::Expiring(at_ms) if at_ms <= overdue_ms)
+    let is_overdue = matches!(candidate.removable, Removable::Expiring(at_ms) if at_ms <= overdue_ms)
         && cx
             .view
             .properties(&candidate.key)
-            .is_some_and(|bucket| bucket.data_type.is_none())
-        && is_first(cx, candidate, |node| !cx.peers.is_down(node))
+            .is_some_and(|bucket| bucket.data_type.is_none());
+    let list = is_overdue.then(|| owners(cx, candidate))??;
+    cx.first_fit(&list.primaries).cloned()
 }
 
-fn is_first(
-    cx: &ShardContext,
-    candidate: &RemovalCandidate,
-    counts: impl Fn(&NodeId) -> bool,
-) -> bool {
-    cx.view.n_of(&candidate.key).is_some_and(|n| {
-        cx.view
-            .preference_list(candidate.partition, n)
-            .primaries
-            .iter()
-            .find(|node| counts(node))
-            == Some(cx.view.me())
-    })
+fn owners(cx: &ShardContext, candidate: &RemovalCandidate) -> Option<Arc<PreferenceList>> {
+    let n = cx.view.n_of(&candidate.key)?;
+    Some(cx.view.preference_list(candidate.partition, n))
 }

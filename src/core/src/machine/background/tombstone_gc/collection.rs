@@ -2,7 +2,7 @@
 //!
 //! Invariant: one batch is in memory at a time, bounded in keys and, except for its last record, in bytes.
 
-use super::census::{collects, releases};
+use super::census::{collects, releaser};
 use crate::bucket::Ack;
 use crate::causality::object::Object;
 use crate::causality::version::Version;
@@ -35,10 +35,31 @@ pub struct Collection {
     pub pending: usize,
     /// The partition was due again meanwhile.
     pub is_repeated: bool,
+    /// It frees values beside a sick member, and a proof for so many keys follows: that member may still answer one.
+    pub then_proves: Option<usize>,
     id: ProofId,
     partition: PartitionId,
     /// Where the next batch begins; none at the end.
     from: Option<Bytes>,
+}
+
+/// Asks the shard that has a partition at another node for the time. All that matters is that it says so if it is sick.
+pub fn sound_out(cx: &mut ShardContext, partition: PartitionId, node: NodeId) {
+    let ask = Box::new(TreeQuery::Attest {
+        change: cx.view.placement().change(),
+        proof: ProofId(0),
+        step: AttestStep::Clock,
+    });
+    let request_id = cx.in_flight.next_id();
+    cx.outbox.send(
+        node,
+        Message::Repair {
+            request_id,
+            partition,
+            n: ANY_N,
+            ask,
+        },
+    );
 }
 
 impl Collection {
@@ -62,6 +83,7 @@ impl Collection {
             ),
             pending,
             is_repeated: false,
+            then_proves: None,
             id: ProofId(xxh3_64_with_seed(&id.count.to_be_bytes(), id.life)),
             partition,
             from: Some(start.start(partition)),
@@ -201,7 +223,7 @@ impl Collection {
 
     fn is_wanted(&self, cx: &ShardContext, candidate: &RemovalCandidate, stamp: &[u8]) -> bool {
         if self.proof.step == ProofStep::Release {
-            releases(cx, candidate)
+            releaser(cx, candidate).as_ref() == Some(cx.view.me())
         } else {
             collects(cx, candidate, stamp)
                 && (candidate.removable == Removable::IdleActors

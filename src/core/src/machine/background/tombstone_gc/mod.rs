@@ -7,6 +7,7 @@ mod collection;
 
 use super::attesting::is_stable;
 use super::turn::TurnOutcome;
+use crate::health::Ability;
 use crate::limits::links::PROOF_REQUESTS_MAX;
 use crate::limits::{
     PROOFS_ACTIVE_MAX, REAP_BATCH_ITEMS, REAP_STEPS_SAVED_MAX, WRITES_PER_REAP_STEP,
@@ -22,7 +23,7 @@ use crate::replica::disk::waiter::DiskWaiter;
 use crate::ring::change::ChangeId;
 use crate::ring::partition::PartitionId;
 use census::DeadKeyCensus;
-use collection::Collection;
+use collection::{Collection, sound_out};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The tombstone collection of one shard.
@@ -37,6 +38,8 @@ pub struct TombstoneGc {
     /// Each collection is in one of these two.
     active: VecDeque<PartitionId>,
     resting: BTreeSet<(Millis, PartitionId)>,
+    /// The partitions whose last census found expired values that should have been gone.
+    overdue: BTreeSet<PartitionId>,
     credit: Credit,
     status: Reaping,
 }
@@ -114,6 +117,12 @@ impl TombstoneGc {
 
     pub fn start_scan(&mut self, cx: &ShardContext) {
         self.walk.begin(cx.view.partitions());
+    }
+
+    pub fn on_node_sick(&mut self) {
+        for partition in std::mem::take(&mut self.overdue) {
+            self.walk.revisit(partition);
+        }
     }
 
     /// Counts one slice of the index, and advances the proofs, of which one may read a batch.
@@ -208,6 +217,13 @@ impl TombstoneGc {
     fn on_counted(&mut self, cx: &mut ShardContext, census: &DeadKeyCensus) {
         let partition = census.partition;
         cx.dead_keys.set(partition, census.backlog);
+        self.overdue.remove(&partition);
+        for node in &census.overdue_at {
+            self.overdue.insert(partition);
+            if node != cx.view.me() {
+                sound_out(cx, partition, node.clone());
+            }
+        }
         if let Some(running) = self.collections.get_mut(&partition) {
             running.pending = census.own;
             running.is_repeated = true;
@@ -215,22 +231,34 @@ impl TombstoneGc {
         }
         let placement = cx.view.placement();
         let is_any_down = placement.nodes().iter().any(|node| cx.peers.is_down(node));
-        let first = if is_any_down || !is_stable(placement) {
-            self.status.refused += census.own as u64;
-            (is_any_down && (census.has_releasable || census.is_cut_short))
-                .then_some((ProofStep::Clocks, 0))
-        } else {
-            (census.own > 0 || census.is_cut_short).then_some((ProofStep::Open, census.own))
-        };
-        if let Some((step, pending)) = first {
-            self.collections
-                .insert(partition, Collection::new(cx, partition, step, pending));
-            if self.has_room(cx) {
-                self.active.push_back(partition);
-            } else {
-                self.resting.insert((cx.now.monotonic, partition));
-            }
+        let may_prove = !is_any_down && is_stable(placement);
+        self.status.refused += if may_prove { 0 } else { census.own as u64 };
+        let proves = (may_prove && (census.own > 0 || census.is_cut_short)).then_some(census.own);
+        let is_any_unfit = placement
+            .nodes()
+            .iter()
+            .any(|node| !cx.can(node, Ability::Upkeep));
+        if is_any_unfit && (census.overdue_at.contains(cx.view.me()) || census.is_cut_short) {
+            self.begin(cx, partition, ProofStep::Clocks, 0).then_proves = proves;
+        } else if let Some(pending) = proves {
+            self.begin(cx, partition, ProofStep::Open, pending);
         }
+    }
+
+    fn begin(
+        &mut self,
+        cx: &mut ShardContext,
+        partition: PartitionId,
+        step: ProofStep,
+        pending: usize,
+    ) -> &mut Collection {
+        if self.has_room(cx) {
+            self.active.push_back(partition);
+        } else {
+            self.resting.insert((cx.now.monotonic, partition));
+        }
+        let collection = Collection::new(cx, partition, step, pending);
+        self.collections.entry(partition).or_insert(collection)
     }
 
     fn advance_proofs(&mut self, cx: &mut ShardContext) -> TurnOutcome {
@@ -248,7 +276,7 @@ impl TombstoneGc {
                     collection.proof.step = ProofStep::Close;
                     self.resting.insert((until, partition));
                 }
-                ProofStep::Failed | ProofStep::Done => self.finish(partition),
+                ProofStep::Failed | ProofStep::Done => self.finish(cx, partition),
                 _ => {
                     self.active.push_back(partition);
                     if collection.proof.waits_until().is_some()
@@ -275,14 +303,17 @@ impl TombstoneGc {
         outcome
     }
 
-    fn finish(&mut self, partition: PartitionId) {
+    fn finish(&mut self, cx: &mut ShardContext, partition: PartitionId) {
         let Some(collection) = self.collections.remove(&partition) else {
             return;
         };
         if collection.proof.step == ProofStep::Failed {
             self.status.refused += collection.pending as u64;
         }
-        if collection.is_repeated {
+        if let Some(pending) = collection.then_proves {
+            self.begin(cx, partition, ProofStep::Open, pending)
+                .is_repeated = collection.is_repeated;
+        } else if collection.is_repeated {
             self.walk.revisit(partition);
         }
     }
