@@ -121,14 +121,13 @@ impl QuorumTracker {
         let is_over = self.is_complete() && !self.is_awaiting();
         let is_short = self.read.kind != ReadKind::ForWrite
             && self.primaries_possible() >= usize::from(self.needed.primaries);
+        let is_stuck = counted == QuorumState::Impossible
+            || (counted == QuorumState::Pending && !self.is_complete() && self.awaits_only_slow());
         let needs_distant = !self.read.distant.is_empty()
             && !self.was_turned_away()
-            && (!self.is_informed() || (counted == QuorumState::Impossible && is_short));
+            && (!self.is_informed() || (is_stuck && is_short));
         if needs_distant {
-            let mut asked = self.slots.iter().flat_map(|slot| &slot.asked);
-            let are_slow =
-                asked.all(|one| one.state != State::Silent || self.slow.contains(&one.node));
-            if (are_slow || self.has_heard_enough()) && !self.is_awaiting() {
+            if (self.awaits_only_slow() || self.has_heard_enough()) && !self.is_awaiting() {
                 self.ask_distant();
             }
             return QuorumState::Pending;

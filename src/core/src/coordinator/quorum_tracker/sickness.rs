@@ -84,6 +84,11 @@ impl QuorumTracker {
         Some(replica_request(&slot.home, &node))
     }
 
+    pub(super) fn awaits_only_slow(&self) -> bool {
+        let mut asked = self.slots.iter().flat_map(|slot| &slot.asked);
+        asked.all(|one| one.state != State::Silent || self.slow.contains(&one.node))
+    }
+
     /// Whether nobody is left who is worth waiting for. A slow node is, until another has had something to say.
     pub(super) fn has_heard_enough(&self) -> bool {
         let any = |state| self.slots.iter().any(|slot| slot.has(state));

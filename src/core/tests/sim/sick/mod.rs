@@ -46,6 +46,11 @@ fn scan_hears_of_disks_that_stall_while_it_waits() {
 }
 
 #[test]
+fn local_read_that_waits_only_for_slow_nodes_asks_the_other_zone() {
+    assert_eq!(compare(65_201_437, |_| {}), Ok(()));
+}
+
+#[test]
 fn full_replica_that_answers_as_whole_is_caught() {
     assert_caught("denies", |seed| {
         compare(seed, |message| {
