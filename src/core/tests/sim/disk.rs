@@ -167,6 +167,13 @@ impl Disk {
         }
     }
 
+    /// Forgets the items that fail their checksums, and returns their keys.
+    pub fn forget_corrupt(&mut self) -> BTreeSet<Bytes> {
+        let keys = std::mem::take(&mut self.corrupt);
+        keys.iter().for_each(|key| self.forget(key));
+        keys
+    }
+
     fn accept(&mut self, batch: Batch) {
         for change in &batch.changes {
             let (Mutation::Put { key, .. } | Mutation::Delete { key }) = change;

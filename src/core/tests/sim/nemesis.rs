@@ -218,6 +218,18 @@ impl World {
             });
     }
 
+    /// A damaged record without a good copy holds its partition's move back until an operator deals with it.
+    fn give_up_damaged(&mut self, node: usize) {
+        let places = self.nodes[node].disk.borrow_mut().forget_corrupt();
+        for place in places {
+            self.step(node, Event::Damaged(place.clone()), None);
+            let key = &self.setup.plan.keys[self.setup.stored_at[&place]];
+            if let Some(machine) = &mut self.nodes[node].machine {
+                drop(machine.inspect(key));
+            }
+        }
+    }
+
     /// The end of all faults: links up, disks good, everyone started.
     pub fn make_peace(&mut self) {
         self.queue.is_at_peace = true;
@@ -235,6 +247,7 @@ impl World {
             drop(disk);
             self.empty(node);
             self.start(node);
+            self.give_up_damaged(node);
             if self.setup.plan.rebinds {
                 self.hear(node);
             }
