@@ -91,12 +91,11 @@ impl QuorumTracker {
             verdict: QuorumState::Pending,
         };
         for home in preference_list.primaries.iter().cloned() {
-            let fallback = match is_down(&home) {
-                true => {
-                    tracker.down.push(home.clone());
-                    tracker.fallbacks.pop_front()
-                }
-                false => None,
+            let fallback = if is_down(&home) {
+                tracker.down.push(home.clone());
+                tracker.fallbacks.pop_front()
+            } else {
+                None
             };
             let node = fallback.unwrap_or_else(|| home.clone());
             let heirs = preference_list

@@ -79,7 +79,8 @@ impl QuorumTracker {
     fn ask_beside(&mut self, place: usize) -> Option<ReplicaRequest> {
         let mut fallbacks = self.fallbacks.iter();
         let index = fallbacks.position(|node| !self.down.contains(node))?;
-        let (node, slot) = (self.fallbacks.remove(index)?, &mut self.slots[place]);
+        let node = self.fallbacks.remove(index)?;
+        let slot = &mut self.slots[place];
         slot.asked.push(asked(node.clone(), false));
         Some(replica_request(&slot.home, &node))
     }

@@ -28,7 +28,8 @@ impl HintShedding {
     }
 
     pub fn turn(&mut self, cx: &mut ShardContext) -> TurnOutcome {
-        let (now, waiter) = (cx.now.monotonic, DiskWaiter::Shedding);
+        let now = cx.now.monotonic;
+        let waiter = DiskWaiter::Shedding;
         if self.next_deadline(cx).is_some_and(|at| at <= now) {
             self.homes = cx.store.hint_index().homes().cloned().collect();
         }

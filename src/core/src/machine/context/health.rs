@@ -39,7 +39,8 @@ impl ShardContext {
 
     /// A sick shard says so to a peer that asks it anything. A probe gets that answer anyway.
     pub fn tell_health(&mut self, peer: &NodeId, message: &Message) {
-        let (request_id, health) = (message.request_id(), self.health());
+        let request_id = message.request_id();
+        let health = self.health();
         let is_probe = matches!(message, Message::Ping { .. });
         if health.is_sound() || !(is_probe || message.place().is_some()) {
             return;

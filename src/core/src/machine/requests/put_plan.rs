@@ -243,7 +243,8 @@ impl<'a> PutPlan<'a> {
 
     /// The crowded fallbacks, if the primaries can make the quorum by themselves.
     fn spared_fallbacks(&self, needed: Needed) -> Vec<NodeId> {
-        let (cx, list) = (self.cx, &self.scope.list);
+        let cx = self.cx;
+        let list = &self.scope.list;
         let is_fit = |node: &&NodeId| cx.can(node, Ability::Store);
         let mut crowded = cx.nodes_that(|health| health.has(Ailment::Crowded));
         crowded.retain(|node| {

@@ -498,7 +498,8 @@ impl Script {
         }
         self.ward.replace_disk(node);
         self.ward.run_for(UPKEEP_MS);
-        let (placement, id) = (&self.ward.membership.placement, &self.ward.nodes[node].id);
+        let placement = &self.ward.membership.placement;
+        let id = &self.ward.nodes[node].id;
         for partition in placement.partitions().all() {
             let is_whole =
                 placement.holding(partition, self.properties.replicas(), id) == Holding::Whole;

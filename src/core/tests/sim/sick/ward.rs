@@ -119,7 +119,8 @@ impl Ward {
         };
         // A change moves the replicas of each zone only if the catalog has such a bucket.
         for (name, bucket) in ward.buckets.iter() {
-            let (subject, fact) = (Subject::Bucket(name.clone()), Fact::Bucket(bucket.clone()));
+            let subject = Subject::Bucket(name.clone());
+            let fact = Fact::Bucket(bucket.clone());
             ward.membership
                 .catalog
                 .edit(subject, fact, id(0))
@@ -188,7 +189,8 @@ impl Ward {
 
     /// Sends requests at the same moment, and returns their replies in the order in which they came.
     pub fn ask(&mut self, requests: Vec<(usize, Event)>) -> Vec<Effect> {
-        let (count, end_ms) = (requests.len(), self.now_ms + MESSAGE_LIFE_MS_MAX);
+        let count = requests.len();
+        let end_ms = self.now_ms + MESSAGE_LIFE_MS_MAX;
         for (node, event) in requests {
             self.step(node, event);
         }
