@@ -90,8 +90,9 @@ class ReverseProxy(abc.ABC):
     def _start(self) -> None: ...
 
     def _documented(self, node_ports: Sequence[int], has_backups: bool) -> str:
+        section, _ = (ROOT / "docs/clients.md").read_text().split("### HTTP and the console")
         config: str
-        (config,) = re.findall(rf"```{self.name}\n(.*?)```", (ROOT / "docs/clients.md").read_text(), re.DOTALL)
+        (config,) = re.findall(rf"```{self.name}\n(.*?)```", section, re.DOTALL)
 
         def server(line: re.Match[str]) -> str:
             index = int(line[2]) - 1
