@@ -30,7 +30,8 @@ impl Breakable {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let file = folder.path().join("break");
         let order = format!("{how} {part} {}", file.display());
-        let settings = [(BREAK_VARIABLE, order.as_str())];
+        // On a busy machine, a backtrace can hold up its thread until the peers hang up.
+        let settings = [(BREAK_VARIABLE, order.as_str()), ("RUST_BACKTRACE", "0")];
         Self {
             harness: Harness::with_settings(StorageEngine::Sled, nodes, 0, &settings).await,
             file,
