@@ -269,6 +269,7 @@ fn is_filled(view: &ShardView, partition: PartitionId, bucket: Option<&Propertie
 
 /// The circumstances of one request.
 struct ReplicaCall {
+    from: NodeId,
     role: ReplicaRole,
     /// The coordinator's placement compared with this node's.
     their_view: std::cmp::Ordering,
@@ -285,6 +286,7 @@ impl ReplicaCall {
     ) -> Self {
         let home = hint_for.filter(|home| home != cx.view.me());
         Self {
+            from: from.clone(),
             role: home.map_or(ReplicaRole::Home, ReplicaRole::Hint),
             their_view: placement_version.cmp(&cx.view.placement().precedence()),
             is_shed: is_shed(cx, from),
@@ -439,7 +441,30 @@ impl ReplicaCall {
     /// Whether this node keeps the keys, or the coordinator knows of a change that this node has not heard of yet. A node that
     /// has left takes nobody's word: if the coordinator is wrong, nothing would hand the write over (law 1).
     fn is_owner(&self, view: &ShardView, partition: PartitionId, bucket: &BucketName) -> bool {
-        (self.their_view.is_gt() && !view.has_left()) || view.keeps(partition, bucket)
+        (self.their_view.is_gt() && !view.has_left())
+            || (view.keeps(partition, bucket) && !self.may_miss_handover(view, partition, bucket))
+    }
+
+    /// Whether this node has handed the keys over and keeps them again only because N grew, while the coordinator may have heard of
+    /// neither. It would take this node for a primary that has missed no write.
+    fn may_miss_handover(
+        &self,
+        view: &ShardView,
+        partition: PartitionId,
+        bucket: &BucketName,
+    ) -> bool {
+        let placement = view.placement();
+        if self.from == *view.me() || (placement.is_agreed() && placement.is_switched(partition)) {
+            return false;
+        }
+        let properties = view.buckets().get(bucket);
+        properties
+            .and_then(Properties::open_transition)
+            .is_some_and(|open| {
+                open.report_of(&self.from).is_none()
+                    && placement.was_primary(partition, open.settled(), view.me())
+                    && !placement.keeps(partition, open.settled(), view.me())
+            })
     }
 
     /// Whether an earlier view may take this node for a primary, while it has given the partition away since and is only getting
