@@ -45,6 +45,8 @@ pub struct MembershipContext {
     rng: u64,
     /// The last change under which this node took part with the disk that it has.
     member_under: Option<u64>,
+    /// Its departure by that change. Nobody else records it if a removal interrupts the change after the last handover.
+    coming_departure: Option<Departure>,
     /// When this node next writes its progress into the catalog.
     progress_due: Option<Millis>,
     /// The peers that this node suspects.
@@ -81,6 +83,7 @@ impl MembershipContext {
             unreachable: BTreeSet::new(),
             sick: SickNodes::new(),
             member_under,
+            coming_departure: None,
             progress_due: Some(now.monotonic.after(PROGRESS_INTERVAL_MS)), // Earlier progress may be unreported.
         }
     }
@@ -171,6 +174,7 @@ impl MembershipContext {
     pub fn renew_disk(&mut self) {
         self.identity.facts.disk = self.another_disk();
         self.member_under = None;
+        self.coming_departure = None;
     }
 
     pub fn snapshot(&self) -> &Arc<Snapshot> {
@@ -437,7 +441,7 @@ impl MembershipContext {
     }
 
     pub fn tell_departure(&self, effects: &mut Vec<MembershipEffect>) {
-        if let Some(departure) = self.snapshot.departed(&self.identity.me) {
+        if let Some(departure) = self.snapshot.departure_cause(&self.identity.me) {
             effects.push(MembershipEffect::Warn(format!(
                 "this node left the cluster by {departure}. It keeps its data, but does not serve it or hand it over. `rejoin cluster departed` lists what it holds. To merge that into the cluster, run `rejoin backup create` here and `rejoin backup restore` at a member. To join again, start this node with an empty data folder"
             )));
@@ -450,6 +454,7 @@ impl MembershipContext {
         let (me, disk) = (self.identity.me.clone(), self.identity.facts.disk);
         if placement.nodes().contains(&me) {
             self.member_under = catalog.change().map(|change| change.version);
+            self.coming_departure = catalog.coming_departure(&me);
             return open_departures::complete_after_joining(catalog, &me, disk) || is_changed;
         }
         // The node left after it took part with this disk; a member of an overruled change has not left by any change.
@@ -461,7 +466,8 @@ impl MembershipContext {
             .departures_of(&me)
             .find(|(_, departure)| departure.is_complete && later(departure))
             .map(|(_, departure)| departure.clone())
-            .or_else(|| open_departures::inherited(catalog, &me));
+            .or_else(|| open_departures::inherited(catalog, &me))
+            .or_else(|| self.coming_departure.clone());
         if let Some(departure) = missed.filter(|_| placement.is_settled())
             && catalog.departure(&me, disk).is_none()
         {

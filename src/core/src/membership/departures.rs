@@ -106,7 +106,7 @@ impl Departures {
         if answered.is_some_and(|at| cx.now().monotonic.since(*at) < GOSSIP_INTERVAL_MS) {
             return;
         }
-        let how = departure.to_string();
+        let how = catalog.departure_cause(&from, departure);
         let progress = catalog.progress().into_keys().map(Subject::Progress);
         let mut subjects: Vec<Subject> = progress.collect();
         subjects.extend([

@@ -112,6 +112,7 @@ fn tell_outside(cx: &MembershipContext, effects: &mut Vec<MembershipEffect>) {
         && cx.has_cluster()
         && !snapshot.placement.nodes().contains(me)
     {
+        let departure = snapshot.catalog.departure_cause(me, departure);
         effects.push(MembershipEffect::Tell(format!(
                 "this node left the cluster by {departure}, and waits to be let in again: `rejoin cluster join {me}` at a member"
             )));

@@ -164,6 +164,11 @@ impl Snapshot {
         self.catalog.departed(me, self.disk)
     }
 
+    /// The same in words.
+    pub fn departure_cause(&self, me: &NodeId) -> Option<String> {
+        Some(self.catalog.departure_cause(me, self.departed(me)?))
+    }
+
     /// Whether all messages of a node are accepted: it takes part in the cluster, or the last membership change gave it up and
     /// has not come to its end, or it has left and hands over what it holds. Neither a certificate nor the token nor a row about
     /// it makes a node one of these; every other node may only ask to join (law 13).

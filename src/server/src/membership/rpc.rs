@@ -168,10 +168,14 @@ fn departed(snapshot: &Snapshot, id: &NodeId) -> String {
     }
     let mut departures: Vec<_> = snapshot.catalog.departures_of(id).collect();
     departures.sort_by_key(|(_, departure)| departure.version);
-    match departures.last() {
-        Some((_, departure)) if departure.is_complete => format!("left by {departure}"),
-        Some((_, departure)) => format!("left by {departure}, and hands over the rest"),
-        None => String::new(),
+    let Some((_, departure)) = departures.last() else {
+        return String::new();
+    };
+    let cause = snapshot.catalog.departure_cause(id, departure);
+    if departure.is_complete {
+        format!("left by {cause}")
+    } else {
+        format!("left by {cause}, and hands over the rest")
     }
 }
 

@@ -122,7 +122,7 @@ pub fn check_takes_part(node: &Node) -> Result<(), Status> {
         return Err(no_member(node.id()));
     }
     let me = node.id();
-    let error = match snapshot.departed(me) {
+    let error = match snapshot.departure_cause(me) {
         Some(departure) => format!(
             "{me} left the cluster by {departure} and serves no keys; ask a member (`rejoin cluster departed` here lists what it holds)"
         ),

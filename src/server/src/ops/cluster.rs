@@ -95,10 +95,7 @@ impl Cluster for ClusterService {
             storage: node.store.name().to_owned(),
             durable_available: node.store.is_durable(),
             counters: by_name(counters),
-            departed: match snapshot.departed(node.id()) {
-                Some(departure) => departure.to_string(),
-                None => String::new(),
-            },
+            departed: snapshot.departure_cause(node.id()).unwrap_or_default(),
             obstacles: obstacles(&node.membership, &node.reachability),
             shortages: shortages(&snapshot, &reached),
             usage: estimate

@@ -7,7 +7,7 @@
 
 use super::Catalog;
 use super::remembered::Remembered;
-use crate::limits::DEPARTURES_OF_OUTSIDER_MAX;
+use crate::limits::{CHANGE_TEXT_BYTES_MAX, DEPARTURES_OF_OUTSIDER_MAX};
 use crate::metadata::departure::{Departure, DiskId};
 use crate::metadata::row::{Edit, Fact, Row, Subject};
 use crate::names::NodeId;
@@ -76,6 +76,43 @@ impl Catalog {
         Some(departure)
     }
 
+    /// Names the change that took a node out, for people. The row has the change that ended the move, which is a later one if
+    /// the move was interrupted. It cannot have another, because nodes of all releases must write the same row.
+    pub fn departure_cause(&self, node: &NodeId, departure: &Departure) -> String {
+        let log = self.change().map_or(&[][..], |change| &change.log);
+        let noted = (departure.version, departure.at_ms);
+        let earlier = log
+            .iter()
+            .rev()
+            .skip_while(|entry| (entry.version, entry.issued_at_ms) != noted);
+        let name = node.as_str();
+        let mut cancel = None;
+        for entry in earlier {
+            let words: Vec<&str> = entry.what.split(' ').collect();
+            let cause = match words.as_slice() {
+                ["leave" | "remove", nodes @ ..] if nodes.contains(&name) => Some(entry),
+                ["replace", gone, ..] if *gone == name => Some(entry),
+                ["join", nodes @ ..] | ["replace", _, "by", nodes @ ..]
+                    if nodes.contains(&name) =>
+                {
+                    cancel
+                }
+                // The name may have been cut off.
+                _ if entry.what.len() >= CHANGE_TEXT_BYTES_MAX => None,
+                ["cancel", ..] => {
+                    cancel = Some(entry);
+                    continue;
+                }
+                _ => continue,
+            };
+            match cause {
+                Some(cause) => return format!("change {} ({})", cause.version, cause.what),
+                None => break,
+            }
+        }
+        departure.to_string()
+    }
+
     /// The rows about itself that a node outside the cluster may add to a member's catalog. Only new disks count against the limit.
     pub fn said_by(&self, node: &NodeId, member: &Self) -> Self {
         let room = DEPARTURES_OF_OUTSIDER_MAX.saturating_sub(member.departures_of(node).count());
@@ -123,6 +160,15 @@ impl Catalog {
             !departure.is_complete && member::position(members, node).is_none()
         });
         draining.map(|(node, ..)| node.clone()).collect()
+    }
+
+    /// The row that a participating node gets when the current change ends, if that change takes it out alive.
+    pub fn coming_departure(&self, node: &NodeId) -> Option<Departure> {
+        let change = self.change()?;
+        let is_leaving = member::position(&change.members, node).is_none()
+            && !change.dead.contains(node)
+            && change.before.nodes().contains(node);
+        is_leaving.then(|| departure_by(change, false))
     }
 
     /// Records the nodes that left by a completed change. All nodes write the same rows.

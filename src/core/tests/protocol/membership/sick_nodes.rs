@@ -101,6 +101,20 @@ fn removal_that_runs_out_of_room_admits_a_newcomer_and_lets_the_full_node_leave(
         .expect("it blocks the move");
     town.run(20_000);
     assert!(town.placement(0).is_settled());
+
+    // Both departures ended with the last change, but each names its own.
+    let snapshot = town.memberships[&node(0)].snapshot();
+    for (gone, cause) in [
+        (node(3), "change 2 (remove n3)"),
+        (node(1), "change 4 (leave n1)"),
+    ] {
+        let (_, departure) = snapshot
+            .catalog
+            .departures_of(&gone)
+            .next()
+            .expect("it has left");
+        assert_eq!(snapshot.catalog.departure_cause(&gone, departure), cause);
+    }
 }
 
 #[test]
@@ -141,4 +155,18 @@ fn unreadable_member_can_be_removed_but_does_not_vouch_for_another() {
     ));
     town.commit(0, &Wish::Remove([node(1)].into()))
         .expect("the others have its data");
+}
+
+#[test]
+fn removal_needs_force_while_a_remaining_member_has_damaged_records() {
+    let mut town = town();
+    let removal = Wish::Remove([node(3)].into());
+    report(&mut town, &[1], Ailment::Damaged);
+    assert!(matches!(
+        town.commit(0, &removal),
+        Err(CommitError::Plan(PlanError::RecentWrites { .. }))
+    ));
+    report(&mut town, &[3], Ailment::Damaged);
+    town.commit(0, &removal)
+        .expect("those that remain have good copies");
 }
