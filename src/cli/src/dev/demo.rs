@@ -47,6 +47,7 @@ pub async fn tell(cluster: &LocalCluster) -> anyhow::Result<()> {
     let (plugin, ()) = tokio::try_join!(create_carts(&nodes[0]), create_likes(&nodes[1]))?;
     say(&format!("{LIKES}  type counter"));
     say(&format!("{CARTS}  resolver {}", plugin.name));
+    say("both have N = 3, R = 2 and W = 1, so a node that is cut off still takes writes");
 
     step("A post gets its first like, and Anna puts milk in her cart.");
     clear(&nodes[0]).await?;
