@@ -141,6 +141,7 @@ impl Shard {
         while self.clock.now().monotonic < until {
             if self.machine.is_reading() {
                 tokio::select! {
+                    biased;
                     Some(job) = self.readers.finished.recv() => self.on_read(job),
                     () = self.clock.sleep_until(until) => return,
                 }
