@@ -81,6 +81,14 @@ def takes_durations(binary: Path) -> bool:
     return "--ttl-ms" not in execute(binary, "put", "--help").stdout
 
 
+@functools.cache
+def shared_native_code(binary: Path) -> Mapping[str, str]:
+    """Compiling takes most of the time, so nodes share their native code if their release can."""
+    version = tuple(map(int, execute(binary, "--version").stdout.split()[1].split(".")[:2]))
+    caches = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache"))
+    return {"REJOIN_NATIVE_CACHE": str(caches / "rejoin/native")} if version >= (0, 4) else {}
+
+
 def duration_flag(binary: Path, name: str, milliseconds: int) -> str:
     return f"--{name}={milliseconds}ms" if takes_durations(binary) else f"--{name}-ms={milliseconds}"
 
@@ -121,7 +129,7 @@ class Node:
             self.process = subprocess.Popen(
                 [binary, "serve", "--with-parent", "--config", self.config],
                 cwd=self.folder,
-                env=environment({**self.variables, **(variables or {})}),
+                env=environment({**shared_native_code(binary), **self.variables, **(variables or {})}),
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
