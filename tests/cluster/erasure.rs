@@ -1,6 +1,6 @@
 //! A value that a merge has replaced leaves the node and its backups when the bucket's retention ends.
 
-use super::harness::{Harness, getting, texts, until};
+use super::harness::{Harness, getting, rejoin_binary, texts, until};
 
 const SECRET: &str = "4111-1111";
 
@@ -37,10 +37,16 @@ async fn expired_merge_leaves_the_node_and_new_backups_and_is_not_restored() {
     .await;
 
     let old = harness.folder().join("old.backup");
-    harness
-        .run(0, &format!("backup restore {}", old.display()))
+    let output = tokio::process::Command::new(rejoin_binary())
+        .args(["--server", &harness.cluster.url(0), "backup", "restore"])
+        .arg(&old)
+        .output()
         .await
-        .expect("the restore");
+        .expect("it runs");
+    assert!(output.status.success(), "{output:?}");
+    let said = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
+    assert!(said.contains("--retain cannot be undone"), "{said}");
+    assert!(said.contains("restored: 1 records"), "{said}");
     assert!(node.record("cards", "anna").await.retained.is_empty());
     let found = node.try_get(getting("cards", "anna")).await;
     assert_eq!(texts(&found.expect("the get")), ["public"]);

@@ -1,4 +1,5 @@
 //! While reads of its disk hang, a node has many of them under way, serves the keys in its cache, and says that it is stuck.
+//! A backup names it.
 
 use super::faulty_disk::{FaultyDisk, Field, HUNG};
 use super::harness::{Harness, getting, putting, texts, until};
@@ -6,6 +7,7 @@ use super::probes::{address, says};
 use futures_util::future::join_all;
 use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
+use std::fs::{self, File};
 
 /// However small its cache, sled keeps 256 pages of about ten keys each.
 const KEYS: usize = 8_000;
@@ -15,6 +17,23 @@ fn value(number: usize) -> String {
     let words = (0..25u64)
         .map(|word| xxhash_rust::xxh3::xxh3_64_with_seed(&word.to_le_bytes(), number as u64));
     words.map(|word| word.to_string()).collect()
+}
+
+async fn backup_names_the_node_that_it_waits_for(harness: &Harness) -> anyhow::Result<()> {
+    let notes = harness.folder().join("backup.stderr");
+    let out = harness.folder().join("hung.backup");
+    let mut backup = harness
+        .command(0, &format!("backup create --out {}", out.display()))
+        .stderr(File::create(&notes)?)
+        .spawn()?;
+    until("the backup names the node", async || {
+        fs::read_to_string(&notes).is_ok_and(|said| {
+            said.contains("n1 has sent nothing for 10 s") && said.contains("--without n1")
+        })
+    })
+    .await;
+    assert_eq!(backup.try_wait()?, None, "it goes on waiting");
+    Ok(backup.kill().await?)
 }
 
 async fn cached_key_is_served_beside_reads_that_hang(engine: StorageEngine) -> anyhow::Result<()> {
@@ -60,6 +79,7 @@ async fn cached_key_is_served_beside_reads_that_hang(engine: StorageEngine) -> a
             texts(&node.try_get(getting("notes", "hot")).await?),
             ["milk"]
         );
+        backup_names_the_node_that_it_waits_for(&harness).await?;
         says(address(&harness), "/livez", "stuck").await;
         disk.heal();
         anyhow::Ok(())

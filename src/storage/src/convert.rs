@@ -358,6 +358,44 @@ mod tests {
         assert!(matches!(again, Err(ConvertError::Already(_))));
     }
 
+    /// Whether any file at or below a path has these bytes.
+    fn has_bytes(path: &Path, wanted: &[u8]) -> bool {
+        if path.is_dir() {
+            let mut entries = fs::read_dir(path).expect("a folder");
+            return entries.any(|entry| has_bytes(&entry.expect("an entry").path(), wanted));
+        }
+        let bytes = fs::read(path).expect("a file");
+        bytes.windows(wanted.len()).any(|part| part == wanted)
+    }
+
+    #[test]
+    fn deleted_value_leaves_all_files_with_a_conversion() {
+        const SECRET: &str = "4111-1111";
+        const PUBLIC: &str = "still wanted";
+        for (engine, target) in [
+            (EngineName::Sled, EngineName::Redb),
+            (EngineName::Redb, EngineName::Sled),
+        ] {
+            let folder = tempfile::tempdir().expect("a folder");
+            let data = folder.path();
+            let mut database = AnyEngine::open(data, engine, &options()).expect("it opens");
+            let (mut puts, mut delete) = (Batch::default(), Batch::default());
+            puts.put("k1".into(), SECRET.into());
+            puts.put("k2".into(), PUBLIC.into());
+            delete.delete("k1".into());
+            for batch in [puts, delete] {
+                database.storage_mut().apply(batch).expect("applied");
+                database.storage_mut().sync().expect("synced");
+            }
+            drop(database);
+            // redb may have reused the page already.
+            assert!(engine == EngineName::Redb || has_bytes(data, SECRET.as_bytes()));
+            convert(data, target, &options(), drop).expect("converted");
+            assert!(has_bytes(data, PUBLIC.as_bytes()), "{target:?}");
+            assert!(!has_bytes(data, SECRET.as_bytes()), "{target:?}");
+        }
+    }
+
     #[test]
     fn only_copy_that_is_lost_right_after_a_conversion_is_refused() {
         let folder = tempfile::tempdir().expect("a folder");

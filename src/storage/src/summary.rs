@@ -85,6 +85,7 @@ mod tests {
         drop(saved_in(own.path()));
         let file = fs::read(&path).unwrap();
         assert_eq!(taken(), parts);
+        assert!(!path.exists(), "a start erases the keys in it");
         fs::write(&path, file).unwrap();
         assert!(taken().is_empty(), "of an earlier session");
 

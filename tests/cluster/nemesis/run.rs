@@ -52,6 +52,15 @@ pub const SETTINGS: [(&str, &str); 9] = [
     ("REJOIN_HINT_RETRY", "500ms"),
 ];
 
+/// `SETTINGS`, and those that a seed draws.
+pub fn drawn_settings(seed: u64) -> Vec<(&'static str, &'static str)> {
+    // The default, a floor within the range of background rates, and one above it.
+    let rate = ["0", "500", "100000"][(seed % 3) as usize];
+    let mut settings = SETTINGS.to_vec();
+    settings.push(("REJOIN_REFILL_RATE_MIN", rate));
+    settings
+}
+
 /// Two clusters at a time would be too busy to be judged.
 pub static ONE_AT_A_TIME: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
@@ -113,7 +122,7 @@ async fn what_was_acknowledged_survives_every_fault_of_a_schedule() {
     let kept = Kept::new();
     let history = Arc::new(History::create(kept.file()));
     let kinds = chosen_kinds("REJOIN_NEMESIS_FAULTS", &Kind::ALL);
-    let mut faults = set_up(&history, &kinds, &SETTINGS).await;
+    let mut faults = set_up(&history, &kinds, &drawn_settings(seed)).await;
     bind_script(&faults.harness).await;
     let windows = drawn(seed, WINDOWS_MAX, &kinds);
     let clients = Clients { seed, teams };

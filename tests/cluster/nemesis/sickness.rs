@@ -5,7 +5,7 @@
 use super::history::History;
 use super::progress::Progress;
 use super::run::{
-    Clients, Kept, ONE_AT_A_TIME, SETTINGS, chosen_kinds, conclude, number_from, run, set_up,
+    Clients, Kept, ONE_AT_A_TIME, chosen_kinds, conclude, drawn_settings, number_from, run, set_up,
 };
 use super::schedule::{Fault, Kind, SMALL_DISK, Window};
 use crate::faulty_disk::FaultyDisk;
@@ -26,7 +26,7 @@ async fn sick_node_is_never_worse_than_a_dead_one() {
     let kept = Kept::new();
     let history = Arc::new(History::create(kept.file()));
     let disk = FaultyDisk::build();
-    let mut settings = disk.settings(&SETTINGS);
+    let mut settings = disk.settings(&drawn_settings(seed));
     // Reads must reach the disk, and a node whose syncs hang must stay up.
     settings.extend([
         ("REJOIN_CACHE_BYTES", "1MiB"),

@@ -3,7 +3,7 @@
 use super::faults::Faults;
 use super::history::{History, Record};
 use super::run::{
-    Clients, Kept, ONE_AT_A_TIME, SETTINGS, conclude, create_buckets, number_from, run,
+    Clients, Kept, ONE_AT_A_TIME, conclude, create_buckets, drawn_settings, number_from, run,
 };
 use super::schedule::{Fault, Kind, Window};
 use crate::harness::Harness;
@@ -50,7 +50,7 @@ async fn strike_zones(write_zones: u32, kinds: &[Kind]) {
     history.write(Record::Replicas {
         copies: ZONES * REPLICAS_PER_ZONE,
     });
-    let harness = Harness::in_zones(ZONES as usize, NODES, 1, &SETTINGS).await;
+    let harness = Harness::in_zones(ZONES as usize, NODES, 1, &drawn_settings(seed)).await;
     let mut faults = Faults::new(harness, history).await;
     create_buckets(&mut faults, &zoned(write_zones)).await;
     faults.harness.all_agree().await;

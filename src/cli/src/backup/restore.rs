@@ -45,6 +45,11 @@ pub async fn run(arguments: RestoreArgs, server: &Server) -> anyhow::Result<()> 
     let verified = verify(tip.open()?, None, format).await?;
     let contents = ContentsView::new(&verified.catalog, verified.totals);
     format.note(format_args!("whole: {contents}"));
+    if verified.totals.merges > 0 {
+        format.note(format_args!(
+            "merges older than their bucket's --retain cannot be undone after the restore"
+        ));
+    }
     let records_left_out = verified.generations.records_left_out();
     if records_left_out > 0 {
         errln!("{records_left_out} records belong to removed buckets, and are left out");

@@ -50,11 +50,7 @@ pub async fn settle(
             .iter()
             .map(|node| node.partitions_refilling)
             .sum();
-        let is_catching_up = !reply.nodes_catching_up.is_empty()
-            && reply
-                .nodes
-                .iter()
-                .all(|node| supplies_refills(node) || node.role() != proto::Role::Member);
+        let is_catching_up = can_catch_up(&reply);
         if is_settled(&reply) && (plan.is_some() || (refilling == 0 && !is_catching_up)) {
             return check_last(plan, &reply);
         }
@@ -194,10 +190,67 @@ pub fn awaited(reply: &proto::MembersResponse) -> Option<String> {
     (!awaited.is_empty()).then(|| format!("they wait for {}", awaited.join(", ")))
 }
 
+/// Whether refilled nodes are catching up, and can finish that now.
+fn can_catch_up(reply: &proto::MembersResponse) -> bool {
+    !reply.nodes_catching_up.is_empty()
+        && reply
+            .nodes
+            .iter()
+            .all(|node| supplies_refills(node) || node.role() != proto::Role::Member)
+}
+
 /// A refill goes on without a member that is away or slow, and catches up with it later.
 fn supplies_refills(node: &proto::NodeInfo) -> bool {
     let is_left_out = |ailment: &String| {
         ["failing_reads", "slow_syncs", "no_progress"].contains(&ailment.as_str())
     };
     node.is_connected && !node.ailments.iter().any(is_left_out)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wait_does_not_include_catching_up_with_a_member_that_is_slow_or_away() {
+        for (is_connected, ailment, waits) in [
+            (true, None, true),
+            (true, Some("crowded"), true),
+            (true, Some("failing_reads"), false),
+            (true, Some("slow_syncs"), false),
+            (true, Some("no_progress"), false),
+            (false, None, false),
+        ] {
+            let owner = proto::NodeInfo {
+                role: proto::Role::Member.into(),
+                is_connected,
+                ailments: ailment.into_iter().map(str::to_owned).collect(),
+                ..Default::default()
+            };
+            let reply = proto::MembersResponse {
+                nodes: vec![owner],
+                nodes_catching_up: vec!["n2".to_owned()],
+                ..Default::default()
+            };
+            assert_eq!(can_catch_up(&reply), waits, "{ailment:?}");
+        }
+    }
+
+    #[test]
+    fn wait_names_the_obstacle_that_delays_the_move() {
+        let obstacle = |node: &str, work: &str| proto::Obstacle {
+            delays: vec![work.to_owned()],
+            reason: format!("{node} is slow."),
+            remedy: "Check its disk.".to_owned(),
+            ..Default::default()
+        };
+        let reply = proto::MembersResponse {
+            obstacles: vec![obstacle("n1", "key_removal"), obstacle("n2", "move")],
+            ..Default::default()
+        };
+        assert_eq!(
+            awaited(&reply).as_deref(),
+            Some("n2 is slow. Check its disk.")
+        );
+    }
 }

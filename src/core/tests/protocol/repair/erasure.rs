@@ -3,9 +3,12 @@
 //! Invariant: the bytes are searched for in every stored item, of whatever kind.
 
 use super::cluster::{Cluster, key, node};
+use crate::consumer::Consumer;
 use bytes::Bytes;
 use rejoin_core::bucket::Policy;
-use rejoin_core::coordinator::request::GetRequest;
+use rejoin_core::bucket::feed::FeedLimits;
+use rejoin_core::causality::trail::{Receipt, RequestTag, Trail};
+use rejoin_core::coordinator::request::{GetRequest, Ttl};
 use rejoin_core::limits::REAP_INTERVAL_MS_MAX;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
@@ -76,6 +79,24 @@ fn exchange(cluster: &mut Cluster) {
         cluster.step(&id, Event::ExchangeNow);
     }
     cluster.run(5_000);
+}
+
+fn reap(cluster: &mut Cluster) {
+    for id in cluster.ids() {
+        cluster.step(&id, Event::ReapNow);
+    }
+    cluster.run(40_000);
+}
+
+fn add_feed(cluster: &mut Cluster) {
+    let limits = FeedLimits {
+        age_ms: AGE_MS,
+        bytes: 1 << 20,
+    };
+    cluster.edit("notes", |bucket| bucket.feed = Some(limits));
+    // The first consumer opens the journals.
+    let mut consumer = Consumer::new(cluster.placement.partitions().count());
+    cluster.follow("a", &mut consumer);
 }
 
 fn assert_equal_trees(cluster: &mut Cluster) {
@@ -299,9 +320,121 @@ fn name_of_a_deleted_key_leaves_with_its_tombstone() {
     cluster.delete("a", &named);
     cluster.run(AGE_MS + LATE_MS);
     assert_eq!(holders(&cluster), ALL);
-    for id in cluster.ids() {
-        cluster.step(&id, Event::ReapNow);
+    reap(&mut cluster);
+    assert_eq!(holders(&cluster), NONE);
+}
+
+#[test]
+fn expired_value_leaves_by_itself_unless_it_has_a_live_sibling() {
+    for has_sibling in [false, true] {
+        let mut cluster = reaping_rarely();
+        cluster.begin_lasting_put("a", &cart(), SECRET, Ttl::Of(1_000));
+        cluster.deliver();
+        if has_sibling {
+            assert!(cluster.put("a", &cart(), "public"));
+        }
+        assert_eq!(holders(&cluster), ALL);
+        cluster.run(600_000); // Beyond the allowance for clocks that differ.
+        reap(&mut cluster);
+        if has_sibling {
+            assert_eq!(holders(&cluster), ALL);
+            cluster.put_over("a", &cart(), "resolved");
+        }
+        assert_eq!(holders(&cluster), NONE);
     }
-    cluster.run(40_000);
+}
+
+#[test]
+fn receipt_leaves_with_the_first_write_after_a_day_or_after_32_later_ones() {
+    let mut cluster = reaping_rarely();
+    assert!(cluster.put("a", &cart(), "public"));
+    let object = cluster.object(&node("a"), &cart());
+    let (dot, _) = object.versions().next().expect("a version");
+    let tag = |id: u64| RequestTag { id, content: 0 };
+    let first = Receipt {
+        tag: tag(0),
+        dot,
+        at_ms: 0,
+    };
+    for (later, wall_ms, stays) in [
+        (0, DAY_MS, true),
+        (0, DAY_MS + 1, false),
+        (31, 1, true),
+        (32, 1, false),
+    ] {
+        let requests: Vec<RequestTag> = (1..=later).map(tag).collect();
+        let mut trail = Trail::default();
+        trail.set_receipts(dot, &requests, vec![first], wall_ms);
+        assert_eq!(
+            trail.receipts.contains(&first),
+            stays,
+            "{later} at {wall_ms}"
+        );
+    }
+}
+
+#[test]
+fn hint_leaves_when_its_member_returns_or_is_removed() {
+    for returns in [true, false] {
+        let mut cluster = Cluster::with(&["a", "b", "c", "d"], 8, RepairSettings::default());
+        let missed = (0..100)
+            .map(|number| key("notes", &format!("key-{number}")))
+            .find(|key| !cluster.primaries(key).contains(&node("c")))
+            .expect("a key whose fallback is c");
+        cluster.machines.remove(&node("d"));
+        cluster.w = Some(3);
+        cluster.begin_put("a", &missed, SECRET);
+        cluster.run(10_000);
+        assert_eq!(holders(&cluster), ALL);
+        // The hint misses the next write.
+        cluster.machines.remove(&node("c"));
+        cluster.put_over("a", &missed, "public");
+        cluster.run(10_000);
+        cluster.start("c");
+        cluster.run(AGE_MS);
+        assert_eq!(holders(&cluster), ["c"]);
+        if returns {
+            cluster.start("d");
+        } else {
+            cluster.change(&ALL, &["d"]);
+        }
+        cluster.run_until(|cluster| holders(cluster).is_empty());
+    }
+}
+
+#[test]
+fn last_key_of_a_journal_leaves_with_the_next_change_of_its_partition() {
+    let mut cluster = reaping_rarely();
+    add_feed(&mut cluster);
+    let named = key("notes", SECRET);
+    assert!(cluster.put("a", &named, "public"));
+    cluster.delete("a", &named);
+    cluster.run(AGE_MS);
+    reap(&mut cluster);
+    cluster.run(2 * AGE_MS);
+    assert!(ALL.iter().all(|name| !cluster.has(&node(name), &named)));
+    assert_eq!(holders(&cluster), ALL);
+    let partition = cluster.placement.partition_of(&named);
+    let neighbour = (0..100)
+        .map(|number| key("notes", &format!("key-{number}")))
+        .find(|key| cluster.placement.partition_of(key) == partition)
+        .expect("another key of the partition");
+    assert!(cluster.put("a", &neighbour, "public"));
+    cluster.run(10_000);
+    assert_eq!(holders(&cluster), NONE);
+}
+
+#[test]
+fn removing_a_bucket_clears_its_tombstones_merge_logs_and_journals() {
+    let mut cluster = with_logged_secret();
+    add_feed(&mut cluster);
+    let named = key("notes", SECRET);
+    assert!(cluster.put("a", &named, "public"));
+    cluster.delete("a", &named);
+    cluster.remove_notes(false);
+    for name in ALL {
+        cluster.tell_buckets(name);
+    }
+    cluster.run(20_000);
     assert_eq!(holders(&cluster), NONE);
 }

@@ -66,7 +66,7 @@ impl Cluster {
     }
 
     /// Returns the number of pages.
-    fn follow(&mut self, via: &str, consumer: &mut Consumer) -> usize {
+    pub(super) fn follow(&mut self, via: &str, consumer: &mut Consumer) -> usize {
         (1..100)
             .find(|_| self.follow_once(via, consumer, 1_000))
             .expect("the consumer catches up")
