@@ -14,6 +14,7 @@ use prost::Message as _;
 use rejoin_core::limits::PEER_MESSAGE_SMALL_BYTES;
 use rejoin_core::limits::links::{LANE_LATE_MS, LANE_PARCELS_MAX};
 use rejoin_core::machine::message::Message;
+use rejoin_core::membership::gossip::Gossip;
 use rejoin_core::names::{Digest, Millis, RequestId};
 use rejoin_core::repair::link_lane::{LinkLane, Parcel, Shipment};
 use rejoin_core::repair::link_pieces::{PieceError, ReceivedPieces};
@@ -227,7 +228,15 @@ impl FrameWriter {
                 break;
             };
             if is_large(&queued.outgoing) {
-                self.lane.push(LargeMessage::new(queued), now);
+                // A peer asks for the catalog again and again until it has one. More copies would only hold up the first.
+                if !(is_catalog(&queued.outgoing)
+                    && self
+                        .lane
+                        .late(now)
+                        .any(|late| is_catalog(&late.queued.outgoing)))
+                {
+                    self.lane.push(LargeMessage::new(queued), now);
+                }
                 continue;
             }
             if bytes == 0 {
@@ -315,6 +324,16 @@ fn is_large(outgoing: &OutgoingMessage) -> bool {
         OutgoingMessage::Gossip { gossip, .. } => gossip.size_bytes(),
     };
     bytes > PEER_MESSAGE_SMALL_BYTES
+}
+
+fn is_catalog(outgoing: &OutgoingMessage) -> bool {
+    matches!(
+        outgoing,
+        OutgoingMessage::Gossip {
+            gossip: Gossip::Rows { .. } | Gossip::Pulled { .. },
+            ..
+        }
+    )
 }
 
 fn move_messages(from: Frame, to: &mut Frame) {
