@@ -1,4 +1,4 @@
-//! The storage engines side by side, and beside a raw append log. With the feature `compare-fjall`, fjall is among them.
+//! The storage engines side by side, and beside a raw append log. The features `rocksdb` and `compare-fjall` add those engines.
 //!
 //! *Durable puts*: one writer, then 64, put 1 KiB each and wait; one committer syncs for all who wait, as a node does. Compare the
 //! CPU per put and the ratios: the rates are the disk's. *Churn*: the same keys are overwritten. *Growth*: a process of its own
@@ -16,6 +16,8 @@ use rejoin_core::replica::storage::{Batch, Storage};
 use rejoin_storage::durability;
 use rejoin_storage::open::EngineOptions;
 use rejoin_storage::redb_engine::RedbStorage;
+#[cfg(feature = "rocksdb")]
+use rejoin_storage::rocksdb_engine::RocksdbStorage;
 use rejoin_storage::sled_engine::SledStorage;
 use std::path::Path;
 use std::process::Command;
@@ -29,6 +31,8 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 const ENGINES: &[&str] = &[
     "sled",
     "redb",
+    #[cfg(feature = "rocksdb")]
+    "rocksdb",
     #[cfg(feature = "compare-fjall")]
     "fjall",
 ];
@@ -55,6 +59,8 @@ fn open(name: &str, folder: &Path) -> Result<Engine> {
     Ok(match name {
         "sled" => handles(SledStorage::open(folder, options)?.storage),
         "redb" => handles(RedbStorage::open(folder, options)?.storage),
+        #[cfg(feature = "rocksdb")]
+        "rocksdb" => handles(RocksdbStorage::open(folder, options)?.storage),
         #[cfg(feature = "compare-fjall")]
         "fjall" => handles(fjall_engine::Fjall::open(folder, CACHE_BYTES)?),
         _ => bail!("{name} is no engine"),

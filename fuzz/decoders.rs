@@ -11,6 +11,7 @@ extern crate self as wasmtime;
 pub mod backup {
     pub mod block;
     pub mod file;
+    pub mod key_index;
 }
 
 #[path = "../src/cli/src/lines"]

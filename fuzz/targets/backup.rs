@@ -4,11 +4,13 @@ use super::bytes_of;
 use bytes::Bytes;
 use rejoin_cli::backup::block::{Block, Census, Header};
 use rejoin_cli::backup::file::{FileReader, FileWriter, census_in_tail};
+use rejoin_cli::backup::key_index::{BucketCursor, IndexedKey};
 use rejoin_core::names::Digest;
 use rejoin_core::replica::backup_record::BackupRecord;
+use rejoin_core::replica::change_journal::entry::{JournalMark, JournalPosition};
 use xxhash_rust::xxh3::xxh3_64;
 
-const MAGIC: &[u8] = b"REJOINBK\x02";
+const MAGIC: &[u8] = b"REJOINBK\x03";
 
 pub fn run(bytes: &[u8]) {
     check(bytes);
@@ -83,17 +85,34 @@ pub fn seeds() -> Vec<Vec<u8>> {
         Block::Plugin(Digest([5; 32]), Bytes::from("\0asm")),
         Block::Hints(vec![saved.clone()]),
         Block::Removed(vec![bytes_of::key("gone")]),
-        Block::Records(vec![saved.clone(), saved]),
+        Block::Records(vec![saved.clone(), saved.clone()]),
         Block::Mark(3),
-        Block::Census(Census {
-            values: 4,
-            disks: vec![7, 8],
-        }),
     ];
-    let mut writer = FileWriter::begin(Vec::new(), header).expect("memory takes it");
+    let mut writer = FileWriter::begin_with_index(Vec::new(), header).expect("memory takes it");
     for block in &blocks {
         writer.block(block).expect("memory takes it");
     }
+    let cursor = BucketCursor {
+        bucket: saved.key.bucket().clone(),
+        row_hash: 6,
+        partitions: vec![(
+            2,
+            vec![JournalPosition::at(JournalMark { end: 3, life: 4 })],
+        )],
+    };
+    writer
+        .index(IndexedKey::new(2, &saved))
+        .expect("memory takes it");
+    writer
+        .end_index(vec![cursor], true)
+        .expect("memory takes it");
+    let census = Census {
+        values: 4,
+        disks: vec![7, 8],
+    };
+    writer
+        .block(&Block::Census(census))
+        .expect("memory takes it");
     let (file, _) = writer.end().expect("memory takes it");
     vec![unframed(&file[MAGIC.len()..]), file]
 }

@@ -44,6 +44,8 @@ const READERS: &[fn(&[u8])] = &[
     read::<proto::ScrubRequest>,
     read::<proto::ReadRequest>,
     read::<proto::ReadPluginRequest>,
+    read::<proto::OpenJournalsRequest>,
+    read::<proto::ReadJournalRequest>,
     read::<proto::RecordPiece>,
     read::<proto::RemovePluginRequest>,
 ];

@@ -1,6 +1,6 @@
 //! A node that does not know never says "absent" (invariant 17).
 
-use super::harness::{Harness, Node, error_info, getting, putting, texts, until};
+use super::harness::{ENGINES, Harness, Node, error_info, getting, putting, texts, until};
 use super::http_client::Http;
 use rejoin_client::{Client, Found};
 use rejoin_server::config::StorageEngine;
@@ -202,7 +202,7 @@ async fn wiped_zone_denies_no_key_and_is_refilled_without_anti_entropy() {
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn lost_partitions_stay_unknown_over_a_restart_until_the_loss_is_accepted() {
-    for storage in [StorageEngine::Sled, StorageEngine::Redb] {
+    for &storage in ENGINES {
         let mut harness = Harness::stored_in(storage, 3).await;
         fill(&harness, "--n 1 --r 1 --w 1").await;
         let owner = owners(&harness).await[0];

@@ -102,6 +102,8 @@ const WRITTEN: &[(&str, &[Kind])] = &[
     ("/rejoin.v1.Cluster/SetPolicy", &[Kind::Admin]),
     ("/rejoin.v1.Cluster/Scrub", &[Kind::Admin]),
     ("/rejoin.v1.Backups/Read", &[Kind::Admin]),
+    ("/rejoin.v1.Backups/OpenJournals", &[Kind::Admin]),
+    ("/rejoin.v1.Backups/ReadJournal", &[Kind::Admin]),
     ("/rejoin.v1.Backups/Restore", &[Kind::Admin]),
     (
         "/rejoin.v1.Cluster/Ring",

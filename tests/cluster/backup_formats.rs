@@ -5,7 +5,7 @@
 use super::harness::{Harness, Node, getting, plugin_bytes, texts};
 use bytes::Bytes;
 use rejoin_cli::backup::block::{Block, Header};
-use rejoin_cli::backup::file::{FORMAT, FileReader, FileWriter};
+use rejoin_cli::backup::file::{FORMAT, FORMAT_WITHOUT_INDEX, FileReader, FileWriter};
 use rejoin_core::bucket::{Binding, Policy, Properties};
 use rejoin_core::causality::dot::{ActorSource, Incarnation};
 use rejoin_core::causality::object::Object;
@@ -78,6 +78,12 @@ async fn a_chain_of_format_2_is_restored() {
     check_golden("format-2", &["value"]).await;
 }
 
+#[tokio::test]
+#[ignore = "long"]
+async fn a_chain_of_format_3_is_restored() {
+    check_golden("format-3", &["value"]).await;
+}
+
 #[test]
 fn every_golden_file_is_read_to_its_end() {
     let first_form = golden("format-1-first-form.backup");
@@ -100,22 +106,26 @@ fn kinds_and_format(file: &Path) -> (Vec<std::mem::Discriminant<Block>>, u8) {
 #[tokio::test]
 async fn a_new_backup_has_the_latest_golden_format_and_a_later_one_is_not_called_damaged() {
     let harness = Harness::of(1).await;
-    harness.edit("bucket create notes --n 1").await;
+    harness.edit("bucket create notes --n 1 --changes 1h").await;
     harness.run(0, "put notes k v").await.expect("the put");
     let folder = tempfile::tempdir().expect("a temporary folder");
     let file = folder.path().join("new.backup");
     let made = run(&harness, "create --out", &file).await;
     made.expect("a backup");
-    let (kinds, format) = kinds_and_format(&file);
-    assert_eq!(format, FORMAT);
-    let files = std::fs::read_dir(golden(&format!("format-{FORMAT}"))).expect("golden files");
-    let known: Vec<_> = files
-        .flat_map(|file| kinds_and_format(&file.expect("a file").path()).0)
-        .collect();
-    assert!(
-        kinds.iter().all(|kind| known.contains(kind)),
-        "a new kind of block needs a new format number"
-    );
+    let dated = run(&harness, "create --out", folder.path()).await;
+    let dated = PathBuf::from(dated.expect("a backup")["file"].as_str().expect("a path"));
+    for (file, wanted) in [(&file, FORMAT_WITHOUT_INDEX), (&dated, FORMAT)] {
+        let (kinds, format) = kinds_and_format(file);
+        assert_eq!(format, wanted);
+        let files = std::fs::read_dir(golden(&format!("format-{format}"))).expect("golden files");
+        let known: Vec<_> = files
+            .flat_map(|file| kinds_and_format(&file.expect("a file").path()).0)
+            .collect();
+        assert!(
+            kinds.iter().all(|kind| known.contains(kind)),
+            "a new kind of block needs a new format number"
+        );
+    }
 
     let mut bytes = std::fs::read(&file).expect("the backup");
     bytes[b"REJOINBK".len()] = FORMAT + 1;

@@ -437,6 +437,7 @@ async fn bad_requests_of_a_restore_are_refused() {
     let harness = Harness::stored_in(StorageEngine::Memory, 1).await;
     let node = harness.node(0).await;
     let piece = proto::RecordPiece {
+        gap: false,
         bytes: Bytes::from_static(b"\x07nonsense"),
         ..proto::RecordPiece::default()
     };

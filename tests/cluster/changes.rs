@@ -1,10 +1,9 @@
 //! Change feeds over HTTP, the Rust client and `rejoin export --follow`; and what a get shows after a watch's event.
 
-use super::harness::{Harness, WAIT_MAX, getting, putting, rejoin_binary};
+use super::harness::{ENGINES, Harness, WAIT_MAX, getting, putting, rejoin_binary};
 use super::http_client::Http;
 use crate::shared;
 use rejoin_client::{Client, Found, WatchEvent};
-use rejoin_server::config::StorageEngine;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::process::Stdio;
@@ -177,7 +176,7 @@ async fn slices_share_the_views_of_a_bucket_and_foreign_cursors_are_refused() {
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn export_resumes_from_its_file_and_restarts_repeat_no_partition() {
-    for storage in [StorageEngine::Sled, StorageEngine::Redb] {
+    for &storage in ENGINES {
         let mut harness = Harness::with_settings(storage, 3, 0, &[("REJOIN_SHARDS", "2")]).await;
         harness.edit("bucket create posts --changes 1h").await;
         let line = format!(

@@ -14,6 +14,17 @@ async fn convert(harness: &Harness, engine: &str) -> Output {
 
 #[tokio::test]
 async fn a_node_serves_the_same_siblings_and_contexts_after_each_conversion() {
+    conversions_keep_everything(&["sled", "redb", "sled"]).await;
+}
+
+#[cfg(feature = "rocksdb")]
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn a_node_is_converted_between_rocksdb_and_each_other_engine() {
+    conversions_keep_everything(&["sled", "rocksdb", "redb", "rocksdb", "sled"]).await;
+}
+
+async fn conversions_keep_everything(engines: &[&str]) {
     let mut harness = Harness::of(1).await;
     let node = harness.node(0).await;
     let alone = proto::Properties {
@@ -30,7 +41,7 @@ async fn a_node_serves_the_same_siblings_and_contexts_after_each_conversion() {
     let refused = convert(&harness, "redb").await;
     assert!(String::from_utf8_lossy(&refused.stderr).contains("in use by another rejoin process"));
 
-    for (from, to) in [("sled", "redb"), ("redb", "sled")] {
+    for (&from, &to) in engines.iter().zip(&engines[1..]) {
         assert!(harness.cluster.stop_node(0).await.expect("it stops"));
         let converted = convert(&harness, to).await;
         assert!(converted.status.success(), "{converted:?}");

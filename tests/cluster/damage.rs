@@ -1,6 +1,7 @@
 //! A bit flips in the database of a running node. No read or backup takes the record for a missing one.
 
-use super::harness::{Harness, converged};
+use super::harness::{Harness, converged, rejoin_binary, until};
+use rejoin_core::metadata::journal::WHOLE_KEY;
 use rejoin_server::config::StorageEngine;
 use std::os::unix::fs::FileExt as _;
 
@@ -105,4 +106,47 @@ async fn good_copies_keep_exports_and_backups_whole_and_replace_a_damaged_one() 
     converged(&nodes, "notes", "bad").await;
     assert!(nodes[0].counter("checksum_errors").await >= 2);
     harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn lone_node_with_a_damaged_catalog_starts_only_once_that_is_accepted() -> anyhow::Result<()>
+{
+    let mut harness = Harness::stored_in(StorageEngine::Redb, 1).await;
+    harness.edit("bucket create notes --n 1").await;
+    harness
+        .run(0, "put notes key value")
+        .await
+        .expect("the put");
+    assert!(harness.cluster.stop_node(0).await?);
+    let folder = harness.cluster.folder(0);
+    let database = redb::Database::open(folder.join("redb/db"))?;
+    let transaction = database.begin_write()?;
+    let items = redb::TableDefinition::<&[u8], &[u8]>::new("items");
+    transaction
+        .open_table(items)?
+        .insert(WHOLE_KEY, &b"no envelope"[..])?;
+    transaction.commit()?;
+    drop(database);
+
+    assert!(harness.cluster.start_node(0).await.is_err());
+    harness
+        .logs(0, "definitions of the buckets are damaged")
+        .await;
+    let accepted = std::process::Command::new(rejoin_binary())
+        .args(["storage", "accept-rollback", "--data"])
+        .arg(folder)
+        .output()?;
+    assert!(accepted.status.success(), "{accepted:?}");
+    harness.restart(0).await;
+    harness.edit("bucket create notes --n 1").await;
+    until("the key is back", async || {
+        harness
+            .run(0, "export notes")
+            .await
+            .is_ok_and(|keys| keys.len() == 1)
+    })
+    .await;
+    harness.end().await;
+    Ok(())
 }

@@ -8,7 +8,10 @@
 
 mod moves;
 
-use crate::harness::{Node, converged, error_info, getting, putting, rejoin_binary, texts, until};
+use crate::harness::{
+    ENGINES, Node, converged, engine_name, error_info, getting, putting, rejoin_binary, texts,
+    until,
+};
 use crate::metrics::ask;
 use rand::distr::{Alphanumeric, SampleString as _};
 use rejoin_server::config::StorageEngine;
@@ -34,7 +37,6 @@ pub const SCARCE_BYTES: u64 = (FULL_BYTES + CRITICAL_BYTES) / 2;
 pub const SPENT_BYTES: u64 = CRITICAL_BYTES / 2;
 const WAITS: &str = "this node will restart automatically";
 const STARTS_OVER: &str = ": restarting";
-const ENGINES: [StorageEngine; 2] = [StorageEngine::Sled, StorageEngine::Redb];
 
 /// A file system in memory.
 pub struct Disk(PathBuf);
@@ -247,7 +249,7 @@ async fn put_some(node: &Node, name: &str, full: &str) -> Vec<String> {
 #[ignore = "long, and needs root"]
 async fn clients_that_ask_only_a_full_node_keep_getting_their_puts_stored_and_all_of_it_comes_home()
 {
-    for storage in ENGINES {
+    for &storage in ENGINES {
         let scene = Scene::of(storage, 1).await;
         let node = &scene.nodes[0];
         let before = node.put("notes", "before", "value").await;
@@ -292,7 +294,7 @@ async fn clients_that_ask_only_a_full_node_keep_getting_their_puts_stored_and_al
 #[tokio::test]
 #[ignore = "long, and needs root"]
 async fn where_all_three_disks_are_full_values_are_refused_with_the_reason_and_taken_again_later() {
-    for storage in ENGINES {
+    for &storage in ENGINES {
         let scene = Scene::of(storage, 3).await;
         for node in &scene.nodes {
             node.put("notes", "before", "value").await;
@@ -342,7 +344,7 @@ async fn where_all_three_disks_are_full_values_are_refused_with_the_reason_and_t
 #[tokio::test]
 #[ignore = "long, and needs root"]
 async fn below_the_critical_mark_a_node_writes_nothing_whatever_the_others_repair() {
-    for storage in ENGINES {
+    for &storage in ENGINES {
         let scene = Scene::of(storage, 1).await;
         let keys: Vec<String> = (0..40).map(|turn| format!("key-{turn}")).collect();
         for key in &keys {
@@ -424,7 +426,7 @@ async fn fill(node: &Node, bucket: &str) -> Vec<String> {
 #[tokio::test]
 #[ignore = "long, and needs root"]
 async fn deleting_data_makes_a_full_node_writable_without_a_restart() {
-    for storage in ENGINES {
+    for &storage in ENGINES {
         let scene = Scene::of(storage, 1).await;
         // The reserve is 5 % of the disk: 128 MiB.
         scene.disks[0].resize(2_560 << 20);
@@ -511,7 +513,7 @@ async fn begin_writing(nodes: &[Node]) -> (Arc<AtomicBool>, Vec<JoinHandle<Vec<S
 #[ignore = "long, and needs root"]
 async fn a_node_whose_disk_has_no_byte_left_is_back_by_itself_in_the_same_process_and_nothing_acknowledged_is_lost()
  {
-    for storage in ENGINES {
+    for &storage in ENGINES {
         let mut scene = Scene::of(storage, 1).await;
         let (stop, writers) = begin_writing(&scene.nodes).await;
         scene.use_up().await;
@@ -582,7 +584,7 @@ async fn a_node_whose_disk_has_no_byte_left_is_back_by_itself_in_the_same_proces
 #[ignore = "long, and needs root"]
 async fn a_node_that_reads_on_without_a_byte_ends_cleanly_when_it_is_told_to_and_has_what_it_acknowledged()
  {
-    for storage in ENGINES {
+    for &storage in ENGINES {
         let mut scene = Scene::of(storage, 1).await;
         let (stop, writers) = begin_writing(&scene.nodes).await;
         scene.use_up().await;
@@ -619,14 +621,11 @@ fn serve(config: &Path, folder: &Path) -> std::process::Child {
 #[tokio::test]
 #[ignore = "long, and needs root"]
 async fn a_node_that_is_started_on_a_full_disk_waits_for_room_and_ends_cleanly_if_it_is_told_to() {
-    for storage in ENGINES {
+    for &storage in ENGINES {
         let folder = tempfile::Builder::new().prefix("rejoin-full-").tempdir();
         let folder = folder.expect("a temporary folder");
         let disk = Disk::mount(&folder.path().join("n1"));
-        let engine = match storage {
-            StorageEngine::Redb => "redb",
-            _ => "sled",
-        };
+        let engine = engine_name(storage);
         let config = folder.path().join("n1.toml");
         let text = format!(
             "node = \"n1\"\ndata = \"{}\"\nstorage = \"{engine}\"\nclient = \"127.0.0.1:0\"\n\

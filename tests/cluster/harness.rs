@@ -23,6 +23,14 @@ pub const WAIT_MAX: Duration = Duration::from_secs(120);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 const POLL_INTERVAL: Duration = Duration::from_millis(15);
 
+/// The engines of this build that keep files.
+pub const ENGINES: &[StorageEngine] = &[
+    StorageEngine::Sled,
+    StorageEngine::Redb,
+    #[cfg(feature = "rocksdb")]
+    StorageEngine::Rocksdb,
+];
+
 /// A cluster that goes with its test.
 pub struct Harness {
     pub cluster: LocalCluster,
@@ -123,6 +131,20 @@ impl Harness {
         settings: &[(&'static str, &str)],
         zones: &[String],
     ) -> Self {
+        let harness = Self::launch(binary, storage, nodes, spares, settings, zones).await;
+        harness.all_connected().await;
+        harness
+    }
+
+    /// Does not wait for the nodes to find each other.
+    pub async fn launch(
+        binary: PathBuf,
+        storage: StorageEngine,
+        nodes: usize,
+        spares: usize,
+        settings: &[(&'static str, &str)],
+        zones: &[String],
+    ) -> Self {
         let folder = tempfile::Builder::new().prefix("rejoin-test-").tempdir();
         let folder = folder.expect("a temporary folder");
         let plan = ClusterPlan {
@@ -152,13 +174,11 @@ impl Harness {
         let cluster = LocalCluster::start_in_zones(plan, zones)
             .await
             .expect("the cluster starts");
-        let harness = Self {
+        Self {
             cluster,
             nodes,
             folder,
-        };
-        harness.all_connected().await;
-        harness
+        }
     }
 
     /// The folder of all nodes.
@@ -313,6 +333,11 @@ pub fn rejoin_binary() -> PathBuf {
         Some(given) => given.into(),
         None => env!("CARGO_BIN_EXE_rejoin").into(),
     }
+}
+
+/// What the configuration calls an engine, and the name of its folder.
+pub fn engine_name(storage: StorageEngine) -> String {
+    format!("{storage:?}").to_lowercase()
 }
 
 /// A plugin of this repository.

@@ -307,10 +307,8 @@ impl Game {
     }
 }
 
-#[tokio::test]
-async fn no_durable_write_of_a_single_node_is_lost_to_kill_9() {
-    let mut game = Game::start(StorageEngine::Sled, 1, proto::Ack::Durable).await;
-    let cycles = cycles(25);
+async fn single_node_survives_kills(storage: StorageEngine, cycles: u64) {
+    let mut game = Game::start(storage, 1, proto::Ack::Durable).await;
     for cycle in 1..=cycles {
         game.kill_and_restart(&[0]).await;
         game.check(&format!("after kill {cycle}")).await;
@@ -320,16 +318,21 @@ async fn no_durable_write_of_a_single_node_is_lost_to_kill_9() {
 }
 
 #[tokio::test]
+async fn no_durable_write_of_a_single_node_is_lost_to_kill_9() {
+    single_node_survives_kills(StorageEngine::Sled, cycles(25)).await;
+}
+
+#[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn no_durable_write_of_a_single_node_on_redb_is_lost_to_kill_9() {
-    let mut game = Game::start(StorageEngine::Redb, 1, proto::Ack::Durable).await;
-    let cycles = cycles(10);
-    for cycle in 1..=cycles {
-        game.kill_and_restart(&[0]).await;
-        game.check(&format!("after kill {cycle}")).await;
-    }
-    game.report(cycles);
-    game.harness.end().await;
+    single_node_survives_kills(StorageEngine::Redb, cycles(10)).await;
+}
+
+#[cfg(feature = "rocksdb")]
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn no_durable_write_of_a_single_node_on_rocksdb_is_lost_to_kill_9() {
+    single_node_survives_kills(StorageEngine::Rocksdb, cycles(25)).await;
 }
 
 #[tokio::test]

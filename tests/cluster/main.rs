@@ -11,6 +11,7 @@ mod as_root;
 mod authors;
 mod backup_formats;
 mod backup_jobs;
+mod backup_journals;
 mod backup_losses;
 mod backup_stores;
 mod backups;
@@ -20,6 +21,8 @@ mod benchmarks;
 mod changes;
 #[path = "../checker/mod.rs"]
 mod checker;
+#[cfg(feature = "rocksdb")]
+mod checkpoints;
 mod client;
 mod client_calls;
 mod client_zones;
@@ -105,7 +108,10 @@ mod replaced_binary;
 mod replacing;
 mod resolving;
 mod resting_links;
+mod restore_batches;
 mod returning;
+#[cfg(feature = "rocksdb")]
+mod rocksdb;
 mod rollback;
 mod scans;
 mod script_loop;
@@ -119,6 +125,7 @@ mod siblings;
 mod sick_nodes;
 mod slips;
 mod slow_disk;
+mod slow_starts;
 mod spoiled_keys;
 mod stored_plugins;
 mod supervising;

@@ -155,6 +155,13 @@ async fn many_small_values_cost_a_node_little_beside_its_cache_on_redb() {
     small_values_cost_little(StorageEngine::Redb).await;
 }
 
+#[cfg(feature = "rocksdb")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
+async fn many_small_values_cost_a_node_little_beside_its_cache_on_rocksdb() {
+    small_values_cost_little(StorageEngine::Rocksdb).await;
+}
+
 /// Stores one small value under each of these keys, in batches. Puts that a busy node refuses are sent again.
 async fn load(node: &Node, mut numbers: Vec<usize>) {
     let value = "v".repeat(100);
@@ -210,6 +217,13 @@ async fn a_key_costs_at_most_200_bytes_of_memory_on_sled() {
 #[ignore = "long"]
 async fn a_key_costs_at_most_200_bytes_of_memory_on_redb() {
     keys_cost_little(StorageEngine::Redb).await;
+}
+
+#[cfg(feature = "rocksdb")]
+#[tokio::test]
+#[ignore = "long"]
+async fn a_key_costs_at_most_200_bytes_of_memory_on_rocksdb() {
+    keys_cost_little(StorageEngine::Rocksdb).await;
 }
 
 /// Looks at a process until it is told to stop; the highest that it saw.

@@ -2,7 +2,7 @@
 //!
 //! Looks at all that was made, whatever its name.
 
-use super::harness::{Harness, rejoin_binary};
+use super::harness::{ENGINES, Harness, engine_name, rejoin_binary};
 use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
 use std::os::unix::fs::PermissionsExt as _;
@@ -45,7 +45,7 @@ async fn rejoin(folder: &Path, arguments: &[&str]) {
 #[tokio::test]
 #[ignore = "long"]
 async fn only_its_owner_may_read_what_a_node_and_a_backup_store() {
-    for storage in [StorageEngine::Sled, StorageEngine::Redb] {
+    for &storage in ENGINES {
         let mut harness = Harness::stored_in(storage, 1).await;
         let node = harness.node(0).await;
         let alone = proto::Properties {
@@ -75,11 +75,12 @@ async fn only_its_owner_may_read_what_a_node_and_a_backup_store() {
             let mode = std::fs::Permissions::from_mode(0o755);
             std::fs::set_permissions(path, mode).expect("it is ours");
         };
-        let engine = folder.join(match storage {
-            StorageEngine::Redb => "redb",
-            _ => "sled",
+        let engine = folder.join(engine_name(storage));
+        let file = engine.join(match storage {
+            StorageEngine::Rocksdb => "IDENTITY",
+            _ => "db",
         });
-        for path in [&folder, &engine, &engine.join("db")] {
+        for path in [&folder, &engine, &file] {
             open(path);
         }
         harness.restart(0).await;

@@ -1,6 +1,6 @@
 //! A disk that went backwards is noticed, and brings no deleted key back (invariants 1 and 9).
 
-use super::harness::{Harness, Node, WAIT_MAX, putting, until};
+use super::harness::{ENGINES, Harness, Node, WAIT_MAX, engine_name, putting, until};
 use bytes::Bytes;
 use rejoin_core::metadata::departure::DiskId;
 use rejoin_core::metadata::ledger::{Ledger, Mark};
@@ -252,20 +252,32 @@ async fn a_single_node_with_a_damaged_log_refuses_to_start_until_the_loss_is_acc
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn a_single_node_refuses_an_older_or_missing_redb_file() {
-    let mut harness = with_bucket(StorageEngine::Redb, 1).await;
+    older_or_missing_database_is_refused(StorageEngine::Redb).await;
+}
+
+#[cfg(feature = "rocksdb")]
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn a_single_node_refuses_an_older_or_missing_rocksdb_folder() {
+    older_or_missing_database_is_refused(StorageEngine::Rocksdb).await;
+}
+
+async fn older_or_missing_database_is_refused(storage: StorageEngine) {
+    let mut harness = with_bucket(storage, 1).await;
     fill(&harness, 0..5).await;
     let older = snapshot(&harness, 0).await;
     fill(&harness, 5..10).await;
     harness.kill(0).await;
-    let folder = harness.cluster.folder(0);
-    fs::copy(older.path().join("redb/db"), folder.join("redb/db")).expect("copies");
+    let database = harness.cluster.folder(0).join(engine_name(storage));
+    fs::remove_dir_all(&database).expect("removes");
+    copy_tree(&older.path().join(engine_name(storage)), &database);
     is_refused(&mut harness).await;
     assert_eq!(accept(&harness, 0).await["kept"], true);
     harness.restart(0).await;
     assert_eq!(records(&harness.node(0).await, 0..10).await, 5);
 
     harness.kill(0).await;
-    fs::remove_dir_all(folder.join("redb")).expect("removes");
+    fs::remove_dir_all(&database).expect("removes");
     is_refused(&mut harness).await;
     assert_eq!(accept(&harness, 0).await["kept"], false);
     harness.restart(0).await;
@@ -275,7 +287,7 @@ async fn a_single_node_refuses_an_older_or_missing_redb_file() {
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn neither_lost_buffered_writes_nor_a_missing_witness_are_a_rollback() {
-    for storage in [StorageEngine::Sled, StorageEngine::Redb] {
+    for &storage in ENGINES {
         let mut harness = with_bucket(storage, 1).await;
         harness
             .edit("bucket create cache --n 1 --r 1 --w 1 --ack buffered")

@@ -1,6 +1,6 @@
 //! A scrub of a real node: what has rotted unread is found, told, and filled again by the others.
 
-use super::harness::{Harness, Node, WAIT_MAX, converged, rejoin_binary};
+use super::harness::{Harness, Node, WAIT_MAX, converged, rejoin_binary, until};
 use rejoin_wire::proto::v1 as proto;
 use std::path::Path;
 use std::process::Stdio;
@@ -80,5 +80,33 @@ async fn what_has_rotted_unread_is_found_by_a_scrub_and_filled_again() {
     }
     let found = scrub_now(&harness, 2).await;
     assert_eq!(found["corrupt"], 0, "{found}");
+    harness.end().await;
+}
+
+#[tokio::test]
+async fn daily_scrub_continues_where_a_killed_node_has_left_it() {
+    let mut harness = Harness::of(3).await;
+    let node = harness.node(0).await;
+    node.create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
+    for number in 0..KEYS {
+        node.put("notes", &format!("key-{number}"), "value").await;
+    }
+    scrub_now(&harness, 0).await;
+    let whole = node.counter("scrub_read_bytes").await;
+    harness.kill(0).await;
+    // At the records of partition 8.
+    let cursor = r#"{"next":[111,0,8],"began_at_ms":0,"finished_at_ms":0}"#;
+    std::fs::write(harness.cluster.folder(0).join("scrub"), cursor).expect("it is written");
+    harness.restart(0).await;
+    let node = harness.node(0).await;
+    until("the scrub has finished", async || {
+        node.counter("scrub_age_seconds").await < 3_600
+    })
+    .await;
+    let rest = node.counter("scrub_read_bytes").await;
+    assert!(0 < rest && rest < whole, "{rest} of {whole}");
+    assert_eq!(node.counter("scrub_partitions_left").await, 0);
+    assert_eq!(node.counter("trees_corrected").await, 0);
     harness.end().await;
 }

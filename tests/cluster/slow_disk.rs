@@ -102,3 +102,10 @@ async fn sled_serves_a_cached_key_beside_reads_that_hang() -> anyhow::Result<()>
 async fn redb_serves_a_cached_key_beside_reads_that_hang() -> anyhow::Result<()> {
     cached_key_is_served_beside_reads_that_hang(StorageEngine::Redb).await
 }
+
+#[cfg(feature = "rocksdb")]
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn rocksdb_serves_a_cached_key_beside_reads_that_hang() -> anyhow::Result<()> {
+    cached_key_is_served_beside_reads_that_hang(StorageEngine::Rocksdb).await
+}

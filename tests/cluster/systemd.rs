@@ -76,6 +76,8 @@ async fn systemd_hears_that_a_node_is_ready_is_alive_and_stops() {
     });
     tokio::join!(harness.end(), stops);
     let states = systemd.read().iter().filter(|said| *said != KEEP_ALIVE);
+    // On a busy machine, the start lasts long enough to report its progress.
+    let states = states.filter(|said| !said.starts_with("STATUS="));
     assert_eq!(states.collect::<Vec<_>>(), ["READY=1", "STOPPING=1"]);
 }
 

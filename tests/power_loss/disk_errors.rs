@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 
+const WRITE: u64 = 1;
 const PWRITE: u64 = 18;
 const PAUSE: u64 = 34;
 const FSYNC: u64 = 74;
@@ -42,12 +43,13 @@ struct Saboteur {
 
 impl Witness for Saboteur {
     fn enters(&mut self, call: &Call) -> Result<Order> {
-        let kinds = [PWRITE, FSYNC, FDATASYNC];
+        let kinds = [WRITE, PWRITE, FSYNC, FDATASYNC];
         if !kinds.contains(&call.number) {
             return Ok(Order::Proceed);
         }
         let file = call.file(call.arguments[0] as i32).unwrap_or_default();
-        if !file.starts_with(&self.files) {
+        // `LOG` holds RocksDB's messages, and no data.
+        if !file.starts_with(&self.files) || file.ends_with("LOG") {
             return Ok(Order::Proceed);
         }
         if self.fault.failed.load(Ordering::SeqCst) {
@@ -233,6 +235,18 @@ async fn a_sled_node_whose_write_fails_acknowledges_nothing_more_and_ends() -> R
 #[tokio::test]
 async fn a_redb_node_whose_write_fails_acknowledges_nothing_more_and_ends() -> Result<()> {
     ends_and_keeps_its_word("redb", &[PWRITE]).await
+}
+
+#[cfg(feature = "rocksdb")]
+#[tokio::test]
+async fn a_rocksdb_node_whose_sync_fails_acknowledges_nothing_more_and_ends() -> Result<()> {
+    ends_and_keeps_its_word("rocksdb", &[FSYNC, FDATASYNC]).await
+}
+
+#[cfg(feature = "rocksdb")]
+#[tokio::test]
+async fn a_rocksdb_node_whose_write_fails_acknowledges_nothing_more_and_ends() -> Result<()> {
+    ends_and_keeps_its_word("rocksdb", &[WRITE]).await
 }
 
 /// The value of a get, or `None` if the node said in time that it cannot read it.

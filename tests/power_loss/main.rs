@@ -20,6 +20,8 @@ mod fjall_engine;
 mod harness;
 mod log;
 mod recording;
+#[cfg(feature = "rocksdb")]
+mod rocksdb_engine;
 mod tracer;
 mod trial;
 mod workload;
@@ -38,6 +40,20 @@ fn nothing_is_lost(test: &str, engine: Engine, workload: Workload, default: usiz
     }
     let tally = measure(test, engine, workload, images(default))?;
     ensure!(tally.faults() == 0, "{tally:#?}");
+    Ok(())
+}
+
+fn no_workload_loses_anything(test: &str, engine: Engine) -> Result<()> {
+    if is_recorded_process()? {
+        return Ok(());
+    }
+    for workload in Workload::ALL {
+        let images = match workload {
+            Workload::Bursts | Workload::Large => BURST_IMAGES,
+            _ => IMAGES,
+        };
+        nothing_is_lost(test, engine, workload, images)?;
+    }
     Ok(())
 }
 
@@ -126,17 +142,7 @@ fn sled_keeps_what_one_sync_acknowledged_for_many() -> Result<()> {
 #[test]
 fn sled_behind_its_write_buffer_loses_nothing_under_any_workload() -> Result<()> {
     let test = "sled_behind_its_write_buffer_loses_nothing_under_any_workload";
-    if is_recorded_process()? {
-        return Ok(());
-    }
-    for workload in Workload::ALL {
-        let images = match workload {
-            Workload::Bursts | Workload::Large => BURST_IMAGES,
-            _ => IMAGES,
-        };
-        nothing_is_lost(test, Engine::SledBuffered, workload, images)?;
-    }
-    Ok(())
+    no_workload_loses_anything(test, Engine::SledBuffered)
 }
 
 #[test]
@@ -191,6 +197,20 @@ fn redb_survives_a_second_failure_while_it_recovers() -> Result<()> {
         "redb_survives_a_second_failure_while_it_recovers",
         Engine::Redb,
     )
+}
+
+#[cfg(feature = "rocksdb")]
+#[test]
+fn rocksdb_loses_nothing_while_it_flushes_and_compacts() -> Result<()> {
+    let test = "rocksdb_loses_nothing_while_it_flushes_and_compacts";
+    no_workload_loses_anything(test, Engine::Rocksdb)
+}
+
+#[cfg(feature = "rocksdb")]
+#[test]
+fn rocksdb_survives_a_second_failure_while_it_recovers() -> Result<()> {
+    let test = "rocksdb_survives_a_second_failure_while_it_recovers";
+    nothing_is_lost_twice(test, Engine::Rocksdb)
 }
 
 /// For the comparison in `docs/design.md#storage-engines`; no node uses fjall.

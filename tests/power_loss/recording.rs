@@ -196,9 +196,21 @@ impl Recording {
     }
 
     fn sync(&self, call: &Call, names: bool) -> Result<Option<Begun>> {
+        if self.is_being_created(call) {
+            return Ok(None); // It is empty, and ignoring a sync only lets more be lost.
+        }
         let id = self.file(call, call.arguments[0])?;
         let begun = self.events.len();
         Ok(id.map(|id| Begun::Sync { id, begun, names }))
+    }
+
+    /// Whether the call is on a file that another thread has created, in a call whose end has not been seen yet.
+    fn is_being_created(&self, call: &Call) -> bool {
+        let file = call.file(call.arguments[0] as i32).unwrap_or_default();
+        self.open.values().any(|begun| match begun {
+            Begun::Open { path, is_new, .. } => *is_new && self.root.join(path) == file,
+            _ => false,
+        })
     }
 
     fn opens(&self, call: &Call, path: PathBuf, flags: u64) -> Result<Option<Begun>> {

@@ -7,6 +7,8 @@ use super::disk::{Disk, Naming, Survival, replay, same};
 use super::fjall_engine::Fjall;
 use super::log::{Log, Syncing};
 use super::recording::{Event, Recording};
+#[cfg(feature = "rocksdb")]
+use super::rocksdb_engine;
 use super::tracer::{End, follow};
 use super::workload::{State, Teller, Workload, run};
 use anyhow::{Context, Result, ensure};
@@ -17,6 +19,8 @@ use rejoin_core::replica::storage::Storage;
 use rejoin_storage::durability;
 use rejoin_storage::open::{Durability, EngineOptions, History, OpenError};
 use rejoin_storage::redb_engine::RedbStorage;
+#[cfg(feature = "rocksdb")]
+use rejoin_storage::rocksdb_engine::RocksdbStorage;
 use rejoin_storage::sled_engine::SledStorage;
 use rejoin_testkit::{scratch, suite};
 use std::collections::BTreeMap;
@@ -36,6 +40,8 @@ pub enum Engine {
     /// A control: without the filter it believes `sync_file_range`.
     SledUnfiltered,
     Redb,
+    #[cfg(feature = "rocksdb")]
+    Rocksdb,
     #[cfg(feature = "compare-fjall")]
     Fjall,
     SyncedLog,
@@ -47,6 +53,8 @@ const ENGINES: &[Engine] = &[
     Engine::SledBuffered,
     Engine::SledUnfiltered,
     Engine::Redb,
+    #[cfg(feature = "rocksdb")]
+    Engine::Rocksdb,
     #[cfg(feature = "compare-fjall")]
     Engine::Fjall,
     Engine::SyncedLog,
@@ -143,6 +151,8 @@ fn work(engine: Engine, workload: Option<Workload>, seed: u64, room: &Path) -> R
             let storage = Fjall::open(&folder, EngineOptions::default().cache_bytes)?;
             perform(workload, seed, storage, &teller)
         }
+        #[cfg(feature = "rocksdb")]
+        Engine::Rocksdb => rocksdb_engine::perform(workload, seed, &folder, &teller),
         Engine::SyncedLog => perform(
             workload,
             seed,
@@ -227,6 +237,10 @@ impl Trial {
         let number = Workload::ALL.iter().position(|other| *other == workload);
         let number = number.context("every workload is listed")?.to_string();
         let recording = record(test, engine, &number, seed, room.path())?;
+        #[cfg(feature = "rocksdb")]
+        if engine == Engine::Rocksdb {
+            rocksdb_engine::check_compacted(&recording)?;
+        }
         let states = (0..workload.writers()).map(|writer| workload.states(seed, writer));
         let trial = Self {
             engine,
@@ -403,6 +417,11 @@ impl Trial {
                     (Box::new(empty), Some(error.to_string()))
                 }
             },
+            #[cfg(feature = "rocksdb")]
+            Engine::Rocksdb => {
+                let opened = RocksdbStorage::open(folder, options)?;
+                (Box::new(opened.storage), told(opened.history))
+            }
             Engine::SyncedLog | Engine::UnsyncedLog => {
                 let log = Log::open(folder, Syncing::Pretended);
                 let log = log.map_err(|error| OpenError::Engine {

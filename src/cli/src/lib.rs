@@ -74,17 +74,21 @@ pub fn main() -> ExitCode {
         Command::Serve(_) => Format::Text, // Its standard error is its log.
         _ => arguments.server.format(),
     };
+    let is_node = matches!(arguments.command, Command::Serve(_));
     let end = run(arguments).and_then(|()| streams::finish());
     let code = match end {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(()) => 0,
         Err(error) => {
             let view = FailureView::new(&error, effect);
             complain(&format.render(&view), format);
-            ExitCode::from(view.kind as u8)
+            view.kind as u8
         }
     };
     log::flush();
-    code
+    if cfg!(feature = "rocksdb") && is_node {
+        rejoin_system::exit::at_once(code);
+    }
+    ExitCode::from(code)
 }
 
 /// A node prints its error after the lines that it has logged.

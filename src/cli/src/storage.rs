@@ -41,6 +41,7 @@ fn run_convert(data: &Path, to: EngineChoice, format: Format) -> anyhow::Result<
     let engine = match to {
         EngineChoice::Sled => EngineName::Sled,
         EngineChoice::Redb => EngineName::Redb,
+        EngineChoice::Rocksdb => EngineName::Rocksdb,
     };
     let count = convert(data, engine, &EngineOptions::default(), reporter(format))?;
     format.print(&ConversionView::new(engine, count));

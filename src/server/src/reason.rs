@@ -223,7 +223,7 @@ reasons! {
         BadPartition = "BAD_PARTITION", [InvalidArgument], [NotStored], "The ring has no such partition.", "The message gives the number of partitions.";
         TooManyBackups = "TOO_MANY_BACKUPS", [ResourceExhausted], [NotStored], "The node serves too many backups and restores.", "Retry when one has ended.";
         TooManyBuckets = "TOO_MANY_BUCKETS", [InvalidArgument], [NotStored], "A backup request names too many buckets.", "Name fewer, or none for all.";
-        TooManyRecords = "TOO_MANY_RECORDS", [InvalidArgument], [NotStored], "A restore request has too many records.", "Send fewer at a time.";
+        TooManyRecords = "TOO_MANY_RECORDS", [InvalidArgument], [NotStored], "A backup or restore request has too many records.", "Send fewer at a time.";
     }
 }
 

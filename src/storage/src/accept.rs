@@ -5,7 +5,8 @@
 //!
 //! Invariant: nothing is deleted, and an interrupted or repeated run ends like a single one.
 
-use crate::convert::{AnyEngine, ConvertError, SYNC_BYTES, marker_of, move_durably, remove};
+use crate::any_engine::AnyEngine;
+use crate::convert::{ConvertError, SYNC_BYTES, marker_of, move_durably, remove};
 use crate::folder::DataFolder;
 use crate::marker::EngineName;
 use crate::open::{EngineOptions, History, OnLoss};

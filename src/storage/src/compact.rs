@@ -1,12 +1,11 @@
 //! Returns the free space inside the database of a stopped node to the file system.
 //!
-//! redb shrinks in place. sled is copied and verified as in a conversion, and one rename exchanges the copy for the original.
+//! redb and RocksDB shrink in place. sled is copied and verified as in a conversion, and one rename exchanges the copy for the original.
 //!
 //! Invariant: wherever it is interrupted, the folder starts with all of its data.
 
-use crate::convert::{
-    AnyEngine, ConversionProgress, ConvertError, SCRATCH, copy_verified, marker_of, remove,
-};
+use crate::any_engine::AnyEngine;
+use crate::convert::{ConversionProgress, ConvertError, SCRATCH, copy_verified, marker_of, remove};
 use crate::folder::{self, DataFolder};
 use crate::marker::EngineName;
 use crate::open::{EngineOptions, OnLoss};
@@ -52,6 +51,10 @@ pub fn compact(
     }
     match engine {
         EngineName::Redb => RedbStorage::compact(data, &options)?,
+        #[cfg(feature = "rocksdb")]
+        EngineName::Rocksdb => crate::rocksdb_engine::RocksdbStorage::compact(data, &options)?,
+        #[cfg(not(feature = "rocksdb"))]
+        EngineName::Rocksdb => folder::require_built(engine)?,
         EngineName::Sled => {
             // It holds the folder's lock until the end.
             let original = SledStorage::open(data, options.clone())?.storage;
@@ -143,15 +146,12 @@ mod tests {
                 .map(Result::unwrap)
                 .eq((450..500).map(item))
         );
-        match database {
-            AnyEngine::Sled(sled) => sled.reusable_bytes(),
-            AnyEngine::Redb(redb) => redb.reusable_bytes(),
-        }
+        database.guard().reusable_bytes()
     }
 
     #[test]
     fn deleted_bytes_are_remembered_until_a_compaction_returns_them() {
-        for engine in EngineName::ALL {
+        for engine in [EngineName::Sled, EngineName::Redb] {
             let folder = tempfile::tempdir().unwrap();
             mostly_deleted(folder.path(), engine);
             assert_eq!(reopen(folder.path(), engine) / MB, 9);

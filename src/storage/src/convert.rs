@@ -6,25 +6,21 @@
 //! Invariant: at every moment the folder has one whole database and starts with it, or has both and starts with neither until the
 //! conversion is run again.
 
-use crate::engine_guard::EngineGuard;
+use crate::any_engine::AnyEngine;
 use crate::folder::{self, FolderError};
 use crate::marker::{EngineName, Marker, ParsedMarker};
-use crate::open::{EngineOptions, History, OnLoss, OpenError};
-use crate::redb_engine::RedbStorage;
-use crate::scrub::Scrubbed;
-use crate::sled_engine::SledStorage;
+use crate::open::{EngineOptions, OnLoss, OpenError};
 use crate::space::{CRITICAL_BYTES, Space};
 use crate::witness;
 use bytes::Bytes;
-use rejoin_core::replica::storage::{Batch, Item, Storage, StorageError};
+use rejoin_core::replica::layout::is_checkpoint_item;
+use rejoin_core::replica::storage::{Batch, StorageError};
 use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 /// The subfolder in which the copy is made.
 pub(crate) const SCRATCH: &str = "converting";
-/// Items read at a time. Few, because one can have the size of all siblings of a key.
-const PAGE_ITEMS: usize = 8;
 /// Bytes copied between two syncs, which bounds what the engine holds in memory.
 pub(crate) const SYNC_BYTES: u64 = 8 * 1024 * 1024;
 
@@ -85,8 +81,11 @@ pub fn convert(
     progress: impl FnMut(ConversionProgress),
 ) -> Result<Option<ItemCount>, ConvertError> {
     let from = marker_of(data)?.engine;
-    let has = |name: EngineName| data.join(name.as_str()).exists();
-    if data.join(SCRATCH).exists() && EngineName::ALL.into_iter().all(has) {
+    [from, engine]
+        .into_iter()
+        .try_for_each(folder::require_built)?;
+    let has = |name: &EngineName| data.join(name.as_str()).exists();
+    if data.join(SCRATCH).exists() && EngineName::ALL.into_iter().filter(has).count() > 1 {
         let _lock = folder::lock(data)?;
         replace(data).map_err(ConvertError::Unfinished)?;
         return match marker_of(data)?.engine == engine {
@@ -126,7 +125,11 @@ pub(crate) fn copy_verified(
     options: &EngineOptions,
     mut progress: impl FnMut(ConversionProgress),
 ) -> Result<ItemCount, ConvertError> {
-    match original.scrub()?.corrupt.len() {
+    match original
+        .scrub(from(Bytes::new()), usize::MAX)?
+        .corrupt
+        .len()
+    {
         0 => {}
         damaged => return Err(ConvertError::Damaged(damaged)),
     }
@@ -137,8 +140,15 @@ pub(crate) fn copy_verified(
     if original.guard().is_marked_compressed() {
         copy.guard().start_compressing()?;
     }
+    // The other engines write no deltas, so a checkpoint would be wrong after a conversion back.
+    let items = || {
+        original.items_in(from(Bytes::new())).filter(move |item| {
+            engine == EngineName::Rocksdb
+                || !matches!(item, Ok((key, _)) if is_checkpoint_item(key))
+        })
+    };
     let (mut count, mut synced) = (ItemCount::default(), 0);
-    for item in original.items() {
+    for item in items() {
         let (key, value) = item?;
         count.add(&key, &value);
         let mut batch = Batch::default();
@@ -156,8 +166,8 @@ pub(crate) fn copy_verified(
     copy.storage_mut().sync()?;
     drop(copy);
     let copy = AnyEngine::open(scratch, engine, options)?;
-    let (mut copies, mut verified) = (copy.items(), ItemCount::default());
-    for item in original.items() {
+    let (mut copies, mut verified) = (copy.items_in(from(Bytes::new())), ItemCount::default());
+    for item in items() {
         let item = item?;
         if copies.next().transpose()?.as_ref() != Some(&item) {
             return Err(ConvertError::Differs(verified.items));
@@ -185,7 +195,7 @@ fn replace(data: &Path) -> Result<(), FolderError> {
     if let ParsedMarker::Valid(marker) = Marker::read(&marker) {
         for other in EngineName::ALL
             .into_iter()
-            .filter(|one| *one != marker.engine)
+            .filter(|one| *one != marker.engine && data.join(one.as_str()).exists())
         {
             move_durably(&data.join(other.as_str()), &scratch.join(other.as_str()))?;
         }
@@ -221,87 +231,6 @@ impl ItemCount {
     }
 }
 
-/// An open database of either engine.
-pub(crate) enum AnyEngine {
-    Sled(SledStorage),
-    Redb(RedbStorage),
-}
-
-impl AnyEngine {
-    pub(crate) fn open(
-        folder: &Path,
-        name: EngineName,
-        options: &EngineOptions,
-    ) -> Result<Self, OpenError> {
-        Ok(Self::open_with_history(folder, name, options)?.0)
-    }
-
-    pub(crate) fn open_with_history(
-        folder: &Path,
-        name: EngineName,
-        options: &EngineOptions,
-    ) -> Result<(Self, History), OpenError> {
-        Ok(match name {
-            EngineName::Sled => {
-                let opened = SledStorage::open(folder, options.clone())?;
-                (Self::Sled(opened.storage), opened.history)
-            }
-            EngineName::Redb => {
-                let opened = RedbStorage::open(folder, options.clone())?;
-                (Self::Redb(opened.storage), opened.history)
-            }
-        })
-    }
-
-    pub(crate) fn storage_mut(&mut self) -> &mut dyn Storage {
-        match self {
-            Self::Sled(sled) => sled,
-            Self::Redb(redb) => redb,
-        }
-    }
-
-    pub(crate) fn guard(&self) -> &EngineGuard {
-        match self {
-            Self::Sled(sled) => sled.guard(),
-            Self::Redb(redb) => redb.guard(),
-        }
-    }
-
-    fn scrub(&self) -> Result<Scrubbed, StorageError> {
-        match self {
-            Self::Sled(sled) => sled.scrub(from(Bytes::new()), usize::MAX),
-            Self::Redb(redb) => redb.scrub(from(Bytes::new()), usize::MAX),
-        }
-    }
-
-    /// All items, in the order of their keys.
-    fn items(&self) -> impl Iterator<Item = Result<Item, StorageError>> {
-        self.items_in(from(Bytes::new()))
-    }
-
-    pub(crate) fn items_in(
-        &self,
-        range: Range<Bytes>,
-    ) -> impl Iterator<Item = Result<Item, StorageError>> {
-        let Range { mut start, end } = range;
-        let mut page = Vec::new().into_iter();
-        std::iter::from_fn(move || {
-            if page.len() == 0 {
-                let scanned = match self {
-                    Self::Sled(sled) => sled.scan(start.clone()..end.clone(), PAGE_ITEMS),
-                    Self::Redb(redb) => redb.scan(start.clone()..end.clone(), PAGE_ITEMS),
-                };
-                page = match scanned {
-                    Ok(items) => items.into_iter(),
-                    Err(error) => return Some(Err(error)),
-                };
-                start = [&page.as_slice().last()?.0[..], &[0]].concat().into();
-            }
-            page.next().map(Ok)
-        })
-    }
-}
-
 /// All keys from `start` on. The first byte of a key is its kind, which is a letter.
 fn from(start: Bytes) -> Range<Bytes> {
     start..Bytes::from_static(&[0xff])
@@ -310,7 +239,10 @@ fn from(start: Bytes) -> Range<Bytes> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::open::Durability;
+    use crate::open::{Durability, History};
+    use crate::redb_engine::RedbStorage;
+    use crate::sled_engine::SledStorage;
+    use rejoin_core::replica::storage::{Item, Storage};
 
     fn options() -> EngineOptions {
         EngineOptions {

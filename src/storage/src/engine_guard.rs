@@ -7,11 +7,11 @@
 
 use crate::fault::{Fault, FirstFault, guarded};
 use crate::folder::{DataFolder, FolderError};
-use crate::marker::Marker;
+use crate::marker::{EngineName, Marker};
 use crate::reusable::ReusableSpace;
 use crate::space::allocated_bytes;
 use crate::summary;
-use crate::witness::Witness;
+use crate::witness::{Redundancy, Witness};
 use bytes::Bytes;
 use rejoin_core::replica::storage::StorageError;
 use std::io;
@@ -80,6 +80,19 @@ impl EngineGuard {
         Ok(())
     }
 
+    pub fn engine_name(&self) -> EngineName {
+        self.folder.engine_name()
+    }
+
+    /// Records who else has the data. Blocks for a sync if that has changed.
+    pub fn set_redundancy(&self, redundancy: Redundancy) {
+        self.witness.set_redundancy(redundancy);
+    }
+
+    pub fn redundancy(&self) -> Redundancy {
+        self.witness.redundancy()
+    }
+
     pub(crate) fn witness(&self) -> &Witness {
         &self.witness
     }
@@ -90,7 +103,9 @@ impl EngineGuard {
 
     /// Looks at the size of the engine's files, so it may block.
     pub fn reusable_bytes(&self) -> u64 {
-        if let Some(size) = allocated_bytes(&self.engine()) {
+        if self.engine_name() != EngineName::Rocksdb
+            && let Some(size) = allocated_bytes(&self.engine())
+        {
             self.reusable.on_file_size(size);
         }
         self.reusable.bytes()

@@ -20,6 +20,8 @@ pub enum Fault {
     System(String),
     /// The database contradicts itself; it must not be opened again.
     Broken(String),
+    /// One block is damaged, and the engine vouches for the others.
+    Unreadable(String),
     /// This build of the engine cannot open this database.
     Unsupported(String),
 }
@@ -42,6 +44,9 @@ impl Fault {
             )),
             Self::System(text) => StorageError::Failed(format!(
                 "the disk or file system failed: {text}; check the disk and start this node again"
+            )),
+            Self::Unreadable(text) => StorageError::Failed(format!(
+                "a block of the database is damaged: {text}; start this node again, and see \"A damaged block of RocksDB\" in the manual"
             )),
             Self::Broken(text) | Self::Unsupported(text) => StorageError::Failed(format!(
                 "the database failed: {text}; start this node again, it puts a broken database aside and \

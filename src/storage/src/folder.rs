@@ -5,7 +5,7 @@
 //! marker                  see marker.rs
 //! witness                 see witness.rs
 //! discarded-<unix>-<n>    the end of a log that sled could not read; never deleted by us
-//! sled/ or redb/          the engine's own files
+//! sled/, redb/, rocksdb/  the engine's own files
 //! quarantine-<unix>-<n>/  a database that was given up; never deleted by us
 //! ```
 //! Knows nothing of what the engine keeps.
@@ -52,6 +52,11 @@ pub enum FolderError {
         found: EngineName,
         asked: EngineName,
     },
+    /// Nothing was changed.
+    #[error(
+        "this binary was built without RocksDB; use a release package, or build it with `--features rocksdb`"
+    )]
+    NoRocksdb,
     /// The system refused; nothing is known to be lost.
     #[error("cannot {what} {}: {source}; check permissions and space, then start again", path.display())]
     Io {
@@ -90,6 +95,9 @@ pub struct DataFolder {
 impl DataFolder {
     /// Creates the folder if need be, and locks it for this engine.
     pub fn claim(path: &Path, engine: EngineName) -> Result<Self, FolderError> {
+        if path.join(EngineName::Rocksdb.as_str()).exists() {
+            require_built(EngineName::Rocksdb)?;
+        }
         files::make_folder(path).map_err(at("create", path))?;
         let path = path.canonicalize().map_err(at("find", path))?;
         restrict(&path);
@@ -205,6 +213,14 @@ impl DataFolder {
             .find(|path| !path.exists())
             .unwrap_or_else(|| self.path.join(prefix))
     }
+}
+
+/// Fails if this binary lacks the engine.
+pub fn require_built(engine: EngineName) -> Result<(), FolderError> {
+    EngineName::BUILT
+        .contains(&engine)
+        .then_some(())
+        .ok_or(FolderError::NoRocksdb)
 }
 
 /// Syncs a file or a folder to the disk.

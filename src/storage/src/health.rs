@@ -16,6 +16,8 @@ pub struct EngineHealth {
     pub syncs: u64,
     /// Times that the engine put data beside its log; zero by construction, see `sled_engine`.
     pub stray_blobs: u64,
+    /// Some keys cannot be read or even named; only a new database cures that.
+    pub has_unreadable_block: bool,
 }
 
 /// The counters behind a [`EngineHealth`].
@@ -36,6 +38,11 @@ impl EngineCounters {
         if let Some(tell) = self.on_corrupt.0.get() {
             tell(key);
         }
+    }
+
+    /// A read has met a damaged block, whose keys are unknown.
+    pub fn corrupt_block(&self) {
+        self.corrupt_items.fetch_add(1, Relaxed);
     }
 
     /// Only the first call counts.
@@ -59,6 +66,7 @@ impl EngineCounters {
             corrupt_items: self.corrupt_items.load(Relaxed),
             syncs: self.syncs.load(Relaxed),
             stray_blobs: self.stray_blobs.load(Relaxed),
+            has_unreadable_block: false,
         }
     }
 }

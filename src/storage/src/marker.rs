@@ -5,6 +5,7 @@
 //! Some lines of text, so that a person can read them; the last is a checksum over the others. Format 1
 //! is of the time when there was one engine, and still that of its folders; format 2 names the engine.
 //! Format 3 has the same lines, and keeps out the releases that would take a compressed value for a damaged one.
+//! Format 4 is that of RocksDB's folders, which may always hold compressed values.
 //!
 //! Invariant: a marker that was cut, changed or written by a newer release is never read as valid.
 
@@ -12,7 +13,7 @@ use std::fmt;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The newest format of a data folder that this release knows.
-pub const FORMAT: u32 = 3;
+pub const FORMAT: u32 = 4;
 const FORMAT_COMPRESSED: u32 = 3;
 const TITLE: &str = "rejoin-storage-format";
 
@@ -21,17 +22,25 @@ const TITLE: &str = "rejoin-storage-format";
 pub enum EngineName {
     Sled,
     Redb,
+    Rocksdb,
 }
 
 impl EngineName {
     /// Every engine that keeps files.
-    pub const ALL: [Self; 2] = [Self::Sled, Self::Redb];
+    pub const ALL: [Self; 3] = [Self::Sled, Self::Redb, Self::Rocksdb];
+    /// Those that this binary has.
+    pub const BUILT: &[Self] = if cfg!(feature = "rocksdb") {
+        &Self::ALL
+    } else {
+        &[Self::Sled, Self::Redb]
+    };
 
     /// What it is called in the configuration, and its files in a data folder.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Sled => "sled",
             Self::Redb => "redb",
+            Self::Rocksdb => "rocksdb",
         }
     }
 
@@ -43,6 +52,7 @@ impl EngineName {
         match self {
             Self::Sled => 1,
             Self::Redb => 2,
+            Self::Rocksdb => 4,
         }
     }
 }
@@ -89,7 +99,7 @@ impl Marker {
             Some(reason) => format!("condemned {}", reason.replace(['\n', '\r'], " ")),
         };
         let format = if self.is_compressed {
-            FORMAT_COMPRESSED
+            FORMAT_COMPRESSED.max(self.engine.format())
         } else {
             self.engine.format()
         };
@@ -185,8 +195,8 @@ mod tests {
             Marker::read(&text.as_bytes()[..text.len() - 1]),
             ParsedMarker::Damaged
         );
-        let newer = text.replacen("format 1", "format 4", 1);
-        assert_eq!(Marker::read(newer.as_bytes()), ParsedMarker::Newer(4));
+        let newer = text.replacen("format 1", "format 5", 1);
+        assert_eq!(Marker::read(newer.as_bytes()), ParsedMarker::Newer(5));
     }
 
     #[test]

@@ -392,7 +392,10 @@ fn settle<D: Database>(
     marker.session = marker.session.saturating_add(1);
     guarded(|| database.write_note(RECORD, &seal_record(&marker)))
         .map_err(|fault| engine_error(&folder, fault))?;
-    sync_files(&folder.engine())?;
+    // RocksDB syncs each of its thousands of files when it writes it.
+    if D::NAME != EngineName::Rocksdb {
+        sync_files(&folder.engine())?;
+    }
     let record = WitnessRecord {
         generation: marker.generation,
         syncs,
@@ -463,7 +466,7 @@ fn engine_error(folder: &DataFolder, fault: Fault) -> OpenError {
         }
         Fault::System(text) => format!("{text}; check permissions and the disk, then start again"),
         Fault::Unsupported(text) => format!("{text}; use the release that created it"),
-        Fault::Broken(text) => text,
+        Fault::Broken(text) | Fault::Unreadable(text) => text,
     };
     OpenError::Engine {
         folder: folder.path().to_owned(),

@@ -12,6 +12,8 @@ use bytes::Bytes;
 pub struct Scrubbed {
     /// Items looked at, good and bad.
     pub items: usize,
+    /// Their keys, and the values of the good ones before compression.
+    pub bytes: usize,
     /// Keys of items that are not believed.
     pub corrupt: Vec<Bytes>,
     /// Where to go on; `None` at the end. Behind a full slice there may be nothing.
@@ -22,6 +24,7 @@ impl Scrubbed {
     /// One more item; says whether that is enough.
     pub fn add(&mut self, key: Bytes, is_good: bool, items_max: usize) -> bool {
         self.items += 1;
+        self.bytes += key.len();
         let is_last = self.items >= items_max;
         if is_last {
             self.next = Some([&key[..], &[0]].concat().into());

@@ -70,6 +70,13 @@ impl Space {
         self.free.saturating_add(reusable).saturating_sub(reserve)
     }
 
+    /// What an engine may use for rewriting its files, even when values are refused.
+    pub fn reserve(self) -> u64 {
+        let bytes =
+            self.mark(FULL_BYTES, FULL_PER_MILLE) - self.mark(CRITICAL_BYTES, CRITICAL_PER_MILLE);
+        u64::try_from(bytes).unwrap_or(u64::MAX)
+    }
+
     fn mark(self, bytes: u64, per_mille: u128) -> u128 {
         (u128::from(self.total) * per_mille)
             .div_ceil(1_000)

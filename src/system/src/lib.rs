@@ -9,9 +9,11 @@
 )]
 
 pub mod descriptors;
+pub mod exit;
 pub mod files;
 pub mod opaque;
 pub mod platform;
+pub mod progress;
 pub mod running_time;
 pub mod supervisor;
 pub mod text;

@@ -21,7 +21,9 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 
-const READY_TIMEOUT: Duration = Duration::from_secs(60);
+/// Somebody is waiting, so a node gives up sooner than in a deployment, unless the environment says otherwise.
+const START_STALL_TIMEOUT: &str = "60s";
+const START_STALL_VARIABLE: &str = "REJOIN_START_STALL_TIMEOUT";
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How the nodes of a cluster reach each other.
@@ -456,7 +458,10 @@ fn listen_address(wiring: Wiring, place: usize) -> SocketAddr {
 
 fn spawn(plan: &ClusterPlan, config: &Path, log: &Path) -> anyhow::Result<Child> {
     let log = files::options().create(true).append(true).open(log)?;
+    let stall_timeout =
+        std::env::var_os(START_STALL_VARIABLE).unwrap_or_else(|| START_STALL_TIMEOUT.into());
     let child = Command::new(&plan.binary)
+        .env(START_STALL_VARIABLE, stall_timeout)
         .envs(plan.settings.iter().map(|(name, value)| (*name, value)))
         .arg("serve")
         .arg("--config")
@@ -479,18 +484,16 @@ fn signal(child: &Child, which: Signal) {
     }
 }
 
-/// Waits for the ready line. The output stays open with the child.
+/// Waits for the ready line; a node whose start stalls exits by itself. The output stays open with the child.
 async fn ready(mut child: Child) -> anyhow::Result<(Child, Ready, Lines<BufReader<ChildStdout>>)> {
     let output = child.stdout.take().context("the node has no output")?;
     let mut lines = BufReader::new(output).lines();
-    let line = tokio::time::timeout(READY_TIMEOUT, lines.next_line())
-        .await
-        .context("the node is not ready after 60 s")??;
+    let line = lines.next_line().await?;
     match line {
         Some(line) => Ok((child, serde_json::from_str(&line)?, lines)),
         None => {
             let status = child.wait().await?;
-            anyhow::bail!("the node ended at once: {status}")
+            anyhow::bail!("the node ended before it was ready: {status}")
         }
     }
 }

@@ -8,6 +8,8 @@
 //! Invariant: no test but the one that was asked to writes into `tests/golden`.
 
 mod packing;
+#[cfg(not(feature = "rocksdb"))]
+mod without_rocksdb;
 mod zones;
 
 use crate::harness::{Node, bound, putting, rejoin_binary, texts, until};
@@ -287,17 +289,35 @@ async fn everything_in_the_redb_folders_of_past_releases_is_found_and_gone_on_wi
     check_engine(StorageEngine::Redb, "redb").await;
 }
 
+#[cfg(feature = "rocksdb")]
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn everything_in_the_rocksdb_folders_of_past_releases_is_found_and_gone_on_with() {
+    check_engine(StorageEngine::Rocksdb, "rocksdb").await;
+}
+
 /// With `REJOIN_GOLDEN=write` they become this release's golden folders, unless it has some.
 #[tokio::test]
 #[ignore = "long"]
 async fn folders_of_this_release_pass_the_checks_of_golden_ones() {
+    check_this_release(&ENGINES).await;
+}
+
+#[cfg(feature = "rocksdb")]
+#[tokio::test]
+#[ignore = "long"]
+async fn rocksdb_folders_of_this_release_pass_the_checks_of_golden_ones() {
+    check_this_release(&[(StorageEngine::Rocksdb, "rocksdb")]).await;
+}
+
+async fn check_this_release(engines: &[(StorageEngine, &str)]) {
     let scratch = Reopened::folder();
     let root = if std::env::var("REJOIN_GOLDEN").as_deref() == Ok("write") {
         Path::new(GOLDEN).join(env!("CARGO_PKG_VERSION"))
     } else {
         scratch.path().to_owned()
     };
-    for (storage, engine) in ENGINES {
+    for &(storage, engine) in engines {
         let kept = root.join(engine);
         if !kept.exists() {
             write_folder(&kept, storage).await;

@@ -1,7 +1,7 @@
 //! A data folder as one small file: engines leave files that are mostly zeros.
 //!
 //! For each file a line `file LENGTH PATH`, and for each piece of it that is not zeros a line `at OFFSET LENGTH` and so
-//! many bytes. What a node makes again by itself is left out: its lock, and native code.
+//! many bytes. What a node makes again by itself is left out: its lock, native code, and RocksDB's messages.
 
 use std::fs;
 use std::io::{BufRead as _, Read as _, Seek as _, SeekFrom, Write as _};
@@ -24,7 +24,7 @@ fn pack_below(root: &Path, folder: &Path, packed: &mut Vec<u8>) {
     for path in paths {
         let name = path.strip_prefix(root).expect("below it").to_str();
         let name = name.expect("a name in UTF-8");
-        if name == "lock" || name == "plugins/native" {
+        if name == "lock" || name == "plugins/native" || name.starts_with("rocksdb/LOG") {
             continue;
         }
         if path.is_dir() {

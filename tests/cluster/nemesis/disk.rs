@@ -6,6 +6,7 @@
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use rejoin_storage::marker::EngineName;
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::os::unix::fs::FileExt as _;
@@ -108,11 +109,16 @@ pub fn copy(from: &Path, to: &Path) {
 /// Flips bytes of the database in a node's folder, none of them zero before. What was flipped, in words.
 pub fn flip(data: &Path, rng: u64) -> String {
     let mut rng = StdRng::seed_from_u64(rng);
-    let files = fs::read_dir(data.join("sled")).expect("the database is there");
+    let files = EngineName::ALL
+        .iter()
+        .find_map(|engine| fs::read_dir(data.join(engine.as_str())).ok())
+        .expect("the database is there");
     let paths = files.map(|entry| entry.expect("readable").path());
     let mut paths: Vec<PathBuf> = paths.filter(|path| path.is_file()).collect();
     paths.sort();
-    paths.retain(|path| path.file_name().is_some_and(|name| name == "db") || rng.random_bool(0.2));
+    let holds_items =
+        |path: &Path| path.ends_with("db") || path.extension().is_some_and(|end| end == "sst");
+    paths.retain(|path| holds_items(path) || rng.random_bool(0.2));
     let mut done = Vec::new();
     for path in paths {
         let mut bytes = fs::read(&path).expect("reads");

@@ -1,4 +1,4 @@
-//! Faults on a schedule, on real processes under load: five nodes on sled, and a checker of what their clients were told.
+//! Faults on a schedule, on real processes under load: five nodes, and a checker of what their clients were told.
 //!
 //! See `docs/testing.md`.
 

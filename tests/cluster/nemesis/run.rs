@@ -111,6 +111,17 @@ pub fn chosen_kinds(variable: &str, all: &[Kind]) -> Vec<Kind> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long"]
 async fn what_was_acknowledged_survives_every_fault_of_a_schedule() {
+    run_schedule(StorageEngine::Sled).await;
+}
+
+#[cfg(feature = "rocksdb")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
+async fn what_rocksdb_acknowledged_survives_every_fault_of_a_schedule() {
+    run_schedule(StorageEngine::Rocksdb).await;
+}
+
+async fn run_schedule(storage: StorageEngine) {
     if let Ok(path) = std::env::var("REJOIN_NEMESIS_HISTORY") {
         return conclude(Path::new(&path));
     }
@@ -122,7 +133,7 @@ async fn what_was_acknowledged_survives_every_fault_of_a_schedule() {
     let kept = Kept::new();
     let history = Arc::new(History::create(kept.file()));
     let kinds = chosen_kinds("REJOIN_NEMESIS_FAULTS", &Kind::ALL);
-    let mut faults = set_up(&history, &kinds, &drawn_settings(seed)).await;
+    let mut faults = set_up(storage, &history, &kinds, &drawn_settings(seed)).await;
     bind_script(&faults.harness).await;
     let windows = drawn(seed, WINDOWS_MAX, &kinds);
     let clients = Clients { seed, teams };
@@ -143,7 +154,7 @@ async fn four_disks_wiped_at_once_are_found_to_have_lost_what_was_acknowledged()
     let _alone = ONE_AT_A_TIME.lock().await;
     let kept = Kept::new();
     let history = Arc::new(History::create(kept.file()));
-    let mut faults = set_up(&history, &[], &SETTINGS).await;
+    let mut faults = set_up(StorageEngine::Sled, &history, &[], &SETTINGS).await;
     let wiped = Window {
         rest: WARM_UP,
         lasts: WARM_UP,
@@ -211,11 +222,12 @@ pub fn conclude(file: &Path) {
 
 /// Five nodes with their buckets and plugins, and a small disk if it is wanted and can be had.
 pub async fn set_up(
+    storage: StorageEngine,
     history: &Arc<History>,
     kinds: &[Kind],
     settings: &[(&'static str, &str)],
 ) -> Faults {
-    let harness = Harness::with_settings(StorageEngine::Sled, NODES, 1, settings).await;
+    let harness = Harness::with_settings(storage, NODES, 1, settings).await;
     let mut faults = Faults::new(harness, Arc::clone(history)).await;
     let takes_room = |kind: &Kind| matches!(kind, Kind::Full | Kind::NearlyFull | Kind::ReadOnly);
     if kinds.iter().any(takes_room) {

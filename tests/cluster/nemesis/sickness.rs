@@ -9,6 +9,7 @@ use super::run::{
 };
 use super::schedule::{Fault, Kind, SMALL_DISK, Window};
 use crate::faulty_disk::FaultyDisk;
+use rejoin_server::config::StorageEngine;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +19,17 @@ const DETECTION: Duration = Duration::from_secs(5);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long, and needs root"]
 async fn sick_node_is_never_worse_than_a_dead_one() {
+    compare_with_a_dead_node(StorageEngine::Sled).await;
+}
+
+#[cfg(feature = "rocksdb")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long, and needs root"]
+async fn a_sick_rocksdb_node_is_no_worse_than_a_dead_one() {
+    compare_with_a_dead_node(StorageEngine::Rocksdb).await;
+}
+
+async fn compare_with_a_dead_node(storage: StorageEngine) {
     let _alone = ONE_AT_A_TIME.lock().await;
     let seed = number_from("REJOIN_SEED").unwrap_or_else(rand::random);
     println!("REJOIN_SEED={seed}");
@@ -32,7 +44,7 @@ async fn sick_node_is_never_worse_than_a_dead_one() {
         ("REJOIN_CACHE_BYTES", "1MiB"),
         ("REJOIN_SYNC_TIMEOUT", "10m"),
     ]);
-    let mut faults = set_up(&history, &kinds, &settings).await;
+    let mut faults = set_up(storage, &history, &kinds, &settings).await;
     faults.disk = Some(disk);
     faults.progress = Some(Progress::prepare(&faults.harness, SMALL_DISK, kinds.len()).await);
 

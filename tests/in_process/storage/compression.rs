@@ -1,4 +1,4 @@
-//! Compressed values on both engines: they read like others, take less space, and mark their folder.
+//! Compressed values on every engine: they read like others, take less space, and mark their folder.
 
 use bytes::Bytes;
 use rand::rngs::StdRng;
@@ -9,6 +9,8 @@ use rejoin_storage::convert::convert;
 use rejoin_storage::marker::EngineName;
 use rejoin_storage::open::{Durability, EngineOptions, History};
 use rejoin_storage::redb_engine::RedbStorage;
+#[cfg(feature = "rocksdb")]
+use rejoin_storage::rocksdb_engine::RocksdbStorage;
 use rejoin_storage::sled_engine::SledStorage;
 use rejoin_storage::space::allocated_bytes;
 use std::ops::Range;
@@ -40,6 +42,10 @@ fn open(folder: &Path, engine: EngineName, is_compressing: bool) -> Box<dyn Stor
     match engine {
         EngineName::Sled => opened!(SledStorage),
         EngineName::Redb => opened!(RedbStorage),
+        #[cfg(feature = "rocksdb")]
+        EngineName::Rocksdb => opened!(RocksdbStorage),
+        #[cfg(not(feature = "rocksdb"))]
+        EngineName::Rocksdb => panic!("this build has no RocksDB"),
     }
 }
 
@@ -72,7 +78,7 @@ fn format_of(folder: &Path) -> String {
 fn values_of_both_forms_are_read_whatever_the_setting() {
     // On sled: too short to compress, inline, inline only when compressed, and in chunks either way.
     let items = |name| [10, 1_000, 20_000, 200_000].map(|bytes| item(name, bytes));
-    for engine in EngineName::ALL {
+    for &engine in EngineName::BUILT {
         let folder = tempfile::tempdir().unwrap();
         let folder = folder.path();
         let mut all = Vec::new();
@@ -80,7 +86,11 @@ fn values_of_both_forms_are_read_whatever_the_setting() {
             let mut storage = open(folder, engine, is_compressing);
             store(&mut *storage, &items(name));
             all.extend(items(name));
-            assert_eq!(format_of(folder) == "3", name != "a");
+            if engine == EngineName::Rocksdb {
+                assert_eq!(format_of(folder), "4");
+            } else {
+                assert_eq!(format_of(folder) == "3", name != "a");
+            }
             assert!(storage.scan(everything(), usize::MAX).unwrap() == all);
             for (key, value) in &all {
                 assert!(storage.get(key).unwrap().as_ref() == Some(value));
@@ -113,6 +123,12 @@ fn files_are_smaller_and_stay_so_in_a_copy() {
     check(EngineName::Redb);
     convert(folder, EngineName::Sled, &options(), drop).unwrap();
     compact(folder, &options(), drop).unwrap();
+    #[cfg(feature = "rocksdb")]
+    {
+        convert(folder, EngineName::Rocksdb, &options(), drop).unwrap();
+        compact(folder, &options(), drop).unwrap();
+        assert!(allocated_bytes(folder).unwrap() < DATA_BYTES * 2 / 3);
+    }
     convert(folder, EngineName::Redb, &options(), drop).unwrap();
     check(EngineName::Redb);
 }

@@ -13,6 +13,8 @@ use rejoin_storage::changes::KEY_BYTES_MAX;
 use rejoin_storage::memory::MemoryStorage;
 use rejoin_storage::open::{Durability, EngineOptions};
 use rejoin_storage::redb_engine::RedbStorage;
+#[cfg(feature = "rocksdb")]
+use rejoin_storage::rocksdb_engine::RocksdbStorage;
 use rejoin_storage::sled_engine::SledStorage;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -42,6 +44,17 @@ fn redb(folder: &Path) -> RedbStorage {
     opened.expect("the folder is free").storage
 }
 
+/// With the smallest memtables, so that items are spread over several tables.
+#[cfg(feature = "rocksdb")]
+fn rocksdb(folder: &Path) -> RocksdbStorage {
+    let options = EngineOptions {
+        cache_bytes: 256 * 1024,
+        ..buffered()
+    };
+    let opened = RocksdbStorage::open(folder, options);
+    opened.expect("the folder is free").storage
+}
+
 /// Runs the claim on every engine.
 fn on_every_engine(claim: impl Fn(&mut dyn Storage)) {
     claim(&mut MemoryStorage::new());
@@ -49,6 +62,8 @@ fn on_every_engine(claim: impl Fn(&mut dyn Storage)) {
     claim(&mut sled(&folder.path().join("sled")));
     claim(&mut sled_of_a_shard(&folder.path().join("shard")));
     claim(&mut redb(&folder.path().join("redb")));
+    #[cfg(feature = "rocksdb")]
+    claim(&mut rocksdb(&folder.path().join("rocksdb")));
 }
 
 fn put(storage: &mut dyn Storage, items: &[(&[u8], &[u8])]) {
@@ -180,6 +195,11 @@ fn a_handle_reads_what_another_wrote_after_its_last_read() {
     check(buffered.clone(), &buffered);
     let redb = redb(&folder.path().join("redb"));
     check(redb.clone(), &redb);
+    #[cfg(feature = "rocksdb")]
+    {
+        let rocksdb = rocksdb(&folder.path().join("rocksdb"));
+        check(rocksdb.clone(), &rocksdb);
+    }
 }
 
 #[test]
@@ -255,10 +275,12 @@ fn the_longest_keys_and_large_values_come_back() {
 #[test]
 fn a_closed_folder_is_free_while_another_thread_starts_processes() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let reopenings: [fn(&Path); 3] = [
+    let reopenings: &[fn(&Path)] = &[
         |path| drop(rejoin_storage::folder::lock(path).expect("the folder is free")),
         |path| drop(sled(&path.join("sled"))),
         |path| drop(redb(&path.join("redb"))),
+        #[cfg(feature = "rocksdb")]
+        |path| drop(rocksdb(&path.join("rocksdb"))),
     ];
     for reopen in reopenings {
         let starter = std::thread::spawn(|| {
@@ -387,6 +409,16 @@ proptest! {
         check(&steps, sled_of_a_shard(folder.path()), |storage| {
             drop(storage);
             sled_of_a_shard(folder.path())
+        });
+    }
+
+    #[cfg(feature = "rocksdb")]
+    #[test]
+    fn rocksdb_is_a_map_over_reopenings(steps in proptest::collection::vec(step(), 1..40)) {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        check(&steps, rocksdb(folder.path()), |storage| {
+            drop(storage);
+            rocksdb(folder.path())
         });
     }
 

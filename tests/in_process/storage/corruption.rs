@@ -7,6 +7,9 @@
 //! `REJOIN_SEED` repeats a run, `REJOIN_CORRUPTION_TRIALS` sets the trials of each engine. The marker has its
 //! own tests, beside it.
 
+#[cfg(feature = "rocksdb")]
+mod rocksdb;
+
 use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -31,6 +34,8 @@ const TRIALS: u64 = 1_000;
 /// What this test needs of an engine.
 trait Engine: Storage + Sized {
     const FOLDER: &str;
+    /// Damage fails the read that meets it: no scan skips it, and none is left for a scrub to find.
+    const CHECKS_EVERY_READ: bool = false;
     fn open(folder: &Path) -> Result<(Self, History), OpenError>;
     fn scrubbed(&self, range: Range<Bytes>) -> Result<Scrubbed, StorageError>;
 }
@@ -226,6 +231,9 @@ fn outcome<E: Engine>(folder: &Path, model: &BTreeMap<Bytes, Bytes>) -> Outcome 
     match storage.scan(everything(), usize::MAX) {
         Err(_) => worst = worst.max(Outcome::ReadError),
         Ok(items) => {
+            if E::CHECKS_EVERY_READ && items.len() < model.len() {
+                worst = worst.max(Outcome::Silent);
+            }
             for (key, value) in items {
                 worst = worst.max(match model.get(&key) {
                     Some(expected) if *expected == value => Outcome::Harmless,
@@ -234,7 +242,7 @@ fn outcome<E: Engine>(folder: &Path, model: &BTreeMap<Bytes, Bytes>) -> Outcome 
             }
         }
     }
-    if worst == Outcome::Silent {
+    if worst == Outcome::Silent && !E::CHECKS_EVERY_READ {
         let scrubbed = storage.scrubbed(everything());
         if scrubbed.map_or(true, |scrubbed| !scrubbed.corrupt.is_empty()) {
             return Outcome::Scrubbed;
@@ -272,8 +280,9 @@ fn flipped_bytes_are_harmless_or_noticed<E: Engine>() {
         started.elapsed()
     );
     let quarantined = counts.get(&Outcome::Quarantined).copied().unwrap_or(0);
+    let has_failed_reads = E::CHECKS_EVERY_READ && counts.contains_key(&Outcome::ReadError);
     assert!(
-        quarantined > 0 || trials < 100,
+        quarantined > 0 || has_failed_reads || trials < 100,
         "damage that hurts nothing proves nothing"
     );
     assert!(bad.is_empty(), "{bad:#?}");

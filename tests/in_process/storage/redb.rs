@@ -5,8 +5,11 @@
 use bytes::Bytes;
 use rejoin_core::limits::{STORAGE_BUFFER_BYTES, STORAGE_BUFFER_BYTES_MAX};
 use rejoin_core::replica::storage::{Batch, Storage, StorageError};
+use rejoin_storage::compact::compact;
 use rejoin_storage::open::{Durability, EngineOptions, History, OnLoss, OpenError};
 use rejoin_storage::redb_engine::RedbStorage;
+#[cfg(feature = "rocksdb")]
+use rejoin_storage::rocksdb_engine::RocksdbStorage;
 use rejoin_storage::sled_engine::SledStorage;
 use std::fs;
 use std::path::Path;
@@ -169,6 +172,55 @@ fn an_older_copy_of_a_redb_is_lost() {
     assert!(matches!(open(folder.path()).history, History::Lost { .. }));
 }
 
+/// If its last commit is damaged, redb falls back to the one before. A damaged slot without roots must not pass for that one.
+#[test]
+fn a_redb_with_both_commits_damaged_is_not_opened_as_an_empty_one() {
+    const VALUE: &[u8] = b"value-that-rots";
+    const FLAGS_OFFSET: usize = 9;
+    const SLOT_OFFSETS: [usize; 2] = [64, 192];
+    let folder = folder();
+    let db = folder.path().join("redb/db");
+    let Opened { mut storage, .. } = open(folder.path());
+    put(&mut storage, "cart", VALUE);
+    storage.sync().expect("syncs");
+    let mut bytes = fs::read(&db).expect("reads"); // As a kill leaves it.
+    drop(storage);
+    let value = bytes.windows(VALUE.len()).position(|found| found == VALUE);
+    bytes[value.expect("it was synced")] ^= 1;
+    let older = SLOT_OFFSETS[usize::from(bytes[FLAGS_OFFSET] & 1 == 0)];
+    bytes[older + 1..older + 3].fill(0);
+    fs::write(&db, bytes).expect("writes");
+    match open(folder.path()).history {
+        History::Lost { reason, .. } => assert!(reason.contains("corrupted"), "{reason}"),
+        other => panic!("{other:?} is not a loss"),
+    }
+}
+
+#[test]
+fn one_large_value_does_not_keep_a_redb_from_shrinking() {
+    const KEYS: usize = 4_000;
+    let folder = folder();
+    let Opened { mut storage, .. } = open(folder.path());
+    for number in 0..KEYS {
+        put(&mut storage, &format!("key {number:05}"), vec![7; 3_000]);
+    }
+    storage.sync().expect("syncs");
+    let large = Bytes::from(vec![9; 900_000]);
+    put(&mut storage, "large", large.clone());
+    storage.sync().expect("syncs");
+    // What remains is spread over the file, so that no gap fits the large value.
+    let mut batch = Batch::default();
+    for number in (0..KEYS).filter(|number| !number.is_multiple_of(40)) {
+        batch.delete(Bytes::from(format!("key {number:05}")));
+    }
+    storage.apply(batch).expect("applies");
+    storage.sync().expect("syncs");
+    drop(storage);
+    let sizes = compact(folder.path(), &buffered(), drop).expect("compacts");
+    assert!(sizes.bytes_after < sizes.bytes_before / 4, "{sizes:?}");
+    assert!(open(folder.path()).storage.get(b"large") == Ok(Some(large)));
+}
+
 /// The folder of one engine, opened as the other's: refused with the fix, and nothing is changed.
 fn check_refusal(refused: &OpenError, found: &str, asked: &str) {
     let text = refused.to_string();
@@ -206,8 +258,7 @@ fn a_redb_folder_is_refused_by_sled_with_the_fix() {
 }
 
 /// Runs in a process of its own, whose files may not grow beyond 24 MiB.
-fn fill_up(folder: &Path) {
-    let Opened { mut storage, .. } = open(folder);
+fn fill_up(folder: &Path, mut storage: impl Storage) {
     for n in 0u32.. {
         let mut batch = Batch::default();
         let key = Bytes::from(n.to_be_bytes().to_vec());
@@ -226,15 +277,17 @@ fn fill_up(folder: &Path) {
     }
 }
 
-#[test]
 #[cfg(target_os = "linux")]
-fn a_full_disk_makes_redb_read_only_and_loses_nothing_synced() {
+fn full_disk_loses_nothing<S: Storage>(
+    test: &str,
+    open: impl Fn(&Path) -> rejoin_storage::open::Opened<S>,
+) {
     if let Ok(folder) = std::env::var("REJOIN_TEST_FOLDER") {
-        return fill_up(Path::new(&folder)); // The limited process that this test starts.
+        let folder = Path::new(&folder);
+        return fill_up(folder, open(folder).storage); // The limited process that this test starts.
     }
     let folder = folder();
     let child = std::env::current_exe().expect("this test has a program");
-    let test = "storage::redb::a_full_disk_makes_redb_read_only_and_loses_nothing_synced";
     let limited = format!("trap '' XFSZ; ulimit -f 24576; exec \"$0\" {test} --exact");
     let status = std::process::Command::new("bash")
         .args(["-c", &limited])
@@ -245,10 +298,31 @@ fn a_full_disk_makes_redb_read_only_and_loses_nothing_synced() {
     assert!(status.success());
     let synced = fs::read(folder.path().join("synced")).expect("something was synced");
     let last = u32::from_be_bytes(synced.try_into().expect("four bytes"));
-    let Opened { storage, history } = open(folder.path());
+    let rejoin_storage::open::Opened { storage, history } = open(folder.path());
     assert_eq!(history, History::Continued);
     for n in 0..=last {
         let value = storage.get(&n.to_be_bytes()).expect("reads");
         assert_eq!(value.expect("was synced"), vec![n as u8; 70_000]);
     }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_full_disk_makes_redb_read_only_and_loses_nothing_synced() {
+    let test = "storage::redb::a_full_disk_makes_redb_read_only_and_loses_nothing_synced";
+    full_disk_loses_nothing(test, open);
+}
+
+#[test]
+#[cfg(all(target_os = "linux", feature = "rocksdb"))]
+fn a_full_disk_makes_rocksdb_read_only_and_loses_nothing_synced() {
+    let test = "storage::redb::a_full_disk_makes_rocksdb_read_only_and_loses_nothing_synced";
+    full_disk_loses_nothing(test, |folder| {
+        // With the largest memtables, one log reaches the limit.
+        let options = EngineOptions {
+            cache_bytes: 256 * 1024 * 1024,
+            ..buffered()
+        };
+        RocksdbStorage::open(folder, options).expect("opens")
+    });
 }

@@ -213,7 +213,7 @@ fn a_damaged_or_missing_marker_does_not_cost_the_database() {
 fn a_newer_format_is_refused() {
     let folder = folder();
     drop(open(folder.path()));
-    fs::write(folder.path().join("marker"), "rejoin-storage-format 4\n").expect("writes");
+    fs::write(folder.path().join("marker"), "rejoin-storage-format 5\n").expect("writes");
     let refused = SledStorage::open(folder.path(), buffered()).expect_err("it is newer");
     assert!(
         refused.to_string().contains("run the newer release"),

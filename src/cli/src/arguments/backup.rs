@@ -44,6 +44,9 @@ pub struct Create {
     /// Write only what has changed since the newest backup in the folder.
     #[arg(long)]
     pub incremental: bool,
+    /// With --incremental: if a bucket has a feed, read only the index of the earlier backups. Damage to their records then goes unnoticed.
+    #[arg(long, requires = "incremental")]
+    pub skip_base_check: bool,
     /// With --incremental: make a full backup once in this many runs.
     #[arg(long, value_name = "COUNT", default_value_t = 7, requires = "incremental", value_parser = value_parser!(u16).range(1..=i64::from(CHAIN_FILES_MAX)))]
     pub full_every: u16,

@@ -20,7 +20,7 @@ pub enum StorageCommand {
     },
     /// Return the space that deletes have freed in a stopped node's database to the file system.
     ///
-    /// redb shrinks in place. sled needs free space for a copy of what is left. The command can be interrupted at any time; run it
+    /// redb shrinks in place, and RocksDB does so while it runs. sled needs free space for a copy of what is left. The command can be interrupted at any time; run it
     /// again to remove the unfinished copy.
     #[command(example = "rejoin storage compact --data /var/lib/rejoin")]
     Compact {
@@ -50,4 +50,5 @@ pub enum StorageCommand {
 pub enum EngineChoice {
     Sled,
     Redb,
+    Rocksdb,
 }

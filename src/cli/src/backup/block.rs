@@ -4,6 +4,7 @@
 //!
 //! Invariant: a block that was written is read as it was meant; any bytes decode to a block or an error.
 
+use super::key_index::{BlockDirectory, BucketCursor, IndexedKey};
 use bytes::Bytes;
 use rejoin_core::codec::{DecodeError, Reader, Writer};
 use rejoin_core::limits::operations::SAVED_BYTES_MAX;
@@ -75,6 +76,11 @@ pub enum Block {
     Removed(Vec<Key>),
     /// All records of so many partitions stand before it, from the first on.
     Mark(u64),
+    /// This and the next two are only in format 3.
+    Index(Vec<IndexedKey>),
+    Cursor(BucketCursor),
+    /// Directly before the census.
+    Directory(BlockDirectory),
     /// From format 2 on, the last block but one.
     Census(Census),
     End(Totals, Bytes),
@@ -91,6 +97,9 @@ impl Block {
             Self::Records(_) => b'R',
             Self::Removed(_) => b'D',
             Self::Mark(_) => b'M',
+            Self::Index(_) => b'K',
+            Self::Cursor(_) => b'J',
+            Self::Directory(_) => b'T',
             Self::Census(_) => b'S',
             Self::End(..) => b'E',
         }
@@ -121,6 +130,9 @@ impl Block {
                 }
             }
             Self::Mark(partitions) => writer.number(*partitions),
+            Self::Index(entries) => IndexedKey::encode_all(entries, &mut writer),
+            Self::Cursor(cursor) => cursor.encode(&mut writer),
+            Self::Directory(directory) => directory.encode(&mut writer),
             Self::Census(census) => census.encode(&mut writer),
             Self::End(totals, digest) => {
                 totals.encode(&mut writer);
@@ -148,6 +160,9 @@ impl Block {
             b'R' => Self::Records(until_end(&mut reader, record)?),
             b'D' => Self::Removed(until_end(&mut reader, key)?),
             b'M' => Self::Mark(reader.number()?),
+            b'K' => Self::Index(IndexedKey::decode_all(&mut reader)?),
+            b'J' => Self::Cursor(BucketCursor::decode(&mut reader)?),
+            b'T' => Self::Directory(BlockDirectory::decode(&mut reader)?),
             b'S' => Self::Census(Census::decode(&mut reader)?),
             b'E' => Self::End(Totals::decode(&mut reader)?, reader.raw(32)?),
             _ => return Ok(None),

@@ -139,6 +139,13 @@ impl BackupChain {
         &self.files[0].header
     }
 
+    /// The header and the format of each file, the newest first.
+    pub fn headers(&self) -> impl Iterator<Item = (&Header, u8)> {
+        self.files
+            .iter()
+            .map(|file| (&file.header, file.reader.format()))
+    }
+
     /// The definitions of the buckets and plugins.
     pub fn catalog(&self) -> &Catalog {
         &self.files[0].catalog
@@ -295,7 +302,11 @@ impl ChainFile {
                     entries.extend(keys.into_iter().map(|it| FileEntry::Removed(partition, it)));
                 }
                 Block::Mark(done) => self.partition = done,
-                Block::Census(_) | Block::End(..) => {}
+                Block::Index(_)
+                | Block::Cursor(_)
+                | Block::Directory(_)
+                | Block::Census(_)
+                | Block::End(..) => {}
                 Block::Header(_) | Block::Base(_) | Block::Catalog(_) => {
                     anyhow::bail!("it has a second header or list of its buckets")
                 }

@@ -8,16 +8,19 @@
 use super::block::{Block, Census, Header};
 use super::chain::BackupChain;
 use super::file::{FileOffset, FileWriter};
-use super::gaps::BackupGaps;
+use super::gaps::{BackupGaps, uncovered_blocks};
 use super::generations::removed_since;
 use super::increment::{Increment, IncrementCounts, UNREADABLE_BASE};
 use super::index::{BackupName, IndexEntry};
+use super::index_reader::KeyIndexReader;
 use super::interrupt::{self, unless_interrupted};
+use super::journals::JournalSurvey;
+use super::key_index::IndexedKey;
 use super::location::{BackupFolder, BackupLocation};
 use super::part_file::{Checkpoint, PartFile};
 use super::retention;
 use super::sink::{BackupSink, PipeSink};
-use super::sources::{BackupSource, unite_partition};
+use super::sources::{BackupSource, unite_partition, unite_selected};
 use super::survey::{MemberSurvey, check_whole, outline};
 use super::verify::ContentsView;
 use crate::arguments::Server;
@@ -31,9 +34,10 @@ use crate::streams;
 use anyhow::Context as _;
 use bytes::{Bytes, BytesMut};
 use rejoin_core::limits::PLUGIN_BYTES_MAX;
+use rejoin_core::limits::operations::BACKUP_SELECTORS_MAX;
 use rejoin_core::metadata::catalog::Catalog;
-use rejoin_core::names::{BucketId, Digest};
-use rejoin_core::replica::backup_record::BackupRecord;
+use rejoin_core::names::{BucketId, BucketName, Digest};
+use rejoin_core::replica::backup_record::{BackupRecord, BackupSelector};
 use rejoin_sandbox::library::digest_of;
 use rejoin_wire::proto::v1 as proto;
 use std::fmt::{self, Display, Formatter};
@@ -97,8 +101,15 @@ async fn back_up(location: BackupLocation, create: Create, server: &Server) -> a
         None => Run::begin(target, header, catalog, &connection, &sources).await?,
     };
     run.hints(&sources).await?;
-    run.copies(&mut sources, outline.partition_count, server.format())
-        .await?;
+    run.open_journals(&sources, server.format()).await?;
+    run.copies(
+        &mut sources,
+        outline.partition_count,
+        &create,
+        server.format(),
+    )
+    .await?;
+    run.end_index(&sources, server.format()).await?;
     check_still(&connection, &outline, &run.catalog, &create).await?;
     let census = run.census(disks);
     let mut view = run.end(census.clone())?;
@@ -158,6 +169,8 @@ struct Target {
     left: Option<Checkpoint>,
     gaps: BackupGaps,
     increment: Option<Increment>,
+    /// Whether the next increment can use journals, for which it needs a key index.
+    needs_index: bool,
 }
 
 impl Target {
@@ -170,7 +183,9 @@ impl Target {
     ) -> anyhow::Result<Self> {
         let mut gaps = BackupGaps::default();
         let (sink, left): (Box<dyn BackupSink>, _) = match location {
-            BackupLocation::Folder(folder) => return Self::dated(folder, create, header, format),
+            BackupLocation::Folder(folder) => {
+                return Self::dated(folder, create, header, catalog, format);
+            }
             BackupLocation::Pipe => (Box::new(PipeSink), None),
             BackupLocation::File(BackupFolder::Local(folder), name) => {
                 let file = folder.join(name);
@@ -193,6 +208,7 @@ impl Target {
             left,
             gaps,
             increment: None,
+            needs_index: false,
         })
     }
 
@@ -201,6 +217,7 @@ impl Target {
         folder: &BackupFolder,
         create: &Create,
         header: &mut Header,
+        catalog: &Catalog,
         format: Format,
     ) -> anyhow::Result<Self> {
         let cluster = header.cluster.clone();
@@ -217,21 +234,44 @@ impl Target {
             header.created_at_ms = header.created_at_ms.max(newest.name.created_at_ms + 1);
             base = open_base(folder, newest, create, format)?;
         }
-        let base = base.filter(|base| base.header().partitions == header.partitions);
+        let mut base = base.filter(|base| base.header().partitions == header.partitions);
         let name = BackupName {
             cluster,
             created_at_ms: header.created_at_ms,
             base_ms: base.as_ref().map(|base| base.header().created_at_ms),
         };
         let file = name.to_string();
+        let needs_index = feeds(catalog) > 0;
+        let keys = match &base {
+            Some(base) if needs_index => {
+                KeyIndexReader::open(folder, base).context(UNREADABLE_BASE)?
+            }
+            _ => None,
+        };
+        // Without an index, the comparison reads all of the base anyway.
+        if keys.is_some()
+            && !create.skip_base_check
+            && let Some(base) = &mut base
+        {
+            while base.item().context(UNREADABLE_BASE)?.is_some() {}
+        }
         Ok(Self {
-            increment: base.map(Increment::new).transpose()?,
+            increment: base.map(|base| Increment::new(base, keys)).transpose()?,
+            needs_index,
             sink: folder.create(&file, &name.cluster, create.part_size)?,
             file: folder.path_of(&file),
             left: None,
             gaps: BackupGaps::default(),
         })
     }
+}
+
+/// The number of buckets with a change feed.
+fn feeds(catalog: &Catalog) -> u64 {
+    catalog
+        .buckets()
+        .filter(|(_, it)| it.feed.is_some())
+        .count() as u64
 }
 
 /// The newest backup of a folder, unless the next one is to be a full one.
@@ -265,6 +305,9 @@ struct Run {
     increment: Option<Increment>,
     catalog: Catalog,
     gaps: BackupGaps,
+    journals: JournalSurvey,
+    /// Partitions whose journals spared a scan, counted for each bucket.
+    followed: u64,
     /// Partitions that are written to their end.
     done: u32,
 }
@@ -278,7 +321,11 @@ impl Run {
         sources: &[BackupSource],
     ) -> anyhow::Result<Self> {
         let increment = target.increment;
-        let mut output = FileWriter::begin(target.sink, header)?;
+        let mut output = if target.needs_index {
+            FileWriter::begin_with_index(target.sink, header)?
+        } else {
+            FileWriter::begin(target.sink, header)?
+        };
         if let Some(increment) = &increment {
             output.block(&Block::Base(increment.link()))?;
         }
@@ -297,6 +344,8 @@ impl Run {
             increment,
             catalog,
             gaps: target.gaps,
+            journals: JournalSurvey::default(),
+            followed: 0,
             done: 0,
         })
     }
@@ -311,6 +360,8 @@ impl Run {
             increment: None,
             catalog: left.catalog,
             gaps: target.gaps,
+            journals: JournalSurvey::default(),
+            followed: 0,
             done,
         }
     }
@@ -332,15 +383,62 @@ impl Run {
         Ok(())
     }
 
+    async fn open_journals(
+        &mut self,
+        sources: &[BackupSource],
+        format: Format,
+    ) -> anyhow::Result<()> {
+        if !self.output.has_index() {
+            return Ok(());
+        }
+        let base = self
+            .increment
+            .as_ref()
+            .map_or(Ok(Vec::new()), Increment::cursors)?;
+        match JournalSurvey::take(sources, &self.catalog, &base).await {
+            Ok(journals) => self.journals = journals,
+            Err(error) => format.note(format_args!(
+                "this backup and the next read all records: {error:#}"
+            )),
+        }
+        Ok(())
+    }
+
+    async fn end_index(&mut self, sources: &[BackupSource], format: Format) -> anyhow::Result<()> {
+        let cursors = self
+            .journals
+            .cursors(sources)
+            .await
+            .unwrap_or_else(|error| {
+                format.note(format_args!(
+                    "the next backup will read all records: {error:#}"
+                ));
+                Vec::new()
+            });
+        let is_incremental = self
+            .increment
+            .as_ref()
+            .is_some_and(Increment::extends_index);
+        Ok(self.output.end_index(cursors, is_incremental)?)
+    }
+
     async fn copies(
         &mut self,
         sources: &mut [BackupSource],
         partitions: u32,
+        create: &Create,
         format: Format,
     ) -> anyhow::Result<()> {
         let mut progress = ProgressLine::new(format);
         while self.done < partitions {
-            unite_partition(sources, self.done, |record| self.take(record)).await?;
+            if self.journals.has_base() {
+                self.follow_journals(sources).await?;
+            } else {
+                unite_partition(sources, self.done, |record| self.take(record)).await?;
+            }
+            for node in uncovered_blocks(sources, create).await? {
+                self.on_unreadable_block(&node)?;
+            }
             if let Some(increment) = &mut self.increment {
                 increment.end_partition(u64::from(self.done), &mut self.output)?;
             }
@@ -357,18 +455,79 @@ impl Run {
         Ok(())
     }
 
+    /// Reads a partition bucket by bucket: the changed keys where the journals name them all, and otherwise every key.
+    async fn follow_journals(&mut self, sources: &mut [BackupSource]) -> anyhow::Result<()> {
+        let mut buckets: Vec<BucketName> = self
+            .catalog
+            .buckets()
+            .map(|(name, properties)| properties.stored_name(name))
+            .collect();
+        buckets.sort_by_key(|bucket| (bucket.as_str().len(), bucket.clone()));
+        let mut scanned = Vec::new();
+        for bucket in buckets {
+            let Some(mut changes) = self.journals.changes(sources, &bucket, self.done).await else {
+                scanned.push(BackupSelector::Bucket(bucket));
+                continue;
+            };
+            self.read(sources, &scanned).await?;
+            scanned.clear();
+            while let Some(increment) = &mut self.increment {
+                let keys =
+                    increment.select(u64::from(self.done), &mut changes, &mut self.output)?;
+                if keys.is_empty() {
+                    break;
+                }
+                self.read(sources, &keys).await?;
+            }
+            self.followed += 1;
+        }
+        self.read(sources, &scanned).await
+    }
+
+    async fn read(
+        &mut self,
+        sources: &mut [BackupSource],
+        selectors: &[BackupSelector],
+    ) -> anyhow::Result<()> {
+        for only in selectors.chunks(BACKUP_SELECTORS_MAX) {
+            unite_selected(sources, self.done, only, |record| self.take(record)).await?;
+        }
+        Ok(())
+    }
+
     fn take(&mut self, record: BackupRecord) -> anyhow::Result<()> {
         if !self.describes(&record) {
             return Ok(());
         }
         if record.object.is_empty() {
             self.gaps.add(&record.key)?;
+            // Otherwise the next increment would not read the key, and would pass for whole.
+            self.journals.forget(record.key.bucket(), self.done);
         }
         match &mut self.increment {
             Some(increment) => increment.record(u64::from(self.done), record, &mut self.output),
             None if record.object.is_empty() => Ok(()),
-            None => Ok(self.output.record(record)?),
+            None => {
+                if self.output.has_index() {
+                    self.output
+                        .index(IndexedKey::new(u64::from(self.done), &record))?;
+                }
+                Ok(self.output.record(record)?)
+            }
         }
+    }
+
+    fn on_unreadable_block(&mut self, node: &str) -> anyhow::Result<()> {
+        let block = format!("a block of partition {} on {node}", self.done);
+        // It would list the hidden keys as removed.
+        anyhow::ensure!(
+            self.increment.is_none(),
+            "{block} is damaged; keep the earlier backups, and make a full one of the rest"
+        );
+        for (name, bucket) in self.catalog.buckets() {
+            self.journals.forget(&bucket.stored_name(name), self.done);
+        }
+        self.gaps.add_block(&block)
     }
 
     /// Call it after the last partition.
@@ -389,7 +548,9 @@ impl Run {
         sink.commit()?;
         self.gaps.finish(&self.file)?;
         let counts = self.increment.map(|increment| increment.counts());
-        Ok(CreateView::new(&place, self.file, &self.catalog, counts))
+        let mut view = CreateView::new(&place, self.file, &self.catalog, counts);
+        view.feed_partitions_scanned = feeds(&self.catalog) * u64::from(self.done) - self.followed;
+        Ok(view)
     }
 }
 
@@ -441,6 +602,8 @@ views! {
         #[serde(flatten)]
         contents: ContentsView = ContentsView::new(catalog, end.totals),
         incremental: Option<IncrementCounts> = counts,
+        /// The partitions that were read in full, counted for each bucket with a feed.
+        feed_partitions_scanned: u64 = 0,
         /// The backups that retention has removed.
         expired: Vec<String> = Vec::new(),
     }
@@ -454,6 +617,13 @@ impl Display for CreateView {
                 f,
                 "keys since the last backup: {unchanged} unchanged, {removed} gone"
             )?;
+            if self.feed_partitions_scanned > 0 {
+                writeln!(
+                    f,
+                    "partitions that were scanned although their bucket has a feed: {}",
+                    self.feed_partitions_scanned
+                )?;
+            }
         }
         lines(f, "removed ", &self.expired)
     }

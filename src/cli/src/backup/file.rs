@@ -6,6 +6,7 @@
 //! Invariant: no byte is believed before its block's checksum, and a file without its last block is not whole.
 
 use super::block::{Block, Census, Header, Totals};
+use super::key_index::{BlockDirectory, BucketCursor, INDEX_BLOCK_KEYS_MAX, IndexedKey};
 use bytes::Bytes;
 use rejoin_core::causality::version::Version;
 use rejoin_core::codec::DecodeError;
@@ -14,11 +15,14 @@ use rejoin_core::names::Key;
 use rejoin_core::replica::backup_record::BackupRecord;
 use sha2::{Digest as _, Sha256};
 use std::io::{self, Read, Write};
+use std::ops::Range;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The format that is written. Any new kind of block, and any change to a payload, needs a new number and a golden file.
+/// The latest format. Any new kind of block, and any change to a payload, needs a new number and a golden file.
 /// Format 1 has two forms: the earlier one has no ring hash in its header, and no blocks `B`, `I` and `D`.
-pub const FORMAT: u8 = 2;
+pub const FORMAT: u8 = 3;
+/// The format of a file that needs no key index, so that earlier releases read it.
+pub const FORMAT_WITHOUT_INDEX: u8 = 2;
 /// Enough of the end of a file to hold its last two blocks.
 pub const TAIL_BYTES: u64 = 64 * 1024;
 
@@ -97,12 +101,28 @@ pub struct FileWriter<W> {
     /// The hints, records or removed keys that the next block will have.
     waiting: Option<Block>,
     waiting_bytes: usize,
+    index: Option<OpenIndex>,
+}
+
+/// The key index of a file that is being written.
+#[derive(Debug, Default)]
+struct OpenIndex {
+    directory: BlockDirectory,
+    waiting: Vec<IndexedKey>,
+    waiting_bytes: usize,
 }
 
 impl<W: Write> FileWriter<W> {
     /// Begins a new backup.
     pub fn begin(out: W, header: Header) -> io::Result<Self> {
-        Self::begin_in_format(FORMAT, out, header)
+        Self::begin_in_format(FORMAT_WITHOUT_INDEX, out, header)
+    }
+
+    /// Begins a new backup with a key index, which `end_index` completes.
+    pub fn begin_with_index(out: W, header: Header) -> io::Result<Self> {
+        let mut writer = Self::begin_in_format(FORMAT, out, header)?;
+        writer.index = Some(OpenIndex::default());
+        Ok(writer)
     }
 
     /// Begins a copy of a backup that has this format.
@@ -121,6 +141,7 @@ impl<W: Write> FileWriter<W> {
             place,
             waiting: None,
             waiting_bytes: 0,
+            index: None,
         }
     }
 
@@ -149,6 +170,60 @@ impl<W: Write> FileWriter<W> {
             _ => self.start(Block::Removed(vec![key]))?,
         }
         self.grow(bytes)
+    }
+
+    pub fn has_index(&self) -> bool {
+        self.index.is_some()
+    }
+
+    /// Adds an entry to the key index, if the file has one.
+    pub fn index(&mut self, entry: IndexedKey) -> io::Result<()> {
+        let Some(mut index) = self.index.take() else {
+            return Ok(());
+        };
+        index.waiting_bytes += key_bytes(&entry.key);
+        index.waiting.push(entry);
+        if index.waiting_bytes >= BACKUP_BLOCK_BYTES || index.waiting.len() == INDEX_BLOCK_KEYS_MAX
+        {
+            self.flush_index(&mut index)?;
+        }
+        self.index = Some(index);
+        Ok(())
+    }
+
+    /// Completes the key index, if the file has one. The census must follow.
+    pub fn end_index(
+        &mut self,
+        cursors: Vec<BucketCursor>,
+        is_incremental: bool,
+    ) -> io::Result<()> {
+        let Some(mut index) = self.index.take() else {
+            return Ok(());
+        };
+        self.flush_index(&mut index)?;
+        let mut directory = index.directory;
+        directory.is_incremental = is_incremental;
+        for cursor in cursors {
+            directory
+                .cursors
+                .push(self.located(&Block::Cursor(cursor))?);
+        }
+        self.block(&Block::Directory(directory))
+    }
+
+    fn flush_index(&mut self, index: &mut OpenIndex) -> io::Result<()> {
+        let block = Block::Index(std::mem::take(&mut index.waiting));
+        index.waiting_bytes = 0;
+        index.directory.index.push(self.located(&block)?);
+        Ok(())
+    }
+
+    /// Writes a block, and returns where it is.
+    fn located(&mut self, block: &Block) -> io::Result<Range<u64>> {
+        self.flush()?;
+        let start = self.place.bytes;
+        self.block(block)?;
+        Ok(start..self.place.bytes)
     }
 
     fn start(&mut self, block: Block) -> io::Result<()> {
@@ -338,8 +413,18 @@ pub fn census_in_tail(tail: &[u8]) -> Option<Census> {
     })
 }
 
+/// The directory in the end of a file; `None` if it does not begin there, or the end is damaged.
+pub(super) fn directory_in_tail(tail: &[u8]) -> Option<BlockDirectory> {
+    let (before, end) = split_last_block(tail)?;
+    let (before, census) = split_last_block(before)?;
+    match (split_last_block(before)?.1, census, end) {
+        (Block::Directory(directory), Block::Census(_), Block::End(..)) => Some(directory),
+        _ => None,
+    }
+}
+
 /// Searches backwards for the frame whose length and checksum fit the end of `bytes`.
-fn split_last_block(bytes: &[u8]) -> Option<(&[u8], Block)> {
+pub(super) fn split_last_block(bytes: &[u8]) -> Option<(&[u8], Block)> {
     let (framed, checksum) = bytes.split_last_chunk::<CHECKSUM_BYTES>()?;
     (0..framed.len()).rev().find_map(|start| {
         let (before, frame) = framed.split_at(start);

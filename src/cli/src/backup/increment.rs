@@ -1,17 +1,21 @@
 //! Compares the records of a cluster with those of its last backup, and writes the difference.
 //!
-//! Both come in the order of partitions and keys. No clock is read: a record has changed if it differs.
+//! Both come in the order of partitions and keys. No clock is read: a record has changed if its summary differs.
 //!
 //! Invariant: every key of the base is unchanged, written again, or listed as removed.
 
 use super::block::BaseLink;
 use super::chain::{BackupChain, ChainItem};
 use super::file::FileWriter;
+use super::index_reader::KeyIndexReader;
+use super::journals::ChangedKeys;
+use super::key_index::{BucketCursor, IndexedKey};
 use anyhow::Context as _;
+use rejoin_core::limits::operations::BACKUP_SELECTORS_MAX;
 use rejoin_core::names::{Digest, Key};
-use rejoin_core::replica::backup_record::BackupRecord;
+use rejoin_core::replica::backup_record::{BackupRecord, BackupSelector};
 use rejoin_core::replica::layout::order;
-use std::collections::BTreeSet;
+use std::collections::VecDeque;
 use std::io::Write;
 
 /// The context of every error of the base.
@@ -28,18 +32,22 @@ pub struct IncrementCounts {
 /// The base of an incremental backup, read as far as the cluster is.
 pub struct Increment {
     base: BackupChain,
-    plugins: BTreeSet<Digest>,
-    /// The first record of the base that was not compared yet, and its partition.
-    head: Option<(u64, BackupRecord)>,
+    /// If there is one, the records of the base are not read.
+    index: Option<KeyIndexReader>,
+    /// Keys of the base that the nodes are being asked for. They come before `head`.
+    selected: VecDeque<IndexedKey>,
+    /// The first key of the base that was not looked at yet.
+    head: Option<IndexedKey>,
     counts: IncrementCounts,
     unchanged_values: u64,
 }
 
 impl Increment {
-    pub fn new(base: BackupChain) -> anyhow::Result<Self> {
+    pub fn new(base: BackupChain, index: Option<KeyIndexReader>) -> anyhow::Result<Self> {
         let mut increment = Self {
             base,
-            plugins: BTreeSet::new(),
+            index,
+            selected: VecDeque::new(),
             head: None,
             counts: IncrementCounts::default(),
             unchanged_values: 0,
@@ -62,7 +70,66 @@ impl Increment {
     }
 
     pub fn has_plugin(&self, digest: Digest) -> bool {
-        self.plugins.contains(&digest)
+        self.base.catalog().plugin(digest).is_some()
+    }
+
+    /// Whether the base's index is used, so that the new one needs only the differences.
+    pub fn extends_index(&self) -> bool {
+        self.index.is_some()
+    }
+
+    /// Where the base left off in the journals.
+    pub fn cursors(&self) -> anyhow::Result<Vec<BucketCursor>> {
+        match &self.index {
+            Some(index) => index.cursors().context(UNREADABLE_BASE),
+            None => Ok(Vec::new()),
+        }
+    }
+
+    /// The next keys of a bucket that have to be read; none at its end. The base's keys between them count as unchanged, and
+    /// those of them that do not come to `record` as removed.
+    pub fn select(
+        &mut self,
+        partition: u64,
+        changes: &mut ChangedKeys,
+        output: &mut FileWriter<impl Write>,
+    ) -> anyhow::Result<Vec<BackupSelector>> {
+        while let Some(old) = self.selected.pop_front() {
+            self.remove(old, output)?;
+        }
+        let bucket = BackupSelector::Bucket(changes.bucket.clone());
+        self.remove_while(
+            |old| (old.partition, order(&old.key)) < (partition, bucket.order()),
+            output,
+        )?;
+        let mut keys = Vec::new();
+        while keys.len() < BACKUP_SELECTORS_MAX {
+            let old = self.head.take_if(|old| {
+                old.partition == partition
+                    && bucket.contains(&old.key)
+                    && changes
+                        .keys
+                        .first()
+                        .is_none_or(|key| old.key.bytes() <= key)
+            });
+            if let Some(old) = old {
+                self.advance()?;
+                let is_doubtful = old
+                    .summary
+                    .is_some_and(|it| it.may_change_unjournaled(changes.merges_kept_since_ms));
+                if changes.keys.remove(old.key.bytes()) || is_doubtful {
+                    keys.push(BackupSelector::Key(old.key.clone()));
+                    self.selected.push_back(old);
+                } else {
+                    self.keep(old, output)?;
+                }
+            } else if let Some(key) = changes.keys.pop_first() {
+                keys.push(BackupSelector::Key(Key::new(changes.bucket.clone(), key)?));
+            } else {
+                break;
+            }
+        }
+        Ok(keys)
     }
 
     /// Writes a record unless the base has the same. An empty one is damaged, and the base's stays in its place.
@@ -73,51 +140,89 @@ impl Increment {
         output: &mut FileWriter<impl Write>,
     ) -> anyhow::Result<()> {
         let position = (partition, order(&record.key));
-        self.remove_while(|at, key| (at, order(key)) < position, output)?;
-        if let Some((_, old)) = self.head.take_if(|(_, old)| old.key == record.key) {
-            self.advance()?;
-            if old == record || record.object.is_empty() {
-                self.counts.unchanged += 1;
-                self.unchanged_values += old.object.values().count() as u64;
-                return Ok(());
-            }
+        self.remove_while(|old| (old.partition, order(&old.key)) < position, output)?;
+        let new = IndexedKey::new(partition, &record);
+        if let Some(old) = self.take_if(|old| old.key == record.key)?
+            && (old == new || record.object.is_empty())
+        {
+            return self.keep(old, output);
         }
         if record.object.is_empty() {
             return Ok(());
         }
+        output.index(new)?;
         Ok(output.record(record)?)
     }
 
-    /// Lists the remaining keys of a partition as removed. After the last partition the base is known to be whole.
+    /// Lists the remaining keys of a partition as removed. After the last partition, what was read of the base is known to be whole.
     pub fn end_partition(
         &mut self,
         partition: u64,
         output: &mut FileWriter<impl Write>,
     ) -> anyhow::Result<()> {
-        self.remove_while(|at, _| at <= partition, output)
+        self.remove_while(|old| old.partition <= partition, output)
     }
 
-    fn remove_while(
-        &mut self,
-        is_passed: impl Fn(u64, &Key) -> bool,
-        output: &mut FileWriter<impl Write>,
-    ) -> anyhow::Result<()> {
-        while let Some((_, old)) = self.head.take_if(|(at, old)| is_passed(*at, &old.key)) {
-            output.removed(old.key)?;
-            self.counts.removed += 1;
-            self.advance()?;
+    fn keep(&mut self, old: IndexedKey, output: &mut FileWriter<impl Write>) -> anyhow::Result<()> {
+        self.counts.unchanged += 1;
+        self.unchanged_values += old.summary.map_or(0, |it| it.values);
+        if !self.extends_index() {
+            output.index(old)?;
         }
         Ok(())
     }
 
+    fn remove(
+        &mut self,
+        old: IndexedKey,
+        output: &mut FileWriter<impl Write>,
+    ) -> anyhow::Result<()> {
+        self.counts.removed += 1;
+        output.removed(old.key.clone())?;
+        Ok(output.index(IndexedKey {
+            summary: None,
+            ..old
+        })?)
+    }
+
+    fn remove_while(
+        &mut self,
+        is_passed: impl Fn(&IndexedKey) -> bool,
+        output: &mut FileWriter<impl Write>,
+    ) -> anyhow::Result<()> {
+        while let Some(old) = self.take_if(&is_passed)? {
+            self.remove(old, output)?;
+        }
+        Ok(())
+    }
+
+    /// The first key of the base that is still to be compared, if it passes the test.
+    fn take_if(
+        &mut self,
+        test: impl Fn(&IndexedKey) -> bool,
+    ) -> anyhow::Result<Option<IndexedKey>> {
+        if !self.selected.is_empty() {
+            return Ok(self.selected.pop_front_if(|old| test(old)));
+        }
+        let old = self.head.take_if(|old| test(old));
+        if old.is_some() {
+            self.advance()?;
+        }
+        Ok(old)
+    }
+
     fn advance(&mut self) -> anyhow::Result<()> {
-        self.head = loop {
-            match self.base.item().context(UNREADABLE_BASE)? {
-                Some(ChainItem::Record(partition, record)) => break Some((partition, record)),
-                Some(ChainItem::Plugin(digest, _)) => self.plugins.extend([digest]),
-                Some(ChainItem::Hint(_)) => {}
-                None => break None,
-            }
+        self.head = match &mut self.index {
+            Some(index) => index.entry().context(UNREADABLE_BASE)?,
+            None => loop {
+                match self.base.item().context(UNREADABLE_BASE)? {
+                    Some(ChainItem::Record(partition, record)) => {
+                        break Some(IndexedKey::new(partition, &record));
+                    }
+                    Some(ChainItem::Plugin(..) | ChainItem::Hint(_)) => {}
+                    None => break None,
+                }
+            },
         };
         Ok(())
     }
@@ -126,7 +231,7 @@ impl Increment {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::backup::block::{Block, Header};
+    use crate::backup::block::{Block, Census, Header};
     use crate::backup::index::BackupName;
     use crate::backup::location::BackupFolder;
     use rejoin_core::bucket::Properties;
@@ -183,10 +288,16 @@ mod tests {
             buckets: Vec::new(),
             ring_hash: None,
         };
-        let mut output = FileWriter::begin(Vec::new(), header)?;
+        // The first has no index, the second a complete one, and the others extend that.
+        let mut output = match at {
+            0 => FileWriter::begin(Vec::new(), header)?,
+            _ => FileWriter::begin_with_index(Vec::new(), header)?,
+        };
         let mut increment = None;
         if at > 0 {
-            let base = Increment::new(BackupChain::open(folder, &name(at - 1))?)?;
+            let chain = BackupChain::open(folder, &name(at - 1))?;
+            let index = KeyIndexReader::open(folder, &chain)?;
+            let base = Increment::new(chain, index)?;
             output.block(&Block::Base(increment.insert(base).link()))?;
         }
         let mut catalog = Catalog::default();
@@ -206,6 +317,11 @@ mod tests {
             }
             output.block(&Block::Mark(partition + 1))?;
         }
+        output.end_index(Vec::new(), at > 1)?;
+        output.block(&Block::Census(Census {
+            values: 0,
+            disks: Vec::new(),
+        }))?;
         Ok(std::fs::write(folder.path_of(&name(at)), output.end()?.0)?)
     }
 
@@ -225,6 +341,12 @@ mod tests {
                 wanted.extend(records(contents).map(|(at, it)| ChainItem::Record(at, it)));
                 assert_eq!(found, wanted, "{first:?}, {second:?}, backup {at}");
             }
+            let chain = BackupChain::open(&folder, &name(3))?;
+            let mut index = KeyIndexReader::open(&folder, &chain)?.context("an index")?;
+            for (partition, record) in records(first) {
+                assert_eq!(index.entry()?, Some(IndexedKey::new(partition, &record)));
+            }
+            assert_eq!(index.entry()?, None);
         }
         Ok(())
     }

@@ -9,10 +9,13 @@ use super::part_file::PartFile;
 use super::remote::RemoteFolder;
 use super::sink::BackupSink;
 use anyhow::Context as _;
+use bytes::Bytes;
 use rejoin_system::files;
 use std::fmt::{self, Display, Formatter};
 use std::fs::File;
 use std::io::{BufReader, ErrorKind, Read, Seek as _, SeekFrom};
+use std::ops::Range;
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use url::Url;
 
@@ -124,6 +127,21 @@ impl BackupFolder {
                 Box::new(objects.open_tail(name, bytes_max).with_context(why)?)
             }
         })
+    }
+
+    /// Reads a part of a file into memory.
+    pub fn read_range(&self, name: &str, range: Range<u64>) -> anyhow::Result<Bytes> {
+        let why = || format!("reading {}", self.path_of(name));
+        match self {
+            Self::Local(folder) => {
+                let mut bytes = vec![0_u8; usize::try_from(range.end - range.start)?];
+                File::open(folder.join(name))
+                    .and_then(|file| file.read_exact_at(&mut bytes, range.start))
+                    .with_context(why)?;
+                Ok(bytes.into())
+            }
+            Self::Remote { objects, .. } => objects.read_range(name, range).with_context(why),
+        }
     }
 
     /// Begins a file. A local one is written as `STEM.part`, which only one run at a time can do.

@@ -2,7 +2,8 @@
 //!
 //! The format is in docs/formats.md. `file` reads and writes it in `block`s, and `chain` reads a full backup and its
 //! increments as one. A `location` is a pipe, a local file or an object store. `survey` contacts the nodes, and
-//! `sources` unites what they send. `create`, `verify`, `restore` and `list` are the commands.
+//! `sources` unites what they send. `create`, `verify`, `restore` and `list` are the commands. An `increment`
+//! of a bucket with a feed reads only the `key_index` of its base, and the keys that the `journals` name.
 //!
 //! Invariant: a file under its final name was written to its end; nothing is restored of a backup that is not whole.
 
@@ -14,7 +15,10 @@ mod gaps;
 mod generations;
 mod increment;
 mod index;
+mod index_reader;
 mod interrupt;
+mod journals;
+pub mod key_index;
 mod laws;
 mod list;
 mod location;
@@ -22,6 +26,7 @@ mod merges;
 mod part_file;
 mod remote;
 mod restore;
+mod restore_requests;
 mod retention;
 mod sink;
 pub(super) mod sources;

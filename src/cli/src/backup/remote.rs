@@ -20,6 +20,8 @@ use url::Url;
 
 /// Bytes of one read. Each has its own deadline and retries, so no connection has to last for a whole restore.
 const RANGE_BYTES: u64 = 4 * 1024 * 1024;
+/// The first read of an object is shorter, because an increment may need only its header.
+const FIRST_RANGE_BYTES: u64 = 64 * 1024;
 /// How long a person waits for a small request before the command says why.
 const NOTICE_AFTER: Duration = Duration::from_secs(3);
 
@@ -62,6 +64,10 @@ impl RemoteFolder {
         })
     }
 
+    pub fn read_range(&self, name: &str, range: Range<u64>) -> anyhow::Result<Bytes> {
+        wait(self.store.get_range(&self.path(name)?, range))
+    }
+
     pub fn create(&self, name: &str, part_bytes: u64) -> anyhow::Result<ObjectUpload> {
         let path = self.path(name)?;
         let exists = wait(async {
@@ -98,7 +104,12 @@ impl Read for ObjectReader {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         if self.buffer.is_empty() && !self.unread.is_empty() {
             let Range { start, end } = self.unread;
-            let range = start..end.min(start + RANGE_BYTES);
+            let bytes = if start == 0 {
+                FIRST_RANGE_BYTES
+            } else {
+                RANGE_BYTES
+            };
+            let range = start..end.min(start + bytes);
             self.buffer = wait(self.store.get_range(&self.path, range))
                 .context("downloading it")
                 .map_err(io::Error::other)?;

@@ -7,6 +7,7 @@
 
 use super::chain::{BackupChain, ChainItem, ChainTip};
 use super::laws::MergeOnPutOff;
+use super::restore_requests::{RestoreRequests, patiently};
 use super::verify::{ContentsView, VerifiedBackup, verify};
 use crate::arguments::Server;
 use crate::arguments::backup::RestoreArgs;
@@ -18,10 +19,9 @@ use bytes::Bytes;
 use rejoin_core::bucket::zones::Zoning;
 use rejoin_core::bucket::{MergeOff, Properties};
 use rejoin_core::escape::one_line;
-use rejoin_core::limits::operations::{BACKUP_PIECE_BYTES, RESTORE_RECORDS_MAX};
+use rejoin_core::limits::operations::BACKUP_PIECE_BYTES;
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::names::{BucketName, Digest};
-use rejoin_core::replica::backup_record::BackupRecord;
 use rejoin_wire::bucket as wire;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeSet;
@@ -33,8 +33,6 @@ use tonic_types::StatusExt as _;
 const BATCH_BYTES: usize = 8 * 1024 * 1024;
 /// The owners sync their disks before they answer.
 const BATCH_TIMEOUT: Duration = Duration::from_secs(60);
-const ATTEMPTS_MAX: u32 = 4;
-const PAUSE: Duration = Duration::from_secs(1);
 /// The reasons with which a node refuses merge on put: the resolver breaks a law, fails on its own samples or is not
 /// deterministic, or the check could not finish.
 const LAW_CHECK_REASONS: [&str; 4] = ["UNLAWFUL_RESOLVER", "P052", "P070", "P071"];
@@ -58,9 +56,7 @@ pub async fn run(arguments: RestoreArgs, server: &Server) -> anyhow::Result<()> 
     let mut restore = Restore {
         connection,
         there: BTreeSet::new(),
-        batch: Vec::new(),
-        batch_bytes: 0,
-        records: 0,
+        requests: RestoreRequests::default(),
         buckets_created: 0,
         plugins_pushed: 0,
         merge_on_put_off: Vec::new(),
@@ -70,7 +66,7 @@ pub async fn run(arguments: RestoreArgs, server: &Server) -> anyhow::Result<()> 
     let outcome = restore
         .chain(tip.open()?, &verified, ProgressLine::new(format))
         .await;
-    let records = restore.records;
+    let records = restore.requests.restored();
     outcome.with_context(|| {
         format!(
             "{records} of {} records are restored; it is safe to restore again",
@@ -83,7 +79,7 @@ pub async fn run(arguments: RestoreArgs, server: &Server) -> anyhow::Result<()> 
 
 views! {
     struct RestoreView from (restore: &Restore, left_out: u64) {
-        records: u64,
+        records: u64 = restore.requests.restored(),
         buckets_created: u64,
         plugins_pushed: u64,
         merge_on_put_off: Vec<MergeOnPutOff>,
@@ -95,9 +91,7 @@ struct Restore {
     connection: Connection,
     /// Plugins that the cluster has.
     there: BTreeSet<Digest>,
-    batch: Vec<Bytes>,
-    batch_bytes: usize,
-    records: u64,
+    requests: RestoreRequests,
     buckets_created: u64,
     plugins_pushed: u64,
     merge_on_put_off: Vec<MergeOnPutOff>,
@@ -129,17 +123,22 @@ impl Restore {
             item = chain.item()?;
         }
         self.buckets(&catalog).await?;
-        while let Some(next) = item {
-            let (ChainItem::Hint(saved) | ChainItem::Record(_, saved)) = next else {
-                anyhow::bail!("the backup has a plugin among its records");
-            };
-            if verified.generations.is_latest(&saved) && self.add(&saved) {
-                self.send().await?;
-                progress.show(&format!("restored {} of {total} records", self.records));
-            }
-            item = chain.item()?;
+        let rest = std::iter::from_fn(|| chain.item().transpose());
+        let mut items = item.into_iter().map(anyhow::Ok).chain(rest.fuse());
+        let mut batch = read_batch(&mut items, verified, self.requests.size()).await?;
+        let connection = &self.connection;
+        while !batch.is_empty() {
+            let reading = read_batch(&mut items, verified, self.requests.size());
+            let sending = self.requests.send(&batch, async |records: &[Bytes]| {
+                send_request(connection, records).await
+            });
+            let (sent, next) = futures_util::future::join(sending, reading).await;
+            sent?;
+            batch = next?;
+            let restored = self.requests.restored();
+            progress.show(&format!("restored {restored} of {total} records"));
         }
-        self.send().await
+        Ok(())
     }
 
     async fn plugins(&self) -> anyhow::Result<BTreeSet<Digest>> {
@@ -274,33 +273,6 @@ impl Restore {
         }
         Ok(true)
     }
-
-    /// Adds a record to the batch. Returns whether that is full.
-    fn add(&mut self, saved: &BackupRecord) -> bool {
-        let bytes = saved.encode();
-        self.batch_bytes += bytes.len();
-        self.batch.push(bytes);
-        self.batch_bytes >= BATCH_BYTES || self.batch.len() == RESTORE_RECORDS_MAX
-    }
-
-    /// Sends what waits.
-    async fn send(&mut self) -> anyhow::Result<()> {
-        let batch = std::mem::take(&mut self.batch);
-        self.batch_bytes = 0;
-        if !batch.is_empty() {
-            patiently(async || Ok(self.try_send(&batch).await?)).await?;
-        }
-        self.records += batch.len() as u64;
-        Ok(())
-    }
-
-    async fn try_send(&self, batch: &[Bytes]) -> Result<(), Status> {
-        let pieces: Vec<proto::RecordPiece> = batch.iter().flat_map(pieces).collect();
-        let mut request = Request::new(tokio_stream::iter(pieces));
-        request.set_timeout(BATCH_TIMEOUT);
-        self.connection.backups().restore(request).await?;
-        Ok(())
-    }
 }
 
 /// Gives a bucket N replicas, in each zone if it keeps them per zone. Read and write quorums that overlapped still do.
@@ -320,21 +292,6 @@ fn set_replicas(properties: &mut Properties, n: u8) {
     properties.dw = properties.dw.map(|dw| dw.min(properties.w));
 }
 
-/// Asks again if a node was away for a moment, or has just started and not heard from the others yet. Every step of a
-/// restore may be repeated.
-async fn patiently<T>(mut ask: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
-    let mut failures = 1;
-    loop {
-        match ask().await {
-            Err(error) if failures < ATTEMPTS_MAX && is_passing(&error) => {
-                failures += 1;
-                tokio::time::sleep(PAUSE).await;
-            }
-            answer => return answer,
-        }
-    }
-}
-
 /// The node's message, if its law check refused a request.
 fn law_check_refusal(error: &anyhow::Error) -> Option<String> {
     let status: &Status = error.downcast_ref()?;
@@ -344,14 +301,38 @@ fn law_check_refusal(error: &anyhow::Error) -> Option<String> {
         .then(|| status.message().to_owned())
 }
 
-fn is_passing(error: &anyhow::Error) -> bool {
-    let code = error.downcast_ref::<Status>().map(Status::code);
-    matches!(
-        code,
-        Some(
-            Code::Unavailable | Code::DeadlineExceeded | Code::ResourceExhausted | Code::Cancelled
-        )
-    )
+/// The next records to restore, encoded; none at the end of the backup.
+async fn read_batch(
+    items: &mut impl Iterator<Item = anyhow::Result<ChainItem>>,
+    verified: &VerifiedBackup,
+    records_max: usize,
+) -> anyhow::Result<Vec<Bytes>> {
+    let mut batch = Vec::new();
+    let mut bytes = 0;
+    while batch.len() < records_max
+        && bytes < BATCH_BYTES
+        && let Some(item) = items.next()
+    {
+        let (ChainItem::Hint(saved) | ChainItem::Record(_, saved)) = item? else {
+            anyhow::bail!("the backup has a plugin among its records");
+        };
+        if verified.generations.is_latest(&saved) {
+            let record = saved.encode();
+            bytes += record.len();
+            batch.push(record);
+        }
+        // Reading blocks, and shares its task with the request for the batch before.
+        tokio::task::coop::consume_budget().await;
+    }
+    Ok(batch)
+}
+
+async fn send_request(connection: &Connection, records: &[Bytes]) -> anyhow::Result<()> {
+    let pieces: Vec<proto::RecordPiece> = records.iter().flat_map(pieces).collect();
+    let mut request = Request::new(tokio_stream::iter(pieces));
+    request.set_timeout(BATCH_TIMEOUT);
+    connection.backups().restore(request).await?;
+    Ok(())
 }
 
 fn pieces(record: &Bytes) -> impl Iterator<Item = proto::RecordPiece> + '_ {
@@ -359,6 +340,7 @@ fn pieces(record: &Bytes) -> impl Iterator<Item = proto::RecordPiece> + '_ {
     (0..length).step_by(BACKUP_PIECE_BYTES).map(move |at| {
         let end = length.min(at + BACKUP_PIECE_BYTES);
         proto::RecordPiece {
+            gap: false,
             partition: 0, // The owners follow from the key.
             bytes: record.slice(at..end),
             more: end < length,

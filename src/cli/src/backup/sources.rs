@@ -7,14 +7,15 @@
 
 use crate::connection::{Connection, WrongNode};
 use anyhow::Context as _;
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use rejoin_core::limits::operations::SAVED_BYTES_MAX;
 use rejoin_core::names::Key;
-use rejoin_core::replica::backup_record::BackupRecord;
+use rejoin_core::replica::backup_record::{BackupRecord, BackupSelector};
 use rejoin_core::replica::layout::order;
 use rejoin_server::ops::backups::NODE_HEADER;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::HashSet;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tonic::Streaming;
 use xxhash_rust::xxh3::xxh3_128;
@@ -25,7 +26,7 @@ const ATTEMPTS_MAX: u32 = 5;
 const HINT_BREAKS_MAX: u32 = 10_000;
 const PAUSE: Duration = Duration::from_millis(500);
 /// How long a node may be silent. It reads its disk in between, and skips what was not asked for.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// After so much of that, the operator is told.
 const SILENCE_NOTICE: Duration = Duration::from_secs(10);
@@ -37,10 +38,13 @@ pub struct BackupSource {
     buckets: Vec<String>,
     stream: Option<Streaming<proto::RecordPiece>>,
     partition: u32,
+    /// What is read of the partition; none: all of it.
+    only: Vec<BackupSelector>,
     /// The last key of the partition that came.
     after: Option<Key>,
     /// Came, and was not taken yet.
     head: Option<BackupRecord>,
+    has_gap: AtomicBool,
 }
 
 enum StreamItem {
@@ -57,9 +61,16 @@ impl BackupSource {
             buckets,
             stream: None,
             partition: 0,
+            only: Vec::new(),
             after: None,
             head: None,
+            has_gap: AtomicBool::default(),
         }
+    }
+
+    /// Whether the node has skipped an unreadable block since the last call.
+    pub fn take_gap(&self) -> bool {
+        self.has_gap.swap(false, Relaxed)
     }
 
     pub fn connection(&self) -> &Connection {
@@ -109,13 +120,14 @@ impl BackupSource {
             None => {
                 let request = proto::ReadRequest {
                     hints: true,
+                    with_damaged: true,
                     buckets: self.buckets.clone(),
                     ..proto::ReadRequest::default()
                 };
                 stream.insert(self.open(request).await?)
             }
         };
-        match next(stream).await? {
+        match next(stream, &self.has_gap).await? {
             StreamItem::Record(record) => Ok(Some(record)),
             StreamItem::End => Ok(None),
             StreamItem::EndOfPartition(_) => anyhow::bail!("it sent a partition among its hints"),
@@ -140,11 +152,12 @@ impl BackupSource {
     }
 
     /// Goes to the first record of a partition, if there is one.
-    async fn enter(&mut self, partition: u32) -> anyhow::Result<()> {
-        if self.partition != partition {
+    async fn enter(&mut self, partition: u32, only: &[BackupSelector]) -> anyhow::Result<()> {
+        if self.partition != partition || !only.is_empty() {
             self.stream = None;
         }
         self.partition = partition;
+        self.only = only.to_vec();
         self.after = None;
         self.advance().await
     }
@@ -181,22 +194,35 @@ impl BackupSource {
                     with_damaged: true,
                     partition: self.partition,
                     after,
+                    only: self.only.iter().map(selected_key).collect(),
                     buckets: self.buckets.clone(),
                 };
                 let stream = self.open(request).await?;
                 self.stream.insert(stream)
             }
         };
-        match next(stream).await? {
+        match next(stream, &self.has_gap).await? {
             StreamItem::Record(record) => {
                 if let Some(after) = &self.after {
                     let is_later = order(&record.key) > order(after);
                     anyhow::ensure!(is_later, "its records are out of order");
                 }
+                anyhow::ensure!(
+                    self.only.is_empty() || self.only.iter().any(|it| it.contains(&record.key)),
+                    "it sent a record that was not requested; make the backup again"
+                );
                 self.after = Some(record.key.clone());
                 Ok(Some(record))
             }
             StreamItem::EndOfPartition(ended) if ended == self.partition => {
+                if !self.only.is_empty() {
+                    // Read to its end, because a node closes a connection on which many streams are reset.
+                    anyhow::ensure!(
+                        matches!(next(stream, &self.has_gap).await?, StreamItem::End),
+                        "it sent a partition that was not requested; make the backup again"
+                    );
+                    self.stream = None;
+                }
                 // The stream stands before the next one.
                 self.partition += 1;
                 Ok(None)
@@ -205,6 +231,14 @@ impl BackupSource {
                 anyhow::bail!("it left a partition out")
             }
         }
+    }
+}
+
+fn selected_key(selector: &BackupSelector) -> proto::BackupKey {
+    let (_, bucket, key) = selector.order();
+    proto::BackupKey {
+        bucket: bucket.to_owned(),
+        key: Bytes::copy_from_slice(key),
     }
 }
 
@@ -221,7 +255,10 @@ async fn watched<T>(node: &str, read: impl Future<Output = T>) -> T {
     read.await
 }
 
-async fn next(stream: &mut Streaming<proto::RecordPiece>) -> anyhow::Result<StreamItem> {
+async fn next(
+    stream: &mut Streaming<proto::RecordPiece>,
+    has_gap: &AtomicBool,
+) -> anyhow::Result<StreamItem> {
     let mut bytes = BytesMut::new();
     loop {
         let piece = tokio::time::timeout(SILENCE_TIMEOUT, stream.message()).await;
@@ -230,6 +267,10 @@ async fn next(stream: &mut Streaming<proto::RecordPiece>) -> anyhow::Result<Stre
             anyhow::ensure!(bytes.is_empty(), "the stream ended within a record");
             return Ok(StreamItem::End);
         };
+        if piece.gap {
+            has_gap.store(true, Relaxed);
+            continue;
+        }
         if bytes.is_empty() && piece.bytes.is_empty() {
             return Ok(StreamItem::EndOfPartition(piece.partition));
         }
@@ -248,10 +289,20 @@ async fn next(stream: &mut Streaming<proto::RecordPiece>) -> anyhow::Result<Stre
 pub async fn unite_partition(
     sources: &mut [BackupSource],
     partition: u32,
+    take: impl FnMut(BackupRecord) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    unite_selected(sources, partition, &[], take).await
+}
+
+/// The same for some buckets or keys of the partition. No selector stands for all of it.
+pub async fn unite_selected(
+    sources: &mut [BackupSource],
+    partition: u32,
+    only: &[BackupSelector],
     mut take: impl FnMut(BackupRecord) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     for source in sources.iter_mut() {
-        source.enter(partition).await?;
+        source.enter(partition, only).await?;
     }
     while let Some(first) = first_key(sources) {
         let mut united: Option<BackupRecord> = None;

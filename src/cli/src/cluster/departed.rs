@@ -58,6 +58,10 @@ pub async fn run(
             true => sources[0].hints(take).await?,
             false => unite_partition(&mut sources, partition, take).await?,
         }
+        anyhow::ensure!(
+            !sources.iter().any(BackupSource::take_gap),
+            "a block of the node's database is damaged; `rejoin backup create` at that node saves the rest"
+        );
         for record in records {
             if record.object.values().next().is_none()
                 || !is_missing(&record, member.as_ref()).await?

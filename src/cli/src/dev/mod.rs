@@ -24,6 +24,8 @@ use std::time::Duration;
 
 const PLUGIN_FILE: &str = "shopping-cart.wasm";
 const MEETING_TIMEOUT: Duration = Duration::from_secs(10);
+/// A start that takes longer is explained, and a signal no longer waits for its end.
+const SLOW_START: Duration = Duration::from_secs(15);
 
 pub async fn run(dev: Dev, format: Format) -> anyhow::Result<()> {
     if dev.demo {
@@ -43,8 +45,19 @@ pub async fn run(dev: Dev, format: Format) -> anyhow::Result<()> {
         (None, there) => there,
     };
     let zones = zones_in_turns(nodes, dev.zones.unwrap_or(0).into());
-    let mut cluster =
-        LocalCluster::start_in_zones(plan(folder.clone(), nodes, wiring)?, &zones).await?;
+    let starting = LocalCluster::start_in_zones(plan(folder.clone(), nodes, wiring)?, &zones);
+    let interrupted = async {
+        tokio::time::sleep(SLOW_START).await;
+        format.note(format!(
+            "The nodes are still opening their data; the logs in {} show their progress.",
+            folder.display()
+        ));
+        signals.received().await
+    };
+    let mut cluster = tokio::select! {
+        started = starting => started?,
+        _ = interrupted => return Ok(()),
+    };
     if format == Format::Text {
         // The commands in the text upload it.
         let plugin = folder.join(PLUGIN_FILE);

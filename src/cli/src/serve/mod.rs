@@ -7,6 +7,7 @@
 //! with everything synced and exit status 0. Probes are answered from before the database is opened until the last sync.
 
 pub(crate) mod restart;
+mod start_progress;
 mod systemd;
 
 use crate::arguments::{Serve, Server};
@@ -23,6 +24,7 @@ use rejoin_server::server::secrets::NodeSecrets;
 use rejoin_server::server::{Addresses, Running, Services};
 use rejoin_server::telemetry::log;
 use rejoin_system::platform;
+use rejoin_system::progress::ProgressMeter;
 use rejoin_system::running_time::timeout;
 use rejoin_system::supervisor::{Ended, blocking};
 use restart::{ListenAddresses, is_full, lacks_room, restart, wait_for_room};
@@ -150,6 +152,8 @@ pub async fn run(serve: Serve, global: &Server) -> anyhow::Result<()> {
         tracing::warn!("{warning}");
     }
     let secrets = NodeSecrets::load(&config)?;
+    // After the log has its thread, and before any blocking work leaves a thread that the start could reuse.
+    let meter = ProgressMeter::start();
     let monitoring = Monitoring::new(&config, &secrets);
     let listener = match config.metrics {
         Some(address) => Some(bind("metrics", address).await?),
@@ -161,8 +165,10 @@ pub async fn run(serve: Serve, global: &Server) -> anyhow::Result<()> {
     };
     let pages = async { Some(Arc::clone(&monitoring).serve(listener?).await) };
     let systemd = Systemd::default();
+    let stalled = start_progress::watch(meter, config.start_stall_timeout, &monitoring, &systemd);
     tokio::select! {
         ended = run_node(config, secrets, &monitoring, &systemd, format) => ended,
+        error = stalled => Err(error),
         Some(never) = pages => match never {},
         never = systemd.feed_watchdog() => match never {},
     }

@@ -1,4 +1,4 @@
-//! Tells systemd how the node is doing: that it is ready, that it is alive, and that it stops (`sd_notify(3)`).
+//! Tells systemd how the node is doing: how far its start is, that it is ready, that it is alive, and that it stops (`sd_notify(3)`).
 //!
 //! Does nothing unless systemd has set `NOTIFY_SOCKET`. Ready means that the listeners take connections, not that other nodes
 //! can be reached: the first node of a cluster must be able to finish its start.
@@ -29,6 +29,18 @@ pub struct Systemd {
 }
 
 impl Systemd {
+    /// Shows the status, and asks systemd to wait for the start for at least `time_left` from now.
+    pub async fn starting(&self, status: String, time_left: Duration) {
+        let micros = u32::try_from(time_left.as_micros()).unwrap_or(u32::MAX);
+        let extension = NotifyState::ExtendTimeoutUsec(micros);
+        send(move || sd_notify::notify(&[NotifyState::Status(&status), extension])).await;
+    }
+
+    /// systemd would show the last status of the start for as long as the node runs.
+    pub async fn clear_status(&self) {
+        notify(NotifyState::Status("")).await;
+    }
+
     /// Reports that the node takes connections; from now on its shards must answer.
     pub async fn ready(&self, node: &Node) {
         self.shards.get_or_init(|| node.shards.clone());
@@ -72,8 +84,12 @@ async fn wait_for_answers(shards: &ShardRouter, interval: Duration) {
 }
 
 async fn notify(state: NotifyState<'static>) {
+    send(move || sd_notify::notify(&[state])).await;
+}
+
+async fn send(message: impl FnOnce() -> std::io::Result<()> + Send + 'static) {
     // The send blocks while the queue of the socket is full.
-    let sending = blocking("a message to systemd", move || sd_notify::notify(&[state]));
+    let sending = blocking("a message to systemd", message);
     if let Ok(Err(error)) = sending.await {
         tracing::warn!(%error, "systemd could not be notified; check NOTIFY_SOCKET");
     }

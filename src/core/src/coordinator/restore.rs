@@ -1,4 +1,4 @@
-//! Restores one backup record to all owners of its key.
+//! Restores one backup record, or a batch of one partition, to all its owners.
 //!
 //! Not in the paper. A replica write of the whole object to all N primaries (4.5), which merge it like any other (law 5), and to
 //! the pending owners. Uses no fallbacks: a record reported as restored is on the disks of its owners.
@@ -7,8 +7,12 @@
 
 use crate::limits::IN_FLIGHT_MAX;
 use crate::names::{BucketName, ClientId, Key, NodeId};
+use crate::replica::backup_record::BackupRecord;
 use crate::ring::placement::PreferenceList;
 use std::collections::BTreeSet;
+
+/// The peer protocol version from which a node takes whole batches, and says whether its replica is whole.
+pub const BATCHES_SINCE: u32 = 8;
 
 /// Why a record was not restored. Some of its owners may have it; restoring it again is safe.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -46,7 +50,7 @@ pub enum RestoreStep {
     Fail(RestoreError),
 }
 
-/// The restore of one record.
+/// The restore of one record or batch. Errors name the first key of a batch.
 #[derive(Debug)]
 pub struct Restore {
     pub client: ClientId,
@@ -105,6 +109,16 @@ impl Restore {
     pub fn missing(&self) -> impl Iterator<Item = &NodeId> {
         self.missing.iter()
     }
+}
+
+/// Whether a batch stores a record just as a replica write does. Only a write is sure to keep the latest merge that it brings, and
+/// clears an expired value from the receiver's hints.
+pub fn fits_in_batch(record: &BackupRecord) -> bool {
+    record.replaced.is_empty()
+        && record
+            .object
+            .versions()
+            .all(|(_, version)| !version.is_released())
 }
 
 #[cfg(test)]

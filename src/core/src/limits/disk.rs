@@ -43,6 +43,8 @@ pub const SYNC_TIMEOUT_MS: u64 = 30_000;
 pub const SYNC_TIMEOUT_MS_MIN: u64 = 5_000;
 /// The longest, for disks that are reached over a network and may be away for minutes.
 pub const SYNC_TIMEOUT_MS_MAX: u64 = 10 * 60 * 1_000;
+/// The longest `start_stall_timeout`: no working disk is silent for a day. A sync shows no progress, so the shortest is that of a sync.
+pub const START_STALL_MS_MAX: u64 = 24 * 60 * 60 * 1_000;
 /// The most disks in a ledger. Departed disks leave it, so it has about one for each node.
 pub const LEDGER_DISKS_MAX: usize = 2 * super::NODES_KNOWN_MAX;
 /// The least time between two marks of a disk that takes writes. A shorter rollback may go unreported, unless it spans a proof.

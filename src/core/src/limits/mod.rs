@@ -6,6 +6,7 @@
 //! Invariant: the relations between bounds are checked by the compiler, at the end of the file.
 
 pub mod access;
+pub mod checkpoints;
 pub mod damage;
 pub mod disk;
 pub mod feeds;
@@ -231,15 +232,17 @@ pub const TREE_LEAVES: usize = 256;
 /// A partition with fewer key ranges than this is listed whole: a search would save little.
 pub const TREE_RANGES_MIN: usize = 16;
 /// Slices that are read to find the sum of a part of a key range; the range may have grown since it was one slice.
-pub const TREE_RANGE_SLICES_MAX: usize = 2;
+pub const TREE_RANGE_SLICES_MAX: usize = 8;
+/// Key ranges of a partition: about 500 KB with short keys. Beyond a million records, ranges grow longer instead.
+pub const TREE_RANGES_MAX: usize = 4_096;
 /// Records that are looked at in one go, for a hash tree or a list of keys; a client waits behind them.
 pub const SLICE_ITEMS_MAX: usize = 256;
 /// Bytes of records after which a slice ends early.
 pub const SLICE_BYTES: usize = 1024 * 1024;
 /// Buckets of a partition that one step of bucket garbage collection skips; each costs a disk read.
 pub const BUCKETS_PASSED_MAX: usize = 64;
-/// After this time a hash tree is built anew from what is stored, so that no drift lasts.
-pub const TREE_AGE_MS_MAX: u64 = 24 * 60 * 60 * 1_000;
+/// A scrub begins this long after the previous one began, so that no damage and no drift of a hash tree lasts.
+pub const SCRUB_INTERVAL_MS: u64 = 24 * 60 * 60 * 1_000;
 /// Keys in one message of an exchange.
 pub const EXCHANGE_BATCH_KEYS: usize = 64;
 /// The same while there are clients, which wait behind them.
@@ -473,7 +476,7 @@ pub const STORAGE_BUFFER_BYTES: usize = 32 * 1024 * 1024;
 /// Applied bytes above which writers have to wait for the disk, so that memory is bounded. What is being written has as many
 /// again.
 pub const STORAGE_BUFFER_BYTES_MAX: usize = 4 * STORAGE_BUFFER_BYTES;
-/// Items that a scrub reads before it rests; some of them may be as large as an object.
+/// Items that a scrub reads in one go; some of them may be as large as an object.
 pub const SCRUB_SLICE_ITEMS: usize = 64;
 
 const _: () = assert!(OBJECT_BYTES_MAX + 16 * VALUE_BYTES_MAX < PEER_MESSAGE_BYTES_MAX);

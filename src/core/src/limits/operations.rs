@@ -18,14 +18,22 @@ pub const BACKUP_PIECE_BYTES: usize = 1024 * 1024;
 pub const BACKUP_STREAMS_MAX: usize = 4;
 /// Bytes of one restore that are on their way to their owners, beyond which no further record is sent.
 pub const RESTORE_WINDOW_BYTES: usize = 32 * 1024 * 1024;
+/// The same in records: 40,000 a second if the owners confirm a batch within 50 ms.
+pub const RESTORE_WINDOW_RECORDS: usize = 2 * 1024;
+/// The same in batches and replica writes, so that their replies stay below `SHARD_WAITING_MAX`.
+pub const RESTORE_WINDOW_MESSAGES: usize = 512;
 /// Records of one request of a restore; it has to end within the deadline of a request of a minute.
-pub const RESTORE_RECORDS_MAX: usize = 512;
+pub const RESTORE_RECORDS_MAX: usize = 8 * 1024;
 /// Bytes of one block of a backup file: a record or a plugin, and its frame.
 pub const BACKUP_BLOCK_BYTES_MAX: usize = SAVED_BYTES_MAX + 1024;
 /// Records are gathered in one block of a backup file until they have this many bytes.
 pub const BACKUP_BLOCK_BYTES: usize = 256 * 1024;
 /// Buckets that one backup may be limited to by name.
 pub const BACKUP_BUCKETS_MAX: usize = 256;
+/// Keys or buckets that an increment asks a node for at once. With the longest keys, that is half of the largest request.
+pub const BACKUP_SELECTORS_MAX: usize = 256;
+/// Journal entries in one answer to an increment: 4 MiB with the longest keys, and 100,000 a second at 10 ms for each answer.
+pub const BACKUP_JOURNAL_ENTRIES_MAX: usize = 1024;
 
 /// Rows of a later release that a node keeps and passes on.
 pub const UNKNOWN_ROWS_MAX: usize = 4096;

@@ -52,10 +52,10 @@ pub enum Event {
     },
     /// The bucket with this stored name has a watcher. Holds for `WATCHED_MS`.
     Watched(BucketName),
-    /// Bring a record of a backup back to its owners.
+    /// Bring records of a backup back to their owners.
     Restore {
         client: ClientId,
-        saved: Box<BackupRecord>,
+        saved: Vec<BackupRecord>,
         timeout_ms: u64,
     },
     /// Undo the bad merges of a key that this node keeps.

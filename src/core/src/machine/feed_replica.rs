@@ -7,7 +7,8 @@ use super::effect::Effect;
 use super::message::{Message, ReplicaFailure};
 use super::replica;
 use crate::coordinator::feed::query::{FeedQuery, JournalAnswer, PartQuery};
-use crate::names::{NodeId, RequestId};
+use crate::names::{BucketName, NodeId, RequestId};
+use crate::replica::change_journal::entry::JournalHeads;
 use crate::replica::change_journal::read::{FeedRead, PartAsk, PartItems, PartRead};
 use crate::ring::partition::PartitionId;
 use std::collections::BTreeMap;
@@ -38,6 +39,27 @@ pub fn serve(cx: &mut ShardContext, from: NodeId, request_id: RequestId, query: 
     } else {
         replica::reply(cx, from, message);
     }
+}
+
+/// Opens a bucket's journals for a backup, whose caller syncs. A copy need not be whole, because what it receives is journaled.
+pub fn open_journals(cx: &mut ShardContext, bucket: &BucketName) -> JournalHeads {
+    let has_feed = cx
+        .view
+        .buckets()
+        .get(bucket)
+        .is_some_and(|it| it.feed.is_some());
+    let partitions = cx.view.placement().partitions();
+    let mut heads = Vec::new();
+    for partition in partitions.all() {
+        if has_feed
+            && cx.view.holds(partition)
+            && cx.view.keeps(partition, bucket)
+            && let Ok(journal) = cx.store.open_journal(bucket, partition)
+        {
+            heads.push((partition, journal.head));
+        }
+    }
+    heads
 }
 
 /// Tries the reads of `serve`.

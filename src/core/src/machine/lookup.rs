@@ -2,8 +2,10 @@
 
 use super::context::ShardContext;
 use crate::names::Key;
+use crate::repair::key_ranges::KeySpan;
 use crate::replica::key_range::KeyRange;
 use crate::replica::layout::ReplicaRole;
+use crate::ring::partition::PartitionId;
 
 /// Each is named after the method of the machine that it prepares.
 #[derive(Debug, Clone, Copy)]
@@ -12,6 +14,7 @@ pub enum ShardLookup<'a> {
     ForgetMoved(&'a Key),
     ListOwn(&'a KeyRange),
     HoldsNothing,
+    VerifyTrees(PartitionId, &'a KeySpan),
 }
 
 impl ShardLookup<'_> {
@@ -34,6 +37,12 @@ impl ShardLookup<'_> {
                     },
                     false,
                 );
+            }
+            Self::VerifyTrees(partition, KeySpan { after, upto }) => {
+                if cx.hash_trees.can_verify(partition, after.as_ref()) {
+                    cx.store
+                        .probe_slice(partition, after.as_ref(), upto.as_ref());
+                }
             }
             Self::HoldsNothing => {
                 cx.view

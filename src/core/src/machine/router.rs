@@ -6,9 +6,12 @@
 
 use super::activity::Activity;
 use super::background::Background;
+use super::background::checkpoints::Checkpoints;
 use super::background::summary::ShardSummary;
+use super::background::tree_reads;
 use super::context::ShardContext;
 use super::context::disk_queue::DeferredWork;
+use super::context::in_flight::InFlightKind;
 use super::effect::Effect;
 use super::event::Event;
 use super::feed_replica;
@@ -24,18 +27,23 @@ use crate::codec::DecodeError;
 use crate::health::{Ability, Health};
 use crate::names::{BucketName, Key, Millis, NodeId, Now};
 use crate::repair::convergence::Converged;
+use crate::repair::hash_trees::HashTrees;
+use crate::repair::hash_trees::Verification;
 use crate::repair::hints::HintBacklog;
+use crate::repair::key_ranges::KeySpan;
 use crate::repair::schedule::AntiEntropy;
 use crate::repair::tombstone_gc::Reaping;
 use crate::repair::transfer::Transfer;
 use crate::repair::zone_lag::ZoneLag;
 use crate::replica::candidates::RemovalCandidate;
+use crate::replica::change_journal::entry::JournalHeads;
 use crate::replica::disk::ReadSettings;
 use crate::replica::disk::waiter::DiskWaiter;
 use crate::replica::key_range::{KeyRange, Listed};
 use crate::replica::record::{MergeLogEntry, Record};
 use crate::replica::storage::{Storage, StorageError};
-use crate::replica::usage::UsageTable;
+use crate::replica::usage::{UsageCounts, UsageTable};
+use crate::ring::partition::PartitionId;
 use crate::ring::placement::Placement;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -123,6 +131,22 @@ impl<S: Storage> Machine<S> {
     pub fn resume_from(&mut self, summary: Bytes) -> Result<(), DecodeError> {
         self.router.background.summary = Some(ShardSummary::decode(summary)?);
         Ok(())
+    }
+
+    /// Starts from the storage's checkpoints instead of a summary, and keeps them current. Call it once, after `Event::Settings`
+    /// and before any bucket or write. A storage that has checkpoints must never be written without this.
+    pub fn keep_checkpoints(&mut self, review_ms: u64) {
+        self.router.background.checkpoints = Some(Checkpoints::load(&mut self.cx, review_ms));
+    }
+
+    /// The number of partitions that this start had to scan. Returns it once, when each has trees, counts and a checkpoint.
+    pub fn take_ready(&mut self) -> Option<usize> {
+        self.router.background.checkpoints.as_mut()?.take_ready()
+    }
+
+    /// The trees and counts, for comparing them with a scan.
+    pub fn derived(&self) -> (&HashTrees, &UsageCounts) {
+        (&self.cx.hash_trees, self.cx.store.usage())
     }
 
     /// Handles one event, and appends its effects.
@@ -322,9 +346,24 @@ impl<S: Storage> Machine<S> {
         Ok((record, self.cx.store.retained(partition, key)?))
     }
 
+    /// Verifies a partition's trees against the first slice of a span, which begins where the previous call has ended.
+    pub fn verify_trees(
+        &mut self,
+        partition: PartitionId,
+        span: &KeySpan,
+    ) -> Result<Verification, StorageError> {
+        self.router.background.catch_up(&mut self.cx);
+        tree_reads::verify(&mut self.cx, partition, span)
+    }
+
     /// Writes a damaged entry of the index of removable records anew.
     pub fn reindex(&mut self, candidate: &RemovalCandidate) -> Result<(), StorageError> {
         self.cx.store.index(candidate)
+    }
+
+    /// The ends of this shard's journals of a bucket with a feed, for a backup. Begins those that are missing.
+    pub fn open_journals(&mut self, bucket: &BucketName) -> JournalHeads {
+        feed_replica::open_journals(&mut self.cx, bucket)
     }
 
     /// The keys of a range in this node's replica, deleted ones included.
@@ -505,6 +544,11 @@ impl Router {
             | Message::ScanReply { .. }
             | Message::Forward { .. }
             | Message::ForwardReply { .. } => self.requests.on_message(cx, from, message),
+            Message::Repaired { request_id, .. }
+                if matches!(cx.in_flight.kind(request_id), Some(InFlightKind::Restore)) =>
+            {
+                self.requests.on_message(cx, from, message)
+            }
             Message::Repair { .. } | Message::Repaired { .. } => {
                 self.background
                     .on_message(cx, &mut self.requests, from, message)

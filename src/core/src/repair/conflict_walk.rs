@@ -25,6 +25,25 @@ impl ConflictWalk {
         self.is_paused = false;
     }
 
+    /// Whether some of the partition is still to be read.
+    pub fn awaits(&self, partition: PartitionId) -> bool {
+        self.partitions.contains(&partition)
+    }
+
+    pub fn include(&mut self, partition: PartitionId) {
+        if !self.awaits(partition) {
+            self.partitions.push_back(partition);
+        }
+    }
+
+    /// Leaves a partition out of a walk that has not read anything yet.
+    pub fn skip(&mut self, partition: PartitionId) {
+        if let Some(index) = self.partitions.iter().position(|next| *next == partition) {
+            self.partitions.remove(index);
+        }
+        self.has_ended_before |= self.is_over();
+    }
+
     pub fn is_over(&self) -> bool {
         self.partitions.is_empty()
     }

@@ -134,8 +134,36 @@ impl Convergence {
 
     /// Whether `keys` has all conflicts.
     pub fn is_complete(&self) -> bool {
-        self.walk.is_over()
-            && !(self.untried.is_overfull || self.postponed.is_overfull || self.parked.is_overfull)
+        self.walk.is_over() && !self.is_overfull()
+    }
+
+    /// The same for one partition.
+    pub fn is_complete_for(&self, partition: PartitionId) -> bool {
+        !self.walk.awaits(partition) && !self.is_overfull()
+    }
+
+    fn is_overfull(&self) -> bool {
+        self.untried.is_overfull || self.postponed.is_overfull || self.parked.is_overfull
+    }
+
+    /// Takes all conflicts of a partition from its checkpoint, before the first walk reads anything.
+    pub fn restore_partition(
+        &mut self,
+        now: Millis,
+        partition: PartitionId,
+        keys: &BTreeSet<Key>,
+        merges: impl Fn(&Key) -> bool,
+    ) {
+        self.walk.skip(partition);
+        for key in keys {
+            self.forget(key);
+            self.admit(now, key, merges(key));
+        }
+    }
+
+    /// Adds a partition to the walk.
+    pub fn walk_again(&mut self, partition: PartitionId) {
+        self.walk.include(partition);
     }
 
     /// Takes all conflicts from an earlier process, in place of the first walk.

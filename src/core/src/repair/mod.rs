@@ -24,6 +24,7 @@ pub mod link_lane;
 pub mod link_pieces;
 pub mod link_window;
 pub mod misplaced;
+mod partition_sums;
 pub mod proof;
 pub mod schedule;
 pub mod settings;

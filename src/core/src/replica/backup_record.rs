@@ -7,7 +7,7 @@
 //!
 //! Invariant: two backup records of one key unite by `sync`, in any order.
 
-use super::layout::behind;
+use super::layout::{ReplicaRole, behind, keys_range, retained_of_bucket};
 use super::layout::{decode_hint_key, hint_key, hints_range, object_at, object_key, object_range};
 use super::listing::walk;
 use super::merge_log::{as_much_as_fits, retained_in};
@@ -16,10 +16,13 @@ use super::storage::{Storage, StorageError};
 use crate::causality::object::Object;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::operations::SAVED_BYTES_MAX;
-use crate::limits::{BUCKET_STORED_BYTES_MAX, KEY_BYTES_MAX, RETAINED_MERGES_MAX, SLICE_ITEMS_MAX};
+use crate::limits::{
+    BUCKET_STORED_BYTES_MAX, KEY_BYTES_MAX, RETAINED_MERGES_MAX, SLICE_BYTES, SLICE_ITEMS_MAX,
+};
 use crate::names::{BucketName, Key, NodeId};
 use crate::ring::partition::PartitionId;
 use bytes::Bytes;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 const FORMAT: u8 = 1;
@@ -40,6 +43,39 @@ pub struct BackupPage {
     pub damaged: Vec<Key>,
     /// Where to continue; none at the end.
     pub next: Option<Bytes>,
+}
+
+/// A part of a partition that a backup asks for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BackupSelector {
+    Bucket(BucketName),
+    Key(Key),
+}
+
+impl BackupSelector {
+    /// Its place in `layout::order`: that of its key, or before all keys of its bucket.
+    pub fn order(&self) -> (usize, &str, &[u8]) {
+        match self {
+            Self::Bucket(bucket) => (bucket.as_str().len(), bucket.as_str(), &[]),
+            Self::Key(key) => super::layout::order(key),
+        }
+    }
+
+    pub fn contains(&self, key: &Key) -> bool {
+        match self {
+            Self::Bucket(bucket) => key.bucket() == bucket,
+            Self::Key(selected) => key == selected,
+        }
+    }
+
+    fn range(&self, partition: PartitionId) -> Range<Bytes> {
+        match self {
+            Self::Bucket(bucket) => {
+                keys_range(&ReplicaRole::Home.head(partition, bucket), b"", b"")
+            }
+            Self::Key(key) => object_key(partition, key)..behind_key(partition, key),
+        }
+    }
 }
 
 impl BackupRecord {
@@ -119,6 +155,59 @@ pub fn copies_page(
     page(storage, range, |place| Some((partition, object_at(place)?)))
 }
 
+/// One page of the selected records of a partition. The selectors are sorted.
+pub fn selected_page(
+    storage: &impl Storage,
+    partition: PartitionId,
+    selectors: &[BackupSelector],
+    from: Option<Bytes>,
+) -> Result<BackupPage, StorageError> {
+    let mut from = from.unwrap_or_default();
+    let mut found = BackupPage::default();
+    let mut bytes = 0;
+    for selector in selectors {
+        let Range { start, end } = selector.range(partition);
+        if end <= from {
+            continue;
+        }
+        let part = match selector {
+            BackupSelector::Key(key) => key_page(storage, partition, key)?,
+            BackupSelector::Bucket(_) => page(storage, start.max(from)..end.clone(), |place| {
+                Some((partition, object_at(place)?))
+            })?,
+        };
+        for record in part.items {
+            bytes += record.object.size_bytes();
+            bytes += record
+                .replaced
+                .iter()
+                .map(MergeLogEntry::size_bytes)
+                .sum::<usize>();
+            found.items.push(record);
+        }
+        found.damaged.extend(part.damaged);
+        if part.next.is_some()
+            || bytes >= SLICE_BYTES
+            || found.items.len() + found.damaged.len() >= SLICE_ITEMS_MAX
+        {
+            found.next = Some(part.next.unwrap_or(end));
+            break;
+        }
+        from = end;
+    }
+    Ok(found)
+}
+
+/// Whether a bucket has any record in a partition.
+pub fn has_copies(
+    storage: &impl Storage,
+    partition: PartitionId,
+    bucket: &BucketName,
+) -> Result<bool, StorageError> {
+    let range = BackupSelector::Bucket(bucket.clone()).range(partition);
+    Ok(!storage.scan(range, 1)?.is_empty())
+}
+
 /// The hints of one key for these nodes.
 pub fn hints_of<'a>(
     storage: &impl Storage,
@@ -155,6 +244,27 @@ pub fn hints_page(storage: &impl Storage, from: Option<Bytes>) -> Result<BackupP
     })
 }
 
+/// A get, because a scan of one key cannot use an engine's filters.
+fn key_page(
+    storage: &impl Storage,
+    partition: PartitionId,
+    key: &Key,
+) -> Result<BackupPage, StorageError> {
+    let mut found = BackupPage::default();
+    let stored = storage.get(&object_key(partition, key));
+    match stored.map(|bytes| bytes.map_or(Ok(Record::default()), Record::decode)) {
+        Ok(Ok(record)) if record.object.is_empty() => {}
+        Ok(Ok(record)) => found.items.push(BackupRecord {
+            key: key.clone(),
+            object: record.object,
+            replaced: as_much_as_fits(retained_in(storage, partition, key)?),
+        }),
+        Ok(Err(_)) | Err(StorageError::Corrupt(_)) => found.damaged.push(key.clone()),
+        Err(error) => return Err(error),
+    }
+    Ok(found)
+}
+
 fn page(
     storage: &impl Storage,
     range: Range<Bytes>,
@@ -174,8 +284,21 @@ fn page(
         }
     })?;
     let mut items = Vec::new();
+    // Most buckets have no merge log, which one read shows.
+    let mut has_merges = BTreeMap::new();
     for ((partition, key), object) in found {
-        let replaced = as_much_as_fits(retained_in(storage, partition, &key)?);
+        let has_merges = has_merges
+            .entry((partition, key.bucket().clone()))
+            .or_insert_with(|| {
+                !storage
+                    .scan(retained_of_bucket(partition, key.bucket()), 1)
+                    .is_ok_and(|log| log.is_empty())
+            });
+        let replaced = if *has_merges {
+            as_much_as_fits(retained_in(storage, partition, &key)?)
+        } else {
+            Vec::new()
+        };
         items.push(BackupRecord {
             key,
             object,

@@ -30,6 +30,9 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         partition: PartitionId,
         after: Option<&Key>,
     ) -> Result<ConflictPage, StorageError> {
+        if after.is_none() {
+            self.usage.on_walk_begun(partition);
+        }
         let range = slice_range(partition, after, None);
         let (mut found, mut last) = (ConflictPage::default(), None);
         let mut records = Vec::new();

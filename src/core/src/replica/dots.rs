@@ -164,7 +164,8 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             provenance: merge.provenance,
         });
         let fresh: Vec<MergeLogEntry> = replaced.clone().into_iter().collect();
-        self.store(place, partition, key, &record, (fresh, Arrival::Sent))
+        let merges = (fresh, Arrival::Sent);
+        self.store(place, partition, key, &record, merges, counted.as_ref())
             .map_err(|error| match error {
                 StorageError::Failed(why) | StorageError::Full(why) => {
                     CoordinateError::MaybeStored(why)

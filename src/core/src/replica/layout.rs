@@ -18,6 +18,7 @@ const KIND_RETAINED: u8 = b'r';
 const KIND_HINT: u8 = b'h';
 const KIND_CANDIDATE: u8 = b'x';
 const KIND_JOURNAL: u8 = b'j';
+const KIND_CHECKPOINT: u8 = b'c';
 /// A dot at the end of the storage key of a merge log entry.
 const DOT_BYTES: usize = 24;
 
@@ -63,7 +64,7 @@ fn place(kind: u8, partition: PartitionId, bucket: &BucketName, room: usize) -> 
 pub fn partition_prefix(stored: &[u8]) -> Option<(PartitionId, &[u8])> {
     let start = match *stored {
         [
-            KIND_OBJECT | KIND_RETAINED | KIND_CANDIDATE | KIND_JOURNAL,
+            KIND_OBJECT | KIND_RETAINED | KIND_CANDIDATE | KIND_JOURNAL | KIND_CHECKPOINT,
             ..,
         ] => 1,
         [KIND_HINT, home_bytes, ..] => 2 + usize::from(home_bytes),
@@ -207,6 +208,40 @@ pub fn journal_at(place: &Bytes) -> Option<(PartitionId, BucketName)> {
         PartitionId(u16::from_be_bytes([high, low])),
         key.bucket().clone(),
     ))
+}
+
+/// Where the checkpoint of a partition is stored. Its deltas follow it.
+pub fn checkpoint_key(partition: PartitionId) -> Bytes {
+    let [high, low] = partition.0.to_be_bytes();
+    Bytes::copy_from_slice(&[KIND_CHECKPOINT, high, low])
+}
+
+pub fn delta_key(partition: PartitionId, slot: u32) -> Bytes {
+    [
+        &[KIND_CHECKPOINT][..],
+        &partition.0.to_be_bytes(),
+        &slot.to_be_bytes(),
+    ]
+    .concat()
+    .into()
+}
+
+/// Whether a checkpoint or a delta is stored here.
+pub fn is_checkpoint_item(stored: &[u8]) -> bool {
+    matches!(
+        stored,
+        [KIND_CHECKPOINT, _, _] | [KIND_CHECKPOINT, _, _, _, _, _, _]
+    )
+}
+
+/// The partition whose checkpoint depends on the item that is stored here.
+pub fn counted_partition(stored: &[u8]) -> Option<PartitionId> {
+    match *stored {
+        [KIND_OBJECT | KIND_RETAINED, high, low, ..] => {
+            Some(PartitionId(u16::from_be_bytes([high, low])))
+        }
+        _ => None,
+    }
 }
 
 /// One bucket's part of a range: what is stored there, and where what follows begins.

@@ -5,6 +5,7 @@
 //! Invariant: a slice is bounded in items and, except for its last record, in bytes.
 
 use super::candidates::RemovalCandidate;
+use super::checkpoint::delta::RecordChange;
 use super::fingerprint::{TreeUpdate, fingerprint};
 use super::layout::{behind, object_at, object_key, object_range, order};
 use super::record::{Presence, Record};
@@ -25,6 +26,14 @@ pub struct Slice {
     pub is_last: bool,
 }
 
+impl Slice {
+    /// The key after which the next slice begins; none if this is the last.
+    pub fn continues_after(&self) -> Option<&Key> {
+        let (key, _) = self.items.last()?;
+        (!self.is_last).then_some(key)
+    }
+}
+
 pub(super) const SLICE_LIMIT: ReadLimit = ReadLimit {
     items: SLICE_ITEMS_MAX,
     bytes: SLICE_BYTES,
@@ -41,7 +50,14 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         after: Option<&Key>,
         upto: Option<&Key>,
     ) -> Result<Slice, StorageError> {
-        let mut range = slice_range(partition, after, upto);
+        self.slice_in(partition, slice_range(partition, after, upto))
+    }
+
+    pub(super) fn slice_in(
+        &self,
+        partition: PartitionId,
+        mut range: Range<Bytes>,
+    ) -> Result<Slice, StorageError> {
         let mut slice = Slice::default();
         while slice.items.is_empty() && !slice.is_last {
             let mut next = range.start.clone();
@@ -164,6 +180,9 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         }
         self.journal_change(partition, key, 0)?;
         self.attestations.strike(partition, key);
+        self.describe(&mut batch, (partition, key), |_| {
+            Ok(RecordChange::removal(before, Usage::new(key, &object)))
+        });
         let applied = self.storage.apply(batch);
         if applied.is_ok() {
             self.counters.storage_writes += 1;
@@ -175,16 +194,16 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             self.usage
                 .on_changed(partition, key, usage, Usage::default());
         }
-        self.noted.push(match applied {
-            Ok(()) => TreeUpdate::Changed {
+        match &applied {
+            Ok(()) => self.noted.push(TreeUpdate::Changed {
                 partition,
                 key: key.clone(),
                 before,
                 after: 0,
                 values: 0,
-            },
-            Err(_) => TreeUpdate::Doubtful(partition),
-        });
+            }),
+            Err(error) => self.on_write_failed(partition, error),
+        }
         applied
     }
 }

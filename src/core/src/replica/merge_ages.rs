@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The merge logs of one bucket in one partition.
 pub type LogSection = (PartitionId, BucketName);
 
-/// How old the entries of each section are. A start finds that out again.
+/// How old the entries of each section are. A start without checkpoints finds that out again.
 #[derive(Debug, Default)]
 pub struct MergeAges {
     /// The operator has turned periodic removal off.
@@ -25,6 +25,8 @@ pub(super) struct SectionAge {
     /// How far a coordinator's clock was behind this node's, and until when the section ages by that clock.
     pub(super) lag_ms: u64,
     pub(super) lags_until_ms: u64,
+    /// A checkpoint has supplied the age of what earlier processes left.
+    is_restored: bool,
 }
 
 impl MergeAges {
@@ -36,6 +38,22 @@ impl MergeAges {
     pub fn note(&mut self, section: LogSection, merged_at_ms: u64) {
         let oldest_ms = &mut self.sections.entry(section).or_default().oldest_ms;
         *oldest_ms = Some(oldest_ms.unwrap_or(u64::MAX).min(merged_at_ms));
+    }
+
+    /// Takes a section's age from a checkpoint.
+    pub fn restore(&mut self, section: LogSection, oldest_ms: u64) {
+        self.note(section.clone(), oldest_ms);
+        self.sections.entry(section).or_default().is_restored = true;
+    }
+
+    pub fn is_restored(&self, section: &LogSection) -> bool {
+        self.sections
+            .get(section)
+            .is_some_and(|age| age.is_restored)
+    }
+
+    pub fn oldest_ms(&self, section: &LogSection) -> Option<u64> {
+        self.sections.get(section)?.oldest_ms
     }
 
     pub fn begin_sweep(&mut self, section: &LogSection) {

@@ -6,6 +6,7 @@
 //!
 //! Invariant: anti-entropy stores no entry that a sweep would delete (invariant 6).
 
+use super::checkpoint::delta::RecordChange;
 use super::fingerprint::TreeUpdate;
 use super::layout::{
     BucketRange, behind, bucket_range_at, object_key, retained_at, retained_of_all,
@@ -204,13 +205,20 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             Err(StorageError::Corrupt(_)) => None,
             Err(error) => return Err(error),
         };
-        if record.is_none() {
+        let is_damaged = record.is_none();
+        if is_damaged {
             self.noted.push(TreeUpdate::Doubtful(partition));
         }
         let object = record.unwrap_or_default().object;
         let before = self.tree_number(partition, &key, &object)?;
         let mut batch = Batch::default();
         places.into_iter().for_each(|place| batch.delete(place));
+        if !is_damaged {
+            self.describe(&mut batch, (partition, &key), |batch| {
+                let after = self.tree_number_after(batch, (partition, &key), &object)?;
+                Ok(RecordChange::of_numbers([before, after], &object))
+            });
+        }
         let after = self
             .delete(batch)
             .and_then(|()| self.tree_number(partition, &key, &object));

@@ -7,9 +7,9 @@
 //! 1).
 
 use super::fingerprint::tree_number;
-use super::layout::{retained_key, retained_of_bucket, retained_range};
+use super::layout::{merge_log_prefix, retained_key, retained_of_bucket, retained_range};
 use super::record::{Arrival, MergeLogEntry};
-use super::storage::{Batch, Storage, StorageError};
+use super::storage::{Batch, Mutation, Storage, StorageError};
 use super::store::ReplicaStore;
 use crate::bucket::BucketTable;
 use crate::bucket::activation::Retention;
@@ -74,9 +74,40 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         if object.is_empty() {
             return Ok(0);
         }
-        let chosen = chosen(self.retained(partition, key)?, self.retention_of(key));
+        let chosen = chosen(
+            self.retained(partition, key)?,
+            self.counted_retention(partition, key),
+        );
         let dots = chosen.iter().map(|merge| merge.dot);
         Ok(tree_number(key, object, dots))
+    }
+
+    /// The same once a batch is applied that changes no other key's merge log.
+    pub(super) fn tree_number_after(
+        &self,
+        batch: &Batch,
+        (partition, key): (PartitionId, &Key),
+        object: &Object,
+    ) -> Result<u128, StorageError> {
+        if object.is_empty() {
+            return Ok(0);
+        }
+        let mut merges = self.retained(partition, key)?;
+        for change in &batch.changes {
+            let (Mutation::Put { key: place, .. } | Mutation::Delete { key: place }) = change;
+            if merge_log_prefix(place).is_some() {
+                merges.retain(|merge| retained_key(partition, key, merge.dot) != *place);
+                if let Mutation::Put { value, .. } = change {
+                    merges.extend(MergeLogEntry::decode(value.clone()).ok());
+                }
+            }
+        }
+        let counted = chosen(merges, self.counted_retention(partition, key));
+        Ok(tree_number(
+            key,
+            object,
+            counted.iter().map(|merge| merge.dot),
+        ))
     }
 
     /// Stores entries from anti-entropy, keeping the latest of both replicas.

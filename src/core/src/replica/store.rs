@@ -7,6 +7,7 @@ use super::attestations::Attestations;
 use super::candidates::{Removable, RemovalCandidate};
 use super::change::KeyChange;
 use super::change_journal::ends::Journals;
+use super::checkpoint::delta::RecordChange;
 use super::counters::ReplicaCounters;
 use super::damaged_records::DamagedRecords;
 use super::disk::ShardDisk;
@@ -17,6 +18,7 @@ use super::layout::ReplicaRole;
 use super::merge_ages::MergeAges;
 pub use super::pending_write::{Coordinated, MergeInputs, PendingWrite};
 use super::record::{Arrival, MergeLogEntry, Presence, Record};
+use super::recount::FormerRetentions;
 pub use super::refusal::{CoordinateError, WriteError};
 use super::retirements::Retirements;
 use super::steady_clock::SteadyClock;
@@ -75,6 +77,7 @@ pub struct ReplicaStore<S: ?Sized> {
     pub(super) journals: Journals,
     /// The merge log retention of the buckets that set one.
     pub(super) retentions: BTreeMap<BucketName, Retention>,
+    pub(super) former_retentions: FormerRetentions,
     pub(super) merge_ages: MergeAges,
     guard: WriteGuard,
     /// Changes not yet taken; the machine takes them after every step.
@@ -107,6 +110,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             journals: Journals::default(),
             guard: WriteGuard::new(),
             retentions: BTreeMap::new(),
+            former_retentions: FormerRetentions::default(),
             merge_ages: MergeAges::default(),
             walked: Cell::default(),
             clock: SteadyClock::default(),
@@ -123,6 +127,14 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
 
     /// The tree updates since the last call.
     pub fn take_noted(&mut self) -> Vec<TreeUpdate> {
+        if let Some(log) = self.storage.checkpoints_mut() {
+            for update in &self.noted {
+                if let TreeUpdate::Doubtful(partition) = update {
+                    log.doubt(*partition);
+                    self.usage.doubt(*partition);
+                }
+            }
+        }
         std::mem::take(&mut self.noted)
     }
 
@@ -307,7 +319,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         self.attestations
             .on_changed(partition, key, &before.object, &record.object);
         let merges = (fresh, arrival);
-        self.store(place, partition, key, &record, merges)?;
+        self.store(place, partition, key, &record, merges, counted.as_ref())?;
         self.note(counted, partition, key, &record);
         Ok(true)
     }
@@ -333,6 +345,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         key: &Key,
         record: &Record,
         (replaced, arrival): (Vec<MergeLogEntry>, Arrival),
+        counted: Option<&Counted>,
     ) -> Result<(), StorageError> {
         if *place != ReplicaRole::Home {
             self.attestations.strike(partition, key);
@@ -346,13 +359,20 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         let hint = self.admit_hint(place, partition, key, bytes.len())?;
         let mut batch = Batch::default();
         batch.put(place.storage_key(partition, key), bytes);
+        let is_counted = counted.is_some() || !replaced.is_empty();
         if !replaced.is_empty() {
             self.retain(partition, key, replaced, arrival, &mut batch)?;
             self.note_merging(partition, key.bucket(), true);
         }
+        if is_counted {
+            self.describe(&mut batch, (partition, key), |batch| match counted {
+                Some(counted) => self.change_by(batch, (partition, key), counted, record),
+                None => Ok(RecordChange::default()),
+            });
+        }
         let applied = self.apply(batch, record);
-        if applied.is_err() {
-            self.noted.push(TreeUpdate::Doubtful(partition));
+        if let Err(error) = &applied {
+            self.on_write_failed(partition, error);
         } else if matches!(place, ReplicaRole::Home) {
             self.clear_damage(partition, key);
         }
@@ -362,6 +382,34 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             _ => {}
         }
         applied
+    }
+
+    /// What `note` will find once the batch is applied.
+    fn change_by(
+        &self,
+        batch: &Batch,
+        (partition, key): (PartitionId, &Key),
+        counted: &Counted,
+        record: &Record,
+    ) -> Result<RecordChange, StorageError> {
+        let object = counted.beside.as_ref().unwrap_or(&record.object);
+        let after = if counted.with_merges {
+            self.tree_number_after(batch, (partition, key), object)?
+        } else {
+            fingerprint(key, object)
+        };
+        Ok(RecordChange {
+            numbers: [counted.before, after],
+            usage: [counted.usage, Usage::new(key, object)],
+            values: object.values().count(),
+        })
+    }
+
+    /// An engine with checkpoints also refuses writes while it catches up, which must not cost a scan.
+    pub(super) fn on_write_failed(&mut self, partition: PartitionId, error: &StorageError) {
+        if error.is_in_doubt() || self.storage.checkpoints().is_none() {
+            self.noted.push(TreeUpdate::Doubtful(partition));
+        }
     }
 
     /// After a failure it is unknown which dots are on the disk, so none of their actors is used again: what a restart brings
@@ -481,7 +529,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             actors,
         } = removal;
         if let Err(error) = self.delete(batch) {
-            self.noted.push(TreeUpdate::Doubtful(partition));
+            self.on_write_failed(partition, &error);
             return Err(error);
         }
         self.noted.push(TreeUpdate::Changed {

@@ -8,6 +8,7 @@
 
 use super::attestations::ProofId;
 use super::candidates::{Removable, RemovalCandidate};
+use super::checkpoint::delta::RecordChange;
 use super::fingerprint::fingerprint;
 use super::layout::{ReplicaRole, hint_key, object_key, retained_key};
 use super::record::{MergeLogEntry, Record};
@@ -185,6 +186,13 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
                 .wrapping_sub(stood)
                 .wrapping_add(fingerprint(key, &record.object)),
         };
+        self.describe(&mut batch, (partition, key), |_| {
+            Ok(if is_whole {
+                RecordChange::removal(before, Usage::new(key, &record.object))
+            } else {
+                RecordChange::of_numbers([before, after], &record.object)
+            })
+        });
         self.remove(Removal {
             partition,
             key: key.clone(),

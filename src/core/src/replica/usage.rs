@@ -1,6 +1,6 @@
 //! Counts the keys and bytes of each bucket in a shard's own copies.
 //!
-//! Unless a clean stop has saved the counts, the first walk for conflicts counts what is on the disk, and each write adjusts
+//! Unless a clean stop or a checkpoint has saved the counts, the first walk for conflicts counts what is on the disk, and each write adjusts
 //! the counts of what that walk has passed. Hints are not counted.
 //!
 //! Invariant: a record is counted once. The memory follows the number of buckets and partitions, not that of keys.
@@ -8,6 +8,7 @@
 use super::layout::order;
 use crate::causality::object::Object;
 use crate::causality::version::Version;
+use crate::codec::{DecodeError, Reader, Writer};
 use crate::names::{BucketName, Key};
 use crate::ring::partition::PartitionId;
 use bytes::Bytes;
@@ -50,6 +51,20 @@ impl Usage {
         })
     }
 
+    pub fn write(self, writer: &mut Writer) {
+        for count in [self.records, self.keys, self.bytes] {
+            writer.number(count);
+        }
+    }
+
+    pub fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
+        Ok(Self {
+            records: reader.number()?,
+            keys: reader.number()?,
+            bytes: reader.number()?,
+        })
+    }
+
     fn combine(self, other: Self, combine: impl Fn(u64, u64) -> u64) -> Self {
         Self {
             records: combine(self.records, other.records),
@@ -70,14 +85,66 @@ pub struct UsageCounts {
     counted: BTreeSet<PartitionId>,
     /// The last key that it has counted in others.
     begun: BTreeMap<PartitionId, Key>,
+    /// The same counts for each partition. Only checkpoints need them.
+    by_partition: Option<BTreeMap<PartitionId, UsageTable>>,
+    /// Partitions that the next walk counts again, so that no checkpoint preserves an error.
+    doubted: BTreeSet<PartitionId>,
 }
 
 impl UsageCounts {
+    /// Call it before anything is counted.
+    pub fn count_by_partition(&mut self) {
+        self.by_partition = Some(BTreeMap::new());
+    }
+
+    /// The counts of one partition, if they are kept, complete and not in doubt.
+    pub fn exact(&self, partition: PartitionId) -> Option<&UsageTable> {
+        static EMPTY: UsageTable = UsageTable::new();
+        let table = self
+            .by_partition
+            .as_ref()?
+            .get(&partition)
+            .unwrap_or(&EMPTY);
+        (self.counted.contains(&partition) && !self.is_doubted(partition)).then_some(table)
+    }
+
+    /// Takes over the counts of a partition that no walk has reached.
+    pub fn restore_partition(&mut self, partition: PartitionId, table: UsageTable) {
+        for (bucket, usage) in table {
+            self.adjust(partition, &bucket, Usage::default(), usage);
+        }
+        self.counted.insert(partition);
+    }
+
+    pub(super) fn doubt(&mut self, partition: PartitionId) {
+        self.doubted.insert(partition);
+    }
+
+    pub fn is_doubted(&self, partition: PartitionId) -> bool {
+        self.doubted.contains(&partition)
+    }
+
+    /// The walk is about to read the first records of a partition.
+    pub(super) fn on_walk_begun(&mut self, partition: PartitionId) {
+        if let Some(tables) = &mut self.by_partition
+            && self.doubted.remove(&partition)
+        {
+            tables.remove(&partition);
+            self.counted.remove(&partition);
+            self.begun.remove(&partition);
+            // A subtraction may have saturated, so the totals are added up again.
+            self.buckets.clear();
+            for (bucket, usage) in tables.values().flatten() {
+                adjust_table(&mut self.buckets, bucket, Usage::default(), *usage);
+            }
+        }
+    }
+
     /// The walk has read these records, the next of their partition.
     pub fn on_walked(&mut self, partition: PartitionId, records: Vec<(Key, Usage)>, is_last: bool) {
         for (key, usage) in records {
             if !self.has_passed(partition, &key) {
-                self.adjust(key.bucket(), Usage::default(), usage);
+                self.adjust(partition, key.bucket(), Usage::default(), usage);
                 self.begun.insert(partition, key);
             }
         }
@@ -90,13 +157,16 @@ impl UsageCounts {
     /// A record was written or removed.
     pub fn on_changed(&mut self, partition: PartitionId, key: &Key, before: Usage, after: Usage) {
         if before != after && self.has_passed(partition, key) {
-            self.adjust(key.bucket(), before, after);
+            self.adjust(partition, key.bucket(), before, after);
         }
     }
 
     /// Forgets buckets whose records are deleted wholesale.
     pub fn forget(&mut self, is_removed: impl Fn(&BucketName) -> bool) {
         self.buckets.retain(|bucket, _| !is_removed(bucket));
+        for table in self.by_partition.iter_mut().flat_map(BTreeMap::values_mut) {
+            table.retain(|bucket, _| !is_removed(bucket));
+        }
     }
 
     /// What a shard with so many partitions holds. While the walk goes on, it is extrapolated.
@@ -116,7 +186,7 @@ impl UsageCounts {
         *self = Self {
             buckets,
             counted: partitions.collect(),
-            begun: BTreeMap::new(),
+            ..Self::default()
         };
     }
 
@@ -125,13 +195,31 @@ impl UsageCounts {
         self.counted.contains(&partition) || self.begun.get(&partition).is_some_and(is_behind)
     }
 
-    fn adjust(&mut self, bucket: &BucketName, before: Usage, after: Usage) {
-        let usage = self.buckets.entry(bucket.clone()).or_default();
-        // A record that became corrupt is never subtracted, and one that was corrupt was never added.
-        *usage = usage.plus(after).combine(before, u64::saturating_sub);
-        if usage.records == 0 {
-            self.buckets.remove(bucket);
+    fn adjust(&mut self, partition: PartitionId, bucket: &BucketName, before: Usage, after: Usage) {
+        adjust_table(&mut self.buckets, bucket, before, after);
+        if let Some(tables) = &mut self.by_partition {
+            adjust_table(tables.entry(partition).or_default(), bucket, before, after);
         }
+    }
+}
+
+pub fn write_table(writer: &mut Writer, table: &UsageTable) {
+    writer.list(table.iter(), |writer, (bucket, usage)| {
+        writer.bucket(bucket);
+        usage.write(writer);
+    });
+}
+
+pub fn read_table(reader: &mut Reader) -> Result<UsageTable, DecodeError> {
+    reader.list(|reader| Ok((reader.bucket()?, Usage::read(reader)?)))
+}
+
+fn adjust_table(table: &mut UsageTable, bucket: &BucketName, before: Usage, after: Usage) {
+    let usage = table.entry(bucket.clone()).or_default();
+    // A record that became corrupt is never subtracted, and one that was corrupt was never added.
+    *usage = usage.plus(after).combine(before, u64::saturating_sub);
+    if usage.records == 0 {
+        table.remove(bucket);
     }
 }
 

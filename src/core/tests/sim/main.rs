@@ -14,6 +14,7 @@
     reason = "these rules are for the library"
 )]
 
+mod checkpoints;
 mod clean_stops;
 mod clients;
 mod clocks;
@@ -41,6 +42,7 @@ mod returning;
 mod rollback;
 mod run;
 mod scanning;
+mod scrubs;
 mod sick;
 mod slips;
 #[allow(dead_code, reason = "the testkit itself would bring the whole server")]

@@ -75,6 +75,8 @@ pub enum Mutant {
     ForgetsDisks,
     /// The summary of a clean stop is used again after a crash.
     KeepsSummaries,
+    /// A checkpoint is restored without its deltas.
+    LosesDeltas,
     /// Replicas leave deleted keys out of their answers to scans.
     ScansNoTombstones,
     /// Replicas do not say that they stopped before the end of a scan's range.

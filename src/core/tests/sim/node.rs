@@ -83,6 +83,8 @@ pub struct Node<M = (), R = ()> {
     pub backup: Option<Image>,
     /// Saved by a clean stop, for the next start.
     pub summary: Option<Bytes>,
+    /// It keeps checkpoints, and reviews them this often.
+    pub review_ms: Option<u64>,
     clocks: (i64, u64),
     /// When it wants to be woken, in the world's time; none: that is to be found out.
     alarm: Cell<Option<Option<u64>>>,
@@ -115,6 +117,7 @@ impl<M: Gossiper, R: Default> Node<M, R> {
             room: DiskSpace::Ok,
             backup: None,
             summary: None,
+            review_ms: None,
             clocks,
             alarm: Cell::new(None),
         }
@@ -145,6 +148,9 @@ impl<M: Gossiper, R: Default> Node<M, R> {
         let now = self.now(world_ms);
         let mut effects = Vec::new();
         machine.step(now, Event::Settings(settings), &mut effects);
+        if let Some(review_ms) = self.review_ms {
+            machine.keep_checkpoints(review_ms);
+        }
         if let Some(reads) = reads {
             machine.read_asynchronously(reads);
         }

@@ -92,6 +92,8 @@ pub struct Plan {
     pub guards_disks: bool,
     /// Half of the nodes that go down sync first, and save a summary.
     pub has_clean_stops: bool,
+    /// Nodes keep checkpoints, and review them this often.
+    pub checkpoint_review_ms: Option<u64>,
     pub partitions: u16,
     pub buckets: BucketTable,
     pub keys: Vec<Key>,
@@ -163,6 +165,7 @@ impl Plan {
             changes_members: false,
             guards_disks: false,
             has_clean_stops: false,
+            checkpoint_review_ms: None,
             buckets,
             nodes,
             settings: RepairSettings::default(),

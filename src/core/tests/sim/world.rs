@@ -36,7 +36,7 @@ use rejoin_core::repair::convergence::Converged;
 use rejoin_core::repair::inquiry::TreeAnswer;
 use rejoin_core::replica::disk::jobs::{FinishedJob, ReadJob};
 use rejoin_core::replica::disk_space::DiskSpace;
-use rejoin_core::replica::layout::{decode_hint_key, hints_range, object_key};
+use rejoin_core::replica::layout::{decode_hint_key, hints_range, is_checkpoint_item, object_key};
 use rejoin_core::replica::record::{MergeLogEntry, Record};
 use rejoin_core::replica::storage::{Mutation, Storage as _};
 use rejoin_core::ring::placement::Placement;
@@ -306,9 +306,12 @@ impl World {
             _ => self.rng.next_u64(),
         };
         let view = self.view_at_start(node);
+        let buckets = Arc::clone(&view.1);
+        self.prepare_checkpoints(node);
         let (now_ms, settings) = (self.now_ms, self.setup.plan.settings());
         let effects =
             self.nodes[node].start(incarnation, view, (settings, self.setup.plan.reads), now_ms);
+        self.check_restored(node, &buckets);
         self.trace.note(self.now_ms, &[b's', node as u8], || {
             format!("n{node} starts as {incarnation:x}")
         });
@@ -545,6 +548,7 @@ impl World {
                 Some(place) => object = Some((*place, key, value)),
                 None => match self.hinted_key(key) {
                     Some(place) => object = Some((place, key, value)),
+                    None if is_checkpoint_item(key) => {}
                     None => replaced = MergeLogEntry::decode(value.clone()).ok(),
                 },
             }

@@ -91,7 +91,9 @@ async fn move_partition(
                 key: record.key.clone(),
                 object: record.object.clone(),
             };
-            let restored = node.shards.restore(node.id(), record, DEADLINE_MAX_MS);
+            let restored = node
+                .shards
+                .restore(node.id(), vec![record], DEADLINE_MAX_MS);
             restored.await?;
             let sent = node.shards.of_partition(partition).send(moved).await;
             sent.map_err(|_| MoveError::Stopping)?;

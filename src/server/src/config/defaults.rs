@@ -79,6 +79,11 @@ pub fn hints_max() -> usize {
     HINTS_MAX
 }
 
+/// Reads a terabyte within a week, with about 2 % of a hard disk's throughput.
+pub fn scrub_rate() -> usize {
+    2 * 1024 * 1024
+}
+
 pub fn hint_bytes_max() -> usize {
     HINT_BYTES_MAX
 }

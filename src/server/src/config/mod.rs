@@ -27,7 +27,7 @@ use bytes::Bytes;
 use file::ConfigFile;
 use http::uri::Authority;
 use quantities::{RangeCheck, duration, milliseconds, offset, size};
-use rejoin_core::limits::disk::{SYNC_TIMEOUT_MS_MAX, SYNC_TIMEOUT_MS_MIN};
+use rejoin_core::limits::disk::{START_STALL_MS_MAX, SYNC_TIMEOUT_MS_MAX, SYNC_TIMEOUT_MS_MIN};
 use rejoin_core::limits::zones::SIGN_OF_LIFE_MS;
 use rejoin_core::limits::{
     ANTI_ENTROPY_INTERVAL_MS_MAX, CLOCK_OFFSET_MS_MAX, CONVERGE_QUIET_MS_MAX, DEADLINE_MAX_MS,
@@ -161,6 +161,9 @@ pub struct Config {
     /// Records a second below which background work does not back off while lost copies are restored.
     #[serde(default)]
     pub refill_rate_min: u32,
+    /// Bytes a second that the daily scrub reads; 0: only on command.
+    #[serde(default = "defaults::scrub_rate", with = "size")]
+    pub scrub_rate: usize,
     /// How long a suspected peer has to answer before it counts as down.
     #[serde(default = "defaults::suspect", with = "duration")]
     pub suspect: Duration,
@@ -188,6 +191,9 @@ pub struct Config {
     /// How much of this process's running time a sync may take before the node treats its disk as failed.
     #[serde(default = "defaults::sync_timeout", with = "duration")]
     pub sync_timeout: Duration,
+    /// How long a start may make no progress before the node exits; zero waits for ever.
+    #[serde(default, with = "duration")]
+    pub start_stall_timeout: Duration,
     /// For tests: the offset of this node's wall clock, in milliseconds.
     #[serde(default, rename = "clock_offset", with = "offset")]
     pub clock_offset_ms: i64,
@@ -259,6 +265,7 @@ impl Config {
             anti_entropy_interval: defaults::anti_entropy_interval(),
             foreground_p99: defaults::foreground_p99(),
             refill_rate_min: 0,
+            scrub_rate: defaults::scrub_rate(),
             suspect: defaults::suspect(),
             audit_one_in: defaults::audit_one_in(),
             probe: defaults::probe(),
@@ -268,6 +275,7 @@ impl Config {
             hints_max: defaults::hints_max(),
             hint_bytes_max: defaults::hint_bytes_max(),
             sync_timeout: defaults::sync_timeout(),
+            start_stall_timeout: Duration::ZERO,
             clock_offset_ms: 0,
             protocol_max: defaults::protocol(),
             reap_interval: defaults::reap_interval(),
@@ -483,6 +491,7 @@ impl Config {
         let horizons = TOMBSTONE_HORIZON_MS_MIN..=TOMBSTONE_HORIZON_MS_MAX;
         let fallbacks = FALLBACK_AFTER_MS_MIN..=DEADLINE_MAX_MS;
         let retries = HINT_RETRY_MS_MIN..=HINT_RETRY_MS_MAX;
+        let stalls = SYNC_TIMEOUT_MS_MIN..=START_STALL_MS_MAX;
         let syncs = SYNC_TIMEOUT_MS_MIN..=SYNC_TIMEOUT_MS_MAX;
         vec![
             time(
@@ -507,6 +516,8 @@ impl Config {
                 .or_zero("to ask all replicas at once"),
             time("hint_retry", self.hint_retry, retries),
             time("sync_timeout", self.sync_timeout, syncs),
+            time("start_stall_timeout", self.start_stall_timeout, stalls)
+                .or_zero("to wait for ever"),
         ]
     }
 

@@ -266,6 +266,8 @@ pub enum StorageEngine {
     Sled,
     /// Embedded redb database in the data folder.
     Redb,
+    /// Embedded RocksDB database in the data folder, for data that exceeds memory. Needs the Cargo feature `rocksdb`.
+    Rocksdb,
     /// Nothing survives the process; refuses durable buckets.
     Memory,
 }
@@ -277,9 +279,10 @@ impl TryFrom<String> for StorageEngine {
         match name.as_str() {
             "sled" => Ok(Self::Sled),
             "redb" => Ok(Self::Redb),
+            "rocksdb" => Ok(Self::Rocksdb),
             "memory" => Ok(Self::Memory),
             _ => Err(format!(
-                "`storage` is {name:?}; give \"sled\", \"redb\" or \"memory\""
+                "`storage` is {name:?}; give \"sled\", \"redb\", \"rocksdb\" or \"memory\""
             )),
         }
     }

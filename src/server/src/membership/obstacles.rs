@@ -196,7 +196,7 @@ impl<'a> PendingWork<'a> {
             ),
             Ailment::Damaged => (
                 "has damaged records",
-                "Keep the other owners up, and run `rejoin cluster scrub --now` at that node. If there is no other copy, restore a backup.".to_owned(),
+                "Keep the other owners up, and run `rejoin cluster scrub --now` at that node. If there is no other copy, restore a backup. If the node uses RocksDB, see \"A damaged block of RocksDB\" in the manual instead.".to_owned(),
             ),
             Ailment::Crowded => ("has little free space beside its hints, and keeps only those that a write needs", "Bring back the nodes that they are for, and then run `rejoin cluster repair --now` at each.".to_owned()),
             Ailment::NoProgress => ("answers, but exchanges with it make no progress", "Check its log, its load and the link to it.".to_owned()),

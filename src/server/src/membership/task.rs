@@ -12,6 +12,7 @@ use crate::peers::links::Peers;
 use crate::runtime::clock::Clock;
 use crate::runtime::failure::NodeFailure;
 use crate::runtime::inbox::{Input, ShardProgress};
+use crate::runtime::salvage::Salvage;
 use crate::runtime::shard_router::ShardRouter;
 use crate::runtime::store::Store;
 use anyhow::Context as _;
@@ -73,8 +74,10 @@ pub fn stored_catalog(store: &Store) -> anyhow::Result<Option<(CatalogJournal, C
         Ok(None) => Ok(None),
         Ok(Some(whole)) => {
             // An unreadable row is skipped: the other nodes will send it.
-            let rows = store.scan(CatalogJournal::range(), usize::MAX);
-            let rows = rows.context("reading the metadata")?;
+            let rows = Salvage::read(store.clone(), |store| {
+                store.scan(CatalogJournal::range(), usize::MAX)
+            });
+            let (rows, _) = rows.context("reading the metadata")?;
             let read = CatalogJournal::read(whole, rows);
             Ok(Some(read.context("the stored metadata")?))
         }

@@ -7,6 +7,7 @@
 //! no part in a cluster accepts no value: before it has joined and after it has left, it cannot reach other replicas.
 
 pub mod lookup;
+pub(crate) mod scrub_status;
 pub mod usage;
 pub mod usage_estimate;
 
@@ -25,7 +26,7 @@ use crate::runtime::shard_router::ShardRouter;
 use crate::runtime::store::Store;
 use crate::telemetry::Instruments;
 use rejoin_core::bucket::Properties;
-use rejoin_core::health::Health;
+use rejoin_core::health::{Ailment, Health};
 use rejoin_core::limits::FIRST_CONTACT_MS;
 use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::names::NodeId;
@@ -80,6 +81,7 @@ pub struct NodeState {
     pub(crate) has_dialled: AtomicBool,
     pub(crate) has_news: AtomicBool,
     pub(crate) copying: watch::Sender<CopyProgress>,
+    pub(crate) scrub: scrub_status::ScrubStatus,
     /// How full the disk is.
     pub(crate) watermark: watch::Sender<Watermark>,
 }
@@ -178,9 +180,15 @@ impl Node {
     /// What is wrong with this node. The shards' part is about a second old.
     pub fn health(&self) -> Health {
         let room = self.watermark.borrow().room();
+        let damage = self
+            .store
+            .health()
+            .has_unreadable_block
+            .then_some(Ailment::Damaged);
         self.reachability
             .reported_health(self.id())
             .and(room.into())
+            .and(Health::from_iter(damage))
     }
 
     pub fn has_cluster(&self) -> bool {

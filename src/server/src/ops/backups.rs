@@ -4,30 +4,31 @@
 //!
 //! Invariant: at most one record of each stream is held whole, and a few streams are served at a time.
 
+use super::backup_journals::{self, apart, partition_of};
 use super::restore_window::RestoreWindow;
 use crate::admission::authorization::ResponseStream;
 use crate::membership::attention;
 use crate::node::{Node, lookup};
 use crate::plugins::host::PluginHost;
 use crate::reason::{Outcome, Reason};
+use crate::runtime::salvage::Salvage;
 use crate::status;
 use bytes::{Bytes, BytesMut};
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::trail::ORDERED_WRITES_SINCE;
 use rejoin_core::limits::operations::{
-    BACKUP_BUCKETS_MAX, BACKUP_PIECE_BYTES, BACKUP_STREAMS_MAX, RESTORE_RECORDS_MAX,
-    SAVED_BYTES_MAX,
+    BACKUP_BUCKETS_MAX, BACKUP_PIECE_BYTES, BACKUP_SELECTORS_MAX, BACKUP_STREAMS_MAX,
+    RESTORE_RECORDS_MAX, SAVED_BYTES_MAX,
 };
 use rejoin_core::names::{BucketName, Digest, Key};
 use rejoin_core::repair::link_window::LinkWindow;
 use rejoin_core::replica::backup_record::{
-    BackupPage, BackupRecord, behind_key, copies_page, hints_page,
+    BackupPage, BackupRecord, BackupSelector, behind_key, copies_page, hints_page, selected_page,
 };
 use rejoin_core::replica::layout::order;
 use rejoin_core::replica::storage::StorageError;
 use rejoin_core::ring::partition::PartitionId;
 use rejoin_system::running_time::timeout;
-use rejoin_system::supervisor::blocking;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::proto::v1::backups_server::Backups;
 use std::collections::{BTreeSet, VecDeque};
@@ -45,6 +46,8 @@ const PIECE_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct BackupsService {
     node: Arc<Node>,
     host: Arc<PluginHost>,
+    /// These requests wait for their turn, because a refusal would cost the backup a scan.
+    journal_reads: Semaphore,
     places: Arc<Semaphore>,
     /// Outlives a request, because a restore is a series of them.
     link: Mutex<LinkWindow>,
@@ -56,6 +59,7 @@ impl BackupsService {
         Self {
             node,
             host,
+            journal_reads: Semaphore::new(BACKUP_STREAMS_MAX),
             places,
             link: Mutex::default(),
         }
@@ -140,6 +144,7 @@ impl Backups for BackupsService {
             node: Arc::clone(&self.node),
             next,
             buckets: bucket_names(&asked.buckets)?,
+            only: selectors(&asked.only)?.into(),
             with_damaged: asked.with_damaged,
             records: VecDeque::new(),
             pieces: VecDeque::new(),
@@ -154,6 +159,28 @@ impl Backups for BackupsService {
             response.metadata_mut().insert(NODE_HEADER, node);
         }
         Ok(response)
+    }
+
+    async fn open_journals(
+        &self,
+        request: Request<proto::OpenJournalsRequest>,
+    ) -> Result<Response<proto::OpenJournalsResponse>, Status> {
+        lookup::check_not_held(&self.node)?;
+        let _permit = self.journal_reads.acquire().await;
+        backup_journals::open(&self.node, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn read_journal(
+        &self,
+        request: Request<proto::ReadJournalRequest>,
+    ) -> Result<Response<proto::ReadJournalResponse>, Status> {
+        lookup::check_not_held(&self.node)?;
+        let _permit = self.journal_reads.acquire().await;
+        backup_journals::read(&self.node, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
     async fn read_plugin(
@@ -216,6 +243,27 @@ fn bucket_names(names: &[String]) -> Result<BTreeSet<BucketName>, Status> {
     names.map_err(|error| status::invalid(Reason::BadName, error))
 }
 
+#[allow(clippy::result_large_err)] // Its callers return it as it is.
+fn selectors(only: &[proto::BackupKey]) -> Result<Vec<BackupSelector>, Status> {
+    if only.len() > BACKUP_SELECTORS_MAX {
+        let error = format!("ask for at most {BACKUP_SELECTORS_MAX} keys in one request");
+        return Err(status::invalid(Reason::TooManyRecords, error));
+    }
+    let mut selectors = Vec::new();
+    for proto::BackupKey { bucket, key } in only {
+        let selector = BucketName::stored(bucket).and_then(|bucket| {
+            if key.is_empty() {
+                Ok(BackupSelector::Bucket(bucket))
+            } else {
+                Key::new(bucket, key.clone()).map(BackupSelector::Key)
+            }
+        });
+        selectors.push(selector.map_err(|error| status::invalid(Reason::BadName, error))?);
+    }
+    selectors.sort_by(|a, b| a.order().cmp(&b.order()));
+    Ok(selectors)
+}
+
 /// What is read next.
 enum Place {
     Hints(Option<Bytes>),
@@ -228,13 +276,7 @@ fn first_place(node: &Node, asked: &proto::ReadRequest) -> Result<Place, Status>
     if asked.hints {
         return Ok(Place::Hints(None));
     }
-    let count = node.snapshot().placement.partitions().count();
-    if asked.partition >= u32::from(count) {
-        let found = asked.partition;
-        let error = format!("there is no partition {found}, the ring has {count}");
-        return Err(status::invalid(Reason::BadPartition, error));
-    }
-    let partition = PartitionId(asked.partition as u16);
+    let partition = partition_of(node, asked.partition)?;
     let from = match &asked.after {
         Some(after) => {
             let bucket = BucketName::stored(&after.bucket);
@@ -253,6 +295,8 @@ struct Reading {
     next: Place,
     /// `None`: all buckets.
     buckets: BTreeSet<BucketName>,
+    /// If there are any, the stream ends with its first partition.
+    only: Arc<[BackupSelector]>,
     with_damaged: bool,
     /// The remaining records of the last page read.
     records: VecDeque<Told>,
@@ -288,7 +332,8 @@ impl Reading {
         let (page, next) = match &self.next {
             Place::End => return Ok(()),
             Place::Hints(from) => {
-                let mut page = saved_hints(&self.node, from.clone()).await?;
+                let from = from.clone();
+                let mut page = self.read(move |store| hints_page(store, from)).await?;
                 let next = page.next.take();
                 (
                     page,
@@ -297,13 +342,22 @@ impl Reading {
             }
             Place::Copies(partition, from) => {
                 let partition = *partition;
-                let mut page = saved_copies(&self.node, partition, from.clone()).await?;
+                let only = Arc::clone(&self.only);
+                let from = from.clone();
+                let read = move |store: &Salvage| {
+                    if only.is_empty() {
+                        copies_page(store, partition, from)
+                    } else {
+                        selected_page(store, partition, &only, from)
+                    }
+                };
+                let mut page = self.read(read).await?;
                 if self.with_damaged {
                     add_damaged(&mut page);
                 }
                 let next = match page.next.take() {
                     Some(from) => Place::Copies(partition, Some(from)),
-                    None if partition.0 + 1 < partitions.count() => {
+                    None if self.only.is_empty() && partition.0 + 1 < partitions.count() => {
                         Place::Copies(PartitionId(partition.0 + 1), None)
                     }
                     None => Place::End,
@@ -319,6 +373,23 @@ impl Reading {
         }
         self.next = next;
         Ok(())
+    }
+
+    /// A gap is told before the page's records, so a stream that resumes behind one of them cannot miss it.
+    async fn read(
+        &mut self,
+        read: impl FnOnce(&Salvage) -> Result<BackupPage, StorageError> + Send + 'static,
+    ) -> Result<BackupPage, StorageError> {
+        let store = self.node.store.clone();
+        let (page, gap) = apart(move || Salvage::read(store, read)).await?;
+        if gap && !self.with_damaged {
+            return Err(StorageError::Corrupt("a block of the database".to_owned()));
+        }
+        self.pieces.extend(gap.then(|| proto::RecordPiece {
+            gap,
+            ..proto::RecordPiece::default()
+        }));
+        Ok(page)
     }
 
     /// Skips records that a removed bucket left on the disk; selects other buckets by the names that clients know.
@@ -365,6 +436,7 @@ fn cut(partition: PartitionId, bytes: &Bytes) -> impl Iterator<Item = proto::Rec
             partition: u32::from(partition.0),
             bytes: bytes.slice(at..end),
             more: end < length,
+            gap: false,
         }
     })
 }
@@ -412,31 +484,5 @@ async fn next_record(
             })?;
             return Ok(Some((saved, length)));
         }
-    }
-}
-
-/// A page of a partition's backup records, from a given position.
-async fn saved_copies(
-    node: &Node,
-    partition: PartitionId,
-    from: Option<Bytes>,
-) -> Result<BackupPage, StorageError> {
-    let store = node.store.clone();
-    apart(move || copies_page(&store, partition, from)).await
-}
-
-/// A page of this node's hints, from a given position.
-async fn saved_hints(node: &Node, from: Option<Bytes>) -> Result<BackupPage, StorageError> {
-    let store = node.store.clone();
-    apart(move || hints_page(&store, from)).await
-}
-
-/// Reads the store directly, away from the asynchronous threads and the shards, so that no request waits for it.
-async fn apart(
-    read: impl FnOnce() -> Result<BackupPage, StorageError> + Send + 'static,
-) -> Result<BackupPage, StorageError> {
-    match blocking("reading for a backup", read).await {
-        Ok(page) => page,
-        Err(error) => Err(StorageError::Failed(error.to_string())),
     }
 }

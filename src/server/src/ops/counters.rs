@@ -88,6 +88,7 @@ pub async fn counters(host: &PluginHost) -> Vec<(&'static Metric, u64)> {
     let most = |of: Count| shards.iter().map(of).max().unwrap_or(0);
     let copying = *node.copying.borrow();
     let now = node.clock.now().monotonic;
+    let scrub = node.scrub.cursor.borrow().clone();
     let health = node.store.health();
     let (catalog, sampler) = (node.membership.catalog(), &host.guests.sampler);
     let incidents = catalog
@@ -124,6 +125,19 @@ pub async fn counters(host: &PluginHost) -> Vec<(&'static Metric, u64)> {
         (
             &metric::COPY_REMAINING,
             copying.remaining_ms(now).unwrap_or(0).div_ceil(1_000),
+        ),
+        (
+            &metric::SCRUB_AGE,
+            scrub.age_ms(node.clock.now().wall_ms) / 1_000,
+        ),
+        (
+            &metric::SCRUB_LEFT,
+            u64::from(scrub.partitions_left(node.shards.partition_count())),
+        ),
+        (&metric::SCRUB_READ, node.scrub.bytes_read.load(Relaxed)),
+        (
+            &metric::TREES_CORRECTED,
+            node.scrub.trees_corrected.load(Relaxed),
         ),
         (&metric::CACHE_LIMIT, node.config.cache_bytes() as u64),
         (&metric::STORAGE_SYNCS, health.syncs),

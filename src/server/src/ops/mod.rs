@@ -2,6 +2,7 @@
 //!
 //! Serves `rejoin.v1.Cluster` and `rejoin.v1.Backups`. The shards do the repairs; this module starts them and reports on them.
 
+mod backup_journals;
 pub mod backups;
 pub mod cluster;
 mod counters;

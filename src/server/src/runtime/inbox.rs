@@ -25,13 +25,16 @@ use rejoin_core::membership::opinions::Suspicion;
 use rejoin_core::names::{BucketName, Key, Millis, NodeId, RequestId};
 use rejoin_core::reconcile::answer::Answer;
 use rejoin_core::repair::backfill::Reported;
+use rejoin_core::repair::hash_trees::Verification;
 use rejoin_core::repair::hints::HintBacklog;
+use rejoin_core::repair::key_ranges::KeySpan;
 use rejoin_core::repair::schedule::{AntiEntropy, ShardShare};
 use rejoin_core::repair::tombstone_gc::Reaping;
 use rejoin_core::repair::transfer::{Transfer, TransferStage};
 use rejoin_core::repair::zone_lag::ZoneLag;
 use rejoin_core::replica::backup_record::BackupRecord;
 use rejoin_core::replica::candidates::RemovalCandidate;
+use rejoin_core::replica::change_journal::entry::JournalHeads;
 use rejoin_core::replica::disk_space::{DiskReport, DiskSpace};
 use rejoin_core::replica::key_range::{KeyRange, Listed};
 use rejoin_core::replica::record::{MergeLogEntry, Record};
@@ -127,9 +130,14 @@ pub enum Input {
     },
     /// The bucket with this stored name has a watcher.
     Watched(BucketName),
-    /// Restore a backup record to its owners.
+    /// The shard's incarnation, and the ends of its journals of the bucket with this stored name.
+    OpenJournals {
+        bucket: BucketName,
+        reply: oneshot::Sender<(u64, JournalHeads)>,
+    },
+    /// Restore backup records to their owners.
     Restore {
-        saved: Box<BackupRecord>,
+        saved: Vec<BackupRecord>,
         timeout_ms: u64,
         reply: oneshot::Sender<RestoreOutcome>,
     },
@@ -189,6 +197,12 @@ pub enum Input {
     ReadAge(oneshot::Sender<u64>),
     /// A scrub found this entry damaged.
     Reindex(RemovalCandidate),
+    /// A scrub has read the records of this span.
+    VerifyTrees {
+        partition: PartitionId,
+        span: Box<KeySpan>,
+        reply: oneshot::Sender<Result<Verification, StorageError>>,
+    },
     /// Pause or resume partition transfers.
     Pause(bool),
     Repairs(oneshot::Sender<Repairs>),

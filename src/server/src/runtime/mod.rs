@@ -7,6 +7,7 @@ pub mod clock;
 pub mod failure;
 pub mod inbox;
 pub mod request_threads;
+pub mod salvage;
 pub mod shard_router;
 pub mod store;
 pub mod wake_batches;

@@ -95,6 +95,10 @@ impl ShardRouter {
         collections.get(&bucket.of(0)).cloned()
     }
 
+    pub fn partition_count(&self) -> u16 {
+        self.partitions.count()
+    }
+
     /// The shard of a partition, consistent with `ShardShare::holds`.
     pub fn of_partition(&self, partition: PartitionId) -> &Inbox {
         &self.shards[usize::from(partition.0) % self.shards.len()].inbox
@@ -228,18 +232,20 @@ impl ShardRouter {
             .for_each(|inbox| drop(inbox.try_send(Input::Watched(stored.clone()))));
     }
 
-    /// Restores a backup record to all its owners.
+    /// Restores backup records of one partition to all their owners.
     pub async fn restore(
         &self,
         me: &NodeId,
-        saved: BackupRecord,
+        saved: Vec<BackupRecord>,
         timeout_ms: u64,
     ) -> RestoreOutcome {
-        let key = saved.key.clone();
+        let Some(key) = saved.first().map(|record| record.key.clone()) else {
+            return Ok(());
+        };
         let (reply, outcome) = oneshot::channel();
         let inbox = self.of_key(&key);
         let input = Input::Restore {
-            saved: Box::new(saved),
+            saved,
             timeout_ms,
             reply,
         };

@@ -5,14 +5,14 @@ use bytes::Bytes;
 use rejoin_core::limits::reads::{READ_JOBS_MAX, SHARD_READ_JOBS_MIN};
 use rejoin_core::replica::disk::ReadSettings;
 use rejoin_core::replica::storage::{Batch, Item, KeyOrder, ReadLimit, Storage, StorageError};
+use rejoin_storage::any_engine::AnyEngine;
 use rejoin_storage::engine_guard::EngineGuard;
 use rejoin_storage::folder::FolderError;
 use rejoin_storage::health::EngineHealth;
+use rejoin_storage::marker::EngineName;
 use rejoin_storage::memory::MemoryStorage;
 use rejoin_storage::open::{Durability, EngineOptions, History, OnLoss, OpenError};
-use rejoin_storage::redb_engine::RedbStorage;
 use rejoin_storage::scrub::Scrubbed;
-use rejoin_storage::sled_engine::SledStorage;
 use rejoin_storage::space::{Space, Watermark};
 use rejoin_storage::witness::Redundancy;
 use rejoin_system::platform;
@@ -23,42 +23,49 @@ use std::path::Path;
 /// A handle to the node's one store; clones share it.
 #[derive(Debug, Clone)]
 pub enum Store {
-    Sled(SledStorage),
-    Redb(RedbStorage),
+    Disk(AnyEngine),
     Memory(MemoryStorage),
 }
 
 impl Store {
     /// Opens what the configuration says, and proves that it syncs.
     pub fn open(config: &Config) -> Result<(Self, History), OpenError> {
-        match config.storage {
-            StorageEngine::Memory => Ok((Self::Memory(MemoryStorage::new()), History::Fresh)),
-            StorageEngine::Sled => {
-                let opened = SledStorage::open(&config.data, options(config))?;
-                tell(&opened.history);
-                Ok((Self::Sled(opened.storage), opened.history))
+        let name = match config.storage {
+            StorageEngine::Memory => {
+                return Ok((Self::Memory(MemoryStorage::new()), History::Fresh));
             }
-            StorageEngine::Redb => {
-                let opened = RedbStorage::open(&config.data, options(config))?;
-                tell(&opened.history);
-                Ok((Self::Redb(opened.storage), opened.history))
-            }
-        }
+            StorageEngine::Sled => EngineName::Sled,
+            StorageEngine::Redb => EngineName::Redb,
+            StorageEngine::Rocksdb => EngineName::Rocksdb,
+        };
+        let (engine, history) = AnyEngine::open_with_history(&config.data, name, &options(config))?;
+        tell(&history);
+        Ok((Self::Disk(engine), history))
+    }
+
+    /// Whether the engine's start is independent of the size of its data.
+    pub fn opens_without_reading(&self) -> bool {
+        self.guard()
+            .is_some_and(|guard| guard.engine_name() == EngineName::Rocksdb)
+    }
+
+    /// Whether some data was on no other node, when this one last looked.
+    pub fn has_only_copy(&self) -> bool {
+        self.guard()
+            .is_some_and(|guard| guard.redundancy() == Redundancy::OnlyCopy)
     }
 
     /// Whether a synced batch survives power loss.
     pub fn is_durable(&self) -> bool {
         match self {
-            Self::Sled(sled) => sled.is_durable(),
-            Self::Redb(redb) => redb.is_durable(),
+            Self::Disk(engine) => engine.guard().is_durable(),
             Self::Memory(_) => false,
         }
     }
 
     pub fn name(&self) -> &'static str {
         match self {
-            Self::Sled(_) => "sled",
-            Self::Redb(_) => "redb",
+            Self::Disk(engine) => engine.guard().engine_name().as_str(),
             Self::Memory(_) => "memory",
         }
     }
@@ -66,8 +73,7 @@ impl Store {
     /// Sets the callback by which an engine with much buffered data requests a sync, so that no shard waits for the disk.
     pub fn when_full(&self, ask: impl Fn() + Send + Sync + 'static) {
         match self {
-            Self::Redb(redb) => redb.when_full(ask),
-            Self::Sled(sled) => sled.when_full(ask),
+            Self::Disk(engine) => engine.when_full(ask),
             Self::Memory(_) => {}
         }
     }
@@ -75,8 +81,7 @@ impl Store {
     /// Sets the callback that is given the storage key of each damaged item.
     pub fn when_corrupt(&self, tell: impl Fn(&[u8]) + Send + Sync + 'static) {
         match self {
-            Self::Sled(sled) => sled.when_corrupt(tell),
-            Self::Redb(redb) => redb.when_corrupt(tell),
+            Self::Disk(engine) => engine.when_corrupt(tell),
             Self::Memory(_) => {}
         }
     }
@@ -92,16 +97,15 @@ impl Store {
     /// A number that grows while a sync of several steps gets on.
     pub fn sync_progress(&self) -> u64 {
         match self {
-            Self::Sled(sled) => sled.batches_written(),
-            Self::Redb(_) | Self::Memory(_) => 0,
+            Self::Disk(engine) => engine.sync_progress(),
+            Self::Memory(_) => 0,
         }
     }
 
     /// Records outside the database who else has its data. Blocks for a sync if that has changed.
     pub fn set_redundancy(&self, redundancy: Redundancy) {
         match self {
-            Self::Sled(sled) => sled.set_redundancy(redundancy),
-            Self::Redb(redb) => redb.set_redundancy(redundancy),
+            Self::Disk(engine) => engine.guard().set_redundancy(redundancy),
             Self::Memory(_) => {}
         }
     }
@@ -114,8 +118,7 @@ impl Store {
     /// Has the next start put the database aside.
     pub fn condemn(&self, reason: &str) -> Result<(), FolderError> {
         match self {
-            Self::Sled(sled) => sled.condemn(reason),
-            Self::Redb(redb) => redb.condemn(reason),
+            Self::Disk(engine) => engine.guard().condemn(reason),
             Self::Memory(_) => Ok(()),
         }
     }
@@ -123,8 +126,7 @@ impl Store {
     /// An error once anything went wrong; then nothing is written any more.
     pub fn check(&self) -> Result<(), StorageError> {
         match self {
-            Self::Sled(sled) => sled.check(),
-            Self::Redb(redb) => redb.check(),
+            Self::Disk(engine) => engine.check(),
             Self::Memory(_) => Ok(()),
         }
     }
@@ -149,8 +151,7 @@ impl Store {
     /// About how much space inside the database deletes have freed.
     pub fn reusable_bytes(&self) -> u64 {
         match self {
-            Self::Sled(sled) => sled.reusable_bytes(),
-            Self::Redb(redb) => redb.reusable_bytes(),
+            Self::Disk(engine) => engine.guard().reusable_bytes(),
             Self::Memory(_) => 0,
         }
     }
@@ -158,11 +159,11 @@ impl Store {
     /// Reads some items of a range and reports the corrupt ones. The memory engine has none.
     pub fn scrub(&self, range: Range<Bytes>, items_max: usize) -> Result<Scrubbed, StorageError> {
         match self {
-            Self::Sled(sled) => sled.scrub(range, items_max),
-            Self::Redb(redb) => redb.scrub(range, items_max),
+            Self::Disk(engine) => engine.scrub(range, items_max),
             Self::Memory(memory) => {
                 let mut scrubbed = Scrubbed::default();
-                for (key, _) in memory.scan(range, items_max)? {
+                for (key, value) in memory.scan(range, items_max)? {
+                    scrubbed.bytes += value.len();
                     scrubbed.add(key, true, items_max);
                 }
                 Ok(scrubbed)
@@ -186,16 +187,14 @@ impl Store {
 
     fn guard(&self) -> Option<&EngineGuard> {
         match self {
-            Self::Sled(sled) => Some(sled.guard()),
-            Self::Redb(redb) => Some(redb.guard()),
+            Self::Disk(engine) => Some(engine.guard()),
             Self::Memory(_) => None,
         }
     }
 
     pub fn health(&self) -> EngineHealth {
         match self {
-            Self::Sled(sled) => sled.health(),
-            Self::Redb(redb) => redb.health(),
+            Self::Disk(engine) => engine.health(),
             Self::Memory(memory) => memory.health(),
         }
     }
@@ -247,8 +246,7 @@ fn tell(history: &History) {
 impl Storage for Store {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
         match self {
-            Self::Sled(sled) => sled.get(key),
-            Self::Redb(redb) => redb.get(key),
+            Self::Disk(engine) => engine.storage().get(key),
             Self::Memory(memory) => memory.get(key),
         }
     }
@@ -264,24 +262,21 @@ impl Storage for Store {
         limit: ReadLimit,
     ) -> Result<Vec<Item>, StorageError> {
         match self {
-            Self::Sled(sled) => sled.scan_from(range, order, limit),
-            Self::Redb(redb) => redb.scan_from(range, order, limit),
+            Self::Disk(engine) => engine.storage().scan_from(range, order, limit),
             Self::Memory(memory) => memory.scan_from(range, order, limit),
         }
     }
 
     fn apply(&mut self, batch: Batch) -> Result<(), StorageError> {
         match self {
-            Self::Sled(sled) => sled.apply(batch),
-            Self::Redb(redb) => redb.apply(batch),
+            Self::Disk(engine) => engine.storage_mut().apply(batch),
             Self::Memory(memory) => memory.apply(batch),
         }
     }
 
     fn sync(&mut self) -> Result<(), StorageError> {
         match self {
-            Self::Sled(sled) => sled.sync(),
-            Self::Redb(redb) => redb.sync(),
+            Self::Disk(engine) => engine.storage_mut().sync(),
             Self::Memory(memory) => memory.sync(),
         }
     }

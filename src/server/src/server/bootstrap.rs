@@ -20,10 +20,12 @@ use rejoin_core::membership::snapshot::NodeIdentity;
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::metadata::departure::DiskId;
 use rejoin_core::metadata::facts::{NodeFacts, Speaks};
-use rejoin_core::metadata::journal::CatalogJournal;
+use rejoin_core::metadata::journal::{CatalogJournal, WHOLE_KEY};
+use rejoin_core::metadata::ledger::Setback;
 use rejoin_core::metadata::row::{Fact, Subject};
 use rejoin_core::names::NodeId;
 use rejoin_core::replica::only_copies::{self, RollbackNote};
+use rejoin_core::replica::storage::{Storage as _, StorageError};
 use rejoin_core::replica::stored_ledger::load_ledger;
 use rejoin_core::ring::change::RingChange;
 use rejoin_core::ring::partition::Partitions;
@@ -62,6 +64,24 @@ pub(super) struct Bootstrap {
     pub(super) access: Arc<Access>,
 }
 
+/// A lone node that has lost its catalog would deny all its keys, and make empty backups (invariant 17).
+fn check_catalog_is_replaceable(store: &mut Store, config: &Config) -> anyhow::Result<()> {
+    if store.get(WHOLE_KEY).is_ok()
+        || !store.has_only_copy()
+        || only_copies::load_note(store)? == Some(RollbackNote::Accepted)
+    {
+        return Ok(());
+    }
+    if config.founders()?.is_none_or(|founders| founders.len() > 1) {
+        return Ok(());
+    }
+    only_copies::store_note(store, Some(RollbackNote::Refused(Setback::Writes)))?;
+    anyhow::bail!(
+        "the definitions of the buckets are damaged, but their keys are still stored; run `rejoin storage accept-rollback --data {}`, start the node, and create the buckets again before you make a backup",
+        config.data.display()
+    )
+}
+
 impl Bootstrap {
     pub(super) fn lay(
         config: &Config,
@@ -75,6 +95,9 @@ impl Bootstrap {
         let (mut store, history) = Store::open(config)
             .with_context(|| format!("opening the data folder {}", config.data.display()))?;
         let stored = stored_catalog(&store)?;
+        if stored.is_none() {
+            check_catalog_is_replaceable(&mut store, config)?;
+        }
         let disk = stored_disk(&mut store, stored.is_some())?;
         let disk_at_start = match load_ledger(&store).context("reading the ledger")? {
             _ if matches!(store, Store::Memory(_)) => DiskAtStart::Volatile,
@@ -95,7 +118,10 @@ impl Bootstrap {
         let findings = DiskFindings {
             is_rolled_back: matches!(history, History::RolledBack { .. }),
             is_accepted: only_copies::load_note(&store)? == Some(RollbackNote::Accepted),
-            has_only_copies: only_copies::has_any(&store, &catalog.1)?,
+            has_only_copies: match only_copies::has_any(&store, &catalog.1) {
+                Err(StorageError::Corrupt(_)) => true,
+                found => found?,
+            },
         };
         let understood = catalog.1.check_protocol(&me, config.protocol_max);
         understood.context("`protocol_max` is too low")?;

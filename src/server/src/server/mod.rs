@@ -27,6 +27,7 @@ use crate::membership::rollback::{RollbackIo, RollbackTask};
 use crate::membership::streams::PeerContext;
 use crate::membership::suspects::report_suspects;
 use crate::membership::task::MembershipTask;
+use crate::node::scrub_status::ScrubStatus;
 use crate::node::usage_estimate::UsageCache;
 use crate::node::{Node, NodeState};
 use crate::ops::scrub::Scrubber;
@@ -57,6 +58,7 @@ pub use bootstrap::Addresses;
 use bootstrap::Bootstrap;
 use bytes::Bytes;
 use rejoin_core::causality::dot::Incarnation;
+use rejoin_core::limits::checkpoints::CHECKPOINT_REVIEW_MS;
 use rejoin_core::limits::transport::DESCRIPTORS_WANTED;
 use rejoin_core::limits::{BUCKETS_MAX, PARTITIONS_MAX};
 use rejoin_core::machine::event::Event;
@@ -178,7 +180,7 @@ impl Services {
             Arc::clone(&membership),
             &config.data,
         ));
-        let scrubber = Scrubber::new(bootstrap.store.clone(), shard_router.clone());
+        let scrub = ScrubStatus::load(&config.data, clock.now().wall_ms);
         let node = Arc::new(Node(Opaque::new(NodeState {
             config,
             clock,
@@ -201,6 +203,7 @@ impl Services {
             has_dialled: AtomicBool::new(false),
             has_news: AtomicBool::new(false),
             copying: watch::Sender::default(),
+            scrub,
             watermark,
         })));
         node.peers.tell_health(node.health());
@@ -217,7 +220,7 @@ impl Services {
             host,
             request_tasks,
             claims: Arc::default(),
-            scrubber: Opaque::new(Arc::new(scrubber)),
+            scrubber: Opaque::new(Arc::new(Scrubber::new(Arc::clone(&node)))),
         });
         services.start_tasks(&stop);
         #[cfg(feature = "otlp")]
@@ -367,6 +370,9 @@ fn start_shards(
         let settings = Event::Settings(config.settings(share));
         for event in [settings, Event::Room(room), Event::Tick] {
             machine.step(clock.now(), event, &mut Vec::new());
+        }
+        if bootstrap.store.opens_without_reading() {
+            machine.keep_checkpoints(CHECKPOINT_REVIEW_MS);
         }
         if let Some(settings) = bootstrap.store.read_settings(config) {
             machine.read_asynchronously(settings);

@@ -25,11 +25,13 @@ use hyper_util::service::TowerToHyperService;
 use prometheus_client::encoding::prometheus_text::CONTENT_TYPE;
 use rejoin_security::tokens::TokenHash;
 use rejoin_security::transport::Transport;
+use rejoin_system::progress::WorkProgress;
 use rejoin_system::supervisor::for_request;
 use rustls::ServerConfig;
 use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::either::Either;
 
@@ -42,6 +44,7 @@ const FOREIGN_HOST: &str = "/metrics is not served under a domain name without a
 pub struct Monitoring {
     /// Set when the node has started.
     host: OnceLock<Arc<PluginHost>>,
+    start_progress: watch::Sender<Option<WorkProgress>>,
     readers: MetricsReaders,
     /// The source of the certificate, if the listener speaks TLS.
     transport: Option<Arc<Transport>>,
@@ -61,6 +64,7 @@ impl Monitoring {
     pub fn new(config: &Config, secrets: &NodeSecrets) -> Arc<Self> {
         Arc::new(Self {
             host: OnceLock::new(),
+            start_progress: watch::Sender::new(None),
             readers: MetricsReaders::of(config, secrets.metrics_token),
             transport: config.metrics_tls.then(|| Arc::clone(&secrets.transport)),
         })
@@ -69,6 +73,15 @@ impl Monitoring {
     /// The node has started, and its listeners take connections.
     pub fn on_started(&self, services: &Services) {
         self.host.get_or_init(|| Arc::clone(&services.host));
+    }
+
+    pub fn has_started(&self) -> bool {
+        self.host.get().is_some()
+    }
+
+    /// Until the node has started, a probe that fails shows this on its second line.
+    pub fn on_progress(&self, progress: WorkProgress) {
+        self.start_progress.send_replace(Some(progress));
     }
 
     /// Serves the pages until the future is dropped.
@@ -97,7 +110,13 @@ impl Monitoring {
     fn answer(&self, check: fn(Option<&Node>) -> probes::ProbeAnswer) -> Response {
         match check(self.host.get().map(|host| &*host.node)) {
             Ok(state) => text(StatusCode::OK, state),
-            Err(why) => text(StatusCode::SERVICE_UNAVAILABLE, &why),
+            Err(why) => {
+                let body = match *self.start_progress.borrow() {
+                    Some(progress) if !self.has_started() => format!("{why}\n{progress}"),
+                    _ => why,
+                };
+                text(StatusCode::SERVICE_UNAVAILABLE, &body)
+            }
         }
     }
 

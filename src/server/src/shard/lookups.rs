@@ -52,6 +52,13 @@ impl WaitingLookups {
             Input::Moved { key, object } if is_ready(ShardLookup::ForgetMoved(&key)) => {
                 drop(machine.forget_moved(&key, &object))
             }
+            Input::VerifyTrees {
+                partition,
+                span,
+                reply,
+            } if is_ready(ShardLookup::VerifyTrees(partition, &span)) => {
+                drop(reply.send(machine.verify_trees(partition, &span)))
+            }
             input => self.waiting.push((number, input)),
         }
     }

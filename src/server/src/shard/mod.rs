@@ -125,6 +125,11 @@ impl Shard {
             let turn = self.turn(&mut inbox).await;
             // Also before a stop: clients and peers still get the answers to earlier inputs.
             self.carry_out();
+            if let Some(scanned) = self.machine.take_ready() {
+                tracing::info!(
+                    "a shard's trees and counts are ready after scanning {scanned} partitions"
+                );
+            }
             match turn {
                 TurnEnd::Done => {}
                 TurnEnd::Long => tokio::task::yield_now().await,
@@ -354,6 +359,10 @@ impl Shard {
                     timeout_ms: self.clock.left_ms(timeout_ms, since),
                 });
             }
+            Input::OpenJournals { bucket, reply } => {
+                let heads = self.machine.open_journals(&bucket);
+                drop(reply.send((self.machine.incarnation().0, heads)));
+            }
             Input::Watched(bucket) => self.step(Event::Watched(bucket)),
             Input::Restore {
                 saved,
@@ -381,6 +390,7 @@ impl Shard {
             }
             Input::ListOwn { .. }
             | Input::Inspect { .. }
+            | Input::VerifyTrees { .. }
             | Input::HoldsNothing(_)
             | Input::Moved { .. } => {
                 self.begin_effects(self.clock.now());

@@ -122,7 +122,7 @@ impl SledStorage {
     }
 
     /// The batches that sled has taken. One sync may wait for the disk many times; while this grows, it does not hang.
-    pub fn batches_written(&self) -> u64 {
+    pub fn sync_progress(&self) -> u64 {
         self.engine.batches_written.load(Relaxed)
     }
 
@@ -189,7 +189,10 @@ impl SledStorage {
         while let Some((key, _)) = self.engine.call(|_| rest.next().transpose())? {
             let is_good = match self.get(&key) {
                 Err(StorageError::Corrupt(_)) => false,
-                found => found.map(|_| true)?,
+                found => {
+                    scrubbed.bytes += found?.map_or(0, |value| value.len());
+                    true
+                }
             };
             if scrubbed.add(Bytes::copy_from_slice(&key), is_good, items_max) {
                 break;

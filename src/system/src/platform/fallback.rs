@@ -2,7 +2,8 @@
 //!
 //! Invariant: it has the items of `linux`, and reports no durability and no confinement.
 
-use super::usage::ProcessUsage;
+use super::usage::{ProcessUsage, ThreadIo};
+use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
@@ -50,6 +51,11 @@ pub fn end_with_parent() -> io::Result<()> {
 /// `None`: a program that was removed has no path.
 pub fn own_program() -> Option<&'static Path> {
     None
+}
+
+/// Knows no thread.
+pub fn thread_io() -> BTreeMap<u32, ThreadIo> {
+    BTreeMap::new()
 }
 
 /// Knows no value.

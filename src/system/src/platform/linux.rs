@@ -2,7 +2,7 @@
 //!
 //! Invariant: a filter only makes calls fail with an error; it never ends the process.
 
-use super::usage::ProcessUsage;
+use super::usage::{ProcessUsage, ThreadIo};
 use rustix::io::Errno;
 use rustix::process::{
     Gid, Resource, Rlimit, Signal, Uid, set_parent_process_death_signal, setrlimit,
@@ -190,6 +190,23 @@ pub fn process_usage() -> ProcessUsage {
         threads: number(&status, "Threads:"),
         open_descriptors: descriptors.map(|open| open.count() as u64),
     }
+}
+
+/// The threads of this process by their ids; none if the kernel does not count their bytes. Never waits for a disk.
+pub fn thread_io() -> BTreeMap<u32, ThreadIo> {
+    let threads = fs::read_dir("/proc/self/task").into_iter().flatten();
+    threads
+        .filter_map(|thread| {
+            let thread = thread.ok()?;
+            let id: u32 = thread.file_name().to_str()?.parse().ok()?;
+            let counts = fs::read_to_string(thread.path().join("io")).ok()?;
+            let io = ThreadIo {
+                read_bytes: number(&counts, "rchar:")?,
+                written_bytes: number(&counts, "wchar:")?,
+            };
+            Some((id, io))
+        })
+        .collect()
 }
 
 /// User and system time: fields 14 and 15. Field 2 is the program's name in brackets, and may have any character.

@@ -35,6 +35,7 @@ mod tests {
         let _ = [linux::end_with_parent, fallback::end_with_parent];
         let _ = [linux::create_files_as, fallback::create_files_as];
         let _ = [linux::memory_limit, fallback::memory_limit];
+        let _ = [linux::thread_io, fallback::thread_io];
         let memory = [linux::physical_memory, fallback::physical_memory];
         assert_eq!(memory.map(|read| read() > Some(1 << 20)), [true, false]);
         let durable = [linux::HAS_DURABLE_WRITES, fallback::HAS_DURABLE_WRITES];

@@ -11,3 +11,10 @@ pub struct ProcessUsage {
     pub threads: Option<u64>,
     pub open_descriptors: Option<u64>,
 }
+
+/// The bytes that a thread has passed through system calls, whether or not they reached a disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ThreadIo {
+    pub read_bytes: u64,
+    pub written_bytes: u64,
+}

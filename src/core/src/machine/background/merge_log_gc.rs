@@ -44,6 +44,14 @@ impl MergeLogGc {
         (has_failed || !cx.store.merge_ages().is_empty()).then_some(self.next_poll)
     }
 
+    /// A time before which the section has no entry, if one is known.
+    pub fn oldest_ms(&self, cx: &ShardContext, section: &LogSection) -> Option<u64> {
+        let ages = cx.store.merge_ages();
+        let is_known = matches!(self.search, SectionSearch::Done) || ages.is_restored(section);
+        let is_sweeping = self.cursor.is_some() && self.due.last() == Some(section);
+        ages.oldest_ms(section).filter(|_| is_known && !is_sweeping)
+    }
+
     pub fn turn(&mut self, cx: &mut ShardContext) -> TurnOutcome {
         let now = cx.now.monotonic;
         if now >= self.next_poll {
@@ -81,9 +89,10 @@ impl MergeLogGc {
                 SectionSearch::At(after_partition(&found))
             }
             Ok(Some((_, Some(found)))) => {
-                cx.store
-                    .merge_ages_mut()
-                    .note((found.partition, found.bucket), 0);
+                let section = (found.partition, found.bucket);
+                if !cx.store.merge_ages().is_restored(&section) {
+                    cx.store.merge_ages_mut().note(section, 0);
+                }
                 SectionSearch::At(found.range.end)
             }
             Err(_) => {

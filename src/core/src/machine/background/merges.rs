@@ -17,6 +17,8 @@ use crate::repair::admission::WorkKind;
 use crate::repair::convergence::Convergence;
 use crate::repair::settings::RepairSettings;
 use crate::replica::disk::waiter::DiskWaiter;
+use crate::ring::partition::PartitionId;
+use std::collections::BTreeSet;
 
 /// The keys of a shard that are in conflict.
 #[derive(Debug, Default)]
@@ -24,6 +26,8 @@ pub struct BackgroundMerges {
     conflicts: Convergence,
     /// When to walk again, because a slice failed.
     retry_at: Option<Millis>,
+    /// The partitions in which one did.
+    unread: BTreeSet<PartitionId>,
     /// The key that is due, and whose record is being read.
     loading: Option<Key>,
 }
@@ -55,6 +59,29 @@ impl BackgroundMerges {
             .restore(cx.now.monotonic, keys, merges_in(cx.view.buckets()));
     }
 
+    /// Whether all conflicts of one partition are known.
+    pub fn is_complete_for(&self, partition: PartitionId) -> bool {
+        !self.unread.contains(&partition) && self.conflicts.is_complete_for(partition)
+    }
+
+    pub fn restore_partition(
+        &mut self,
+        cx: &ShardContext,
+        partition: PartitionId,
+        keys: &BTreeSet<Key>,
+    ) {
+        self.conflicts.restore_partition(
+            cx.now.monotonic,
+            partition,
+            keys,
+            merges_in(cx.view.buckets()),
+        );
+    }
+
+    pub fn walk_again(&mut self, partition: PartitionId) {
+        self.conflicts.walk_again(partition);
+    }
+
     pub fn on_notice(&mut self, cx: &ShardContext, notice: Notice) {
         let now = cx.now.monotonic;
         match notice {
@@ -81,7 +108,9 @@ impl BackgroundMerges {
                 .take_if(|at| *at <= cx.now.monotonic)
                 .is_some()
         {
-            self.conflicts.begin_walk(cx.view.partitions());
+            for partition in std::mem::take(&mut self.unread) {
+                self.conflicts.walk_again(partition);
+            }
         }
         if self.conflicts.wants_walk() {
             self.conflicts.continue_walk(cx.view.partitions());
@@ -98,6 +127,7 @@ impl BackgroundMerges {
             // After a failure, gets still resolve the partition's conflicts, but its dead keys may be missing from the index.
             let found = cx.store.conflicts(partition, after.as_ref());
             if found.is_err() {
+                self.unread.insert(partition);
                 self.retry_at = Some(cx.now.monotonic.after(WALK_RETRY_MS));
             }
             self.conflicts.on_walked(

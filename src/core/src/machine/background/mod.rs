@@ -7,6 +7,7 @@
 mod attesting;
 mod batches;
 mod bucket_gc;
+pub mod checkpoints;
 mod exchanges;
 mod handoff;
 mod hint_shedding;
@@ -15,11 +16,13 @@ mod journal_gc;
 mod mending;
 mod merge_log_gc;
 mod merges;
+mod partition_summary;
 mod refill;
 pub mod summary;
 mod tombstone_gc;
 mod transitions;
 mod tree_queries;
+pub mod tree_reads;
 mod turn;
 
 use super::context::ShardContext;
@@ -29,8 +32,7 @@ use super::message::Message;
 use super::requests::ClientRequests;
 use crate::bucket::BucketTable;
 use crate::health::Ability;
-use crate::names::{Key, Millis, NodeId};
-use crate::repair::admission::WorkKind;
+use crate::names::{Millis, NodeId};
 use crate::repair::difference::Mode;
 use crate::repair::exchange::ExchangeError;
 use crate::repair::schedule::Rounds;
@@ -39,6 +41,7 @@ use crate::replica::disk::waiter::DiskWaiter;
 use crate::ring::partition::PartitionId;
 use crate::ring::placement::Placement;
 use bucket_gc::BucketGc;
+use checkpoints::Checkpoints;
 use exchanges::{EndedExchange, ExchangeProgress, ExchangePurpose, Exchanges};
 use handoff::Handoff;
 use hint_shedding::HintShedding;
@@ -72,6 +75,7 @@ pub struct Background {
     mending: Mending,
     /// From the previous process, until the buckets are known.
     pub summary: Option<ShardSummary>,
+    pub checkpoints: Option<Checkpoints>,
     next_turn: Option<Millis>,
 }
 
@@ -93,6 +97,7 @@ impl Background {
             merge_logs: MergeLogGc::default(),
             mending: Mending::default(),
             summary: None,
+            checkpoints: None,
             next_turn: None,
         }
     }
@@ -149,6 +154,7 @@ impl Background {
             } => {
                 self.catch_up(cx);
                 let ack = tree_queries::ack_of(&ask);
+                let at_best = tree_queries::holding_at_best(&cx.view, partition, n, &ask);
                 if tree_queries::needs_tree(&cx.view, partition, n, &ask) {
                     self.want_tree(cx, partition);
                 }
@@ -161,7 +167,7 @@ impl Background {
                     n,
                     *ask,
                 ));
-                let holding = cx.holding(partition, n);
+                let holding = cx.holding(partition, n).max(at_best);
                 let is_own = from == *cx.view.me();
                 cx.outbox.acknowledge(
                     from,
@@ -285,12 +291,17 @@ impl Background {
         if let Some(buckets) = buckets {
             self.catch_up(cx);
             self.merges.on_buckets(cx, &buckets);
-            cx.hash_trees.on_buckets(cx.view.buckets(), &buckets);
+            for (partition, bucket) in cx.hash_trees.on_buckets(cx.view.buckets(), &buckets) {
+                cx.store.begin_recount(partition, bucket);
+            }
             cx.store.keep_merges(&buckets);
             if cx.view.set_buckets(buckets) {
                 self.handoff.on_replica_counts();
             }
-            if let Some(summary) = self.summary.take() {
+            let summary = self.summary.take();
+            if let Some(checkpoints) = &mut self.checkpoints {
+                checkpoints.on_buckets(cx, &mut self.merges);
+            } else if let Some(summary) = summary {
                 summary.apply(cx, &mut self.merges);
             }
         }
@@ -311,6 +322,9 @@ impl Background {
             self.journals.next_deadline(cx),
             self.merge_logs.next_deadline(cx),
             self.mending.next_deadline(cx),
+            self.checkpoints
+                .as_ref()
+                .and_then(|checkpoints| checkpoints.next_deadline(cx)),
         ];
         times.into_iter().flatten().min()
     }
@@ -323,12 +337,16 @@ impl Background {
         self.mending.turn(cx);
         self.catch_up(cx);
         let walked = cx.store.records_walked();
-        let next = cx.hash_trees.next_slice();
-        self.build_tree(cx, next);
+        if let Some(partition) = tree_reads::next_partition(cx) {
+            self.build_tree(cx, partition);
+        }
         // A full disk can still be read, and a refill may need what it has.
         if cx.is_suspended() {
             self.next_turn = is_building(cx).then(|| cx.rate.next_permit_at(cx.now.monotonic));
             return;
+        }
+        if let Some(checkpoints) = &mut self.checkpoints {
+            checkpoints.turn(cx, &mut self.merges, &self.merge_logs);
         }
         let swept = self.handoff.sweep(cx, &mut self.exchanges);
         self.take_notices(cx);
@@ -398,7 +416,7 @@ impl Background {
         }
         self.exchanges.fill(ExchangePurpose::Round, now, || {
             let job = self.rounds.next(now, cx.now.wall_ms)?;
-            cx.hash_trees.drop_if_stale(job.partition, now);
+            cx.hash_trees.split_if_grown(job.partition);
             Some(job)
         });
         if !self.rounds.is_in_progress() {
@@ -483,40 +501,22 @@ impl Background {
     /// Builds the next slice of a partition's tree, so that the tree of a small partition is there at once.
     fn want_tree(&mut self, cx: &mut ShardContext, partition: PartitionId) {
         cx.hash_trees.want(partition, cx.now.monotonic);
-        if !cx.view.has_departed() {
-            let next = cx.hash_trees.slice_of(partition);
-            self.build_tree(cx, next);
+        if !cx.view.has_departed() && !cx.hash_trees.is_built(partition) {
+            self.build_tree(cx, partition);
         }
     }
 
-    fn build_tree(&mut self, cx: &mut ShardContext, next: Option<(PartitionId, Option<Key>)>) {
-        let Some((partition, after)) = next else {
-            return;
-        };
-        let waiter = DiskWaiter::Tree(partition);
-        if !cx.permit_reading(WorkKind::Trees, &waiter)
-            || !cx.is_loaded(&waiter, || {
-                cx.store.probe_slice(partition, after.as_ref(), None)
-            })
-        {
-            return;
-        }
-        let now = cx.now.monotonic;
-        match cx.store.slice(partition, after.as_ref(), None) {
-            Ok(slice) => cx
-                .hash_trees
-                .on_slice(partition, &slice, cx.view.buckets(), now),
-            Err(error) => {
-                cx.hash_trees.abandon(partition);
-                self.exchanges.on_storage_failure(partition, &error);
-                self.handoff.postpone_sweep(now);
-            }
+    fn build_tree(&mut self, cx: &mut ShardContext, partition: PartitionId) {
+        if let Err(error) = tree_reads::advance(cx, partition) {
+            cx.hash_trees.abandon(partition);
+            self.exchanges.on_storage_failure(partition, &error);
+            self.handoff.postpone_sweep(cx.now.monotonic);
         }
     }
 }
 
 /// Whether a tree waits for nothing but its next turn.
 fn is_building(cx: &ShardContext) -> bool {
-    let next = cx.hash_trees.next_slice();
-    next.is_some_and(|(partition, _)| !cx.store.disk().is_loading(&DiskWaiter::Tree(partition)))
+    let next = tree_reads::next_partition(cx);
+    next.is_some_and(|partition| !cx.store.disk().is_loading(&DiskWaiter::Tree(partition)))
 }

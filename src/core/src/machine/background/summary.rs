@@ -5,23 +5,23 @@
 //! Invariant: a summary is used only before the first write, with the same partitions and the same settings of the buckets.
 
 use super::merges::BackgroundMerges;
+use crate::bucket::Properties;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::machine::context::ShardContext;
 use crate::machine::context::view::ShardView;
-use crate::names::Key;
+use crate::names::{BucketName, Key};
 use crate::repair::hash_trees::SavedTrees;
-use crate::replica::usage::{Usage, UsageTable};
+use crate::replica::usage::{UsageTable, read_table, write_table};
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_128;
 
-/// It also changes when fingerprints, the counts or the index of removable records get another meaning.
-const FORMAT: u8 = 1;
+/// It also changes when fingerprints, the counts or the index of removable records get another meaning. Checkpoints share it.
+pub(super) const FORMAT: u8 = 1;
 
 /// The summary of one shard.
 #[derive(Debug)]
 pub struct ShardSummary {
     settings: u128,
-    saved_at_ms: u64,
     trees: Vec<SavedTrees>,
     /// What the first walk would find: the counts, and the keys in conflict.
     walked: Option<(UsageTable, Vec<Key>)>,
@@ -33,7 +33,7 @@ impl ShardSummary {
         writer.byte(FORMAT);
         writer.hash(hash_settings(&cx.view));
         writer.number(cx.now.wall_ms);
-        cx.hash_trees.write(&mut writer, cx.now.monotonic);
+        cx.hash_trees.write(&mut writer);
         // A damaged record is counted twice once it is repaired.
         let is_walked = cx.view.knows_buckets()
             && merges.is_complete()
@@ -41,12 +41,7 @@ impl ShardSummary {
         writer.byte(is_walked.into());
         if is_walked {
             let usage = cx.store.usage().estimate(cx.view.partitions().count());
-            writer.list(usage.iter(), |writer, (bucket, usage)| {
-                writer.bucket(bucket);
-                for count in [usage.records, usage.keys, usage.bytes] {
-                    writer.number(count);
-                }
-            });
+            write_table(&mut writer, &usage);
             writer.list(
                 Vec::from_iter(merges.conflicts().keys()).into_iter(),
                 Writer::key,
@@ -58,23 +53,15 @@ impl ShardSummary {
     pub fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
         reader.format(FORMAT)?;
+        let settings = reader.hash()?;
+        let _saved_at_ms = reader.number()?;
         let mut summary = Self {
-            settings: reader.hash()?,
-            saved_at_ms: reader.number()?,
+            settings,
             trees: reader.list(SavedTrees::read)?,
             walked: None,
         };
         if reader.byte()? == 1 {
-            let usage = reader.list(|reader| {
-                Ok((
-                    reader.bucket()?,
-                    Usage {
-                        records: reader.number()?,
-                        keys: reader.number()?,
-                        bytes: reader.number()?,
-                    },
-                ))
-            })?;
+            let usage = read_table(&mut reader)?;
             summary.walked = Some((usage, reader.list(Reader::key)?));
         }
         reader.finish()?;
@@ -86,9 +73,8 @@ impl ShardSummary {
         if cx.store.counters().storage_writes > 0 || self.settings != hash_settings(&cx.view) {
             return;
         }
-        let stopped_ms = cx.now.wall_ms.abs_diff(self.saved_at_ms);
         for trees in self.trees {
-            cx.hash_trees.restore(trees, cx.now.monotonic, stopped_ms);
+            cx.hash_trees.restore(trees, cx.now.monotonic);
         }
         if let Some((mut usage, mut conflicts)) = self.walked {
             usage.retain(|bucket, _| !cx.store.removed().contains(bucket));
@@ -105,10 +91,14 @@ fn hash_settings(view: &ShardView) -> u128 {
     let partitions = Vec::from_iter(view.partitions().map(|partition| u64::from(partition.0)));
     writer.list(partitions.into_iter(), Writer::number);
     for (bucket, properties) in view.buckets().iter() {
-        writer.bucket(bucket);
-        properties.replicas().write(&mut writer);
-        writer.number(properties.retention.merges as u64);
-        writer.number(properties.retention.bytes as u64);
+        write_settings(&mut writer, bucket, properties);
     }
     xxh3_128(writer.as_slice())
+}
+
+pub(super) fn write_settings(writer: &mut Writer, bucket: &BucketName, properties: &Properties) {
+    writer.bucket(bucket);
+    properties.replicas().write(writer);
+    writer.number(properties.retention.merges as u64);
+    writer.number(properties.retention.bytes as u64);
 }

@@ -7,7 +7,7 @@
 use super::attesting;
 use super::hints::HintDelivery;
 use crate::bucket::Ack;
-use crate::limits::{EXCHANGE_BATCH_BYTES, TREE_RANGE_SLICES_MAX};
+use crate::limits::EXCHANGE_BATCH_BYTES;
 use crate::machine::context::ShardContext;
 use crate::machine::context::view::ShardView;
 use crate::machine::requests::ClientRequests;
@@ -17,6 +17,7 @@ use crate::repair::key_ranges::KeySpan;
 use crate::replica::merge_log::as_much_as_fits;
 use crate::replica::record::Presence;
 use crate::ring::partition::PartitionId;
+use crate::ring::refill::Holding;
 use crate::ring::replicas::Replicas;
 
 /// Whether the answer to a query waits for the disk.
@@ -30,6 +31,21 @@ pub fn ack_of(query: &TreeQuery) -> Ack {
             ..
         } => Ack::Durable,
         _ => Ack::Buffered,
+    }
+}
+
+/// A future owner takes a batch, but a restore with an earlier placement must not count it as the primary that it once was.
+pub fn holding_at_best(
+    view: &ShardView,
+    partition: PartitionId,
+    n: Replicas,
+    query: &TreeQuery,
+) -> Holding {
+    match query {
+        TreeQuery::Give { .. } if exists(view, partition, n) && !view.is_primary(partition, n) => {
+            Holding::Behind
+        }
+        _ => Holding::Whole,
     }
 }
 
@@ -54,6 +70,7 @@ pub fn probe(cx: &ShardContext, partition: PartitionId, n: Replicas, query: &Tre
         // The tree of a small partition is then there for this query.
         TreeQuery::Root | TreeQuery::Leaves
             if !cx.hash_trees.is_built(partition)
+                && cx.hash_trees.bucket_to_recount(partition).is_none()
                 && cx
                     .hash_trees
                     .slice_of(partition)
@@ -259,12 +276,13 @@ fn sum_upto(
     upto: Option<&Key>,
     before_slice: impl Fn(Option<&Key>),
 ) -> Option<u128> {
-    let (mut sum, after) = cx.hash_trees.ranges(partition)?.whole_upto(n, upto)?;
+    let ranges = cx.hash_trees.ranges(partition)?;
+    let (mut sum, after) = ranges.whole_upto(n, upto)?;
     if upto.is_none() || after == upto {
         return Some(sum);
     }
     let mut after = after.cloned();
-    for _ in 0..TREE_RANGE_SLICES_MAX {
+    for _ in 0..ranges.slices_max() {
         before_slice(after.as_ref());
         let mut slice = cx.store.slice(partition, after.as_ref(), upto).ok()?;
         let counted = slice

@@ -119,7 +119,7 @@ impl ClientRequests {
                 client,
                 saved,
                 timeout_ms,
-            } => self.restores.start(cx, client, *saved, timeout_ms),
+            } => self.restores.start(cx, client, saved, timeout_ms),
             Event::Unmerge {
                 client,
                 request,
@@ -157,6 +157,11 @@ impl ClientRequests {
                 Some(InFlightKind::Restore) => self.restores.on_reply(cx, id, &from, outcome),
                 _ => self.puts.on_reply(cx, id, &from, outcome),
             },
+            Message::Repaired {
+                answer, holding, ..
+            } => self
+                .restores
+                .on_batch_reply(cx, id, &from, &answer, holding),
             message => self.puts.on_forward_message(cx, from, message),
         }
     }

@@ -3,6 +3,7 @@
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::KEY_BYTES_MAX;
 use crate::replica::storage::Item;
+use crate::ring::partition::PartitionId;
 use bytes::Bytes;
 
 const FORMAT: u8 = 1;
@@ -15,6 +16,9 @@ pub struct JournalMark {
     /// The incarnation that wrote the entry before it. A disk that has lost entries writes their numbers again, under another one.
     pub life: u64,
 }
+
+/// The ends of one bucket's journals.
+pub type JournalHeads = Vec<(PartitionId, JournalMark)>;
 
 /// How far a consumer has come in one journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

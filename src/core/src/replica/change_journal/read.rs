@@ -111,7 +111,8 @@ impl FeedRead {
 }
 
 impl PartRead {
-    fn run(
+    /// None if the journal does not continue the position.
+    pub fn run(
         &self,
         bucket: &BucketName,
         storage: &(impl Storage + ?Sized),

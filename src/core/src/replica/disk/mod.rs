@@ -14,12 +14,14 @@ pub mod waiter;
 mod window;
 
 use super::change_journal::read::{FeedItems, FeedRead};
+use super::checkpoint::log::{CheckpointLog, LogChange};
 use super::layout::is_merge_log;
 use super::span_read::{SpanItems, SpanRead};
 use super::storage::{Batch, Item, KeyOrder, Mutation, ReadLimit, Storage, StorageError};
 use crate::limits::disk::SICK_AFTER_MS;
 use crate::limits::reads::DISK_HUNG_MS;
 use crate::names::Millis;
+use crate::ring::partition::PartitionId;
 use bytes::Bytes;
 use jobs::{FinishedJob, ReadJob};
 use loaded::LoadedData;
@@ -42,6 +44,7 @@ pub struct ShardDisk<S: ?Sized> {
     is_async: bool,
     loaded: RefCell<LoadedData>,
     blocking_reads: Cell<u64>,
+    checkpoints: Option<CheckpointLog>,
     engine: S,
 }
 
@@ -54,6 +57,7 @@ impl<S: Storage + ?Sized> ShardDisk<S> {
             is_async: false,
             loaded: RefCell::default(),
             blocking_reads: Cell::default(),
+            checkpoints: None,
             engine,
         }
     }
@@ -172,6 +176,72 @@ impl<S: Storage + ?Sized> ShardDisk<S> {
         self.read(|loaded| loaded.feed(feed), || feed.run(&self.engine))
     }
 
+    /// From now on, every batch keeps these checkpoints true.
+    pub fn keep_checkpoints(&mut self, log: CheckpointLog) {
+        self.checkpoints = Some(log);
+    }
+
+    pub fn checkpoints(&self) -> Option<&CheckpointLog> {
+        self.checkpoints.as_ref()
+    }
+
+    pub fn checkpoints_mut(&mut self) -> Option<&mut CheckpointLog> {
+        self.checkpoints.as_mut()
+    }
+
+    /// See [`CheckpointLog::replace`].
+    pub fn replace_checkpoint(
+        &mut self,
+        partition: PartitionId,
+        content: Option<&[u8]>,
+        trims: bool,
+    ) -> Result<(), StorageError> {
+        let Some(log) = &mut self.checkpoints else {
+            return Ok(());
+        };
+        let (batch, changes) = log.replace(partition, content, trims);
+        self.write_logged(batch, changes)
+    }
+
+    fn write_logged(
+        &mut self,
+        batch: Batch,
+        changes: Vec<(PartitionId, LogChange)>,
+    ) -> Result<(), StorageError> {
+        let applied = if batch.changes.is_empty() {
+            Ok(())
+        } else {
+            self.write(batch)
+        };
+        if let Some(log) = &mut self.checkpoints {
+            match &applied {
+                Ok(()) => log.on_applied(changes),
+                Err(error) => log.on_error(error),
+            }
+        }
+        applied
+    }
+
+    fn write(&mut self, batch: Batch) -> Result<(), StorageError> {
+        if !self.is_async {
+            return self.engine.apply(batch);
+        }
+        let applied = self.engine.apply(batch.clone());
+        let loaded = self.loaded.get_mut();
+        for change in &batch.changes {
+            let (key, value) = match change {
+                Mutation::Put { key, value } => (key, Some(value)),
+                Mutation::Delete { key } => (key, None),
+            };
+            match &applied {
+                Ok(()) => loaded.on_write(key, value),
+                Err(error) if error.is_in_doubt() => loaded.on_doubt(key),
+                Err(_) => {}
+            }
+        }
+        applied
+    }
+
     fn read<T>(
         &self,
         in_memory: impl FnOnce(&mut LoadedData) -> Result<T, StorageError>,
@@ -217,24 +287,12 @@ impl<S: Storage + ?Sized> Storage for ShardDisk<S> {
         })
     }
 
-    fn apply(&mut self, batch: Batch) -> Result<(), StorageError> {
-        if !self.is_async {
-            return self.engine.apply(batch);
-        }
-        let applied = self.engine.apply(batch.clone());
-        let loaded = self.loaded.get_mut();
-        for change in &batch.changes {
-            let (key, value) = match change {
-                Mutation::Put { key, value } => (key, Some(value)),
-                Mutation::Delete { key } => (key, None),
-            };
-            match &applied {
-                Ok(()) => loaded.on_write(key, value),
-                Err(error) if error.is_in_doubt() => loaded.on_doubt(key),
-                Err(_) => {}
-            }
-        }
-        applied
+    fn apply(&mut self, mut batch: Batch) -> Result<(), StorageError> {
+        let Some(log) = &self.checkpoints else {
+            return self.write(batch);
+        };
+        let changes = log.complete(&mut batch);
+        self.write_logged(batch, changes)
     }
 
     fn sync(&mut self) -> Result<(), StorageError> {

@@ -109,23 +109,27 @@ fn a_partition_that_has_outgrown_its_ranges_gets_new_ones() {
     for key in &all[10..] {
         cluster.put("a", key, "first");
     }
+    round(&mut cluster);
     cluster.put_to_one(&all[5_000], "second");
     assert_eq!(round(&mut cluster).1, 1);
     cluster.check_settled(&all);
 }
 
-/// Keys that only ascend fill the last range, and too few of them have come for new ranges.
+/// Keys that only ascend fill the last range.
 #[test]
-fn a_difference_within_a_range_that_has_grown_long_is_found_by_listing_that_range() {
+fn a_range_that_has_grown_long_is_split_without_reading_the_others() {
     let all = keys(0..12_000);
     let mut cluster = filled(&["a", "b"], 1, &all[..9_000]);
     round(&mut cluster);
     for key in &all[9_000..] {
         cluster.put("a", key, "first");
     }
+    cluster.disks[&node("a")].records_read.take();
+    round(&mut cluster);
+    let reads = cluster.disks[&node("a")].records_read.take();
+    assert!(reads <= 3_000, "{reads}");
     cluster.put_to_one(&all[11_000], "second");
-    let (_, slices) = round(&mut cluster);
-    assert!((10..=13).contains(&slices), "{slices}");
+    assert_eq!(round(&mut cluster).1, 1);
     cluster.check_settled(&all);
 }
 

@@ -15,6 +15,7 @@ use rejoin_core::coordinator::feed::page::FeedPage;
 use rejoin_core::coordinator::request::{
     GetError, GetReply, GetRequest, PutError, PutReply, PutRequest, Ttl, WriteOptions,
 };
+use rejoin_core::coordinator::restore::RestoreError;
 use rejoin_core::coordinator::unmerge::{UnmergeError, Unmerged};
 use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
@@ -126,6 +127,8 @@ pub struct Cluster {
     pub put_outcome: Option<Result<Box<PutReply>, PutError>>,
     /// The answer to the last unmerge.
     pub unmerged: Option<Result<Unmerged, UnmergeError>>,
+    /// The answers to restores, in order.
+    pub restored: Vec<Result<(), RestoreError>>,
     pub feed_page: Option<Box<FeedPage>>,
     /// What was reported to watchers.
     pub changes: Vec<KeyChange>,
@@ -236,6 +239,7 @@ impl Cluster {
             got: None,
             put_outcome: None,
             unmerged: None,
+            restored: Vec::new(),
             feed_page: None,
             changes: Vec::new(),
             listed: None,
@@ -572,7 +576,8 @@ impl Cluster {
                     let is_away = matches!(outcome, Err(GetError::Overloaded { .. }));
                     self.turned_away += u64::from(is_away);
                 }
-                Effect::ReplyRestore { .. } | Effect::ReplyScan { .. } => self.replies += 1,
+                Effect::ReplyRestore { outcome, .. } => self.restored.push(outcome),
+                Effect::ReplyScan { .. } => self.replies += 1,
                 Effect::ReplyUnmerge { outcome, .. } => {
                     self.replies += 1;
                     self.unmerged = Some(outcome);

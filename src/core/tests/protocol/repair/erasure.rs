@@ -227,11 +227,11 @@ fn restore_brings_back_an_entry_only_within_its_retention() {
     let mut source = with_logged_secret();
     let machine = source.machines.get_mut(&node("a")).expect("it is up");
     let (record, replaced) = machine.inspect(&cart()).expect("a good disk");
-    let saved = Box::new(BackupRecord {
+    let saved = vec![BackupRecord {
         key: cart(),
         object: record.object,
         replaced,
-    });
+    }];
     for (later_ms, wanted) in [(AGE_MS / 2, &ALL[..]), (2 * AGE_MS, &NONE[..])] {
         let mut cluster = merging(reaping_rarely());
         cluster.run(later_ms);

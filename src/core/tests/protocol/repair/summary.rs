@@ -1,4 +1,4 @@
-//! A clean restart reads no records, and the daily rebuild of the trees is spread over the day.
+//! A clean restart reads no records.
 
 use super::cluster::{Cluster, key, node};
 use super::upkeep::{live, write};
@@ -6,7 +6,7 @@ use super::{filled, keys};
 use bytes::Bytes;
 use rejoin_core::bucket::removed::RemovedBuckets;
 use rejoin_core::bucket::{BucketTable, Policy, Properties};
-use rejoin_core::limits::TREE_AGE_MS_MAX;
+use rejoin_core::limits::SCRUB_INTERVAL_MS;
 use rejoin_core::machine::event::Event;
 use rejoin_core::names::Millis;
 use rejoin_core::repair::hash_trees::HashTrees;
@@ -99,10 +99,9 @@ fn golden_summary_matches_the_trees_of_the_peers() {
 
 #[test]
 fn summary_that_does_not_fit_is_not_used() {
-    let changes: [fn(&mut Cluster); 4] = [
+    let changes: [fn(&mut Cluster); 3] = [
         |cluster| assert!(cluster.put("b", &key("notes", "early"), "value")),
         |cluster| cluster.edit("notes", |bucket| bucket.retention.merges += 1),
-        |cluster| cluster.now_ms += TREE_AGE_MS_MAX,
         |cluster| {
             let settings = RepairSettings {
                 share: ShardShare {
@@ -117,7 +116,7 @@ fn summary_that_does_not_fit_is_not_used() {
     for (number, change) in changes.into_iter().enumerate() {
         let reads = restart(&mut with_trees(2), change);
         // One of two shards has about half of the keys, and its two walks may share their reads.
-        let least = if number == 3 { KEYS / 3 } else { KEYS / 2 };
+        let least = if number == 2 { KEYS / 3 } else { KEYS / 2 };
         assert!(reads > least, "change {number}: {reads}");
     }
 }
@@ -155,22 +154,12 @@ fn truncated_summary_is_refused() {
 }
 
 #[test]
-fn records_are_read_once_a_day_a_few_each_hour_and_a_restart_does_not_put_that_off() {
-    let mut cluster = with_trees(32);
-    let reads = Vec::from_iter((0..24).map(|hour| {
-        cluster.now_ms += TREE_AGE_MS_MAX / 24;
-        reads_of_a_round(&mut cluster)
-            + if hour == 12 {
-                restart(&mut cluster, |_| {})
-            } else {
-                0
-            }
-    }));
-    assert!(reads.iter().all(|reads| *reads < KEYS / 8), "{reads:?}");
-    assert!(
-        (KEYS * 9 / 10..KEYS * 11 / 10).contains(&reads.iter().sum()),
-        "{reads:?}"
-    );
+fn trees_do_not_expire_while_a_node_runs_or_is_stopped() {
+    let mut cluster = with_trees(2);
+    let wait = |cluster: &mut Cluster| cluster.now_ms += 2 * SCRUB_INTERVAL_MS;
+    wait(&mut cluster);
+    let reads = reads_of_a_round(&mut cluster) + restart(&mut cluster, wait);
+    assert!(reads < 20, "{reads}");
 }
 
 /// `notes` also has a key with more merges than the default retention keeps. Its successor shares its trees.
@@ -241,7 +230,7 @@ fn trees_that_count_a_removed_bucket_are_withheld_until_it_is_cleared() {
     };
     let mut trees = HashTrees::default();
     trees.want(partition, Millis(0));
-    trees.on_slice(partition, &slice, &buckets, Millis(0));
+    trees.on_slice(partition, &slice, &buckets);
     trees.on_removed(removed.into(), &buckets);
     assert!(trees.tree(partition, 3.into()).is_none());
     trees.on_cleared(partition..PartitionId(1));

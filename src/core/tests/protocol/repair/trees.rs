@@ -69,12 +69,7 @@ fn grow(hash_trees: &mut HashTrees, copies: &ReplicaStore<Memory>) -> bool {
         return false;
     };
     let slice = copies.slice(partition, after.as_ref(), None);
-    hash_trees.on_slice(
-        partition,
-        &slice.expect("a good disk"),
-        &buckets(),
-        Millis(0),
-    );
+    hash_trees.on_slice(partition, &slice.expect("a good disk"), &buckets());
     true
 }
 

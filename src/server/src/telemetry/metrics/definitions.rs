@@ -422,6 +422,18 @@ metrics! {
         STORAGE_SYNC_DURATION = Histogram "storage_sync_duration" in Seconds:
             "Time of one sync; a durable write waits for up to two";
             alert "a high percentile is above 100 ms: the disk is slow or shared";
+        SCRUB_AGE = Gauge "scrub_age" in Seconds:
+            "Time since a scrub last finished, or else since the node first started; a restart does not reset it";
+            alert "(informational)";
+        SCRUB_LEFT = Gauge "scrub_partitions_left":
+            "Partitions whose records the current scrub has yet to read";
+            alert "(informational)";
+        SCRUB_READ = Counter "scrub_read" in Bytes:
+            "Keys and values that scrubs have read";
+            alert "(informational)";
+        TREES_CORRECTED = Counter "trees_corrected":
+            "Partitions whose hash trees a scrub found to differ from the records, and replaced";
+            alert "(informational)";
         STORAGE_CORRUPT_ITEMS = Counter "storage_corrupt_items":
             "Items that the storage engine has found damaged on the disk";
             alert "it grows at all: the disk is failing";

@@ -1,22 +1,25 @@
-//! The second engine: `Storage` on redb 4, a copy-on-write tree in one file.
+//! `Storage` on a library whose every write is atomic and synced: redb or RocksDB.
 //!
-//! Dynamo 4.9 and 5. All handles share one database. What redb alone does not give is made here: batches
+//! Dynamo 4.9 and 5. All handles share one database. What the library does not give is made here: batches
 //! that do not sync each (`buffer`), an envelope around every item, errors that stay (`storage::engine_guard`).
 //! See `docs/design.md#storage-engines` for when to choose it.
 //!
 //! Does not decide when to sync: a buffer that is full asks for it, and is written at once only where nobody can be asked, or when
-//! the disk is too far behind.
+//! the disk is too far behind. An engine that may stall refuses records then.
 //!
-//! Invariant: after a fault of redb no write is acknowledged until the database is opened again.
+//! Invariant: after a fault of the library no write is acknowledged until the database is opened again.
 
-mod file;
+pub(crate) mod file;
+mod sealing;
+
+pub use file::EngineFile;
 
 use crate::buffer::{self, Buffer, Layered, Syncer};
 use crate::changes::{Changes, last_changes};
 use crate::compression::unpack;
 use crate::engine_guard::{EngineGuard, corrupt};
 use crate::envelope;
-use crate::fault::Fault;
+use crate::fault::{Fault, guarded};
 use crate::folder::FolderError;
 use crate::health::{EngineCounters, EngineHealth};
 use crate::lanes::{Lanes, Share, Total};
@@ -24,26 +27,38 @@ use crate::open::{self, EngineOptions, OpenError, Opened};
 use crate::scrub::Scrubbed;
 use crate::witness::Redundancy;
 use bytes::Bytes;
-use file::{RedbFile, next};
 use rejoin_core::limits::{STORAGE_BUFFER_BYTES, STORAGE_BUFFER_BYTES_MAX};
+use rejoin_core::replica::layout::partition_prefix;
 use rejoin_core::replica::storage::{
     Batch, Item, KeyOrder, ReadLimit, Storage, StorageError, damaged_value,
 };
 use std::ops::Range;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// A handle to an open database; cheap to clone.
-#[derive(Debug, Clone)]
-pub struct RedbStorage {
-    engine: Arc<Engine>,
+#[derive(Debug)]
+pub struct BufferedStorage<F: EngineFile> {
+    engine: Arc<Engine<F>>,
+}
+
+impl<F: EngineFile> Clone for BufferedStorage<F> {
+    fn clone(&self) -> Self {
+        Self {
+            engine: Arc::clone(&self.engine),
+        }
+    }
 }
 
 #[derive(Debug)]
-struct Engine {
-    file: RedbFile,
+struct Engine<F: EngineFile> {
+    file: F,
     lanes: Lanes<Lane>,
     waiting_bytes: Total,
+    /// The buffer takes no records until the next write begins.
+    is_overfull: AtomicBool,
+    has_deletes: AtomicBool,
     /// Held by who writes to the file; nobody awaits under it.
     turn: Mutex<()>,
     syncer: Syncer,
@@ -58,12 +73,15 @@ struct Lane {
     waiting_bytes: Share,
 }
 
-impl RedbStorage {
+impl<F: EngineFile> BufferedStorage<F> {
     /// Opens the database in `folder`, or creates it; see [`EngineOptions`] and [`History`].
     ///
     /// [`History`]: crate::open::History
     pub fn open(folder: &Path, options: EngineOptions) -> Result<Opened<Self>, OpenError> {
-        let settled = open::open::<RedbFile>(folder, &options)?;
+        let settled = open::open::<F>(folder, &options)?;
+        settled
+            .engine_guard
+            .call(|| settled.database.on_settled())?;
         let lane = || Lane {
             buffer: Buffer::default(),
             waiting_bytes: Share::default(),
@@ -72,6 +90,8 @@ impl RedbStorage {
             file: settled.database,
             lanes: Lanes::new(options.shards, lane),
             waiting_bytes: Total::default(),
+            is_overfull: AtomicBool::default(),
+            has_deletes: AtomicBool::default(),
             turn: Mutex::default(),
             syncer: Syncer::default(),
             counters: EngineCounters::default(),
@@ -105,9 +125,19 @@ impl RedbStorage {
         &self.engine.engine_guard
     }
 
+    #[cfg(feature = "rocksdb")]
+    pub(crate) fn file(&self) -> &F {
+        &self.engine.file
+    }
+
+    /// While this grows, a long sync does not hang.
+    pub fn sync_progress(&self) -> u64 {
+        self.engine.file.progress()
+    }
+
     /// Shrinks the file of a database that is not open, in place.
     pub(crate) fn compact(folder: &Path, options: &EngineOptions) -> Result<(), OpenError> {
-        let mut settled = open::open::<RedbFile>(folder, options)?;
+        let mut settled = open::open::<F>(folder, options)?;
         settled
             .engine_guard
             .call(|| settled.database.compact())
@@ -119,7 +149,10 @@ impl RedbStorage {
 
     /// What this engine has counted.
     pub fn health(&self) -> EngineHealth {
-        self.engine.counters.read()
+        EngineHealth {
+            has_unreadable_block: self.engine.file.has_unreadable_block(),
+            ..self.engine.counters.read()
+        }
     }
 
     /// Whether `sync` survives power loss; if not, `durable` buckets must be refused.
@@ -146,36 +179,45 @@ impl RedbStorage {
     }
 
     /// An error once anything went wrong; then nothing is written any more.
+    ///
+    /// Whoever asks now and then also drives the engine's upkeep.
     pub fn check(&self) -> Result<(), StorageError> {
-        self.engine.engine_guard.check()
+        let Engine {
+            file, engine_guard, ..
+        } = &*self.engine;
+        engine_guard.check()?;
+        if self.engine.has_deletes.swap(false, Relaxed)
+            && let Some(ask) = self.engine.syncer.0.get()
+        {
+            ask();
+        }
+        engine_guard.call(|| file.tend())
+    }
+
+    /// An ascending scan that reads the file in its own way.
+    #[cfg(feature = "rocksdb")]
+    pub(crate) fn scan_with<I: Iterator<Item = Result<Item, Fault>>>(
+        &self,
+        range: &Range<Bytes>,
+        limit: ReadLimit,
+        stored: impl FnOnce() -> Result<I, Fault>,
+    ) -> Result<Vec<Item>, StorageError> {
+        self.engine.scan(range, KeyOrder::Ascending, limit, stored)
     }
 
     /// Reads up to `items_max` items of the file, in a range, and says which are not believed.
-    ///
-    /// redb checks no page that it reads. If a walk meets a key that a search does not find, the tree itself
-    /// is broken, and so is the database.
     pub fn scrub(&self, range: Range<Bytes>, items_max: usize) -> Result<Scrubbed, StorageError> {
         let mut scrubbed = Scrubbed::default();
         if range.is_empty() {
             return Ok(scrubbed);
         }
         let engine = &self.engine;
-        let view = engine.engine_guard.call(|| engine.file.view())?;
-        let mut rest = engine
-            .engine_guard
-            .call(|| view.range(&range.start[..]..&range.end[..]))?;
-        while let Some((key, stored)) = engine
-            .engine_guard
-            .call(|| next(&mut rest, KeyOrder::Ascending))?
-        {
-            if engine.engine_guard.call(|| view.get(&key))?.as_ref() != Some(&stored) {
-                let key = hex::encode(&key);
-                let text =
-                    format!("redb: key {key} appears in a scan, but a lookup does not find it");
-                return Err(engine.engine_guard.halted(Fault::Broken(text)));
-            }
+        let mut rest = engine.read(|| engine.file.checked_range(range))?;
+        while let Some((key, stored)) = engine.read(|| rest.next().transpose())? {
+            let value = open_item(&key, &stored);
+            scrubbed.bytes += value.as_ref().map_or(0, Bytes::len);
             // Its repair may wait in the buffer, or be newer than the view.
-            let is_good = open_item(&key, &stored).is_ok()
+            let is_good = value.is_ok()
                 || match self.get(&key) {
                     Err(StorageError::Corrupt(_)) => false,
                     found => found.map(|_| true)?,
@@ -193,7 +235,7 @@ impl RedbStorage {
     }
 }
 
-impl Storage for RedbStorage {
+impl<F: EngineFile> Storage for BufferedStorage<F> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
         self.engine
             .lanes
@@ -211,33 +253,35 @@ impl Storage for RedbStorage {
         order: KeyOrder,
         limit: ReadLimit,
     ) -> Result<Vec<Item>, StorageError> {
-        if range.is_empty() || limit.items == 0 {
-            return Ok(Vec::new());
-        }
-        let engine = &self.engine;
-        // The buffer is read first: what leaves it is in the file by then.
-        let buffered = engine.lanes.range(&range, order, limit.items);
-        let file = || engine.file.view()?.range(&range.start[..]..&range.end[..]);
-        let file = engine.engine_guard.call(file)?;
-        let mut failed = None;
-        let stored = Stored {
-            engine,
-            file,
-            order,
-            failed: &mut failed,
-        };
-        let items = Layered::new(buffered.into_iter(), stored, order);
-        let items = items.filter_map(|(key, value)| Some((key, value?)));
-        let items = limit.take(items);
-        failed.map_or(Ok(items), Err)
+        self.engine.scan(&range, order, limit, || {
+            self.engine.file.range(range.clone(), order)
+        })
     }
 
     fn apply(&mut self, batch: Batch) -> Result<(), StorageError> {
         self.engine.engine_guard.check()?;
-        let waiting = self.engine.buffer(last_changes(batch));
+        let changes = last_changes(batch);
+        // The node's own metadata always passes: it is small, and a refusal would stop the node.
+        if self.engine.is_overfull.load(Relaxed)
+            && changes
+                .iter()
+                .any(|(key, _)| partition_prefix(key).is_some())
+        {
+            return Err(StorageError::ReadOnly(
+                "the disk is too far behind; retry later".to_owned(),
+            ));
+        }
+        let frees_space = F::RETURNS_SPACE && changes.iter().any(|(_, value)| value.is_none());
+        let waiting = self.engine.buffer(changes);
+        if frees_space {
+            self.engine.has_deletes.store(true, Relaxed);
+        }
         match self.engine.syncer.0.get() {
             _ if waiting <= STORAGE_BUFFER_BYTES => Ok(()),
-            Some(ask) if waiting <= STORAGE_BUFFER_BYTES_MAX => {
+            Some(ask) if waiting <= STORAGE_BUFFER_BYTES_MAX || F::MAY_STALL => {
+                self.engine
+                    .is_overfull
+                    .fetch_or(waiting > STORAGE_BUFFER_BYTES_MAX, Relaxed);
                 ask();
                 Ok(())
             }
@@ -252,10 +296,53 @@ impl Storage for RedbStorage {
     }
 }
 
-impl Engine {
+impl<F: EngineFile> Engine<F> {
+    /// An unreadable block halts nothing: the rest may hold writes that no other node has.
+    fn read<T>(&self, call: impl FnOnce() -> Result<T, Fault>) -> Result<T, StorageError> {
+        guarded(call).map_err(|fault| match fault {
+            Fault::Unreadable(text) => {
+                self.counters.corrupt_block();
+                StorageError::Corrupt(text)
+            }
+            fault => self.engine_guard.halted(fault),
+        })
+    }
+
+    /// Lays the buffer over the items that `stored` reads from the file.
+    fn scan<I: Iterator<Item = Result<Item, Fault>>>(
+        &self,
+        range: &Range<Bytes>,
+        order: KeyOrder,
+        limit: ReadLimit,
+        stored: impl FnOnce() -> Result<I, Fault>,
+    ) -> Result<Vec<Item>, StorageError> {
+        if range.is_empty() || limit.items == 0 {
+            return Ok(Vec::new());
+        }
+        // The buffer is read first: what leaves it is in the file by then.
+        let buffered = self.lanes.range(range, order, limit.items);
+        let mut stored = self.read(stored)?;
+        let mut failed = None;
+        let stored = std::iter::from_fn(|| {
+            self.read(|| stored.next().transpose())
+                .map_err(|error| failed = Some(error))
+                .ok()?
+        });
+        let stored = stored.fuse().filter_map(|(key, stored)| {
+            let value = self
+                .believe(&key, &stored)
+                .ok()
+                .or_else(|| damaged_value(&key))?;
+            Some((key, Some(value)))
+        });
+        let items = Layered::new(buffered.into_iter(), stored, order);
+        let items = limit.take(items.filter_map(|(key, value)| Some((key, value?))));
+        failed.map_or(Ok(items), Err)
+    }
+
     /// What the file has under a key.
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
-        let stored = self.engine_guard.call(|| self.file.view()?.get(key))?;
+        let stored = self.read(|| self.file.get(key))?;
         stored.map(|stored| self.believe(key, &stored)).transpose()
     }
 
@@ -284,6 +371,7 @@ impl Engine {
     fn begin_writing(&self) -> Vec<Arc<Changes>> {
         let mut lanes: Vec<_> = self.lanes.lock_each().collect();
         self.waiting_bytes.reset();
+        self.is_overfull.store(false, Relaxed);
         let taken = lanes.iter_mut().filter_map(|lane| {
             lane.waiting_bytes = Share::default();
             lane.buffer.begin_writing()
@@ -302,9 +390,12 @@ impl Engine {
         let witness = self.engine_guard.witness();
         let number = witness.syncs() + 1;
         let space = self.engine_guard.reusable();
-        let is_compressing = self.engine_guard.is_compressing();
+        let sealed = sealing::sealed(
+            changes.iter().flat_map(|lane| lane.iter()),
+            self.engine_guard.is_compressing(),
+        );
         self.engine_guard
-            .call(|| self.file.write(&changes, number, space, is_compressing))?;
+            .call(|| self.file.write(sealed, number, space))?;
         witness.advance(number);
         for mut lane in self.lanes.lock_each() {
             lane.buffer.written(); // `changes` still holds them, so they are freed without a lock.
@@ -333,60 +424,11 @@ impl AsMut<Buffer> for Lane {
     }
 }
 
-impl Drop for Engine {
+impl<F: EngineFile> Drop for Engine<F> {
     /// As sled does; who needs to know whether it worked has synced.
     fn drop(&mut self) {
         if let Err(error) = self.write() {
             tracing::error!(%error, "the last writes did not reach the disk");
-        }
-    }
-}
-
-/// The items of a range of the file, until one cannot be read.
-struct Stored<'a> {
-    engine: &'a Engine,
-    file: file::Range,
-    order: KeyOrder,
-    failed: &'a mut Option<StorageError>,
-}
-
-impl Iterator for Stored<'_> {
-    type Item = buffer::BufferedWrite;
-
-    fn next(&mut self) -> Option<buffer::BufferedWrite> {
-        while self.failed.is_none() {
-            match self
-                .engine
-                .engine_guard
-                .call(|| next(&mut self.file, self.order))
-            {
-                Ok(Some((key, stored))) => {
-                    let value = self.engine.believe(&key, &stored).ok();
-                    if let Some(value) = value.or_else(|| damaged_value(&key)) {
-                        return Some((key, Some(value)));
-                    }
-                }
-                Ok(None) => return None,
-                Err(error) => *self.failed = Some(error),
-            }
-        }
-        None
-    }
-}
-
-/// An error that contradicts what redb itself wrote is `Broken`, never `System`.
-impl From<redb::Error> for Fault {
-    fn from(error: redb::Error) -> Self {
-        let text = format!("redb: {error}");
-        match error {
-            redb::Error::Io(error) => Self::of_system(&error, text),
-            redb::Error::PreviousIo
-            | redb::Error::DatabaseAlreadyOpen
-            | redb::Error::DatabaseClosed => Self::System(text),
-            redb::Error::UpgradeRequired(_) | redb::Error::ValueTooLarge(_) => {
-                Self::Unsupported(text)
-            }
-            _ => Self::Broken(text),
         }
     }
 }

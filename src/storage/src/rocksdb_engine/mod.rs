@@ -1,0 +1,403 @@
+//! The engine for large nodes: RocksDB, a log-structured merge tree that opens without reading its data.
+//!
+//! One sync is one synced write batch. RocksDB checks each block when it reads it. See `docs/design.md#storage-engines`.
+//!
+//! Invariant: a database that opens has a prefix of what was written, without holes.
+
+mod lone_tables;
+mod manifest;
+mod salvage;
+mod settings;
+mod upkeep;
+
+use crate::buffered::BufferedStorage;
+use crate::buffered::file::{EngineFile, SealedWrite};
+use crate::durability::NotDurable;
+use crate::fault::Fault;
+use crate::marker::EngineName;
+use crate::open::{Database, EngineOptions};
+use crate::reusable::ReusableSpace;
+use crate::witness::{SYNCS_NOTE, seal_syncs};
+use bytes::Bytes;
+use rejoin_core::replica::storage::{Item, KeyOrder, ReadLimit, Storage as _, StorageError};
+use rejoin_system::files;
+use rocksdb::{
+    BottommostLevelCompaction, CompactOptions, DB, ErrorKind, ReadOptions, WriteBatch, WriteOptions,
+};
+use rustix::io::Errno;
+use std::io;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Mutex, PoisonError};
+use upkeep::Upkeep;
+
+/// The first byte of a stored key.
+const NOTE: u8 = 0;
+const ITEM: u8 = 1;
+/// A start needs the notes, so they stand at both ends of a file.
+const SPARE_NOTE: u8 = 2;
+/// Each batch stores its number in one note and adds one to the other. Damage to the manifest or to an older log can drop
+/// batches and keep later ones, which the witness cannot see; then the two differ.
+const LAST_BATCH: &[u8] = b"\0last batch";
+const BATCH_COUNT: &[u8] = b"\0batch count";
+/// While this file exists, nothing is compacted: a compaction that meets a damaged block stops all writes.
+const DAMAGED_FILE: &str = "DAMAGED";
+
+pub type RocksdbStorage = BufferedStorage<RocksdbFiles>;
+
+/// An open database.
+#[derive(Debug)]
+pub struct RocksdbFiles {
+    database: DB,
+    /// Held while a batch is written.
+    batches: Mutex<u64>,
+    is_damaged: AtomicBool,
+    upkeep: Mutex<Upkeep>,
+    progress: AtomicU64,
+}
+
+impl RocksdbStorage {
+    /// An ascending scan that skips unreadable blocks, and says whether it did.
+    pub fn salvage(
+        &self,
+        range: Range<Bytes>,
+        limit: ReadLimit,
+    ) -> Result<(Vec<Item>, bool), StorageError> {
+        let mut has_gap = false;
+        let on_gap = || has_gap = true;
+        let items = self.scan_with(&range, limit, || {
+            salvage::readable_items(self.file(), range.clone(), on_gap)
+        })?;
+        Ok((items, has_gap))
+    }
+
+    /// Syncs, and rewrites all files.
+    pub fn compact_now(&self) -> Result<(), StorageError> {
+        self.clone().sync()?;
+        self.guard().call(|| self.file().rewrite())
+    }
+}
+
+impl Database for RocksdbFiles {
+    const NAME: EngineName = EngineName::Rocksdb;
+    type Error = Fault;
+
+    /// RocksDB calls fdatasync by itself.
+    fn prove_durable(_folder: &Path) -> Result<(), NotDurable> {
+        Ok(())
+    }
+
+    fn start(folder: &Path, options: &EngineOptions) -> Result<Self, Fault> {
+        let is_new = !folder.exists();
+        files::make_folder(folder)
+            .and_then(|()| manifest::fall_back(folder))
+            .map_err(|error| Fault::of_system(&error, error.to_string()))?;
+        let mut options = settings::options(folder, options)?;
+        // Otherwise RocksDB would answer the loss of its file CURRENT by deleting all the others.
+        options.create_if_missing(is_new);
+        let files = Self {
+            database: DB::open(&options, folder)?,
+            batches: Mutex::default(),
+            is_damaged: folder.join(DAMAGED_FILE).exists().into(),
+            upkeep: Mutex::default(),
+            progress: AtomicU64::default(),
+        };
+        match files.check_batches() {
+            Ok(()) | Err(Fault::Unreadable(_)) => Ok(files),
+            Err(fault) => Err(fault),
+        }
+    }
+
+    fn read_note(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Fault> {
+        match self
+            .database
+            .get(stored_key(NOTE, key))
+            .map_err(|error| self.fault(error))
+        {
+            Err(Fault::Unreadable(_)) => Ok(self.database.get(stored_key(SPARE_NOTE, key))?),
+            read => read,
+        }
+    }
+
+    fn write_note(&self, key: &[u8], content: &[u8]) -> Result<(), Fault> {
+        let mut batch = WriteBatch::default();
+        put_note(&mut batch, key, content);
+        self.commit(batch)
+    }
+}
+
+impl EngineFile for RocksdbFiles {
+    const MAY_STALL: bool = true;
+    const RETURNS_SPACE: bool = true;
+
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Fault> {
+        let stored = self
+            .database
+            .get_pinned(stored_key(ITEM, key))
+            .map_err(|error| self.fault(error))?;
+        Ok(stored.map(|stored| Bytes::copy_from_slice(&stored)))
+    }
+
+    fn range(
+        &self,
+        range: Range<Bytes>,
+        order: KeyOrder,
+    ) -> Result<impl Iterator<Item = Result<Item, Fault>>, Fault> {
+        let mut cursor = self.database.raw_iterator_opt(bounds(&range));
+        let mut has_begun = false;
+        Ok(std::iter::from_fn(move || {
+            match order {
+                KeyOrder::Ascending if has_begun => cursor.next(),
+                KeyOrder::Descending if has_begun => cursor.prev(),
+                KeyOrder::Ascending => cursor.seek_to_first(),
+                KeyOrder::Descending => cursor.seek_to_last(),
+            }
+            has_begun = true;
+            match cursor.item() {
+                Some((key, stored)) => Some(Ok((
+                    Bytes::copy_from_slice(&key[1..]),
+                    Bytes::copy_from_slice(stored),
+                ))),
+                // A cursor that has failed looks like one at its end.
+                None => cursor.status().err().map(|error| Err(self.fault(error))),
+            }
+        }))
+    }
+
+    /// No space stays reusable: compaction returns it.
+    fn write<'a>(
+        &self,
+        changes: impl Iterator<Item = SealedWrite<'a>>,
+        number: u64,
+        _space: &ReusableSpace,
+    ) -> Result<(), Fault> {
+        let mut batch = WriteBatch::default();
+        for (key, stored) in changes {
+            match stored {
+                Some(stored) => batch.put(stored_key(ITEM, key), stored),
+                None => batch.delete(stored_key(ITEM, key)),
+            }
+        }
+        put_note(&mut batch, SYNCS_NOTE, &seal_syncs(number));
+        self.commit(batch)
+    }
+
+    fn compact(&mut self) -> Result<(), Fault> {
+        self.rewrite()
+    }
+
+    fn on_settled(&self) -> Result<(), Fault> {
+        if !self.has_unreadable_block() {
+            self.database
+                .set_options(&[("disable_auto_compactions", "false")])?;
+        }
+        Ok(())
+    }
+
+    fn tend(&self) -> Result<(), Fault> {
+        let Ok(mut upkeep) = self.upkeep.try_lock() else {
+            return Ok(());
+        };
+        self.progress
+            .fetch_add(upkeep.is_catching_up(&self.database)?.into(), Relaxed);
+        upkeep
+            .flush_deletes(&self.database)
+            .map_err(|error| self.fault(error))
+    }
+
+    fn progress(&self) -> u64 {
+        self.progress.load(Relaxed)
+    }
+
+    fn has_unreadable_block(&self) -> bool {
+        self.is_damaged.load(Relaxed)
+    }
+}
+
+impl RocksdbFiles {
+    fn commit(&self, mut batch: WriteBatch) -> Result<(), Fault> {
+        let mut batches = self.batches.lock().unwrap_or_else(PoisonError::into_inner);
+        *batches += 1;
+        batch.put(LAST_BATCH, batches.to_le_bytes());
+        // Also after a start that could not read the count.
+        if *batches == 1 {
+            batch.put(BATCH_COUNT, 1u64.to_le_bytes());
+        } else {
+            batch.merge(BATCH_COUNT, 1u64.to_le_bytes());
+        }
+        let mut options = WriteOptions::default();
+        options.set_sync(true);
+        self.database
+            .write_opt(batch, &options)
+            .map_err(|error| self.fault(error))
+    }
+
+    fn check_batches(&self) -> Result<(), Fault> {
+        let read = |key| {
+            let stored = self.database.get(key).map_err(|error| self.fault(error))?;
+            Ok::<_, Fault>(
+                stored
+                    .and_then(|stored| stored.try_into().ok())
+                    .map_or(0, u64::from_le_bytes),
+            )
+        };
+        let last = read(LAST_BATCH)?;
+        *self.batches.lock().unwrap_or_else(PoisonError::into_inner) = last;
+        match read(BATCH_COUNT)? {
+            count if count == last => Ok(()),
+            count => Err(Fault::Broken(format!(
+                "rocksdb: it has {count} of its {last} batches"
+            ))),
+        }
+    }
+
+    fn rewrite(&self) -> Result<(), Fault> {
+        let mut options = CompactOptions::default();
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        self.database
+            .compact_range_opt::<&[u8], &[u8]>(None, None, &options);
+        // The call above reports nothing, but the next write does.
+        self.commit(WriteBatch::default())
+    }
+
+    /// Sorts an error of the open database, and remembers a damaged block.
+    fn fault(&self, error: rocksdb::Error) -> Fault {
+        let text = match Fault::from(error) {
+            Fault::Broken(text) => text,
+            fault => return fault,
+        };
+        if !self.is_damaged.swap(true, Relaxed) {
+            tracing::error!(
+                error = text,
+                "a block of the database is damaged; make a backup, and see \"A damaged block of RocksDB\" in the manual"
+            );
+            // If either fails, the block is met again.
+            drop(files::write(
+                &self.database.path().join(DAMAGED_FILE),
+                &text,
+            ));
+            drop(
+                self.database
+                    .set_options(&[("disable_auto_compactions", "true")]),
+            );
+        }
+        Fault::Unreadable(text)
+    }
+}
+
+fn bounds(range: &Range<Bytes>) -> ReadOptions {
+    let mut options = ReadOptions::default();
+    options.set_iterate_range(stored_key(ITEM, &range.start)..stored_key(ITEM, &range.end));
+    options
+}
+
+fn put_note(batch: &mut WriteBatch, key: &[u8], content: &[u8]) {
+    for kind in [NOTE, SPARE_NOTE] {
+        batch.put(stored_key(kind, key), content);
+    }
+}
+
+fn stored_key(kind: u8, key: &[u8]) -> Vec<u8> {
+    [&[kind], key].concat()
+}
+
+/// The C interface gives only a text, which ends with the system's own for an error number.
+impl From<rocksdb::Error> for Fault {
+    fn from(error: rocksdb::Error) -> Self {
+        let text = format!("rocksdb: {error}");
+        let names = |errno: Errno| {
+            let system = io::Error::from(errno).to_string();
+            system
+                .split(" (")
+                .next()
+                .is_some_and(|name| text.contains(name))
+        };
+        match error.kind() {
+            _ if [Errno::NOSPC, Errno::DQUOT, Errno::FBIG]
+                .into_iter()
+                .any(names) =>
+            {
+                Self::Full(text)
+            }
+            // A start calls any table corrupt that it cannot open.
+            _ if [Errno::ACCESS, Errno::IO, Errno::MFILE, Errno::NFILE]
+                .into_iter()
+                .any(names) =>
+            {
+                Self::System(text)
+            }
+            ErrorKind::Corruption | ErrorKind::NotFound => Self::Broken(text),
+            _ if names(Errno::NOENT) || text.contains("create_if_missing is false") => {
+                Self::Broken(text)
+            }
+            ErrorKind::NotSupported | ErrorKind::InvalidArgument => Self::Unsupported(text),
+            _ => Self::System(text),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rejoin_core::replica::storage::Batch;
+    use std::fs;
+
+    fn put(storage: &mut RocksdbStorage, numbers: impl Iterator<Item = usize>) {
+        let mut batch = Batch::default();
+        numbers.for_each(|number| batch.put(format!("k{number:04}").into(), vec![7; 500].into()));
+        storage.apply(batch).unwrap();
+        storage.sync().unwrap();
+    }
+
+    #[test]
+    fn rocksdb_salvages_all_that_gets_can_read_around_a_block_of_a_sparse_file() {
+        // The first block also has the notes.
+        for offset in [100, 12_000] {
+            let folder = tempfile::tempdir().unwrap();
+            let open = || {
+                RocksdbStorage::open(folder.path(), EngineOptions::default())
+                    .unwrap()
+                    .storage
+            };
+            let mut storage = open();
+            put(&mut storage, 0..2_000);
+            storage.compact_now().unwrap();
+            put(&mut storage, (0..2_000).step_by(33));
+            storage.file().database.flush().unwrap();
+            let tables = storage.file().database.live_files().unwrap();
+            let sparse = tables.iter().find(|table| table.level == 0).unwrap();
+            drop(storage);
+            let path = folder.path().join(format!("rocksdb{}", sparse.name));
+            let mut bytes = fs::read(&path).unwrap();
+            bytes[offset] ^= 1;
+            fs::write(path, bytes).unwrap();
+
+            let mut storage = open();
+            put(&mut storage, (10_000..20_000).step_by(500));
+            let all = Bytes::new().."z".into();
+            assert!(storage.scan(all.clone(), usize::MAX).is_err());
+            let keys = (0..20_000).map(|number| format!("k{number:04}"));
+            let readable = keys
+                .filter(|key| matches!(storage.get(key.as_bytes()), Ok(Some(_))))
+                .count();
+            assert!((1_980..2_020).contains(&readable), "{readable}");
+            let (items, has_gap) = storage
+                .salvage(all, ReadLimit::of_items(usize::MAX))
+                .unwrap();
+            assert_eq!((items.len(), has_gap), (readable, true));
+        }
+    }
+
+    #[test]
+    fn rocksdb_that_has_lost_a_batch_before_its_last_does_not_open() {
+        let parent = tempfile::tempdir().unwrap();
+        let start = || RocksdbFiles::start(&parent.path().join("db"), &EngineOptions::default());
+        start().unwrap().write_note(b"first", b"").unwrap();
+        let files = start().unwrap();
+        *files.batches.lock().unwrap() += 1;
+        files.write_note(b"third", b"").unwrap();
+        drop(files);
+        assert!(matches!(start(), Err(Fault::Broken(text)) if text.contains("2 of its 3")));
+    }
+}

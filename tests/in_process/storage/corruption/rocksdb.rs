@@ -1,0 +1,147 @@
+//! Damage to each kind of RocksDB's files, as a killed process leaves them.
+//!
+//! A manifest that lacks its last records is the hard case. RocksDB forgets the tables that they added, but can still replay the
+//! newest log, whose sync number satisfies the witness.
+//!
+//! Invariant: no read gives a wrong value, or takes a stored key for an absent one.
+
+use super::{
+    Engine, Outcome, churn, files, flipped_bytes_are_harmless_or_noticed, number_from, options,
+    outcome, room,
+};
+use bytes::Bytes;
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
+use rejoin_core::replica::storage::StorageError;
+use rejoin_storage::open::{EngineOptions, History, OpenError};
+use rejoin_storage::rocksdb_engine::RocksdbStorage;
+use rejoin_storage::scrub::Scrubbed;
+use rejoin_testkit::suite;
+use std::collections::BTreeMap;
+use std::fs;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+/// Less than the record that adds a table, so that each of those is cut.
+const MANIFEST_STEP_BYTES: usize = 60;
+
+/// The files of a data folder, by their paths within it.
+type Image = BTreeMap<PathBuf, Vec<u8>>;
+
+impl Engine for RocksdbStorage {
+    const FOLDER: &str = "rocksdb";
+    const CHECKS_EVERY_READ: bool = true;
+
+    fn open(folder: &Path) -> Result<(Self, History), OpenError> {
+        let opened = Self::open(folder, options())?;
+        Ok((opened.storage, opened.history))
+    }
+
+    fn scrubbed(&self, range: Range<Bytes>) -> Result<Scrubbed, StorageError> {
+        self.scrub(range, usize::MAX)
+    }
+}
+
+/// The folder of an open database at one moment, although a flush may be under way.
+fn snapshot(folder: &Path) -> Image {
+    let read = || -> Image {
+        let paths = [files(folder), files(&folder.join("rocksdb"))].concat();
+        let entry = |path: &PathBuf| {
+            let name = path.strip_prefix(folder).expect("it is inside");
+            Some((name.to_owned(), fs::read(path).ok()?))
+        };
+        paths.iter().filter_map(entry).collect()
+    };
+    loop {
+        let image = read();
+        if image == read() {
+            return image;
+        }
+    }
+}
+
+fn judge(image: &Image, model: &BTreeMap<Bytes, Bytes>) -> Outcome {
+    let folder = room();
+    fs::create_dir(folder.path().join("rocksdb")).expect("creates");
+    for (name, bytes) in image {
+        fs::write(folder.path().join(name), bytes).expect("writes");
+    }
+    outcome::<RocksdbStorage>(folder.path(), model)
+}
+
+/// Ways to damage a file, each with what it leaves.
+fn damages(kind: &str, bytes: &[u8], rng: &mut StdRng) -> Vec<(String, Option<Vec<u8>>)> {
+    let mut damages = vec![("removed".to_owned(), None)];
+    let step = match kind {
+        "MANIFEST" => MANIFEST_STEP_BYTES,
+        _ => bytes.len().div_ceil(suite::size(20)),
+    };
+    for length in (0..bytes.len()).step_by(step) {
+        damages.push((format!("cut at {length}"), Some(bytes[..length].to_vec())));
+    }
+    for _ in 0..number_from("REJOIN_CORRUPTION_TRIALS").unwrap_or(suite::size(40)) {
+        let offset = rng.random_range(0..bytes.len());
+        let mut flipped = bytes.to_vec();
+        flipped[offset] ^= 1 << rng.random_range(0..8);
+        damages.push((format!("flipped at {offset}"), Some(flipped)));
+    }
+    damages
+}
+
+fn no_damaged_file_hides_a_loss(sessions: usize, cache_bytes: u64) {
+    let seed = number_from("REJOIN_SEED").unwrap_or_else(rand::random);
+    println!("REJOIN_SEED={seed}");
+    let mut rng = StdRng::seed_from_u64(seed);
+    let folder = room();
+    let mut model = BTreeMap::new();
+    let mut sound = Image::new();
+    for _ in 0..sessions {
+        let options = EngineOptions {
+            cache_bytes,
+            ..options()
+        };
+        let mut storage = RocksdbStorage::open(folder.path(), options)
+            .expect("opens")
+            .storage;
+        model.append(&mut churn(&mut storage, 100_000, 5_000, &mut rng));
+        sound = snapshot(folder.path());
+    }
+    assert_eq!(judge(&sound, &model), Outcome::Harmless);
+    let mut bad = Vec::new();
+    for kind in [".log", ".sst", "MANIFEST", "CURRENT"] {
+        let mut counts: BTreeMap<Outcome, u64> = BTreeMap::new();
+        for (name, bytes) in &sound {
+            if bytes.is_empty() || !name.to_string_lossy().contains(kind) {
+                continue;
+            }
+            for (what, left) in damages(kind, bytes, &mut rng) {
+                let mut image = sound.clone();
+                image.remove(name);
+                image.extend(left.map(|left| (name.clone(), left)));
+                let outcome = judge(&image, &model);
+                *counts.entry(outcome).or_default() += 1;
+                if outcome >= Outcome::Refused {
+                    bad.push(format!("{outcome:?}: {} {what}", name.display()));
+                }
+            }
+        }
+        println!("{kind}: {counts:?}");
+        assert!(!counts.is_empty(), "there is no {kind} file");
+    }
+    assert!(bad.is_empty(), "{bad:#?}");
+}
+
+#[test]
+fn rocksdb_loses_no_synced_write_silently_after_a_flush() {
+    no_damaged_file_hides_a_loss(1, 256 * 1024);
+}
+
+#[test]
+fn rocksdb_loses_no_synced_write_silently_after_a_restart() {
+    no_damaged_file_hides_a_loss(2, options().cache_bytes);
+}
+
+#[test]
+fn flipped_bytes_in_rocksdb_are_harmless_or_noticed() {
+    flipped_bytes_are_harmless_or_noticed::<RocksdbStorage>();
+}
