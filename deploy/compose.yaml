@@ -15,7 +15,8 @@ x-node: &node
   healthcheck:
     test: [CMD, rejoin, cluster, status]
     interval: 5s
-    start_period: 1m
+    # The first success ends this period. The node itself ends a start that has stalled.
+    start_period: 168h
 
 x-environment: &environment
   REJOIN_PLAIN_TEXT: private-network
@@ -24,6 +25,7 @@ x-environment: &environment
   REJOIN_PEER: 0.0.0.0:7101
   REJOIN_METRICS: 0.0.0.0:9464
   REJOIN_METRICS_OPEN: "true"
+  REJOIN_START_STALL_TIMEOUT: 15m
 
 # Clients learn REJOIN_ADVERTISE_CLIENT from the ring. These addresses suit clients on the host; for clients in other
 # containers of this project, use n1:7001, n2:7001 and n3:7001.

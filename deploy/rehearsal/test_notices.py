@@ -32,5 +32,6 @@ class Notices(unittest.TestCase):
         self.assertLessEqual({"wasmtime", "im"}, {name for name, _ in crates})
         expected = [f"/crates/{name}/{version}\n  [" for name, version in sorted(crates)]
         expected += ["Mozilla Public License Version 2.0", "jemalloc/COPYING", "LICENSE-BoringSSL"]
+        expected += ["rocksdb/LICENSE.Apache", "The LevelDB Authors", "rocksdb/util/xxhash.h"]
         self.assertEqual([text for text in expected if text not in notices], [])
         self.assertIn("dlmalloc", (documents / "THIRD-PARTY-RUST.html").read_text())

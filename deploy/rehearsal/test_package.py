@@ -86,21 +86,17 @@ class Package(unittest.TestCase):
         self.assertEqual([file.exists() for file in (root / "usr/bin/rejoin", configuration, data)], [False, False, True])
 
 
-class Service(ClusterTest):
-    def test_three_nodes_run_with_the_command_the_user_and_the_filters_of_the_unit(self):
-        credentials = Credentials()
-        nodes = [self.start_service(name, credentials) for name in ("n1", "n2", "n3")]
-        self.check_merge(credentials.client("n1.example"), credentials.client("n3.example"))
-        for node in nodes:
-            node.stop()
+class ServiceTest(ClusterTest):
+    # All tests share one file of host names.
+    domain = "example"
 
-    def start_service(self, name, credentials):
+    def start_service(self, name, credentials, **variables):
         root, machine = installed(), new_folder()
         settings = settings_of(root / UNIT)
         user = tuple(int(run("chroot", root, "id", option, settings["User"][0])) for option in ("-u", "-g"))
         state = f"/var/lib/{settings['StateDirectory'][0]}"
         run("cp", "--archive", f"{root}{state}", machine / "state")
-        configure(machine / "etc", name, credentials, user)
+        configure(machine / "etc", name, self.domain, credentials, user)
 
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notify:
             notify.bind(str(machine / "notify"))
@@ -108,25 +104,36 @@ class Service(ClusterTest):
             (machine / "notify").chmod(0o666)
             node = self.start(Container(
                 root=root,
-                network=add_host(f"{name}.example"),
+                network=add_host(f"{name}.{self.domain}"),
                 arguments=shlex.split(settings["ExecStart"][0]),
-                environment={"PATH": "/usr/local/bin:/usr/bin", "NOTIFY_SOCKET": "/run/notify"},
+                environment={"PATH": "/usr/local/bin:/usr/bin", "NOTIFY_SOCKET": "/run/notify"} | variables,
                 user=user,
                 mounts={state: (machine / "state", "rw"), "/etc/rejoin": (machine / "etc", "ro"), "/run": (machine, "ro")},
                 seccomp=seccomp_of(settings),
             ))
-            self.assertEqual(notify.recv(100), b"READY=1\n")
+            while (message := notify.recv(512)).startswith(b"STATUS=opening"):
+                pass
+            self.assertEqual(message, b"READY=1\n")
         return node
 
 
-def configure(folder, name, credentials, user):
+class Service(ServiceTest):
+    def test_three_nodes_run_with_the_command_the_user_and_the_filters_of_the_unit(self):
+        credentials = Credentials()
+        nodes = [self.start_service(name, credentials) for name in ("n1", "n2", "n3")]
+        self.check_merge(credentials.client("n1.example"), credentials.client("n3.example"))
+        for node in nodes:
+            node.stop()
+
+
+def configure(folder, name, domain, credentials, user):
     """Fills a copy of /etc/rejoin: only the node's own name changes in the configuration of the package."""
-    template = (installed() / "etc/rejoin/rejoin.toml").read_text()
+    template = (installed() / "etc/rejoin/rejoin.toml").read_text().replace(".example", f".{domain}")
     files = new_folder()
     lines = (line if "{ node" in line else line.replace("n1", name) for line in template.splitlines())
     (files / "rejoin.toml").write_text("\n".join(lines))
     (files / "access.toml").write_text(credentials.access)
     (files / "join-token").write_text(credentials.join_token)
     (files / "join-token").chmod(0o600)
-    credentials.of_node(name, f"{name}.example").rename(files / "tls")
+    credentials.of_node(name, f"{name}.{domain}").rename(files / "tls")
     copy_owned(files, folder, user)

@@ -152,6 +152,9 @@ spec:
             # Without a limit, it would follow the memory of the machine.
             - { name: REJOIN_CACHE_BYTES, value: auto }
             {{- end }}
+            {{- if not (hasKey $env "REJOIN_START_STALL_TIMEOUT") }}
+            - { name: REJOIN_START_STALL_TIMEOUT, value: 15m }
+            {{- end }}
             {{- range $name, $value := $env }}
             {{- if not (kindIs "invalid" $value) }}
             - { name: {{ $name }}, value: {{ include "rejoin.text" $value | quote }} }
@@ -161,11 +164,11 @@ spec:
             - { name: client, containerPort: 7001 }
             - { name: peer, containerPort: 7101 }
             - { name: metrics, containerPort: 9464 }
-          # A quarter of an hour to open a large database.
+          # A week, because a probe's limit cannot follow progress. The node itself ends a start that has stalled.
           startupProbe:
             httpGet: { path: /startupz, port: metrics, scheme: {{ $scheme }} }
             periodSeconds: 2
-            failureThreshold: 450
+            failureThreshold: 302400
           livenessProbe:
             httpGet: { path: /livez, port: metrics, scheme: {{ $scheme }} }
             periodSeconds: 10
