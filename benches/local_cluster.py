@@ -13,6 +13,8 @@ import time
 from collections.abc import Iterable
 from pathlib import Path
 
+from footprint import folder_bytes
+
 REJOIN = os.environ.get("REJOIN", "rejoin")
 PORT = int(os.environ.get("REJOIN_PORT", "17001"))
 MIB = 1024 * 1024
@@ -21,12 +23,13 @@ MIB = 1024 * 1024
 class Cluster:
     """Nodes without certificates on loopback; `settings` are fields of their configuration."""
 
-    def __init__(self, nodes, port=PORT, **settings):
+    def __init__(self, nodes, port=PORT, weights=None, **settings):
         self.folder = tempfile.TemporaryDirectory(dir=".")
         self.urls = [f"http://127.0.0.1:{port + place}" for place in range(nodes)]
         self.processes = {}
         peer = lambda place: f"127.0.0.1:{port + 100 + place}"
-        members = "".join(f'[[members]]\nnode = "n{place}"\npeer = "{peer(place)}"\n' for place in range(nodes))
+        weights = weights or [1] * nodes
+        members = "".join(f'[[members]]\nnode = "n{place}"\npeer = "{peer(place)}"\nweight = {weights[place]}\n' for place in range(nodes))
         for place, url in enumerate(self.urls):
             own = {"node": f"n{place}", "data": str(self.data(place)), "client": url.removeprefix("http://"), "peer": peer(place)}
             fields = own | {"insecure": True} | settings
@@ -57,7 +60,7 @@ class Cluster:
         command = [REJOIN, "serve", "--config", self.data(place).with_suffix(".toml")]
         self.processes[place] = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
         if not self.processes[place].stdout.readline():
-            raise SystemExit(f"node {place} did not start; is the port of {self.urls[place]} free? REJOIN_PORT selects others")
+            raise SystemExit(f"node {place} did not start; does this build have its engine, and is the port of {self.urls[place]} free? REJOIN_PORT selects others")
         return time.monotonic() - begun
 
     def stop(self, place):
@@ -104,7 +107,7 @@ class Cluster:
         return int(status.split("RssAnon:")[1].split()[0]) * 1024
 
     def disk_bytes(self, place=0):
-        return sum(file.stat().st_blocks * 512 for file in self.data(place).rglob("*"))
+        return folder_bytes(self.data(place))
 
 
 def cpu_seconds(processes: Iterable[subprocess.Popen[bytes]]) -> float:
@@ -125,7 +128,11 @@ def number(figure):
 
 
 def print_table(title, columns, rows):
-    """`rows` maps the name of each row to its figures."""
-    print(f"\n{title}\n\n| | {' | '.join(columns)} |\n{'|---' * (len(columns) + 1)}|")
+    """`rows` maps the name of each row to its figures. `print_row` adds more."""
+    print(f"\n{title}\n\n| | {' | '.join(columns)} |\n{'|---' * (len(columns) + 1)}|", flush=True)
     for name, figures in rows.items():
-        print(f"| {name} | {' | '.join(map(number, figures))} |", flush=True)
+        print_row(name, *figures)
+
+
+def print_row(name: str, *figures: float) -> None:
+    print(f"| {name} | {' | '.join(map(number, figures))} |", flush=True)
