@@ -139,6 +139,8 @@ async fn tell(node: &Node, report: DiskReport, reported: &mut DiskReport) {
 /// Compression rules out a downgrade, so it waits until the last node has been upgraded.
 fn may_compress(node: &Node) -> bool {
     node.config.compression == ValueCompression::Zstd
+        // After a lost disk, gossip may still describe the earlier process.
+        && node.config.protocol_max >= COMPRESSION_SINCE
         && node.membership.peek().cluster_version() >= COMPRESSION_SINCE
 }
 
