@@ -9,10 +9,10 @@
 
 use super::layout::{ReplicaRole, behind, keys_range, retained_of_bucket};
 use super::layout::{decode_hint_key, hint_key, hints_range, object_at, object_key, object_range};
-use super::listing::walk;
 use super::merge_log::{as_much_as_fits, retained_in};
 use super::record::{MergeLogEntry, Record};
 use super::storage::{Storage, StorageError};
+use super::walk::walk;
 use crate::causality::object::Object;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::operations::SAVED_BYTES_MAX;

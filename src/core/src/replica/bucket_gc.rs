@@ -11,10 +11,10 @@ use super::hint_index::HintUpdate;
 use super::layout::{
     BucketRange, after_partition, behind, bucket_range_at, decode_hint_key, kinds, object_at,
 };
-use super::listing::walk;
 use super::record::Record;
 use super::storage::{Batch, Storage, StorageError};
 use super::store::ReplicaStore;
+use super::walk::walk;
 use crate::limits::SLICE_ITEMS_MAX;
 use crate::ring::partition::PartitionId;
 use bytes::Bytes;

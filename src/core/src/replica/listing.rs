@@ -12,7 +12,8 @@ use super::record::{Presence, Record};
 use super::storage::{Batch, KeyOrder, ReadLimit, Storage, StorageError};
 use super::store::ReplicaStore;
 use super::usage::Usage;
-use crate::limits::{SLICE_BYTES, SLICE_ITEMS_MAX};
+use super::walk::walk;
+use crate::limits::SLICE_ITEMS_MAX;
 use crate::names::Key;
 use crate::ring::partition::PartitionId;
 use bytes::Bytes;
@@ -33,11 +34,6 @@ impl Slice {
         (!self.is_last).then_some(key)
     }
 }
-
-pub(super) const SLICE_LIMIT: ReadLimit = ReadLimit {
-    items: SLICE_ITEMS_MAX,
-    bytes: SLICE_BYTES,
-};
 
 /// Fewer keys are read one by one, which is as cheap.
 const PROBED_KEYS_MIN: usize = 8;
@@ -215,28 +211,6 @@ fn range_around(partition: PartitionId, keys: &[Key]) -> Option<Range<Bytes>> {
         && first.bucket() == last.bucket()
         && keys.is_sorted_by(|key, next| order(key) < order(next)))
     .then(|| object_key(partition, first)..behind(&object_key(partition, last)))
-}
-
-/// As `ReplicaStore::walk`, for callers that have the storage but no replica store.
-pub(super) fn walk(
-    storage: &(impl Storage + ?Sized),
-    range: Range<Bytes>,
-    items_max: usize,
-    mut visit: impl FnMut(Bytes, Bytes),
-) -> Result<bool, StorageError> {
-    if range.is_empty() {
-        return Ok(true);
-    }
-    let limit = ReadLimit {
-        items: items_max,
-        ..SLICE_LIMIT
-    };
-    let found = storage.scan_from(range, KeyOrder::Ascending, limit)?;
-    let is_last = !limit.is_reached_by(&found);
-    found
-        .into_iter()
-        .for_each(|(place, value)| visit(place, value));
-    Ok(is_last)
 }
 
 /// The records of a partition after `after`, up to and with `upto`.

@@ -11,11 +11,11 @@ use super::fingerprint::TreeUpdate;
 use super::layout::{
     BucketRange, behind, bucket_range_at, object_key, retained_at, retained_of_all,
 };
-use super::listing::walk;
 use super::merge_ages::{LogSection, MergeAges};
 use super::record::{MergeLogEntry, Record};
 use super::storage::{Batch, Storage, StorageError};
 use super::store::ReplicaStore;
+use super::walk::walk;
 use crate::limits::CLOCK_SKEW_MS_MAX;
 use crate::limits::versions::{MERGE_EXPIRY_POLL_MS, MERGE_EXPIRY_SLICE_ITEMS, MERGE_EXPIRY_STEPS};
 use crate::names::{BucketName, Key};

@@ -44,4 +44,5 @@ pub mod store;
 pub mod stored_ledger;
 pub mod tombstone_gc;
 pub mod usage;
+mod walk;
 mod write_guard;

@@ -7,10 +7,11 @@
 
 use super::candidates::{Removable, RemovalCandidate};
 use super::layout::{ReplicaRole, hint_key, object_at, object_key, retained_range};
-use super::listing::{SLICE_LIMIT, slice_range};
+use super::listing::slice_range;
 use super::record::{Presence, Record};
 use super::storage::{Item, KeyOrder, Storage};
 use super::store::ReplicaStore;
+use super::walk::SLICE_LIMIT;
 use crate::causality::object::Object;
 use crate::names::Key;
 use crate::ring::partition::PartitionId;

@@ -5,33 +5,28 @@
 //! Invariant: a key is counted under its former retention until the recount has passed it.
 
 use super::layout::{ReplicaRole, keys_range, object_at, order};
-use super::listing::{Slice, walk};
+use super::listing::Slice;
 use super::storage::{Storage, StorageError};
 use super::store::ReplicaStore;
+use super::walk::walk;
 use crate::bucket::activation::Retention;
 use crate::limits::SLICE_ITEMS_MAX;
 use crate::names::{BucketName, Key};
 use crate::ring::partition::PartitionId;
 use bytes::Bytes;
-use std::collections::BTreeMap;
 use std::ops::Range;
-
-/// For each recount, the former retention, and the key after which it still applies.
-#[derive(Debug, Default)]
-pub struct FormerRetentions(BTreeMap<(PartitionId, BucketName), (Retention, Option<Key>)>);
 
 impl<S: Storage + ?Sized> ReplicaStore<S> {
     /// Call it before the bucket's new settings reach `keep_merges`.
     pub fn begin_recount(&mut self, partition: PartitionId, bucket: BucketName) {
         let retention = self.retentions.get(&bucket).copied().unwrap_or_default();
-        let former = self.former_retentions.0.entry((partition, bucket));
+        let former = self.former_retentions.entry((partition, bucket));
         former.or_insert((retention, None));
     }
 
     /// The partition's trees are about to be built anew.
     pub fn cancel_recounts(&mut self, partition: PartitionId) {
         self.former_retentions
-            .0
             .retain(|(other, _), _| *other != partition);
     }
 
@@ -45,7 +40,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         let range = bucket_range(partition, bucket, after);
         let former = self.slice_in(partition, range.clone())?;
         let section = (partition, bucket.clone());
-        let Some((retention, _)) = self.former_retentions.0.remove(&section) else {
+        let Some((retention, _)) = self.former_retentions.remove(&section) else {
             return Ok((former.clone(), former));
         };
         let current = if self.has_merges(partition, bucket)? {
@@ -55,7 +50,6 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         };
         if let Some(last) = former.continues_after() {
             self.former_retentions
-                .0
                 .insert(section, (retention, Some(last.clone())));
         }
         Ok((former, current))
@@ -76,7 +70,6 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
     pub(super) fn counted_retention(&self, partition: PartitionId, key: &Key) -> Retention {
         match self
             .former_retentions
-            .0
             .get(&(partition, key.bucket().clone()))
         {
             Some((former, after)) if Some(order(key)) > after.as_ref().map(order) => *former,

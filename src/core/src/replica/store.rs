@@ -18,7 +18,6 @@ use super::layout::ReplicaRole;
 use super::merge_ages::MergeAges;
 pub use super::pending_write::{Coordinated, MergeInputs, PendingWrite};
 use super::record::{Arrival, MergeLogEntry, Presence, Record};
-use super::recount::FormerRetentions;
 pub use super::refusal::{CoordinateError, WriteError};
 use super::retirements::Retirements;
 use super::steady_clock::SteadyClock;
@@ -77,7 +76,8 @@ pub struct ReplicaStore<S: ?Sized> {
     pub(super) journals: Journals,
     /// The merge log retention of the buckets that set one.
     pub(super) retentions: BTreeMap<BucketName, Retention>,
-    pub(super) former_retentions: FormerRetentions,
+    /// For each recount, the former retention, and the key after which it still applies.
+    pub(super) former_retentions: BTreeMap<(PartitionId, BucketName), (Retention, Option<Key>)>,
     pub(super) merge_ages: MergeAges,
     guard: WriteGuard,
     /// Changes not yet taken; the machine takes them after every step.
@@ -110,7 +110,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             journals: Journals::default(),
             guard: WriteGuard::new(),
             retentions: BTreeMap::new(),
-            former_retentions: FormerRetentions::default(),
+            former_retentions: BTreeMap::new(),
             merge_ages: MergeAges::default(),
             walked: Cell::default(),
             clock: SteadyClock::default(),

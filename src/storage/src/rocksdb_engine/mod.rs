@@ -19,7 +19,7 @@ use crate::open::{Database, EngineOptions};
 use crate::reusable::ReusableSpace;
 use crate::witness::{SYNCS_NOTE, seal_syncs};
 use bytes::Bytes;
-use rejoin_core::replica::storage::{Item, KeyOrder, ReadLimit, Storage as _, StorageError};
+use rejoin_core::replica::storage::{Item, KeyOrder, Storage as _, StorageError};
 use rejoin_system::files;
 use rocksdb::{
     BottommostLevelCompaction, CompactOptions, DB, ErrorKind, ReadOptions, WriteBatch, WriteOptions,
@@ -58,20 +58,6 @@ pub struct RocksdbFiles {
 }
 
 impl RocksdbStorage {
-    /// An ascending scan that skips unreadable blocks, and says whether it did.
-    pub fn salvage(
-        &self,
-        range: Range<Bytes>,
-        limit: ReadLimit,
-    ) -> Result<(Vec<Item>, bool), StorageError> {
-        let mut has_gap = false;
-        let on_gap = || has_gap = true;
-        let items = self.scan_with(&range, limit, || {
-            salvage::readable_items(self.file(), range.clone(), on_gap)
-        })?;
-        Ok((items, has_gap))
-    }
-
     /// Syncs, and rewrites all files.
     pub fn compact_now(&self) -> Result<(), StorageError> {
         self.clone().sync()?;

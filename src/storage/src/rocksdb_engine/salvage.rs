@@ -4,21 +4,37 @@
 //!
 //! Invariant: whatever is skipped is reported.
 
-use super::{RocksdbFiles, lone_tables};
+use super::{RocksdbFiles, RocksdbStorage, lone_tables};
 use crate::buffered::EngineFile;
 use crate::fault::Fault;
 use bytes::Bytes;
 use rejoin_core::replica::layout::behind;
-use rejoin_core::replica::storage::{Item, KeyOrder};
+use rejoin_core::replica::storage::{Item, KeyOrder, ReadLimit, StorageError};
 use std::collections::BTreeSet;
 use std::ops::Range;
 
 /// The bisection looks at keys that are this much longer than the last readable one.
 const EXTRA_KEY_BYTES: usize = 32;
 
+impl RocksdbStorage {
+    /// An ascending scan that skips unreadable blocks, and says whether it did.
+    pub fn salvage(
+        &self,
+        range: Range<Bytes>,
+        limit: ReadLimit,
+    ) -> Result<(Vec<Item>, bool), StorageError> {
+        let mut has_gap = false;
+        let on_gap = || has_gap = true;
+        let items = self.scan_with(&range, limit, || {
+            readable_items(self.file(), range.clone(), on_gap)
+        })?;
+        Ok((items, has_gap))
+    }
+}
+
 /// The items of a range, ascending. One that is known to be unreadable has an empty envelope. `on_gap` is called for each stretch
 /// that may have more.
-pub fn readable_items(
+fn readable_items(
     files: &RocksdbFiles,
     mut rest: Range<Bytes>,
     mut on_gap: impl FnMut(),
