@@ -63,7 +63,7 @@ pub trait EngineFile: Database + 'static {
         0
     }
 
-    /// Whether a [`Fault::Unreadable`] was ever met, also before a restart.
+    /// Whether a damaged block was ever met, also before a restart.
     fn has_unreadable_block(&self) -> bool {
         false
     }

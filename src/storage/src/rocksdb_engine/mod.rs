@@ -326,7 +326,7 @@ impl From<rocksdb::Error> for Fault {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rejoin_core::replica::storage::Batch;
+    use rejoin_core::replica::storage::{Batch, ReadLimit};
     use std::fs;
 
     fn put(storage: &mut RocksdbStorage, numbers: impl Iterator<Item = usize>) {
