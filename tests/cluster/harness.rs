@@ -131,20 +131,6 @@ impl Harness {
         settings: &[(&'static str, &str)],
         zones: &[String],
     ) -> Self {
-        let harness = Self::launch(binary, storage, nodes, spares, settings, zones).await;
-        harness.all_connected().await;
-        harness
-    }
-
-    /// Does not wait for the nodes to find each other.
-    pub async fn launch(
-        binary: PathBuf,
-        storage: StorageEngine,
-        nodes: usize,
-        spares: usize,
-        settings: &[(&'static str, &str)],
-        zones: &[String],
-    ) -> Self {
         let folder = tempfile::Builder::new().prefix("rejoin-test-").tempdir();
         let folder = folder.expect("a temporary folder");
         let plan = ClusterPlan {
@@ -174,11 +160,13 @@ impl Harness {
         let cluster = LocalCluster::start_in_zones(plan, zones)
             .await
             .expect("the cluster starts");
-        Self {
+        let harness = Self {
             cluster,
             nodes,
             folder,
-        }
+        };
+        harness.all_connected().await;
+        harness
     }
 
     /// The folder of all nodes.

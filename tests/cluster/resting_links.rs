@@ -1,12 +1,11 @@
 //! In a large cluster idle connections are closed, and a closed connection means neither down nor attested.
 
-use super::harness::{Harness, Node, rejoin_binary, texts, until};
+use super::harness::{Harness, Node, texts, until};
 use super::metrics::{ask, sample, samples};
 use super::names::second;
 use futures_util::future::join_all;
 use rejoin_server::config::StorageEngine;
 use rejoin_testkit::local::LocalCluster;
-use rejoin_wire::proto::v1 as proto;
 use std::time::Duration;
 use tokio::sync::{Mutex, MutexGuard};
 
@@ -27,45 +26,10 @@ pub static TURN: Mutex<()> = Mutex::const_new(());
 /// A quiet cluster with the bucket `notes`.
 pub async fn at_rest(members: usize) -> (MutexGuard<'static, ()>, Harness) {
     let turn = TURN.lock().await;
-    let harness = Harness::launch(
-        rejoin_binary(),
-        StorageEngine::Sled,
-        members,
-        1,
-        &QUIET_SETTINGS,
-        &[],
-    )
-    .await;
-    for place in 0..members {
-        counts_up(&harness, place, members).await;
-    }
-    create_quietly(&harness, members, "notes").await;
+    let harness = Harness::with_settings(StorageEngine::Sled, members, 1, &QUIET_SETTINGS).await;
+    harness.edit("bucket create notes").await;
     most_links_rest(&harness.cluster, members).await;
     (turn, harness)
-}
-
-/// Asks no node for its status: each would call all its peers, which is more than two cores can do for dozens of nodes.
-async fn create_quietly(harness: &Harness, members: usize, bucket: &str) {
-    let catalog = async |place| {
-        let outline = harness
-            .node(place)
-            .await
-            .connection
-            .backups()
-            .outline(proto::OutlineRequest::default())
-            .await;
-        outline.expect("an outline").into_inner().catalog
-    };
-    harness
-        .run(0, &format!("bucket create {bucket}"))
-        .await
-        .expect("it is created");
-    for place in 1..members {
-        until("the node knows the bucket", async || {
-            catalog(place).await == catalog(0).await
-        })
-        .await;
-    }
 }
 
 pub async fn most_links_rest(cluster: &LocalCluster, members: usize) {
@@ -169,7 +133,9 @@ async fn tombstones_of_48_members_go_only_when_every_member_has_attested() {
     const ALL: usize = 48;
     let (_turn, harness) = at_rest(ALL).await;
     // The keys of one collection have the same owners, and share one proof.
-    create_quietly(&harness, ALL, "feed --collection-separator /").await;
+    harness
+        .edit("bucket create feed --collection-separator /")
+        .await;
     let keys: Vec<String> = (0..KEYS).map(|number| format!("anna/{number}")).collect();
     let list = harness
         .node(0)
