@@ -141,8 +141,13 @@ impl Admission {
         if !self.has_clients(now) {
             return EXCHANGE_BATCH_KEYS;
         }
-        ((self.burst() as u64 / 1_000 * BATCHED_RECORDS_PER_ITEM) as usize)
-            .min(EXCHANGE_BATCH_KEYS_BUSY)
+        // Each batch waits for a sync, so small ones would keep a slow disk below the operator's minimum.
+        let keys_max = if self.rate_min > BACKGROUND_RATE_MIN {
+            EXCHANGE_BATCH_KEYS
+        } else {
+            EXCHANGE_BATCH_KEYS_BUSY
+        };
+        ((self.burst() as u64 / 1_000 * BATCHED_RECORDS_PER_ITEM) as usize).min(keys_max)
     }
 
     /// Pays for the rest of a permitted batch, which is free without clients. It also uses up most of what was saved: batches
@@ -274,6 +279,22 @@ mod tests {
         fn on_latency(&mut self, now: Millis, wait_ms: u64) {
             self.on_request(now, ClientWork::Read);
             self.on_wait(wait_ms);
+        }
+    }
+
+    #[test]
+    fn batches_stay_whole_beside_clients_while_a_minimum_rate_applies() {
+        for (rate_min, expected) in [
+            (BACKGROUND_RATE_MIN, EXCHANGE_BATCH_KEYS_BUSY),
+            (1_000, EXCHANGE_BATCH_KEYS),
+        ] {
+            let mut admission = Admission {
+                rate_min,
+                rate: 1_000,
+                ..Admission::default()
+            };
+            admission.on_request(Millis(0), ClientWork::Write);
+            assert_eq!(admission.batch_records_max(Millis(0)), expected);
         }
     }
 
