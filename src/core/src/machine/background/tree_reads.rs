@@ -69,7 +69,8 @@ fn split(cx: &mut ShardContext) -> Result<(), StorageError> {
     let Some((partition, span)) = cx.hash_trees.next_split() else {
         return Ok(());
     };
-    let (after, upto) = (span.after.as_ref(), span.upto.as_ref());
+    let after = span.after.as_ref();
+    let upto = span.upto.as_ref();
     if cx.is_loaded(&DiskWaiter::Tree(partition), || {
         cx.store.probe_slice(partition, after, upto)
     }) {

@@ -92,7 +92,8 @@ impl Restores {
         {
             return self.on_reply(cx, id, from, Ok(()));
         }
-        let (client, deadline) = (open.restore.client, open.deadline);
+        let client = open.restore.client;
+        let deadline = open.deadline;
         let copies = std::mem::take(&mut open.batch);
         let key = copies[0].0.clone();
         // Some owners may have the batch, so the error must not claim that nothing was sent.
