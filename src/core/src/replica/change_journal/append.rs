@@ -39,8 +39,22 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
                     .storage
                     .scan_from(range, KeyOrder::Descending, ReadLimit::of_items(1))?
                     .pop()
-                && let Some(journal) = journal_between(&item, &last)
+                && let Some(mut journal) = journal_between(&item, &last)
             {
+                // A scan skips a damaged last entry. It keeps its number, so that readers meet the gap and start over.
+                match self
+                    .storage
+                    .get(&journal_key(partition, &bucket, journal.head.end))
+                {
+                    Ok(_) => {}
+                    Err(StorageError::Corrupt(_)) => {
+                        journal.head = JournalMark {
+                            end: journal.head.end + 1,
+                            life: self.incarnation().0,
+                        };
+                    }
+                    Err(error) => return Err(error),
+                }
                 self.journals.set(&bucket, partition, journal);
             }
         }

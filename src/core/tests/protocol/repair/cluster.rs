@@ -51,6 +51,8 @@ pub struct Disk {
     memory: Rc<RefCell<Memory>>,
     pub records_read: Rc<Cell<usize>>,
     pub is_read_only: Rc<Cell<bool>>,
+    /// Keys that scans skip and gets refuse until they are written again, as on a real engine.
+    damaged: Rc<RefCell<BTreeSet<Bytes>>>,
 }
 
 impl Disk {
@@ -61,13 +63,26 @@ impl Disk {
             ..Self::default()
         }
     }
+
+    /// Damages an item that is not a record.
+    pub fn damage(&mut self, key: Bytes) {
+        let mut batch = Batch::default();
+        batch.delete(key.clone());
+        self.apply(batch).expect("a good disk");
+        self.damaged.borrow_mut().insert(key);
+    }
 }
 
 impl Storage for Disk {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
         self.records_read
             .update(|count| count + usize::from(key[0] == b'o'));
-        self.memory.borrow().get(key)
+        match self.memory.borrow().get(key)? {
+            None if self.damaged.borrow().contains(key) => {
+                Err(StorageError::Corrupt("by the test".to_owned()))
+            }
+            found => Ok(found),
+        }
     }
 
     fn scan(&self, range: Range<Bytes>, items_max: usize) -> Result<Vec<Item>, StorageError> {

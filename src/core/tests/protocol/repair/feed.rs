@@ -299,6 +299,23 @@ fn a_missing_entry_resets_its_partition() {
 }
 
 #[test]
+fn a_damaged_last_entry_resets_its_partition_after_a_restart() {
+    let (mut cluster, mut consumer) = following(1, DAY_MS);
+    let keys = keys(2);
+    cluster.put("a", &keys[0], "milk");
+    for name in ["a", "b", "c"] {
+        let disk = cluster.disks.get_mut(&node(name)).unwrap();
+        disk.damage(journal_key(PartitionId(0), &notes(), 1));
+        cluster.start(name);
+        cluster.run(1_000);
+    }
+    cluster.assert_copied(&mut consumer, &keys[..1]);
+    cluster.put("a", &keys[1], "eggs");
+    cluster.assert_copied(&mut consumer, &keys);
+    assert_eq!(consumer.resets, 1);
+}
+
+#[test]
 fn a_new_journal_does_not_stand_in_for_those_that_cannot_be_read() {
     let mut cluster = Cluster::of(&["a", "b", "c"], 1);
     cluster.edit("notes", |bucket| {
