@@ -445,7 +445,10 @@ impl LoadedData {
         }
         let fate = match (&read, probe.class) {
             (_, ReadClass::Client) => WindowFate::Cached,
-            (DiskRead::Range(..), ReadClass::Bulk) => WindowFate::Recent,
+            // A test for emptiness would otherwise stay, with all that is written into its range next.
+            (DiskRead::Range(_, limit), ReadClass::Bulk) if limit.items >= RECENT_ITEMS_MIN => {
+                WindowFate::Recent
+            }
             _ => WindowFate::Dropped,
         };
         let held = HeldWindow {
