@@ -303,7 +303,7 @@ type StatusResponse struct {
 	RingHash uint64 `protobuf:"varint,5,opt,name=ring_hash,json=ringHash,proto3" json:"ring_hash,omitempty"`
 	// Equal on nodes that agree on buckets and plugins.
 	MetadataHash uint64 `protobuf:"varint,6,opt,name=metadata_hash,json=metadataHash,proto3" json:"metadata_hash,omitempty"`
-	// `sled`, `redb` or `memory`.
+	// `sled`, `redb`, `rocksdb` or `memory`.
 	Storage          string `protobuf:"bytes,7,opt,name=storage,proto3" json:"storage,omitempty"`
 	DurableAvailable bool   `protobuf:"varint,8,opt,name=durable_available,json=durableAvailable,proto3" json:"durable_available,omitempty"`
 	// Since the process started, by name.

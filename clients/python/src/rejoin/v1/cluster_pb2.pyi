@@ -215,7 +215,7 @@ class StatusResponse(_message.Message):
     metadata_hash: _builtins.int
     """Equal on nodes that agree on buckets and plugins."""
     storage: _builtins.str
-    """`sled`, `redb` or `memory`."""
+    """`sled`, `redb`, `rocksdb` or `memory`."""
     durable_available: _builtins.bool
     departed: _builtins.str
     """The change by which the node left the cluster, if it has left and still holds its old data; else empty."""

@@ -71,7 +71,7 @@ export type StatusResponse = Message<"rejoin.v1.StatusResponse"> & {
   metadataHash: bigint;
 
   /**
-   * `sled`, `redb` or `memory`.
+   * `sled`, `redb`, `rocksdb` or `memory`.
    *
    * @generated from field: string storage = 7;
    */
