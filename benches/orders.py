@@ -6,7 +6,9 @@ import hashlib
 import json
 import random
 import subprocess
+import tempfile
 from collections.abc import Callable, Iterator
+from pathlib import Path
 
 from local_cluster import Cluster
 
@@ -14,6 +16,7 @@ from local_cluster import Cluster
 # page or block, where they would compress better than real data.
 CONTENTS = 20_011
 COMPRESSED_BYTES = 450
+BACKUP_WRITER = ["cargo", "bench", "--quiet", "--bench", "orders_backup", "--"]
 
 
 def key(number: int) -> str:
@@ -48,6 +51,18 @@ def store(cluster: Cluster, numbers: range, revision: int = 0, interrupt: Callab
             return
     if process.returncode != 0:
         raise SystemExit("the import failed")
+
+
+def restore(cluster: Cluster, numbers: range) -> None:
+    """Stores the same orders through a generated backup, which takes less time and more disk."""
+    with tempfile.TemporaryDirectory(dir=".") as folder:
+        keys, values, backup = (Path(folder, name).resolve() for name in ["keys", "contents", "orders.backup"])
+        values.write_bytes(b"".join(contents()[number % CONTENTS] for number in numbers[:CONTENTS]))
+        with keys.open("w+") as lines:
+            lines.writelines(f"{key(number)}\n" for number in numbers)
+            lines.seek(0)
+            subprocess.run([*BACKUP_WRITER, values, backup], stdin=lines, cwd=Path(__file__).parent, check=True)
+        cluster.run(f"backup restore {backup}")
 
 
 @functools.cache
