@@ -19,6 +19,7 @@ use crate::witness::{Redundancy, SYNCS_NOTE, Witness, WitnessRecord, open_syncs}
 use rejoin_core::replica::storage::StorageError;
 use rejoin_system::files;
 use rejoin_system::platform;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 /// The record inside the database that the marker is compared with.
@@ -392,6 +393,7 @@ fn settle<D: Database>(
     marker.session = marker.session.saturating_add(1);
     guarded(|| database.write_note(RECORD, &seal_record(&marker)))
         .map_err(|fault| engine_error(&folder, fault))?;
+    restrict_files(&folder.engine())?;
     // RocksDB syncs each of its thousands of files when it writes it.
     if D::NAME != EngineName::Rocksdb {
         sync_files(&folder.engine())?;
@@ -422,13 +424,23 @@ fn settle<D: Database>(
     })
 }
 
-/// Syncs every file of a database, and the folder that names them; an earlier release has let others read them.
+/// An earlier release, or a copy of the folder, may have let others read the database.
+fn restrict_files(engine: &Path) -> Result<(), FolderError> {
+    for path in folder::entries(engine)? {
+        match files::restrict(&path) {
+            // The engine is open, and deletes files that it no longer needs.
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            outcome => outcome.map_err(folder::at("restrict", &path))?,
+        }
+    }
+    files::restrict(engine).map_err(folder::at("restrict", engine))
+}
+
+/// Syncs every file of a database, and the folder that names them.
 fn sync_files(engine: &Path) -> Result<(), FolderError> {
     for path in folder::entries(engine)? {
-        files::restrict(&path).map_err(folder::at("restrict", &path))?;
         folder::sync(&path)?;
     }
-    files::restrict(engine).map_err(folder::at("restrict", engine))?;
     folder::sync(engine)
 }
 
