@@ -4,7 +4,7 @@ use super::harness::{Harness, Node, putting, until};
 use bytes::Bytes;
 use rejoin_cli::backup::block::Block;
 use rejoin_cli::backup::file::FileReader;
-use rejoin_core::limits::TOMBSTONE_HORIZON_MS_MIN;
+use rejoin_core::limits::CLOCK_SKEW_MS_MAX;
 use rejoin_core::names::Key;
 use rejoin_core::replica::backup_record::BackupRecord;
 use rejoin_server::config::StorageEngine;
@@ -323,7 +323,7 @@ async fn reaped_keys_and_expired_merges_leave_the_chain_without_a_scan() {
         .run(0, "cluster reap --now")
         .await
         .expect("a walk");
-    tokio::time::sleep(Duration::from_millis(TOMBSTONE_HORIZON_MS_MIN)).await; // The horizon has to pass.
+    tokio::time::sleep(Duration::from_millis(CLOCK_SKEW_MS_MAX)).await; // An expired key stays this long.
     for key in ["before", "after", "expired"] {
         until("the key is reaped", async || {
             series
