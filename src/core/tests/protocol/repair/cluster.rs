@@ -4,7 +4,7 @@
 //!
 //! Invariant: messages arrive in the order in which they were sent.
 
-use crate::memory::Memory;
+use super::disk::Disk;
 use bytes::Bytes;
 use rejoin_core::bucket::removed::RemovedBuckets;
 use rejoin_core::bucket::{Ack, BucketTable, Properties};
@@ -32,77 +32,15 @@ use rejoin_core::replica::disk::ReadSettings;
 use rejoin_core::replica::disk::jobs::FinishedJob;
 use rejoin_core::replica::key_range::{KeyFilter, KeyRange};
 use rejoin_core::replica::layout::object_key;
-use rejoin_core::replica::storage::{Batch, Item, Storage, StorageError};
+use rejoin_core::replica::storage::Storage as _;
 use rejoin_core::ring::change::{ChangeId, ChangeProgress, RingChange};
 use rejoin_core::ring::member::Member;
 use rejoin_core::ring::partition::Partitions;
 use rejoin_core::ring::placement::Placement;
 use rejoin_core::ring::replicas::Replicas;
 use rejoin_core::ring::zone_holders::ZonedBefore;
-use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::Range;
-use std::rc::Rc;
 use std::sync::Arc;
-
-/// A disk that outlives its machine.
-#[derive(Debug, Clone, Default)]
-pub struct Disk {
-    memory: Rc<RefCell<Memory>>,
-    pub records_read: Rc<Cell<usize>>,
-    pub is_read_only: Rc<Cell<bool>>,
-    /// Keys that scans skip and gets refuse until they are written again, as on a real engine.
-    damaged: Rc<RefCell<BTreeSet<Bytes>>>,
-}
-
-impl Disk {
-    /// Another disk with what this one holds now.
-    pub fn image(&self) -> Self {
-        Self {
-            memory: Rc::new(RefCell::clone(&self.memory)),
-            ..Self::default()
-        }
-    }
-
-    /// Damages an item that is not a record.
-    pub fn damage(&mut self, key: Bytes) {
-        let mut batch = Batch::default();
-        batch.delete(key.clone());
-        self.apply(batch).expect("a good disk");
-        self.damaged.borrow_mut().insert(key);
-    }
-}
-
-impl Storage for Disk {
-    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
-        self.records_read
-            .update(|count| count + usize::from(key[0] == b'o'));
-        match self.memory.borrow().get(key)? {
-            None if self.damaged.borrow().contains(key) => {
-                Err(StorageError::Corrupt("by the test".to_owned()))
-            }
-            found => Ok(found),
-        }
-    }
-
-    fn scan(&self, range: Range<Bytes>, items_max: usize) -> Result<Vec<Item>, StorageError> {
-        let items = self.memory.borrow().scan(range, items_max)?;
-        self.records_read
-            .update(|count| count + items.iter().filter(|(key, _)| key[0] == b'o').count());
-        Ok(items)
-    }
-
-    fn apply(&mut self, batch: Batch) -> Result<(), StorageError> {
-        if self.is_read_only.get() {
-            return Err(StorageError::ReadOnly("by the test".to_owned()));
-        }
-        self.memory.borrow_mut().apply(batch)
-    }
-
-    fn sync(&mut self) -> Result<(), StorageError> {
-        self.memory.borrow_mut().sync()
-    }
-}
 
 pub struct Cluster {
     pub machines: BTreeMap<NodeId, Machine<Disk>>,

@@ -2,7 +2,8 @@
 //!
 //! Invariant: what is claimed is looked for in the messages that are sent and on the disks; time is the test's.
 
-use super::cluster::{Cluster, Disk, key, members, node};
+use super::cluster::{Cluster, key, members, node};
+use super::disk::Disk;
 use rejoin_core::bucket::{Ack, BucketTable, Properties};
 use rejoin_core::causality::dot::Incarnation;
 use rejoin_core::causality::object::Object;

@@ -19,6 +19,7 @@ mod contact;
 mod converging;
 mod damage;
 mod deadlines;
+mod disk;
 mod empty_contexts;
 mod erasure;
 mod feed;
