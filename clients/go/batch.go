@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync"
 
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"rejoin/rejoinpb"
@@ -211,6 +212,9 @@ func (b batch[Request, Reply, Answer]) exchange(ctx context.Context, c *cluster,
 	}
 	stream, err := b.open(ctx, n)
 	if err == nil {
+		if rpc, ok := stream.(grpc.ClientStream); ok {
+			rpc.Context() // Documented to turn off gRPC's own retries; see sendOnce.
+		}
 		sending.Add(1)
 		go func() {
 			defer sending.Done()

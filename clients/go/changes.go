@@ -1,8 +1,11 @@
 // The change feed of a bucket, a page at a time.
+//
+// Invariant: the feed of a collection delivers only pages that the node has limited to it.
 
 package rejoin
 
 import (
+	"bytes"
 	"context"
 	"iter"
 	"time"
@@ -12,6 +15,9 @@ import (
 
 // The node cuts it to what the deadline allows.
 const changesWaitMs = 30_000
+
+// Added to the timeout of a collection's page: a full wait, and time for thousands that begin or renew together.
+const collectionExtraTime = changesWaitMs*time.Millisecond + 15*time.Second
 
 // Feed says where a consumer starts. The zero Feed begins with the present content of the whole bucket.
 type Feed struct {
@@ -52,17 +58,31 @@ type Change struct {
 // Changes yields pages until an error; resume with the last cursor. Whoever applies them all ends with the bucket's
 // content. Once the feed has caught up, a page waits for a change for a part of the client's timeout, and may be empty.
 func (b *Bucket) Changes(ctx context.Context, from Feed) iter.Seq2[ChangePage, error] {
+	return b.changes(ctx, nil, from)
+}
+
+// CollectionChanges is like [Bucket.Changes] for one collection. Its name has no separator and is not empty, and the
+// feed has no slices. A page waits for up to 30 s, and has 45 s on top of the client's timeout. Cancel ctx to stop.
+func (b *Bucket) CollectionChanges(ctx context.Context, collection string, from Feed) iter.Seq2[ChangePage, error] {
+	// An older node's page of the whole bucket would pass for that of the empty name.
+	if collection == "" {
+		return func(yield func(ChangePage, error) bool) {
+			yield(ChangePage{}, &Error{ErrRefused, "BAD_COLLECTION", "the collection's name is empty"})
+		}
+	}
+	return b.changes(ctx, []byte(collection), from)
+}
+
+func (b *Bucket) changes(ctx context.Context, collection []byte, from Feed) iter.Seq2[ChangePage, error] {
 	return func(yield func(ChangePage, error) bool) {
-		request := &rejoinpb.ChangesRequest{Bucket: b.name, Cursor: from.Cursor, Slice: from.Slice, Slices: from.Slices, Raw: from.Raw}
+		request := &rejoinpb.ChangesRequest{
+			Bucket: b.name, Collection: collection, Cursor: from.Cursor, Slice: from.Slice, Slices: from.Slices, Raw: from.Raw,
+		}
 		if from.PageSize > 0 {
 			request.PageSize = &from.PageSize
 		}
 		for {
-			var reply *rejoinpb.ChangesResponse
-			err := b.cluster.do(ctx, call{effect: reads}, func(ctx context.Context, n *node) (err error) {
-				reply, err = n.kv.Changes(ctx, request)
-				return err
-			})
+			reply, err := b.readChanges(ctx, request)
 			if err != nil {
 				yield(ChangePage{}, err)
 				return
@@ -77,6 +97,30 @@ func (b *Bucket) Changes(ctx context.Context, from Feed) iter.Seq2[ChangePage, e
 			}
 		}
 	}
+}
+
+func (b *Bucket) readChanges(ctx context.Context, request *rejoinpb.ChangesRequest) (reply *rejoinpb.ChangesResponse, err error) {
+	poll := call{effect: reads, isLongPoll: true}
+	if request.Collection != nil {
+		poll.wait = collectionExtraTime
+		poll.route = route{bucket: b.name, key: string(request.Collection)}
+	}
+	err = b.cluster.do(ctx, poll, func(ctx context.Context, n *node) error {
+		leased, err := n.leaseForFeed()
+		if err != nil {
+			return err
+		}
+		defer leased.requests.Add(-1)
+		if failed := n.connect(ctx, leased.ClientConn, connectWait); failed != nil {
+			return failed
+		}
+		reply, err = rejoinpb.NewKvClient(leased).Changes(ctx, request)
+		return err
+	})
+	if err == nil && !bytes.Equal(reply.Collection, request.Collection) {
+		return nil, &Error{ErrRefused, "CLUSTER_VERSION", "the node ignored the collection; upgrade it to 0.4.0 or later"}
+	}
+	return reply, err
 }
 
 func changePageOf(reply *rejoinpb.ChangesResponse) ChangePage {

@@ -64,6 +64,10 @@ type call struct {
 	route route
 	// In place of the client's timeout, if not 0.
 	timeout time.Duration
+	// The node may hold its answer back, so silence is no sign of trouble. The request brings its own connection.
+	isLongPoll bool
+	// Added to the timeout.
+	wait time.Duration
 }
 
 type bucketKey struct {
@@ -102,7 +106,7 @@ func (c *cluster) close() {
 
 // do tries nodes until send succeeds, an error forbids another attempt, or attempts or time are used up.
 func (c *cluster) do(ctx context.Context, call call, send func(context.Context, *node) error) error {
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(call.timeout, c.config.Timeout))
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(call.timeout, c.config.Timeout)+call.wait)
 	defer cancel()
 	last := unavailable("", "the context ended or the client was closed before a node was asked")
 	var untried []*node
@@ -125,7 +129,7 @@ func (c *cluster) do(ctx context.Context, call call, send func(context.Context, 
 			failed = unavailable("UNREACHABLE", "%s does not respond", untried[0].address)
 			untried = nil
 		} else {
-			failed = c.attempt(ctx, untried[index], call.effect, send)
+			failed = c.attempt(ctx, untried[index], call, send)
 			untried = slices.Delete(untried, index, index+1)
 		}
 		switch {
@@ -142,22 +146,28 @@ func (c *cluster) do(ctx context.Context, call call, send func(context.Context, 
 	return last
 }
 
-func (c *cluster) attempt(ctx context.Context, n *node, effect effect, send func(context.Context, *node) error) *Error {
-	n.liveness.onRequest()
+func (c *cluster) attempt(ctx context.Context, n *node, call call, send func(context.Context, *node) error) *Error {
 	// Waiting, and a read, get half of the time, so that a node that hangs leaves some for the next.
 	deadline, _ := ctx.Deadline()
-	half, cancel := context.WithTimeout(ctx, time.Until(deadline)/2)
+	left := time.Until(deadline)
+	if left > call.wait {
+		left += call.wait // A long wait is not halved.
+	}
+	half, cancel := context.WithTimeout(ctx, left/2)
 	defer cancel()
-	select {
-	case n.slots <- struct{}{}:
-		defer func() { <-n.slots }()
-	case <-half.Done():
-		return unavailable("", "the time was up before the request could be sent to %s", n.address)
+	if !call.isLongPoll {
+		n.liveness.onRequest()
+		select {
+		case n.slots <- struct{}{}:
+			defer func() { <-n.slots }()
+		case <-half.Done():
+			return unavailable("", "the time was up before the request could be sent to %s", n.address)
+		}
+		if failed := n.connect(half, n.connection, connectWait); failed != nil {
+			return failed
+		}
 	}
-	if failed := n.connect(half, n.connection, connectWait); failed != nil {
-		return failed
-	}
-	if effect == reads {
+	if call.effect == reads {
 		ctx = half
 	}
 	err := send(ctx, n)
@@ -169,7 +179,7 @@ func (c *cluster) attempt(ctx context.Context, n *node, effect effect, send func
 	case errors.As(err, &failed):
 		return failed
 	}
-	return c.onFailure(ctx, n, err).classify(effect)
+	return c.onFailure(ctx, n, err).classify(call.effect)
 }
 
 // onFailure avoids a node that gave no answer of its own, unless the caller gave up.
@@ -277,7 +287,7 @@ func (c *cluster) retireOthers(fresh *ring) {
 			delete(c.nodes, address)
 			go func() {
 				sleep(c.lifetime, drainTime)
-				n.connection.Close()
+				n.close()
 			}()
 		}
 	}
@@ -285,7 +295,7 @@ func (c *cluster) retireOthers(fresh *ring) {
 
 func (c *cluster) disconnect() {
 	for _, n := range c.nodes {
-		n.connection.Close()
+		n.close()
 	}
 }
 

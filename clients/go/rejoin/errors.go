@@ -102,9 +102,19 @@ var (
 		codes.InvalidArgument, codes.NotFound, codes.FailedPrecondition,
 		codes.PermissionDenied, codes.Unauthenticated, codes.Unimplemented,
 	}
+	// How gRPC reports a stream that a GOAWAY left out (RFC 9113, 6.8). It exports no error for that; if the text
+	// changes, such a write has an unknown outcome.
+	leftOutMessages = []string{"the connection is draining", "the stream is rejected because server is draining the connection"}
 )
 
-// failure is how an attempt ended. Its reason and outcome are empty unless a node gave them.
+// unsent is the error of a call that never got a stream, as when its node stopped just after connect.
+type unsent struct{ error }
+
+func (u unsent) GRPCStatus() *status.Status {
+	return status.Convert(u.error)
+}
+
+// failure is how an attempt ended. Its reason is empty unless a node gave it, and its outcome unless there is proof.
 type failure struct {
 	code                     codes.Code
 	message, reason, outcome string
@@ -117,6 +127,9 @@ func failureOf(err error) failure {
 		if info, ok := detail.(*errdetails.ErrorInfo); ok && info.Domain == "rejoin" {
 			return failure{ended.Code(), ended.Message(), info.Reason, info.Metadata["outcome"]}
 		}
+	}
+	if errors.As(err, &unsent{}) || ended.Code() == codes.Unavailable && slices.Contains(leftOutMessages, ended.Message()) {
+		return failure{code: ended.Code(), message: ended.Message(), outcome: "not-stored"}
 	}
 	return failure{code: ended.Code(), message: ended.Message()}
 }

@@ -11,16 +11,21 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
 
 	"rejoin.example/rejoin.git/clients/go/rejoin/rejoinpb"
 )
@@ -33,6 +38,8 @@ const (
 	avoidMax   = 16 * time.Second
 	// Requests or watches on one connection; a node takes 64 streams.
 	requestsMax = 48
+	// A feed's connection stays open between two pages, but not for long after the last: a node limits its connections.
+	feedIdleTime = time.Minute
 	// The siblings of a key have up to 48 MiB.
 	replyBytesMax = 64 << 20
 )
@@ -55,6 +62,14 @@ type node struct {
 	avoidedUntil time.Time
 	// The connections of watches, each with their number.
 	watching map[*grpc.ClientConn]int
+	// As many as the most feeds at one time have needed. An idle one has no socket.
+	following []*feedConnection
+	isClosed  bool
+}
+
+type feedConnection struct {
+	*grpc.ClientConn
+	requests atomic.Int32
 }
 
 func addressOf(url string) string {
@@ -87,7 +102,7 @@ func newNode(address string, config Config) (*node, error) {
 	return n, nil
 }
 
-func dial(address string, config Config) (*grpc.ClientConn, error) {
+func dial(address string, config Config, extra ...grpc.DialOption) (*grpc.ClientConn, error) {
 	security := insecure.NewCredentials()
 	if config.TLS != nil {
 		security = credentials.NewTLS(config.TLS)
@@ -101,11 +116,24 @@ func dial(address string, config Config) (*grpc.ClientConn, error) {
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
 		// A retry policy in DNS must not repeat writes.
 		grpc.WithDisableServiceConfig(),
+		grpc.WithUnaryInterceptor(sendOnce),
 	}
 	if config.Token != "" {
 		options = append(options, grpc.WithPerRPCCredentials(bearer(config.Token)))
 	}
-	return grpc.NewClient("dns:///"+address, options...)
+	return grpc.NewClient("dns:///"+address, append(options, extra...)...)
+}
+
+// sendOnce keeps gRPC from repeating a request after REFUSED_STREAM, which HAProxy also sends when it loses a node that
+// has received the request. WithDisableRetry does not cover that retry.
+func sendOnce(ctx context.Context, path string, request, reply any, connection *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
+	var reached peer.Peer
+	options = append(slices.Clip(options), grpc.MaxRetryRPCBufferSize(0), grpc.Peer(&reached))
+	err := invoke(ctx, path, request, reply, connection, options...)
+	if reached.Addr == nil && status.Code(err) == codes.Unavailable {
+		return unsent{err}
+	}
+	return err
 }
 
 func isLoopback(address string) bool {
@@ -152,6 +180,38 @@ func (n *node) release(connection *grpc.ClientConn) {
 	}
 	n.mutex.Unlock()
 	if isIdle {
+		connection.Close()
+	}
+}
+
+// leaseForFeed counts one more request on a connection that carries only feeds. The caller subtracts it again.
+func (n *node) leaseForFeed() (*feedConnection, error) {
+	n.mutex.Lock()
+	defer n.mutex.Unlock()
+	if n.isClosed {
+		return nil, unavailable("", "the connections to %s are closed", n.address)
+	}
+	index := slices.IndexFunc(n.following, func(c *feedConnection) bool { return c.requests.Load() < requestsMax })
+	if index < 0 {
+		connection, err := dial(n.address, n.config, grpc.WithIdleTimeout(feedIdleTime))
+		if err != nil {
+			return nil, err
+		}
+		index = len(n.following)
+		n.following = append(n.following, &feedConnection{ClientConn: connection})
+	}
+	n.following[index].requests.Add(1)
+	return n.following[index], nil
+}
+
+// close ends requests and feeds. Watches close their own connections.
+func (n *node) close() {
+	n.mutex.Lock()
+	n.isClosed = true
+	following := n.following
+	n.mutex.Unlock()
+	n.connection.Close()
+	for _, connection := range following {
 		connection.Close()
 	}
 }

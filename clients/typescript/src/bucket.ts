@@ -408,6 +408,7 @@ export class Bucket<T> {
   /**
    * The pages of the change feed. Whoever applies them all ends with the bucket's content. It ends only with an error;
    * resume with the last cursor. Once it has caught up, a page waits for a part of `timeoutMs`, and may be empty.
+   * That of a `collection` waits up to 30 s, and has 45 s on top of `timeoutMs`. Abort `signal` to stop at once.
    */
   changes(options: ChangesOptions = {}): AsyncGenerator<ChangePage<T>, void> {
     return changePages(this.#nodes, this.name, this.#codec, options);

@@ -1,20 +1,25 @@
 // The change feed of a bucket, a page at a time.
 //
-// Invariant: a value that the codec cannot read is an error of its change, and does not end the feed.
+// Invariant: a value that the codec cannot read is an error of its change, and does not end the feed. The feed
+// of a collection delivers only pages that the node has limited to it.
 
 import { create } from "@bufbuild/protobuf";
-import { createClient } from "@connectrpc/connect";
 import type { Codec } from "./codec.js";
+import { RefusedError } from "./errors.js";
 import * as kv from "./gen/rejoin/v1/kv_pb.js";
 import type { Nodes, RequestOptions } from "./nodes.js";
-import { type Key, type Read, readOf, textOrBytes } from "./values.js";
+import { encodeKey, type Key, type Read, readOf, textOrBytes } from "./values.js";
 
 /** The node cuts it to what the deadline allows. */
 const WAIT_MS = 30_000;
+/** Added to the timeout of a collection's page: a full wait, and time for thousands that begin or renew together. */
+const COLLECTION_EXTRA_MS = WAIT_MS + 15_000;
 
 export interface ChangesOptions extends RequestOptions {
   /** That of the last page that was applied. Without one, the feed begins with the bucket's present content. */
   cursor?: Uint8Array;
+  /** Follow only this collection: its name, without the separator. It cannot be empty, or have slices. */
+  collection?: Key;
   /** One of `slices` equal parts of the bucket, counted from 0. */
   slice?: number;
   slices?: number;
@@ -49,17 +54,49 @@ export async function* changePages<T>(
   nodes: Nodes,
   bucket: string,
   codec: Codec<T>,
-  { cursor, slice, slices, pageSize, raw, ...options }: ChangesOptions,
+  { cursor, collection, slice, slices, pageSize, raw, ...options }: ChangesOptions,
 ): AsyncGenerator<ChangePage<T>, void> {
   const request = create(kv.ChangesRequestSchema, { bucket, cursor, slice, slices, pageSize, raw });
+  if (collection !== undefined) {
+    request.collection = encodeKey(collection);
+    // An older node's page of the whole bucket would pass for that of the empty name.
+    if (!request.collection.length) {
+      throw new RefusedError({ reason: "BAD_COLLECTION", message: "the collection's name is empty" });
+    }
+  }
   for (;;) {
-    const page = await nodes.call({ ...options, effect: "idempotent" }, (channel, attempt) =>
-      createClient(kv.Kv, channel.transport).changes(request, attempt),
-    );
+    const page = await readPage(nodes, request, options);
+    if (request.collection && request.collection.join() !== page.collection.join()) {
+      const message = "the node ignored the collection; upgrade it to 0.4.0 or later";
+      throw new RefusedError({ reason: "CLUSTER_VERSION", message });
+    }
     const changes = page.changes.map((change) => changeOf(change, codec));
     yield { resets: page.resets, changes, resetsDone: page.resetsDone, cursor: page.cursor, caughtUp: page.caughtUp };
     request.cursor = page.cursor;
     request.waitMs = page.caughtUp ? WAIT_MS : 0;
+  }
+}
+
+async function readPage(
+  nodes: Nodes,
+  request: kv.ChangesRequest,
+  { timeoutMs, signal }: RequestOptions,
+): Promise<kv.ChangesResponse> {
+  signal?.throwIfAborted();
+  const ended = new AbortController();
+  const cancel = () => ended.abort(signal?.reason);
+  // Closing a channel does not end a `fetch`.
+  nodes.onClose((reason) => ended.abort(reason), ended.signal);
+  signal?.addEventListener("abort", cancel);
+  const { bucket, collection: key } = request;
+  const plan = key ? { bucket, key, longPoll: { extraMs: COLLECTION_EXTRA_MS } } : { longPoll: { extraMs: 0 } };
+  try {
+    return await nodes.call({ ...plan, timeoutMs, signal: ended.signal, effect: "idempotent" }, (channel, attempt) =>
+      channel.changes(request, attempt),
+    );
+  } finally {
+    signal?.removeEventListener("abort", cancel);
+    ended.abort();
   }
 }
 

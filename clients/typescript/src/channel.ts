@@ -11,6 +11,8 @@ import {
 import type {
   ApplyRequest,
   ApplyResponse,
+  ChangesRequest,
+  ChangesResponse,
   GetRequest,
   GetResponse,
   Kv,
@@ -68,6 +70,8 @@ export interface Channel {
   batchPut(requests: PutRequest[], attempt: Attempt): BatchReplies<PutResponse>;
   batchApply(requests: ApplyRequest[], attempt: Attempt): BatchReplies<ApplyResponse>;
   push(upload: Upload, attempt: Attempt): Promise<PushResponse>;
+  /** May wait for long, so it stays out of the way of other requests where the platform allows. */
+  changes(request: ChangesRequest, attempt: Attempt): Promise<ChangesResponse>;
   leaseForWatch(): WatchLease;
   close(): void;
 }

@@ -14,7 +14,7 @@ import {
   type Upload,
 } from "./channel.js";
 import { Buckets } from "./gen/rejoin/v1/buckets_pb.js";
-import { type ApplyRequest, type GetRequest, Kv, type PutRequest } from "./gen/rejoin/v1/kv_pb.js";
+import { type ApplyRequest, type ChangesRequest, type GetRequest, Kv, type PutRequest } from "./gen/rejoin/v1/kv_pb.js";
 import { PushResponseSchema } from "./gen/rejoin/v1/plugins_pb.js";
 import { decodeApplyReplies, decodeGetReplies, decodeProblem, decodePutReplies } from "./http-api.js";
 import { encodeBatchApply, encodeBatchGet, encodeBatchPut } from "./http-api.js";
@@ -96,6 +96,10 @@ export class GrpcWebChannel implements Channel {
     const body = new Blob([new Uint8Array(content)], { type: scriptName ? "text/javascript" : "application/wasm" });
     const response = await this.#post(`/v1/plugins${query}`, body, attempt);
     return fromJsonString(PushResponseSchema, response, { ignoreUnknownFields: true });
+  }
+
+  changes(request: ChangesRequest, attempt: Attempt) {
+    return createClient(Kv, this.transport).changes(request, attempt);
   }
 
   leaseForWatch(): WatchLease {

@@ -1,9 +1,10 @@
-// A channel over gRPC: one HTTP/2 connection to one node for requests, and others for watches. For Node only.
+// A channel over gRPC: one HTTP/2 connection to one node for requests, and others for watches and feeds. For Node only.
 
 import { EmptySchema } from "@bufbuild/protobuf/wkt";
 import { Code, createClient, type Transport } from "@connectrpc/connect";
 import { createAsyncIterable } from "@connectrpc/connect/protocol";
 import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
+import { type ClientHttp2Stream, constants, type Http2Session } from "node:http2";
 import type { SecureContextOptions } from "node:tls";
 import {
   type Attempt,
@@ -16,17 +17,26 @@ import {
   type WatchLease,
   type Upload,
 } from "./channel.js";
-import { type ApplyRequest, type GetRequest, type ItemError, Kv, type PutRequest } from "./gen/rejoin/v1/kv_pb.js";
+import {
+  type ApplyRequest,
+  type ChangesRequest,
+  type GetRequest,
+  type ItemError,
+  Kv,
+  type PutRequest,
+} from "./gen/rejoin/v1/kv_pb.js";
 import { Plugins } from "./gen/rejoin/v1/plugins_pb.js";
 import { Pipeline } from "./pipeline.js";
-import { NodeStatus } from "./retry.js";
+import { NodeStatus, NotSent } from "./retry.js";
 
 /** A node that does not answer pings is down. This is how a watch notices a dead connection. */
 const PINGS = { pingIntervalMs: 10_000, pingTimeoutMs: 5_000 };
 /** A node accepts so many requests on a connection; further ones wait in this process. */
 const STREAMS_MAX = 64;
 /** Fewer than that, because a stream that has been cancelled counts until the node hears of it. */
-const WATCHES_MAX = 48;
+const LEASES_MAX = 48;
+/** A feed's connection stays open between two pages, but not for long after the last: a node limits its connections. */
+const FEED_IDLE_MS = 60_000;
 const PUSH_CHUNK_BYTES = 256 * 1024;
 /** The cheapest request that a node answers. What it answers does not matter. */
 const HEALTH_CHECK = {
@@ -40,22 +50,42 @@ const HEALTH_CHECK = {
 /** PEM: `ca` signs the certificates of the nodes; `cert` and `key` identify this client. */
 export type TlsOptions = Pick<SecureContextOptions, "ca" | "cert" | "key">;
 
-/** The library stops listening to a session that it has given up, and an error that nobody hears ends the process. */
+/** Tells the streams that a GOAWAY left out from those that were reset. Node reports both as REFUSED_STREAM. */
 class SessionManager extends Http2SessionManager {
+  readonly #streams = new WeakMap<Http2Session, Set<ClientHttp2Stream>>();
+
   override async request(...request: Parameters<Http2SessionManager["request"]>) {
     const stream = await super.request(...request);
-    if (!stream.session?.listeners("error").includes(ignore)) stream.session?.on("error", ignore);
-    return stream;
+    if (!stream.session) return stream;
+    const streams = this.#streams.get(stream.session) ?? this.#observe(stream.session);
+    streams.add(stream);
+    return stream.once("close", () => streams.delete(stream));
+  }
+
+  #observe(session: Http2Session): Set<ClientHttp2Stream> {
+    const streams = new Set<ClientHttp2Stream>();
+    this.#streams.set(session, streams);
+    // The library stops listening to a session that it has given up, and an error that nobody hears ends the process.
+    session.on("error", () => {});
+    session.on("goaway", (_code, lastId) => streams.forEach((stream) => markIfLeftOut(stream, lastId)));
+    return streams;
   }
 }
 
-/** The streams of a session report its error. */
-function ignore(): void {}
+/** A stream above the last id is never processed, and one that is still queued is never sent (RFC 9113, 6.8). */
+function markIfLeftOut(stream: ClientHttp2Stream, lastId: number): void {
+  const isQueued = !stream.closed && stream.state.state === constants.NGHTTP2_STREAM_STATE_IDLE;
+  if (!isQueued && (stream.id ?? 0) <= lastId) return;
+  stream.prependOnceListener("error", (error: NodeJS.ErrnoException) => {
+    // Any other error may be the session's, which the accepted streams share.
+    if (error.code === "ERR_HTTP2_STREAM_ERROR") error.cause = new NotSent("the connection was closing");
+  });
+}
 
 interface Connection {
   session: Http2SessionManager;
   transport: Transport;
-  watches: number;
+  leases: number;
 }
 
 export class GrpcChannel implements Channel {
@@ -65,6 +95,8 @@ export class GrpcChannel implements Channel {
   readonly #security: { tls?: TlsOptions; token?: Token };
   /** A node limits the streams of a connection, so watches that shared one with requests could block them. */
   readonly #watching = new Set<Connection>();
+  /** As many as the most feeds at one time have needed. An idle one has no socket. */
+  readonly #following = new Set<Connection>();
   #isClosed = false;
 
   constructor(
@@ -118,12 +150,19 @@ export class GrpcChannel implements Channel {
     return response;
   }
 
+  async changes(request: ChangesRequest, attempt: Attempt) {
+    const connection = this.#lease(this.#following, FEED_IDLE_MS);
+    try {
+      return await createClient(Kv, connection.transport).changes(request, attempt);
+    } finally {
+      connection.leases--;
+    }
+  }
+
   leaseForWatch(): WatchLease {
-    const connection = [...this.#watching].find(({ watches }) => watches < WATCHES_MAX) ?? this.#dial();
-    this.#watching.add(connection);
-    connection.watches++;
+    const connection = this.#lease(this.#watching);
     const release = () => {
-      if (--connection.watches > 0) return;
+      if (--connection.leases > 0) return;
       this.#watching.delete(connection);
       connection.session.abort();
     };
@@ -133,19 +172,27 @@ export class GrpcChannel implements Channel {
   close(): void {
     this.#isClosed = true;
     this.#session.abort();
-    for (const { session } of this.#watching) session.abort();
+    for (const { session } of [...this.#watching, ...this.#following]) session.abort();
   }
 
-  #dial(): Connection {
+  #lease(pool: Set<Connection>, idleMs?: number): Connection {
+    const connection = [...pool].find(({ leases }) => leases < LEASES_MAX) ?? this.#dial(idleMs);
+    pool.add(connection);
+    connection.leases++;
+    return connection;
+  }
+
+  #dial(idleConnectionTimeoutMs?: number): Connection {
     const limits = { peerMaxConcurrentStreams: STREAMS_MAX, maxSessionMemory: 2 * REPLY_MIB_MAX };
-    const session = new SessionManager(this.url, PINGS, { ...this.#security.tls, ...limits });
+    const timers = { ...PINGS, idleConnectionTimeoutMs };
+    const session = new SessionManager(this.url, timers, { ...this.#security.tls, ...limits });
     const transport = createGrpcTransport({
       baseUrl: this.url,
       sessionManager: session,
       interceptors: [authorizer(this.#security.token)],
       readMaxBytes: REPLY_MIB_MAX * 2 ** 20,
     });
-    return { session, transport, watches: 0 };
+    return { session, transport, leases: 0 };
   }
 }
 

@@ -48,6 +48,8 @@ export interface RequestOptions {
 
 export interface CallPlan extends RequestOptions, Partial<Route> {
   effect: Effect;
+  /** The node may hold its answer back, so silence is no sign of trouble. `extraMs` is added to the timeout. */
+  longPoll?: { extraMs: number };
 }
 
 /** The end of a request that makes several calls. */
@@ -93,7 +95,7 @@ export class Nodes {
   readonly #connections = new Map<string, Connection>();
   readonly #closed = new AbortController();
   /** Not listeners of the signal, because Node warns of more than ten. */
-  readonly #closers = new Set<() => void>();
+  readonly #closers = new Set<(reason: unknown) => void>();
   #members: string[];
   #roster: Roster = { names: [], urls: [], count: 0 };
   #routing: Routing | undefined;
@@ -121,12 +123,12 @@ export class Nodes {
     return this.#routing !== undefined;
   }
 
-  deadline({ timeoutMs, signal }: RequestOptions): Deadline {
-    return new Deadline(timeoutMs ?? this.#options.timeoutMs ?? TIMEOUT_MS_DEFAULT, signal);
+  deadline({ timeoutMs, signal }: RequestOptions, extraMs = 0): Deadline {
+    return new Deadline((timeoutMs ?? this.#options.timeoutMs ?? TIMEOUT_MS_DEFAULT) + extraMs, signal);
   }
 
   /** Calls `close` when the client is closed, unless the signal is aborted before. */
-  onClose(close: () => void, until: AbortSignal): void {
+  onClose(close: (reason: unknown) => void, until: AbortSignal): void {
     this.#closed.signal.throwIfAborted();
     this.#closers.add(close);
     until.addEventListener("abort", () => this.#closers.delete(close));
@@ -175,7 +177,7 @@ export class Nodes {
   /** Runs `send` at one node after another, until it succeeds or may not be repeated. */
   async call<T>(plan: CallPlan, send: (channel: Channel, attempt: Attempt) => Promise<T>): Promise<T> {
     this.refreshIfOld();
-    const deadline = this.deadline(plan);
+    const deadline = this.deadline(plan, plan.longPoll?.extraMs);
     const urls = this.#candidates(plan);
     let untried: string[] = [];
     let last: RejoinError | undefined;
@@ -194,7 +196,7 @@ export class Nodes {
         continue;
       }
       const connection = this.#connection(untried.splice(index, 1)[0]!);
-      connection.liveness.onRequest();
+      if (!plan.longPoll) connection.liveness.onRequest();
       try {
         const result = await send(connection.channel, await begin(connection.channel, plan, deadline));
         markUp(connection);
@@ -216,7 +218,7 @@ export class Nodes {
 
   close(): void {
     this.#closed.abort(new RefusedError({ reason: "CLOSED", message: "the client is closed; connect again" }));
-    for (const close of this.#closers) close();
+    for (const close of this.#closers) close(this.#closed.signal.reason);
     for (const connection of this.#connections.values()) disconnect(connection);
   }
 
@@ -256,10 +258,13 @@ export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
 }
 
 /** The limits of the next attempt. Connects first if it is a write, because only then a failure proves anything. */
-async function begin(channel: Channel, { effect, signal }: CallPlan, deadline: Deadline): Promise<Attempt> {
+async function begin(channel: Channel, { effect, signal, longPoll }: CallPlan, deadline: Deadline): Promise<Attempt> {
   const leftMs = (share: number) => Math.max(1, Math.ceil(deadline.left(share).timeoutMs));
-  // Half of the time, so that a node that hangs leaves some for the next.
-  if (effect === "idempotent") return { timeoutMs: leftMs(0.5), signal };
+  if (effect === "idempotent") {
+    // Half of the time, so that a node that hangs leaves some for the next. A long wait is not halved.
+    const isWaitAhead = longPoll && leftMs(1) > longPoll.extraMs;
+    return { timeoutMs: leftMs(0.5) + (isWaitAhead ? longPoll.extraMs / 2 : 0), signal };
+  }
   try {
     await channel.open({ timeoutMs: Math.min(leftMs(0.5), CONNECT_MS_MAX), signal });
     signal?.throwIfAborted();

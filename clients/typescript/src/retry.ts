@@ -39,7 +39,7 @@ export class NodeStatus extends Error {
   }
 }
 
-/** The attempt failed before anything was sent. */
+/** The attempt failed before anything was sent, or a GOAWAY left its stream out. */
 export class NotSent extends Error {
   constructor(cause: unknown) {
     super(describe(cause), { cause });
@@ -99,11 +99,11 @@ function judgeStatus(status: NodeStatus, effect: Effect, node: string): Verdict 
   return { error: new RefusedError(details), mayRetry: reason === NO_SUCH_BUCKET, isNodeDown: false };
 }
 
-/** No connection was made, or HTTP/2 refused the stream, as a stopping node does (RFC 9113, 8.7). */
+/** REFUSED_STREAM is no proof: HAProxy also sends it when it loses a node that has received the request. */
 function isUnprocessed(error: unknown): boolean {
   if (!(error instanceof Error)) return false;
   if (error instanceof NotSent || ("code" in error && error.code === "ECONNREFUSED")) return true;
-  return /stream closed with error code (NGHTTP2_)?REFUSED_STREAM/i.test(error.message) || isUnprocessed(error.cause);
+  return isUnprocessed(error.cause);
 }
 
 function describe(cause: unknown): string {

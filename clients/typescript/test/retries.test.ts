@@ -5,17 +5,19 @@ import { once } from "node:events";
 import { constants, createServer, type ServerHttp2Stream } from "node:http2";
 import type { AddressInfo } from "node:net";
 import { test, type TestContext } from "node:test";
-import { Code } from "@connectrpc/connect";
+import { Code, createClient } from "@connectrpc/connect";
 import { runBatch } from "../src/batch.js";
 import { Bucket } from "../src/bucket.js";
 import type { BatchReply } from "../src/channel.js";
 import { text } from "../src/codec.js";
+import { Buckets } from "../src/gen/rejoin/v1/buckets_pb.js";
 import { GrpcChannel } from "../src/grpc.js";
 import { Nodes } from "../src/nodes.js";
 import { NodeStatus } from "../src/retry.js";
 
 type Behaviour = (stream: ServerHttp2Stream) => void;
 
+const STREAMS_MAX = 64;
 const OVERLOADED = new NodeStatus("busy", {
   code: Code.ResourceExhausted,
   reason: "OVERLOADED",
@@ -24,6 +26,12 @@ const OVERLOADED = new NodeStatus("busy", {
 
 const hang: Behaviour = () => {};
 const refuseStream: Behaviour = (stream) => stream.close(constants.NGHTTP2_REFUSED_STREAM);
+/** Leaves this stream out of a GOAWAY. Node cannot name stream 0, so it must not be the first of its connection. */
+const goAwayBefore: Behaviour = (stream) => stream.session!.goaway(constants.NGHTTP2_NO_ERROR, stream.id! - 2);
+const goAwayAndRefuse: Behaviour = (stream) => {
+  stream.session!.goaway(constants.NGHTTP2_NO_ERROR, stream.id);
+  refuseStream(stream);
+};
 const failAsProxy: Behaviour = (stream) => stream.respond({ ":status": 503 }, { endStream: true });
 /** Answers with a message whose fields all have their defaults. */
 const succeed: Behaviour = (stream) => answer(stream, []);
@@ -41,7 +49,7 @@ async function serve(t: TestContext, ...behaviours: Behaviour[]) {
   const served: number[] = [];
   const urls = [];
   for (const number of [0, 1]) {
-    const server = createServer().listen(0, "127.0.0.1");
+    const server = createServer({ settings: { maxConcurrentStreams: STREAMS_MAX } }).listen(0, "127.0.0.1");
     server.on("stream", (stream, headers) => {
       const isProbe = headers[":path"] === "/grpc.health.v1.Health/Check";
       (isProbe ? succeed : behaviours[served.push(number) - 1])?.(stream.on("error", () => {}).resume());
@@ -55,10 +63,54 @@ async function serve(t: TestContext, ...behaviours: Behaviour[]) {
   return { urls, served, nodes, bucket: new Bucket("b", { nodes, codec: text }) };
 }
 
-test("a put whose stream was refused goes to the next node", async (t) => {
-  const { bucket, served } = await serve(t, refuseStream, succeed);
-  await bucket.put("k", "v");
-  assert.equal(new Set(served).size, 2);
+const writes: Record<string, (client: { bucket: Bucket<string>; nodes: Nodes }) => Promise<unknown>> = {
+  put: ({ bucket }) => bucket.put("k", "v"),
+  batch: async ({ bucket }) => {
+    const [item] = await bucket.batchPut([{ key: "k", value: "v" }]);
+    if (!item?.ok) throw item?.error;
+  },
+  creation: ({ nodes }) =>
+    nodes.call({ effect: "write" }, ({ transport }, attempt) => createClient(Buckets, transport).create({}, attempt)),
+};
+
+for (const [name, write] of Object.entries(writes)) {
+  const accept = name === "batch" ? succeedItem : succeed;
+
+  test(`a ${name} whose stream was refused is not sent again`, async (t) => {
+    for (const refuse of [refuseStream, goAwayAndRefuse]) {
+      const client = await serve(t, refuse, accept);
+      await assert.rejects(write(client), { name: "UnknownOutcomeError" });
+      assert.equal(client.served.length, 1);
+    }
+  });
+
+  test(`a ${name} that a GOAWAY left out goes to the next node`, async (t) => {
+    const client = await serve(t, goAwayBefore, accept);
+    await write(client);
+    assert.equal(new Set(client.served).size, 2);
+  });
+}
+
+test("a put that is still queued at a GOAWAY is sent on a new connection", async (t) => {
+  const held: ServerHttp2Stream[] = [];
+  const hold: Behaviour = (stream) => {
+    if (held.push(stream) < STREAMS_MAX) return;
+    // The first GOAWAY of a node leaves no stream out.
+    stream.session!.goaway(constants.NGHTTP2_NO_ERROR, 2 ** 31 - 1);
+    held.forEach(succeed);
+  };
+  const { urls, served } = await serve(t, ...Array<Behaviour>(STREAMS_MAX).fill(hold), succeed);
+  const nodes = new Nodes({ nodes: urls[0]!, timeoutMs: 60_000 }, (url) => new GrpcChannel(url, { pipelining: false }));
+  t.after(() => nodes.close());
+  const bucket = new Bucket("b", { nodes, codec: text });
+  await Promise.all(Array.from({ length: STREAMS_MAX + 1 }, () => bucket.put("k", "v")));
+  assert.equal(served.length, STREAMS_MAX + 1);
+});
+
+test("a collection's feed delivers nothing from a node that ignores the collection", async (t) => {
+  const { bucket } = await serve(t, succeed, succeed);
+  await assert.rejects(bucket.changes({ collection: "ann" }).next(), { reason: "CLUSTER_VERSION" });
+  await assert.rejects(bucket.changes({ collection: "" }).next(), { reason: "BAD_COLLECTION" });
 });
 
 test("a proxy's 503 is no proof that a put was not stored", async (t) => {
