@@ -113,12 +113,42 @@ def _iterating(
     return call
 
 
+class _Feed(Generator[T, None, None]):
+    """A generator that another thread may close while it waits, which a plain one does not allow."""
+
+    def __init__(self, pages: AsyncIterator[T]) -> None:
+        self._pages = pages
+        self._is_closed = False
+        self._waiting: asyncio.Future[T | None] | None = None
+
+    def send(self, value: None) -> T:
+        if (page := _wait(self._advance())) is None:
+            raise StopIteration
+        return page
+
+    def throw(self, *exception: Any) -> T:
+        self._is_closed = True
+        if (waiting := self._waiting) and not waiting.done():
+            waiting.get_loop().call_soon_threadsafe(waiting.cancel)
+        return _items_of(self._pages).throw(*exception)
+
+    async def _advance(self) -> T | None:
+        # Set before the flag is read, so that a concurrent `throw` is not missed.
+        self._waiting = asyncio.current_task()
+        try:
+            return None if self._is_closed else await anext(self._pages, None)
+        except asyncio.CancelledError:
+            if self._is_closed:
+                return None
+            raise
+
+
 def _following(
     method: Callable[Concatenate[Inner, P], AsyncIterator[T]],
 ) -> Callable[Concatenate[_Wrapper[Inner], P], Generator[T, None, None]]:
     @functools.wraps(method)
     def call(self: _Wrapper[Inner], /, *args: P.args, **kwargs: P.kwargs) -> Generator[T, None, None]:
-        return _items_of(method(self._inner, *args, **kwargs))
+        return _Feed(method(self._inner, *args, **kwargs))
 
     return call
 

@@ -377,6 +377,7 @@ class Bucket:
         self,
         cursor: bytes = b"",
         *,
+        collection: str | bytes | None = None,
         slice: int = 0,
         slices: int = 0,
         page_size: int | None = None,
@@ -387,10 +388,15 @@ class Bucket:
 
         It ends only with an error; resume with the last cursor. Once it has caught up, a page waits for a change for a
         part of `timeout`, and may be empty. `slice` is one of `slices` equal parts of the bucket, counted from 0.
+
+        `collection` limits the feed to one collection, named without the separator. Without a `timeout`, its pages wait
+        for 30 s. To stop a feed that waits, cancel its task; in the blocking client, `close` it from any thread.
         """
         request = kv_pb2.ChangesRequest(
             bucket=self.name, cursor=cursor, slice=slice, slices=slices, page_size=page_size, raw=raw
         )
+        if collection is not None:
+            request.collection = as_bytes(collection)
         return _changes.pages(self._cluster, request, timeout)
 
     async def batch_get(

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from rejoin._cluster import Cluster
-from rejoin._errors import Effect
+from rejoin._errors import Effect, RefusedError, UnavailableError
 from rejoin._node import Node
+from rejoin._routing import Route
 from rejoin._values import Read
 from rejoin.v1 import kv_pb2
 
@@ -28,7 +30,7 @@ class FeedChange:
     error: str
     """Why the key's view or merge could not be made."""
     stale_at: datetime | None
-    """Get the key again at this time: a sibling behind its merged value expires."""
+    """Get the key again at this time: a sibling expires, which may change what a get returns."""
 
     @classmethod
     def _of(cls, change: kv_pb2.FeedChange) -> FeedChange:
@@ -53,10 +55,29 @@ class ChangePage:
 
 async def pages(cluster: Cluster, request: kv_pb2.ChangesRequest, timeout: float | None) -> AsyncIterator[ChangePage]:
     async def send(node: Node, timeout: float) -> kv_pb2.ChangesResponse:
-        return await node.kv.Changes(request, timeout=timeout, metadata=node.metadata)
+        try:
+            return await node.changes(request, timeout)
+        except asyncio.CancelledError:
+            # gRPC cancels the calls of a closed connection, and a wait may outlast that of a former member.
+            task = asyncio.current_task()
+            if node.is_closed and not cluster.is_closed and task and not task.cancelling():
+                raise UnavailableError(f"{node.address} is no longer a member", "UNREACHABLE") from None
+            raise
+
+    is_collection = request.HasField("collection")
+    route = Route(request.bucket, request.collection) if is_collection else None
+    waiting_timeout = timeout
+    if is_collection and timeout is None:
+        # Each renewal costs a read, so the wait is the longest. An attempt gets half of the time.
+        waiting_timeout = 2 * WAIT_MS / 1000 + cluster.timeout
 
     while True:
-        page = await cluster.call(Effect.READ, send, timeout)
+        page = await cluster.call(
+            Effect.READ, send, waiting_timeout if request.wait_ms else timeout, route, is_feed=True
+        )
+        # Only a node that ignores the field answers for an empty name.
+        if is_collection and (not page.collection or page.collection != request.collection):
+            raise RefusedError("the node ignored the collection; upgrade it to 0.4.0 or later", "CLUSTER_VERSION")
         changes = tuple(map(FeedChange._of, page.changes))
         yield ChangePage(tuple(page.resets), changes, tuple(page.resets_done), page.cursor, page.caught_up)
         request.cursor = page.cursor

@@ -117,15 +117,23 @@ class Cluster:
         nodes += [self._nodes[address] for address in self._seeds]
         return sorted(dict.fromkeys(nodes), key=Node.is_avoided)
 
-    async def call(self, effect: Effect, send: Send[T], timeout: float | None = None, route: Route | None = None) -> T:
+    async def call(
+        self,
+        effect: Effect,
+        send: Send[T],
+        timeout: float | None = None,
+        route: Route | None = None,
+        *,
+        is_feed: bool = False,
+    ) -> T:
         """Tries nodes until one succeeds, an error forbids another attempt, or attempts or time are used up."""
-        if self.is_closed:
-            raise RuntimeError("the client is closed")
         self.follow_fork()
         deadline = time.monotonic() + (self.timeout if timeout is None else timeout)
         error: RejoinError = UnavailableError("the time was up before a node was asked", "DEADLINE")
         untried: list[Node] = []
         for attempt in range(ATTEMPTS_MAX):
+            if self.is_closed:
+                raise RuntimeError("the client is closed")
             # A bucket that is missing after every node was asked does not exist.
             if time.monotonic() >= deadline or (not untried and isinstance(error, RefusedError)):
                 break
@@ -134,7 +142,7 @@ class Cluster:
                 # A read can be repeated, so it pays for a probe only after a sign of trouble.
                 needs_probe = effect is Effect.WRITE or attempt > 0 or untried[0].liveness.is_overdue()
                 node = await self._take_responsive(untried, deadline) if needs_probe else untried.pop(0)
-                return await self._attempt(node, effect, send, deadline)
+                return await self._attempt(node, effect, send, deadline, is_feed)
             except RejoinError as failed:
                 if not may_try_another_node(failed):
                     raise
@@ -155,9 +163,9 @@ class Cluster:
             raise UnavailableError(f"{address} does not respond", "UNREACHABLE")
         return untried.pop(index)
 
-    async def _attempt(self, node: Node, effect: Effect, send: Send[T], deadline: float) -> T:
-        node.liveness.on_request()
-        async with node.connected((deadline - time.monotonic()) / 2):
+    async def _attempt(self, node: Node, effect: Effect, send: Send[T], deadline: float, is_feed: bool) -> T:
+        # A feed waits on purpose, so it must neither hold a request slot nor make its node seem overdue.
+        async with contextlib.nullcontext() if is_feed else node.connected((deadline - time.monotonic()) / 2):
             left = deadline - time.monotonic()
             try:
                 # A read gets half of the time, so that a node that hangs leaves some for the next.

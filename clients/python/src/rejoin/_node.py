@@ -1,6 +1,6 @@
 """One node: its connections, and whether it is avoided for a while.
 
-Invariant: a request passes only over an established connection, and never over one that carries watches.
+Invariant: a request passes only over an established connection, and never over one that carries watches or feeds.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from rejoin._connection import Connection, Security
 from rejoin._errors import RefusedError, UnavailableError
 from rejoin._liveness import Liveness
 from rejoin._pipeline import Method, Pipeline, Reply
+from rejoin.v1 import kv_pb2
 
 # Far below a request's deadline, so that other nodes can be tried. The connection attempt itself goes on.
 CONNECT_S = 1.0
@@ -47,6 +48,9 @@ class Node:
         self._slots = asyncio.Semaphore(REQUESTS_MAX)
         # The connections of watches, each with their number.
         self._watching: dict[Connection, int] = {}
+        # Likewise those of feeds. They stay open, because a feed has no request in flight between two pages.
+        self._following: dict[Connection, int] = {}
+        self.is_closed = False
         self._avoid_s = AVOID_S
         self._avoided_until = 0.0
 
@@ -64,6 +68,7 @@ class Node:
     @contextlib.asynccontextmanager
     async def connected(self, timeout: float) -> AsyncIterator[None]:
         """Holds a request slot on an established connection, or raises an error after which nothing was sent."""
+        self.liveness.on_request()
         try:
             async with asyncio.timeout(timeout) if self._slots.locked() else contextlib.nullcontext():
                 await self._slots.acquire()
@@ -95,9 +100,7 @@ class Node:
     @contextlib.asynccontextmanager
     async def watching(self, timeout: float) -> AsyncIterator[Connection]:
         """Holds room for one watch on an established connection, which closes with its last watch."""
-        with_room = (connection for connection, watches in self._watching.items() if watches < REQUESTS_MAX)
-        connection = next(with_room, None) or Connection(self.address, self._security)
-        self._watching[connection] = self._watching.get(connection, 0) + 1
+        connection = self._reserve(self._watching)
         try:
             await self._connect(connection, timeout)
             yield connection
@@ -107,11 +110,32 @@ class Node:
                 del self._watching[connection]
                 await connection.close()
 
+    async def changes(self, request: kv_pb2.ChangesRequest, timeout: float) -> kv_pb2.ChangesResponse:
+        """Asks for one page of a feed. It needs no request slot."""
+        if self.is_closed:
+            raise UnavailableError(f"the connections to {self.address} are closed", "UNREACHABLE")
+        deadline = time.monotonic() + timeout
+        connection = self._reserve(self._following)
+        try:
+            await self._connect(connection, min(timeout, CONNECT_S))
+            return await connection.kv.Changes(request, timeout=deadline - time.monotonic(), metadata=self.metadata)
+        finally:
+            self._following[connection] -= 1
+
     async def close(self) -> None:
+        self.is_closed = True
         await self.liveness.close()
         if self._pipeline:
             await self._pipeline.close()
-        await self._connection.close()
+        for connection in (self._connection, *self._following):
+            await connection.close()
+
+    def _reserve(self, streams: dict[Connection, int]) -> Connection:
+        """Counts one more stream on the first of these connections that is not full, or on a new one."""
+        available = (connection for connection, count in streams.items() if count < REQUESTS_MAX)
+        connection = next(available, None) or Connection(self.address, self._security)
+        streams[connection] = streams.get(connection, 0) + 1
+        return connection
 
     async def _connect(self, connection: Connection, timeout: float) -> None:
         if self._exposes_token:

@@ -1194,6 +1194,7 @@ class ChangesRequest(_message.Message):
     SLICE_FIELD_NUMBER: _builtins.int
     SLICES_FIELD_NUMBER: _builtins.int
     RAW_FIELD_NUMBER: _builtins.int
+    COLLECTION_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     cursor: _builtins.bytes
     """That of the previous page. Opaque. Empty: begin with the bucket's present content."""
@@ -1207,6 +1208,8 @@ class ChangesRequest(_message.Message):
     """At most the number of partitions; 0: the whole bucket, or the cursor's slice."""
     raw: _builtins.bool
     """As in GetRequest."""
+    collection: _builtins.bytes
+    """Follow only this collection: its name, without the separator. It cannot be empty, or have slices. A cursor remembers it."""
     def __init__(
         self,
         *,
@@ -1217,13 +1220,19 @@ class ChangesRequest(_message.Message):
         slice: _builtins.int = ...,
         slices: _builtins.int = ...,
         raw: _builtins.bool = ...,
+        collection: _builtins.bytes | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_page_size", b"_page_size", "page_size", b"page_size"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_collection", b"_collection", "_page_size", b"_page_size", "collection", b"collection", "page_size", b"page_size"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_page_size", b"_page_size", "bucket", b"bucket", "cursor", b"cursor", "page_size", b"page_size", "raw", b"raw", "slice", b"slice", "slices", b"slices", "wait_ms", b"wait_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_collection", b"_collection", "_page_size", b"_page_size", "bucket", b"bucket", "collection", b"collection", "cursor", b"cursor", "page_size", b"page_size", "raw", b"raw", "slice", b"slice", "slices", b"slices", "wait_ms", b"wait_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__collection: _TypeAlias = _typing.Literal["collection"]  # noqa: Y015
+    _WhichOneofArgType__collection: _TypeAlias = _typing.Literal["_collection", b"_collection"]  # noqa: Y015
     _WhichOneofReturnType__page_size: _TypeAlias = _typing.Literal["page_size"]  # noqa: Y015
     _WhichOneofArgType__page_size: _TypeAlias = _typing.Literal["_page_size", b"_page_size"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__collection) -> _WhichOneofReturnType__collection | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__page_size) -> _WhichOneofReturnType__page_size | None: ...
 
 Global___ChangesRequest: _TypeAlias = ChangesRequest  # noqa: Y015
@@ -1239,9 +1248,12 @@ class ChangesResponse(_message.Message):
     CAUGHT_UP_FIELD_NUMBER: _builtins.int
     RESETS_FIELD_NUMBER: _builtins.int
     RESETS_DONE_FIELD_NUMBER: _builtins.int
+    COLLECTION_FIELD_NUMBER: _builtins.int
     cursor: _builtins.bytes
     caught_up: _builtins.bool
     """Nothing is left that the owners had stored when this page began."""
+    collection: _builtins.bytes
+    """The collection that the page is limited to. Check it: a node before 0.4.0 answers with the whole bucket."""
     @_builtins.property
     def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___FeedChange]: ...
     @_builtins.property
@@ -1260,10 +1272,11 @@ class ChangesResponse(_message.Message):
         caught_up: _builtins.bool = ...,
         resets: _abc.Iterable[_builtins.int] | None = ...,
         resets_done: _abc.Iterable[_builtins.int] | None = ...,
+        collection: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["caught_up", b"caught_up", "changes", b"changes", "cursor", b"cursor", "resets", b"resets", "resets_done", b"resets_done"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["caught_up", b"caught_up", "changes", b"changes", "collection", b"collection", "cursor", b"cursor", "resets", b"resets", "resets_done", b"resets_done"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
