@@ -2,12 +2,16 @@
 """Keeps a SQLite full-text index of a bucket's text keys and values up to date. It needs only the standard library.
 
 usage: index.py URL BUCKET DATABASE [--once]
+
+Invariant: a key that cannot be read or indexed keeps its last text, and holds up no other key.
 """
 
 import json
 import sqlite3
 import sys
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from http.client import HTTPException
 from typing import Any
 from urllib.error import HTTPError
@@ -28,8 +32,8 @@ CREATE TABLE IF NOT EXISTS feed AS SELECT '' AS cursor;
 REREAD_MS = 60_000
 
 
-def fetch(url: str, body: bytes | None = None) -> Any:
-    """Returns None if it is worth trying again. A refusal of the request ends the program."""
+def fetch_page(url: str, body: bytes) -> Any:
+    """Returns None if it is worth trying again. A refusal of the feed ends the program."""
     try:
         with urlopen(url, body, timeout=60) as response:
             return json.load(response)
@@ -40,7 +44,23 @@ def fetch(url: str, body: bytes | None = None) -> Any:
         return None
 
 
+@contextmanager
+def isolated(db: sqlite3.Connection, key: str) -> Iterator[None]:
+    """Undoes and reports a failure of one key. One of the database, such as a full disk, ends the program."""
+    db.execute("SAVEPOINT one_key")
+    try:
+        yield
+    except Exception as error:
+        if type(error) in (sqlite3.OperationalError, sqlite3.DatabaseError):
+            raise
+        db.execute("ROLLBACK TO one_key")
+        print(f"will read {key!r} again: {error}", file=sys.stderr)
+    db.execute("RELEASE one_key")
+
+
 def store(db: sqlite3.Connection, key: str, part: int, item: Any) -> None:
+    if "error" in item:
+        raise ValueError(item["error"])
     db.execute("DELETE FROM keys WHERE key = ?", [key])
     for value in item.get("values", [item]):
         if "value" in value:
@@ -50,16 +70,19 @@ def store(db: sqlite3.Connection, key: str, part: int, item: Any) -> None:
 
 def apply(db: sqlite3.Connection, page: Any) -> None:
     db.executemany("UPDATE keys SET stale = 1 WHERE part = ?", zip(page.get("resets", [])))
+    db.executemany("DELETE FROM doubts WHERE part = ?", zip(page.get("resets", [])))
+    # Bytes that are not text come as `key_base64` or `value_base64`, and are not indexed.
     for change in (change for change in page["changes"] if "key" in change):
-        key = change["key"]
-        db.execute("DELETE FROM doubts WHERE key = ?", [key])
-        if "error" in change:
-            print(f"{key}: {change['error']}", file=sys.stderr)
-            db.execute("UPDATE keys SET stale = 0 WHERE key = ?", [key])
-        else:
-            store(db, key, change["partition"], change)
-        if "error" in change or "stale_at_ms" in change:
-            db.execute("INSERT INTO doubts VALUES (?, ?, ?)", [key, change["partition"], change.get("stale_at_ms", 0)])
+        key, part = change["key"], change["partition"]
+        # These two stand if the change cannot be applied.
+        db.execute("UPDATE keys SET stale = 0 WHERE key = ?", [key])
+        db.execute("REPLACE INTO doubts VALUES (?, ?, 0)", [key, part])
+        with isolated(db, key):
+            store(db, key, part, change)
+            if "stale_at_ms" in change:
+                db.execute("UPDATE doubts SET due_ms = ? WHERE key = ?", [change["stale_at_ms"], key])
+            else:
+                db.execute("DELETE FROM doubts WHERE key = ?", [key])
     db.executemany("DELETE FROM keys WHERE part = ? AND stale", zip(page.get("resets_done", [])))
     db.execute("UPDATE feed SET cursor = ?", [page["cursor"]])
 
@@ -69,8 +92,9 @@ def catch_up_with_time(db: sqlite3.Connection, url: str) -> None:
     now_ms = time.time() * 1000
     for key, part in db.execute("SELECT key, part FROM doubts WHERE due_ms <= ?", [now_ms]).fetchall():
         db.execute("UPDATE doubts SET due_ms = ? WHERE key = ?", [now_ms + REREAD_MS, key])
-        if found := fetch(f"{url}/keys?{urlencode({'prefix': key, 'values': 'true', 'page_size': 1})}"):
-            store(db, key, part, next((item for item in found["keys"] if item.get("key") == key), {}))
+        query = urlencode({"prefix": key, "values": "true", "page_size": 1, "allow_failed_views": "true"})
+        with isolated(db, key), urlopen(f"{url}/keys?{query}", timeout=60) as response:
+            store(db, key, part, next((item for item in json.load(response)["keys"] if item.get("key") == key), {}))
     db.execute("DELETE FROM keys WHERE expires_at_ms <= ?", [now_ms])
 
 
@@ -79,7 +103,7 @@ def follow(url: str, file: str, is_once: bool) -> None:
     db.executescript(SCHEMA)
     while True:
         (cursor,) = db.execute("SELECT cursor FROM feed").fetchone()
-        page = fetch(f"{url}/changes", json.dumps({"cursor": cursor, "wait": "0" if is_once else "5s"}).encode())
+        page = fetch_page(f"{url}/changes", json.dumps({"cursor": cursor, "wait": "0" if is_once else "5s"}).encode())
         if page is None:
             time.sleep(1)
             continue
