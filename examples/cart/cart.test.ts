@@ -14,10 +14,10 @@ import { createShopServer } from "./src/server.ts";
 
 const WAIT_MS_MAX = 120_000;
 
-const cluster = await startDevCluster();
+const cluster = await startDevCluster({ faults: true });
 const client = await connect({ nodes: cluster.nodes, timeoutMs: 20_000 });
 await install(client);
-const carts = await Carts.open(client);
+const carts = new Carts(client);
 const server = (await createShopServer(carts)).listen(0, "127.0.0.1");
 await once(server, "listening");
 const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
@@ -105,11 +105,24 @@ test("a refused click is taken back, and holds up no later one", async () => {
   assert.match(await stored.text(), /"eggs":1\b/);
 });
 
-test("a change is announced to the pages of its cart", { timeout: WAIT_MS_MAX }, async () => {
+test("an idle page does not poll", async () => {
+  const page = await browser.newPage();
+  await page.clock.install();
+  // A stream that stays silent, so that only a timer could cause a request.
+  await page.route("**/events", () => {});
+  await page.goto(`${url}/#ida`);
+  await shows(page, "Saved", []);
+  await page.evaluate("window.requests = 0; window.fetch = async () => requests++; undefined");
+  await page.clock.runFor(60_000);
+  assert.equal(await page.evaluate("requests"), 0);
+});
+
+test("a closed page ends its feed", { timeout: WAIT_MS_MAX }, async (context) => {
+  const follow = context.mock.method(carts, "follow");
   const events = (await fetch(`${url}/api/carts/carl/events`)).body!.pipeThrough(new TextDecoderStream()).getReader();
-  await carts.change("carl", { id: "first", action: "add", sku: "milk", quantity: 1 });
   assert.match((await events.read()).value ?? "", /^data: changed\n\n/);
   await events.cancel();
+  await assert.rejects(follow.mock.calls.find((call) => call.arguments[0] === "carl")!.result!);
 });
 
 test("the server refuses what is not a click", async () => {
@@ -118,4 +131,15 @@ test("the server refuses what is not a click", async () => {
   for (const body of ["{", "null", ...wrong.map((fields) => JSON.stringify({ ...click, ...fields }))]) {
     assert.equal((await fetch(`${url}/api/carts/dora`, { method: "PATCH", body })).status, 400, body);
   }
+});
+
+test("a page follows its cart again after a failed feed, with a node cut off", async (context) => {
+  context.mock.method(carts, "follow", () => Promise.reject("the test fails this feed"), { times: 1 });
+  const page = await openDevice("finn");
+  await cluster.isolate("n1");
+  for (const count of [1, 2]) {
+    await carts.change("finn", { id: `click-${count}`, action: "add", sku: "milk", quantity: 1 });
+    await shows(page, "Saved", [`${count} × Milk`]);
+  }
+  await cluster.heal();
 });

@@ -15,7 +15,7 @@ import { chromium, type Page } from "playwright-core";
 import { bytes, connect } from "rejoin-client";
 import { Plugins } from "rejoin-client/proto/plugins";
 import { startDevCluster } from "rejoin-client/testing";
-import { BUCKET, install } from "./src/resolver.ts";
+import { BUCKET, install, NOTEBOOK } from "./src/resolver.ts";
 import { buildSite } from "./src/site.ts";
 
 const WAIT_MS_MAX = 120_000;
@@ -24,7 +24,7 @@ const MERGED_TEXT = "Passport\nTent, the small one\nStove\nMap";
 const site = createServer().listen(0, "127.0.0.1");
 await once(site, "listening");
 const origin = `http://127.0.0.1:${(site.address() as AddressInfo).port}`;
-const cluster = await startDevCluster({ corsOrigins: [origin] });
+const cluster = await startDevCluster({ corsOrigins: [origin], faults: true });
 const client = await connect({ nodes: cluster.nodes, timeoutMs: 20_000 });
 await install(client);
 const notes = client.bucket(BUCKET, bytes);
@@ -77,9 +77,9 @@ test("the cluster's merge is the browser's, byte for byte", { timeout: WAIT_MS_M
   for (const device of [phone, laptop]) await shows(device, "Synced", MERGED_TEXT);
 
   // The phone uploaded its own document, without the laptop's edits: only a node can have made this one.
-  let read = await notes.get(id);
+  let read = await notes.get(`${NOTEBOOK}/${id}`);
   // A busy node may stop a merge by its clock, and return the siblings.
-  while (read.kind === "siblings") read = await setTimeout(200).then(() => notes.get(id));
+  while (read.kind === "siblings") read = await setTimeout(200).then(() => notes.get(`${NOTEBOOK}/${id}`));
   assert.ok(read.kind === "value");
   assert.deepEqual(Buffer.from(read.value), mergedInBrowser);
   const fingerprint = createHash("sha256").update(read.value).digest("hex").slice(0, 12);
@@ -98,26 +98,46 @@ test("when the nodes do not merge, the browsers do", async () => {
   await shows(laptop, "Synced", `${MERGED_TEXT}\nTorch`);
   await phone.getByLabel("Work offline").uncheck();
   for (const device of [phone, laptop]) await shows(device, "Synced", `Keys\n${MERGED_TEXT}\nTorch`);
-  assert.equal((await notes.get(new URL(laptop.url()).hash.slice(1))).kind, "siblings");
+  assert.equal((await notes.get(`${NOTEBOOK}/${new URL(laptop.url()).hash.slice(1)}`)).kind, "siblings");
 });
 
 test("a note that is too large and a value that is no note hold up no other note", async () => {
   const text = `Keys\n${MERGED_TEXT}\nTorch`;
-  await notes.put("0 is no note", new TextEncoder().encode("garbage"));
+  // Only the second is in the notebook.
+  for (const name of [`${NOTEBOOK}2`, NOTEBOOK])
+    await notes.put(`${name}/0 is no note`, new TextEncoder().encode("garbage"));
   await shows(phone, "Synced, but 1 failed", text);
   // It comes first in the device's store.
-  await laptop.evaluate(async (bytes) => {
-    const opening = indexedDB.open("notes");
-    await new Promise((resolve) => (opening.onsuccess = resolve));
-    const note = { id: "0 is large", document: Uint8Array.from(atob(bytes), (byte) => byte.charCodeAt(0)) };
-    const transaction = opening.result.transaction("notes", "readwrite");
-    transaction.objectStore("notes").put({ ...note, context: "", edits: 1, editsUploaded: 0 });
-    await new Promise((resolve) => (transaction.oncomplete = resolve));
-  }, largeNote().toString("base64"));
+  await storeNote(laptop, "0 is large", largeNote(), "");
   await laptop.getByLabel("Text").fill(`${text}\nRope`);
   await shows(phone, "Synced, but 1 failed", `${text}\nRope`);
   await shows(laptop, "Synced, but 2 failed", `${text}\nRope`);
 });
+
+test("a note with the context of another key is uploaded, with a node cut off", async () => {
+  const document = Automerge.save(Automerge.from({ title: "Moved", body: "", createdAt: 0 }));
+  const { context } = await notes.put("moved", document);
+  await cluster.isolate("n1");
+  await storeNote(phone, "moved", document, context);
+  await phone.getByLabel("Text").fill("Tent");
+  await laptop.getByRole("link", { name: "Moved" }).waitFor();
+  await shows(laptop, "Synced, but 2 failed", "Tent");
+});
+
+/** Puts an edited note into the device's store, unnoticed by the page. */
+function storeNote(page: Page, id: string, document: Uint8Array, context: string): Promise<void> {
+  return page.evaluate(
+    async ({ id, base64, context }) => {
+      const opening = indexedDB.open("notes");
+      await new Promise((resolve) => (opening.onsuccess = resolve));
+      const document = Uint8Array.from(atob(base64), (byte) => byte.charCodeAt(0));
+      const transaction = opening.result.transaction("notes", "readwrite");
+      transaction.objectStore("notes").put({ id, document, context, edits: 1, editsUploaded: 0 });
+      await new Promise((resolve) => (transaction.oncomplete = resolve));
+    },
+    { id, base64: Buffer.from(document).toString("base64"), context },
+  );
+}
 
 function largeNote(): Buffer {
   const image = new Uint8Array(randomBytes(1_200_000));

@@ -1,29 +1,37 @@
 // Carts in a Rejoin bucket of the type `cart`. There is no merge logic here, and no context: the cluster has both.
 
-import { EventEmitter } from "node:events";
-import type { CartHandle, Client, Watch } from "rejoin-client";
+import { bytes, type CartHandle, type Client, RefusedError } from "rejoin-client";
 import type { Click, Items } from "./shop.ts";
 
 const BUCKET = "carts";
+/** A page that reconnects starts a new feed, so a short history is enough. */
+const HISTORY_MS = 3_600_000;
 
 /** Creates the bucket. A deployment does this once, with an administrator's token. */
 export async function install(client: Client): Promise<void> {
   // With `exact`, a click that is sent again counts once, whichever node gets it.
-  await client.createBucket(BUCKET, { type: "cart", exact: true, ifAbsent: true });
+  // No id contains the separator, so each cart is a collection of one key.
+  await client.createBucket(BUCKET, {
+    type: "cart",
+    exact: true,
+    collectionSeparator: "/",
+    changesMs: HISTORY_MS,
+    ifAbsent: true,
+  });
+  // An existing bucket keeps its properties, and cannot be given a separator.
+  try {
+    await client.bucket(BUCKET, bytes).changes({ collection: "any" }).next();
+  } catch (cause) {
+    if (!(cause instanceof RefusedError)) throw cause;
+    throw new Error(`the bucket ${BUCKET} has no collection feeds; see "Limits" in the README`, { cause });
+  }
 }
 
 export class Carts {
   readonly #carts: CartHandle;
-  readonly #changes = new EventEmitter().setMaxListeners(0);
 
-  private constructor(carts: CartHandle) {
-    this.#carts = carts;
-  }
-
-  static async open(client: Client): Promise<Carts> {
-    const carts = new Carts(client.cart(BUCKET));
-    void carts.#announce(await carts.#carts.bucket.watch());
-    return carts;
+  constructor(client: Client) {
+    this.#carts = client.cart(BUCKET);
   }
 
   load(id: string): Promise<Items> {
@@ -34,17 +42,13 @@ export class Carts {
     await this.#carts[action](id, sku, quantity, { requestId });
   }
 
-  /** Calls the listener when the cart may have changed. Returns a function that stops this. */
-  subscribe(id: string, listener: () => void): () => void {
-    this.#changes.on(`cart ${id}`, listener);
-    return () => this.#changes.off(`cart ${id}`, listener);
-  }
-
-  /** One watch serves all pages, and hears of the writes of other servers too. */
-  async #announce(watch: Watch): Promise<void> {
-    for await (const event of watch) {
-      const names = event.kind === "changed" ? [`cart ${event.key}`] : this.#changes.eventNames();
-      for (const name of names) this.#changes.emit(name);
+  /**
+   * Calls the listener at the start, and whenever the cart may have changed, also through another server. Ends only with
+   * an error: when the signal aborts, or when too few of the cart's owners can be reached.
+   */
+  async follow(id: string, signal: AbortSignal, listener: () => void): Promise<void> {
+    for await (const page of this.#carts.bucket.changes({ collection: id, signal })) {
+      if (page.changes.length > 0 || page.resetsDone.length > 0) listener();
     }
   }
 }

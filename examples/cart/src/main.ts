@@ -12,5 +12,5 @@ for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => cluster.sto
 
 const client = await connect({ nodes: cluster.nodes });
 await install(client);
-const server = await createShopServer(await Carts.open(client));
+const server = await createShopServer(new Carts(client));
 server.listen(port, "127.0.0.1", () => console.log(`cart: http://127.0.0.1:${port}`));

@@ -49,9 +49,14 @@ async function serveApi(carts: Carts, request: IncomingMessage, response: Server
       return response.writeHead(204).end();
     }
     case "GET/events": {
-      const unsubscribe = carts.subscribe(id, () => response.writableNeedDrain || response.write("data: changed\n\n"));
-      response.on("close", unsubscribe);
-      return response.writeHead(200, { "content-type": "text/event-stream" }).flushHeaders();
+      const closed = new AbortController();
+      response.on("close", () => closed.abort());
+      response.writeHead(200, { "content-type": "text/event-stream" }).flushHeaders();
+      await carts
+        .follow(id, closed.signal, () => response.writableNeedDrain || response.write("data: changed\n\n"))
+        .catch((error) => closed.signal.aborted || console.error(error));
+      // The page connects again, and the first event of that stream covers what it has missed.
+      return response.end();
     }
     default:
       return response.writeHead(405).end();

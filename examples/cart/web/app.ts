@@ -1,10 +1,8 @@
-// The page: shows a `Cart`, and tells it about clicks and about changes on the server.
+// The page: shows a `Cart`, and tells it about clicks.
 
 import { PRODUCTS } from "../src/shop.ts";
 import { Cart } from "./cart.ts";
 
-/** Repeats a failed save, and catches a change that was announced before a read could see it. */
-const SYNC_EVERY_MS = 3_000;
 const euros = new Intl.NumberFormat("en", { style: "currency", currency: "EUR" });
 
 if (!location.hash) history.replaceState(null, "", `#${crypto.randomUUID()}`);
@@ -18,8 +16,7 @@ cart.addEventListener("change", render);
 addEventListener("hashchange", () => location.reload());
 addEventListener("online", () => cart.sync());
 addEventListener("beforeunload", (event) => cart.isSaved || event.preventDefault());
-new EventSource(`${cart.url}/events`).addEventListener("message", () => cart.sync());
-setInterval(() => cart.sync(), SYNC_EVERY_MS);
+cart.follow();
 void cart.sync();
 
 function createTile({ sku, name, unit, cents, color }: (typeof PRODUCTS)[number]): HTMLElement {

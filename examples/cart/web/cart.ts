@@ -7,6 +7,8 @@
 import { type Click, type Items, QUANTITY_MAX } from "../src/shop.ts";
 
 const REQUEST_MS_MAX = 10_000;
+/** The pause after a failure: short for a shopper, and no burden on a server that is recovering. */
+const RETRY_MS = 3_000;
 /** The status of a click that will never be accepted. Sending it again would hold up all later ones. */
 const REFUSED = 400;
 
@@ -23,6 +25,7 @@ export class Cart extends EventTarget {
   #state: "new" | "saved" | "read" = "new";
   #isSyncing = false;
   #isSyncWanted = false;
+  #retry: ReturnType<typeof setTimeout> | undefined;
 
   constructor(readonly url: string) {
     super();
@@ -58,12 +61,26 @@ export class Cart extends EventTarget {
     void this.sync();
   }
 
-  /** Saves the clicks and reads the cart. Call it at any time; after a failure, call it again. */
+  /** Reads the cart whenever the server announces a change. */
+  follow(): void {
+    const events = new EventSource(`${this.url}/events`);
+    events.onmessage = () => this.sync();
+    events.onerror = () => {
+      // Left to itself, it would give up after an error status, such as a proxy's 502.
+      events.close();
+      setTimeout(() => this.follow(), RETRY_MS);
+      // This shows whether the shop is offline: a read may succeed where a feed does not.
+      void this.sync();
+    };
+  }
+
+  /** Saves the clicks and reads the cart, until that succeeds. Call it at any time. */
   async sync(): Promise<void> {
     this.#isSyncWanted = true;
     this.dispatchEvent(new Event("change"));
     if (this.#isSyncing) return;
     this.#isSyncing = true;
+    clearTimeout(this.#retry);
     try {
       while (!this.#isPaused && (this.#isSyncWanted || !this.isSaved)) {
         this.#isSyncWanted = false;
@@ -73,6 +90,7 @@ export class Cart extends EventTarget {
       }
     } catch {
       this.isUnreachable = true;
+      this.#retry = setTimeout(() => this.sync(), RETRY_MS);
     }
     this.#isSyncing = false;
     this.dispatchEvent(new Event("change"));

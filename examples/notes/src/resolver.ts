@@ -2,15 +2,31 @@
 
 import { readFile } from "node:fs/promises";
 import { transpileBytes } from "@bytecodealliance/jco-transpile";
-import { bytes, type Client } from "rejoin-client";
+import { bytes, type Client, RefusedError } from "rejoin-client";
 
 export const BUCKET = "notes";
+/** The collection that pages follow. A real application has one for each user. */
+export const NOTEBOOK = "shared";
+/** A page that was offline for longer downloads its notebook again. */
+const HISTORY_MS = 24 * 3_600_000;
 const RESOLVER = new URL("../../../plugins/bin/automerge-document.wasm", import.meta.url);
 
 /** Uploads the resolver and creates the bucket. A deployment does this once, with an administrator's token. */
 export async function install(client: Client): Promise<void> {
   const { digest } = await client.pushPlugin(await readFile(RESOLVER));
-  await client.createBucket(BUCKET, { resolver: digest, ifAbsent: true });
+  await client.createBucket(BUCKET, {
+    resolver: digest,
+    collectionSeparator: "/",
+    changesMs: HISTORY_MS,
+    ifAbsent: true,
+  });
+  // An existing bucket keeps its properties, and cannot be given a separator.
+  try {
+    await client.bucket(BUCKET, bytes).changes({ collection: NOTEBOOK, pageSize: 1 }).next();
+  } catch (cause) {
+    if (!(cause instanceof RefusedError)) throw cause;
+    throw new Error(`the bucket ${BUCKET} has no collection feeds; see "Limits" in the README`, { cause });
+  }
 }
 
 /**

@@ -8,7 +8,7 @@ import { fileURLToPath } from "node:url";
 import { build } from "esbuild";
 import type { Client } from "rejoin-client";
 import type { Config } from "../web/config.ts";
-import { BUCKET, resolverFiles } from "./resolver.ts";
+import { BUCKET, NOTEBOOK, resolverFiles } from "./resolver.ts";
 
 const WEB = new URL("../web/", import.meta.url);
 const CONTENT_TYPES: Record<string, string> = {
@@ -41,6 +41,7 @@ export async function buildSite(client: Client, nodes: string[]): Promise<Reques
   const config: Config = {
     nodes,
     bucket: BUCKET,
+    notebook: NOTEBOOK,
     resolverDigest: resolver.digest,
     files: [...files.keys(), "/config.json"],
   };

@@ -7,22 +7,19 @@ import { loadResolver } from "./resolver.ts";
 import { isUploaded, Store } from "./store.ts";
 import { Sync } from "./sync.ts";
 
-/** Repeats a failed exchange, and catches a change that was announced before a read could see it. */
-const SYNC_EVERY_MS = 10_000;
-
 void navigator.serviceWorker.register("/service-worker.js", { type: "module" });
 const [config] = await Promise.all([loadConfig(), initializeWasm("/automerge.wasm")]);
 const store = await Store.open(await loadResolver(config));
 const sync = new Sync(config, store);
 const editor = new Editor(
   { title: find<HTMLInputElement>("#title"), body: find<HTMLTextAreaElement>("#body") },
-  saveEdit,
+  (id, document) => store.addEdit(id, document),
 );
 
 find("#resolver").textContent = config.resolverDigest.slice(0, 12);
 find("#new").addEventListener("click", async () => {
   const id = crypto.randomUUID();
-  await saveEdit(id, newDocument());
+  await store.addEdit(id, newDocument());
   history.pushState(null, "", `#${id}`);
   await render();
   find("#title").focus();
@@ -30,22 +27,16 @@ find("#new").addEventListener("click", async () => {
 find<HTMLButtonElement>("#new").disabled = false;
 find("#offline").addEventListener("change", () => {
   sync.isPaused = find<HTMLInputElement>("#offline").checked;
-  void sync.request();
+  sync.restart();
   void render();
 });
 store.addEventListener("change", render);
 sync.addEventListener("change", render);
 addEventListener("hashchange", render);
-addEventListener("online", () => sync.request());
+for (const event of ["online", "offline"]) addEventListener(event, () => sync.restart());
 addEventListener("visibilitychange", () => editor.save());
-setInterval(() => sync.request(), SYNC_EVERY_MS);
-void sync.request();
+sync.restart();
 void render();
-
-async function saveEdit(id: string, document: Uint8Array): Promise<void> {
-  await store.addEdit(id, document);
-  void sync.request(id);
-}
 
 async function render(): Promise<void> {
   const notes = (await store.all()).map((stored) => ({ ...stored, ...readDocument(stored.document) }));

@@ -40,6 +40,10 @@ export class Store extends EventTarget {
     return resultOf(this.database.transaction(NOTES).objectStore(NOTES).getAll());
   }
 
+  get(id: string): Promise<StoredNote | undefined> {
+    return resultOf(this.database.transaction(NOTES).objectStore(NOTES).get(id));
+  }
+
   addEdit(id: string, document: Uint8Array): Promise<void> {
     return this.#update(id, [document], ({ edits }) => ({ edits: edits + 1 }));
   }
