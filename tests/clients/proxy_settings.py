@@ -5,7 +5,7 @@ usage: proxy_settings.py [--unary] [--only TEXT] LANGUAGE=ADAPTER ...
 All clients write at the same time. --unary turns pipelining off, to show that unary calls meet the same expectations.
 --only selects the cases whose name has that text.
 
-Invariant: an acknowledged put is stored once, and one of unknown outcome at most once, but for `Case.repeats_max`.
+Invariant: an acknowledged put is stored once, and one of unknown outcome at most once.
 """
 
 from __future__ import annotations
@@ -64,14 +64,13 @@ class Client:
                 list(pool.map(self._put, itertools.islice(self._keys, WRITERS)))
                 is_stopped.wait(ROUND_S)
 
-    def check_stored(self, repeats_max: int) -> None:
+    def check_stored(self) -> None:
         reply = self.call("scan", prefix=self.language, page_size=100)
         if "error" in reply:
             raise Mismatch(f"{self.language}: the scan failed: {reply}")
         versions = {item["key"]: len(item["values"]) for item in reply["items"]}
-        repeated = [key for key in self.acknowledged if versions.get(key) == 2][:repeats_max]
         for key in self.acknowledged:
-            if versions.get(key) != 1 and key not in repeated:
+            if versions.get(key) != 1:
                 raise Mismatch(f"{self.language}: {key} was acknowledged, and has {versions.get(key, 0)} versions")
         for key, error in self.failed.items():
             if versions.get(key, 0) > (error["error"] == "unknown-outcome"):
@@ -201,8 +200,6 @@ class Case:
     main_settings: str = ""
     # How many puts of each writer may fail.
     failures_max: int = 0
-    # How many puts of each writer may be stored twice.
-    repeats_max: int = 0
     must_pipeline: bool = True
     value_bytes: int = 10
 
@@ -212,8 +209,8 @@ CASES = [
     # A writer loses its put in flight, and one more if the proxy has not noticed yet.
     Case("frozen node", HaProxy, freeze, failures_max=2),
     Case("frozen node", Nginx, freeze, f"grpc_read_timeout {T};", failures_max=2),
-    # HAProxy answers a unary call that the node had received with REFUSED_STREAM, so the client sends it again.
-    Case("killed node", HaProxy, kill, "option redispatch 1", failures_max=2, repeats_max=1),
+    # HAProxy answers a unary call that the node had received with REFUSED_STREAM, which no client may take for proof.
+    Case("killed node", HaProxy, kill, "option redispatch 1", failures_max=2),
     Case("killed node", Nginx, kill, failures_max=2),
     Case("idle timeouts", HaProxy, watch_across_a_timeout, f"timeout client {T}\ntimeout server {T}"),
     Case(
@@ -253,7 +250,7 @@ def run_case(case: Case, cluster: Cluster, adapters: dict[str, Adapter], pipelin
             connect(clients, cluster.urls[0], pipelining)
             case.run(Scene(cluster, proxy, clients))
             for client in clients:
-                client.check_stored(case.repeats_max * WRITERS)
+                client.check_stored()
         except Mismatch as error:
             problems.append(str(error))
         log = proxy.log()

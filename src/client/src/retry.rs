@@ -2,7 +2,7 @@
 //!
 //! Sends nothing and keeps no time.
 //!
-//! Invariant: a put is retried only if the node returned `outcome: not-stored`, HTTP/2 reported it as unprocessed, or
+//! Invariant: a put is retried only if the node returned `outcome: not-stored`, a GOAWAY left its stream out, or
 //! the request never left this process because there was no connection.
 
 use crate::error::Error;
@@ -58,7 +58,7 @@ enum Unseen {
     /// There was no connection and none could be made, so not a byte of it went out.
     Unconnected,
     /// The connection was closing. Either the request was not sent, or its stream is later than the last stream that
-    /// the node accepted (RFC 9113, 6.8 and 8.7). This happens when a node shuts down.
+    /// the node accepted (RFC 9113, 6.8). This happens when a node shuts down.
     TurnedBack,
 }
 
@@ -83,9 +83,9 @@ fn unseen(status: &Status) -> Option<Unseen> {
 }
 
 /// A stream that the node accepted fails with a different error, even if the connection closes right after GOAWAY.
+/// REFUSED_STREAM is no proof: HAProxy also sends it when it loses a node that has received the request.
 fn is_turned_back(error: &h2::Error) -> bool {
-    let is_refused = error.is_reset() && error.reason() == Some(h2::Reason::REFUSED_STREAM);
-    error.is_remote() && (error.is_go_away() || is_refused)
+    error.is_remote() && error.is_go_away()
 }
 
 /// The error reason for an unknown bucket. Other nodes may know it, if this node has just started or the bucket is new.
@@ -311,15 +311,13 @@ mod tests {
         const GOAWAY_AFTER: &[u8] = &[0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0];
         const REFUSED: &[u8] = &[0, 0, 4, 3, 0, 0, 0, 0, 1, 0, 0, 0, 7];
         const CANCELLED: &[u8] = &[0, 0, 4, 3, 0, 0, 0, 0, 1, 0, 0, 0, 8];
-        for frames in [GOAWAY_BEFORE, REFUSED] {
-            let judged = judge_put("n1", &told_after(frames).await);
-            assert!(
-                judged.may_go_on && judged.error.is_retry_safe(),
-                "{judged:?}"
-            );
-            assert!(!judged.is_node_unwell, "{judged:?}");
-        }
-        for frames in [GOAWAY_AFTER, CANCELLED, b""] {
+        let judged = judge_put("n1", &told_after(GOAWAY_BEFORE).await);
+        assert!(
+            judged.may_go_on && judged.error.is_retry_safe(),
+            "{judged:?}"
+        );
+        assert!(!judged.is_node_unwell, "{judged:?}");
+        for frames in [GOAWAY_AFTER, REFUSED, CANCELLED, b""] {
             let judged = judge_put("n1", &told_after(frames).await);
             assert!(
                 !judged.may_go_on && judged.error.may_be_stored(),
