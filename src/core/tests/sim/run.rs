@@ -298,7 +298,7 @@ impl World {
                 .all(|node| node.harm.wiped)
             && self
                 .memberships()
-                .all(|node| node.snapshot().catalog.bucket(bucket).is_none())
+                .all(|node| node.snapshot().catalog.bucket(&bucket.of(0)).is_none())
     }
 
     pub fn check_equal(&mut self) {

@@ -77,7 +77,7 @@ impl World {
     /// How many copies a node keeps of a key by what it knows.
     fn replicas_by(&self, snapshot: &Snapshot, key: usize) -> Replicas {
         let bucket = self.setup.plan.keys[key].bucket();
-        let known = snapshot.catalog.bucket(bucket).cloned();
+        let known = snapshot.catalog.bucket(&bucket.of(0)).cloned();
         let known = known.map(|known| known.replicas());
         known.unwrap_or(self.setup.plan.properties(key).replicas())
     }
