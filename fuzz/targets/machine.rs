@@ -10,7 +10,7 @@ use rejoin_core::bucket::{BucketTable, Properties};
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::dot::Incarnation;
 use rejoin_core::causality::version::Version;
-use rejoin_core::coordinator::request::{GetRequest, PutRequest, WriteOptions};
+use rejoin_core::coordinator::request::{GetRequest, PutRequest, ReadOptions, WriteOptions};
 use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
@@ -34,9 +34,10 @@ pub fn run(bytes: &[u8]) {
         client: ClientId(1),
         request: GetRequest {
             key: key("k"),
-            r: Some(3),
-            pr: None,
-            quorum: None,
+            options: ReadOptions {
+                r: Some(3),
+                ..ReadOptions::default()
+            },
         },
         timeout_ms: 1_000,
     });

@@ -56,6 +56,8 @@ pub enum Feature {
     RawPuts,
     Scans,
     Export,
+    /// Not in `ALL`: a workload that has a consumer adds it.
+    Feed,
 }
 
 /// Of a bucket with `Feature::BucketTtl`.

@@ -2,7 +2,7 @@
 
 use super::combination::{BUCKET_TTL_MS, Combination, Feature, Plugin, Quorums};
 use super::history::{Attempt, History, Outcome, Reply, View};
-use super::request::{Action, Condition, Effect, Fact, Request, Slot};
+use super::request::{Action, Condition, Effect, FINAL_CALL, Fact, Request, Slot};
 use super::rules::{Rule, judge};
 
 fn fact(number: u32) -> Fact {
@@ -75,6 +75,10 @@ fn assert_breaks(rule: Rule, change: impl FnOnce(&mut [Attempt])) {
 fn each_rule_is_broken_by_a_history_made_for_it() {
     assert_eq!(judge(&right()), []);
     assert_breaks(Rule::Lost, |all| facts(&mut all[2]).truncate(1));
+    assert_breaks(Rule::Lost, |all| {
+        all[2].request.action = Action::Follow;
+        facts(&mut all[2]).truncate(1);
+    });
     assert_breaks(Rule::Invented, |all| all[1].outcome = Outcome::NotStored);
     assert_breaks(Rule::CountedTwice, |all| facts(&mut all[2]).push(fact(1)));
     assert_breaks(Rule::Returned, |all| facts(&mut all[4]).push(fact(0)));
@@ -93,6 +97,28 @@ fn each_rule_is_broken_by_a_history_made_for_it() {
     assert_breaks(Rule::WrongCondition, |all| {
         all[1].request.condition = Some(Condition::Absent)
     });
+}
+
+#[test]
+fn final_copy_must_have_even_an_unacknowledged_write_that_a_get_shows() {
+    let mut history = right();
+    history.attempts.truncate(3);
+    history.attempts[1].outcome = Outcome::Unknown;
+    history.attempts[2].request.call = FINAL_CALL;
+    let get = Attempt {
+        time: 30..35,
+        ..history.attempts[2].clone()
+    };
+    history.attempts.push(get);
+    history.attempts[2].request.action = Action::Follow;
+    history.settlings.push(16..18);
+    history.calms.push(18..u64::MAX);
+    assert_eq!(judge(&history), []);
+    facts(&mut history.attempts[2]).truncate(1);
+    let broken = Vec::from_iter(judge(&history).iter().map(|violation| violation.rule));
+    assert_eq!(broken, [Rule::CopyDiffers]);
+    history.settlings.clear();
+    assert_eq!(judge(&history), []);
 }
 
 /// Whether the checker accepts this expiry after an operation at time 0, and a put at time 10 that names no time to live.

@@ -2,7 +2,8 @@
 
 use super::combination::{Feature, Plugin, Quorums};
 use super::history::{Attempt, History};
-use super::request::{Action, Removal};
+use super::request::{Action, FINAL_CALL, Removal};
+use super::rules::compares_copy;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -10,6 +11,10 @@ use std::fmt;
 pub struct Coverage {
     pub histories: usize,
     pub replies: usize,
+    /// Histories with a feed, the copies that were judged on their way, and those compared with a get at their end.
+    pub feeds: usize,
+    pub copies_judged: usize,
+    pub copies_compared: usize,
     faults: BTreeSet<String>,
     pairs: BTreeMap<(String, String), usize>,
 }
@@ -36,6 +41,14 @@ impl Coverage {
             }
         }
         self.faults.extend(faults.clone());
+        if combination.has(Feature::Feed) {
+            self.feeds += 1;
+            self.copies_judged += answered
+                .clone()
+                .filter(|attempt| uses(attempt, Feature::Feed))
+                .count();
+            self.copies_compared += usize::from(compares_copy(history));
+        }
         self.histories += 1;
         self.replies += answered.count();
     }
@@ -43,8 +56,9 @@ impl Coverage {
     /// The pairs that can meet, each after its number of histories; the rarest first.
     pub fn counts(&self) -> Vec<(usize, (String, String))> {
         let features = Feature::ALL.map(|(feature, _)| feature);
+        let features = [&features[..], &[Feature::Feed]].concat();
         let mut pairs = Vec::new();
-        for (index, feature) in features.into_iter().enumerate() {
+        for (index, feature) in features.iter().copied().enumerate() {
             let plugins = Plugin::ALL
                 .into_iter()
                 .filter(|plugin| plugin.allows(feature))
@@ -79,6 +93,11 @@ impl fmt::Display for Coverage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let counts = self.counts();
         let met = counts.iter().filter(|(count, _)| *count > 0).count();
+        writeln!(
+            f,
+            "{} feeds had {} copies judged, and {} compared with a final get",
+            self.feeds, self.copies_judged, self.copies_compared
+        )?;
         write!(
             f,
             "{} histories with {} replies exercised {met} of {} pairs of features:",
@@ -114,5 +133,6 @@ fn uses(attempt: &Attempt, feature: Feature) -> bool {
         Feature::RawPuts | Feature::KeepExpiry => request.action == Action::Put,
         Feature::Scans => request.action == Action::Scan,
         Feature::Export => request.action == Action::Export,
+        Feature::Feed => request.action == Action::Follow && request.call != FINAL_CALL,
     }
 }

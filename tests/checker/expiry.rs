@@ -77,6 +77,14 @@ impl<'a> Expiry<'a> {
             .any(|(_, window)| *window.start() != NEVER)
     }
 
+    /// Whether something may expire, by any node's clock, during two attempts or between them.
+    pub fn may_pass_between(&self, first: usize, second: usize) -> bool {
+        self.setters.iter().any(|(_, window)| {
+            *window.start() <= self.order[second].time.end
+                && self.order[first].time.start <= *window.end()
+        })
+    }
+
     /// Whether the key has a value when this attempt arrives.
     pub fn must_find_key(&self, reader: usize) -> bool {
         self.order

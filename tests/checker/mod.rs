@@ -10,6 +10,7 @@ pub mod combination;
 mod controls;
 pub mod coverage;
 mod expiry;
+pub mod feed_copy;
 pub mod formats;
 pub mod guarded;
 pub mod guarded_write;

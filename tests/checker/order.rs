@@ -88,6 +88,19 @@ impl<'a> Order<'a> {
         self.deletes.iter().copied().filter(is_between)
     }
 
+    /// Whether all owners are up during a read, and have settled since the last write.
+    pub fn is_at_rest(&self, read: usize) -> bool {
+        let writes = self.updates.iter().chain(&self.deletes);
+        let written_ms = writes.map(|write| self[*write].time.end).max().unwrap_or(0);
+        let quiet = written_ms..self[read].time.start;
+        is_in_calm(self.history, &self[read])
+            && self
+                .history
+                .settlings
+                .iter()
+                .any(|settling| is_within(settling, &quiet))
+    }
+
     /// Whether one node has coordinated both, one after the other.
     pub fn is_serial(&self, one: usize, other: usize) -> bool {
         self.history.combination.is_typed() && is_calm(self.history, &self[one], &self[other])
@@ -103,12 +116,16 @@ impl Index<usize> for Order<'_> {
 }
 
 fn must_see(history: &History, later: &Attempt, earlier: &Attempt) -> bool {
+    // Where two read quorums need not overlap, a lagging owner can set a copy back, and only that owner's journal corrects it.
+    if later.request.action == Action::Follow
+        && matches!(history.combination.quorums, Quorums::One | Quorums::OwnZone)
+        && !(history.is_timely && is_in_calm(history, later))
+    {
+        return false;
+    }
     let between = earlier.time.end..later.time.start;
     let asks_primary = history.combination.quorums == Quorums::Strict
-        || history
-            .calms
-            .iter()
-            .any(|calm| is_within(&later.time, calm))
+        || is_in_calm(history, later)
         || (history.keeps_replicas && later.reply().is_some_and(|reply| reply.is_from_primary));
     if asks_primary
         && history
@@ -134,9 +151,11 @@ fn may_see(history: &History, later: &Attempt, earlier: &Attempt) -> bool {
             && is_within(&later.time, cut)
             && is_within(&earlier.time, cut)
     };
-    // A client can carry a context across a partition.
+    // A client can carry a context or a copy across a partition.
     earlier.time.start <= later.time.end
-        && (later.context.is_some() || !history.cuts.iter().any(separates))
+        && (later.context.is_some()
+            || later.request.action == Action::Follow
+            || !history.cuts.iter().any(separates))
 }
 
 /// With local quorums, each zone has a coordinator of its own.
@@ -147,6 +166,13 @@ fn is_calm(history: &History, one: &Attempt, other: &Attempt) -> bool {
             .calms
             .iter()
             .any(|calm| is_within(&one.time, calm) && is_within(&other.time, calm))
+}
+
+fn is_in_calm(history: &History, attempt: &Attempt) -> bool {
+    history
+        .calms
+        .iter()
+        .any(|calm| is_within(&attempt.time, calm))
 }
 
 fn is_within(inner: &Range<u64>, outer: &Range<u64>) -> bool {

@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 
 /// Increment `n` adds 4^n, and their sum must fit in 63 bits.
 pub const NUMBERS: u32 = 30;
+/// The call of the reads that end a history. Drawn calls count from 1.
+pub const FINAL_CALL: usize = 0;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request {
@@ -37,6 +39,8 @@ pub enum Action {
     Get,
     Scan,
     Export,
+    /// The key's consumer reads the feed from its cursor until it has caught up, and shows its copy.
+    Follow,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -204,6 +208,14 @@ impl Requests {
             Action::Get
         };
         Request::new(self.calls, action)
+    }
+
+    /// Now and then, a read of the feed to send beside the other requests.
+    pub fn follow(&mut self, rng: &mut impl Rng) -> Option<Request> {
+        self.uses(Feature::Feed, 50, rng).then(|| {
+            self.calls += 1;
+            Request::new(self.calls, Action::Follow)
+        })
     }
 
     pub fn any(&mut self, rng: &mut impl Rng) -> Request {

@@ -3,7 +3,7 @@
 use super::expiry::Expiry;
 use super::history::{History, Outcome, Reply, View};
 use super::order::Order;
-use super::request::{Action, Condition, Effect};
+use super::request::{Action, Condition, Effect, FINAL_CALL};
 use super::values::Values;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,6 +22,8 @@ pub enum Rule {
     SharedReply,
     WrongChanged,
     WrongCondition,
+    /// At rest, the copy of a feed's consumer is not what a get shows.
+    CopyDiffers,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,7 +56,35 @@ pub fn judge(history: &History) -> Vec<Violation> {
             judge.check_reply(reply);
         }
     }
+    if let Some([(follow, copy), (get, got)]) = final_views(order, expiry)
+        && copy != got
+    {
+        judge.attempt = follow;
+        judge.report(Rule::CopyDiffers, format!("#{get} shows {got:?}"));
+    }
     judge.violations
+}
+
+/// Whether `judge` compares a consumer's copy with a get.
+pub fn compares_copy(history: &History) -> bool {
+    let order = &Order::new(history);
+    final_views(order, &Expiry::new(order)).is_some()
+}
+
+/// The final read of the feed and the get after it, if their views must be equal.
+fn final_views(order: &Order, expiry: &Expiry) -> Option<[(usize, View); 2]> {
+    let find = |action: Action| {
+        let read = order.all().find(|read| {
+            let request = &order[*read].request;
+            request.call == FINAL_CALL && request.action == action
+        })?;
+        let mut view = order[read].view()?.clone();
+        view.facts.sort();
+        order.is_at_rest(read).then_some((read, view))
+    };
+    let follow = find(Action::Follow)?;
+    let get = find(Action::Get)?;
+    (!expiry.may_pass_between(follow.0, get.0)).then_some([follow, get])
 }
 
 impl Judge<'_> {

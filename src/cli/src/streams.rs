@@ -1,5 +1,5 @@
 //! Standard output and standard error of the commands: the one place of the command line that writes to them, except
-//! for the screen of `rejoin top`.
+//! for the screen of `rejoin top` and a feed that goes to a regular file.
 //!
 //! `outln!` writes a line of the answer, `errln!` a line about it. A reader that has closed standard output wants no
 //! more: later lines go nowhere, commands that list stop at `is_closed`, and the exit status is that of the work.
@@ -14,8 +14,10 @@
 use indicatif::{ProgressBar, ProgressStyle, WeakProgressBar};
 use rejoin_core::escape::printable;
 use std::fmt::Arguments;
+use std::fs::File;
 use std::io::{self, ErrorKind, IsTerminal as _, Write as _};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::os::fd::AsFd as _;
+use std::sync::{Mutex, Once, OnceLock, PoisonError};
 use std::time::Duration;
 
 /// Writes one line to standard output.
@@ -27,6 +29,9 @@ macro_rules! outln {
 macro_rules! errln {
     ($($text:tt)*) => { $crate::streams::remark(format_args!($($text)*)) };
 }
+
+/// Whatever standard output is. Not every system can read a file through it that was opened for writing.
+pub const OUTPUT_PATH: &str = "/dev/fd/1";
 
 /// Why standard output takes no more.
 static CLOSED: OnceLock<(ErrorKind, String)> = OnceLock::new();
@@ -83,6 +88,26 @@ pub fn write(bytes: &[u8]) {
         // Another thread may have met the end first.
         let _ = CLOSED.set((error.kind(), error.to_string()));
     }
+}
+
+/// Standard output without its buffer, if it is a regular file.
+pub fn regular_file() -> io::Result<Option<File>> {
+    let file = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+    Ok(file.metadata()?.is_file().then_some(file))
+}
+
+/// Makes what was written durable, if standard output is a regular file.
+pub fn sync() -> io::Result<()> {
+    static NAME_SYNCED: Once = Once::new();
+    let Some(file) = regular_file()? else {
+        return Ok(());
+    };
+    // The shell may just have created the file. It may also have no name, or be in a folder that we cannot open.
+    NAME_SYNCED.call_once(|| {
+        let _ = std::fs::read_link(OUTPUT_PATH)
+            .and_then(|path| File::open(path.parent().unwrap_or(&path))?.sync_all());
+    });
+    file.sync_data()
 }
 
 /// Writes one line, without which the work goes on all the same.

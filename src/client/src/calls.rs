@@ -39,6 +39,8 @@ struct Call<'a> {
     attempts: u32,
     /// A node must show a sign of life first. Reads of keys save that round trip, because they can be repeated elsewhere.
     needs_sign_of_life: bool,
+    /// It travels on the connections of feeds, where neither its wait nor its failure affects gets and puts.
+    is_feed: bool,
 }
 
 /// A permit to send one request to one node.
@@ -196,6 +198,17 @@ pub async fn read_near<T, Sent: Future<Output = Result<T, Status>>>(
     try_each(call, |_, status| judge_get(status), send).await
 }
 
+/// Sends a request for changes, which any node can serve and may hold back.
+pub async fn read_feed<T, Sent: Future<Output = Result<T, Status>>>(
+    membership: &Membership,
+    deadline: Instant,
+    send: impl Fn(Arc<NodeChannel>, Duration) -> Sent,
+) -> Result<T, Error> {
+    let mut call = Call::anywhere(membership, deadline);
+    call.is_feed = true;
+    try_each(call, |_, status| judge_get(status), send).await
+}
+
 /// Sends a request that is about no key to one node after another, as long as `judge` allows.
 ///
 /// `send` gets the node and the time that the attempt may take, and has to end by then.
@@ -255,6 +268,7 @@ impl<'a> Call<'a> {
             deadline,
             attempts: 0,
             needs_sign_of_life: true,
+            is_feed: false,
         }
     }
 
@@ -275,6 +289,7 @@ impl<'a> Call<'a> {
             deadline,
             attempts: 0,
             needs_sign_of_life: false,
+            is_feed: false,
         })
     }
 
@@ -310,6 +325,18 @@ impl<'a> Call<'a> {
             return Err(NoTurn::Over);
         }
         self.attempts += 1;
+        if self.is_feed {
+            let slot = self
+                .membership
+                .nodes
+                .feed_slot(&target.url)
+                .map_err(|_| NoTurn::Skip)?;
+            return Ok(Turn {
+                line: slot.line,
+                left: self.left(),
+                _place: slot.permit,
+            });
+        }
         let line = self.membership.nodes.line(&target.url);
         let line = line.map_err(|_| NoTurn::Skip)?;
         let place = Arc::clone(&line.places).acquire_owned();

@@ -3,15 +3,20 @@
 //! Invariant: a page that fails is not skipped: the next call asks for it again.
 
 use crate::bucket::Bucket;
-use crate::calls::{read_near, timed};
+use crate::calls::{read_feed, timed};
 use crate::error::Error;
 use crate::membership::within;
 use crate::nodes::NodeChannel;
 use crate::value::{Found, OpaqueContext};
 use bytes::Bytes;
+use rejoin_core::limits::feeds::FEED_WAIT_MS_MAX;
 use rejoin_wire::proto::v1 as proto;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+/// The error for a caller who asked for a collection and was answered with the whole bucket.
+pub const COLLECTION_IGNORED: &str =
+    "the node ignored the collection; upgrade it to 0.4.0 or later";
 
 /// A consumer of a change feed. It has no end.
 #[derive(Debug)]
@@ -78,6 +83,13 @@ impl Bucket {
 }
 
 impl FeedReader {
+    /// Follows one collection: the key `name`, and the keys that begin with it and the bucket's collection separator.
+    /// It cannot be combined with [`slice`](Self::slice).
+    pub fn collection(mut self, name: impl AsRef<[u8]>) -> Self {
+        self.request.collection = Some(Bytes::copy_from_slice(name.as_ref()));
+        self
+    }
+
     /// Reads one of `slices` equal parts of the bucket, counted from 0.
     pub fn slice(mut self, slice: u32, slices: u32) -> Self {
         self.request.slice = slice;
@@ -98,17 +110,43 @@ impl FeedReader {
     }
 
     /// The next page. Once the feed has caught up, it waits for a change for a part of the client's deadline, and may be empty.
+    /// The feed of a collection waits for up to 30 s, in addition to that deadline.
+    ///
+    /// Dropping the future cancels the request, and loses no change.
     pub async fn next(&mut self) -> Result<ChangePage, Error> {
         let request = &self.request;
-        // Half of the time, so that a node that hangs leaves some for the next.
-        let send = |line: Arc<NodeChannel>, left: Duration| async move {
-            within(
-                left / 2,
-                line.kv().changes(timed(request.clone(), left / 2)),
-            )
-            .await
+        let collection = request.collection.as_ref();
+        // The echo of an empty name could not be told from that of a node that ignores it.
+        if collection.is_some_and(Bytes::is_empty) {
+            return Err(Error::Refused {
+                reason: "BAD_COLLECTION".to_owned(),
+                message: "the collection's name is empty".to_owned(),
+            });
+        }
+        // Each renewal costs a read, and a client may follow thousands of collections.
+        let wait = if collection.is_some() && request.wait_ms > 0 {
+            Duration::from_millis(FEED_WAIT_MS_MAX)
+        } else {
+            Duration::ZERO
         };
-        let page = read_near(&self.bucket.fresh.membership, None, self.bucket.end(), send).await?;
+        let wait_end = Instant::now() + wait;
+        let send = |line: Arc<NodeChannel>, left: Duration| async move {
+            // The rest of the wait and half of the time after it, so that a node that hangs leaves some for the next.
+            let timeout = (wait_end.saturating_duration_since(Instant::now()) + left) / 2;
+            within(timeout, line.kv().changes(timed(request.clone(), timeout))).await
+        };
+        let page = read_feed(
+            &self.bucket.fresh.membership,
+            self.bucket.end() + wait,
+            send,
+        )
+        .await?;
+        if collection.is_some_and(|name| *name != page.collection) {
+            return Err(Error::Refused {
+                reason: "CLUSTER_VERSION".to_owned(),
+                message: COLLECTION_IGNORED.to_owned(),
+            });
+        }
         self.request.cursor = page.cursor.clone();
         self.request.wait_ms = if page.caught_up { u32::MAX } else { 0 };
         let change = |change: proto::FeedChange| FeedChange {

@@ -28,7 +28,7 @@
 //! | get, merge, change and put | [`Bucket::update`] |
 //! | send many requests | [`batch`], [`batch_apply`] |
 //! | list keys, or be told when they change | [`Bucket::keys`], [`Client::watch`] |
-//! | keep a copy of a bucket up to date | [`Bucket::changes`] |
+//! | keep a copy of a bucket or a collection up to date | [`Bucket::changes`] |
 //! | set a cluster up | [`Client::push_script`], [`Client::push_plugin`], [`Client::create_bucket`] |
 //! | decide whether to send a request again | [`Error::is_retry_safe`] |
 //!
@@ -71,6 +71,8 @@ mod write_options;
 
 pub use apply::{AppliedView, Apply, FailedApply, batch_apply};
 pub use bucket::{Bucket, Delete, Get, Put, batch};
+#[doc(hidden)]
+pub use changes::COLLECTION_IGNORED;
 pub use changes::{ChangePage, FeedChange, FeedReader};
 pub use cluster::{CallRouting, Client, Options, Session};
 pub use error::Error;

@@ -2,8 +2,8 @@
 //!
 //! Knows addresses only. Connects when something is to be sent.
 //!
-//! Invariant: each address has one connection for requests, of which it takes a bounded number. Watches never use that one. A
-//! failed node is tried last until its backoff ends, but is never excluded.
+//! Invariant: each address has one connection for requests, of which it takes a bounded number. Watches and feeds never use
+//! that one. A failed node is tried last until its backoff ends, but is never excluded.
 
 use crate::pipeline::CallPipeline;
 use crate::tls::{AddressError, Tls, endpoint};
@@ -50,13 +50,15 @@ struct Lines {
     open: BTreeMap<Arc<str>, Arc<NodeChannel>>,
     /// The connections of watches. Each closes with its last watch.
     watching: Vec<(Arc<str>, Weak<NodeChannel>)>,
+    /// The connections of feeds, which stay open between pages. An unread watch would use up their flow-control window.
+    feeds: Vec<(Arc<str>, Arc<NodeChannel>)>,
 }
 
-/// Room for one stream on a connection that carries only watches.
+/// Room for one stream on a connection that carries only watches, or only feeds.
 #[derive(Debug)]
 pub(crate) struct WatchSlot {
     pub line: Arc<NodeChannel>,
-    _permit: OwnedSemaphorePermit,
+    pub permit: OwnedSemaphorePermit,
 }
 
 /// The connection to one address.
@@ -108,6 +110,7 @@ impl Nodes {
                 lines.tls = Some(tls);
                 lines.open.clear();
                 lines.watching.clear();
+                lines.feeds.clear();
                 tracing::info!("new certificates are used for new connections");
             }
             Err(error) => {
@@ -159,6 +162,23 @@ impl Nodes {
         Ok(WatchSlot::take(line).expect("a new connection has room"))
     }
 
+    /// Never waits: a request for changes may hold its slot for a long time, so another connection is opened when all are full.
+    pub(crate) fn feed_slot(&self, url: &Arc<str>) -> Result<WatchSlot, AddressError> {
+        let mut lines = self.lines();
+        let free = lines
+            .feeds
+            .iter()
+            .filter(|(address, _)| address == url)
+            .find_map(|(_, line)| WatchSlot::take(Arc::clone(line)));
+        if let Some(slot) = free {
+            return Ok(slot);
+        }
+        let line = NodeChannel::open(url, lines.tls.as_ref(), &self.bearer, false)?;
+        let line = Arc::new(line);
+        lines.feeds.push((Arc::clone(url), Arc::clone(&line)));
+        Ok(WatchSlot::take(line).expect("a new connection has room"))
+    }
+
     /// Whether `url` has failed recently.
     pub fn is_avoided(&self, url: &str) -> bool {
         self.lines()
@@ -175,19 +195,18 @@ impl Nodes {
             .is_some_and(|line| line.health().failures > 0)
     }
 
-    /// Closes the channels to all other addresses, once their requests have finished.
+    /// Closes the channels to all other addresses, once their requests have finished, and the idle connections of feeds.
     pub fn keep(&self, is_kept: impl Fn(&str) -> bool) {
-        self.lines().open.retain(|url, _| is_kept(url));
+        let mut lines = self.lines();
+        lines.open.retain(|url, _| is_kept(url));
+        lines.feeds.retain(|(_, line)| Arc::strong_count(line) > 1);
     }
 }
 
 impl WatchSlot {
     fn take(line: Arc<NodeChannel>) -> Option<Self> {
         let permit = Arc::clone(&line.places).try_acquire_owned().ok()?;
-        Some(Self {
-            line,
-            _permit: permit,
-        })
+        Some(Self { line, permit })
     }
 }
 
@@ -371,6 +390,21 @@ mod tests {
         write(&made().cert.pem());
         nodes.look_again();
         assert!(!is_same());
+    }
+
+    #[tokio::test]
+    async fn feed_connections_are_filled_reused_and_closed_when_idle() {
+        let nodes = Nodes::default();
+        let url: Arc<str> = "http://127.0.0.1:1".into();
+        let take = || nodes.feed_slot(&url).expect("an address");
+        let full = Vec::from_iter((0..CLIENT_REQUESTS_PER_NODE_MAX).map(|_| take()));
+        assert_eq!(nodes.lines().feeds.len(), 1);
+        for _ in 0..2 {
+            assert!(!Arc::ptr_eq(&take().line, &full[0].line));
+        }
+        assert_eq!(nodes.lines().feeds.len(), 2);
+        nodes.keep(|_| true);
+        assert_eq!(nodes.lines().feeds.len(), 1);
     }
 
     #[test]

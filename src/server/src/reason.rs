@@ -124,10 +124,11 @@ reasons! {
         BadPageSize = "BAD_PAGE_SIZE", [InvalidArgument], [NotStored], "The page size is out of range.", "Use 1 to 1,000.";
         BadPageToken = "BAD_PAGE_TOKEN", [InvalidArgument], [NotStored], "The page token is damaged, or belongs to another listing.", "Start again without a token.";
         BadCursor = "BAD_CURSOR", [InvalidArgument], [NotStored], "The cursor of a change feed is damaged, or belongs to another bucket, slice or cluster.", "Pass the cursor of a page unchanged, or start again without one.";
+        BadCollection = "BAD_COLLECTION", [InvalidArgument], [NotStored], "The bucket cannot have this collection, or the request also names a slice.", "Give the part of the keys before the bucket's separator.";
         BadSlice = "BAD_SLICE", [InvalidArgument], [NotStored], "The slice of a change feed does not exist, or its cursor would be too long.", "Count slices from 0, and use at most one for each partition.";
         BatchIdle = "BATCH_IDLE", [Cancelled], [NotStored, Unknown], "A batch received no request for 30 s.", "Open a new batch.";
         BadPosition = "BAD_POSITION", [InvalidArgument], [NotStored], "The position of a watch is malformed.", "Watch without one, and list the keys.";
-        TooManyWatchers = "TOO_MANY_WATCHERS", [ResourceExhausted], [NotStored], "The node has reached its limit of watchers, or of requests for changes.", "Close watches that you do not need.";
+        TooManyWatchers = "TOO_MANY_WATCHERS", [ResourceExhausted], [NotStored], "The node has reached its limit of watchers, or of requests for changes.", "Close watches that you do not need, or raise `waiting_requests`.";
     }
     "Buckets" {
         NoSuchBucket = "NO_SUCH_BUCKET", [NotFound], [NotStored], "The bucket does not exist.", "`rejoin bucket create`.";

@@ -16,6 +16,7 @@ use crate::marker::{EngineName, Marker};
 use crate::reusable::{self, ReusableSpace};
 use crate::summary;
 use crate::witness::{Redundancy, SYNCS_NOTE, Witness, WitnessRecord, open_syncs};
+use rejoin_core::limits::transport::CLIENT_CONNECTIONS_DEFAULT;
 use rejoin_core::replica::storage::StorageError;
 use rejoin_system::files;
 use rejoin_system::platform;
@@ -34,6 +35,8 @@ pub struct EngineOptions {
     pub cache_bytes: u64,
     /// The shards that will use it. Each gets a buffer of its own.
     pub shards: usize,
+    /// The engine leaves file descriptors for this many connections of clients.
+    pub client_connections: usize,
     pub durability: Durability,
     pub on_loss: OnLoss,
 }
@@ -43,6 +46,7 @@ impl Default for EngineOptions {
         Self {
             cache_bytes: 64 * 1024 * 1024,
             shards: 1,
+            client_connections: CLIENT_CONNECTIONS_DEFAULT,
             durability: Durability::Required,
             on_loss: OnLoss::Quarantine,
         }

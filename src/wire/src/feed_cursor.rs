@@ -15,6 +15,8 @@ use std::collections::BTreeMap;
 use xxhash_rust::xxh3::xxh3_64;
 
 const FORMAT: u8 = 1;
+/// The same with the name of a collection in front. Other cursors keep format 1, which 0.3.0 reads.
+const COLLECTION_FORMAT: u8 = 2;
 /// The number of stages, which share a number with the count of a partition's journals.
 const STAGES: u64 = 3;
 /// More than a partition has owners, also while they change.
@@ -57,7 +59,13 @@ impl SavedCursor {
             .zip(0..)
             .for_each(|(slot, index)| *slot = index);
         let mut writer = Writer::with_capacity(16 * self.cursor.parts.len());
-        writer.byte(FORMAT);
+        match &self.cursor.collection {
+            None => writer.byte(FORMAT),
+            Some(name) => {
+                writer.byte(COLLECTION_FORMAT);
+                writer.bytes(name);
+            }
+        }
         writer.bucket(&self.bucket);
         writer.number(self.reading.generation);
         writer.fixed(self.reading.policy);
@@ -84,7 +92,15 @@ impl SavedCursor {
             return Err(CursorError::Damaged);
         }
         let mut reader = Reader::new(bytes.slice_ref(body));
-        reader.format(FORMAT)?;
+        let collection = if body.first() == Some(&COLLECTION_FORMAT) {
+            reader.format(COLLECTION_FORMAT)?;
+            Some(Bytes::copy_from_slice(
+                &reader.bytes("a collection", KEY_BYTES_MAX)?,
+            ))
+        } else {
+            reader.format(FORMAT)?;
+            None
+        };
         let bucket = reader.bucket()?;
         let reading = ReadPolicy {
             generation: reader.number()?,
@@ -111,6 +127,7 @@ impl SavedCursor {
                 first: PartitionId(first as u16),
                 parts,
                 turn,
+                collection,
             },
         })
     }
@@ -205,10 +222,22 @@ mod tests {
                 first: PartitionId(4),
                 parts,
                 turn: 1,
+                collection: None,
             },
         };
         assert_eq!(saved.encode(), sealed(GOLDEN));
         assert_eq!(SavedCursor::decode(&sealed(GOLDEN)).unwrap(), saved);
+    }
+
+    #[test]
+    fn a_cursor_of_format_2_stays_as_it_is() {
+        let golden = sealed(b"\x02\x03ann\x01b\x02\0\0\0\0\0\0\0\x07\x08\x04\x00\x00\x01\x00");
+        let saved = SavedCursor {
+            cursor: FeedCursor::of_collection("ann".into(), PartitionId(4)),
+            ..SavedCursor::decode(&sealed(GOLDEN)).unwrap()
+        };
+        assert_eq!(saved.encode(), golden);
+        assert_eq!(SavedCursor::decode(&golden).unwrap(), saved);
     }
 
     proptest! {

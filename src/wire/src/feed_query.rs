@@ -6,21 +6,29 @@ use bytes::Bytes;
 use rejoin_core::causality::object::Object;
 use rejoin_core::codec::{DecodeError, Reader, Writer};
 use rejoin_core::coordinator::feed::query::{FeedQuery, JournalAnswer, PartQuery};
-use rejoin_core::limits::feeds::{FEED_PART_KEYS_MAX, FEED_SPARE_ENTRIES};
+use rejoin_core::limits::feeds::{FEED_FILTER_ENTRIES, FEED_PART_KEYS_MAX, FEED_SPARE_ENTRIES};
 use rejoin_core::limits::{KEY_BYTES_MAX, PARTITIONS_MAX, PEER_MESSAGE_BYTES_MAX};
 use rejoin_core::replica::change_journal::entry::{JournalMark, JournalPosition};
 use rejoin_core::replica::change_journal::read::{NamedKey, PartAsk, PartItems};
+use rejoin_core::replica::change_journal::topic::FeedTopic;
 use rejoin_core::replica::storage::ReadLimit;
 use rejoin_core::ring::partition::PartitionId;
 use std::collections::BTreeSet;
 
 const ITEMS_MAX: usize = FEED_PART_KEYS_MAX + FEED_SPARE_ENTRIES;
+/// In place of an index, for an entry of another collection.
+const NO_INDEX: usize = ITEMS_MAX;
 
 pub fn encode_query(query: &FeedQuery) -> Bytes {
     let mut writer = Writer::with_capacity(query.size_bytes());
-    writer.bucket(&query.bucket);
+    writer.bucket(&query.topic.bucket);
     writer.number(query.placement_version);
-    writer.byte(query.listens.into());
+    write_extended_flag(
+        &mut writer,
+        query.listens,
+        query.topic.collection.as_deref(),
+        Writer::bytes,
+    );
     writer.list(query.parts.iter(), |writer, part| {
         writer.number(part.partition.0.into());
         write_optional(writer, part.position, |writer, position| {
@@ -34,10 +42,15 @@ pub fn encode_query(query: &FeedQuery) -> Bytes {
 
 pub fn decode_query(bytes: Bytes) -> Result<FeedQuery, DecodeError> {
     let mut reader = Reader::new(bytes);
+    let bucket = reader.bucket()?;
+    let placement_version = reader.number()?;
+    let (listens, name) = read_extended_flag(&mut reader, read_key)?;
+    // Copied, because a listener outlives the message.
+    let collection = name.as_deref().map(Bytes::copy_from_slice);
     let query = FeedQuery {
-        bucket: reader.bucket()?,
-        placement_version: reader.number()?,
-        listens: read_flag(&mut reader)?,
+        topic: FeedTopic { bucket, collection },
+        placement_version,
+        listens,
         parts: read_list(&mut reader, PARTITIONS_MAX.into(), |reader| {
             Ok(PartQuery {
                 partition: read_partition(reader)?,
@@ -139,30 +152,35 @@ fn write_items(writer: &mut Writer, found: &PartItems) {
         writer.number(named.record_bytes as u64);
         writer.number(named.at_ms);
     });
-    writer.byte(found.more.into());
+    let skipped = (found.skipped > 0).then_some(found.skipped);
+    write_extended_flag(writer, found.more, skipped, Writer::number);
     writer.list(found.objects.iter(), |writer, object| {
         writer.bytes(&object.encode())
     });
     writer.list(found.passed.iter(), |writer, index| {
-        writer.number(*index as u64)
+        writer.number(index.unwrap_or(NO_INDEX) as u64)
     });
 }
 
 fn read_items(reader: &mut Reader) -> Result<PartItems, DecodeError> {
+    let keys = read_list(reader, ITEMS_MAX, |reader| {
+        Ok(NamedKey {
+            key: read_key(reader)?,
+            record_bytes: reader.number_max("a size", PEER_MESSAGE_BYTES_MAX)?,
+            at_ms: reader.number()?,
+        })
+    })?;
+    let (more, skipped) = read_extended_flag(reader, Reader::number)?;
     Ok(PartItems {
-        keys: read_list(reader, ITEMS_MAX, |reader| {
-            Ok(NamedKey {
-                key: read_key(reader)?,
-                record_bytes: reader.number_max("a size", PEER_MESSAGE_BYTES_MAX)?,
-                at_ms: reader.number()?,
-            })
-        })?,
-        more: read_flag(reader)?,
+        keys,
+        more,
+        skipped: skipped.unwrap_or(0),
         objects: read_list(reader, ITEMS_MAX, |reader| {
             Object::decode(reader.bytes("an object", PEER_MESSAGE_BYTES_MAX)?)
         })?,
-        passed: read_list(reader, ITEMS_MAX, |reader| {
-            reader.number_max("an index", ITEMS_MAX)
+        passed: read_list(reader, FEED_FILTER_ENTRIES, |reader| {
+            let index = reader.number_max("an index", NO_INDEX)?;
+            Ok((index != NO_INDEX).then_some(index))
         })?,
     })
 }
@@ -191,6 +209,30 @@ fn read_key(reader: &mut Reader) -> Result<Bytes, DecodeError> {
 
 fn read_flag(reader: &mut Reader) -> Result<bool, DecodeError> {
     Ok(reader.number_max("a flag", 1)? == 1)
+}
+
+/// A second bit says that an item follows. Only the feeds of collections have one, so the others keep the form of version 8.
+fn write_extended_flag<T>(
+    writer: &mut Writer,
+    flag: bool,
+    item: Option<T>,
+    write: impl FnOnce(&mut Writer, T),
+) {
+    writer.byte(u8::from(flag) + 2 * u8::from(item.is_some()));
+    if let Some(item) = item {
+        write(writer, item);
+    }
+}
+
+fn read_extended_flag<T>(
+    reader: &mut Reader,
+    read: impl FnOnce(&mut Reader) -> Result<T, DecodeError>,
+) -> Result<(bool, Option<T>), DecodeError> {
+    let bits = reader.number_max("a flag", 3)?;
+    Ok((
+        bits % 2 == 1,
+        (bits >= 2).then(|| read(reader)).transpose()?,
+    ))
 }
 
 fn write_optional<T>(writer: &mut Writer, item: Option<T>, write: impl FnMut(&mut Writer, T)) {

@@ -10,7 +10,8 @@ use rejoin_core::causality::dot::Dot;
 use rejoin_core::causality::version::{Content, Version, VersionError};
 use rejoin_core::coordinator::condition::WriteCondition;
 use rejoin_core::coordinator::request::{
-    GetReply, GetRequest, PutReply, PutRequest, Resolved, Ttl, TtlError, WriteKind, WriteTerms,
+    GetReply, GetRequest, PutReply, PutRequest, ReadOptions, Resolved, Ttl, TtlError, WriteKind,
+    WriteTerms,
 };
 use rejoin_core::coordinator::warning::Warning;
 use rejoin_core::limits::VALUE_BYTES_MAX;
@@ -50,10 +51,13 @@ pub fn decode_key(bucket: &str, key: Bytes) -> Decoded<Key> {
 
 pub fn decode_get(request: proto::GetRequest) -> Decoded<GetRequest> {
     Ok(GetRequest {
-        r: number("r", request.r)?,
-        pr: number("pr", request.pr)?,
-        quorum: decode_quorum(request.quorum)?,
         key: decode_key(&request.bucket, request.key)?,
+        options: ReadOptions {
+            r: number("r", request.r)?,
+            pr: number("pr", request.pr)?,
+            quorum: decode_quorum(request.quorum)?,
+            ..ReadOptions::default()
+        },
     })
 }
 

@@ -6,6 +6,7 @@ use crate::proto::peer;
 use crate::proto::v1 as proto;
 use bytes::Bytes;
 use rejoin_core::codec::{DecodeError, Reader, Writer};
+use rejoin_core::coordinator::request::ReadOptions;
 use rejoin_core::limits::{
     KEY_BYTES_MAX, LIST_ITEMS_MAX, PAGE_KEYS_DEFAULT, PAGE_KEYS_MAX, PAGE_TOKEN_BYTES_MAX,
     PARTITIONS_MAX,
@@ -52,7 +53,7 @@ pub struct PageRequest {
     pub keys_max: usize,
     pub from: Cursor,
     pub wanted: KeyFilter,
-    pub allows_partial: bool,
+    pub options: ReadOptions,
 }
 
 impl Cursor {
@@ -139,7 +140,10 @@ pub fn decode_page(
     }
     let keys_max = decode_page_size(request.page_size)?;
     Ok(PageRequest {
-        allows_partial: request.allow_partial,
+        options: ReadOptions {
+            allows_partial: request.allow_partial,
+            ..ReadOptions::default()
+        },
         from: Cursor::decode(request.page_token, &bucket, &prefix, partitions)?,
         bucket,
         prefix,

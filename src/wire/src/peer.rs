@@ -27,6 +27,7 @@ use rejoin_core::limits::{N_MAX, ZONE_BYTES_MAX};
 use rejoin_core::machine::message::{Message, ReplicaFailure};
 use rejoin_core::names::{BucketName, Key, NameError, NodeId, RequestId};
 use rejoin_core::owned_bytes::OwnedBytes;
+use rejoin_core::replica::change_journal::topic::FeedTopic;
 use rejoin_core::replica::key_range::Listed;
 use rejoin_core::replica::record::MergeLogEntry;
 
@@ -131,7 +132,14 @@ pub fn decode(envelope: proto::Envelope) -> Decoded<Message> {
         }),
         Body::FeedChanged(bucket) => Ok(Message::FeedChanged {
             request_id,
-            bucket: BucketName::stored(&bucket)?,
+            topic: BucketName::stored(&bucket)?.into(),
+        }),
+        Body::CollectionChanged(changed) => Ok(Message::FeedChanged {
+            request_id,
+            topic: FeedTopic {
+                bucket: BucketName::stored(&changed.bucket)?,
+                collection: Some(changed.collection),
+            },
         }),
         Body::Repair(repair) => Ok(repair::decode_ask(request_id, repair)?),
         Body::Repaired(repaired) => Ok(repair::decode_answer(request_id, repaired)?),
@@ -236,7 +244,15 @@ fn encode_body(message: &Message) -> Body {
                 .unwrap_or_default(),
             failure: outcome.as_ref().err().map(encode_failure),
         }),
-        Message::FeedChanged { bucket, .. } => Body::FeedChanged(bucket.as_str().to_owned()),
+        Message::FeedChanged { topic, .. } => {
+            let bucket = topic.bucket.as_str().to_owned();
+            match topic.collection.clone() {
+                None => Body::FeedChanged(bucket),
+                Some(collection) => {
+                    Body::CollectionChanged(proto::CollectionChanged { bucket, collection })
+                }
+            }
+        }
         Message::Repair {
             partition, n, ask, ..
         } => Body::Repair(repair::encode_ask(*partition, *n, ask)),

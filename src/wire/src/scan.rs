@@ -8,6 +8,7 @@ use crate::proto::v1 as proto;
 use crate::scan_query::decode_order;
 use bytes::Bytes;
 use rejoin_core::codec::Writer;
+use rejoin_core::coordinator::request::ReadOptions;
 use rejoin_core::coordinator::scan::ScanRequest;
 use rejoin_core::limits::KEY_BYTES_MAX;
 use rejoin_core::names::{BucketName, NameError};
@@ -100,10 +101,12 @@ pub fn decode_scan(
         bucket,
         span,
         items_max: decode_page_size(request.page_size)?,
-        r: number("r", request.r)?,
-        pr: number("pr", request.pr)?,
-        quorum: decode_quorum(request.quorum)?,
-        allows_partial: request.allow_partial,
+        options: ReadOptions {
+            r: number("r", request.r)?,
+            pr: number("pr", request.pr)?,
+            quorum: decode_quorum(request.quorum)?,
+            allows_partial: request.allow_partial,
+        },
     };
     Ok((request, tokens))
 }

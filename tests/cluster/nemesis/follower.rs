@@ -1,6 +1,7 @@
-//! A consumer of the change feed of a bucket with expiring keys, and its writer. It is killed before it saves one cursor in five.
+//! Consumers of a bucket with expiring keys and of one of its collections, and their writer. Each is killed before it saves one
+//! cursor in five.
 //!
-//! Invariant: when the cluster is at rest, the consumer's copy equals a scan.
+//! Invariant: when the cluster is at rest, each consumer's copy equals a scan.
 
 use super::doors::Doors;
 use super::workloads::Crowd;
@@ -15,11 +16,18 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::task::JoinHandle;
 
 pub const FOLLOWED: &str = "followed";
+const COLLECTION: &str = "ann";
 const KEYS: u32 = 100;
 const TTL_MS: u64 = 2_000;
 
-#[derive(Default)]
 pub struct Follower {
+    bucket: FeedConsumer,
+    collection: FeedConsumer,
+}
+
+#[derive(Default)]
+struct FeedConsumer {
+    collection: Option<Bytes>,
     cursor: Bytes,
     rows: BTreeMap<Bytes, proto::FeedChange>,
     stale: BTreeSet<Bytes>,
@@ -35,11 +43,20 @@ impl Follower {
                     .choose(&mut rand::rng())
                     .map(|(_, node)| node.clone())
             };
-            let mut follower = Self::default();
+            let mut follower = Self {
+                bucket: FeedConsumer::default(),
+                collection: FeedConsumer {
+                    collection: Some(COLLECTION.into()),
+                    ..Default::default()
+                },
+            };
             while !crowd.stopping.load(Ordering::Relaxed) {
                 if let Some((writer, reader)) = any_node().zip(any_node()) {
                     write(&writer).await;
-                    follower.read(&reader, rand::random_bool(0.8)).await;
+                    tokio::join!(
+                        follower.bucket.read(&reader, rand::random_bool(0.8)),
+                        follower.collection.read(&reader, rand::random_bool(0.8))
+                    );
                 }
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
@@ -47,11 +64,22 @@ impl Follower {
         })
     }
 
+    pub async fn check(self, doors: &Doors) {
+        let node = doors.all().remove(0).1;
+        tokio::time::sleep(Duration::from_millis(TTL_MS)).await;
+        let changes = self.bucket.check(&node).await;
+        assert!(changes > 0, "a run without changes proves nothing");
+        self.collection.check(&node).await;
+    }
+}
+
+impl FeedConsumer {
     /// Returns whether it has caught up.
     async fn read(&mut self, node: &Node, saves: bool) -> bool {
         let request = proto::ChangesRequest {
             bucket: FOLLOWED.to_owned(),
             cursor: self.cursor.clone(),
+            collection: self.collection.clone(),
             ..Default::default()
         };
         let Ok(page) = node
@@ -63,6 +91,9 @@ impl Follower {
             return false;
         };
         let page = page.into_inner();
+        if page.collection != self.collection.clone().unwrap_or_default() {
+            return false; // An older node answers with the whole bucket.
+        }
         self.stale.extend(
             self.rows
                 .values()
@@ -83,15 +114,15 @@ impl Follower {
         page.caught_up
     }
 
-    pub async fn check(mut self, doors: &Doors) {
-        let node = doors.all().remove(0).1;
-        tokio::time::sleep(Duration::from_millis(TTL_MS)).await;
+    /// Returns the number of changes that it has applied.
+    async fn check(mut self, node: &Node) -> usize {
         until("the consumer catches up", async || {
-            self.read(&node, true).await
+            self.read(node, true).await
         })
         .await;
         let request = proto::ScanRequest {
             bucket: FOLLOWED.to_owned(),
+            prefix: self.collection.clone().unwrap_or_default(),
             page_size: Some(1_000),
             ..Default::default()
         };
@@ -122,13 +153,17 @@ impl Follower {
             self.changes,
             copy.len()
         );
-        assert!(self.changes > 0, "a run without changes proves nothing");
-        assert_eq!(copy, stored);
+        assert_eq!(copy, stored, "collection: {:?}", self.collection);
+        self.changes
     }
 }
 
 async fn write(node: &Node) {
-    let key = rand::random_range(0..KEYS).to_string();
+    let key = match rand::random_range(0..KEYS) {
+        0 => COLLECTION.to_owned(),
+        number if number < KEYS / 3 => format!("{COLLECTION}/{number}"),
+        number => number.to_string(),
+    };
     let Ok(read) = node.try_get(getting(FOLLOWED, &key)).await else {
         return;
     };

@@ -282,6 +282,7 @@ pub async fn create_buckets(faults: &mut Faults, base: &proto::Properties) {
     node.create(
         FOLLOWED,
         proto::Properties {
+            collection_separator: "/".to_owned(),
             changes_ms: Some(20_000),
             ..base.clone()
         },

@@ -9,7 +9,7 @@ use rejoin_core::bucket::{Ack, Binding, BucketTable, Policy, Properties};
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::dot::Incarnation;
 use rejoin_core::causality::version::Version;
-use rejoin_core::coordinator::request::{GetRequest, PutRequest, Ttl, WriteOptions};
+use rejoin_core::coordinator::request::{GetRequest, PutRequest, ReadOptions, Ttl, WriteOptions};
 use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
@@ -245,9 +245,11 @@ impl<S: Storage> ScriptedCluster<S> {
         let client = self.client(command);
         let request = GetRequest {
             key: key(command),
-            r: command.number("r"),
-            pr: command.number("pr"),
-            quorum: None,
+            options: ReadOptions {
+                r: command.number("r"),
+                pr: command.number("pr"),
+                ..ReadOptions::default()
+            },
         };
         let timeout_ms = command.number("timeout_ms").unwrap_or(TIMEOUT_MS);
         let event = Event::Get {
@@ -296,10 +298,10 @@ impl<S: Storage> ScriptedCluster<S> {
         };
         let timeout_ms = command.number("timeout_ms").unwrap_or(TIMEOUT_MS);
         let event = Event::List {
-            allows_partial: false,
             client: self.client(command),
             key_range,
             timeout_ms,
+            options: ReadOptions::default(),
         };
         self.step(&node(command.text("via")), event);
     }
@@ -498,7 +500,11 @@ impl<S: Storage> ScriptedCluster<S> {
             }
             Effect::ReplyRestore { .. } => unreachable!("no client of a transcript restores"),
             Effect::Read(_) => unreachable!("these nodes read their memory directly"),
-            Effect::Reported { .. } | Effect::Refilled(_) | Effect::Changed(_) => {} // Nobody watches.
+            Effect::Reported { .. }
+            | Effect::Refilled(_)
+            | Effect::Changed(_)
+            | Effect::Resync
+            | Effect::WakeFeeds(_) => {}
         }
     }
 

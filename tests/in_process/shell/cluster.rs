@@ -12,7 +12,7 @@ use rejoin_core::bucket::{Ack, Binding, BucketTable, Policy, Properties};
 use rejoin_core::causality::dot::{Actor, Incarnation};
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
-use rejoin_core::coordinator::request::{GetError, GetRequest, PutError, PutRequest};
+use rejoin_core::coordinator::request::{GetError, GetRequest, PutError, PutRequest, ReadOptions};
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::machine::router::Machine;
@@ -308,9 +308,7 @@ impl ShellCluster {
                 let (reply, outcome) = oneshot::channel();
                 let request = GetRequest {
                     key: key.clone(),
-                    r: None,
-                    pr: None,
-                    quorum: None,
+                    options: ReadOptions::default(),
                 };
                 let waits = Box::pin(async move {
                     let outcome = outcome.await;
@@ -544,6 +542,7 @@ fn start(
             guests: Arc::clone(&guests),
             progress: progress.clone(),
             tail: feed.open(life),
+            feed_waiters: Arc::clone(&feed.waiters),
             shadows: Arc::clone(&shadows),
             supervisor: supervisor.clone(),
         };

@@ -166,9 +166,20 @@ pub struct FollowArgs {
     /// Follow one of several equal parts of the bucket, counted from 0, as in 0/4.
     #[arg(long, value_name = "I/N", value_parser = slice, requires = "follow")]
     pub slice: Option<(u32, u32)>,
+    /// Follow only this collection, named without the separator; `\xHH` stands for a byte, `\\` for a backslash.
+    #[arg(long, value_name = "NAME", value_parser = collection, requires = "follow", conflicts_with = "slice")]
+    pub collection: Option<Bytes>,
     /// Stop once the feed has caught up.
     #[arg(long, requires = "follow")]
     pub until_caught_up: bool,
+}
+
+/// An empty name, usually an unset shell variable, must not stand for the whole bucket.
+fn collection(text: &str) -> Result<Bytes, String> {
+    if text.is_empty() {
+        return Err("the name is empty".to_owned());
+    }
+    unescape(text)
 }
 
 fn slice(text: &str) -> Result<(u32, u32), String> {

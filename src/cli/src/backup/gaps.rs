@@ -63,6 +63,9 @@ impl BackupGaps {
                 .truncate(true)
                 .open(marker)
                 .and_then(|file| file.sync_all())
+                // Otherwise a checkpoint behind the gap could survive a power loss that the marker does not.
+                .and_then(|()| std::path::absolute(marker))
+                .and_then(|path| std::fs::File::open(path.parent().unwrap_or(&path))?.sync_all())
                 .with_context(|| format!("writing {}", marker.display()))?;
         }
         Ok(())

@@ -3,6 +3,7 @@
 //! Invariant: a sink that is dropped before `commit` leaves nothing under the name of a backup.
 
 use crate::streams;
+use anyhow::Context as _;
 use std::io::{self, ErrorKind, Write};
 
 /// The destination of one backup.
@@ -31,6 +32,6 @@ impl Write for PipeSink {
 
 impl BackupSink for PipeSink {
     fn commit(self: Box<Self>) -> anyhow::Result<()> {
-        Ok(())
+        streams::sync().context("writing to standard output")
     }
 }

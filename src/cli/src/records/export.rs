@@ -32,6 +32,11 @@ pub async fn run(export: ExportArgs, server: &Server) -> anyhow::Result<()> {
     if export.follow.follow {
         return follow::run(export.bucket, export.follow, server).await;
     }
+    // Clap waives the need for --follow if an option that conflicts with it is given.
+    anyhow::ensure!(
+        export.follow.collection.is_none(),
+        "--collection needs --follow; to export a part of the bucket once, use --prefix"
+    );
     let request = range_request(export.bucket, export.range)?;
     let connection = Connection::open(server).await?;
     let properties = bucket::fetch_properties(&request.bucket, &connection).await?;

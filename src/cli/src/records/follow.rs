@@ -1,7 +1,8 @@
 //! `rejoin export --follow`: prints a bucket's change feed as JSON Lines, and keeps its place in a file.
 //!
-//! Invariant: the file never names a later place than standard output has taken.
+//! Invariant: the file never names a later place than standard output has taken, or has on its disk if it is a regular file.
 
+use super::feed_file::FeedFile;
 use super::line;
 use crate::arguments::Server;
 use crate::arguments::data::FollowArgs;
@@ -13,16 +14,19 @@ use anyhow::Context as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
+use rejoin_client::COLLECTION_IGNORED;
 use rejoin_wire::proto::v1 as proto;
 use std::io::{ErrorKind, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const WRITING: &str = "writing to standard output";
 
 pub async fn run(bucket: String, follow: FollowArgs, server: &Server) -> anyhow::Result<()> {
     let file = follow.cursor_file.as_deref();
     let cursor = file.map(read_cursor).transpose()?.unwrap_or_default();
+    let mut output = FeedFile::open(file.is_some_and(Path::exists)).context(WRITING)?;
     // A file that cannot be written is found before any line is printed.
     file.map(|file| write_cursor(file, &cursor)).transpose()?;
     let (slice, slices) = follow.slice.unwrap_or_default();
@@ -31,6 +35,7 @@ pub async fn run(bucket: String, follow: FollowArgs, server: &Server) -> anyhow:
         cursor,
         slice,
         slices,
+        collection: follow.collection,
         ..proto::ChangesRequest::default()
     };
     let connection = if follow.until_caught_up {
@@ -44,9 +49,23 @@ pub async fn run(bucket: String, follow: FollowArgs, server: &Server) -> anyhow:
             page = next_page(&connection, &request) => page?,
             _ = signals.received() => return Ok(()),
         };
-        streams::write(line::write_changes(&page).as_bytes());
+        if request
+            .collection
+            .as_ref()
+            .is_some_and(|name| *name != page.collection)
+        {
+            return Err(FailureKind::Refused.error(COLLECTION_IGNORED));
+        }
+        let lines = line::write_changes(&page);
+        match &mut output {
+            Some(output) => output.append(lines.as_bytes()).context(WRITING)?,
+            None => streams::write(lines.as_bytes()),
+        }
         if streams::is_closed() {
             return Ok(());
+        }
+        if file.is_some() && !lines.is_empty() {
+            streams::sync().context(WRITING)?;
         }
         if let Some(file) = file.filter(|_| page.cursor != request.cursor) {
             write_cursor(file, &page.cursor)?;

@@ -5,6 +5,7 @@
 
 pub mod content;
 pub mod export;
+mod feed_file;
 mod follow;
 pub mod import;
 mod importer;

@@ -23,12 +23,20 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GetRequest {
     pub key: Key,
+    pub options: ReadOptions,
+}
+
+/// What a get waits for, or a scan or a listing in each partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct ReadOptions {
     /// Answers to wait for, in place of the bucket's R.
     pub r: Option<u8>,
     /// Of those, answers of primaries, in place of the bucket's PR.
     pub pr: Option<u8>,
     /// Which replicas count, in place of the bucket's setting.
     pub quorum: Option<QuorumScope>,
+    /// A scan or a listing goes on without the partitions that lack their quorum.
+    pub allows_partial: bool,
 }
 
 /// `put(key, context, object)`, and delete, which the paper does not have.

@@ -2,7 +2,7 @@
 //!
 //! Invariant: the same as in `limits`.
 
-use super::{PAGE_KEYS_MAX, VALUE_BYTES_MAX};
+use super::{DEADLINE_MAX_MS, PAGE_KEYS_MAX, VALUE_BYTES_MAX};
 
 /// The longest that a bucket may keep the names of changed keys: a year.
 pub const FEED_AGE_MS_MAX: u64 = 365 * 24 * 60 * 60 * 1_000;
@@ -26,15 +26,29 @@ pub const FEED_JOB_KEYS: usize = 64;
 pub const FEED_SCANS_MAX: usize = 4;
 /// The least keys that a scan asks a partition for.
 pub const FEED_SCAN_KEYS_MIN: usize = 16;
-/// A waiting page asks the owners again after this time, in case their notice was lost.
+/// Entries that an owner examines at a time for those of one collection.
+pub const FEED_FILTER_ENTRIES: usize = 2 * 1024;
+/// How often a waiting request asks again in a cluster with nodes of 0.3.0, which forget a listener after twice this time.
 pub const FEED_POLL_MS: u64 = 1_000;
 /// The longest that a request waits for a change. Proxies commonly allow 60 s.
 pub const FEED_WAIT_MS_MAX: u64 = 30_000;
-/// Requests for changes that a node serves at once.
-pub const FEED_REQUESTS_MAX: usize = 256;
+/// How long an owner keeps a listener: for its wait, and until the next request renews it.
+pub const FEED_LISTEN_MS: u64 = FEED_WAIT_MS_MAX + DEADLINE_MAX_MS;
+/// The listeners of one shard: over 150,000, or 3,500 new collections a second.
+pub const FEED_LISTENERS_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Requests for changes that a node serves at once, by default and at most.
+pub const FEED_REQUESTS_DEFAULT: usize = 10_000;
+pub const FEED_REQUESTS_MAX: usize = 100_000;
+/// Those of them that read a page at a time. If a page takes 100 ms between zones, that allows 2,500 a second.
+pub const FEED_READS_MAX: usize = 256;
 /// How long a shard checks the changes of a bucket with the other owners, after a watcher has last asked for that.
 pub const WATCHED_MS: u64 = 30_000;
 /// Changes whose check is under way at one shard: those of 100 ms at 40,000 a second.
 pub const WATCH_CHECKS_MAX: usize = 4 * 1024;
+/// Keys of one shard that watchers are to hear of again, once enough owners have them. For further ones they get a resync.
+pub const WATCH_LATE_KEYS_MAX: usize = 8 * 1024;
+/// The owners are asked about so many of these at a time, and so often: about all within eight seconds.
+pub const WATCH_RECHECKS_MAX: usize = 256;
+pub const WATCH_RECHECK_MS: u64 = 250;
 
 const _: () = assert!(FEED_PART_KEYS_MAX <= PAGE_KEYS_MAX);

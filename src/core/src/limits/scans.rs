@@ -8,6 +8,9 @@ use super::{PAGE_KEYS_MAX, VALUE_BYTES_MAX};
 pub const SCAN_PAGE_BYTES: usize = 3 * VALUE_BYTES_MAX;
 /// Wasm fuel after which a page ends: about a tenth of a second, and of what a plugin may use per second by default.
 pub const SCAN_PAGE_FUEL: u64 = 100_000_000;
+/// How a bulk read repeats a key whose failure may not recur. A plugin's budget is renewed every second.
+pub const GUEST_RETRIES_MAX: usize = 6;
+pub const GUEST_RETRY_PAUSE_MS: u64 = 200;
 /// Keys, deleted ones included, after which a page ends. A node that holds them all reads them without a break.
 pub const SCAN_EXAMINED_KEYS: usize = 8 * 1024;
 /// The same in bytes, for values that have expired.

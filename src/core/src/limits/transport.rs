@@ -11,14 +11,16 @@ use super::{
 
 /// From the first packet to the head of the first HTTP/2 frame. Some hundred times what a busy machine needs.
 pub const OPENING_TIMEOUT_MS: u64 = 5_000;
-/// Connections of authenticated clients.
-pub const CLIENT_CONNECTIONS_MAX: usize = 1024;
+/// Connections of authenticated clients, unless `client_connections` is set.
+pub const CLIENT_CONNECTIONS_DEFAULT: usize = 1024;
+/// The most that can be set: over HTTP/1.1 each waiting request takes a connection, and other clients need some too.
+pub const CLIENT_CONNECTIONS_SET_MAX: usize = 2 * super::feeds::FEED_REQUESTS_MAX;
 /// Connections of other nodes. Few are open at rest, but all nodes may dial one at once, as for their tombstone proofs.
 pub const PEER_CONNECTIONS_MAX: usize = super::NODES_KNOWN_MAX;
 /// Those of them that share the file descriptors with clients when there are few; the others get only what is left over.
 pub const PEER_CONNECTIONS_FIRST: usize = 256;
 /// Unauthenticated connections of one listener, including those in the handshake. The least recently used one is closed for the
-/// next, so that idle connections block no client.
+/// next, so that idle connections block no client. They may also use the free slots of clients beyond the default number.
 pub const NEW_CONNECTIONS_MAX: usize = 256;
 /// Files that a node opens itself and no connection may take from it: its database, what it writes, compilers of plugins, and
 /// the connections to a hundred other nodes.
@@ -26,10 +28,9 @@ pub const DESCRIPTORS_RESERVED: usize = 256;
 /// Files that a process has to be allowed so that a node starts: its own, and some connections.
 pub const DESCRIPTORS_MIN: usize = DESCRIPTORS_RESERVED + 64;
 /// Files that a node asks the system to be allowed: with these it takes all connections, and dials as many nodes as dial it.
-pub const DESCRIPTORS_WANTED: usize = DESCRIPTORS_RESERVED
-    + CLIENT_CONNECTIONS_MAX
-    + 2 * PEER_CONNECTIONS_MAX
-    + 2 * NEW_CONNECTIONS_MAX;
+pub const fn descriptors_wanted(client_connections: usize) -> usize {
+    DESCRIPTORS_RESERVED + client_connections + 2 * PEER_CONNECTIONS_MAX + 2 * NEW_CONNECTIONS_MAX
+}
 /// The interval between checks of the files of certificates and keys; a rotation need not wait for long, and they are small.
 pub const KEYS_INTERVAL_MS: u64 = 5_000;
 /// Bytes of one such file: a chain, or a bundle of authorities, of some hundred certificates.

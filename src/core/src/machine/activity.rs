@@ -68,6 +68,10 @@ pub struct Activity {
     pub disk_waiting: u64,
     /// What the journals of change feeds take now.
     pub journal_bytes: u64,
+    /// Partitions whose journals cannot be read now.
+    pub journals_unreadable: u64,
+    /// Partitions that a consumer had to read again, because their history was gone.
+    pub feed_resets: u64,
     /// Reads for which the shard itself waited.
     pub blocking_reads: u64,
 }

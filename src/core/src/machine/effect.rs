@@ -2,6 +2,7 @@
 
 use super::message::Message;
 use crate::coordinator::feed::page::FeedPage;
+use crate::coordinator::feed::wake::FeedWake;
 use crate::coordinator::listing::LiveKeys;
 use crate::coordinator::request::{GetError, GetReply, PutError, PutReply};
 use crate::coordinator::restore::RestoreError;
@@ -79,4 +80,8 @@ pub enum Effect {
     Refilled(Refilled),
     /// Notify the watchers; nothing waits for it.
     Changed(KeyChange),
+    /// Have the watchers resync: more keys were due for a second report than could be remembered.
+    Resync,
+    /// Have the waiting consumers that it concerns read again.
+    WakeFeeds(FeedWake),
 }

@@ -4,7 +4,7 @@ use super::message::Message;
 use crate::bucket::BucketTable;
 use crate::bucket::removed::RemovedBuckets;
 use crate::coordinator::feed::FeedRequest;
-use crate::coordinator::request::{GetRequest, PutRequest};
+use crate::coordinator::request::{GetRequest, PutRequest, ReadOptions};
 use crate::coordinator::scan::ScanRequest;
 use crate::coordinator::unmerge::UnmergeRequest;
 use crate::names::{BucketName, ClientId, Millis, NodeId, RequestId};
@@ -35,7 +35,7 @@ pub enum Event {
     List {
         client: ClientId,
         key_range: KeyRange,
-        allows_partial: bool,
+        options: ReadOptions,
         timeout_ms: u64,
     },
     /// One page of a scan; any shard takes it.

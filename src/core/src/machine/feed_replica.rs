@@ -18,7 +18,9 @@ pub fn serve(cx: &mut ShardContext, from: NodeId, request_id: RequestId, query: 
     let is_remembered = |(part, answer): (&PartQuery, &JournalAnswer)| {
         answer.head.is_some()
             && match part.ask {
-                None => part.position.is_none() || answer.found.is_none(),
+                None => {
+                    part.position.is_none() || answer.found.as_ref().is_none_or(|it| it.skipped > 0)
+                }
                 Some(PartAsk::Entries(_)) => false,
                 Some(_) => true,
             }
@@ -27,8 +29,13 @@ pub fn serve(cx: &mut ShardContext, from: NodeId, request_id: RequestId, query: 
         .as_ref()
         .is_ok_and(|answers| query.parts.iter().zip(answers).any(is_remembered));
     if query.listens {
-        cx.feed_listeners
-            .add(&query.bucket, &from, request_id, cx.now.monotonic);
+        let partition = query.topic.partition(cx.view.placement().partitions());
+        let journals = cx.store.journals_mut();
+        let journal =
+            partition.and_then(|it| Some((it, journals.get(&query.topic.bucket, it)?.head)));
+        journals
+            .listeners
+            .add(&query.topic, journal, (&from, request_id), cx.now.monotonic);
     }
     let message = Message::FeedReply {
         request_id,
@@ -38,6 +45,13 @@ pub fn serve(cx: &mut ShardContext, from: NodeId, request_id: RequestId, query: 
         cx.outbox.push(Effect::SendOnceSynced { to: from, message });
     } else {
         replica::reply(cx, from, message);
+    }
+}
+
+/// Tells the listeners of the changes that were journalled.
+pub fn send_notices(cx: &mut ShardContext) {
+    for (to, request_id, topic) in cx.store.journals_mut().listeners.take_due() {
+        replica::reply(cx, to, Message::FeedChanged { request_id, topic });
     }
 }
 
@@ -86,22 +100,39 @@ fn answer(
     let has_feed = cx
         .view
         .buckets()
-        .get(&query.bucket)
+        .get(&query.topic.bucket)
         .is_some_and(|bucket| bucket.feed.is_some());
     let answer = |part: &PartQuery| {
         let partition = part.partition;
         let is_owner = has_feed
-            && replica::is_whole_owner(cx, from, partition, &query.bucket, query.placement_version);
+            && replica::is_whole_owner(
+                cx,
+                from,
+                partition,
+                &query.topic.bucket,
+                query.placement_version,
+            );
         let journal = is_owner
-            .then(|| cx.store.open_journal(&query.bucket, partition).ok())
+            .then(|| cx.store.open_journal(&query.topic.bucket, partition).ok())
             .flatten();
+        let skipped = match (journal, part.position) {
+            (Some(journal), Some(position)) if part.ask.is_none() => {
+                let listeners = &cx.store.journals().listeners;
+                listeners.quiet_entries(&query.topic, position, journal.head)
+            }
+            _ => 0,
+        };
         let continues = journal.is_some_and(|journal| {
-            part.position
-                .is_none_or(|position| journal.may_continue(position))
+            part.position.is_none_or(|position| {
+                journal.may_continue(position.skipping(skipped, journal.head))
+            })
         });
         let found = match part.ask {
             _ if !continues => None,
-            None => Some(PartItems::default()),
+            None => Some(PartItems {
+                skipped,
+                ..PartItems::default()
+            }),
             Some(_) => found.remove(&partition).flatten(),
         };
         JournalAnswer {
@@ -119,12 +150,16 @@ fn reads(cx: &ShardContext, request_id: RequestId, query: &FeedQuery) -> FeedRea
             partition: part.partition,
             ask: part.ask.clone()?,
             position: part.position?,
-            head: cx.store.journals().get(&query.bucket, part.partition)?.head,
+            head: cx
+                .store
+                .journals()
+                .get(&query.topic.bucket, part.partition)?
+                .head,
         })
     };
     FeedRead {
         request_id,
-        bucket: query.bucket.clone(),
+        topic: query.topic.clone(),
         parts: query.parts.iter().filter_map(read).collect(),
     }
 }

@@ -12,9 +12,10 @@ use crate::coordinator::replica_slot::Standing;
 use crate::coordinator::request::{PutError, PutReply, PutRequest};
 use crate::coordinator::scan::query::{ScanAnswer, ScanQuery};
 use crate::health::Health;
-use crate::names::{BucketName, Key, NodeId, RequestId};
+use crate::names::{Key, NodeId, RequestId};
 use crate::repair::admission::ClientWork;
 use crate::repair::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
+use crate::replica::change_journal::topic::FeedTopic;
 use crate::replica::key_range::{KeyRange, Listed};
 use crate::replica::record::MergeLogEntry;
 use crate::ring::partition::PartitionId;
@@ -110,10 +111,10 @@ pub enum Message {
         request_id: RequestId,
         outcome: Result<Vec<JournalAnswer>, ReplicaFailure>,
     },
-    /// A record of the bucket has changed since the `Feed` that asked to be told.
+    /// A record of the topic has changed since the `Feed` that asked to be told.
     FeedChanged {
         request_id: RequestId,
-        bucket: BucketName,
+        topic: FeedTopic,
     },
     /// A probe of the failure detector (4.8.3).
     Ping { request_id: RequestId },

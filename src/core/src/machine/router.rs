@@ -207,6 +207,7 @@ impl<S: Storage> Machine<S> {
                 .iter()
                 .map(|(.., journal)| journal.bytes())
                 .sum(),
+            journals_unreadable: self.cx.store.journals().unreadable_partitions() as u64,
             disk_waiting: self.disk_waiting() as u64,
             blocking_reads: self.blocking_reads(),
             ..self.cx.activity
@@ -366,6 +367,11 @@ impl<S: Storage> Machine<S> {
         feed_replica::open_journals(&mut self.cx, bucket)
     }
 
+    /// Why journals could not be loaded. Returns it once.
+    pub fn take_journal_error(&mut self) -> Option<StorageError> {
+        self.cx.store.journals_mut().load_error.take()
+    }
+
     /// The keys of a range in this node's replica, deleted ones included.
     pub fn list_own(&self, mut range: KeyRange) -> Result<Listed, StorageError> {
         range.bucket = self.cx.view.current_bucket(&range.bucket);
@@ -418,24 +424,13 @@ impl Router {
     /// Reads what the shard keeps in memory of its hints and journals, once.
     fn load(&mut self, cx: &mut ShardContext) {
         self.background.hints.index(cx);
-        let share = cx.view.settings().share;
-        drop(cx.store.load_journals(|partition| share.holds(partition))); // Until it succeeds, writes fail.
+        cx.store.load_journals(cx.view.partitions());
     }
 
-    /// Tells watchers and waiting pages of the records that have changed.
+    /// Tells watchers and waiting consumers of the records that have changed.
     fn report_changes(&mut self, cx: &mut ShardContext) {
+        feed_replica::send_notices(cx);
         for change in cx.store.take_changes() {
-            let bucket = change.key.bucket();
-            for (to, request_id) in cx.feed_listeners.take(bucket) {
-                replica::reply(
-                    cx,
-                    to,
-                    Message::FeedChanged {
-                        request_id,
-                        bucket: bucket.clone(),
-                    },
-                );
-            }
             self.watch_checks.on_change(cx, change);
         }
     }
@@ -451,21 +446,25 @@ impl Router {
             | Event::Restore { .. }
             | Event::Unmerge { .. }
             | Event::Answered { .. } => self.requests.on_event(cx, event),
-            Event::Buckets(_)
-            | Event::Removed(_)
-            | Event::Placement(_)
-            | Event::View { .. }
+            Event::Buckets(_) | Event::Placement(_) | Event::View { .. } => {
+                self.background.on_event(cx, &mut self.requests, event);
+                self.requests.feed_waits().on_view(cx);
+            }
+            Event::Removed(_)
             | Event::ExchangeNow
             | Event::ReapNow
             | Event::Pause(_)
             | Event::Disk(_)
             | Event::Room(_) => self.background.on_event(cx, &mut self.requests, event),
             Event::Message { from, message } => self.on_message(cx, from, message),
-            Event::Peer { node, is_connected } if is_connected => {
+            Event::Peer { node, is_connected } => {
+                self.requests.feed_waits().on_link(cx, &node);
+                if !is_connected {
+                    return cx.peers.on_disconnected(&cx.view, &node, now);
+                }
                 cx.peers.on_connected(&cx.view, &node, now);
                 self.background.hints.on_peer_up(&node, now);
             }
-            Event::Peer { node, .. } => cx.peers.on_disconnected(&cx.view, &node, now),
             Event::InTransit { peer, requests } => {
                 for id in requests {
                     self.requests.on_in_transit(id, &peer, now);
@@ -495,6 +494,7 @@ impl Router {
             let before = cx.health_of(&from);
             if cx.peers.on_message(&cx.view, &from, &message, now) {
                 hints.on_peer_up(&from, now);
+                self.requests.feed_waits().on_link(cx, &from);
             }
             self.on_health(cx, &from, before);
             cx.tell_health(&from, &message);
@@ -571,7 +571,7 @@ impl Router {
             self.background.take_notices(cx);
         }
         self.requests.on_tick(cx);
-        self.watch_checks.report(cx);
+        self.watch_checks.on_tick(cx);
         let detected = cx.peers.detector.on_time(now);
         for to in [detected.probes, cx.peers.reports.on_time(now)].concat() {
             let request_id = cx.in_flight.next_id();

@@ -3,14 +3,16 @@
 //! Clients drop a report whose dots they know, so the first one that names them must not come before a get would show the write.
 //!
 //! Invariant: changes are reported in their order, each within one wait round. One is settled only if every default read quorum, in
-//! every zone, has an owner with its versions.
+//! every zone, has an owner with its versions. A key's last change is reported again if it settles later.
 
 use super::context::ShardContext;
 use super::effect::Effect;
 use super::message::Message;
 use crate::coordinator::scope::ReplicaScope;
-use crate::limits::feeds::{WATCH_CHECKS_MAX, WATCHED_MS};
-use crate::names::{BucketName, Millis, NodeId, RequestId};
+use crate::limits::feeds::{
+    WATCH_CHECKS_MAX, WATCH_LATE_KEYS_MAX, WATCH_RECHECK_MS, WATCH_RECHECKS_MAX, WATCHED_MS,
+};
+use crate::names::{BucketName, Key, Millis, NodeId, RequestId};
 use crate::replica::change::KeyChange;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,6 +33,14 @@ pub struct WatchChecks {
     /// Until when the changes of each bucket are checked.
     watched: BTreeMap<BucketName, Millis>,
     open: BTreeMap<RequestId, WatchCheck>,
+    /// Those that were reported unsettled. They keep their ids, so an answer counts however late it is.
+    late: BTreeMap<RequestId, WatchCheck>,
+    late_keys: BTreeMap<Key, RequestId>,
+    /// When the owners are asked again, and from which of them on.
+    recheck_at: Millis,
+    recheck_from: Option<RequestId>,
+    /// Some were dropped for lack of room. A resync follows once all up to this one have ended.
+    dropped_before: Option<RequestId>,
 }
 
 impl WatchChecks {
@@ -40,67 +50,34 @@ impl WatchChecks {
     }
 
     pub fn on_change(&mut self, cx: &mut ShardContext, change: KeyChange) {
-        let key = change.key.clone();
-        let is_watched = self
-            .watched
-            .get(key.bucket())
-            .is_some_and(|until| *until > cx.now.monotonic);
-        let properties = is_watched.then(|| cx.view.properties(&key)).flatten();
-        if properties.is_none() && self.open.is_empty() {
+        if !is_watched(cx, &self.watched, &change.key)
+            && self.open.is_empty()
+            && self.late.is_empty()
+        {
             return cx.outbox.push(Effect::Changed(change));
         }
-        let partition = cx.view.partition_of(&key);
-        let scope = properties.map(|properties| {
-            cx.view
-                .scope(partition, properties, properties.zoning.quorum)
-        });
-        let read_quorum = scope
-            .as_ref()
-            .zip(properties)
-            .map_or(0, |(scope, properties)| {
-                scope.read_quorum(properties, None, None).answers.into()
-            });
-        let known = Some(change.clock);
         let mut check = WatchCheck {
             change,
-            scope,
-            read_quorum,
+            scope: None,
+            read_quorum: 0,
             holders: vec![cx.view.me().clone()],
             awaited: Vec::new(),
             until: cx.wait_round().ends_at(),
         };
         let request_id = cx.in_flight.next_id();
-        if let Some(scope) = check.scope.as_ref().filter(|_| !check.is_settled()) {
-            check.awaited = scope
-                .primaries()
-                .filter(|node| *node != cx.view.me() && !cx.peers.is_down(node))
-                .cloned()
-                .collect();
-        }
-        let placement_version = cx.view.placement().precedence_in([partition]);
-        for to in &check.awaited {
-            cx.outbox.send(
-                to.clone(),
-                Message::Read {
-                    request_id,
-                    key: key.clone(),
-                    hint_for: None,
-                    placement_version,
-                    known,
-                },
-            );
-        }
+        check.ask(cx, request_id, &self.watched);
         self.open.insert(request_id, check);
         self.report(cx);
     }
 
     pub fn awaits(&self, id: RequestId) -> bool {
-        self.open.contains_key(&id)
+        self.open.contains_key(&id) || self.late.contains_key(&id)
     }
 
     /// Takes a `ReadMatch` or a `ReadReply`.
     pub fn on_reply(&mut self, cx: &mut ShardContext, from: NodeId, reply: &Message) {
-        if let Some(check) = self.open.get_mut(&reply.request_id()) {
+        let id = reply.request_id();
+        if let Some(check) = self.open.get_mut(&id).or(self.late.get_mut(&id)) {
             check.awaited.retain(|node| *node != from);
             let has_it = match reply {
                 Message::ReadReply { outcome, .. } => outcome.as_ref().is_ok_and(|object| {
@@ -112,37 +89,149 @@ impl WatchChecks {
                 }),
                 _ => true,
             };
-            check.holders.extend(has_it.then_some(from));
+            if has_it && !check.holders.contains(&from) {
+                check.holders.push(from);
+            }
+        }
+        if self.late.get(&id).is_some_and(WatchCheck::is_settled) {
+            self.report_again(cx, id);
         }
         self.report(cx);
     }
 
+    pub fn on_tick(&mut self, cx: &mut ShardContext) {
+        self.report(cx);
+        if cx.now.monotonic < self.recheck_at {
+            return;
+        }
+        self.recheck_at = cx.now.monotonic.after(WATCH_RECHECK_MS);
+        let from = self.recheck_from;
+        let mut ids = self.late.keys().copied().skip_while(|id| Some(*id) < from);
+        let due = Vec::from_iter(ids.by_ref().take(WATCH_RECHECKS_MAX));
+        self.recheck_from = ids.next();
+        for id in due {
+            if let Some(check) = self.late.get_mut(&id) {
+                check.ask(cx, id, &self.watched);
+                if check.scope.is_none() || check.is_settled() {
+                    self.report_again(cx, id);
+                }
+            }
+        }
+        let is_over = |last: &mut RequestId| self.late.range(..=*last).next().is_none();
+        if self.dropped_before.take_if(is_over).is_some() {
+            cx.outbox.push(Effect::Resync);
+        }
+    }
+
+    fn report_again(&mut self, cx: &mut ShardContext, id: RequestId) {
+        if let Some(check) = self.late.remove(&id) {
+            self.late_keys.remove(&check.change.key);
+            cx.outbox.push(check.event());
+        }
+    }
+
+    /// A check takes the place of the earlier one of its key.
+    fn on_reported(&mut self, id: RequestId, check: WatchCheck) {
+        if let Some(earlier) = self.late_keys.remove(&check.change.key) {
+            self.late.remove(&earlier);
+        }
+        if check.scope.is_none() || check.is_settled() {
+            return;
+        }
+        self.late_keys.insert(check.change.key.clone(), id);
+        self.late.insert(id, check);
+        if self.late.len() > WATCH_LATE_KEYS_MAX
+            && let Some((_, oldest)) = self.late.pop_first()
+        {
+            self.late_keys.remove(&oldest.change.key);
+            self.dropped_before = Some(id);
+        }
+    }
+
     /// Reports the oldest changes, as far as their checks have ended.
-    pub fn report(&mut self, cx: &mut ShardContext) {
+    fn report(&mut self, cx: &mut ShardContext) {
         while let Some((_, check)) = self.open.first_key_value() {
-            let is_settled = check.is_settled();
-            if !is_settled
+            if !check.is_settled()
                 && !check.awaited.is_empty()
                 && check.until > cx.now.monotonic
                 && self.open.len() <= WATCH_CHECKS_MAX
             {
                 return;
             }
-            if let Some((_, check)) = self.open.pop_first() {
-                cx.outbox.push(Effect::Changed(KeyChange {
-                    is_settled,
-                    ..check.change
-                }));
+            if let Some((id, check)) = self.open.pop_first() {
+                cx.outbox.push(check.event());
+                self.on_reported(id, check);
             }
         }
     }
 
     pub fn next_deadline(&self) -> Option<Millis> {
-        self.open.first_key_value().map(|(_, check)| check.until)
+        let first = self.open.first_key_value().map(|(_, check)| check.until);
+        let has_late = !self.late.is_empty() || self.dropped_before.is_some();
+        first
+            .into_iter()
+            .chain(has_late.then_some(self.recheck_at))
+            .min()
     }
 }
 
+fn is_watched(cx: &ShardContext, watched: &BTreeMap<BucketName, Millis>, key: &Key) -> bool {
+    watched
+        .get(key.bucket())
+        .is_some_and(|until| *until > cx.now.monotonic)
+}
+
 impl WatchCheck {
+    /// Asks the present owners that are not known to have the change.
+    fn ask(
+        &mut self,
+        cx: &mut ShardContext,
+        request_id: RequestId,
+        watched: &BTreeMap<BucketName, Millis>,
+    ) {
+        let key = &self.change.key;
+        let Some(properties) = cx
+            .view
+            .properties(key)
+            .filter(|_| is_watched(cx, watched, key))
+        else {
+            self.scope = None;
+            return;
+        };
+        let partition = cx.view.partition_of(key);
+        let scope = cx
+            .view
+            .scope(partition, properties, properties.zoning.quorum);
+        self.read_quorum = scope.read_quorum(properties, None, None).answers.into();
+        self.awaited = scope
+            .primaries()
+            .filter(|owner| !self.holders.contains(owner) && !cx.peers.is_down(owner))
+            .cloned()
+            .collect();
+        self.scope = Some(scope);
+        if self.is_settled() {
+            return;
+        }
+        let placement_version = cx.view.placement().precedence_in([partition]);
+        for to in &self.awaited {
+            let read = Message::Read {
+                request_id,
+                key: key.clone(),
+                hint_for: None,
+                placement_version,
+                known: Some(self.change.clock),
+            };
+            cx.outbox.send(to.clone(), read);
+        }
+    }
+
+    fn event(&self) -> Effect {
+        Effect::Changed(KeyChange {
+            is_settled: self.is_settled(),
+            ..self.change.clone()
+        })
+    }
+
     fn is_settled(&self) -> bool {
         let is_covered = |owners: &Vec<NodeId>| {
             owners

@@ -198,6 +198,18 @@ pub fn journals_range() -> Range<Bytes> {
     Bytes::from_static(&[KIND_JOURNAL])..Bytes::from_static(&[KIND_JOURNAL + 1])
 }
 
+/// The journals of all buckets in a partition.
+pub fn partition_journals(partition: PartitionId) -> Range<Bytes> {
+    let edge = |number: u16| Bytes::from([&[KIND_JOURNAL][..], &number.to_be_bytes()].concat());
+    edge(partition.0)..edge(partition.0 + 1)
+}
+
+/// Marks a partition whose journals have missed writes. It is an entry of a bucket whose generation none reaches.
+pub fn journal_gap_key(partition: PartitionId) -> Bytes {
+    let bucket = BucketName::new("gap").expect("a valid name");
+    journal_key(partition, &bucket.of(u64::MAX), 0)
+}
+
 /// The journal that has an entry here.
 pub fn journal_at(place: &Bytes) -> Option<(PartitionId, BucketName)> {
     let [KIND_JOURNAL, high, low, ..] = place[..] else {

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use rejoin_core::bucket::{Binding, BucketTable, Policy, Properties};
 use rejoin_core::causality::dot::Incarnation;
 use rejoin_core::causality::version::Version;
-use rejoin_core::coordinator::request::PutRequest;
+use rejoin_core::coordinator::request::{PutRequest, ReadOptions};
 use rejoin_core::coordinator::scan::{ScanRequest, ScannedPage};
 use rejoin_core::limits::scans::SCAN_PAGE_FUEL;
 use rejoin_core::machine::effect::Effect;
@@ -121,13 +121,10 @@ impl OneNode {
             let mut page = self.run(Event::Scan {
                 client: ClientId(0),
                 request: Box::new(ScanRequest {
-                    allows_partial: false,
                     bucket: self.bucket.clone(),
                     span: span.clone(),
                     items_max: 100,
-                    r: None,
-                    pr: None,
-                    quorum: None,
+                    options: ReadOptions::default(),
                 }),
                 timeout_ms: TIMEOUT_MS,
             });

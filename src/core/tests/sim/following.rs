@@ -1,8 +1,9 @@
-//! A consumer that follows a bucket's change feed through any node while everything goes wrong, and is killed now and then.
+//! A consumer that follows a bucket, or one of its collections, through any node while everything goes wrong, and is killed now and then.
 //!
 //! Invariant: once the cluster is at rest and the consumer has caught up, its copy has the values that the owners have.
 
 use super::consumer::{Consumer, values};
+use super::guests::{Guest, union};
 use super::history::Check;
 use super::mutant::Mutant;
 use super::plan::{Fault, Manners, Plan, fresh};
@@ -13,13 +14,18 @@ use super::{MUTANT_SEEDS, number, suite, survey};
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use rejoin_core::bucket::BucketTable;
 use rejoin_core::bucket::feed::FeedLimits;
+use rejoin_core::bucket::{BucketTable, Policy};
+use rejoin_core::collection::Separator;
+use rejoin_core::coordinator::feed::cursor::FeedCursor;
 use rejoin_core::coordinator::feed::page::FeedPage;
 use rejoin_core::machine::event::Event;
 use rejoin_core::names::{ClientId, Key};
 
-const KEYS: usize = 12;
+/// The first six are the collection `a`.
+const KEYS: [&str; 12] = [
+    "a", "a/", "a/1", "a/2", "a/3", "a/4", "a!", "a0", "ab/1", "b/1", "b/2", "c",
+];
 const STEP_MS: u64 = 20;
 const TIMEOUT_MS: u64 = 5_000;
 const LAST_PAGES_MAX: usize = 60;
@@ -42,9 +48,11 @@ fn plan(seed: u64) -> Plan {
         plan.reaping_ms = (2_000, 9_000);
         plan.faults.remove(&Fault::Rollback);
     }
-    plan.keys = (0..KEYS)
-        .map(|number| Key::new(name.clone(), format!("k{number}").into()).expect("a good key"))
-        .collect();
+    properties.collection_separator = Separator::new("/").ok().filter(|_| rng.random_bool(0.5));
+    let name = properties.stored_name(&name);
+    plan.keys = KEYS
+        .map(|key| Key::new(name.clone(), key.into()).expect("a good key"))
+        .to_vec();
     plan.buckets = BucketTable::from([(name, properties)]);
     // A record that vanishes without a trace is no change that a node could report.
     plan.faults.remove(&Fault::Forget);
@@ -60,7 +68,8 @@ impl World {
         keys_max: usize,
         wait_ms: u64,
     ) -> Option<Box<FeedPage>> {
-        let request = consumer.request(self.setup.plan.keys[0].bucket(), keys_max, wait_ms);
+        let request = consumer.request(self.setup.plan.keys[0].bucket(), keys_max, wait_ms > 0);
+        self.feed_wakes.clear();
         let life = self.nodes[node].life;
         let due_ms = self.now_ms + TIMEOUT_MS;
         self.step(
@@ -81,7 +90,12 @@ impl World {
             }
             self.run_to(self.now_ms + STEP_MS);
         }
-        self.feed_reply.take()?.ok()
+        let page = self.feed_reply.take()?.ok()?;
+        let until_ms = self.now_ms + wait_ms;
+        while page.is_empty() && self.feed_wakes.is_empty() && self.now_ms < until_ms {
+            self.run_to(self.now_ms + STEP_MS);
+        }
+        Some(page)
     }
 
     /// False if a partition has too few whole owners left.
@@ -118,8 +132,14 @@ fn run(seed: u64) -> Option<Consumer> {
     } else {
         0.2
     };
-    let mut world = World::new(plan, Mutant::None, Trace::hashed());
+    let trace = number("REJOIN_SEED").map_or_else(Trace::hashed, |_| Trace::kept());
+    let mut world = World::new(plan, Mutant::None, trace);
     let mut consumer = Consumer::new(world.setup.placement.partitions().count());
+    let first = &world.setup.plan.keys[0];
+    if first.bucket().separator().is_some() {
+        consumer.cursor =
+            FeedCursor::of_collection("a".into(), world.setup.placement.partition_of(first));
+    }
     let mut rng = ChaCha8Rng::seed_from_u64(seed.rotate_left(47));
     while !world.clients.are_done() && world.now_ms < WORK_MS_MAX {
         let node = rng.random_range(0..world.nodes.len());
@@ -149,17 +169,37 @@ fn run(seed: u64) -> Option<Consumer> {
     world.finish();
     let is_caught_up = world.catch_up(&mut consumer);
     if let Some(first) = world.history.violations.first() {
-        panic!("seed {seed}: {first}");
+        panic!("seed {seed}: {first}\n{}", world.trace.tail());
     }
     if !is_caught_up {
         return None;
     }
     for (index, key) in world.setup.plan.keys.clone().iter().enumerate() {
+        let shown = consumer.shown(key.bytes());
+        if consumer.cursor.collection.is_some() && index >= 6 {
+            assert_eq!(shown, None, "seed {seed}: {key}");
+            continue;
+        }
+        let stored = world.copies(index).remove(0);
+        let policy = &world.setup.plan.properties(index).policy;
+        let is_resolved_by =
+            |guest: Guest| stored.has_siblings(0) && *policy == Policy::Resolver(guest.binding());
+        // As in a get, siblings that the resolver deletes are no value.
+        if shown.is_none() && is_resolved_by(Guest::Deletes) {
+            continue;
+        }
         assert_eq!(
             consumer.values_of(key.bytes()),
-            values(&world.copies(index)[0]),
+            values(&stored),
             "seed {seed}: {key}"
         );
+        if let Some(value) = shown.filter(|it| it.error.is_none())
+            && is_resolved_by(Guest::Union)
+            && !world.setup.plan.rebinds
+        {
+            let merged = Vec::from_iter(value.shown.versions.iter().filter_map(|it| it.bytes()));
+            assert_eq!(merged, [&union(stored.values())], "seed {seed}: {key}");
+        }
     }
     Some(consumer)
 }

@@ -19,7 +19,7 @@ use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use rejoin_core::bucket::{Ack, BucketTable, Policy};
 use rejoin_core::collection::Separator;
-use rejoin_core::coordinator::request::{GetError, GetReply};
+use rejoin_core::coordinator::request::{GetError, GetReply, ReadOptions};
 use rejoin_core::coordinator::scan::{ScanRequest, ScannedKey, ScannedPage};
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
@@ -294,13 +294,10 @@ fn first_page(plan: &Plan, rng: &mut ChaCha8Rng) -> ScanRequest {
     let (prefix, start, end) = *RANGES.choose(rng).expect("not empty");
     let order = [KeyOrder::Ascending, KeyOrder::Descending][rng.random_range(0..2)];
     ScanRequest {
-        allows_partial: false,
         bucket: plan.keys[0].bucket().of(0),
         span: ScanSpan::new(&prefix.into(), &start.into(), &end.into(), order),
         items_max: *[1, 2, 3, 20].choose(rng).expect("not empty"),
-        r: None,
-        pr: None,
-        quorum: None,
+        options: ReadOptions::default(),
     }
 }
 

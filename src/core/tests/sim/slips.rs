@@ -18,7 +18,7 @@ use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use rejoin_core::bucket::{Ack, Properties};
-use rejoin_core::coordinator::request::GetError;
+use rejoin_core::coordinator::request::{GetError, ReadOptions};
 use rejoin_core::coordinator::scan::{ScanRequest, ScannedPage};
 use rejoin_core::limits::MAJORITY_TIMEOUT_MS;
 use rejoin_core::machine::event::Event;
@@ -343,10 +343,10 @@ impl World {
             bucket: self.setup.plan.keys[0].bucket().clone(),
             span: ScanSpan::new(&"".into(), &"".into(), &"".into(), KeyOrder::Ascending),
             items_max: 100,
-            r: None,
-            pr: None,
-            quorum: None,
-            allows_partial: self.rng.random_bool(0.2),
+            options: ReadOptions {
+                allows_partial: self.rng.random_bool(0.2),
+                ..ReadOptions::default()
+            },
         });
         self.step(
             node,

@@ -25,7 +25,10 @@ use rejoin_core::causality::dot::Dot;
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::feed::page::FeedPage;
-use rejoin_core::coordinator::request::{GetError, GetRequest, PutRequest, WriteOptions};
+use rejoin_core::coordinator::feed::wake::FeedWake;
+use rejoin_core::coordinator::request::{
+    GetError, GetRequest, PutRequest, ReadOptions, WriteOptions,
+};
 use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
@@ -156,6 +159,7 @@ pub struct World {
     pub network: Network,
     pub clients: Clients,
     pub scanners: Scanners,
+    pub feed_wakes: Vec<FeedWake>,
     pub feed_reply: Option<Result<Box<FeedPage>, GetError>>,
     pub slips: super::slips::Slips,
     pub history: History,
@@ -265,6 +269,7 @@ impl World {
             clients: Clients::new(plan),
             scanners: Scanners::default(),
             feed_reply: None,
+            feed_wakes: Vec::new(),
             slips: Default::default(),
             history: History::new(
                 plan.nodes.len(),
@@ -741,7 +746,8 @@ impl World {
                 membership.on_refilled(now, report)
             }),
             Effect::Reported { reported, share } => self.on_reported(node, reported, share),
-            Effect::Changed(_) => {} // Nobody watches.
+            Effect::WakeFeeds(wake) => self.feed_wakes.push(wake),
+            Effect::Changed(_) | Effect::Resync => {} // Nobody watches.
         }
     }
 
@@ -948,10 +954,14 @@ impl World {
                     client: id,
                     request: GetRequest {
                         key,
-                        r,
-                        pr,
-                        quorum: (client.is_none() && !self.slips.is_judging)
-                            .then_some(QuorumScope::Global),
+                        options: ReadOptions {
+                            quorum: (client.is_none() && !self.slips.is_judging)
+                                .then_some(QuorumScope::Global),
+
+                            r,
+                            pr,
+                            ..ReadOptions::default()
+                        },
                     },
                     timeout_ms,
                 };

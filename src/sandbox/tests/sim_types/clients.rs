@@ -1,6 +1,7 @@
 //! Turns the checker's requests into the core's, and its replies into what a client would see.
 
 use crate::checker::combination::Plugin;
+use crate::checker::feed_copy::CopiedValues;
 use crate::checker::formats::{facts, operation};
 use crate::checker::history::{Outcome, Reply, View};
 use crate::checker::request::{Action, Condition, Request};
@@ -12,7 +13,7 @@ use rejoin_core::causality::context::Context;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::condition::WriteCondition;
 use rejoin_core::coordinator::request::{
-    GetRequest, PutError, PutRequest, Rejection, Ttl, WriteKind,
+    GetRequest, PutError, PutRequest, ReadOptions, Rejection, Ttl, WriteKind,
 };
 use rejoin_core::coordinator::scan::ScanRequest;
 use rejoin_core::machine::event::Event;
@@ -36,12 +37,12 @@ pub struct Clients {
 impl Clients {
     pub fn event(&self, client: ClientId, request: &Request, context: Context) -> Event {
         let (key, timeout_ms) = (self.key.clone(), TIMEOUT_MS);
-        let (r, pr, quorum) = (None, None, None);
+        let options = ReadOptions::default();
         let version = match request.action {
             Action::Get => {
                 return Event::Get {
                     client,
-                    request: GetRequest { key, r, pr, quorum },
+                    request: GetRequest { key, options },
                     timeout_ms,
                 };
             }
@@ -55,13 +56,10 @@ impl Clients {
                 let span =
                     ScanSpan::new(&prefix, &Bytes::new(), &Bytes::new(), KeyOrder::Ascending);
                 let request = ScanRequest {
-                    allows_partial: false,
                     bucket: key.bucket().clone(),
                     span,
                     items_max: 10,
-                    r,
-                    pr,
-                    quorum,
+                    options,
                 };
                 return Event::Scan {
                     client,
@@ -69,6 +67,7 @@ impl Clients {
                     timeout_ms,
                 };
             }
+            Action::Follow => unreachable!("the consumer has the cursor"),
             Action::Delete | Action::BlindDelete => Version::tombstone(0),
             Action::Put if self.kind != Plugin::Resolver => Version::value(
                 self.state_after(operation(self.kind, request.change), request.call),
@@ -156,6 +155,19 @@ impl Clients {
         }
         let (_, view) = self.apply(canonical(versions.clone()), Vec::new());
         vec![merged_version(view, &versions)]
+    }
+
+    /// The views in a fixed order, with their expiries on the test's clock.
+    pub fn values(&self, versions: Vec<Version>) -> CopiedValues {
+        let mut values = Vec::from_iter(self.views(versions).iter().map(|view| {
+            (
+                view.bytes().expect("a value").to_vec(),
+                view.expires_at_ms
+                    .map(|at_ms| at_ms.saturating_sub(WALL_MS as u64)),
+            )
+        }));
+        values.sort();
+        values
     }
 
     pub fn query(&self, states: Vec<Version>, query: &'static str) -> serde_json::Value {

@@ -1,4 +1,6 @@
 //! Two callers and an admin write to a key that a real script guards, under the faults of `run`.
+//!
+//! These writes reach every kind of bucket, so they also serve to compare a feed with gets.
 
 use crate::checker::combination::{Combination, Feature, Plugin, Quorums};
 use crate::checker::guarded::{Guard, GuardedHistory, Round, Shown};
@@ -22,6 +24,7 @@ use rejoin_core::reconcile::question::{Ask, Question};
 use std::collections::BTreeSet;
 
 const SEEDS_DEFAULT: u64 = 1_000;
+const FEED_SEEDS_DEFAULT: u64 = 500;
 const MOVES: usize = 24;
 
 #[derive(Debug)]
@@ -93,8 +96,11 @@ fn draw(seed: u64) -> (Setting, Vec<Move>) {
 fn start(setting: &Setting) -> Run {
     let plugin = shipped(setting.combination.plugin);
     let mut bucket = plugin.bucket(&setting.combination, 2);
-    bucket.validator = Some(GUARDS.binding.clone());
-    bucket.validator_sight = ValidatorSight::Outcomes;
+    // A guard would refuse most of the siblings that a feed has to show.
+    if !setting.combination.has(Feature::Feed) {
+        bucket.validator = Some(GUARDS.binding.clone());
+        bucket.validator_sight = ValidatorSight::Outcomes;
+    }
     match setting.store {
         Store::Siblings => (bucket.policy, bucket.merge_on_put) = (Policy::Siblings, false),
         Store::LastWriteWins => {
@@ -118,8 +124,7 @@ fn start(setting: &Setting) -> Run {
     )
 }
 
-fn play(setting: &Setting, moves: &[Move]) -> GuardedHistory {
-    let mut run = start(setting);
+fn play(run: &mut Run, setting: &Setting, moves: &[Move]) -> GuardedHistory {
     let (mut rounds, mut gets) = (Vec::new(), Vec::new());
     let mut is_settled = true;
     for next in moves {
@@ -134,8 +139,11 @@ fn play(setting: &Setting, moves: &[Move]) -> GuardedHistory {
             }),
             Move::Round(writes) => rounds.push(Round {
                 is_settled: std::mem::take(&mut is_settled),
-                ..round(&mut run, writes, &mut gets)
+                ..round(run, writes, &mut gets)
             }),
+        }
+        if setting.combination.has(Feature::Feed) && run.cluster.rng.random() {
+            run.follow();
         }
     }
     GuardedHistory {
@@ -249,7 +257,7 @@ fn request(run: &Run, write: &Write, gets: &[(BTreeSet<u32>, Context)]) -> PutRe
 #[test]
 fn gets_show_nothing_that_a_rule_forbids_in_fresh_seeds() {
     crate::survey::search(SEEDS_DEFAULT, draw, |setting, moves| {
-        let history = play(setting, moves);
+        let history = play(&mut start(setting), setting, moves);
         history.judge().map_err(|(breach, index)| {
             let rounds = history.rounds[..=index].iter();
             let replies = Vec::from_iter(
@@ -263,5 +271,49 @@ fn gets_show_nothing_that_a_rule_forbids_in_fresh_seeds() {
 #[test]
 fn forced_delete_waits_for_as_many_primaries_as_its_bucket() {
     let (setting, moves) = draw(64_001_943);
-    assert_eq!(play(&setting, &moves).judge().err(), None);
+    assert_eq!(
+        play(&mut start(&setting), &setting, &moves).judge().err(),
+        None
+    );
+}
+
+#[test]
+fn copy_of_a_feed_equals_a_get_in_every_kind_of_bucket_in_fresh_seeds() {
+    let with_feed = |seed: u64| {
+        let (mut setting, moves) = draw(seed);
+        let features = &mut setting.combination.features;
+        features.insert(Feature::Feed);
+        features.extend((seed % 4 < 2).then_some(Feature::Collections));
+        (setting, moves)
+    };
+    crate::survey::search(FEED_SEEDS_DEFAULT, with_feed, |setting, moves| {
+        let mut run = start(setting);
+        let history = play(&mut run, setting, moves);
+        run.take(&Step::Settle);
+        let earliest_ms = (WALL_MS - SKEW_MS) as u64 + run.cluster.now_ms;
+        if !run.follow() {
+            return Err(("the consumer does not catch up", String::new()));
+        }
+        let versions = run.get().expect("all members are up").versions;
+        let got = run.clients.values(versions);
+        let reads = earliest_ms..=(WALL_MS + SKEW_MS) as u64 + run.cluster.now_ms;
+        let (stored, _) = run.cluster.stored();
+        let is_expiring = stored.values().any(|value| {
+            value
+                .expires_at_ms
+                .is_some_and(|at_ms| reads.contains(&at_ms))
+        });
+        let copy = run.consumer.copy.values(run.cluster.now_ms);
+        match copy.filter(|_| !is_expiring) {
+            Some(copy) if copy != got => {
+                Err(("the copy differs", format!("{copy:?}, not {got:?}")))
+            }
+            Some(_) => Ok(history
+                .rounds
+                .iter()
+                .map(|round| round.accepted.len())
+                .sum()),
+            None => Ok(0),
+        }
+    });
 }

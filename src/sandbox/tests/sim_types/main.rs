@@ -16,6 +16,7 @@ mod clients;
 #[allow(dead_code, reason = "shared with the core's simulator")]
 #[path = "../../../core/tests/sim/ordered/cluster.rs"]
 mod cluster;
+mod consumer;
 #[path = "../../../core/tests/sim/defects.rs"]
 mod defects;
 #[allow(dead_code, reason = "shared with the core's simulator")]
@@ -105,6 +106,12 @@ fn clients_get_right_answers_in_fresh_seeds() {
     assert!(
         count < 100 || coverage.replies > 10 * coverage.histories,
         "too few requests succeed"
+    );
+    assert!(
+        count < 100
+            || (coverage.copies_judged > coverage.feeds
+                && 4 * coverage.copies_compared > 3 * coverage.feeds),
+        "too few consumers catch up"
     );
     assert!(
         count < SEEDS_DEFAULT || coverage.counts()[0].0 > 0,

@@ -2,6 +2,7 @@
 
 use crate::checker::combination::{Combination, Feature, Plugin, Quorums};
 use crate::checker::guarded::SCRIPT;
+use rejoin_core::bucket::feed::FeedLimits;
 use rejoin_core::bucket::zones::QuorumScope;
 use rejoin_core::bucket::{Binding, DataType, Policy, Properties};
 use rejoin_core::collection::Separator;
@@ -86,6 +87,10 @@ impl Compiled {
             knows_respellings: true,
             data_type: combination.is_typed().then_some(data_type),
             ttl_ms: combination.bucket_ttl_ms(),
+            feed: combination.has(Feature::Feed).then_some(FeedLimits {
+                age_ms: 10_000,
+                bytes: 1 << 20,
+            }),
             keeps_expiry: combination.has(Feature::KeepExpiry),
             validator: combination
                 .has(Feature::Validator)

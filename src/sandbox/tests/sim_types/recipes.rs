@@ -11,7 +11,7 @@ use rejoin_core::bucket::Properties;
 use rejoin_core::causality::version::Version;
 use rejoin_core::collection::Separator;
 use rejoin_core::coordinator::condition::WriteCondition;
-use rejoin_core::coordinator::request::{PutError, PutReply, Ttl};
+use rejoin_core::coordinator::request::{PutError, PutReply, ReadOptions, Ttl};
 use rejoin_core::coordinator::scan::ScanRequest;
 use rejoin_core::machine::event::Event;
 use rejoin_core::names::ClientId;
@@ -180,7 +180,6 @@ fn feed_shows_its_newest_items_for_a_month() {
         post.terms.request_id = round.to_string().into();
         run.write(post).expect("a post");
         let request = Box::new(ScanRequest {
-            allows_partial: false,
             bucket: run.clients.key.bucket().clone(),
             span: ScanSpan::new(
                 &Bytes::from("anna/"),
@@ -189,9 +188,7 @@ fn feed_shows_its_newest_items_for_a_month() {
                 KeyOrder::Descending,
             ),
             items_max: 2,
-            r: None,
-            pr: None,
-            quorum: None,
+            options: ReadOptions::default(),
         });
         let client = ClientId(0);
         run.cluster.submit(

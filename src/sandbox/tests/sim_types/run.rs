@@ -6,6 +6,7 @@ use crate::checker::lifelong::Sizes;
 use crate::checker::request::{Action, Request};
 use crate::clients::Clients;
 use crate::cluster::{self, Cluster, Guests, Layout, NODES, RUN_MS_MAX, SKEW_MS, TIMEOUT_MS};
+use crate::consumer::{Consumer, Progress};
 use crate::plugins::{Compiled, shipped};
 use crate::script::{Script, Step};
 use rejoin_core::bucket::{BucketTable, Properties};
@@ -26,6 +27,7 @@ const TRANSIT_MS: u64 = 20;
 pub struct Run {
     pub cluster: Cluster,
     pub clients: Clients,
+    pub consumer: Consumer,
     bucket: Properties,
     history: History,
     /// The attempts without a reply, and whether it is to be lost.
@@ -87,8 +89,10 @@ impl Run {
             },
             has_skew: true,
         };
+        let cluster = Cluster::healthy(seed, layout, guests);
         let mut run = Self {
-            cluster: Cluster::healthy(seed, layout, guests),
+            consumer: Consumer::new(&cluster, bucket.data_type.is_some()),
+            cluster,
             clients: Clients {
                 kind: combination.plugin,
                 plugin: shipped(combination.plugin),
@@ -139,6 +143,19 @@ impl Run {
         match self.cluster.next_outcome() {
             (_, cluster::Outcome::Got(reply)) => reply,
             _ => panic!("not the outcome of a get"),
+        }
+    }
+
+    /// Returns whether the consumer has caught up. Like `get`, it is not recorded.
+    pub fn follow(&mut self) -> bool {
+        loop {
+            self.cluster
+                .submit(ClientId(0), self.consumer.event(ClientId(0)), false);
+            let (_, outcome) = self.cluster.next_outcome();
+            let progress = self.consumer.on_page(outcome, &self.clients);
+            if progress != Progress::Behind {
+                return progress == Progress::CaughtUp;
+            }
         }
     }
 
@@ -243,12 +260,21 @@ impl Run {
             .chain(0..node)
             .find(serves)
             .expect("one node at most is down");
+        // The consumer reads one page at a time.
+        let is_follow =
+            |index: &usize| self.history.attempts[*index].request.action == Action::Follow;
+        if request.action == Action::Follow && self.open.keys().any(is_follow) {
+            request.action = Action::Get;
+        }
         let (read, context) = request.choose_context(self.context.clone());
         let index = self.history.attempts.len();
         let client = ClientId(index as u64);
-        let event = self
-            .clients
-            .event(client, &request, context.unwrap_or_default());
+        let event = if request.action == Action::Follow {
+            self.consumer.event(client)
+        } else {
+            self.clients
+                .event(client, &request, context.unwrap_or_default())
+        };
         self.cluster.submit_at(
             node,
             client,
@@ -272,7 +298,24 @@ impl Run {
         let (client, outcome) = self.cluster.next_outcome();
         if let Some((index, loses_reply)) = self.open.remove_entry(&(client.0 as usize)) {
             let attempt = &mut self.history.attempts[index];
-            let (outcome, context) = self.clients.outcome(&attempt.request, outcome);
+            let (outcome, context) = if attempt.request.action == Action::Follow {
+                let reply = match self.consumer.on_page(outcome, &self.clients) {
+                    Progress::Behind => {
+                        self.open.insert(index, loses_reply);
+                        self.cluster
+                            .submit(client, self.consumer.event(client), false);
+                        return client;
+                    }
+                    Progress::CaughtUp => self
+                        .consumer
+                        .copy
+                        .reply(self.clients.kind, self.cluster.now_ms - 1),
+                    Progress::Failed => None,
+                };
+                (reply.map_or(Outcome::NotStored, Outcome::Done), None)
+            } else {
+                self.clients.outcome(&attempt.request, outcome)
+            };
             if outcome != Outcome::Unknown {
                 attempt.time.end = self.cluster.now_ms - 1;
             }

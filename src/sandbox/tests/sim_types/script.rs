@@ -1,7 +1,7 @@
 //! The requests and faults of one run, as a list from which any step can be left out.
 
-use crate::checker::combination::{Combination, Plugin, Quorums};
-use crate::checker::request::{Request, Requests};
+use crate::checker::combination::{Combination, Feature, Plugin, Quorums};
+use crate::checker::request::{Action, FINAL_CALL, Request, Requests};
 use crate::cluster::NODES;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{RngExt as _, SeedableRng as _};
@@ -72,11 +72,14 @@ impl Script {
     pub fn draw(seed: u64) -> Self {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let plugin = *Plugin::ALL.choose(&mut rng).expect("a choice");
-        let combination = Combination::draw(
+        let mut combination = Combination::draw(
             plugin,
             &[&Quorums::ALL[..], &[Quorums::Strict]].concat(),
             &mut rng,
         );
+        combination
+            .features
+            .extend(rng.random_ratio(2, 5).then_some(Feature::Feed));
         Self::draw_for(combination, seed)
     }
 
@@ -120,6 +123,12 @@ impl Script {
         }
         author.steps.push(Step::Wait(3_000));
         author.read();
+        if combination.has(Feature::Feed) {
+            for action in [Action::Follow, Action::Get] {
+                let node = author.node();
+                author.send((Request::new(FINAL_CALL, action), 0), node, false, true);
+            }
+        }
         Self {
             seed,
             combination,
@@ -191,6 +200,7 @@ impl Author {
     /// The retries in any order, then new requests; all at once, or one after the other.
     fn burst(&mut self, requests_max: usize) {
         let (node, waits) = (self.node(), self.rng.random_ratio(2, 3));
+        self.follow();
         self.retry_at(node, waits);
         let requests_max = if self.is_terse {
             requests_max / 3
@@ -238,7 +248,16 @@ impl Author {
 
     fn settle(&mut self) {
         self.steps.push(Step::Settle);
+        self.follow();
         self.read();
+    }
+
+    /// The consumer reads during the next steps.
+    fn follow(&mut self) {
+        if let Some(request) = self.requests.follow(&mut self.rng) {
+            let node = self.node();
+            self.send((request, 0), node, false, false);
+        }
     }
 
     fn read(&mut self) {

@@ -125,7 +125,9 @@ enum Refusal {
     Slow,
     #[error("it was still opening when too many other connections arrived")]
     Crowded,
-    #[error("all connections of this listener are busy; close some, or ask another node")]
+    #[error(
+        "all connections of this listener are busy; close some, ask another node, or for clients raise `client_connections`"
+    )]
     Full,
 }
 

@@ -9,7 +9,7 @@ use super::accept_queue::{AcceptQueue, NewConnection};
 use super::pauses::{PauseWatch, unread_bytes};
 use super::slots::{ConnectionSlot, ConnectionSlots};
 use rejoin_core::limits::PAUSE_MS_MIN;
-use rejoin_core::limits::transport::{NEW_CONNECTIONS_MAX, OPENING_TIMEOUT_MS};
+use rejoin_core::limits::transport::OPENING_TIMEOUT_MS;
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
@@ -60,7 +60,7 @@ impl Distributor {
 
     /// Adds a thread, and returns its connections.
     pub fn add_thread(&mut self) -> mpsc::Receiver<AssignedConnection> {
-        let (sender, receiver) = mpsc::channel(NEW_CONNECTIONS_MAX);
+        let (sender, receiver) = mpsc::channel(self.slots.new_max());
         self.threads.push((sender, ThreadShare::default()));
         receiver
     }

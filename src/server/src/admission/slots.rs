@@ -10,8 +10,8 @@
 
 use futures_util::task::AtomicWaker;
 use rejoin_core::limits::transport::{
-    CLIENT_CONNECTIONS_MAX, DESCRIPTORS_MIN, DESCRIPTORS_RESERVED, NEW_CONNECTIONS_MAX,
-    PEER_CONNECTIONS_FIRST, PEER_CONNECTIONS_MAX,
+    CLIENT_CONNECTIONS_DEFAULT, DESCRIPTORS_MIN, DESCRIPTORS_RESERVED, NEW_CONNECTIONS_MAX,
+    PEER_CONNECTIONS_FIRST, PEER_CONNECTIONS_MAX, descriptors_wanted,
 };
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -65,23 +65,30 @@ pub struct TooFewDescriptors {
 
 impl ListenerSlots {
     /// Divides among the listeners the file descriptors that the node does not need itself.
-    pub fn within(descriptors: usize) -> Result<Self, TooFewDescriptors> {
+    pub fn within(
+        descriptors: usize,
+        client_connections: usize,
+    ) -> Result<Self, TooFewDescriptors> {
         if descriptors < DESCRIPTORS_MIN {
             return Err(TooFewDescriptors { found: descriptors });
         }
-        let clients = SlotBounds {
-            known: CLIENT_CONNECTIONS_MAX,
-            new: NEW_CONNECTIONS_MAX,
-        };
         let peers = SlotBounds {
             known: PEER_CONNECTIONS_FIRST,
             new: NEW_CONNECTIONS_MAX,
         };
+        // A setting beyond the limit of open files must not shrink the share of the peers.
+        let left =
+            descriptors.saturating_sub(DESCRIPTORS_RESERVED + peers.all() + NEW_CONNECTIONS_MAX);
+        let clients = SlotBounds {
+            known: client_connections.min(left.max(CLIENT_CONNECTIONS_DEFAULT)),
+            new: NEW_CONNECTIONS_MAX,
+        };
         let whole = clients.all() + peers.all();
         let part = whole.min(descriptors - DESCRIPTORS_RESERVED);
-        if part < whole {
+        if part < whole || clients.known < client_connections {
             tracing::warn!(
                 descriptors,
+                wanted = descriptors_wanted(client_connections),
                 connections = part,
                 "the open file limit is low, so the node accepts fewer connections"
             );
@@ -90,8 +97,10 @@ impl ListenerSlots {
         let spare = (descriptors - DESCRIPTORS_RESERVED - part) / 2;
         let mut peers = peers.scaled(part, whole);
         peers.known = PEER_CONNECTIONS_MAX.min(peers.known + spare);
+        // Where thousands of clients are expected, they also arrive together, as when another node stops.
+        let shared = clients.known.saturating_sub(CLIENT_CONNECTIONS_DEFAULT);
         Ok(Self {
-            clients: ConnectionSlots::new(clients.scaled(part, whole)),
+            clients: ConnectionSlots::with_shared(clients.scaled(part, whole), shared),
             peers: ConnectionSlots::new(peers),
         })
     }
@@ -101,6 +110,8 @@ impl ListenerSlots {
 #[derive(Debug)]
 pub struct ConnectionSlots {
     bounds: SlotBounds,
+    /// Slots for known connections that new ones may use while they are free.
+    shared: usize,
     started: Instant,
     /// Held to read or to update; never over an await.
     open: Mutex<Open>,
@@ -118,12 +129,22 @@ struct Open {
 
 impl ConnectionSlots {
     pub fn new(bounds: SlotBounds) -> Arc<Self> {
+        Self::with_shared(bounds, 0)
+    }
+
+    fn with_shared(bounds: SlotBounds, shared: usize) -> Arc<Self> {
         Arc::new(Self {
             bounds,
+            shared,
             started: Instant::now(),
             open: Mutex::default(),
             freed: Notify::new(),
         })
+    }
+
+    /// The most connections that can be new at a time.
+    pub fn new_max(&self) -> usize {
+        self.bounds.new + self.shared
     }
 
     fn lock(&self) -> MutexGuard<'_, Open> {
@@ -148,8 +169,11 @@ impl ConnectionSlots {
 
     fn try_take(self: &Arc<Self>) -> Option<ConnectionSlot> {
         let mut open = self.lock();
-        let new = open.connections.values().filter(|c| !c.is_known()).count();
-        if new < self.bounds.new && open.connections.len() < self.bounds.all() {
+        let count = open.connections.len();
+        // Counting the new ones visits every connection, so it is skipped while all of them may be new.
+        if count < self.new_max()
+            || (count < self.bounds.all() && open.new_count() < self.new_max())
+        {
             let connection = Arc::new(ConnectionUse::begun(self.started));
             let number = open.next;
             open.next += 1;
@@ -161,7 +185,7 @@ impl ConnectionSlots {
             });
         }
         if open.ending.is_none() {
-            let victim = match new < self.bounds.new {
+            let victim = match open.new_count() < self.bounds.new {
                 true => open.longest_idle(|connection| connection.is_known()),
                 false => None,
             };
@@ -172,6 +196,10 @@ impl ConnectionSlots {
 }
 
 impl Open {
+    fn new_count(&self) -> usize {
+        self.connections.values().filter(|c| !c.is_known()).count()
+    }
+
     /// Ends the least recently used matching connection, skipping those that are known and busy.
     fn longest_idle(&self, is_one: impl Fn(&ConnectionUse) -> bool) -> Option<u64> {
         let connections = self.connections.iter();
@@ -368,11 +396,30 @@ mod tests {
     }
 
     #[test]
+    fn burst_uses_the_free_slots_of_a_raised_limit_and_ends_no_known_connection() {
+        let slots = ListenerSlots::within(usize::MAX, 4_000)
+            .expect("enough")
+            .clients;
+        let burst: Vec<_> = (0..3_000)
+            .map(|_| slots.try_take().expect("a free slot"))
+            .collect();
+        for slot in &burst {
+            slot.connection.note_known();
+        }
+        let mut new = Vec::new();
+        for _ in 0..1_300 {
+            open(&slots, &mut new);
+        }
+        assert_eq!(new.len(), 1_000 + NEW_CONNECTIONS_MAX);
+        assert!(!burst.iter().any(has_to_end));
+    }
+
+    #[test]
     fn few_descriptors_make_few_slots_and_leave_the_node_its_own() {
-        let refused = ListenerSlots::within(DESCRIPTORS_MIN - 1).expect_err("too few");
+        let refused = ListenerSlots::within(DESCRIPTORS_MIN - 1, 1).expect_err("too few");
         assert!(refused.to_string().contains("ulimit -n"));
         for descriptors in [DESCRIPTORS_MIN, 1_024, 4_096, usize::MAX] {
-            let slots = ListenerSlots::within(descriptors).expect("enough");
+            let slots = ListenerSlots::within(descriptors, 100_000).expect("enough");
             let (clients, peers) = (slots.clients.bounds, slots.peers.bounds);
             assert!(clients.all() + peers.all() <= descriptors - DESCRIPTORS_RESERVED);
             assert!(clients.new > 4 && clients.known >= clients.new && peers.known > 4);
@@ -381,10 +428,11 @@ mod tests {
 
     #[test]
     fn every_member_of_the_largest_cluster_has_a_slot_and_takes_none_from_clients() {
-        let wanted = rejoin_core::limits::transport::DESCRIPTORS_WANTED;
-        let slots = ListenerSlots::within(wanted).expect("enough");
+        let wanted = descriptors_wanted(5_000);
+        let slots = ListenerSlots::within(wanted, 5_000).expect("enough");
+        assert_eq!(slots.clients.bounds.known, 5_000);
         assert!(slots.peers.bounds.known >= rejoin_core::limits::MEMBERS_MAX);
-        let slots = ListenerSlots::within(2_048).expect("enough");
-        assert_eq!(slots.clients.bounds.known, CLIENT_CONNECTIONS_MAX);
+        let slots = ListenerSlots::within(2_048, CLIENT_CONNECTIONS_DEFAULT).expect("enough");
+        assert_eq!(slots.clients.bounds.known, CLIENT_CONNECTIONS_DEFAULT);
     }
 }

@@ -4,7 +4,9 @@
 
 use super::quantities::CacheSize;
 use rejoin_core::limits::disk::SYNC_TIMEOUT_MS;
+use rejoin_core::limits::feeds::FEED_REQUESTS_DEFAULT;
 use rejoin_core::limits::resolving::AUDIT_ONE_IN;
+use rejoin_core::limits::transport::CLIENT_CONNECTIONS_DEFAULT;
 use rejoin_core::limits::{
     ANTI_ENTROPY_INTERVAL_MS_DEFAULT, CONVERGE_QUIET_MS_DEFAULT, FALLBACK_AFTER_MS,
     FOREGROUND_P99_MS_DEFAULT, HINT_BYTES_MAX, HINT_RETRY_MS, HINTS_MAX, PARTITIONS_DEFAULT,
@@ -37,6 +39,14 @@ pub fn client() -> SocketAddr {
 
 pub fn peer() -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], 7101))
+}
+
+pub fn client_connections() -> usize {
+    CLIENT_CONNECTIONS_DEFAULT
+}
+
+pub fn waiting_requests() -> usize {
+    FEED_REQUESTS_DEFAULT
 }
 
 pub fn partitions() -> u16 {

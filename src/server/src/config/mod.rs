@@ -28,6 +28,8 @@ use file::ConfigFile;
 use http::uri::Authority;
 use quantities::{RangeCheck, duration, milliseconds, offset, size};
 use rejoin_core::limits::disk::{START_STALL_MS_MAX, SYNC_TIMEOUT_MS_MAX, SYNC_TIMEOUT_MS_MIN};
+use rejoin_core::limits::feeds::FEED_REQUESTS_MAX;
+use rejoin_core::limits::transport::CLIENT_CONNECTIONS_SET_MAX;
 use rejoin_core::limits::zones::SIGN_OF_LIFE_MS;
 use rejoin_core::limits::{
     ANTI_ENTROPY_INTERVAL_MS_MAX, CLOCK_OFFSET_MS_MAX, CONVERGE_QUIET_MS_MAX, DEADLINE_MAX_MS,
@@ -81,6 +83,12 @@ pub struct Config {
     /// Listens for other nodes here.
     #[serde(default = "defaults::peer")]
     pub peer: SocketAddr,
+    /// Connections of authenticated clients.
+    #[serde(default = "defaults::client_connections")]
+    pub client_connections: usize,
+    /// Requests for changes that this node serves at a time.
+    #[serde(default = "defaults::waiting_requests")]
+    pub waiting_requests: usize,
     /// Listens for probes and `GET /metrics` here; disabled if unset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metrics: Option<SocketAddr>,
@@ -239,6 +247,8 @@ impl Config {
             storage: StorageEngine::default(),
             client: defaults::client(),
             peer: defaults::peer(),
+            client_connections: defaults::client_connections(),
+            waiting_requests: defaults::waiting_requests(),
             metrics: None,
             metrics_token_file: None,
             metrics_open: false,
@@ -474,6 +484,16 @@ impl Config {
         vec![
             RangeCheck::number("weight", self.weight.into(), 1..=WEIGHT_MAX.into()),
             RangeCheck::number("protocol_max", self.protocol_max.into(), protocols),
+            RangeCheck::number(
+                "client_connections",
+                self.client_connections as u64,
+                1..=CLIENT_CONNECTIONS_SET_MAX as u64,
+            ),
+            RangeCheck::number(
+                "waiting_requests",
+                self.waiting_requests as u64,
+                1..=FEED_REQUESTS_MAX as u64,
+            ),
             RangeCheck::number("hints_max", self.hints_max as u64, 0..=HINTS_SET_MAX),
             RangeCheck::size(
                 "hint_bytes_max",

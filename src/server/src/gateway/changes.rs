@@ -2,7 +2,7 @@
 
 use super::body::{BodyReader, not_text};
 use super::call::{Answered, GrpcCall};
-use super::json::{self, JSON, decode_token, encode_token};
+use super::json::{self, JSON, decode_bytes, decode_token, encode_token};
 use super::listing::PageItemJson;
 use super::problem::Problem;
 use super::target::{Addressed, QueryString};
@@ -22,6 +22,10 @@ use utoipa::{IntoParams, ToSchema};
 pub struct ChangesQuery {
     /// The `cursor` of the previous page. Without one, the feed begins with the bucket's present content.
     cursor: Option<String>,
+    /// Follow only this collection: its name, without the separator. A cursor remembers it.
+    collection: Option<String>,
+    /// A name that is not text.
+    collection_base64: Option<String>,
     /// How long to wait for a change, as in `5s`; at most 30 s are waited.
     wait: Option<String>,
     /// The most changes of the page, 1 to 1000; by default 1000.
@@ -61,7 +65,7 @@ struct ChangeJson {
     /// Present if the key's view or merge could not be made.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
-    /// Get the key again at this time: a sibling behind its merged value expires.
+    /// Get the key again at this time: a sibling expires, and the others may resolve differently.
     #[serde(skip_serializing_if = "Option::is_none")]
     stale_at_ms: Option<u64>,
 }
@@ -122,6 +126,7 @@ impl ChangesQuery {
         Ok(proto::ChangesRequest {
             bucket,
             cursor: decode_token(self.cursor.unwrap_or_default(), Reason::BadCursor)?,
+            collection: decode_bytes("collection", self.collection, self.collection_base64)?,
             page_size: self.page_size,
             wait_ms: wait
                 .unwrap_or_default()

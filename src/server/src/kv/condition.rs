@@ -11,7 +11,7 @@ use crate::status;
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::object::Object;
 use rejoin_core::coordinator::condition::WriteCondition;
-use rejoin_core::coordinator::request::GetError;
+use rejoin_core::coordinator::request::{GetError, ReadOptions};
 use rejoin_core::coordinator::request::{GetRequest, PutRequest};
 use tonic::Status;
 
@@ -24,9 +24,10 @@ pub async fn check(
 ) -> Result<Context, Status> {
     let get = GetRequest {
         key: request.key.clone(),
-        r: None,
-        pr: None,
-        quorum: request.options.zones.quorum,
+        options: ReadOptions {
+            quorum: request.options.zones.quorum,
+            ..ReadOptions::default()
+        },
     };
     let found = node.shards.get(get, deadline.left_ms()).await;
     let found = found.map_err(|error| lookup::of_put(node, error.into()))?;

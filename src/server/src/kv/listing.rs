@@ -12,7 +12,7 @@ use crate::status;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use rejoin_core::coordinator::listing::LiveKeys;
-use rejoin_core::coordinator::request::GetError;
+use rejoin_core::coordinator::request::{GetError, ReadOptions};
 use rejoin_core::limits::{LIST_ITEMS_MAX, LIST_PARTITIONS_MAX};
 use rejoin_core::names::BucketName;
 use rejoin_core::replica::key_range::{KeyFilter, KeyRange};
@@ -89,7 +89,7 @@ pub async fn first(
         bucket: bucket.clone(),
         prefix: Bytes::new(),
         keys_max: 1,
-        allows_partial: false,
+        options: ReadOptions::default(),
         wanted: KeyFilter::Live,
         from: from.clone(),
     };
@@ -207,11 +207,7 @@ async fn ask(node: &Node, asked: &PageRequest, from: Cursor, until: Instant) -> 
         wanted: asked.wanted,
     };
     node.shards
-        .list(
-            key_range,
-            asked.allows_partial,
-            left.as_millis().max(1) as u64,
-        )
+        .list(key_range, asked.options, left.as_millis().max(1) as u64)
         .await
 }
 

@@ -23,8 +23,8 @@ use crate::plugins::host::PluginHost;
 use crate::status;
 use crate::telemetry::Instruments;
 use crate::telemetry::metrics::label::{Operation, RequestOutcome};
+use changes::FeedService;
 use rejoin_core::limits::BATCHES_MAX;
-use rejoin_core::limits::feeds::FEED_REQUESTS_MAX;
 use rejoin_core::names::BucketName;
 use rejoin_security::roles::Role;
 use rejoin_wire::key_value as wire;
@@ -43,18 +43,17 @@ pub struct KvService {
     host: Arc<PluginHost>,
     /// Permits for batches.
     batches: Arc<Semaphore>,
-    /// Permits for requests of change feeds.
-    feeds: Arc<Semaphore>,
+    feeds: Arc<FeedService>,
 }
 
 impl KvService {
-    pub fn new(node: Arc<Node>, host: Arc<PluginHost>) -> Self {
+    pub fn new(node: Arc<Node>, host: Arc<PluginHost>, waiting_requests: usize) -> Self {
         let batches = Arc::new(Semaphore::new(BATCHES_MAX));
         Self {
             node,
             host,
             batches,
-            feeds: Arc::new(Semaphore::new(FEED_REQUESTS_MAX)),
+            feeds: Arc::new(FeedService::new(waiting_requests)),
         }
     }
 

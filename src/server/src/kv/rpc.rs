@@ -4,15 +4,14 @@
 
 use super::batch::{BatchItem, Replies, Scale, answer_all};
 use super::watch::{self, WatchEvents};
-use super::{KvService, changes, listing, preview, unary};
+use super::{KvService, RequestTimer, listing, preview, unary};
 use crate::admission::budget::{ConnectionBudget, of_unread};
 use crate::admission::deadline::{Deadline, asked_ms, timeout_ms};
 use crate::admission::pauses::Arrival;
 use crate::admission::permission::Permission;
-use crate::reason::Reason;
 use crate::status;
+use crate::telemetry::metrics::label::Operation;
 use prost::Message;
-use rejoin_core::limits::feeds::FEED_REQUESTS_MAX;
 use rejoin_wire::keys::decode_page;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::proto::v1::kv_server::Kv;
@@ -75,16 +74,20 @@ impl Kv for KvService {
         &self,
         request: Request<proto::ChangesRequest>,
     ) -> Result<Response<proto::ChangesResponse>, Status> {
-        let Ok(_place) = self.feeds.try_acquire() else {
-            let error = format!(
-                "this node already serves {FEED_REQUESTS_MAX} requests for changes; use fewer consumers, or another node"
-            );
-            return Err(status::too_many(Reason::TooManyWatchers, error));
-        };
         let call_ms = asked_ms(request.metadata())?;
         let budget = ConnectionBudget::of(&request);
-        let mut response =
-            Response::new(changes::page(&self.host, request.into_inner(), call_ms).await?);
+        let permission = Permission::of(&request)?;
+        let asked = request.into_inner();
+        let bucket = asked.bucket.clone();
+        let mut timer = RequestTimer::new(&bucket, Operation::Changes);
+        let page = self
+            .feeds
+            .serve(&self.host, asked, call_ms, &mut timer.at)
+            .await;
+        // The caller may have lost its rights while it waited.
+        permission.check(Some(&bucket), None)?;
+        timer.end(&self.node, &page);
+        let mut response = Response::new(page?);
         if let Some(budget) = budget {
             let reservation = budget
                 .try_reserve(response.get_ref().encoded_len())
@@ -112,9 +115,13 @@ impl Kv for KvService {
     ) -> Result<Response<proto::ListKeysResponse>, Status> {
         let timeout_ms = timeout_ms(request.metadata())?;
         let partitions = self.node.snapshot().placement.partitions();
-        let asked = decode_page(request.into_inner(), partitions).map_err(status::of_page)?;
-        let page = listing::page(&self.node, &asked, timeout_ms).await?;
-        Ok(Response::new(page))
+        let timer = RequestTimer::new(&request.get_ref().bucket, Operation::List);
+        let page = match decode_page(request.into_inner(), partitions) {
+            Ok(asked) => listing::page(&self.node, &asked, timeout_ms).await,
+            Err(error) => Err(status::of_page(error)),
+        };
+        timer.end(&self.node, &page);
+        page.map(Response::new)
     }
 
     async fn batch_get(

@@ -4,7 +4,7 @@
 //!
 //! Invariant: the token of a page names the last key that the page has dealt with, also if the page is cut short here.
 
-use super::view::{RETRIES_MAX, RETRY_PAUSE, Viewer};
+use super::view::{RETRY_PAUSE, Viewer};
 use crate::admission::deadline::Deadline;
 use crate::node::{Node, lookup};
 use crate::plugins::host::PluginHost;
@@ -13,7 +13,7 @@ use crate::status;
 use prost::Message as _;
 use rejoin_core::coordinator::scan::{SCANS_SINCE, ScanRequest, ScannedKey, ScannedPage};
 use rejoin_core::coordinator::shown::ShownValues;
-use rejoin_core::limits::scans::{SCAN_PAGE_BYTES, SCAN_PAGE_FUEL};
+use rejoin_core::limits::scans::{GUEST_RETRIES_MAX, SCAN_PAGE_BYTES, SCAN_PAGE_FUEL};
 use rejoin_core::names::Key;
 use rejoin_wire::key_value::{encode_resolved, encode_value};
 use rejoin_wire::proto::v1 as proto;
@@ -58,7 +58,7 @@ pub async fn page(
             break;
         }
         // A key whose view fails begins the next page, unless it is sure to fail again and may be reported.
-        let retries = RETRIES_MAX * usize::from(asked.allow_failed_views && items.is_empty());
+        let retries = GUEST_RETRIES_MAX * usize::from(asked.allow_failed_views && items.is_empty());
         let viewed = view(viewer, host, &key, &mut scanned.shown, retries, deadline).await;
         let item = match viewed {
             Ok(used) => {

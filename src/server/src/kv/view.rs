@@ -15,6 +15,7 @@ use rejoin_core::bucket::{Binding, Properties};
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::Resolved;
 use rejoin_core::limits::resolving::QUERY_BYTES_MAX;
+use rejoin_core::limits::scans::GUEST_RETRY_PAUSE_MS;
 use rejoin_core::names::{BucketName, Key};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure};
 use rejoin_core::reconcile::question::{Ask, Question, Sender, canonical};
@@ -23,9 +24,7 @@ use rejoin_core::reconcile::verdict::merged_version;
 use std::time::{Duration, Instant};
 use tonic::{Code, Status};
 
-/// How a bulk read repeats a key whose failure may not recur. A plugin's budget is renewed every second.
-pub const RETRIES_MAX: usize = 6;
-pub const RETRY_PAUSE: Duration = Duration::from_millis(200);
+pub const RETRY_PAUSE: Duration = Duration::from_millis(GUEST_RETRY_PAUSE_MS);
 
 /// Makes the views of one bucket.
 pub struct Viewer {

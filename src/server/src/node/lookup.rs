@@ -13,7 +13,9 @@ use rejoin_core::bucket::fixed::{CALLER_IDS_SINCE, DATA_TYPES_SINCE, KEEP_EXPIRY
 use rejoin_core::bucket::zones::{QuorumScope, ZONES_SINCE, Zoning};
 use rejoin_core::bucket::{Ack, Properties};
 use rejoin_core::collection::COLLECTIONS_SINCE;
-use rejoin_core::coordinator::request::{GetError, GetReply, GetRequest, PutError, ZoneTerms};
+use rejoin_core::coordinator::request::{
+    GetError, GetReply, GetRequest, PutError, ReadOptions, ZoneTerms,
+};
 use rejoin_core::coordinator::restore::RestoreError;
 use rejoin_core::metadata::facts::LINEAGE_SINCE;
 use rejoin_core::names::{BucketName, Key, NodeId};
@@ -66,9 +68,10 @@ pub async fn get_within(
         .get(
             GetRequest {
                 key: key.clone(),
-                r: None,
-                pr: None,
-                quorum,
+                options: ReadOptions {
+                    quorum,
+                    ..ReadOptions::default()
+                },
             },
             timeout_ms,
         )

@@ -83,7 +83,7 @@ pub async fn read(
         ask: PartAsk::Entries(BACKUP_JOURNAL_ENTRIES_MAX),
     };
     let store = node.store.clone();
-    let found = apart(move || part.run(&bucket, &store))
+    let found = apart(move || part.run(&bucket.into(), &store))
         .await
         .map_err(status::of_storage)?;
     Ok(proto::ReadJournalResponse {

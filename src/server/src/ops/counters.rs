@@ -15,7 +15,7 @@ use std::sync::atomic::Ordering::Relaxed;
 type Count = fn(&Activity) -> u64;
 
 /// Per-shard counters; the node reports their sums.
-static SUMS: [(&Metric, Count); 39] = [
+static SUMS: [(&Metric, Count); 41] = [
     (&metric::GETS, |shard| shard.gets),
     (&metric::PUTS, |shard| shard.puts),
     (&metric::LISTS, |shard| shard.lists),
@@ -58,6 +58,8 @@ static SUMS: [(&Metric, Count); 39] = [
     (&metric::CACHE_MISSES, |shard| shard.cache_misses),
     (&metric::CACHED, |shard| shard.cached_bytes),
     (&metric::FEED_HISTORY, |shard| shard.journal_bytes),
+    (&metric::FEED_RESETS, |shard| shard.feed_resets),
+    (&metric::FEED_UNREADABLE, |shard| shard.journals_unreadable),
     (&metric::DISK_WAITING, |shard| shard.disk_waiting),
     (&metric::BLOCKING_READS, |shard| shard.blocking_reads),
     (&metric::REAPS_REFUSED, |shard| shard.reaps_refused),
@@ -98,6 +100,7 @@ pub async fn counters(host: &PluginHost) -> Vec<(&'static Metric, u64)> {
         .buckets()
         .flat_map(|(_, bucket)| upgrades::available(bucket));
     let others = [
+        (&metric::FEED_REQUESTS, node.feed.waiters.count() as u64),
         (&metric::PLUGIN_UPGRADES_AVAILABLE, upgrades.count() as u64),
         (&metric::RESOLVER_INCIDENTS, incidents.count() as u64),
         (

@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use rejoin_core::bucket::Properties;
 use rejoin_core::causality::dot::Actor;
 use rejoin_core::causality::object::Object;
-use rejoin_core::coordinator::request::GetRequest;
+use rejoin_core::coordinator::request::{GetRequest, ReadOptions};
 use rejoin_core::metadata::facts::{INSPECT_SINCE, Speaks};
 use rejoin_core::names::{Key, NodeId};
 use rejoin_core::replica::backup_record::hints_of;
@@ -57,9 +57,7 @@ pub async fn explain(
     let replicas = join_all(replicas_by_role.map(|(role, id)| view(node, role, id, &key))).await;
     let request = GetRequest {
         key: key.clone(),
-        r: None,
-        pr: None,
-        quorum: None,
+        options: ReadOptions::default(),
     };
     let (answer, unanswered) = match node.shards.get(request, timeout_ms).await {
         Ok(reply) => (Some(encode_get(&key, *reply, true)), String::new()),

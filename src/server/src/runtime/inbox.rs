@@ -13,7 +13,7 @@ use rejoin_core::coordinator::feed::FeedRequest;
 use rejoin_core::coordinator::feed::page::FeedPage;
 use rejoin_core::coordinator::listing::LiveKeys;
 use rejoin_core::coordinator::request::{
-    GetError, GetReply, GetRequest, PutError, PutReply, PutRequest,
+    GetError, GetReply, GetRequest, PutError, PutReply, PutRequest, ReadOptions,
 };
 use rejoin_core::coordinator::restore::RestoreError;
 use rejoin_core::coordinator::scan::{ScanRequest, ScannedPage};
@@ -109,7 +109,7 @@ pub enum Input {
     },
     List {
         key_range: KeyRange,
-        allows_partial: bool,
+        options: ReadOptions,
         timeout_ms: u64,
         reply: oneshot::Sender<ListOutcome>,
     },

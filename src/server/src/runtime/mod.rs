@@ -5,6 +5,7 @@
 pub mod change_feed;
 pub mod clock;
 pub mod failure;
+pub mod feed_waiters;
 pub mod inbox;
 pub mod request_threads;
 pub mod salvage;

@@ -12,7 +12,9 @@ use arc_swap::ArcSwap;
 use rejoin_core::bucket::BucketTable;
 use rejoin_core::coordinator::feed::FeedRequest;
 use rejoin_core::coordinator::feed::query::FeedQuery;
-use rejoin_core::coordinator::request::{GetError, GetRequest, PutError, PutRequest, UnknownCause};
+use rejoin_core::coordinator::request::{
+    GetError, GetRequest, PutError, PutRequest, ReadOptions, UnknownCause,
+};
 use rejoin_core::coordinator::restore::RestoreError;
 use rejoin_core::coordinator::scan::ScanRequest;
 use rejoin_core::coordinator::scan::query::ScanQuery;
@@ -178,14 +180,14 @@ impl ShardRouter {
     pub async fn list(
         &self,
         key_range: KeyRange,
-        allows_partial: bool,
+        options: ReadOptions,
         timeout_ms: u64,
     ) -> ListOutcome {
         let (reply, outcome) = oneshot::channel();
         let inbox = self.of_partition(key_range.partition);
         let input = Input::List {
             key_range,
-            allows_partial,
+            options,
             timeout_ms,
             reply,
         };
@@ -208,22 +210,20 @@ impl ShardRouter {
         read(inbox, input, outcome, timeout_ms).await
     }
 
-    /// One page of a change feed, coordinated by any shard.
+    /// One page of a change feed, coordinated by the shard of its collection, or else by any.
     pub async fn feed(&self, request: FeedRequest, timeout_ms: u64) -> FeedOutcome {
         let (reply, outcome) = oneshot::channel();
+        let partition = match request.cursor.collection {
+            Some(_) => request.cursor.first,
+            None => PartitionId(rand::random()),
+        };
         let input = Input::Feed {
             request: Box::new(request),
             timeout_ms,
             since: Instant::now(),
             reply,
         };
-        read(
-            self.of_partition(PartitionId(rand::random())),
-            input,
-            outcome,
-            timeout_ms,
-        )
-        .await
+        read(self.of_partition(partition), input, outcome, timeout_ms).await
     }
 
     /// Has the shards check a bucket's changes for its watchers. One whose inbox is full reports them as unsettled.

@@ -210,6 +210,7 @@ fn options(config: &Config) -> EngineOptions {
     EngineOptions {
         cache_bytes: (config.cache_bytes() - record_cache_bytes(config)) as u64,
         shards: config.shards(),
+        client_connections: config.client_connections,
         durability: durability(config),
         on_loss: match config.quarantine {
             true => OnLoss::Quarantine,

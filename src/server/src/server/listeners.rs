@@ -85,7 +85,11 @@ pub async fn serve_clients(
     let joining = report_health(Arc::clone(node), health);
     let reflection = described().build_v1()?;
     let old_reflection = described().build_v1alpha()?;
-    let keys = KvService::new(Arc::clone(node), Arc::clone(host));
+    let keys = KvService::new(
+        Arc::clone(node),
+        Arc::clone(host),
+        node.config.waiting_requests,
+    );
     // Each thread has its own, because every request clones its service, and threads would contend for the count.
     let pipeline = || {
         PipelineServer::new(Guarded(PipelineService(keys.clone())))

@@ -59,7 +59,7 @@ use bootstrap::Bootstrap;
 use bytes::Bytes;
 use rejoin_core::causality::dot::Incarnation;
 use rejoin_core::limits::checkpoints::CHECKPOINT_REVIEW_MS;
-use rejoin_core::limits::transport::DESCRIPTORS_WANTED;
+use rejoin_core::limits::transport::descriptors_wanted;
 use rejoin_core::limits::{BUCKETS_MAX, PARTITIONS_MAX};
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::router::Machine;
@@ -115,7 +115,8 @@ impl Services {
         secrets: NodeSecrets,
         addresses: Addresses,
     ) -> anyhow::Result<(Arc<Self>, Running, RequestThreads)> {
-        let slots = ListenerSlots::within(raise_limit(DESCRIPTORS_WANTED))?;
+        let descriptors = raise_limit(descriptors_wanted(config.client_connections));
+        let slots = ListenerSlots::within(descriptors, config.client_connections)?;
         let clock = Clock::start(config.clock_offset_ms);
         let (failing, failed) = watch::channel(None);
         let telling = failing.clone();
@@ -385,6 +386,7 @@ fn start_shards(
             progress: progress.clone(),
             shadows: Arc::clone(shadows),
             tail: bootstrap.feed.open(incarnation.0),
+            feed_waiters: Arc::clone(&bootstrap.feed.waiters),
             supervisor: supervisor.clone(),
         };
         shards.push((Shard::new(machine, io, clock), queue));

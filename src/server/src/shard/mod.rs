@@ -17,6 +17,7 @@ use crate::plugins::guests::Guests;
 use crate::plugins::shadow::Shadows;
 use crate::runtime::change_feed::shard_log::ShardLog;
 use crate::runtime::clock::Clock;
+use crate::runtime::feed_waiters::FeedWaiters;
 use crate::runtime::inbox::{Inbox, Input, Repairs, ShardProgress};
 use crate::runtime::shard_router::ShardRouter;
 use crate::runtime::store::Store;
@@ -55,6 +56,7 @@ pub struct ShardIo {
     /// Sends transfer progress to the membership task, which tells the other nodes.
     pub progress: mpsc::Sender<ShardProgress>,
     pub tail: Arc<ShardLog>,
+    pub feed_waiters: Arc<FeedWaiters>,
     pub shadows: Arc<Shadows>,
     /// Supervises the tasks that wait for guests' answers.
     pub supervisor: Supervisor,
@@ -129,6 +131,9 @@ impl Shard {
                 tracing::info!(
                     "a shard's trees and counts are ready after scanning {scanned} partitions"
                 );
+            }
+            if let Some(error) = self.machine.take_journal_error() {
+                tracing::warn!(%error, "cannot load some journals; writes go on, and other owners serve their feeds until this node restarts");
             }
             match turn {
                 TurnEnd::Done => {}
@@ -319,7 +324,7 @@ impl Shard {
             }
             Input::List {
                 key_range,
-                allows_partial,
+                options,
                 timeout_ms,
                 reply,
             } => {
@@ -327,7 +332,7 @@ impl Shard {
                 self.step(Event::List {
                     client,
                     key_range,
-                    allows_partial,
+                    options,
                     timeout_ms,
                 });
             }
@@ -540,6 +545,8 @@ impl Shard {
             Effect::ReplyRestore { client, outcome } => self.clients.reply(client, outcome),
             Effect::ReplyPut { client, outcome } => self.clients.reply(client, outcome),
             Effect::Changed(change) => self.io.tail.push(change),
+            Effect::Resync => self.io.tail.resync(),
+            Effect::WakeFeeds(wake) => self.io.feed_waiters.wake(&wake),
         }
     }
 

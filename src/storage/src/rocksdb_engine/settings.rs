@@ -4,7 +4,7 @@
 
 use crate::open::EngineOptions;
 use crate::space::Space;
-use rejoin_core::limits::transport::DESCRIPTORS_WANTED;
+use rejoin_core::limits::transport::descriptors_wanted;
 use rejoin_system::descriptors;
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, LogLevel,
@@ -58,8 +58,8 @@ pub fn options(folder: &Path, engine: &EngineOptions) -> Result<Options, rocksdb
     options.set_max_background_jobs((engine.shards / 2).clamp(2, 8) as i32);
     options.set_max_manifest_file_size(4 * MIB as usize);
 
-    let extra = descriptors::raise_limit(DESCRIPTORS_WANTED + OPEN_FILES_EXTRA_MAX)
-        .saturating_sub(DESCRIPTORS_WANTED);
+    let wanted = descriptors_wanted(engine.client_connections);
+    let extra = descriptors::raise_limit(wanted + OPEN_FILES_EXTRA_MAX).saturating_sub(wanted);
     options.set_max_open_files((OPEN_FILES_MIN + extra.min(OPEN_FILES_EXTRA_MAX)) as i32);
     options.set_table_cache_num_shard_bits(2);
     options.set_log_level(LogLevel::Warn);

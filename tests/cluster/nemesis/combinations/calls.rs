@@ -3,9 +3,10 @@
 
 use super::message::Message;
 use crate::checker::combination::Plugin;
+use crate::checker::feed_copy::{FeedCopy, KeyChange};
 use crate::checker::formats::facts;
 use crate::checker::history::{Attempt, Outcome, Reply, View};
-use crate::checker::request::Request;
+use crate::checker::request::{Action, Request};
 use crate::harness::{Node, getting, rejoin_binary};
 use crate::nemesis::workloads::Crowd;
 use bytes::Bytes;
@@ -20,6 +21,9 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 use tonic_types::StatusExt as _;
 
+/// A consumer that has not caught up by then goes on in its next call, so that it does not hold up the writes.
+const FOLLOW_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// The reply with the context of its view.
 type Answer = Result<(Reply, Option<Bytes>), Outcome>;
 
@@ -30,6 +34,8 @@ pub struct KeyClient {
     pub key: String,
     /// What the puts have sent, by call.
     pub states: Mutex<BTreeMap<usize, Bytes>>,
+    /// The next request of the key's consumer, and its copy.
+    pub consumer: tokio::sync::Mutex<(proto::ChangesRequest, FeedCopy)>,
 }
 
 impl KeyClient {
@@ -48,6 +54,11 @@ impl KeyClient {
             Some(Message::Delete(message)) => delete(client(), message).await,
             Some(Message::Get(get)) => self.get(get).await.ok_or(Outcome::NotStored),
             Some(Message::Scan(scan)) => self.scan(scan).await.ok_or(Outcome::NotStored),
+            None if request.action == Action::Follow => self
+                .follow()
+                .await
+                .map(|reply| (reply, None))
+                .ok_or(Outcome::NotStored),
             None => self
                 .export(request.call)
                 .await
@@ -192,6 +203,57 @@ impl KeyClient {
                 )
             }),
         }
+    }
+
+    async fn follow(&self) -> Option<Reply> {
+        let catch_up = async {
+            while !self.read_page().await? {}
+            Some(())
+        };
+        tokio::time::timeout(FOLLOW_TIMEOUT, catch_up)
+            .await
+            .ok()??;
+        let (_, copy) = &*self.consumer.lock().await;
+        copy.reply(self.plugin, self.crowd.history.now_ms())
+    }
+
+    /// Applies a page from any node, and returns whether the consumer has caught up.
+    pub async fn read_page(&self) -> Option<bool> {
+        let (request, copy) = &mut *self.consumer.lock().await;
+        let connection = self.node()?.connection;
+        let page = connection
+            .kv()
+            .changes(connection.request(request.clone()))
+            .await
+            .ok()?
+            .into_inner();
+        if page.collection != request.collection.clone().unwrap_or_default() {
+            return None; // An older node answers with the whole bucket.
+        }
+        let is_own = |change: &proto::FeedChange| change.key == self.key;
+        assert!(
+            request.collection.is_none() || page.changes.iter().all(is_own),
+            "{} is alone in its collection: {page:?}",
+            self.key
+        );
+        let since_origin = |at_ms: u64| at_ms.saturating_sub(self.crowd.history.origin_ms);
+        let change = page
+            .changes
+            .into_iter()
+            .rfind(is_own)
+            .map(|change| KeyChange {
+                partition: change.partition,
+                values: change
+                    .values
+                    .iter()
+                    .map(|it| (it.value.to_vec(), it.expires_at_ms.map(since_origin)))
+                    .collect(),
+                stale_at_ms: change.stale_at_ms.map(since_origin),
+                has_error: !change.error.is_empty(),
+            });
+        copy.apply(&page.resets, change, &page.resets_done);
+        request.cursor = page.cursor;
+        Some(page.caught_up)
     }
 
     /// What the key shows after its export has been imported under another name.

@@ -2,7 +2,7 @@
 //!
 //! Invariant: `calls` and `guarded` send every field that is set here, so `undrawn` learns from this file what the checker covers.
 
-use crate::checker::combination::Plugin;
+use crate::checker::combination::{Combination, Feature, Plugin};
 use crate::checker::formats::operation;
 use crate::checker::guarded_write::{Verb, Write};
 use crate::checker::request::{Action, Condition, Request};
@@ -21,7 +21,7 @@ pub enum Message {
 }
 
 impl Message {
-    /// None for an export, which is a command.
+    /// None for an export, which is a command, and for the pages of a feed, which `changes` asks for.
     pub fn new(
         plugin: Plugin,
         bucket: &str,
@@ -64,7 +64,7 @@ impl Message {
                 prefix: key.to_owned().into(),
                 ..proto::ScanRequest::default()
             }),
-            Action::Export => return None,
+            Action::Export | Action::Follow => return None,
         })
     }
 
@@ -126,6 +126,19 @@ impl Message {
                 force: write.verb == Verb::ForcedDelete,
             })),
         }
+    }
+}
+
+/// The first request of a key's consumer, for its collection if the bucket has any.
+pub fn changes(combination: &Combination, bucket: &str, key: &str) -> proto::ChangesRequest {
+    let collection = key
+        .split('/')
+        .next()
+        .filter(|_| combination.has(Feature::Collections));
+    proto::ChangesRequest {
+        bucket: bucket.to_owned(),
+        collection: collection.map(|name| name.to_owned().into()),
+        ..proto::ChangesRequest::default()
     }
 }
 

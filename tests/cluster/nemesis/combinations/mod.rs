@@ -12,8 +12,9 @@ use super::faults::Faults;
 use super::history::Record;
 use super::workloads::Crowd;
 use crate::checker::combination::{Combination, Feature, Plugin, Quorums};
+use crate::checker::feed_copy::FeedCopy;
 use crate::checker::history::{History, Outcome};
-use crate::checker::request::{Action, Request, Requests};
+use crate::checker::request::{Action, FINAL_CALL, Request, Requests};
 use crate::harness::{bound, most_time, until};
 use calls::KeyClient;
 use futures_util::future::join_all;
@@ -29,6 +30,8 @@ use tokio::task::JoinSet;
 
 const CLIENTS_PER_TEAM: u64 = 3;
 const BURSTS_PER_KEY: usize = 12;
+/// Following a whole bucket reads all of its keys, so only one key in so many does.
+const KEYS_PER_BUCKET_FEED: usize = 6;
 /// Between the test's two clocks, and from rounding.
 const SKEW_MS: u64 = 25;
 /// For binary documents, to which a node binds no validator of JSON.
@@ -96,8 +99,18 @@ impl Combinations {
 /// Reads each key once more, and records its history.
 pub async fn look_back(keys: Vec<(KeyClient, History)>) {
     for (key, mut history) in keys {
+        if history.combination.has(Feature::Feed) {
+            until("the consumer catches up", async || {
+                key.read_page().await == Some(true)
+            })
+            .await;
+            let follow = Request::new(FINAL_CALL, Action::Follow);
+            history
+                .attempts
+                .push(key.attempt(None, follow, None).await.0);
+        }
         history.attempts.push(
-            key.attempt(None, Request::new(0, Action::Get), None)
+            key.attempt(None, Request::new(FINAL_CALL, Action::Get), None)
                 .await
                 .0,
         );
@@ -124,6 +137,7 @@ fn quorums(like: &proto::Properties) -> &'static [Quorums] {
 fn properties(combination: &Combination, like: &proto::Properties) -> proto::Properties {
     let mut properties = proto::Properties {
         ttl_ms: combination.bucket_ttl_ms(),
+        changes_ms: Some(600_000),
         resolver_limits: most_time(),
         collection_separator: if combination.has(Feature::Collections) {
             "/"
@@ -190,11 +204,18 @@ async fn work(
         combination
             .features
             .extend(fixed.features.into_iter().filter(is_fixed));
+        if combination.has(Feature::Collections) || keys.len().is_multiple_of(KEYS_PER_BUCKET_FEED)
+        {
+            combination.features.insert(Feature::Feed);
+        }
+        let name = format!("{number}-{}/k", keys.len());
+        let changes = message::changes(&combination, &bucket, &name);
         let key = KeyClient {
             crowd: Arc::clone(&crowd),
             plugin: fixed.plugin,
             bucket,
-            key: format!("{number}-{}/k", keys.len()),
+            key: name,
+            consumer: tokio::sync::Mutex::new((changes, FeedCopy::default())),
             states: std::sync::Mutex::default(),
         };
         let history = use_key(&key, &client, combination, &mut rng).await;
@@ -218,6 +239,7 @@ async fn use_key(
         let retried = burst.len();
         let count = *[1, 1, 1, 4].choose(rng).expect("a choice");
         burst.extend((0..count).map(|_| requests.any(rng)));
+        burst.extend(requests.follow(rng));
         let attempts = burst
             .into_iter()
             .map(|request| key.attempt(Some(client), request, context.clone()));

@@ -4,7 +4,7 @@
 //!
 //! Invariant: each bucket property, method of `Kv` and field of its requests is either drawn or listed, and never both.
 
-use super::message::Message;
+use super::message::{Message, changes};
 use super::{guarded, properties, quorums};
 use crate::checker::combination::{Combination, Plugin};
 use crate::checker::guarded_write::{Store, Write};
@@ -93,6 +93,13 @@ impl Api {
                 values.extend(fields(self.message("Properties"), &bucket.encode_to_vec()));
             }
             let name = index.to_string();
+            // Each page gives the consumer its next cursor.
+            let page = proto::ChangesRequest {
+                cursor: name.clone().into(),
+                ..changes(&combination, &name, &name)
+            };
+            methods.insert("Kv.Changes".to_owned());
+            values.extend(fields(self.request_of("Changes"), &page.encode_to_vec()));
             let mut requests = Requests::new(&combination, &mut rng);
             for _ in 0..REQUESTS_PER_COMBINATION {
                 let mut request = requests.any(&mut rng);

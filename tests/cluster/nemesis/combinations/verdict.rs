@@ -3,7 +3,7 @@
 use crate::checker::combination::{Feature, Quorums};
 use crate::checker::coverage::Coverage;
 use crate::checker::history::{Attempt, History, Outcome};
-use crate::checker::request::Action;
+use crate::checker::request::{Action, FINAL_CALL};
 use crate::checker::rules::{Violation, judge};
 use crate::checker::shrinking::shrink;
 use crate::nemesis::history::{Line, Record};
@@ -52,6 +52,11 @@ pub fn wrong_keys(lines: &[Line]) -> usize {
     }
     println!("{coverage}");
     assert!(coverage.replies > 0, "no combination was tried");
+    // Faults and expiries can excuse a few consumers.
+    assert!(
+        coverage.feeds < 5 || (coverage.copies_judged > 0 && coverage.copies_compared > 0),
+        "no copy of a feed was judged"
+    );
     wrong + breached_keys(lines, &windows)
 }
 
@@ -149,7 +154,11 @@ fn add_faults(history: &mut History, windows: &[Window]) -> BTreeSet<Kind> {
             .flat_map(met)
             .flat_map(|window| window.kinds.clone()),
     );
-    let rest_ms = history.attempts.last().expect("the last look").time.start - 1;
+    let final_read = history
+        .attempts
+        .iter()
+        .find(|attempt| attempt.request.call == FINAL_CALL);
+    let rest_ms = final_read.expect("a final read").time.start - 1;
     if history.combination.has(Feature::Exact) {
         // There the client gives each operation an id, and repeats one whose outcome is unknown without telling its caller.
         let mut unseen = Vec::new();

@@ -2,8 +2,9 @@
 //!
 //! Invariant: each replica from which the consumer has been shown a partition's records has a position, or the partition is unread.
 
-use crate::names::NodeId;
+use crate::names::{BucketName, NodeId};
 use crate::replica::change_journal::entry::JournalPosition;
+use crate::replica::change_journal::topic::FeedTopic;
 use crate::ring::partition::PartitionId;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -17,6 +18,8 @@ pub struct FeedCursor {
     pub parts: Vec<PartCursor>,
     /// The index of the part with which the next page begins.
     pub turn: usize,
+    /// Only this collection is followed. The slice is its partition.
+    pub collection: Option<Bytes>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -42,6 +45,26 @@ impl FeedCursor {
             first: PartitionId(partitions.start),
             parts: vec![PartCursor::default(); partitions.len()],
             turn: 0,
+            collection: None,
+        }
+    }
+
+    pub fn of_collection(name: Bytes, partition: PartitionId) -> Self {
+        Self {
+            collection: Some(name),
+            ..Self::new(partition.0..partition.0 + 1)
+        }
+    }
+
+    /// Everything is to be delivered again.
+    pub fn reset(&mut self) {
+        self.parts.fill(PartCursor::default());
+    }
+
+    pub fn topic(&self, stored: &BucketName) -> FeedTopic {
+        FeedTopic {
+            bucket: stored.clone(),
+            collection: self.collection.clone(),
         }
     }
 

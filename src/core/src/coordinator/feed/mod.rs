@@ -1,7 +1,7 @@
 //! One page of a change feed (`docs/design.md#change-feeds`).
 //!
 //! Not in the paper. It asks all owners where their journals end. Then, for some partitions at a time, it asks for keys and for the
-//! objects of those keys. Nothing is kept between two pages, and no record is written.
+//! objects of those keys, which `showing` resolves. Nothing is kept between two pages, and no record is written.
 //!
 //! Invariant: a page ends by its deadline with what it has, and a partition without a quorum holds up no other.
 
@@ -11,14 +11,18 @@ mod part;
 pub mod query;
 pub mod round;
 mod selection;
+pub mod showing;
+pub mod wake;
 
 use super::quorum::WaitRound;
 use super::scope::ReplicaScope;
 use crate::bucket::Properties;
+use crate::bucket::read_policy::ReadPolicy;
 use crate::limits::feeds::{
     FEED_PAGE_BYTES, FEED_PART_KEYS_MAX, FEED_SCAN_KEYS_MIN, FEED_SCANS_MAX,
 };
-use crate::names::{BucketName, Millis, NodeId};
+use crate::names::{BucketName, Millis, NodeId, Now};
+use crate::replica::change_journal::topic::FeedTopic;
 use crate::replica::storage::ReadLimit;
 use crate::ring::partition::PartitionId;
 use cursor::{FeedCursor, PartCursor, PartStage};
@@ -26,6 +30,7 @@ use page::FeedPage;
 use part::{FeedPart, PartSetback};
 use query::PartQuery;
 use round::{FeedRound, Questions};
+use showing::PageShowing;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -37,8 +42,10 @@ pub struct FeedRequest {
     /// Of partitions that the ring has.
     pub cursor: FeedCursor,
     pub keys_max: usize,
-    /// How long to wait if there is nothing to deliver.
-    pub wait_ms: u64,
+    /// The consumer may wait afterwards, until `Effect::WakeFeeds`.
+    pub listens: bool,
+    /// The reader replaces the values by their views.
+    pub is_viewed: bool,
 }
 
 /// What the router has to do next.
@@ -53,8 +60,8 @@ pub enum FeedStep {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum FeedPhase {
+    New { listens: bool },
     Heads,
-    Waiting,
     Keys,
     Objects,
 }
@@ -62,7 +69,8 @@ enum FeedPhase {
 /// A page in flight.
 #[derive(Debug)]
 pub struct FeedCoordinator {
-    pub bucket: BucketName,
+    pub topic: FeedTopic,
+    is_viewed: bool,
     properties: Properties,
     /// One for each part of the cursor.
     scopes: Vec<Arc<ReplicaScope>>,
@@ -76,13 +84,12 @@ pub struct FeedCoordinator {
     left: ReadLimit,
     /// Partitions that the next pass may scan. It grows while they turn out to be small.
     scan_width: usize,
-    /// A change was reported after the owners were asked.
-    pub is_woken: bool,
     wakes_at: Millis,
     wait: WaitRound,
     /// When the present round goes on with whoever has answered.
     gives_up_at: Millis,
-    wait_until: Millis,
+    /// A page that has something reads no more from then on, and leaves most of its time to the resolvers.
+    read_by: Millis,
     deadline: Millis,
 }
 
@@ -94,19 +101,25 @@ impl FeedCoordinator {
         now: Millis,
         deadline: Millis,
     ) -> Self {
+        let reading = ReadPolicy::of(&properties);
         Self {
-            bucket: request.bucket,
+            topic: request.cursor.topic(&request.bucket),
+            is_viewed: request.is_viewed,
             properties,
             scopes,
             page: FeedPage {
                 cursor: request.cursor,
                 parts: Vec::new(),
+                values: Vec::new(),
                 due: Vec::new(),
                 ends: BTreeMap::new(),
                 lacks_quorum: false,
-                has_lost_history: false,
+                reading,
+                lost_histories: 0,
             },
-            phase: FeedPhase::Waiting,
+            phase: FeedPhase::New {
+                listens: request.listens,
+            },
             round: FeedRound::default(),
             queue: VecDeque::new(),
             pass: Vec::new(),
@@ -115,11 +128,10 @@ impl FeedCoordinator {
                 bytes: FEED_PAGE_BYTES,
             },
             scan_width: FEED_SCANS_MAX,
-            is_woken: true,
             wakes_at: now,
             wait: WaitRound::starting(now, 0),
             gives_up_at: now,
-            wait_until: now.after(request.wait_ms.min(deadline.since(now) / 2)),
+            read_by: now.after(deadline.since(now) / 4),
             deadline,
         }
     }
@@ -134,8 +146,9 @@ impl FeedCoordinator {
         FEED_PAGE_BYTES - self.left.bytes + self.round.bytes()
     }
 
-    pub fn finish(self) -> FeedPage {
-        self.page
+    pub fn finish(self, now: Now) -> PageShowing {
+        let bucket = (self.topic.bucket, self.properties);
+        PageShowing::new(self.page, bucket, self.is_viewed, now, self.deadline)
     }
 
     /// Leaves slow owners out of the partitions that have a quorum without them. A later page reads their journals.
@@ -191,33 +204,17 @@ impl FeedCoordinator {
             FeedPhase::Heads => self.on_heads(),
             FeedPhase::Keys => return self.on_keys(),
             FeedPhase::Objects => self.on_objects(),
-            FeedPhase::Waiting if self.is_woken => return self.ask_for_heads(now),
-            FeedPhase::Waiting => {}
+            FeedPhase::New { listens } => return self.ask_for_heads(listens),
         }
-        if self.page.due.is_empty() && !self.page.has_lost_history && now < self.wait_until {
-            self.phase = FeedPhase::Waiting;
-            self.wakes_at = self.wait_until;
-            return if self.is_woken {
-                self.ask_for_heads(now)
-            } else {
-                FeedStep::Wait
-            };
-        }
-        // A page that has something leaves most of its time to the resolvers.
-        let is_late = !self.page.parts.is_empty()
-            && now
-                >= self
-                    .wait_until
-                    .after(self.deadline.since(self.wait_until) / 4);
+        let is_late = !self.page.parts.is_empty() && now >= self.read_by;
         if self.queue.is_empty() || self.left.is_reached(0, 0) || is_late || now >= self.deadline {
             return FeedStep::End;
         }
         self.ask_for_keys()
     }
 
-    fn ask_for_heads(&mut self, now: Millis) -> FeedStep {
+    fn ask_for_heads(&mut self, listens: bool) -> FeedStep {
         self.phase = FeedPhase::Heads;
-        self.is_woken = false;
         let mut questions = Questions::new();
         for (index, (scope, part)) in self.scopes.iter().zip(&self.page.cursor.parts).enumerate() {
             for node in scope.primaries() {
@@ -229,12 +226,11 @@ impl FeedCoordinator {
                 questions.entry(node.clone()).or_default().push(query);
             }
         }
-        FeedStep::Ask(questions, now < self.wait_until)
+        FeedStep::Ask(questions, listens)
     }
 
     fn on_heads(&mut self) {
         let count = self.scopes.len();
-        self.page.lacks_quorum = false;
         for offset in 0..count {
             let index = (self.page.cursor.turn + offset) % count;
             let partition = self.page.cursor.partition(index);
@@ -265,6 +261,9 @@ impl FeedCoordinator {
         {
             self.queue.retain(|part| *stage(part) != PartStage::Unread);
         }
+        // Each scan asks for twice its share of the page.
+        let scans = self.queue.iter().filter(|part| part.is_scan()).count();
+        self.scan_width = scans.clamp(2, FEED_SCANS_MAX);
         self.page.due = self.queue.iter().map(|part| part.index).collect();
     }
 
@@ -281,34 +280,47 @@ impl FeedCoordinator {
                 items: FEED_PART_KEYS_MAX.min(entries_left),
                 bytes: (2 * self.left.bytes / self.scan_width).max(1),
             };
+            let entries = limit.items.min(part.backlog());
             if part.is_scan() {
                 limit.items = limit
                     .items
                     .min((2 * self.left.items / self.scan_width).max(FEED_SCAN_KEYS_MIN));
                 scans_left -= 1;
             } else {
-                limit.items = limit.items.min(part.backlog());
-                entries_left -= limit.items;
+                entries_left -= entries;
             }
-            part.ask_for_keys(limit, &mut questions);
+            part.plan(entries, limit);
+            part.ask_for_keys(&mut questions);
             self.pass.push(part);
         }
         FeedStep::Ask(questions, false)
     }
 
     fn on_keys(&mut self) -> FeedStep {
-        self.phase = FeedPhase::Objects;
         let mut questions = Questions::new();
-        let mut unfinished_scans = 0;
         for mut part in std::mem::take(&mut self.pass) {
             let (answers, is_quorum) = self.take_answers(part.index);
             if let Err(setback) = part.on_keys(answers, is_quorum) {
                 self.on_setback(part.index, setback);
                 continue;
             }
+            part.ask_for_keys(&mut questions);
+            self.pass.push(part);
+        }
+        if questions.is_empty() {
+            return self.ask_for_objects();
+        }
+        FeedStep::Ask(questions, false)
+    }
+
+    fn ask_for_objects(&mut self) -> FeedStep {
+        self.phase = FeedPhase::Objects;
+        let mut questions = Questions::new();
+        let mut unfinished_scans = 0;
+        for mut part in std::mem::take(&mut self.pass) {
             let is_leading = self.page.parts.is_empty() && self.pass.is_empty();
             let is_whole = self.make_room(&mut part, is_leading);
-            if part.is_last || !part.keys.is_empty() {
+            if part.is_last || part.needs_objects() {
                 unfinished_scans += usize::from(part.is_scan() && !part.is_last);
                 part.ask_for_objects(is_leading, &mut questions);
                 self.pass.push(part);
@@ -354,7 +366,7 @@ impl FeedCoordinator {
             let index = part.index;
             let (answers, is_quorum) = self.take_answers(index);
             match part.on_objects(answers, is_quorum) {
-                Ok(part) if part.is_last || !part.keys.is_empty() => self.page.parts.push(part),
+                Ok(part) if part.makes_progress() => self.page.parts.push(part),
                 Ok(_) => {}
                 Err(setback) => self.on_setback(index, setback),
             }
@@ -366,7 +378,7 @@ impl FeedCoordinator {
             PartSetback::NoQuorum => self.page.lacks_quorum = true,
             PartSetback::HistoryGone => {
                 self.page.cursor.parts[index] = PartCursor::default();
-                self.page.has_lost_history = true;
+                self.page.lost_histories += 1;
             }
         }
     }

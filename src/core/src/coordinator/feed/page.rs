@@ -1,11 +1,13 @@
-//! The keys of a page with their objects, and the cursor after any number of them.
+//! The keys of a page with their values, and the cursor after any number of them.
 //!
-//! The reader resolves the objects, and may run out of time or room before the last.
+//! The reader makes their views, and may run out of time or room before the last.
 //!
 //! Invariant: the cursor passes no key that the reader has not shown.
 
 use super::cursor::{FeedCursor, PartCursor, PartStage};
+use crate::bucket::read_policy::ReadPolicy;
 use crate::causality::object::Object;
+use crate::coordinator::shown::ShownValues;
 use crate::names::NodeId;
 use crate::ring::partition::PartitionId;
 use bytes::Bytes;
@@ -15,13 +17,18 @@ use std::collections::BTreeMap;
 pub struct FeedPage {
     pub(super) cursor: FeedCursor,
     pub(super) parts: Vec<PartPage>,
+    /// Those of the first keys. The page ends with them.
+    pub(super) values: Vec<FeedValue>,
     /// The indexes of the partitions that had something to deliver, in the order of their turns.
     pub(super) due: Vec<usize>,
     /// For each of those, where the journals ended when the page began.
     pub(super) ends: BTreeMap<usize, Vec<(NodeId, u64)>>,
     /// Too few owners of some partition have answered.
     pub lacks_quorum: bool,
-    pub(super) has_lost_history: bool,
+    /// The policy that has made the values.
+    pub reading: ReadPolicy,
+    /// Partitions that will be delivered again, because their history is gone.
+    pub lost_histories: u64,
 }
 
 /// What a page has of one partition.
@@ -31,10 +38,24 @@ pub(super) struct PartPage {
     /// Before the first key.
     pub start: PartCursor,
     pub keys: Vec<(Bytes, Object)>,
+    /// So many of them, from the front, come from the journals.
+    pub changed: usize,
+    /// The indexes of those that the scan has found, in its order.
+    pub scanned: Vec<usize>,
     /// A scan has no further keys.
     pub is_last: bool,
-    /// For each journal, the indexes of the keys of its next entries.
-    pub passed: Vec<(NodeId, Vec<usize>)>,
+    /// For each journal, the indexes of the keys of its next entries; none for those of other collections.
+    pub passed: Vec<(NodeId, Vec<Option<usize>>)>,
+}
+
+/// What a get would show of a key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FeedValue {
+    pub shown: ShownValues,
+    /// The resolver's failure, if another node or a later read may not meet it.
+    pub error: Option<String>,
+    /// From then on, a get may show something else although no change is reported.
+    pub stale_at_ms: Option<u64>,
 }
 
 /// One key of a page.
@@ -43,8 +64,9 @@ pub struct FeedKey<'a> {
     pub partition: PartitionId,
     pub key: &'a Bytes,
     pub object: &'a Object,
-    /// A journal names it, so it is an event even without a value.
-    pub has_changed: bool,
+    pub value: &'a FeedValue,
+    /// False for a deleted key that only a scan has found.
+    pub is_event: bool,
 }
 
 /// What a consumer gets besides the keys.
@@ -61,23 +83,35 @@ pub struct FeedProgress {
 
 impl FeedPage {
     pub fn keys(&self) -> impl Iterator<Item = FeedKey<'_>> {
-        self.parts.iter().flat_map(|part| {
-            part.keys.iter().map(|(key, object)| FeedKey {
+        let places = self
+            .parts
+            .iter()
+            .flat_map(|part| (0..part.keys.len()).map(move |index| (part, index)));
+        places
+            .zip(&self.values)
+            .map(|((part, index), value)| FeedKey {
                 partition: self.cursor.partition(part.index),
-                key,
-                object,
-                has_changed: part.start.stage == PartStage::Following,
+                key: &part.keys[index].0,
+                object: &part.keys[index].1,
+                value,
+                is_event: index < part.changed
+                    || !value.shown.versions.is_empty()
+                    || value.stale_at_ms.is_some(),
             })
-        })
     }
 
     /// Whether the consumer would lose nothing without it.
     pub fn is_empty(&self) -> bool {
-        self.parts.is_empty() && !self.has_lost_history
+        self.lost_histories == 0
+            && self
+                .parts
+                .iter()
+                .all(|part| part.keys.is_empty() && !part.is_last)
     }
 
     /// The progress after the first `shown` keys.
-    pub fn finish(self, mut shown: usize) -> FeedProgress {
+    pub fn finish(self, shown: usize) -> FeedProgress {
+        let mut shown = shown.min(self.values.len());
         let mut progress = FeedProgress {
             cursor: self.cursor,
             reset: Vec::new(),
@@ -142,19 +176,32 @@ impl FeedPage {
 }
 
 impl PartPage {
+    pub fn makes_progress(&self) -> bool {
+        self.is_last
+            || !self.keys.is_empty()
+            || self.passed.iter().any(|(_, passed)| !passed.is_empty())
+    }
+
     fn after(self, taken: usize) -> PartCursor {
         let mut cursor = self.start;
         for (node, passed) in self.passed {
             if let Some(position) = cursor.journals.get_mut(&node) {
-                position.next += passed.iter().take_while(|index| **index < taken).count() as u64;
+                position.next += passed
+                    .iter()
+                    .take_while(|index| index.is_none_or(|index| index < taken))
+                    .count() as u64;
             }
         }
         if self.is_last && taken == self.keys.len() {
             cursor.stage = PartStage::Following;
-        } else if let (PartStage::Scanning(after), Some((last, _))) =
-            (&mut cursor.stage, self.keys[..taken].last())
+        } else if let PartStage::Scanning(after) = &mut cursor.stage
+            && let Some(last) = self
+                .scanned
+                .iter()
+                .take_while(|index| **index < taken)
+                .last()
         {
-            after.clone_from(last);
+            after.clone_from(&self.keys[*last].0);
         }
         cursor
     }

@@ -1,5 +1,7 @@
 //! One partition's way through a page: the ends of its journals, then keys, then their objects.
 //!
+//! A scan reads the journals too, and first. Otherwise a busy partition would outrun its history before its scan has ended.
+//!
 //! Invariant: a partition one of whose followed journals is lost becomes unread. That owner may have shown the consumer something
 //! that no other has, or may be the only one to have journalled a delete.
 
@@ -39,8 +41,14 @@ pub struct FeedPart {
     start: PartCursor,
     /// The owners that take part, and where their journals ended.
     heads: BTreeMap<NodeId, JournalMark>,
+    /// The questions for keys that are not answered yet, the next one last.
+    asks: Vec<PartAsk>,
+    /// The entries that may be passed.
     entries: usize,
     pub keys: Vec<NamedKey>,
+    /// These two as in `PartPage`.
+    changed: usize,
+    scanned: Vec<usize>,
     pub is_last: bool,
 }
 
@@ -83,6 +91,11 @@ impl FeedPart {
             {
                 return Err(PartSetback::HistoryGone);
             }
+            for (node, position) in &mut cursor.journals {
+                if let Some(found) = answers.get(node).and_then(|answer| answer.found.as_ref()) {
+                    *position = position.skipping(found.skipped, heads[node]);
+                }
+            }
             cursor.journals.extend(new);
             cursor.clone()
         };
@@ -91,7 +104,10 @@ impl FeedPart {
             partition,
             start,
             heads,
+            asks: Vec::new(),
             entries: 0,
+            changed: 0,
+            scanned: Vec::new(),
             keys: Vec::new(),
             is_last: false,
         })
@@ -123,35 +139,55 @@ impl FeedPart {
             .saturating_sub(self.start.journals[node].next) as usize
     }
 
-    pub fn ask_for_keys(&mut self, limit: ReadLimit, questions: &mut Questions) {
-        match &self.start.stage {
-            PartStage::Scanning(after) => self.ask(
-                &PartAsk::Keys {
-                    after: after.clone(),
-                    limit,
-                },
-                questions,
-            ),
-            _ => {
-                self.entries = limit.items + FEED_SPARE_ENTRIES;
-                self.ask(&PartAsk::Entries(limit.items), questions);
-            }
+    /// Plans to read at most so many entries, and so much of a scan.
+    pub fn plan(&mut self, entries: usize, limit: ReadLimit) {
+        if let PartStage::Scanning(after) = &self.start.stage {
+            let after = after.clone();
+            self.asks.push(PartAsk::Keys { after, limit });
+        }
+        if entries > 0 {
+            self.entries = entries + FEED_SPARE_ENTRIES;
+            self.asks.push(PartAsk::Entries(entries));
+        }
+    }
+
+    pub fn ask_for_keys(&self, questions: &mut Questions) {
+        if let Some(ask) = self.asks.last() {
+            self.ask(ask, questions);
         }
     }
 
     pub fn on_keys(&mut self, answers: Answers, is_quorum: bool) -> Result<(), PartSetback> {
+        let Some(ask) = self.asks.pop() else {
+            return Ok(());
+        };
         // The entries' reply does not wait for the disk, and shows no record.
+        let is_scan = matches!(ask, PartAsk::Keys { .. });
         let lists = self
-            .accept(answers, is_quorum, self.is_scan())?
+            .accept(answers, is_quorum, is_scan)?
             .into_iter()
             .map(|(_, found)| found)
             .collect();
-        if self.is_scan() {
-            (self.keys, self.is_last) = selection::of_scans(lists);
-        } else {
+        if !is_scan {
             self.keys = selection::of_journals(lists);
+            self.changed = self.keys.len();
+            return Ok(());
+        }
+        let (stored, is_last) = selection::of_scans(lists);
+        self.is_last = is_last;
+        for named in stored {
+            let known = self.keys[..self.changed]
+                .iter()
+                .position(|it| it.key == named.key);
+            self.scanned.push(known.unwrap_or(self.keys.len()));
+            self.keys.extend(known.is_none().then_some(named));
         }
         Ok(())
+    }
+
+    /// Entries of other collections are passed in that round too, because it waits for the disk.
+    pub fn needs_objects(&self) -> bool {
+        !self.keys.is_empty() || (self.entries > 0 && self.changed == 0)
     }
 
     pub fn ask_for_objects(&self, is_leading: bool, questions: &mut Questions) {
@@ -160,7 +196,7 @@ impl FeedPart {
             items: self.entries,
             bytes: bytes.saturating_mul(2).saturating_add(SPARE_BYTES),
         };
-        if !self.keys.is_empty() {
+        if self.needs_objects() {
             let keys = self.keys.iter().map(|named| named.key.clone()).collect();
             self.ask(
                 &PartAsk::Objects {
@@ -178,10 +214,10 @@ impl FeedPart {
         answers: Answers,
         is_quorum: bool,
     ) -> Result<PartPage, PartSetback> {
-        let found = if self.keys.is_empty() {
-            Vec::new()
-        } else {
+        let found = if self.needs_objects() {
             self.accept(answers, is_quorum, true)?
+        } else {
+            Vec::new()
         };
         let count = found
             .iter()
@@ -198,6 +234,8 @@ impl FeedPart {
                 .take(count)
                 .map(|named| (named.key, Default::default()))
                 .collect(),
+            changed: self.changed,
+            scanned: self.scanned,
             passed: Vec::new(),
         };
         for (node, found) in found {

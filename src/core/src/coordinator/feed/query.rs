@@ -2,18 +2,18 @@
 //!
 //! One query names all partitions that the node is asked for. Each of its shards answers for those that it serves.
 
-use crate::names::BucketName;
 use crate::replica::change_journal::entry::{JournalMark, JournalPosition};
 use crate::replica::change_journal::read::{PartAsk, PartItems};
+use crate::replica::change_journal::topic::FeedTopic;
 use crate::ring::partition::PartitionId;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FeedQuery {
-    pub bucket: BucketName,
+    pub topic: FeedTopic,
     pub parts: Vec<PartQuery>,
     /// The precedence of the placement that the sender used to find the replicas.
     pub placement_version: u64,
-    /// The sender wants to be told of the bucket's next change.
+    /// The sender wants to be told of the topic's next change.
     pub listens: bool,
 }
 

@@ -9,10 +9,9 @@ pub mod query;
 pub mod round;
 
 use super::guest_deadline::resolve_by;
-use super::request::GetError;
+use super::request::{GetError, ReadOptions};
 use super::shown::{PolicyStep, ShownValues};
 use crate::bucket::Properties;
-use crate::bucket::zones::QuorumScope;
 use crate::causality::object::Object;
 use crate::causality::version::Version;
 use crate::limits::scans::{
@@ -40,12 +39,7 @@ pub struct ScanRequest {
     /// Without the keys of earlier pages.
     pub span: ScanSpan,
     pub items_max: usize,
-    /// These three as in a get, for each partition.
-    pub r: Option<u8>,
-    pub pr: Option<u8>,
-    pub quorum: Option<QuorumScope>,
-    /// Go on without the partitions that lack their quorum.
-    pub allows_partial: bool,
+    pub options: ReadOptions,
 }
 
 impl ScanRequest {

@@ -5,7 +5,6 @@
 //! Invariant: components write records only through the store, and cause effects only through the outbox.
 
 pub mod disk_queue;
-pub mod feed_listeners;
 mod health;
 pub mod in_flight;
 pub mod outbox;
@@ -40,7 +39,6 @@ use crate::replica::store::ReplicaStore;
 use crate::replica::store::WriteError;
 use crate::ring::placement::Placement;
 use disk_queue::{DeferredWork, DiskQueue, MissedWrite};
-use feed_listeners::FeedListeners;
 use in_flight::RequestTable;
 use outbox::{Notice, Outbox};
 use peer_health::PeerHealth;
@@ -65,7 +63,6 @@ pub struct ShardContext<S: ?Sized = dyn Storage> {
     pub hint_inflow: HintInflow,
     pub zone_gaps: ZoneGaps,
     pub dead_keys: Backlogs,
-    pub feed_listeners: FeedListeners,
     /// Last, so that the components are compiled once for all storage engines.
     pub store: ReplicaStore<S>,
 }
@@ -95,7 +92,6 @@ impl<S: Storage> ShardContext<S> {
             hint_inflow: HintInflow::default(),
             zone_gaps: ZoneGaps::default(),
             dead_keys: Backlogs::default(),
-            feed_listeners: FeedListeners::default(),
             store: ReplicaStore::new(storage, incarnation),
         }
     }

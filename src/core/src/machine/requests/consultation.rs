@@ -9,7 +9,7 @@ use crate::coordinator::guest_deadline::judge_by;
 use crate::coordinator::put::PutCoordinator;
 use crate::coordinator::put::step::ReadPurpose;
 use crate::coordinator::quorum::Needed;
-use crate::coordinator::request::{GetError, GetRequest, PutError, Rejection};
+use crate::coordinator::request::{GetError, GetRequest, PutError, ReadOptions, Rejection};
 use crate::limits::writes::{CATCH_UP_MS, CATCH_UP_NEW_KEYS_MS, LATEST_READ_MS};
 use crate::machine::context::ShardContext;
 use crate::names::{Millis, NodeId, RequestId};
@@ -44,9 +44,10 @@ impl Consultation {
         let scope = PutPlan::new(cx, request).ok()?.into_scope();
         let get = GetRequest {
             key: request.key.clone(),
-            r: None,
-            pr: None,
-            quorum: request.scope(),
+            options: ReadOptions {
+                quorum: request.scope(),
+                ..ReadOptions::default()
+            },
         };
         let mut own = Self {
             write,
@@ -61,7 +62,7 @@ impl Consultation {
         let primaries = &scope.list.primaries;
         if purpose == ReadPurpose::Previous {
             let needed = scope.read_quorum(cx.view.properties(&request.key)?, None, None);
-            own.request.pr = Some(needed.answers.max(needed.primaries));
+            own.request.options.pr = Some(needed.answers.max(needed.primaries));
         } else if purpose != ReadPurpose::Condition {
             let properties = cx.view.properties(&request.key)?;
             let replicas = (primaries.len() as u8).min(
@@ -79,7 +80,8 @@ impl Consultation {
             );
             let up = count_up(cx, primaries.iter().chain(&scope.list.fallbacks), replicas);
             let wanted = majority.max(properties.r).min(up).max(enough.answers);
-            (own.request.r, own.request.pr) = (Some(wanted), Some(enough.primaries));
+            (own.request.options.r, own.request.options.pr) =
+                (Some(wanted), Some(enough.primaries));
             own.until = if wanted > enough.answers {
                 brief
             } else {
@@ -98,9 +100,12 @@ impl Consultation {
         Some(Self {
             write,
             request: GetRequest {
-                r: Some(everywhere),
-                pr: Some(0),
-                quorum: Some(QuorumScope::Global),
+                options: ReadOptions {
+                    r: Some(everywhere),
+                    pr: Some(0),
+                    quorum: Some(QuorumScope::Global),
+                    ..ReadOptions::default()
+                },
                 ..get
             },
             until: brief,
@@ -130,7 +135,7 @@ impl Consultation {
             {
                 Ok(found.clone())
             }
-            (None, GetError::TooFewPrimaries { answered, needed, .. }) if self.request.pr.is_some() => {
+            (None, GetError::TooFewPrimaries { answered, needed, .. }) if self.request.options.pr.is_some() => {
                 Err(Rejection::TooFewPrimaries.error(format!(
                     "nothing was stored: the bucket's validator needs the key's value from {needed} primaries, and {answered} answered; retry"
                 )))

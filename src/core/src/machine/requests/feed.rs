@@ -4,8 +4,10 @@
 //!
 //! Invariant: a page ends in one reply.
 
+use super::feed_waits::FeedWaits;
 use crate::coordinator::feed::query::{FeedQuery, JournalAnswer};
 use crate::coordinator::feed::round::Questions;
+use crate::coordinator::feed::showing::{PageShowing, ShowingStep};
 use crate::coordinator::feed::{FeedCoordinator, FeedRequest, FeedStep};
 use crate::coordinator::request::GetError;
 use crate::health::Health;
@@ -13,7 +15,9 @@ use crate::machine::context::ShardContext;
 use crate::machine::context::in_flight::InFlightKind;
 use crate::machine::effect::Effect;
 use crate::machine::message::{Message, ReplicaFailure};
-use crate::names::{BucketName, ClientId, Millis, NodeId, RequestId};
+use crate::names::{ClientId, Millis, NodeId, RequestId};
+use crate::reconcile::answer::Answer;
+use crate::replica::change_journal::topic::FeedTopic;
 use crate::ring::partition::PartitionId;
 use std::collections::BTreeMap;
 
@@ -21,6 +25,16 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub struct Feeds {
     open: BTreeMap<RequestId, (ClientId, Box<FeedCoordinator>)>,
+    read: BTreeMap<RequestId, Box<ReadPage>>,
+    pub waits: FeedWaits,
+}
+
+/// A page that waits for its resolver.
+#[derive(Debug)]
+struct ReadPage {
+    client: ClientId,
+    held_bytes: usize,
+    page: PageShowing,
 }
 
 impl Feeds {
@@ -31,7 +45,7 @@ impl Feeds {
         request: FeedRequest,
         deadline: Millis,
     ) {
-        match admit(cx, request, deadline) {
+        match admit(cx, &mut self.waits, request, deadline) {
             Ok(page) => {
                 let id = cx.in_flight.open(InFlightKind::Feed, deadline);
                 self.open.insert(id, (client, Box::new(page)));
@@ -57,14 +71,15 @@ impl Feeds {
         });
     }
 
-    /// An owner tells a shard once, however many of its pages wait.
-    pub fn on_changed(&mut self, cx: &mut ShardContext, bucket: &BucketName) {
-        for id in Vec::from_iter(self.open.keys().copied()) {
-            self.step(cx, id, |page| page.is_woken |= page.bucket == *bucket);
+    pub fn on_resolved(&mut self, cx: &mut ShardContext, id: RequestId, answer: Answer) {
+        if let Some(mut read) = self.read.remove(&id) {
+            read.page.on_resolved(answer);
+            self.show(cx, id, read);
         }
     }
 
     pub fn on_peer_down(&mut self, cx: &mut ShardContext, peer: &NodeId) {
+        self.waits.on_link(cx, peer);
         for id in Vec::from_iter(self.open.keys().copied()) {
             self.step(cx, id, |page| page.round.on_failure(peer));
         }
@@ -75,7 +90,31 @@ impl Feeds {
             let silent = page.on_timer(cx.now.monotonic);
             cx.on_silence(&silent);
             self.step(cx, id, |_| {});
+        } else if let Some(read) = self.read.remove(&id) {
+            self.show(cx, id, read);
         }
+    }
+
+    fn show(&mut self, cx: &mut ShardContext, mut id: RequestId, mut read: Box<ReadPage>) {
+        match read.page.advance(cx.now.monotonic) {
+            ShowingStep::Wait(until) => cx.in_flight.set_timer(id, until),
+            ShowingStep::Resolve(question, until) => {
+                cx.in_flight.close(id);
+                id = cx.in_flight.open(InFlightKind::Feed, until);
+                cx.in_flight.hold(id, read.held_bytes);
+                cx.ask_guest(id, *question, None, until);
+            }
+            ShowingStep::End => {
+                cx.in_flight.close(id);
+                let page = Box::new(read.page.finish());
+                cx.activity.feed_resets += page.lost_histories;
+                return cx.outbox.push(Effect::ReplyFeed {
+                    client: read.client,
+                    outcome: Ok(page),
+                });
+            }
+        }
+        self.read.insert(id, read);
     }
 
     fn step(
@@ -98,14 +137,15 @@ impl Feeds {
                     questions.retain(|node, _| !cx.peers.is_down(node));
                     page.spare_slow(&mut questions, &cx.nodes_that(Health::is_slow));
                     page.on_asked(&questions, cx.wait_round(), now);
-                    send_queries(cx, id, &page.bucket, questions, listens);
+                    send_queries(cx, id, &page.topic, questions, listens);
                 }
                 FeedStep::End => {
-                    cx.in_flight.close(id);
-                    return cx.outbox.push(Effect::ReplyFeed {
+                    let read = ReadPage {
                         client,
-                        outcome: Ok(Box::new(page.finish())),
-                    });
+                        held_bytes: page.held_bytes(),
+                        page: page.finish(cx.now),
+                    };
+                    return self.show(cx, id, Box::new(read));
                 }
             }
         }
@@ -117,6 +157,7 @@ impl Feeds {
 
 fn admit(
     cx: &ShardContext,
+    waits: &mut FeedWaits,
     request: FeedRequest,
     deadline: Millis,
 ) -> Result<FeedCoordinator, GetError> {
@@ -137,14 +178,19 @@ fn admit(
     else {
         return Err(GetError::NoSuchBucket(request.bucket));
     };
-    let scopes = partitions.map(|partition| {
-        cx.view
-            .scope(PartitionId(partition), properties, properties.zoning.quorum)
-    });
+    let scopes: Vec<_> = partitions
+        .map(|partition| {
+            cx.view
+                .scope(PartitionId(partition), properties, properties.zoning.quorum)
+        })
+        .collect();
+    if request.listens {
+        waits.add(&request, properties, &scopes);
+    }
     Ok(FeedCoordinator::new(
         request,
         properties.clone(),
-        scopes.collect(),
+        scopes,
         cx.now.monotonic,
         deadline,
     ))
@@ -153,7 +199,7 @@ fn admit(
 fn send_queries(
     cx: &mut ShardContext,
     request_id: RequestId,
-    bucket: &BucketName,
+    topic: &FeedTopic,
     questions: Questions,
     listens: bool,
 ) {
@@ -164,7 +210,7 @@ fn send_queries(
             .placement()
             .precedence_in(parts.iter().map(|part| part.partition));
         let query = Box::new(FeedQuery {
-            bucket: bucket.clone(),
+            topic: topic.clone(),
             parts,
             placement_version,
             listens,

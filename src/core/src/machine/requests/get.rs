@@ -307,7 +307,7 @@ fn admit(
     let Some(properties) = cx.view.properties(&request.key) else {
         return Err(GetError::NoSuchBucket(request.key.bucket().clone()));
     };
-    let plan = ReadPlan::new(properties, request.quorum, request.r, request.pr)?;
+    let plan = ReadPlan::new(properties, request.options)?;
     let partition = cx.view.partition_of(&request.key);
     let kind = if client.is_some() {
         ReadKind::Key

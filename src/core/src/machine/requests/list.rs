@@ -7,7 +7,7 @@ use crate::coordinator::listing::{ListStep, Listing};
 use crate::coordinator::quorum::ReadKind;
 use crate::coordinator::quorum_tracker::QuorumTracker;
 use crate::coordinator::replica_slot::{ReplicaRequest, Standing};
-use crate::coordinator::request::GetError;
+use crate::coordinator::request::{GetError, ReadOptions};
 use crate::machine::context::ShardContext;
 use crate::machine::context::in_flight::InFlightKind;
 use crate::machine::effect::Effect;
@@ -28,17 +28,17 @@ impl Listings {
         cx: &mut ShardContext,
         client: ClientId,
         mut range: KeyRange,
-        allows_partial: bool,
+        options: ReadOptions,
         timeout_ms: u64,
     ) {
         cx.activity.lists += 1;
         range.bucket = cx.view.current_bucket(&range.bucket);
-        match admit(cx, &range) {
+        match admit(cx, &range, options) {
             Ok(tracker) => {
                 let deadline = cx.deadline(timeout_ms);
                 let id = cx.in_flight.open(InFlightKind::List, deadline);
                 let mut listing = Listing::start(client, range, tracker, cx.wait_round(), deadline);
-                listing.allows_partial = allows_partial;
+                listing.allows_partial = options.allows_partial;
                 self.open.insert(id, listing);
                 self.step(cx, id, |listing| listing.check());
             }
@@ -106,14 +106,18 @@ impl Listings {
     }
 }
 
-fn admit(cx: &ShardContext, range: &KeyRange) -> Result<QuorumTracker, GetError> {
+fn admit(
+    cx: &ShardContext,
+    range: &KeyRange,
+    options: ReadOptions,
+) -> Result<QuorumTracker, GetError> {
     if let Some(limit) = cx.in_flight.overload() {
         return Err(GetError::Overloaded { limit });
     }
     let Some(properties) = cx.view.buckets().get(&range.bucket) else {
         return Err(GetError::NoSuchBucket(range.bucket.clone()));
     };
-    Ok(ReadPlan::new(properties, None, None, None)?.tracker(cx, range.partition, ReadKind::Range))
+    Ok(ReadPlan::new(properties, options)?.tracker(cx, range.partition, ReadKind::Range))
 }
 
 fn send_lists(cx: &mut ShardContext, request_id: RequestId, listing: &mut Listing) {

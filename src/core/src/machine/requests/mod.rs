@@ -6,6 +6,7 @@
 
 mod consultation;
 mod feed;
+mod feed_waits;
 mod forward;
 mod get;
 mod heavy_keys;
@@ -29,12 +30,14 @@ use super::effect::Effect;
 use super::event::Event;
 use super::message::{Message, ReplicaFailure, ReplicaWrite};
 use crate::causality::object::Object;
+use crate::coordinator::feed::wake::FeedWake;
 use crate::coordinator::put::step::PutStep;
 use crate::coordinator::request::{GetError, PutError};
 use crate::limits::SHARD_TURN_BYTES;
 use crate::names::{Key, Millis, NodeId, RequestId};
 use crate::reconcile::answer::Answer;
 use feed::Feeds;
+use feed_waits::FeedWaits;
 use get::Gets;
 use list::Listings;
 use put::Puts;
@@ -88,11 +91,11 @@ impl ClientRequests {
             Event::List {
                 client,
                 key_range,
-                allows_partial,
+                options,
                 timeout_ms,
             } => self
                 .listings
-                .start(cx, client, key_range, allows_partial, timeout_ms),
+                .start(cx, client, key_range, options, timeout_ms),
             Event::Scan {
                 client,
                 mut request,
@@ -129,6 +132,7 @@ impl ClientRequests {
                 cx.activity.guest_failures += u64::from(matches!(answer, Answer::Failed(_)));
                 match cx.in_flight.kind(request_id) {
                     Some(InFlightKind::Scan) => self.scans.on_resolved(cx, request_id, answer),
+                    Some(InFlightKind::Feed) => self.feeds.on_resolved(cx, request_id, answer),
                     Some(InFlightKind::Get) => self
                         .gets
                         .step(cx, request_id, |get| get.on_resolved(answer)),
@@ -152,7 +156,9 @@ impl ClientRequests {
             } => self.listings.on_reply(cx, id, &from, outcome, standing),
             Message::ScanReply { outcome, .. } => self.scans.on_reply(cx, id, &from, outcome),
             Message::FeedReply { outcome, .. } => self.feeds.on_reply(cx, id, &from, outcome),
-            Message::FeedChanged { bucket, .. } => self.feeds.on_changed(cx, &bucket),
+            Message::FeedChanged { topic, .. } => {
+                cx.outbox.push(Effect::WakeFeeds(FeedWake::Changed(topic)))
+            }
             Message::WriteReply { outcome, .. } => match cx.in_flight.kind(id) {
                 Some(InFlightKind::Restore) => self.restores.on_reply(cx, id, &from, outcome),
                 _ => self.puts.on_reply(cx, id, &from, outcome),
@@ -222,6 +228,10 @@ impl ClientRequests {
     pub fn has_deferred(&self, cx: &ShardContext) -> bool {
         self.puts.has_heavy_put(cx)
             || (cx.in_flight.has_memory() && cx.in_flight.first_queued().is_some())
+    }
+
+    pub fn feed_waits(&mut self) -> &mut FeedWaits {
+        &mut self.feeds.waits
     }
 
     pub fn on_tick(&mut self, cx: &mut ShardContext) {

@@ -6,6 +6,7 @@ use crate::bucket::zones::QuorumScope;
 use crate::bucket::{Properties, PropertiesError};
 use crate::coordinator::quorum::ReadKind;
 use crate::coordinator::quorum_tracker::QuorumTracker;
+use crate::coordinator::request::ReadOptions;
 use crate::health::Ability;
 use crate::machine::context::ShardContext;
 use crate::ring::partition::PartitionId;
@@ -20,13 +21,9 @@ pub struct ReadPlan<'a> {
 
 impl<'a> ReadPlan<'a> {
     /// The options take the place of the bucket's settings.
-    pub fn new(
-        properties: &'a Properties,
-        scope: Option<QuorumScope>,
-        r: Option<u8>,
-        pr: Option<u8>,
-    ) -> Result<Self, PropertiesError> {
-        let scope = scope.unwrap_or(properties.zoning.quorum);
+    pub fn new(properties: &'a Properties, options: ReadOptions) -> Result<Self, PropertiesError> {
+        let ReadOptions { r, pr, quorum, .. } = options;
+        let scope = quorum.unwrap_or(properties.zoning.quorum);
         properties.check_request(scope, ("r", r), ("pr", pr))?;
         Ok(Self {
             properties,

@@ -188,7 +188,7 @@ fn quorum<'a>(
     let Some(properties) = cx.view.buckets().get(&request.bucket) else {
         return Err(GetError::NoSuchBucket(request.bucket.clone()));
     };
-    let read = ReadPlan::new(properties, request.quorum, request.r, request.pr)?;
+    let read = ReadPlan::new(properties, request.options)?;
     Ok((properties, read))
 }
 
@@ -222,7 +222,7 @@ fn open_round(
         page.rest(),
         cx.wait_round(),
         hedge_until,
-        request.allows_partial,
+        request.options.allows_partial,
     );
     let partitions = cx.view.placement().partitions();
     let asked = match request.partition(&request.bucket, partitions) {

@@ -1,7 +1,9 @@
 //! What a shard keeps in memory of its journals: where each begins and ends.
 
 use super::entry::{JournalMark, JournalPosition};
+use super::listeners::FeedListeners;
 use crate::names::BucketName;
+use crate::replica::storage::StorageError;
 use crate::ring::partition::PartitionId;
 use std::collections::BTreeMap;
 
@@ -31,7 +33,12 @@ impl Journal {
 #[derive(Debug, Default)]
 pub struct Journals {
     open: BTreeMap<BucketName, BTreeMap<PartitionId, Journal>>,
+    pub listeners: FeedListeners,
     pub(super) is_loaded: bool,
+    /// The partitions that could not be loaded, and whether each is marked on the disk as having missed writes.
+    pub(super) unreadable: BTreeMap<PartitionId, bool>,
+    /// Why the latest of them failed, until it is taken for the log.
+    pub load_error: Option<StorageError>,
     /// Above the numbers of all journals that have ended in this process, so that a new one repeats no mark.
     pub(super) first_number: u64,
 }
@@ -49,6 +56,10 @@ impl Journals {
         })
     }
 
+    pub fn unreadable_partitions(&self) -> usize {
+        self.unreadable.len()
+    }
+
     pub fn is_empty(&self) -> bool {
         self.open.is_empty()
     }
@@ -58,6 +69,7 @@ impl Journals {
             && let Some(ended) = journals.remove(&partition)
         {
             self.first_number = self.first_number.max(ended.head.end + 1);
+            self.listeners.on_journal_ended(bucket, partition);
         }
         self.open.retain(|_, journals| !journals.is_empty());
     }

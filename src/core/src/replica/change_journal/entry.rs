@@ -36,10 +36,18 @@ impl JournalPosition {
             seen: head,
         }
     }
+
+    /// After so many entries of other collections, in a journal with this end.
+    pub fn skipping(self, entries: u64, head: JournalMark) -> Self {
+        Self {
+            next: self.next.saturating_add(entries),
+            seen: if entries > 0 { head } else { self.seen },
+        }
+    }
 }
 
 /// Says that the record of a key has changed.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct JournalEntry {
     pub life: u64,
     pub previous_life: u64,
@@ -47,7 +55,7 @@ pub struct JournalEntry {
     /// The bytes of all earlier entries.
     pub offset: u64,
     pub record_bytes: usize,
-    /// Empty in the entry that opens a journal.
+    /// Empty in the entry that opens a journal, and in one that stands for a gap.
     pub key: Bytes,
 }
 
@@ -81,11 +89,12 @@ impl JournalEntry {
 }
 
 /// A stored entry with its number; none if it cannot be read.
-pub(super) fn numbered((place, value): &Item) -> Option<(u64, JournalEntry)> {
-    Some((
-        u64::from_be_bytes(*place.last_chunk()?),
-        JournalEntry::decode(value.clone()).ok()?,
-    ))
+pub(super) fn numbered(item: &Item) -> Option<(u64, JournalEntry)> {
+    Some((number_of(item), JournalEntry::decode(item.1.clone()).ok()?))
+}
+
+pub(super) fn number_of((place, _): &Item) -> u64 {
+    place.last_chunk().copied().map_or(0, u64::from_be_bytes)
 }
 
 #[cfg(test)]

@@ -9,5 +9,8 @@
 mod append;
 pub mod ends;
 pub mod entry;
+pub mod listeners;
+mod load;
 pub mod read;
+pub mod topic;
 pub mod trim;

@@ -3,12 +3,13 @@
 //! Invariant: a position passes an entry only together with the key's record, read after that entry's change was stored.
 
 use super::entry::{JournalEntry, JournalMark, JournalPosition, numbered};
+use super::topic::FeedTopic;
 use crate::causality::object::Object;
-use crate::limits::feeds::FEED_JOB_KEYS;
+use crate::limits::feeds::{FEED_FILTER_ENTRIES, FEED_JOB_KEYS};
 use crate::names::{BucketName, RequestId};
 use crate::replica::layout::{ReplicaRole, journal_key, journal_range, keys_range};
 use crate::replica::record::Record;
-use crate::replica::storage::{KeyOrder, ReadLimit, Storage, StorageError};
+use crate::replica::storage::{Item, KeyOrder, ReadLimit, Storage, StorageError};
 use crate::ring::partition::PartitionId;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -45,8 +46,11 @@ pub struct PartItems {
     /// Whether further keys may follow those.
     pub more: bool,
     pub objects: Vec<Object>,
-    /// For each entry from the position on, the index of its key among the objects. Ends at the first entry of another key.
-    pub passed: Vec<usize>,
+    /// For each entry from the position on, the index of its key among the objects. None for an entry of another collection.
+    /// Ends at the first entry of any other key.
+    pub passed: Vec<Option<usize>>,
+    /// In an answer that reads nothing: so many entries from the position on are of other collections.
+    pub skipped: u64,
 }
 
 impl PartItems {
@@ -77,7 +81,7 @@ pub type FeedItems = Vec<(PartitionId, Option<PartItems>)>;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FeedRead {
     pub request_id: RequestId,
-    pub bucket: BucketName,
+    pub topic: FeedTopic,
     pub parts: Vec<PartRead>,
 }
 
@@ -96,7 +100,7 @@ impl FeedRead {
         groups
             .map(|parts| Self {
                 request_id: self.request_id,
-                bucket: self.bucket.clone(),
+                topic: self.topic.clone(),
                 parts: parts.to_vec(),
             })
             .collect()
@@ -105,7 +109,7 @@ impl FeedRead {
     pub fn run(&self, storage: &(impl Storage + ?Sized)) -> Result<FeedItems, StorageError> {
         self.parts
             .iter()
-            .map(|part| Ok((part.partition, part.run(&self.bucket, storage)?)))
+            .map(|part| Ok((part.partition, part.run(&self.topic, storage)?)))
             .collect()
     }
 }
@@ -114,9 +118,15 @@ impl PartRead {
     /// None if the journal does not continue the position.
     pub fn run(
         &self,
-        bucket: &BucketName,
+        topic: &FeedTopic,
         storage: &(impl Storage + ?Sized),
     ) -> Result<Option<PartItems>, StorageError> {
+        let bucket = &topic.bucket;
+        let is_followed = topic.filter();
+        let examined = |count: usize| match topic.collection {
+            Some(_) if count > 0 => FEED_FILTER_ENTRIES,
+            _ => count,
+        };
         if !self.has_seen_this_history(bucket, storage)? {
             return Ok(None);
         }
@@ -124,10 +134,13 @@ impl PartRead {
         let mut found = PartItems::default();
         match &self.ask {
             PartAsk::Entries(count) => {
-                let Some(entries) = self.entries(bucket, storage, *count)? else {
+                let Some(mut entries) = self.entries(bucket, storage, examined(*count))? else {
                     return Ok(None);
                 };
                 found.more = self.position.next + (entries.len() as u64) < self.head.end;
+                entries.retain(|entry| is_followed(&entry.key));
+                found.more |= entries.len() > *count;
+                entries.truncate(*count);
                 let named = |entry: JournalEntry| NamedKey {
                     key: entry.key,
                     record_bytes: entry.record_bytes,
@@ -136,11 +149,7 @@ impl PartRead {
                 found.keys = entries.into_iter().map(named).collect();
             }
             PartAsk::Keys { after, limit } => {
-                let items = storage.scan_from(
-                    keys_range(&head, b"", after),
-                    KeyOrder::Ascending,
-                    *limit,
-                )?;
+                let items = records(storage, &head, topic, after, *limit)?;
                 found.more = limit.is_reached_by(&items);
                 let named = |(place, record): (Bytes, Bytes)| NamedKey {
                     key: place.slice(head.len()..),
@@ -154,7 +163,7 @@ impl PartRead {
                 limit,
                 is_leading,
             } => {
-                let Some(entries) = self.entries(bucket, storage, limit.items)? else {
+                let Some(entries) = self.entries(bucket, storage, examined(limit.items))? else {
                     return Ok(None);
                 };
                 found.objects = objects(storage, &head, keys, limit.bytes, *is_leading)?;
@@ -162,7 +171,10 @@ impl PartRead {
                     keys.iter().zip(0..found.objects.len()).collect();
                 found.passed = entries
                     .iter()
-                    .map_while(|entry| indexes.get(&entry.key).copied())
+                    .map_while(|entry| {
+                        let index = indexes.get(&entry.key).copied();
+                        (index.is_some() || !is_followed(&entry.key)).then_some(index)
+                    })
                     .collect();
             }
         }
@@ -212,6 +224,29 @@ impl PartRead {
         );
         Ok((entries.len() == numbers.count()).then_some(entries))
     }
+}
+
+/// The topic's records after a key. Other collections lie between the key that names one and its further keys.
+fn records(
+    storage: &(impl Storage + ?Sized),
+    head: &[u8],
+    topic: &FeedTopic,
+    after: &[u8],
+    limit: ReadLimit,
+) -> Result<Vec<Item>, StorageError> {
+    let mut ranges = Vec::new();
+    if let Some(name) = &topic.collection {
+        let own = [head, name].concat().into()..[head, name, &[0]].concat().into();
+        ranges.extend(after.is_empty().then_some(own));
+        ranges.extend(topic.prefix().map(|it| keys_range(head, &it, after)));
+    } else {
+        ranges.push(keys_range(head, b"", after));
+    }
+    let mut items = Vec::new();
+    for range in ranges.into_iter().filter(|range| !range.is_empty()) {
+        items.extend(storage.scan_from(range, KeyOrder::Ascending, limit)?);
+    }
+    Ok(items)
 }
 
 fn objects(

@@ -12,8 +12,9 @@ use rejoin_core::causality::dot::Incarnation;
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::feed::page::FeedPage;
+use rejoin_core::coordinator::feed::wake::FeedWake;
 use rejoin_core::coordinator::request::{
-    GetError, GetReply, GetRequest, PutError, PutReply, PutRequest, Ttl, WriteOptions,
+    GetError, GetReply, GetRequest, PutError, PutReply, PutRequest, ReadOptions, Ttl, WriteOptions,
 };
 use rejoin_core::coordinator::restore::RestoreError;
 use rejoin_core::coordinator::unmerge::{UnmergeError, Unmerged};
@@ -82,6 +83,8 @@ pub struct Cluster {
     pub unmerged: Option<Result<Unmerged, UnmergeError>>,
     /// The answers to restores, in order.
     pub restored: Vec<Result<(), RestoreError>>,
+    pub feed_wakes: Vec<FeedWake>,
+    pub resyncs: usize,
     pub feed_page: Option<Box<FeedPage>>,
     /// What was reported to watchers.
     pub changes: Vec<KeyChange>,
@@ -194,6 +197,8 @@ impl Cluster {
             unmerged: None,
             restored: Vec::new(),
             feed_page: None,
+            feed_wakes: Vec::new(),
+            resyncs: 0,
             changes: Vec::new(),
             listed: None,
             ahead_ms: BTreeMap::new(),
@@ -252,8 +257,16 @@ impl Cluster {
         self.edit(bucket, |known| (known.n, known.r, known.w) = (n, r, w));
     }
 
+    pub fn stored_name(&self, bucket: &str) -> BucketName {
+        let mut names = self.buckets.keys();
+        names
+            .find(|name| name.plain() == bucket)
+            .expect("a bucket")
+            .clone()
+    }
+
     pub fn edit(&mut self, bucket: &str, change: impl FnOnce(&mut Properties)) {
-        let name = BucketName::new(bucket).expect("a good name");
+        let name = self.stored_name(bucket);
         let mut table = BucketTable::clone(&self.buckets);
         let before = table[&name].clone();
         let mut after = before.clone();
@@ -557,6 +570,8 @@ impl Cluster {
                     self.feed_page = Some(outcome.expect("a page"))
                 }
                 Effect::Changed(change) => self.changes.push(change),
+                Effect::WakeFeeds(wake) => self.feed_wakes.push(wake),
+                Effect::Resync => self.resyncs += 1,
             }
         }
     }
@@ -686,9 +701,7 @@ impl Cluster {
             client: ClientId(self.clients),
             request: GetRequest {
                 key: key.clone(),
-                r: None,
-                pr: None,
-                quorum: None,
+                options: ReadOptions::default(),
             },
             timeout_ms: 5_000,
         };
@@ -701,7 +714,6 @@ impl Cluster {
         self.clients += 1;
         self.listed = None;
         let event = Event::List {
-            allows_partial: false,
             client: ClientId(self.clients),
             key_range: KeyRange {
                 bucket: key.bucket().clone(),
@@ -712,6 +724,7 @@ impl Cluster {
                 wanted: KeyFilter::Live,
             },
             timeout_ms: 5_000,
+            options: ReadOptions::default(),
         };
         self.step(&node(via), event);
         self.deliver();

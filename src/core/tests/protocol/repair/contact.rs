@@ -8,7 +8,7 @@ use rejoin_core::bucket::{Ack, BucketTable, Properties};
 use rejoin_core::causality::dot::Incarnation;
 use rejoin_core::causality::object::Object;
 use rejoin_core::coordinator::replica_slot::Standing;
-use rejoin_core::coordinator::request::{GetReply, GetRequest, PutError};
+use rejoin_core::coordinator::request::{GetReply, GetRequest, PutError, ReadOptions};
 use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
@@ -138,9 +138,7 @@ impl Newcomer {
             client: ClientId(1),
             request: GetRequest {
                 key: self.key.clone(),
-                r: None,
-                pr: None,
-                quorum: None,
+                options: ReadOptions::default(),
             },
             timeout_ms: 8_000,
         };

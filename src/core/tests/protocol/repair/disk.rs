@@ -2,6 +2,7 @@
 
 use crate::memory::Memory;
 use bytes::Bytes;
+use rejoin_core::replica::layout::journals_range;
 use rejoin_core::replica::storage::{Batch, Item, Storage, StorageError};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -13,6 +14,8 @@ use std::rc::Rc;
 pub struct Disk {
     memory: Rc<RefCell<Memory>>,
     pub records_read: Rc<Cell<usize>>,
+    pub entries_read: Rc<Cell<usize>>,
+    pub has_unreadable_journals: Rc<Cell<bool>>,
     pub is_read_only: Rc<Cell<bool>>,
     /// Keys that scans skip and gets refuse until they are written again, as on a real engine.
     damaged: Rc<RefCell<BTreeSet<Bytes>>>,
@@ -49,7 +52,14 @@ impl Storage for Disk {
     }
 
     fn scan(&self, range: Range<Bytes>, items_max: usize) -> Result<Vec<Item>, StorageError> {
+        let is_journal = journals_range().contains(&range.start);
+        if is_journal && self.has_unreadable_journals.get() {
+            return Err(StorageError::Corrupt("by the test".to_owned()));
+        }
         let items = self.memory.borrow().scan(range, items_max)?;
+        if is_journal {
+            self.entries_read.update(|count| count + items.len());
+        }
         self.records_read
             .update(|count| count + items.iter().filter(|(key, _)| key[0] == b'o').count());
         Ok(items)

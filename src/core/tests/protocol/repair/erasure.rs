@@ -8,7 +8,7 @@ use bytes::Bytes;
 use rejoin_core::bucket::Policy;
 use rejoin_core::bucket::feed::FeedLimits;
 use rejoin_core::causality::trail::{Receipt, RequestTag, Trail};
-use rejoin_core::coordinator::request::{GetRequest, Ttl};
+use rejoin_core::coordinator::request::{GetRequest, ReadOptions, Ttl};
 use rejoin_core::limits::REAP_INTERVAL_MS_MAX;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
@@ -189,9 +189,10 @@ fn replica_that_cannot_delete_spreads_no_expired_entry_and_catches_up() {
     cluster.start("b");
     let request = GetRequest {
         key: cart(),
-        r: Some(3),
-        pr: None,
-        quorum: None,
+        options: ReadOptions {
+            r: Some(3),
+            ..ReadOptions::default()
+        },
     };
     let get = Event::Get {
         client: ClientId(0),

@@ -4,7 +4,9 @@ use super::cluster::{Cluster, key, node};
 use crate::consumer::{Consumer, values};
 use rejoin_core::bucket::feed::FeedLimits;
 use rejoin_core::coordinator::feed::page::FeedPage;
+use rejoin_core::coordinator::feed::wake::FeedWake;
 use rejoin_core::coordinator::request::Ttl;
+use rejoin_core::limits::feeds::WATCH_LATE_KEYS_MAX;
 use rejoin_core::machine::event::Event;
 use rejoin_core::names::{BucketName, ClientId, Key};
 use rejoin_core::replica::layout::{journal_key, journals_range};
@@ -39,8 +41,13 @@ fn following(partitions: u16, age_ms: u64) -> (Cluster, Consumer) {
 }
 
 impl Cluster {
-    fn ask_for_page(&mut self, via: &str, consumer: &Consumer, keys_max: usize, wait_ms: u64) {
-        let request = consumer.request(&notes(), keys_max, wait_ms);
+    pub(super) fn page(
+        &mut self,
+        via: &str,
+        consumer: &Consumer,
+        keys_max: usize,
+    ) -> Box<FeedPage> {
+        let request = consumer.request(&self.stored_name("notes"), keys_max, true);
         self.step(
             &node(via),
             Event::Feed {
@@ -50,16 +57,17 @@ impl Cluster {
             },
         );
         self.deliver();
-    }
-
-    fn page(&mut self, via: &str, consumer: &Consumer, keys_max: usize) -> Box<FeedPage> {
-        self.ask_for_page(via, consumer, keys_max, 0);
         self.run_until(|cluster| cluster.feed_page.is_some());
         self.feed_page.take().expect("a page")
     }
 
     /// Returns whether the consumer has caught up.
-    fn follow_once(&mut self, via: &str, consumer: &mut Consumer, keys_max: usize) -> bool {
+    pub(super) fn follow_once(
+        &mut self,
+        via: &str,
+        consumer: &mut Consumer,
+        keys_max: usize,
+    ) -> bool {
         let progress = consumer.apply(&self.page(via, consumer, keys_max), usize::MAX);
         consumer.cursor = progress.cursor;
         progress.is_caught_up
@@ -73,7 +81,7 @@ impl Cluster {
     }
 
     #[track_caller]
-    fn assert_copied(&mut self, consumer: &mut Consumer, keys: &[Key]) {
+    pub(super) fn assert_copied(&mut self, consumer: &mut Consumer, keys: &[Key]) {
         let via = self.placement.nodes()[0].clone();
         self.follow(via.as_str(), consumer);
         for key in keys {
@@ -355,19 +363,66 @@ fn the_removal_of_an_expired_value_is_an_event() {
     cluster.deliver();
     cluster.follow("a", &mut consumer);
     cluster.run(600_000);
+    cluster.follow("a", &mut consumer);
+    cluster.feed_wakes.clear();
     cluster.reap();
+    assert!(!cluster.feed_wakes.is_empty());
     assert!(!cluster.has(&node("a"), &keys[0]));
     cluster.assert_copied(&mut consumer, &keys);
 }
 
 #[test]
-fn a_waiting_page_ends_with_the_next_change_without_time_passing() {
-    let (mut cluster, consumer) = following(4, DAY_MS);
-    cluster.ask_for_page("b", &consumer, 10, 1_000);
-    cluster.run(500);
-    assert!(cluster.feed_page.is_none());
-    cluster.put("a", &keys(1)[0], "milk");
-    assert_eq!(cluster.feed_page.unwrap().keys().count(), 1);
+fn a_waiting_consumer_is_woken_by_the_next_change_without_time_passing() {
+    let (mut cluster, _) = following(4, DAY_MS);
+    cluster.run(30_000);
+    assert_eq!(cluster.feed_wakes, []);
+    cluster.put("b", &keys(1)[0], "milk");
+    assert!(
+        cluster
+            .feed_wakes
+            .contains(&FeedWake::Changed(notes().into()))
+    );
+}
+
+#[test]
+fn writes_go_on_without_journals_and_their_readers_start_over() {
+    let (mut cluster, mut consumer) = following(4, DAY_MS);
+    let keys = keys(1);
+    for id in cluster.ids() {
+        cluster.disks[&id].has_unreadable_journals.set(true);
+        cluster.start(id.as_str());
+        let machine = cluster.machines.get_mut(&id).unwrap();
+        assert!(machine.take_journal_error().is_some());
+        assert_eq!(machine.activity().journals_unreadable, 4);
+    }
+    assert!(cluster.put("a", &keys[0], "milk"));
+    assert!(cluster.page("a", &consumer, 10).lacks_quorum);
+    for id in cluster.ids() {
+        cluster.disks[&id].has_unreadable_journals.set(false);
+        cluster.start(id.as_str());
+    }
+    cluster.assert_copied(&mut consumer, &keys);
+    cluster.start("a");
+    cluster.assert_copied(&mut consumer, &keys);
+    assert_eq!(consumer.resets, 1);
+}
+
+#[test]
+fn malformed_entries_stop_neither_writes_nor_the_feed() {
+    let entry = |number| journal_key(PartitionId(0), &notes(), number);
+    for place in [entry(0).slice(..4), entry(0), entry(1)] {
+        let (mut cluster, mut consumer) = following(1, DAY_MS);
+        let keys = keys(2);
+        cluster.put("a", &keys[0], "milk");
+        for id in cluster.ids() {
+            let mut batch = Batch::default();
+            batch.put(place.clone(), "junk".into());
+            cluster.disks.get_mut(&id).unwrap().apply(batch).unwrap();
+            cluster.start(id.as_str());
+        }
+        assert!(cluster.put("a", &keys[1], "eggs"));
+        cluster.assert_copied(&mut consumer, &keys);
+    }
 }
 
 #[test]
@@ -453,4 +508,33 @@ fn a_watch_names_dots_only_when_a_default_get_shows_them() {
             (keys[1].clone(), false)
         ]
     );
+}
+
+#[test]
+fn the_watchers_of_one_node_hear_again_of_writes_that_settle_late() {
+    for (count, resyncs) in [(10, 0), (WATCH_LATE_KEYS_MAX + 1, 1)] {
+        let mut cluster = Cluster::of(&["a", "b", "c"], 1);
+        cluster.set_quorums("notes", (3, 2, 1));
+        cluster.run(10_000);
+        cluster.isolate("a");
+        cluster.step(&node("a"), Event::Watched(notes()));
+        for key in keys(count) {
+            cluster.put("a", &key, "milk");
+        }
+        cluster.run(3_000);
+        let settled = |cluster: &Cluster| cluster.changes.iter().filter(|it| it.is_settled).count();
+        assert_eq!(
+            (cluster.changes.len(), settled(&cluster), cluster.resyncs),
+            (count, 0, 0)
+        );
+        cluster.heal();
+        for _ in 0..4 {
+            cluster.step(&node("a"), Event::Watched(notes()));
+            cluster.repair();
+        }
+        assert_eq!(
+            (settled(&cluster), cluster.resyncs),
+            (count - resyncs, resyncs)
+        );
+    }
 }

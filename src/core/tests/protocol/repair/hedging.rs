@@ -1,7 +1,7 @@
 //! A hedged get asks R replicas, and the others only if it has a reason (`docs/design.md#reads`).
 
 use super::cluster::{Cluster, key, node};
-use rejoin_core::coordinator::request::GetRequest;
+use rejoin_core::coordinator::request::{GetRequest, ReadOptions};
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::names::{ClientId, Key, NodeId};
@@ -95,9 +95,7 @@ fn a_get_whose_deadline_is_shorter_than_the_delay_survives_a_silent_replica() {
             client: ClientId(1_000 + client),
             request: GetRequest {
                 key: key.clone(),
-                r: None,
-                pr: None,
-                quorum: None,
+                options: ReadOptions::default(),
             },
             timeout_ms: HEDGE_MS - 1,
         };

@@ -15,6 +15,7 @@ mod checkpoints;
 mod clearing;
 mod clocks;
 pub mod cluster;
+mod collection_feed;
 mod contact;
 mod converging;
 mod damage;

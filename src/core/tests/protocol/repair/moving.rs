@@ -2,7 +2,7 @@
 
 use super::cluster::{Cluster, key, node};
 use super::{filled, first_key_only, keys, moved};
-use rejoin_core::coordinator::request::GetRequest;
+use rejoin_core::coordinator::request::{GetRequest, ReadOptions};
 use rejoin_core::limits::{
     BACKGROUND_RATE_MAX, BACKGROUND_RATE_MIN, BATCHED_RECORDS_PER_ITEM, TRANSFERS_MAX,
 };
@@ -324,9 +324,10 @@ fn second_of_gets(cluster: &mut Cluster, local_wait_ms: u64) -> u64 {
     for client in 0..5 {
         let request = GetRequest {
             key: key("notes", "key-1"),
-            r: Some(3),
-            pr: None,
-            quorum: None,
+            options: ReadOptions {
+                r: Some(3),
+                ..ReadOptions::default()
+            },
         };
         let client = ClientId(1_000_000 + cluster.now_ms * 10 + client);
         let event = Event::Get {

@@ -4,6 +4,7 @@
 
 use super::cluster::{Cluster, key, node};
 use bytes::Bytes;
+use rejoin_core::coordinator::request::ReadOptions;
 use rejoin_core::limits::SHARD_WAITING_MAX;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
@@ -123,10 +124,10 @@ fn list(cluster: &mut Cluster, via: &str, key: &Key) {
         wanted: Default::default(),
     };
     let event = Event::List {
-        allows_partial: false,
         client: ClientId(9_000),
         key_range,
         timeout_ms: 5_000,
+        options: ReadOptions::default(),
     };
     cluster.step(&node(via), event);
     cluster.deliver();

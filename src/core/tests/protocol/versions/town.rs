@@ -12,7 +12,7 @@ use rejoin_core::causality::context::Context;
 use rejoin_core::causality::dot::Dot;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{
-    GetError, GetReply, GetRequest, PutError, PutReply, PutRequest, WriteOptions,
+    GetError, GetReply, GetRequest, PutError, PutReply, PutRequest, ReadOptions, WriteOptions,
 };
 use rejoin_core::coordinator::unmerge::{Effort, UnmergeError, UnmergeRequest, Unmerged};
 use rejoin_core::machine::event::Event;
@@ -259,9 +259,10 @@ impl Town {
         let reached = self.side.iter().filter(|other| **other == side).count() as u8;
         let request = GetRequest {
             key: key.clone(),
-            r: Some(reached.min(3)),
-            pr: None,
-            quorum: None,
+            options: ReadOptions {
+                r: Some(reached.min(3)),
+                ..ReadOptions::default()
+            },
         };
         let event = Event::Get {
             client,

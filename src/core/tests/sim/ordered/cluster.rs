@@ -15,8 +15,10 @@ use rand_chacha::ChaCha8Rng;
 use rejoin_core::bucket::{Binding, BucketTable, DataType, Policy, Properties};
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
+use rejoin_core::coordinator::feed::page::FeedPage;
 use rejoin_core::coordinator::request::{
-    GetReply, GetRequest, PutError, PutReply, PutRequest, UnknownCause, WriteKind, WriteTerms,
+    GetReply, GetRequest, PutError, PutReply, PutRequest, ReadOptions, UnknownCause, WriteKind,
+    WriteTerms,
 };
 use rejoin_core::coordinator::scan::ScannedPage;
 use rejoin_core::coordinator::unmerge::{UnmergeRequest, Unmerged};
@@ -60,6 +62,8 @@ pub enum Outcome {
     Unmerged(Unmerged),
     #[allow(dead_code, reason = "only `sim_types` scans")]
     Scanned(Option<Box<ScannedPage>>),
+    #[allow(dead_code, reason = "only `sim_types` follows a feed")]
+    Followed(Option<Box<FeedPage>>),
 }
 
 enum Happening {
@@ -242,9 +246,7 @@ impl Cluster {
     pub fn get(&mut self, client: ClientId) {
         let request = GetRequest {
             key: key(),
-            r: None,
-            pr: None,
-            quorum: None,
+            options: ReadOptions::default(),
         };
         let event = Event::Get {
             client,
@@ -471,6 +473,9 @@ impl Cluster {
                 Effect::ReplyPut { client, outcome } => self.tell(client, Outcome::Put(outcome)),
                 Effect::ReplyScan { client, outcome } => {
                     self.tell(client, Outcome::Scanned(outcome.ok()))
+                }
+                Effect::ReplyFeed { client, outcome } => {
+                    self.tell(client, Outcome::Followed(outcome.ok()))
                 }
                 Effect::ReplyUnmerge { client, outcome } => {
                     self.tell(client, Outcome::Unmerged(outcome.expect("no faults")))

@@ -48,9 +48,10 @@ pub fn run(seed: u64, has_conditions: bool) -> Result<(), String> {
         match outcome {
             Outcome::Woken if acknowledged.count_ones() >= WINS || puts >= PUTS_MAX => busy -= 1,
             Outcome::Woken => cluster.get(client),
-            Outcome::Got(None) | Outcome::Unmerged(_) | Outcome::Scanned(_) => {
-                cluster.wake(client, 30)
-            }
+            Outcome::Got(None)
+            | Outcome::Unmerged(_)
+            | Outcome::Scanned(_)
+            | Outcome::Followed(_) => cluster.wake(client, 30),
             Outcome::Got(Some(found)) => {
                 puts += 1;
                 let member = 1u128 << puts;

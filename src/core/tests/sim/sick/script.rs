@@ -14,7 +14,7 @@ use rejoin_core::bucket::{BucketTable, Properties};
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::condition::WriteCondition;
-use rejoin_core::coordinator::request::{GetRequest, PutRequest, Ttl};
+use rejoin_core::coordinator::request::{GetRequest, PutRequest, ReadOptions, Ttl};
 use rejoin_core::coordinator::scan::ScanRequest;
 use rejoin_core::limits::DEADLINE_DEFAULT_MS;
 use rejoin_core::limits::reads::DISK_HUNG_MS;
@@ -336,9 +336,7 @@ impl Script {
     fn get(&mut self, number: usize) -> Result<bool, String> {
         let request = GetRequest {
             key: key(number),
-            r: None,
-            pr: None,
-            quorum: None,
+            options: ReadOptions::default(),
         };
         let event = Event::Get {
             client: CLIENT,
@@ -362,10 +360,7 @@ impl Script {
                 bucket: bucket(),
                 span: ScanSpan::new(&none, &start, &none, KeyOrder::Ascending),
                 items_max: 100,
-                r: None,
-                pr: None,
-                quorum: None,
-                allows_partial: false,
+                options: ReadOptions::default(),
             });
             let event = Event::Scan {
                 client: CLIENT,
@@ -428,7 +423,7 @@ impl Script {
             Consumer::new(self.ward.membership.placement.partitions().count()),
         );
         let is_caught_up = (0..12).any(|_| {
-            let request = consumer.request(&bucket(), 100, 0);
+            let request = consumer.request(&bucket(), 100, false);
             let event = Event::Feed {
                 client: CLIENT,
                 request,

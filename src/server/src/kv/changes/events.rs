@@ -1,22 +1,16 @@
-//! Turns the objects of a page into events, with the values that a get would show.
+//! Turns the keys of a page into events, with their views in a bucket that has a type.
 //!
 //! Invariant: the first key of a page is always dealt with, so no key blocks the feed.
 
 use crate::admission::deadline::Deadline;
-use crate::kv::view::{RETRIES_MAX, RETRY_PAUSE, Viewer};
+use crate::kv::view::{RETRY_PAUSE, Viewer};
 use crate::plugins::host::PluginHost;
 use crate::status;
 use prost::Message as _;
-use rejoin_core::bucket::{Policy, Properties};
-use rejoin_core::causality::object::Object;
-use rejoin_core::coordinator::feed::page::{FeedKey, FeedPage};
-use rejoin_core::coordinator::request::Resolved;
-use rejoin_core::coordinator::shown::{PolicyStep, ShownValues};
+use rejoin_core::coordinator::feed::page::{FeedKey, FeedPage, FeedValue};
 use rejoin_core::limits::feeds::FEED_PAGE_BYTES;
-use rejoin_core::limits::scans::SCAN_PAGE_FUEL;
+use rejoin_core::limits::scans::{GUEST_RETRIES_MAX, SCAN_PAGE_FUEL};
 use rejoin_core::names::{BucketName, Key};
-use rejoin_core::reconcile::answer::Answer;
-use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_wire::key_value::{encode_resolved, encode_value};
 use rejoin_wire::proto::v1 as proto;
 use tonic::{Code, Status};
@@ -24,10 +18,8 @@ use tonic::{Code, Status};
 pub struct EventWriter<'a> {
     host: &'a PluginHost,
     bucket: &'a BucketName,
-    properties: &'a Properties,
     viewer: Option<Viewer>,
     deadline: Deadline,
-    wall_ms: u64,
     fuel: u64,
 }
 
@@ -41,7 +33,6 @@ impl<'a> EventWriter<'a> {
     pub fn new(
         host: &'a PluginHost,
         bucket: &'a BucketName,
-        properties: &'a Properties,
         is_raw: bool,
         deadline: Deadline,
     ) -> Self {
@@ -49,10 +40,8 @@ impl<'a> EventWriter<'a> {
         Self {
             host,
             bucket,
-            properties,
             viewer,
             deadline,
-            wall_ms: host.node.clock.now().wall_ms,
             fuel: 0,
         }
     }
@@ -80,7 +69,7 @@ impl<'a> EventWriter<'a> {
                 event = self.retry(found, event, reserve_ms).await?;
                 has_given_up = event.is_worth_retrying;
             }
-            if found.has_changed || !event.change.deleted {
+            if found.is_event {
                 bytes += event.change.encoded_len();
                 if shown > 0 && bytes > FEED_PAGE_BYTES {
                     break;
@@ -98,7 +87,7 @@ impl<'a> EventWriter<'a> {
         mut event: KeyEvent,
         reserve_ms: u64,
     ) -> Result<KeyEvent, Status> {
-        for _ in 0..RETRIES_MAX {
+        for _ in 0..GUEST_RETRIES_MAX {
             if !event.is_worth_retrying
                 || self.deadline.left_ms() < reserve_ms + RETRY_PAUSE.as_millis() as u64
             {
@@ -113,8 +102,12 @@ impl<'a> EventWriter<'a> {
     async fn event(&mut self, found: FeedKey<'_>) -> Result<KeyEvent, Status> {
         let key = Key::new(self.bucket.clone(), found.key.clone())
             .map_err(|error| status::internal(error.to_string()))?;
-        let (mut shown, mut error) = self.resolve(&key, found.object).await;
-        let mut is_worth_retrying = error.is_some();
+        let FeedValue {
+            mut shown,
+            mut error,
+            stale_at_ms,
+        } = found.value.clone();
+        let mut is_worth_retrying = false;
         let deleted = shown.versions.is_empty();
         if let Some(viewer) = &self.viewer {
             let viewed = viewer
@@ -138,7 +131,7 @@ impl<'a> EventWriter<'a> {
             partition: found.partition.0.into(),
             deleted,
             is_view: self.viewer.is_some() && !shown.versions.is_empty(),
-            stale_at_ms: self.stale_at_ms(found.object, &shown),
+            stale_at_ms,
             values: shown.versions.into_iter().map(encode_value).collect(),
             context: found.object.context().encode(&key),
             resolved: Some(encode_resolved(shown.resolved)),
@@ -148,51 +141,5 @@ impl<'a> EventWriter<'a> {
             change,
             is_worth_retrying,
         })
-    }
-
-    /// Also returns the resolver's failure, if another node or a later read may not meet it.
-    async fn resolve(&mut self, key: &Key, object: &Object) -> (ShownValues, Option<String>) {
-        let (binding, siblings) = match PolicyStep::new(object, self.properties, self.wall_ms) {
-            PolicyStep::Show(shown) => return (shown, None),
-            PolicyStep::Resolve(binding, siblings) => (binding, siblings),
-        };
-        let question = Question {
-            key: key.clone().within(self.properties.stored_name(self.bucket)),
-            binding: binding.clone(),
-            ask: Ask::Resolve(siblings.clone()),
-        };
-        let answer = self
-            .host
-            .guests
-            .ask(None, question, self.deadline.left_ms() / 2)
-            .await;
-        self.fuel += answer.fuel().unwrap_or(0);
-        let error = match &answer {
-            Answer::Failed(failure) if !failure.is_deterministic() => Some(failure.to_string()),
-            _ => None,
-        };
-        (
-            ShownValues::answered(answer, binding, &siblings, self.properties.value_bytes_max),
-            error,
-        )
-    }
-
-    /// When the expiry of some siblings changes what a merge shows, which no write and no removal will report.
-    fn stale_at_ms(&self, object: &Object, shown: &ShownValues) -> Option<u64> {
-        if !matches!(shown.resolved, Resolved::Merged { .. }) {
-            return None;
-        }
-        let object = self.properties.with_expiry(object);
-        let expiries = || {
-            object
-                .live(self.wall_ms)
-                .map(|version| version.expires_at_ms.unwrap_or(u64::MAX))
-        };
-        let first = if self.properties.policy == Policy::LastWriteWins {
-            shown.versions.first()?.expires_at_ms?
-        } else {
-            expiries().min()?
-        };
-        (first < expiries().max()?).then_some(first)
     }
 }

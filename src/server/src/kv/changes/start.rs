@@ -2,10 +2,14 @@
 
 use crate::reason::Reason;
 use crate::status;
+use bytes::Bytes;
 use rejoin_core::bucket::Properties;
 use rejoin_core::bucket::read_policy::ReadPolicy;
 use rejoin_core::coordinator::feed::cursor::FeedCursor;
+use rejoin_core::limits::KEY_BYTES_MAX;
 use rejoin_core::names::BucketName;
+use rejoin_core::replica::change_journal::topic::FeedTopic;
+use rejoin_core::ring::partition::Partitions;
 use rejoin_wire::feed_cursor::SavedCursor;
 use rejoin_wire::proto::v1 as proto;
 use std::cmp::Ordering;
@@ -17,14 +21,25 @@ pub fn cursor(
     saved: Option<SavedCursor>,
     (bucket, properties): (&BucketName, &Properties),
     reading: ReadPolicy,
-    partitions: u16,
+    ring: Partitions,
 ) -> Result<SavedCursor, Status> {
-    let slice = slice(asked, partitions)?;
+    let partitions = ring.count();
+    let stored = properties.stored_name(bucket);
+    let named = match (&asked.collection, slice(asked, partitions)?) {
+        (None, slice) => slice.map(FeedCursor::new),
+        (Some(name), None) => Some(collection(&stored, name, ring)?),
+        (Some(_), Some(_)) => {
+            let error = "a collection lies in one partition, and has no slices; leave them out";
+            return Err(status::invalid(Reason::BadCollection, error));
+        }
+    };
     let start = saved.unwrap_or_else(|| SavedCursor {
         bucket: bucket.clone(),
         reading,
         partitions,
-        cursor: FeedCursor::new(slice.clone().unwrap_or(0..partitions)),
+        cursor: named
+            .clone()
+            .unwrap_or_else(|| FeedCursor::new(0..partitions)),
     });
     if start.bucket != *bucket {
         return Err(status::invalid(
@@ -50,10 +65,18 @@ pub fn cursor(
             ));
         }
     }
-    if slice.is_some_and(|slice| slice != start.cursor.partitions()) {
+    let own = start
+        .cursor
+        .collection
+        .as_ref()
+        .map(|name| collection(&stored, name, ring));
+    if named.or(own.transpose()?).is_some_and(|named| {
+        named.collection != start.cursor.collection
+            || named.partitions() != start.cursor.partitions()
+    }) {
         return Err(status::invalid(
             Reason::BadCursor,
-            "the cursor belongs to another slice; keep one cursor for each slice",
+            "the cursor belongs to another slice or collection; keep one cursor for each",
         ));
     }
     if properties.feed.is_none() {
@@ -63,6 +86,26 @@ pub fn cursor(
         return Err(status::not_now(Reason::NoFeed, error));
     }
     Ok(start)
+}
+
+fn collection(stored: &BucketName, name: &Bytes, ring: Partitions) -> Result<FeedCursor, Status> {
+    // Copied, because listeners outlive the request and its buffer.
+    let name = Bytes::copy_from_slice(name);
+    let topic = FeedTopic {
+        bucket: stored.clone(),
+        collection: Some(name.clone()),
+    };
+    let error = match (stored.separator(), topic.partition(ring)) {
+        (_, Some(partition)) => return Ok(FeedCursor::of_collection(name, partition)),
+        (None, _) => format!(
+            "the bucket {} has no collections; a bucket gets its `collection_separator` when it is created",
+            stored.plain()
+        ),
+        (Some(separator), _) => format!(
+            "a collection's name has 1 to {KEY_BYTES_MAX} bytes and no separator; give `ann` for the key `ann{separator}1`"
+        ),
+    };
+    Err(status::invalid(Reason::BadCollection, error))
 }
 
 /// None if the request names no slice.

@@ -9,6 +9,7 @@
 pub mod shard_log;
 pub mod watcher;
 
+use super::feed_waiters::FeedWaiters;
 use rejoin_core::bucket::read_policy::ReadPolicy;
 use rejoin_core::limits::WATCHERS_MAX;
 use rejoin_core::names::{BucketId, BucketName};
@@ -24,12 +25,14 @@ pub struct ChangeFeed {
     tails: Mutex<Vec<Arc<ShardLog>>>,
     notifier: Arc<watch::Sender<Notifier>>,
     places: Arc<Semaphore>,
+    pub waiters: Arc<FeedWaiters>,
 }
 
 impl Default for ChangeFeed {
     fn default() -> Self {
         Self {
             tails: Mutex::default(),
+            waiters: Arc::default(),
             notifier: Arc::new(watch::Sender::new(Notifier::default())),
             places: Arc::new(Semaphore::new(WATCHERS_MAX)),
         }
@@ -76,10 +79,11 @@ impl ChangeFeed {
         self.notifier.borrow().is_closed
     }
 
-    /// Ends all watchers: the node is going down, and nothing waits for them.
+    /// Ends all watchers and waits: the node is going down, and nothing waits for them.
     pub fn close(&self) {
         self.notifier
             .send_modify(|notifier| notifier.is_closed = true);
+        self.waiters.wake_all();
     }
 }
 

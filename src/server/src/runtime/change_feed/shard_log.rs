@@ -68,6 +68,17 @@ impl ShardLog {
         }
     }
 
+    /// Has all watchers resync, by counting a change that is not held.
+    pub fn resync(&self) {
+        let mut held = self.held();
+        *held = Held {
+            count: held.count + 1,
+            ..Held::default()
+        };
+        drop(held);
+        self.notifier.send_modify(|notifier| notifier.changes += 1);
+    }
+
     /// A batch of the changes after the first `count`. If some are no longer held, the error has the current count.
     pub fn after(&self, count: u64) -> Result<VecDeque<Arc<KeyChange>>, u64> {
         let held = self.held();

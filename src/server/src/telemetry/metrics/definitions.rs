@@ -162,7 +162,7 @@ metrics! {
     }
     "Requests of clients" {
         REQUEST_DURATION = Histogram "request_duration" in Seconds by "bucket" "operation" "outcome":
-            "Time from a client's request to its response; cancelled requests are not counted";
+            "Time from a client's request to its response, without a wait for changes; cancelled requests are not counted";
             alert "the share of `unavailable`, `overloaded`, `deadline` or `failed` grows, or a high percentile does";
         PIPELINED_CALLS = Counter "pipelined_calls":
             "Requests that shared a stream with others; they count in all other metrics too";
@@ -404,6 +404,15 @@ metrics! {
         CACHE_LIMIT = Gauge "cache_limit" in Bytes:
             "The size that `cache_bytes` stands for on this node, for pages and records together";
             alert "(informational)";
+        FEED_REQUESTS = Gauge "feed_requests":
+            "Requests for changes that are reading or waiting";
+            alert "it nears `waiting_requests`";
+        FEED_RESETS = Counter "feed_resets":
+            "Partitions that a consumer had to read again, because their history was gone";
+            alert "it keeps growing: a consumer is too slow for `--changes-bytes`";
+        FEED_UNREADABLE = Gauge "feed_unreadable_partitions":
+            "Partitions whose journals cannot be read; other owners serve their feeds";
+            alert "above 0; the log has the cause";
         FEED_HISTORY = Gauge "feed_history" in Bytes:
             "Disk space of the journals of change feeds";
             alert "(informational)";

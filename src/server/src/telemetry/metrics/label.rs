@@ -20,6 +20,8 @@ pub enum Operation {
     Delete,
     Scan,
     Apply,
+    List,
+    Changes,
 }
 
 /// How a request ended.
@@ -39,12 +41,14 @@ pub enum RequestOutcome {
 }
 
 /// All of them, in their order.
-pub const OPERATIONS: [Operation; 5] = [
+pub const OPERATIONS: [Operation; 7] = [
     Operation::Get,
     Operation::Put,
     Operation::Delete,
     Operation::Scan,
     Operation::Apply,
+    Operation::List,
+    Operation::Changes,
 ];
 /// All of them, in their order.
 pub const OUTCOMES: [RequestOutcome; 6] = [
@@ -95,6 +99,8 @@ impl Label {
             Operation::Delete => "delete",
             Operation::Scan => "scan",
             Operation::Apply => "apply",
+            Operation::List => "list",
+            Operation::Changes => "changes",
         };
         Self::new("operation", operation)
     }

@@ -1,0 +1,232 @@
+//! Collection feeds in the Rust client and in `rejoin export --follow`; and that command's output after a failed write.
+
+use crate::harness::{Harness, WAIT_MAX, rejoin_binary};
+use crate::shared;
+use bytes::{BufMut as _, Bytes};
+use futures_util::future::join_all;
+use prost::Message as _;
+use rejoin_client::{Client, Error, FeedReader, Options};
+use rejoin_wire::proto::v1 as proto;
+use serde_json::Value;
+use std::fs::File;
+use std::path::Path;
+use std::process::{Output, Stdio};
+use std::time::Duration;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::process::Command;
+use tokio::time::timeout;
+
+const CREATE: &str = "bucket create notes --changes 1h --collection-separator /";
+const FOLLOW: &str = "export notes --follow --until-caught-up";
+
+/// The keys that a feed delivers until it has caught up, each once and in order.
+async fn catch_up(feed: &mut FeedReader) -> Vec<Bytes> {
+    let mut keys = Vec::new();
+    let read = async {
+        loop {
+            let page = feed.next().await.unwrap();
+            keys.extend(page.changes.into_iter().map(|change| change.key));
+            if page.caught_up {
+                break;
+            }
+        }
+    };
+    timeout(WAIT_MAX, read).await.expect("it catches up");
+    keys.sort();
+    keys.dedup();
+    keys
+}
+
+fn keys_of(lines: &[Value]) -> Vec<&str> {
+    let mut keys = Vec::from_iter(lines.iter().filter_map(|line| line["key"].as_str()));
+    keys.sort();
+    keys.dedup();
+    keys
+}
+
+#[tokio::test]
+async fn client_and_export_follow_only_their_collection() {
+    let harness = shared::cluster().await;
+    harness.edit(CREATE).await;
+    let node = harness.node(0).await;
+    for key in ["ann", "ann/1", "anna/1", "bob/1"] {
+        node.put("notes", key, "milk").await;
+    }
+    let client = Client::connect([harness.cluster.url(0)]).await.unwrap();
+    let mut feed = client.bucket("notes").changes("").collection("ann");
+    assert_eq!(catch_up(&mut feed).await, ["ann", "ann/1"]);
+    let line = format!("{FOLLOW} --collection ann");
+    let lines = harness.run(0, &line).await.unwrap();
+    assert_eq!(keys_of(&lines), ["ann", "ann/1"]);
+    let unfollowed = harness.run(0, "export notes --collection ann --r 2").await;
+    assert!(unfollowed.unwrap_err().contains("--follow"));
+    harness.end().await;
+}
+
+/// Answers every call with a page of the whole bucket, as a node before 0.4.0 does.
+async fn ignore_collections(stream: TcpStream) -> Result<(), h2::Error> {
+    let page = proto::ChangesResponse {
+        changes: vec![proto::FeedChange {
+            key: "bob/1".into(),
+            ..proto::FeedChange::default()
+        }],
+        caught_up: true,
+        ..proto::ChangesResponse::default()
+    };
+    let mut frame = vec![0_u8];
+    frame.put_u32(page.encoded_len() as u32);
+    frame.extend(page.encode_to_vec());
+    let mut connection = h2::server::handshake(stream).await?;
+    // Dropping an unread request would reset its stream.
+    let mut requests = Vec::new();
+    while let Some(call) = connection.accept().await {
+        let (request, mut respond) = call?;
+        requests.push(request);
+        let head = http::Response::builder().header("content-type", "application/grpc");
+        let mut body = respond.send_response(head.body(()).unwrap(), false)?;
+        body.send_data(Bytes::from(frame.clone()), false)?;
+        let mut trailers = http::HeaderMap::new();
+        trailers.insert("grpc-status", http::HeaderValue::from_static("0"));
+        body.send_trailers(trailers)?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn nothing_is_delivered_from_a_node_that_ignores_the_collection() {
+    let harness = shared::cluster().await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            tokio::spawn(ignore_collections(stream));
+        }
+    });
+    let names = harness.cluster.names();
+    let options = Options {
+        addresses: names.map(|name| (name.to_string(), url.clone())).collect(),
+        ..Options::default()
+    };
+    let client = Client::with_options([harness.cluster.url(0)], options)
+        .await
+        .unwrap();
+    let notes = client.bucket("notes");
+    assert_eq!(catch_up(&mut notes.changes("")).await, ["bob/1"]);
+    for (name, expected, advice) in [
+        ("ann", "CLUSTER_VERSION", "upgrade"),
+        ("", "BAD_COLLECTION", "empty"),
+    ] {
+        let page = notes.changes("").collection(name).next().await;
+        assert!(
+            matches!(&page, Err(Error::Refused { reason, .. }) if reason == expected),
+            "{page:?}"
+        );
+        let mut command = Command::new(rejoin_binary());
+        command.args(["--server", &url]).args(FOLLOW.split(' '));
+        let output = command.args(["--collection", name]).output().await.unwrap();
+        assert!(
+            !output.status.success() && output.stdout.is_empty(),
+            "{output:?}"
+        );
+        assert!(
+            String::from_utf8_lossy(&output.stderr).contains(advice),
+            "{output:?}"
+        );
+    }
+    harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn waiting_collections_block_neither_a_put_nor_each_other() {
+    // One node, so that the feeds do not fit on one connection.
+    let harness = Harness::of(1).await;
+    harness.edit(&format!("{CREATE} --n 1")).await;
+    let client = Client::connect([harness.cluster.url(0)]).await.unwrap();
+    let notes = client.bucket("notes");
+    let follow = |user: u32| notes.changes("").collection(user.to_string());
+    let mut feeds = Vec::from_iter((0..=100).map(follow));
+    for feed in &mut feeds {
+        assert!(catch_up(feed).await.is_empty());
+    }
+    let mut last = feeds.pop().unwrap();
+    let change = async {
+        // The first round gives all other requests the time to reach the node.
+        for key in ["100/a", "100/b"] {
+            notes.put(key, "milk").await.unwrap();
+            while !catch_up(&mut last).await.contains(&Bytes::from(key)) {}
+        }
+    };
+    let waiting = join_all(
+        feeds
+            .iter_mut()
+            .map(|feed| async move { while catch_up(feed).await.is_empty() {} }),
+    );
+    tokio::select! {
+        biased;
+        _ = waiting => panic!("other collections got the change"),
+        // Shorter than a wait, whose end would let a queued request through.
+        changed = timeout(Duration::from_secs(20), change) => changed.expect("the change arrives"),
+    }
+    notes.put("0/a", "after the cancelled wait").await.unwrap();
+    assert_eq!(catch_up(&mut feeds[0]).await, ["0/a"]);
+    harness.end().await;
+}
+
+/// Appends the feed to `out`, after the shell commands in `limits`.
+async fn follow_into(harness: &Harness, out: &Path, limits: &str) -> Output {
+    let cursor = out.with_extension("cursor");
+    let export = harness.command(0, &format!("{FOLLOW} --cursor-file {}", cursor.display()));
+    let child = Command::new("sh")
+        .args(["-c", &format!("{limits} exec \"$0\" \"$@\"")])
+        .arg(export.as_std().get_program())
+        .args(export.as_std().get_args())
+        .stdout(File::options().append(true).open(out).unwrap())
+        .stderr(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
+    timeout(WAIT_MAX, child.wait_with_output())
+        .await
+        .unwrap()
+        .unwrap()
+}
+
+#[tokio::test]
+async fn export_loses_no_change_to_a_full_file_or_a_kill_in_mid_line() {
+    let harness = shared::cluster().await;
+    harness.edit(CREATE).await;
+    let folder = tempfile::tempdir().unwrap();
+    let out = folder.path().join("feed");
+    let read = || std::fs::read_to_string(&out).unwrap();
+    std::fs::write(&out, "a heading").unwrap();
+    let node = harness.node(0).await;
+    node.put("notes", "first", "milk").await;
+    let output = follow_into(&harness, &out, "").await;
+    assert!(output.status.success(), "{output:?}");
+    let before = read();
+
+    // The limit is 64 or 128 KiB, depending on the shell. Both fall within this line.
+    node.put("notes", "large", &"x".repeat(140_000)).await;
+    let full = follow_into(&harness, &out, "trap '' XFSZ; ulimit -f 128;").await;
+    let complaint = String::from_utf8_lossy(&full.stderr);
+    assert!(
+        !full.status.success() && complaint.contains("standard output"),
+        "{full:?}"
+    );
+    assert!(read().ends_with('\n'));
+    let killed = follow_into(&harness, &out, "ulimit -c 0; ulimit -f 128;").await;
+    assert!(
+        killed.status.code().is_none() && read().ends_with('x'),
+        "{killed:?}"
+    );
+
+    let output = follow_into(&harness, &out, "").await;
+    assert!(output.status.success(), "{output:?}");
+    let text = read();
+    assert!(text.starts_with("a heading\n") && text.starts_with(&before));
+    let parse = |line: &str| serde_json::from_str::<Value>(line).expect("a whole line");
+    let lines = Vec::from_iter(text.lines().skip(1).map(parse));
+    assert_eq!(keys_of(&lines), ["first", "large"]);
+    harness.end().await;
+}
