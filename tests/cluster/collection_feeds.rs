@@ -205,6 +205,23 @@ async fn waiter_takes_one_of_the_waiting_requests_and_is_answered_when_the_node_
 }
 
 #[tokio::test]
+async fn waiters_leave_connections_for_other_requests() {
+    let (harness, http) = single_node(&[("REJOIN_CLIENT_CONNECTIONS", "1")]).await;
+    for round in ["first", "second"] {
+        let request = waiting_request(&http).await;
+        let mut waiter = RawHttp::connect(&harness, 0).await;
+        waiter.send(&request, "", "").await;
+        until_open(&harness, 1).await;
+        http.ask(&request)
+            .await
+            .is_problem(429, "TOO_MANY_WATCHERS");
+        http.ok("PUT /v1/buckets/notes/keys/ann/1", round).await;
+        assert!(waiter.receive().await.body.contains(round));
+    }
+    harness.end().await;
+}
+
+#[tokio::test]
 async fn limits_outside_their_ranges_are_refused() {
     let folder = tempfile::tempdir().unwrap();
     for (field, max) in [

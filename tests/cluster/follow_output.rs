@@ -205,6 +205,10 @@ async fn export_loses_no_change_to_a_full_file_or_a_kill_in_mid_line() {
     let output = follow_into(&harness, &out, "").await;
     assert!(output.status.success(), "{output:?}");
     let before = read();
+    let both = folder.path().join("both.cursor");
+    File::create(&both).unwrap();
+    let refused = follow_into(&harness, &both, "").await;
+    assert!(!refused.status.success() && std::fs::read(&both).unwrap().is_empty());
 
     // The limit is 64 or 128 KiB, depending on the shell. Both fall within this line.
     node.put("notes", "large", &"x".repeat(140_000)).await;

@@ -14,7 +14,7 @@ const FOLLOWERS = 150;
 const TIMEOUT_MS = 28_000;
 
 const { REJOIN_NODES = "", REJOIN_CA = "", REJOIN_TOKEN } = process.env;
-const oneNode = { nodes: REJOIN_NODES.split(",")[0]!, discover: false, token: REJOIN_TOKEN, timeoutMs: TIMEOUT_MS };
+const oneNode = { nodes: REJOIN_NODES.split(",", 1), discover: false, token: REJOIN_TOKEN, timeoutMs: TIMEOUT_MS };
 const transports = {
   grpc: () => rejoin.connect({ ...oneNode, tls: { ca: readFileSync(REJOIN_CA) } }),
   web: () => web.connect({ ...oneNode, fetch: fetchTrusting(readFileSync(REJOIN_CA)) }),

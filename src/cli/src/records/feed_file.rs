@@ -9,7 +9,8 @@ use rustix::fs::{FlockOperation, fcntl_lock};
 use serde::de::IgnoredAny;
 use std::fs::File;
 use std::io::{self, BufReader, Read as _, Seek as _, SeekFrom, Write as _};
-use std::os::unix::fs::FileExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::path::Path;
 
 /// How much of the file is read at a time. It holds a line's escaped key and the field after it.
 const BLOCK_BYTES: u64 = 32 * 1024;
@@ -24,10 +25,20 @@ pub struct FeedFile {
 
 impl FeedFile {
     /// None if standard output is not a regular file.
-    pub fn open(is_resumed: bool) -> io::Result<Option<Self>> {
+    pub fn open(cursor_file: Option<&Path>) -> io::Result<Option<Self>> {
         let Some(mut writer) = streams::regular_file()? else {
             return Ok(None);
         };
+        let own = writer.metadata()?;
+        let cursor = cursor_file.and_then(|path| path.metadata().ok());
+        if cursor
+            .as_ref()
+            .is_some_and(|it| (it.dev(), it.ino()) == (own.dev(), own.ino()))
+        {
+            return Err(io::Error::other(
+                "it is also the cursor file; give --cursor-file another name",
+            ));
+        }
         let reader = File::open(streams::OUTPUT_PATH).ok();
         // An empty line does less harm than a change that is glued to half a line.
         if reader.is_none() && writer.seek(SeekFrom::End(0))? > 0 {
@@ -36,7 +47,7 @@ impl FeedFile {
         Ok(Some(Self {
             writer,
             reader,
-            has_written: is_resumed,
+            has_written: cursor.is_some(),
         }))
     }
 

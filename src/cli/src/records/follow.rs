@@ -26,7 +26,7 @@ const WRITING: &str = "writing to standard output";
 pub async fn run(bucket: String, follow: FollowArgs, server: &Server) -> anyhow::Result<()> {
     let file = follow.cursor_file.as_deref();
     let cursor = file.map(read_cursor).transpose()?.unwrap_or_default();
-    let mut output = FeedFile::open(file.is_some_and(Path::exists)).context(WRITING)?;
+    let mut output = FeedFile::open(file).context(WRITING)?;
     // A file that cannot be written is found before any line is printed.
     file.map(|file| write_cursor(file, &cursor)).transpose()?;
     let (slice, slices) = follow.slice.unwrap_or_default();

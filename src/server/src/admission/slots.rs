@@ -17,10 +17,10 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 /// How long to wait for an evicted connection; it ends as soon as its task runs.
 const ENDING: Duration = Duration::from_secs(1);
@@ -112,6 +112,7 @@ pub struct ConnectionSlots {
     bounds: SlotBounds,
     /// Slots for known connections that new ones may use while they are free.
     shared: usize,
+    waiting: Arc<Semaphore>,
     started: Instant,
     /// Held to read or to update; never over an await.
     open: Mutex<Open>,
@@ -136,10 +137,26 @@ impl ConnectionSlots {
         Arc::new(Self {
             bounds,
             shared,
+            waiting: Arc::new(Semaphore::new(bounds.known)),
             started: Instant::now(),
             open: Mutex::default(),
             freed: Notify::new(),
         })
+    }
+
+    /// Lets a connection hold a long request while the permit lasts. Such a connection cannot be closed to make room, so they
+    /// never get the slots for new ones.
+    pub fn try_wait(&self, connection: &ConnectionUse) -> Option<Arc<OwnedSemaphorePermit>> {
+        let mut held = connection
+            .waiting
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let permit = match held.upgrade() {
+            Some(permit) => permit,
+            None => Arc::new(Arc::clone(&self.waiting).try_acquire_owned().ok()?),
+        };
+        *held = Arc::downgrade(&permit);
+        Some(permit)
     }
 
     /// The most connections that can be new at a time.
@@ -266,6 +283,8 @@ pub struct ConnectionUse {
     requests: AtomicUsize,
     /// When it was opened, or a request last began or ended.
     used_ms: AtomicU64,
+    /// Shared by its waiting requests.
+    waiting: Mutex<Weak<OwnedSemaphorePermit>>,
     has_to_end: AtomicBool,
     waker: AtomicWaker,
 }
@@ -278,6 +297,7 @@ impl ConnectionUse {
             is_known: AtomicBool::new(false),
             requests: AtomicUsize::new(0),
             used_ms: AtomicU64::new(0),
+            waiting: Mutex::default(),
             has_to_end: AtomicBool::new(false),
             waker: AtomicWaker::new(),
         };

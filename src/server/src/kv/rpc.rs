@@ -9,6 +9,8 @@ use crate::admission::budget::{ConnectionBudget, of_unread};
 use crate::admission::deadline::{Deadline, asked_ms, timeout_ms};
 use crate::admission::pauses::Arrival;
 use crate::admission::permission::Permission;
+use crate::admission::slots::ConnectionUse;
+use crate::reason::Reason;
 use crate::status;
 use crate::telemetry::metrics::label::Operation;
 use prost::Message;
@@ -77,13 +79,21 @@ impl Kv for KvService {
         let call_ms = asked_ms(request.metadata())?;
         let budget = ConnectionBudget::of(&request);
         let permission = Permission::of(&request)?;
+        let connection = request.extensions().get::<Arc<ConnectionUse>>().cloned();
         let asked = request.into_inner();
         let bucket = asked.bucket.clone();
         let mut timer = RequestTimer::new(&bucket, Operation::Changes);
-        let page = self
-            .feeds
-            .serve(&self.host, asked, call_ms, &mut timer.at)
-            .await;
+        let slot = connection
+            .filter(|_| asked.wait_ms > 0)
+            .map(|it| self.node.slots.clients.try_wait(&it));
+        let page = if matches!(slot, Some(None)) {
+            let error = "too many connections of this node wait for changes; use another node or HTTP/2, or raise its `client_connections`";
+            Err(status::too_many(Reason::TooManyWatchers, error))
+        } else {
+            self.feeds
+                .serve(&self.host, asked, call_ms, &mut timer.at)
+                .await
+        };
         // The caller may have lost its rights while it waited.
         permission.check(Some(&bucket), None)?;
         timer.end(&self.node, &page);

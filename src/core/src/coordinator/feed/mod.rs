@@ -22,6 +22,7 @@ use crate::limits::feeds::{
     FEED_PAGE_BYTES, FEED_PART_KEYS_MAX, FEED_SCAN_KEYS_MIN, FEED_SCANS_MAX,
 };
 use crate::names::{BucketName, Millis, NodeId, Now};
+use crate::replica::change_journal::read::PartAsk;
 use crate::replica::change_journal::topic::FeedTopic;
 use crate::replica::storage::ReadLimit;
 use crate::ring::partition::PartitionId;
@@ -216,12 +217,18 @@ impl FeedCoordinator {
     fn ask_for_heads(&mut self, listens: bool) -> FeedStep {
         self.phase = FeedPhase::Heads;
         let mut questions = Questions::new();
+        // Only a forged cursor has more unfinished scans.
+        let mut scans_left = 4 * FEED_SCANS_MAX;
+        let entries = PartAsk::Entries(FEED_PART_KEYS_MAX.min(self.left.items));
         for (index, (scope, part)) in self.scopes.iter().zip(&self.page.cursor.parts).enumerate() {
+            let reads_entries = matches!(part.stage, PartStage::Scanning(_)) && scans_left > 0;
+            scans_left -= usize::from(reads_entries);
             for node in scope.primaries() {
+                let position = part.journals.get(node).copied();
                 let query = PartQuery {
                     partition: self.page.cursor.partition(index),
-                    position: part.journals.get(node).copied(),
-                    ask: None,
+                    position,
+                    ask: (reads_entries && position.is_some()).then(|| entries.clone()),
                 };
                 questions.entry(node.clone()).or_default().push(query);
             }
@@ -280,44 +287,31 @@ impl FeedCoordinator {
                 items: FEED_PART_KEYS_MAX.min(entries_left),
                 bytes: (2 * self.left.bytes / self.scan_width).max(1),
             };
-            let entries = limit.items.min(part.backlog());
             if part.is_scan() {
                 limit.items = limit
                     .items
                     .min((2 * self.left.items / self.scan_width).max(FEED_SCAN_KEYS_MIN));
                 scans_left -= 1;
             } else {
-                entries_left -= entries;
+                limit.items = limit.items.min(part.backlog());
+                entries_left -= limit.items;
             }
-            part.plan(entries, limit);
-            part.ask_for_keys(&mut questions);
+            part.ask_for_keys(limit, &mut questions);
             self.pass.push(part);
         }
         FeedStep::Ask(questions, false)
     }
 
     fn on_keys(&mut self) -> FeedStep {
+        self.phase = FeedPhase::Objects;
         let mut questions = Questions::new();
+        let mut unfinished_scans = 0;
         for mut part in std::mem::take(&mut self.pass) {
             let (answers, is_quorum) = self.take_answers(part.index);
             if let Err(setback) = part.on_keys(answers, is_quorum) {
                 self.on_setback(part.index, setback);
                 continue;
             }
-            part.ask_for_keys(&mut questions);
-            self.pass.push(part);
-        }
-        if questions.is_empty() {
-            return self.ask_for_objects();
-        }
-        FeedStep::Ask(questions, false)
-    }
-
-    fn ask_for_objects(&mut self) -> FeedStep {
-        self.phase = FeedPhase::Objects;
-        let mut questions = Questions::new();
-        let mut unfinished_scans = 0;
-        for mut part in std::mem::take(&mut self.pass) {
             let is_leading = self.page.parts.is_empty() && self.pass.is_empty();
             let is_whole = self.make_room(&mut part, is_leading);
             if part.is_last || part.needs_objects() {

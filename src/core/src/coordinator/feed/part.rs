@@ -1,6 +1,6 @@
 //! One partition's way through a page: the ends of its journals, then keys, then their objects.
 //!
-//! A scan reads the journals too, and first. Otherwise a busy partition would outrun its history before its scan has ended.
+//! A scan reads the journals too, in the first round. Otherwise a busy partition would outrun its history before its scan has ended.
 //!
 //! Invariant: a partition one of whose followed journals is lost becomes unread. That owner may have shown the consumer something
 //! that no other has, or may be the only one to have journalled a delete.
@@ -12,7 +12,7 @@ use super::round::Questions;
 use super::selection;
 use crate::bucket::Properties;
 use crate::coordinator::scope::ReplicaScope;
-use crate::limits::feeds::FEED_SPARE_ENTRIES;
+use crate::limits::feeds::{FEED_PART_KEYS_MAX, FEED_SPARE_ENTRIES};
 use crate::names::NodeId;
 use crate::replica::change_journal::entry::{JournalMark, JournalPosition};
 use crate::replica::change_journal::read::{NamedKey, PartAsk, PartItems};
@@ -41,8 +41,6 @@ pub struct FeedPart {
     start: PartCursor,
     /// The owners that take part, and where their journals ended.
     heads: BTreeMap<NodeId, JournalMark>,
-    /// The questions for keys that are not answered yet, the next one last.
-    asks: Vec<PartAsk>,
     /// The entries that may be passed.
     entries: usize,
     pub keys: Vec<NamedKey>,
@@ -99,16 +97,17 @@ impl FeedPart {
             cursor.journals.extend(new);
             cursor.clone()
         };
+        let lists = answers.values().filter_map(|answer| answer.found.clone());
+        let keys = selection::of_journals(lists.collect());
         Ok(Self {
             index,
             partition,
             start,
             heads,
-            asks: Vec::new(),
             entries: 0,
-            changed: 0,
+            changed: keys.len(),
             scanned: Vec::new(),
-            keys: Vec::new(),
+            keys,
             is_last: false,
         })
     }
@@ -139,30 +138,20 @@ impl FeedPart {
             .saturating_sub(self.start.journals[node].next) as usize
     }
 
-    /// Plans to read at most so many entries, and so much of a scan.
-    pub fn plan(&mut self, entries: usize, limit: ReadLimit) {
+    pub fn ask_for_keys(&mut self, limit: ReadLimit, questions: &mut Questions) {
         if let PartStage::Scanning(after) = &self.start.stage {
+            self.entries = self.backlog().min(FEED_PART_KEYS_MAX);
             let after = after.clone();
-            self.asks.push(PartAsk::Keys { after, limit });
-        }
-        if entries > 0 {
-            self.entries = entries + FEED_SPARE_ENTRIES;
-            self.asks.push(PartAsk::Entries(entries));
-        }
-    }
-
-    pub fn ask_for_keys(&self, questions: &mut Questions) {
-        if let Some(ask) = self.asks.last() {
-            self.ask(ask, questions);
+            self.ask(&PartAsk::Keys { after, limit }, questions);
+        } else {
+            self.entries = limit.items + FEED_SPARE_ENTRIES;
+            self.ask(&PartAsk::Entries(limit.items), questions);
         }
     }
 
     pub fn on_keys(&mut self, answers: Answers, is_quorum: bool) -> Result<(), PartSetback> {
-        let Some(ask) = self.asks.pop() else {
-            return Ok(());
-        };
         // The entries' reply does not wait for the disk, and shows no record.
-        let is_scan = matches!(ask, PartAsk::Keys { .. });
+        let is_scan = self.is_scan();
         let lists = self
             .accept(answers, is_quorum, is_scan)?
             .into_iter()

@@ -225,6 +225,22 @@ fn a_busy_collection_is_scanned_once_although_its_writes_outlast_the_history() {
 }
 
 #[test]
+fn a_write_during_a_scan_costs_no_further_round_trip() {
+    let (mut cluster, mut consumer) = cluster(1);
+    cluster.fill("ann", 30);
+    cluster.follow_once("a", &mut consumer, 5);
+    cluster.put("a", &key("ann/new"), "eggs");
+    cluster.sent.clear();
+    cluster.follow_once("a", &mut consumer, 5);
+    assert!(consumer.shown(b"ann/new").is_some() && consumer.events == 10);
+    let asked = cluster
+        .sent
+        .iter()
+        .filter(|(_, to, it)| *to == node("b") && matches!(it, Message::Feed { .. }));
+    assert_eq!(asked.count(), 3);
+}
+
+#[test]
 fn a_resolver_that_fails_or_is_silent_blocks_no_key() {
     for guest in [Some(resolve as fn(&Question) -> Answer), None] {
         let (mut cluster, mut consumer) = cluster(1);

@@ -102,7 +102,7 @@ fn collection(stored: &BucketName, name: &Bytes, ring: Partitions) -> Result<Fee
             stored.plain()
         ),
         (Some(separator), _) => format!(
-            "a collection's name has 1 to {KEY_BYTES_MAX} bytes and no separator; give `ann` for the key `ann{separator}1`"
+            "a collection is named by the 1 to {KEY_BYTES_MAX} bytes before a key's first separator; give `ann` for the key `ann{separator}1`"
         ),
     };
     Err(status::invalid(Reason::BadCollection, error))
