@@ -270,9 +270,16 @@ async fn longest_idle_connection_is_closed_at_a_lowered_limit() {
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn raised_limit_admits_bursts_and_more_waiters_than_the_default() {
+    const GROUP: usize = 50;
     raise_limit(4_096);
     let (harness, http) = single_node(&[("REJOIN_CLIENT_CONNECTIONS", "1500")]).await;
-    let request = waiting_request(&http).await;
+    let mut requests = Vec::new();
+    for name in 0..1_500 / GROUP {
+        let path = format!("notes/changes?collection={name}");
+        let mut cursor = String::new();
+        follow(&http, &path, &mut cursor).await;
+        requests.push(format!("GET /v1/buckets/{path}&wait=30s&cursor={cursor}"));
+    }
     let mut waiters = Vec::new();
     for _ in 0..5 {
         // All connections of a burst are open before any of them sends a request.
@@ -280,15 +287,20 @@ async fn raised_limit_admits_bursts_and_more_waiters_than_the_default() {
         for _ in 0..300 {
             waiters.push(RawHttp::connect(&harness, 0).await);
         }
-        for waiter in &mut waiters[before..] {
-            waiter.send(&request, "", "").await;
+        for (index, waiter) in waiters.iter_mut().enumerate().skip(before) {
+            let request = &requests[index / GROUP];
+            waiter.send(request, "", "").await;
         }
         until_open(&harness, waiters.len()).await;
     }
-    http.ok("PUT /v1/buckets/notes/keys/ann/1", "milk").await;
-    for mut waiter in waiters {
-        let response = waiter.receive().await;
-        assert!(response.body.contains("milk"), "{response:?}");
+    // A collection at a time, so that no deadline depends on the machine's speed.
+    for (name, group) in waiters.chunks_mut(GROUP).enumerate() {
+        http.ok(&format!("PUT /v1/buckets/notes/keys/{name}/1"), "milk")
+            .await;
+        for waiter in group {
+            let response = waiter.receive().await;
+            assert!(response.body.contains("milk"), "{response:?}");
+        }
     }
     harness.end().await;
 }
