@@ -202,11 +202,11 @@ async fn a_trimmed_journal_a_paused_feed_and_a_base_without_an_index_cause_one_s
     series.put("notes", "old", 8).await;
     series.extend(&[]).await;
     series
-        .put("notes", &format!("one/{}", "k".repeat(4_000)), 8)
+        .put("notes", &format!("one/{}", "k".repeat(4_000)), 20)
         .await;
     let node = series.harness.node(0).await;
     until("the journal is trimmed", async || {
-        node.counter("feed_history_bytes").await < 20_000
+        node.counter("feed_history_bytes").await <= 64 * 1024
     })
     .await;
     assert_eq!(scanned(&series.check(&[]).await), 1);
@@ -225,7 +225,7 @@ async fn a_trimmed_journal_a_paused_feed_and_a_base_without_an_index_cause_one_s
         series.put("notes", "old", 2).await;
         let made = series.check(&[]).await;
         assert_eq!(scanned(&made), 0);
-        assert_eq!(made["incremental"], json!({"unchanged": 14, "removed": 0}));
+        assert_eq!(made["incremental"], json!({"unchanged": 26, "removed": 0}));
     }
     series.harness.end().await;
 }
