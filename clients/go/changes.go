@@ -117,7 +117,7 @@ func (b *Bucket) readChanges(ctx context.Context, request *rejoinpb.ChangesReque
 		reply, err = rejoinpb.NewKvClient(leased).Changes(ctx, request)
 		return err
 	})
-	if err == nil && !bytes.Equal(reply.Collection, request.Collection) {
+	if err == nil && request.Collection != nil && !bytes.Equal(reply.Collection, request.Collection) {
 		return nil, &Error{ErrRefused, "CLUSTER_VERSION", "the node ignored the collection; upgrade it to 0.4.0 or later"}
 	}
 	return reply, err
