@@ -17,4 +17,5 @@ mod probes;
 mod replica;
 mod requests;
 pub mod router;
+mod status;
 mod watch_checks;
