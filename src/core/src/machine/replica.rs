@@ -14,7 +14,7 @@ use crate::coordinator::replica_slot::Standing;
 use crate::coordinator::scan::query::{PartAnswer, ScanAnswer, ScanQuery};
 use crate::names::{BucketName, Key, NodeId, RequestId};
 use crate::replica::key_range::{KeyRange, Listed};
-use crate::replica::layout::ReplicaRole;
+use crate::replica::layout::{ReplicaRole, object_key};
 use crate::replica::record::MergeLogEntry;
 use crate::replica::span_read::SpanRead;
 use crate::ring::partition::PartitionId;
@@ -24,6 +24,9 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 /// Answers a `Read`, `Write`, `List` or `Scan`; ignores other messages. Returns a stored write that is to be passed on.
 pub fn serve(cx: &mut ShardContext, from: NodeId, message: Message) -> Option<ReplicaWrite> {
     match message {
+        Message::Read { request_id, .. } if is_known_match(cx, &from, &message) => {
+            cx.outbox.send(from, Message::ReadMatch { request_id });
+        }
         Message::Read {
             request_id,
             key,
@@ -32,9 +35,14 @@ pub fn serve(cx: &mut ShardContext, from: NodeId, message: Message) -> Option<Re
             known,
         } => {
             let call = ReplicaCall::new(cx, &from, hint_for, placement_version);
-            let standing = call.standing(cx, cx.view.partition_of(&key), key.bucket());
+            let partition = cx.view.partition_of(&key);
+            let standing = call.standing(cx, partition, key.bucket());
             let reply = match (call.read(cx, &key, standing), standing, known) {
                 (Ok(object), Standing::Asked, Some(known)) if object.clock_hash() == known => {
+                    if call.role == ReplicaRole::Home {
+                        let place = object_key(partition, &key);
+                        cx.store.disk_mut().remember_clock(&place, known);
+                    }
                     Message::ReadMatch { request_id }
                 }
                 (outcome, ..) => Message::ReadReply {
@@ -143,7 +151,7 @@ pub fn is_whole_owner(
 pub fn probe(cx: &ShardContext, from: &NodeId, message: &Message) {
     let role = |hint_for: &Option<NodeId>| ReplicaCall::new(cx, from, hint_for.clone(), 0).role;
     match message {
-        _ if is_shed(cx, from) => {}
+        _ if is_shed(cx, from) || is_known_match(cx, from, message) => {}
         Message::Read { key, hint_for, .. } => {
             let partition = cx.view.partition_of(key);
             cx.store.probe_record(partition, key);
@@ -177,6 +185,27 @@ pub fn probe(cx: &ShardContext, from: &NodeId, message: &Message) {
         Message::Scan { request_id, query } => drop(scan(cx, from, *request_id, query)),
         _ => {}
     }
+}
+
+/// Whether this is a read that names the clock of this node's own record, as far as that is known without the record.
+fn is_known_match(cx: &ShardContext, from: &NodeId, message: &Message) -> bool {
+    let Message::Read {
+        key,
+        hint_for: None,
+        placement_version,
+        known: Some(known),
+        ..
+    } = message
+    else {
+        return false;
+    };
+    let call = ReplicaCall::new(cx, from, None, *placement_version);
+    let partition = cx.view.partition_of(key);
+    let place = object_key(partition, key);
+    cx.store.disk().has_clock(&place, *known)
+        && call.standing(cx, partition, key.bucket()) == Standing::Asked
+        && call.check_readable(cx, key.bucket()).is_ok()
+        && cx.store.check_intact(partition, key).is_ok()
 }
 
 pub fn is_shed(cx: &ShardContext, from: &NodeId) -> bool {

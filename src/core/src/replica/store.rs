@@ -358,7 +358,8 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         }
         let hint = self.admit_hint(place, partition, key, bytes.len())?;
         let mut batch = Batch::default();
-        batch.put(place.storage_key(partition, key), bytes);
+        let storage_key = place.storage_key(partition, key);
+        batch.put(storage_key.clone(), bytes);
         let is_counted = counted.is_some() || !replaced.is_empty();
         if !replaced.is_empty() {
             self.retain(partition, key, replaced, arrival, &mut batch)?;
@@ -375,6 +376,8 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             self.on_write_failed(partition, error);
         } else if matches!(place, ReplicaRole::Home) {
             self.clear_damage(partition, key);
+            let clock = record.object.clock_hash();
+            self.storage.remember_clock(&storage_key, clock);
         }
         match (hint, &applied) {
             (Some(entry), Ok(())) => self.hint_index.enter(entry),

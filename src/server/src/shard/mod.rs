@@ -466,9 +466,12 @@ impl Shard {
         loop {
             let (mut releases, mut reads) = (Vec::new(), Vec::new());
             self.effect_bytes = 0;
-            for effect in std::mem::take(&mut self.effects) {
+            let mut effects = std::mem::take(&mut self.effects);
+            for effect in effects.drain(..) {
                 self.apply(effect, &mut releases, &mut reads);
             }
+            effects.shrink_to(2 * TURN_MAX);
+            self.effects = effects;
             if !reads.is_empty() {
                 self.readers.start(reads, self.machine.storage());
             }

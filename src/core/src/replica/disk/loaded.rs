@@ -3,6 +3,7 @@
 //! Invariant: nothing leaves within a step unless a write fails, so work finds what its probe has found.
 
 use super::cache::RecordCache;
+use super::clocks::KnownClocks;
 use super::jobs::{FinishedJob, JobQueue, WindowId};
 use super::recent::RecentRanges;
 use super::waiter::{DiskWaiter, ReadClass};
@@ -19,9 +20,13 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+/// This fraction of the cache holds clocks.
+const CLOCKS_DIVISOR: usize = 8;
+
 #[derive(Debug, Default)]
 pub struct LoadedData {
     pub cache: RecordCache,
+    pub clocks: KnownClocks,
     pub jobs: JobQueue,
     windows: BTreeMap<WindowId, HeldWindow>,
     /// Each window is in one of these two.
@@ -73,8 +78,10 @@ struct Probe {
 
 impl LoadedData {
     pub fn new(cache_bytes: usize, jobs_max: usize) -> Self {
+        let clocks_bytes = cache_bytes / CLOCKS_DIVISOR;
         Self {
-            cache: RecordCache::new(cache_bytes),
+            cache: RecordCache::new(cache_bytes - clocks_bytes),
+            clocks: KnownClocks::new(clocks_bytes),
             jobs: JobQueue::new(jobs_max),
             ..Self::default()
         }
@@ -357,6 +364,7 @@ impl LoadedData {
     }
 
     pub fn on_write(&mut self, key: &Bytes, value: Option<&Bytes>) {
+        self.clocks.remove(key);
         self.cache.update(DiskRead::name_of(key), |content| {
             content.on_write(key, value)
         });
@@ -371,6 +379,7 @@ impl LoadedData {
 
     /// Only the disk knows what a failed write has left.
     pub fn on_doubt(&mut self, key: &[u8]) {
+        self.clocks.remove(key);
         self.cache.remove(DiskRead::name_of(key));
         for id in self.windows_with(key) {
             self.close(id);
@@ -379,6 +388,7 @@ impl LoadedData {
 
     /// Memory must not hide the damage from the read that leads to its repair. That read may be under way.
     pub fn on_damage(&mut self, key: &[u8]) {
+        self.clocks.remove(key);
         self.cache.remove(DiskRead::name_of(key));
         for id in self.windows_with(key) {
             self.drop_when_free(id);

@@ -7,6 +7,7 @@
 //! Invariant: a read returns what the engine would. A probe that forgets something costs time only: that read blocks, and is counted.
 
 mod cache;
+mod clocks;
 pub mod jobs;
 mod loaded;
 mod recent;
@@ -18,6 +19,7 @@ use super::checkpoint::log::{CheckpointLog, LogChange};
 use super::layout::is_merge_log;
 use super::span_read::{SpanItems, SpanRead};
 use super::storage::{Batch, Item, KeyOrder, Mutation, ReadLimit, Storage, StorageError};
+use crate::causality::object::ClockHash;
 use crate::limits::disk::SICK_AFTER_MS;
 use crate::limits::reads::DISK_HUNG_MS;
 use crate::names::Millis;
@@ -124,6 +126,16 @@ impl<S: Storage + ?Sized> ShardDisk<S> {
 
     pub fn on_damage(&mut self, key: &[u8]) {
         self.loaded.get_mut().on_damage(key);
+    }
+
+    /// Whether the record under this key is known to have the clock. Reads nothing.
+    pub fn has_clock(&self, key: &[u8], clock: ClockHash) -> bool {
+        self.loaded.borrow().clocks.contains(key, clock)
+    }
+
+    /// The record with this clock must have been read or written just now.
+    pub fn remember_clock(&mut self, key: &[u8], clock: ClockHash) {
+        self.loaded.get_mut().clocks.insert(key, clock);
     }
 
     pub fn jobs_running(&self) -> usize {

@@ -1,8 +1,10 @@
 //! Which replicas send their object for a get: only those that differ from the coordinator's own.
 
 use super::cluster::{Cluster, key, node};
+use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::names::Key;
+use rejoin_core::replica::layout::object_key;
 
 /// The objects and the matches that a get through `via` was sent.
 fn replies(cluster: &mut Cluster, via: &str, key: &Key) -> (usize, usize) {
@@ -53,4 +55,45 @@ fn a_coordinator_without_a_replica_is_sent_the_objects() {
     let is_outside = |name: &&str| !primaries.contains(&node(name));
     let via = ["a", "b", "c"].into_iter().find(is_outside).expect("one");
     assert_eq!(replies(&mut cluster, via, &key), (2, 0));
+}
+
+/// Both other replicas have confirmed the clock of a record that is too large for their caches.
+fn with_confirmed_record(key: &Key) -> Cluster {
+    let names = ["a", "b", "c"];
+    let mut cluster = Cluster::of(&names, 1);
+    cluster.reads.cache_bytes = 8_000;
+    names.iter().for_each(|name| cluster.start(name));
+    cluster.run(10_000);
+    assert!(cluster.put("a", key, &"large".repeat(2_000)));
+    assert_eq!(replies(&mut cluster, "a", key), (0, 2));
+    cluster
+}
+
+#[test]
+fn a_replica_confirms_a_clock_again_without_its_disk() {
+    let key = key("notes", "k");
+    let mut cluster = with_confirmed_record(&key);
+    cluster.slow_disks.extend([node("b"), node("c")]);
+    assert_eq!(replies(&mut cluster, "a", &key), (0, 2));
+    assert!(cluster.slow_reads.is_empty());
+}
+
+#[test]
+fn a_replica_does_not_confirm_a_clock_that_it_has_replaced() {
+    let key = key("notes", "k");
+    let mut cluster = with_confirmed_record(&key);
+    cluster.cut.insert((node("a"), node("b")));
+    assert!(cluster.put("b", &key, "second"));
+    cluster.cut.clear();
+    assert_eq!(replies(&mut cluster, "a", &key), (2, 0));
+}
+
+#[test]
+fn a_replica_reads_a_record_again_after_a_report_of_damage() {
+    let key = key("notes", "k");
+    let mut cluster = with_confirmed_record(&key);
+    cluster.slow_disks.insert(node("b"));
+    let place = object_key(cluster.placement.partition_of(&key), &key);
+    cluster.step(&node("b"), Event::Damaged(place));
+    assert_eq!(replies(&mut cluster, "a", &key), (0, 1));
 }
