@@ -5,6 +5,7 @@
 #include "engine.h"
 
 #include "json.h"
+#include "shape.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -147,6 +148,10 @@ static JSValue native_write(JSContext *context, JSValueConst self, int count, JS
     return json_write(js, arguments[0]);
 }
 
+static JSValue native_fits(JSContext *context, JSValueConst self, int count, JSValueConst *arguments) {
+    return shape_fits(js, arguments[0], arguments[1], arguments[2]);
+}
+
 static JSValue native_text(JSContext *context, JSValueConst self, int count, JSValueConst *arguments) {
     size_t length;
     const uint8_t *bytes = JS_GetArrayBuffer(js, &length, arguments[0]);
@@ -194,6 +199,7 @@ static const JSCFunctionListEntry NATIVE[] = {
     JS_CFUNC_DEF("parse", 2, native_parse),       JS_CFUNC_DEF("write", 1, native_write),
     JS_CFUNC_DEF("text", 1, native_text),         JS_CFUNC_DEF("log", 2, native_log),
     JS_CFUNC_DEF("evaluate", 2, native_evaluate), JS_CFUNC_DEF("bounded", 1, native_bounded),
+    JS_CFUNC_DEF("fits", 3, native_fits),
 };
 
 /* ---- Packing. A packed script has none of these exports ---- */
@@ -213,6 +219,7 @@ EXPORT("start") void start(void) {
     JS_AddIntrinsicMapSet(js);
     JS_AddIntrinsicTypedArrays(js);
     JS_AddIntrinsicPromise(js);
+    shape_start(js);
     JSValue global = JS_GetGlobalObject(js), native = JS_NewObject(js);
     JS_SetPropertyFunctionList(js, native, NATIVE, sizeof NATIVE / sizeof *NATIVE);
     JS_SetPropertyStr(js, global, "native", native);

@@ -1,6 +1,7 @@
 #include "json.h"
 
 #include "cutils.h"
+#include "dtoa.h"
 
 #include <math.h>
 #include <stdlib.h>
@@ -15,6 +16,8 @@
 typedef struct {
     const char *name;
     size_t length;
+    /* Whether `name` points into the text that is being read. */
+    bool is_borrowed;
     JSAtom atom;
     JSValue value;
 } Field;
@@ -25,16 +28,34 @@ typedef struct {
     JSValueConst on_number;
 } Parser;
 
+/* The first byte that is a quote, a backslash, a control character or not ASCII. */
+static const uint8_t *skip_plain(const uint8_t *at, const uint8_t *end) {
+    const uint64_t ones = 0x0101010101010101;
+    for (; end - at >= 8; at += 8) {
+        /* Such a byte gets its top bit set. A borrow spoils only the bytes after it. */
+        uint64_t word = get_u64(at);
+        uint64_t marks = (word | (word - ones * ' ') | ((word ^ ones * '"') - ones) | ((word ^ ones * '\\') - ones)) & ones * 0x80;
+        if (marks) {
+            return at + ctz64(marks) / 8;
+        }
+    }
+    while (at < end && *at >= ' ' && *at < 0x80 && *at != '"' && *at != '\\') {
+        at++;
+    }
+    return at;
+}
+
 static int compare_fields(const void *left, const void *right, void *opaque) {
     const Field *a = left, *b = right;
     int order = memcmp(a->name, b->name, a->length < b->length ? a->length : b->length);
     return order ? order : (a->length > b->length) - (a->length < b->length);
 }
 
-/* Takes the atom and the value. */
-static void add_field(JSContext *js, DynBuf *fields, JSAtom atom, JSValue value) {
-    Field field = {.atom = atom, .value = value};
-    field.name = JS_AtomToCStringLen(js, &field.length, atom);
+/* Takes the atom and the value, and looks the name up unless it is borrowed. */
+static void add_field(JSContext *js, DynBuf *fields, Field field) {
+    if (!field.is_borrowed) {
+        field.name = JS_AtomToCStringLen(js, &field.length, field.atom);
+    }
     if (!field.name || dbuf_put(fields, (const uint8_t *)&field, sizeof field)) {
         abort();
     }
@@ -55,7 +76,9 @@ static size_t sort_fields(DynBuf *fields) {
 static void free_fields(JSContext *js, DynBuf *fields) {
     for (size_t i = 0; i < fields->size / sizeof(Field); i++) {
         Field *field = (Field *)fields->buf + i;
-        JS_FreeCString(js, field->name);
+        if (!field->is_borrowed) {
+            JS_FreeCString(js, field->name);
+        }
         JS_FreeAtom(js, field->atom);
         JS_FreeValue(js, field->value);
     }
@@ -88,7 +111,9 @@ static void skip_space(Parser *parser) {
 }
 
 static bool take_mark(Parser *parser, int mark) {
-    skip_space(parser);
+    if (peek(parser) <= ' ') {
+        skip_space(parser);
+    }
     return take(parser, mark);
 }
 
@@ -123,7 +148,7 @@ static JSValue parse_token(Parser *parser, const uint8_t *first) {
 static JSValue parse_string(Parser *parser) {
     const uint8_t *first = parser->at - 1;
     bool has_escapes = false;
-    const uint8_t *at = parser->at;
+    const uint8_t *at = skip_plain(parser->at, parser->end);
     for (; at < parser->end && *at != '"' && *at >= ' '; at++) {
         if (*at == '\\' && at + 1 < parser->end) {
             has_escapes = true;
@@ -195,20 +220,37 @@ static JSValue parse_array(Parser *parser, int depth) {
     return JS_EXCEPTION;
 }
 
+static bool parse_name(Parser *parser, Field *field) {
+    if (!take_mark(parser, '"')) {
+        unexpected(parser);
+        return false;
+    }
+    const uint8_t *end = skip_plain(parser->at, parser->end);
+    /* JS_NewAtomLen is right only for ASCII. */
+    if (end < parser->end && *end == '"') {
+        *field = (Field){.name = (const char *)parser->at, .length = (size_t)(end - parser->at), .is_borrowed = true};
+        field->atom = JS_NewAtomLen(parser->js, field->name, field->length);
+        parser->at = end + 1;
+    } else {
+        JSValue name = parse_string(parser);
+        *field = (Field){.atom = JS_IsException(name) ? JS_ATOM_NULL : JS_ValueToAtom(parser->js, name)};
+        JS_FreeValue(parser->js, name);
+    }
+    return field->atom != JS_ATOM_NULL;
+}
+
 static bool parse_fields(Parser *parser, int depth, DynBuf *fields) {
     do {
-        JSValue name = take_mark(parser, '"') ? parse_string(parser) : unexpected(parser);
-        if (JS_IsException(name)) {
+        Field field;
+        if (!parse_name(parser, &field)) {
             return false;
         }
-        JSValue value = take_mark(parser, ':') ? parse_value(parser, depth) : unexpected(parser);
-        if (!JS_IsException(value)) {
-            add_field(parser->js, fields, JS_ValueToAtom(parser->js, name), value);
-        }
-        JS_FreeValue(parser->js, name);
-        if (JS_IsException(value)) {
+        field.value = take_mark(parser, ':') ? parse_value(parser, depth) : unexpected(parser);
+        if (JS_IsException(field.value)) {
+            JS_FreeAtom(parser->js, field.atom);
             return false;
         }
+        add_field(parser->js, fields, field);
     } while (take_mark(parser, ','));
     return take(parser, '}') || !JS_IsException(unexpected(parser));
 }
@@ -223,7 +265,7 @@ static JSValue parse_object(Parser *parser, int depth) {
         Field *field = (Field *)fields.buf + i;
         if (i > 0 && field[-1].atom == field->atom) {
             JS_FreeValue(js, object);
-            object = JS_ThrowSyntaxError(js, "it has the field \"%.40s\" twice", field->name);
+            object = JS_ThrowSyntaxError(js, "it has the field \"%.*s\" twice", min_int((int)field->length, 40), field->name);
         } else if (JS_DefinePropertyValue(js, object, field->atom, JS_DupValue(js, field->value), JS_PROP_C_W_E) < 0) {
             abort();
         }
@@ -247,8 +289,11 @@ static JSValue parse_value(Parser *parser, int depth) {
 }
 
 JSValue json_parse(JSContext *js, const uint8_t *text, size_t length, JSValueConst on_number) {
-    size_t characters;
-    if (utf8_scan((const char *)text, length, &characters) & UTF8_HAS_ERRORS) {
+    size_t characters, ascii = 0;
+    while (length - ascii >= 8 && !(get_u64(text + ascii) & 0x8080808080808080)) {
+        ascii += 8;
+    }
+    if (utf8_scan((const char *)text + ascii, length - ascii, &characters) & UTF8_HAS_ERRORS) {
         return JS_ThrowSyntaxError(js, "it is not UTF-8");
     }
     Parser parser = {js, text, text, text + length, on_number};
@@ -275,7 +320,7 @@ static bool refuse(JSContext *js, const char *what) {
 static void write_quoted(DynBuf *out, const char *text, size_t length) {
     const uint8_t *at = (const uint8_t *)text, *plain = at, *end = at + length;
     dbuf_putc(out, '"');
-    for (; at < end; at++) {
+    for (at = skip_plain(at, end); at < end; at++) {
         bool is_surrogate = *at == 0xed && at[1] >= 0xa0;
         if (*at >= ' ' && *at != '"' && *at != '\\' && !is_surrogate) {
             continue;
@@ -320,6 +365,11 @@ static JSValue invoke(JSContext *js, JSValueConst value, const char *method) {
 
 /* A large double gets an exponent: as plain digits it would be read back as a BigInt. */
 static bool write_number(JSContext *js, DynBuf *out, JSValueConst value) {
+    if (JS_VALUE_GET_TAG(value) == JS_TAG_INT) {
+        char digits[sizeof "-2147483648"];
+        dbuf_put(out, (const uint8_t *)digits, i32toa(digits, JS_VALUE_GET_INT(value)));
+        return true;
+    }
     double number;
     JS_ToFloat64(js, &number, value);
     if (!isfinite(number)) {
@@ -360,7 +410,7 @@ static bool write_object(JSContext *js, DynBuf *out, JSValueConst object, int de
         JSValue value = JS_GetProperty(js, object, names[i].atom);
         is_written = !JS_IsException(value);
         if (is_written && !JS_IsUndefined(value)) {
-            add_field(js, &fields, JS_DupAtom(js, names[i].atom), value);
+            add_field(js, &fields, (Field){.atom = JS_DupAtom(js, names[i].atom), .value = value});
         }
     }
     JS_FreePropertyEnum(js, names, name_count);

@@ -26,6 +26,7 @@ import { instant } from "./instant.js";
  * @typedef {object} Definition
  * @property {"extreme" | "steps" | "union" | "newest" | "same" | "edited" | "record" | "byId" | "own"} kind
  * @property {(a: any, b: any, ancestor: any, call: MergeCall) => any} join Only that of `edited` gets null and undefined.
+ * @property {boolean} [keepsScalars] Whether `join` accepts any scalar that is given twice, and returns it.
  * @property {Function} [own]
  * @property {unknown[]} [steps]
  * @property {string} [field] The time of `newest`, or the id of `byId`.
@@ -221,6 +222,7 @@ function combine(definition, a, b, ancestor, call) {
 function extreme(name, sign) {
   return rule({
     kind: "extreme",
+    keepsScalars: true,
     join(a, b) {
       if (typeof a !== typeof b || typeof a === "object") {
         for (const value of [a, b]) {
@@ -235,7 +237,7 @@ function extreme(name, sign) {
 
 /** @type {(advice: (value: unknown) => string) => Rule} */
 function equality(advice) {
-  return rule({ kind: "same", join: (a, b) => (isEqual(a, b) ? a : refuse(`is ${both(a, b)}, and ${advice(a)}`)) });
+  return rule({ kind: "same", keepsScalars: true, join: (a, b) => (isEqual(a, b) ? a : refuse(`is ${both(a, b)}, and ${advice(a)}`)) });
 }
 
 /** @type {Definition["join"]} */
@@ -258,17 +260,24 @@ function editOf(value, ancestor) {
 
 /** @type {(fields: Map<string, Definition>, inner: Definition) => Definition} */
 function recordOf(fields, inner) {
+  const hasFields = fields.size > 0;
+  const hasEdited = [inner, ...fields.values()].some(({ kind }) => kind === "edited");
   /** @type {Definition["join"]} */
   function join(a, b, ancestor, call) {
-    expect("object", a, b, fields.size ? "record" : "each");
+    expect("object", a, b, hasFields ? "record" : "each");
+    const merged = a === b ? { ...a } : { ...a, ...b };
     // Without a prototype, "constructor" and "__proto__" are ordinary names.
-    const first = { __proto__: null, ...a };
-    const second = a === b ? first : { __proto__: null, ...b };
-    const merged = { ...a, ...b };
-    for (const name in merged) {
+    const first = a === b ? merged : { __proto__: null, ...a };
+    // Only `edited` tells a field that `b` lacks from one that is as in `a`.
+    const second = a === b || !hasEdited ? merged : { __proto__: null, ...b };
+    for (const name of Object.keys(merged)) {
+      const definition = hasFields ? (fields.get(name) ?? inner) : inner;
+      const right = second[name];
+      // Most fields are in no conflict, and the calls cost more than this check. Zero is left out because it has two signs.
+      if (definition.keepsScalars && right && (first[name] ?? right) === right && typeof right !== "object") continue;
       try {
         const before = ancestor === undefined ? ancestor : part(ancestor, name);
-        const value = combine(fields.get(name) ?? inner, first[name], second[name], before, call);
+        const value = combine(definition, first[name], right, before, call);
         if (value === undefined) delete merged[name];
         else merged[name] = value;
       } catch (error) {

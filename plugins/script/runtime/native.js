@@ -3,6 +3,7 @@
  * @typedef {object} Native
  * @property {(text: string | ArrayBuffer, onNumber: (text: string) => number | bigint) => unknown} parse
  * @property {(value: unknown) => string} write JSON with sorted fields. Throws on what JSON cannot hold.
+ * @property {<S>(value: unknown, shape: S, misfit: (value: unknown, shape: S) => unknown) => boolean} fits False also if unsure.
  * @property {(bytes: ArrayBuffer) => string} text
  * @property {(level: number, line: string) => void} log
  * @property {(file: string, source: string) => Record<string, any>} evaluate Runs a module, and returns its exports.

@@ -1,5 +1,7 @@
 // Tells whether a value is one that a script was written for.
 
+import { native } from "./native.js";
+
 /**
  * The values that may stand at one place of a document. Each property allows one more kind.
  * @typedef {object} Shape
@@ -29,6 +31,16 @@ const SHOWN_MAX = 40;
  * @returns {Misfit | undefined}
  */
 export function misfit(value, shape) {
+  return shape.any || native.fits(value, shape, findMisfit) ? undefined : findMisfit(value, shape);
+}
+
+/**
+ * The same without engine/shape.c, which recognizes most values that fit for a fraction of the fuel.
+ * @param {unknown} value
+ * @param {Shape} shape
+ * @returns {Misfit | undefined}
+ */
+export function findMisfit(value, shape) {
   if (shape.any) return undefined;
   switch (typeof value) {
     case "string":
@@ -81,7 +93,7 @@ export function brief(value) {
  */
 function itemMisfit(items, shape) {
   for (let index = 0; index < items.length; index++) {
-    const found = misfit(items[index], shape);
+    const found = findMisfit(items[index], shape);
     if (found) return { ...found, path: `[${index}]${found.path}` };
   }
   return undefined;
@@ -100,7 +112,7 @@ function fieldMisfit(object, fields, { required = [], rest }) {
     const value = object[name];
     // Most values are these, and a call costs more than the check.
     if (typeof value === "number" ? field.number && value >= 0 : typeof value === "string" && field.string) continue;
-    const found = misfit(value, field);
+    const found = findMisfit(value, field);
     if (found) return { ...found, path: `.${name.slice(0, SHOWN_MAX)}${found.path}` };
   }
   for (let index = 0; index < required.length; index++) {

@@ -28,9 +28,10 @@ use xxhash_rust::xxh3::Xxh3;
 pub const TICK_MS: u64 = 10;
 
 /// What a slot of the pool keeps in memory after a call; Wasmtime overwrites it and gives the rest back to the kernel.
+/// It holds the snapshot of a usual script, whose calls write to most of its pages: copying them all costs less than the faults.
 /// `pagemap_scan` stays off: it overwrites only pages that are present at that moment. It is the likely, though unproven,
 /// cause of a call seeing what an earlier call had left.
-const KEEP_RESIDENT_BYTES: usize = 256 * 1024;
+const KEEP_RESIDENT_BYTES: usize = 1024 * 1024;
 
 /// An upload has one memory for each module. A second one is used by the adapters that Wasmtime emits between the parts of a
 /// plugin, and by the instrumented copy of the law check.
