@@ -51,7 +51,7 @@ type Change struct {
 	Read
 	// Failure says why the key's view or merge could not be made.
 	Failure string
-	// StaleAt, unless it is zero, is when to get the key again: a sibling behind its merged value expires.
+	// StaleAt, unless it is zero, is when to get the key again: one of its siblings, merged or not, expires.
 	StaleAt time.Time
 }
 

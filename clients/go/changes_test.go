@@ -93,3 +93,29 @@ func TestAFeedBeginsWithTheContentAndResumesAtItsCursor(t *testing.T) {
 		}
 	}
 }
+
+func TestACollectionResumesFromItsCursorAlone(t *testing.T) {
+	properties := &rejoinpb.Properties{W: proto.Uint32(3), ChangesMs: proto.Uint64(3_600_000), CollectionSeparator: "/"}
+	ctx, _, bucket := newBucket(t, properties)
+	var cursor []byte
+	for page, err := range bucket.CollectionChanges(ctx, "ann", Feed{}) {
+		must(t, err)
+		if cursor = page.Cursor; page.CaughtUp {
+			break
+		}
+	}
+	for _, key := range []string{"bob/a", "ann/a"} {
+		_, err := bucket.Put(ctx, key, []byte("milk"))
+		must(t, err)
+	}
+	var changes []Change
+	for page, err := range bucket.Changes(ctx, Feed{Cursor: cursor}) {
+		must(t, err)
+		if changes = append(changes, page.Changes...); page.CaughtUp {
+			break
+		}
+	}
+	if len(changes) != 1 || changes[0].Key != "ann/a" {
+		t.Errorf("got %v", changes)
+	}
+}

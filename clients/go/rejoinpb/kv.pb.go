@@ -2430,7 +2430,7 @@ type FeedChange struct {
 	// Why the key's view could not be made, or why the resolver could not be asked. In the second case `values` has the siblings.
 	// Get the key later.
 	Error string `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`
-	// Get the key again at this wall-clock time: one of the siblings behind its merged value expires, and no change reports that.
+	// Get the key again at this wall-clock time: one of its siblings, merged or not, expires, and no change reports that.
 	StaleAtMs     *uint64 `protobuf:"varint,9,opt,name=stale_at_ms,json=staleAtMs,proto3,oneof" json:"stale_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

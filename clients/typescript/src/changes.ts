@@ -33,7 +33,7 @@ export interface ChangesOptions extends RequestOptions {
 export type FeedChange<T> = {
   key: Key;
   partition: number;
-  /** Get the key again at this time: a sibling behind its merged value expires. */
+  /** Get the key again at this time: one of its siblings, merged or not, expires. */
   staleAt?: Date;
 } & (Read<T> | { kind: "error"; error: string });
 

@@ -53,7 +53,7 @@ pub struct FeedChange {
     pub context: OpaqueContext,
     /// Why the key's view or merge could not be made.
     pub error: Option<String>,
-    /// Get the key again at this time: a sibling behind its merged value expires.
+    /// Get the key again at this time: one of its siblings, merged or not, expires.
     pub stale_at_ms: Option<u64>,
 }
 

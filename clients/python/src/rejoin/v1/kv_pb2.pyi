@@ -1308,7 +1308,7 @@ class FeedChange(_message.Message):
     Get the key later.
     """
     stale_at_ms: _builtins.int
-    """Get the key again at this wall-clock time: one of the siblings behind its merged value expires, and no change reports that."""
+    """Get the key again at this wall-clock time: one of its siblings, merged or not, expires, and no change reports that."""
     @_builtins.property
     def values(self) -> _containers.RepeatedCompositeFieldContainer[Global___Value]:
         """These four as in GetResponse. Hide a value from its `expires_at_ms` on; its removal is a later change."""

@@ -1391,7 +1391,7 @@ export type FeedChange = Message<"rejoin.v1.FeedChange"> & {
   error: string;
 
   /**
-   * Get the key again at this wall-clock time: one of the siblings behind its merged value expires, and no change reports that.
+   * Get the key again at this wall-clock time: one of its siblings, merged or not, expires, and no change reports that.
    *
    * @generated from field: optional uint64 stale_at_ms = 9;
    */
