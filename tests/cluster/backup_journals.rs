@@ -36,6 +36,21 @@ impl Series {
         }
     }
 
+    /// A node comes back on another port, which a backup learns from the first node.
+    async fn restart(&mut self, place: usize) {
+        self.harness.restart(place).await;
+        self.harness.all_connected().await;
+        self.harness.all_agree().await;
+        let url = self.harness.cluster.url(place);
+        let mut first = self.harness.node(0).await.connection.cluster();
+        until("the new address is known", async || {
+            let ring = first.ring(proto::RingRequest {}).await.expect("the ring");
+            let mut members = ring.get_ref().members.iter();
+            members.any(|member| !member.address.is_empty() && url.ends_with(&member.address))
+        })
+        .await;
+    }
+
     async fn create(&self, folder: &str, options: &[&str]) -> Result<Value, String> {
         let command = format!(
             "backup create --out {}/",
@@ -267,14 +282,11 @@ async fn a_chain_follows_hints_a_skipped_node_a_lost_disk_and_moved_partitions()
     assert!(scanned(&series.check(&["--without n3"]).await) > 0);
     series.put("notes", "later", 16).await;
     assert_eq!(scanned(&series.check(&["--without n3"]).await), 0);
-    series.harness.restart(2).await;
-    series.harness.all_connected().await;
+    series.restart(2).await;
     assert!(scanned(&series.check(&[]).await) > 0);
 
     series.harness.wipe(1).await;
-    series.harness.restart(1).await;
-    series.harness.all_connected().await;
-    series.harness.all_agree().await;
+    series.restart(1).await;
     series.put("notes", "refilled", 16).await;
     assert!(scanned(&series.check(&["--wait"]).await) > 0);
 
