@@ -17,5 +17,4 @@ mod probes;
 mod replica;
 mod requests;
 pub mod router;
-mod status;
 mod watch_checks;
