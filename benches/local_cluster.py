@@ -23,7 +23,8 @@ MIB = 1024 * 1024
 class Cluster:
     """Nodes without certificates on loopback; `settings` are fields of their configuration."""
 
-    def __init__(self, nodes, port=PORT, weights=None, **settings):
+    def __init__(self, nodes, port=PORT, weights=None, binary=None, **settings):
+        self.binary = binary
         self.folder = tempfile.TemporaryDirectory(dir=".")
         self.urls = [f"http://127.0.0.1:{port + place}" for place in range(nodes)]
         self.processes = {}
@@ -57,7 +58,7 @@ class Cluster:
     def start(self, place):
         """Returns the seconds until the node is ready."""
         begun = time.monotonic()
-        command = [REJOIN, "serve", "--config", self.data(place).with_suffix(".toml")]
+        command = [self.binary or REJOIN, "serve", "--config", self.data(place).with_suffix(".toml")]
         self.processes[place] = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
         if not self.processes[place].stdout.readline():
             raise SystemExit(f"node {place} did not start; does this build have its engine, and is the port of {self.urls[place]} free? REJOIN_PORT selects others")
@@ -77,7 +78,7 @@ class Cluster:
             wait_until(lambda: connected() == len(self.urls) - 1)
 
     def command(self, line, place=0):
-        return [REJOIN, "--json", "--server", self.urls[place], *line.split()]
+        return [self.binary or REJOIN, "--json", "--server", self.urls[place], *line.split()]
 
     def run(self, line, place=0):
         """What a command prints."""

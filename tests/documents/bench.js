@@ -48,6 +48,7 @@ async function startNode() {
   process.prependListener("exit", () => node.kill("SIGKILL"));
   await once(node.stdout, "data");
   NODES.push(`http://${CLIENT}`);
+  return node;
 }
 
 /** The totals of the plugin's runs. */
@@ -121,11 +122,14 @@ const [largest, ...types] = process.argv.slice(2);
 if (!(largest > 0) || types.some((type) => !(type in CLIENTS))) {
   throw new Error("usage: run bench KEYSTROKES [yjs|automerge|loro ...]");
 }
-await startNode();
+const node = await startNode();
 console.log(`REJOIN_SEED=${SEED}`);
 console.log("| Type | Keystrokes | Stored bytes | Fuel, millions | Plugin, ms | Native, ms | Ratio |");
 for (const type of types.length > 0 ? types : Object.keys(CLIENTS)) {
   await createBucket(type, { n: 1, r: 1, w: 1 });
   await bench(type, Number(largest));
 }
+// The CPU time of an orphan would count as that of another program.
+node.kill("SIGKILL");
+await once(node, "exit");
 process.exit();

@@ -1,4 +1,4 @@
-"""A closed-loop load of gets or puts for etcd and Valkey, with one connection for each operation in flight.
+"""A closed-loop load of gets or puts for etcd, with one connection for each operation in flight.
 
 Requests are written as bytes, without a client library. Python's gRPC client is too slow to keep etcd busy, and a store
 that waits for its load batches less, which would flatter Rejoin.
@@ -6,14 +6,17 @@ that waits for its load batches less, which would flatter Rejoin.
 Invariant: an operation counts only if it succeeded, and a get only if it returned the whole value.
 """
 
-import abc
-import os
+import contextlib
+import random
 import selectors
 import socket
 import struct
+import time
 from collections.abc import Iterator, Sequence
 
-VALUE = os.urandom(1024)
+from plan import VALUE_BYTES, VALUES
+
+WARM_UP_S = 0.3
 TIMEOUT_S = 10
 # Frame types and flags of HTTP/2 (RFC 9113, section 6).
 DATA, HEADERS, RST_STREAM, SETTINGS, PING, GOAWAY, WINDOW_UPDATE = 0, 1, 3, 4, 6, 7, 8
@@ -23,8 +26,8 @@ FRAME_HEAD_BYTES = 9
 WINDOW_BYTES = 1 << 30
 
 
-class PeerConnection(abc.ABC):
-    """Makes only gets or only puts, one at a time."""
+class EtcdConnection:
+    """Unary calls of `etcdserverpb.KV`; gets are linearizable. One small call at a time never exhausts a window."""
 
     def __init__(self, port: int, *, is_put: bool) -> None:
         self.socket = socket.create_connection(("127.0.0.1", port), TIMEOUT_S)
@@ -32,44 +35,6 @@ class PeerConnection(abc.ABC):
         self.socket.settimeout(None)  # A timeout would add a system call to each read and write.
         self.is_put = is_put
         self.received = b""
-
-    @abc.abstractmethod
-    def send(self, key: bytes) -> None:
-        """Begins an operation."""
-
-    @abc.abstractmethod
-    def take_answer(self) -> bool:
-        """Consumes `received`, and returns whether the operation is complete."""
-
-
-class ValkeyConnection(PeerConnection):
-    """A put waits for one replica, so two nodes have it, as with W = 2."""
-
-    FOUND = b"$%d\r\n%b\r\n" % (len(VALUE), VALUE)
-    STORED = (b"+OK\r\n:1\r\n", b"+OK\r\n:2\r\n")
-    WAIT = b"*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$1\r\n0\r\n"
-
-    def send(self, key: bytes) -> None:
-        if self.is_put:
-            self.socket.sendall(b"*3\r\n$3\r\nSET\r\n$%d\r\n%b\r\n%b%b" % (len(key), key, self.FOUND, self.WAIT))
-        else:
-            self.socket.sendall(b"*2\r\n$3\r\nGET\r\n$%d\r\n%b\r\n" % (len(key), key))
-
-    def take_answer(self) -> bool:
-        expected = self.STORED if self.is_put else (self.FOUND,)
-        if self.received in expected:
-            self.received = b""
-            return True
-        if not any(answer.startswith(self.received) for answer in expected):
-            raise ConnectionError(f"Valkey answered {self.received[:200]!r}")
-        return False
-
-
-class EtcdConnection(PeerConnection):
-    """Unary calls of `etcdserverpb.KV`; gets are linearizable. One small call at a time never exhausts a window."""
-
-    def __init__(self, port: int, *, is_put: bool) -> None:
-        super().__init__(port, is_put=is_put)
         headers = {
             b":method": b"POST",
             b":scheme": b"http",
@@ -90,7 +55,7 @@ class EtcdConnection(PeerConnection):
         self.stream += 2
         self.response = b""
         # The key is field 1 of both requests, and the value field 2 of a put.
-        message = b"\x0a" + sized(key) + (b"\x12" + sized(VALUE) if self.is_put else b"")
+        message = b"\x0a" + sized(key) + (b"\x12" + sized(random.choice(VALUES)) if self.is_put else b"")
         headers = self.first_headers if self.stream == 1 else self.later_headers
         self.socket.sendall(
             frame(HEADERS, END_HEADERS, self.stream, headers)
@@ -98,6 +63,7 @@ class EtcdConnection(PeerConnection):
         )
 
     def take_answer(self) -> bool:
+        """Consumes `received`, and returns whether the operation is complete."""
         is_complete = False
         while len(self.received) >= (end := FRAME_HEAD_BYTES + int.from_bytes(self.received[:3], "big")):
             kind, flags = self.received[3:5]
@@ -111,7 +77,7 @@ class EtcdConnection(PeerConnection):
                 raise ConnectionError(f"etcd broke off a call: {payload!r}")
             elif kind == HEADERS and flags & END_STREAM:
                 # A unary call that fails has no message.
-                if not self.response or not (self.is_put or VALUE in self.response):
+                if not self.response or not (self.is_put or len(self.response) > VALUE_BYTES):
                     raise ConnectionError("etcd refused a call, or did not return the value")
                 is_complete = True
         return is_complete
@@ -127,12 +93,12 @@ def sized(content: bytes) -> bytes:
     return bytes([low | 128, high] if high else [low]) + content
 
 
-def run(connections: Sequence[PeerConnection], keys: Iterator[int]) -> int:
+def run(connections: Sequence[EtcdConnection], keys: Iterator[int]) -> int:
     """Makes one operation for each key, and returns their number."""
     completed = 0
     with selectors.DefaultSelector() as selector:
 
-        def send_next(connection: PeerConnection) -> None:
+        def send_next(connection: EtcdConnection) -> None:
             if (key := next(keys, None)) is None:
                 selector.unregister(connection.socket)
             else:
@@ -153,3 +119,20 @@ def run(connections: Sequence[PeerConnection], keys: Iterator[int]) -> int:
                     completed += 1
                     send_next(connection)
     return completed
+
+
+def random_keys(keys: int, seconds: float) -> Iterator[int]:
+    end = time.monotonic() + seconds
+    while time.monotonic() < end:
+        yield int(random.random() * keys)
+
+
+def closed_loop(ports: list[int], clients: int, keys: int, seconds: float, *, is_put: bool) -> Iterator[int]:
+    """Yields the number of operations of the warm-up, and then that of the measurement."""
+    with contextlib.ExitStack() as stack:
+        connections = []
+        for number in range(clients):
+            connections.append(EtcdConnection(ports[number % len(ports)], is_put=is_put))
+            stack.enter_context(connections[-1].socket)
+        yield run(connections, random_keys(keys, WARM_UP_S))
+        yield run(connections, random_keys(keys, seconds))

@@ -1,0 +1,62 @@
+// Rejoin with a default bucket. A put replaces the key's last acknowledged put.
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"sync"
+
+	"rejoin"
+)
+
+type rejoinStore struct {
+	client   *rejoin.Client
+	contexts sync.Map
+}
+
+// A client that connects while the cluster starts would avoid a late node, or lack its address, and so miss its fault.
+func connectRejoin(ctx context.Context, nodes []string) (store, error) {
+	addresses := map[string]string{}
+	for index, node := range nodes {
+		probe, err := rejoin.Connect(ctx, rejoin.Config{Nodes: []string{node}})
+		if err != nil {
+			return nil, err
+		}
+		probe.Close()
+		addresses[fmt.Sprintf("n%d", index)] = node
+	}
+	client, err := rejoin.Connect(ctx, rejoin.Config{Nodes: nodes, Addresses: addresses})
+	return &rejoinStore{client: client}, err
+}
+
+func (s *rejoinStore) prepare(ctx context.Context) error {
+	if err := s.client.CreateBucket(ctx, "load", nil); rejoin.Reason(err) != "BUCKET_EXISTS" {
+		return err
+	}
+	return nil
+}
+
+func (s *rejoinStore) get(ctx context.Context, key string) ([]byte, error) {
+	read, err := s.client.Bucket("load").Get(ctx, key)
+	if err != nil || len(read.Values) == 0 {
+		return nil, err
+	}
+	return read.Values[0].Data, nil
+}
+
+func (s *rejoinStore) put(ctx context.Context, key string, value []byte) error {
+	var options []rejoin.WriteOption
+	if last, found := s.contexts.Load(key); found {
+		options = append(options, rejoin.WithCausalContext(last.(rejoin.CausalContext)))
+	}
+	written, err := s.client.Bucket("load").Put(ctx, key, value, options...)
+	if err == nil {
+		s.contexts.Store(key, written.Context)
+	}
+	return err
+}
+
+func (s *rejoinStore) isLeader(context.Context, string) bool {
+	return false
+}
