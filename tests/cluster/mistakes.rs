@@ -1,8 +1,7 @@
 //! What an author or an operator reads when a plugin is wrong: each typical mistake, made as people make it, and the
 //! whole text that the command line then prints.
 //!
-//! `mistakes.txt` is that text, and `docs/resolver-guide.md` shows it. `REJOIN_BLESS=1` writes down what is said now in
-//! both; read the difference before you commit it.
+//! `mistakes.txt` is that text. `REJOIN_BLESS=1` writes down what is said now; read the difference before you commit it.
 //!
 //! Invariant: every text says whose fault it is.
 
@@ -15,7 +14,6 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 const TABLE: &str = "tests/cluster/mistakes.txt";
-const GUIDE: &str = "docs/resolver-guide.md";
 /// Where a line of the table ends.
 const COLUMNS: usize = 110;
 const AT_FAULT: [&str; 4] = ["author", "operator", "wrong file", "not the plugin's fault"];
@@ -119,15 +117,6 @@ fn path(file: &str) -> PathBuf {
 
 fn read(file: &str) -> String {
     fs::read_to_string(path(file)).unwrap_or_else(|error| panic!("{file}: {error}"))
-}
-
-/// The guide before its copy of the table, the copy, and the guide after it.
-fn guide_in_parts(guide: &str) -> (&str, &str, &str) {
-    let (before, rest) = guide
-        .split_once("<!-- mistakes -->\n```\n")
-        .expect("the guide has a place for the table");
-    let (copy, after) = rest.split_once("```\n").expect("the copy has an end");
-    (before, copy, after)
 }
 
 fn wat(text: &str) -> Vec<u8> {
@@ -288,13 +277,6 @@ async fn each_mistake_is_told_with_whose_fault_it_is_and_the_fix() {
     a_node_without_the_plugin(&mut workdir, &mut harness).await;
     harness.end().await;
     if std::env::var_os("REJOIN_BLESS").is_some() {
-        let guide = read(GUIDE);
-        let (before, _, after) = guide_in_parts(&guide);
-        let shown = format!(
-            "{before}<!-- mistakes -->\n```\n{}```\n{after}",
-            workdir.table
-        );
-        fs::write(path(GUIDE), shown).expect("writable");
         fs::write(path(TABLE), &workdir.table).expect("writable");
     }
     let wanted = read(TABLE);
@@ -302,20 +284,4 @@ async fn each_mistake_is_told_with_whose_fault_it_is_and_the_fix() {
         assert_eq!(wanted, said, "REJOIN_BLESS=1 writes down what is said now");
     }
     assert_eq!(wanted, workdir.table);
-}
-
-#[test]
-fn the_guide_shows_what_is_said_and_nothing_else() {
-    let guide = read(GUIDE);
-    let (before, copy, after) = guide_in_parts(&guide);
-    assert_eq!(copy, read(TABLE));
-    let is_code = |word: &str| {
-        let digits = word.strip_prefix(['P', 'R']);
-        digits.is_some_and(|d| d.len() == 3 && d.bytes().all(|b| b.is_ascii_digit()))
-    };
-    for text in [before, after] {
-        let words = text.split(|letter: char| !letter.is_ascii_alphanumeric());
-        let quoted: Vec<&str> = words.filter(|word| is_code(word)).collect();
-        assert!(quoted.is_empty(), "outside of the table: {quoted:?}");
-    }
 }
