@@ -11,7 +11,7 @@ class Release(unittest.TestCase):
     def test_a_second_build_has_the_same_bytes(self):
         again = build_release(umask=0o077, cwd="/")
         checked = run("sha256sum", "--check", release() / "SHA256SUMS", cwd=again)
-        self.assertEqual(checked.count(": OK"), 3)
+        self.assertEqual(checked.count(": OK"), 5)
 
     def test_the_archive_has_a_binary_that_runs_and_what_belongs_to_it(self):
         prefix = new_folder()
