@@ -1,22 +1,33 @@
 // Starts a throw-away cluster for tests and demonstrations, with `rejoin dev`. For Node only.
 //
-// Invariant: the cluster ends when this process exits. Only `stop` also removes its data.
+// Invariant: the cluster and its data go away when this process ends, even if it is killed.
 
 import { spawn } from "node:child_process";
-import { mkdtempSync, rmSync } from "node:fs";
+import { accessSync, constants, mkdtempSync, statSync } from "node:fs";
+import { rm } from "node:fs/promises";
+import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { delimiter, join, resolve } from "node:path";
 import { createInterface } from "node:readline";
 
-const START_MS_MAX = 120_000;
+/** Longer than `rejoin dev` itself waits for nodes that hang. */
+const TIMEOUT_MS = 120_000;
+const SERVER_PACKAGE = `rejoin-server-${process.platform}-${process.arch}`;
+const ADVICE = `set REJOIN to the path of the binary, or install the file ${SERVER_PACKAGE}-VERSION.tgz that deploy/release makes`;
+/** Takes a process and a folder, and removes both when its input closes, which this process's end causes. */
+const WATCHDOG = `PATH=$PATH:/usr/bin:/bin; read -r line; kill "$1"
+for second in 1 2 3 4 5 6 7 8 9 10; do sleep 1; kill -0 "$1" || exec rm -rf "$2"; done
+kill -9 "$1"; sleep 1; rm -rf "$2"`;
 
 export interface DevClusterOptions {
-  /** Default: `$REJOIN`, or `rejoin` on the PATH. */
+  /** Default: `$REJOIN`, or `rejoin` on the PATH, or the binary of the server's npm package. */
   binary?: string;
   /** The origins of pages that may call the nodes. */
   corsOrigins?: string[];
   /** Allows `isolate` and `heal`. */
   faults?: boolean;
+  /** Limits the start, each fault and the stop. After it, the cluster is killed. Default: 120,000. */
+  timeoutMs?: number;
 }
 
 export interface DevCluster {
@@ -31,7 +42,7 @@ export interface DevCluster {
 }
 
 export async function startDevCluster(options: DevClusterOptions = {}): Promise<DevCluster> {
-  const { binary = process.env.REJOIN ?? "rejoin", corsOrigins, faults } = options;
+  const { binary = process.env.REJOIN || findBinary(), corsOrigins, faults, timeoutMs = TIMEOUT_MS } = options;
   const folder = mkdtempSync(join(tmpdir(), "rejoin-dev-"));
   const child = spawn(binary, ["dev", faults ? "--faults" : "--port=0", "--json", "--data", folder], {
     stdio: ["pipe", "pipe", "inherit"],
@@ -39,39 +50,81 @@ export async function startDevCluster(options: DevClusterOptions = {}): Promise<
   });
   const end = () => child.kill();
   process.once("exit", end);
-  const timer = setTimeout(end, START_MS_MAX);
+  const watchdog = child.pid === undefined ? undefined : startWatchdog(child.pid, folder);
   let failure: Error | undefined;
   child.once("error", (error) => (failure = error));
-  const ended = new Promise((resolve) => child.once("close", resolve)).then(() => {
-    process.off("exit", end);
-    rmSync(folder, { recursive: true, force: true });
-  });
+  const ended = new Promise((resolve) => child.once("close", resolve))
+    .then(() => {
+      process.off("exit", end);
+      // The nodes of a killed cluster may still be writing.
+      return rm(folder, { recursive: true, force: true, maxRetries: 5 });
+    })
+    .finally(() => watchdog?.kill("SIGKILL"));
   // A command that could not be written is reported by its missing answer.
   child.stdin.on("error", () => {});
   const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
-  const nextLine = () => Promise.race([lines.next().then(({ value }): string | undefined => value), ended]);
-  const line = await nextLine();
-  clearTimeout(timer);
-  if (!line) {
-    await ended;
-    throw new Error(`\`${binary} dev\` did not start; set REJOIN to the path of the binary`, { cause: failure });
+  const nextLine = () => bounded(Promise.race([lines.next().then(({ value }): string | undefined => value), ended]));
+
+  /** For promises that settle when the cluster ends. */
+  function bounded<T>(promise: Promise<T>): Promise<T> {
+    const timer = setTimeout(() => {
+      failure = new Error(`no answer within ${timeoutMs} ms`);
+      child.kill("SIGKILL");
+      child.stdout.destroy();
+    }, timeoutMs);
+    return promise.finally(() => clearTimeout(timer));
+  }
+
+  function stop(): Promise<void> {
+    end();
+    return bounded(ended);
   }
 
   async function inject(command: string): Promise<void> {
     if (!faults) throw new Error("the links of this cluster cannot be cut; start it with `faults: true`");
     child.stdin.write(`${command.replace(/\s/g, " ")}\n`);
     const answer = await nextLine();
-    const { error } = answer ? (JSON.parse(answer) as { error?: string }) : { error: "the cluster has ended" };
+    if (!answer) throw new Error(`${command}: the cluster has ended`, { cause: failure });
+    const { error } = JSON.parse(answer) as { error?: string };
     if (error) throw new Error(`${command}: ${error}`);
   }
 
-  return {
-    nodes: (JSON.parse(line) as { urls: string[] }).urls,
-    isolate: (node) => inject(`isolate ${node}`),
-    heal: () => inject("heal"),
-    stop() {
-      end();
-      return ended;
-    },
-  };
+  try {
+    const { urls } = JSON.parse((await nextLine()) || "{}") as { urls?: string[] };
+    if (!urls) throw new Error("it printed no addresses");
+    return { nodes: urls, isolate: (node) => inject(`isolate ${node}`), heal: () => inject("heal"), stop };
+  } catch (error) {
+    await stop();
+    throw new Error(`\`${binary} dev\` did not start; ${ADVICE}`, { cause: failure ?? error });
+  }
+}
+
+function startWatchdog(pid: number, folder: string) {
+  // Detached, to outlive a signal to the whole process group. A cluster also works where there is no shell.
+  return spawn("/bin/sh", ["-c", WATCHDOG, "rejoin-watchdog", String(pid), folder], {
+    stdio: ["pipe", "ignore", "ignore"],
+    detached: true,
+  }).on("error", () => {});
+}
+
+function findBinary(): string {
+  if (process.env.PATH?.split(delimiter).some((folder) => isProgram(join(folder, "rejoin")))) return "rejoin";
+  // The package is a dependency of the application, not of this client.
+  for (const origin of [process.argv[1], resolve("package.json")]) {
+    try {
+      if (origin) return createRequire(origin).resolve(`${SERVER_PACKAGE}/bin/rejoin`);
+    } catch {
+      // Not installed there.
+    }
+  }
+  return "rejoin";
+}
+
+function isProgram(path: string): boolean {
+  try {
+    accessSync(path, constants.X_OK);
+    return statSync(path).isFile();
+  } catch {
+    return false;
+  }
 }
