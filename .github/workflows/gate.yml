@@ -11,3 +11,10 @@ concurrency:
 jobs:
   gate:
     uses: ./.github/workflows/run.yml
+  arm64:
+    uses: ./.github/workflows/run.yml
+    with:
+      runner: ubuntu-24.04-arm
+      sections: build demo test guides packages
+  macos:
+    uses: ./.github/workflows/macos.yml

@@ -7,12 +7,21 @@ permissions:
 jobs:
   gate:
     uses: ./.github/workflows/run.yml
-  packages:
-    uses: ./.github/workflows/run.yml
+  # Not a matrix, whose jobs would share one output.
+  linux-amd64:
+    uses: ./.github/workflows/packages.yml
     with:
-      sections: release
+      runner: ubuntu-24.04
+  linux-arm64:
+    uses: ./.github/workflows/packages.yml
+    with:
+      runner: ubuntu-24.04-arm
+  macos-arm64:
+    uses: ./.github/workflows/packages.yml
+    with:
+      runner: macos-15
   draft:
-    needs: [gate, packages]
+    needs: [gate, linux-amd64, linux-arm64, macos-arm64]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
@@ -20,10 +29,23 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      # One step each, because a missing id among several is only a warning.
       - uses: actions/download-artifact@v5
         with:
-          name: packages
-          path: dist
+          artifact-ids: ${{ needs.linux-amd64.outputs.artifact }}
+          path: platforms/linux-amd64
+      - uses: actions/download-artifact@v5
+        with:
+          artifact-ids: ${{ needs.linux-arm64.outputs.artifact }}
+          path: platforms/linux-arm64
+      - uses: actions/download-artifact@v5
+        with:
+          artifact-ids: ${{ needs.macos-arm64.outputs.artifact }}
+          path: platforms/macos-arm64
+      - run: |
+          mkdir dist
+          mv platforms/*/rejoin* dist
+          cat platforms/*/SHA256SUMS >dist/SHA256SUMS
       - run: .ci/draft-release "$GITHUB_REF_NAME"
         env:
           GH_TOKEN: ${{ github.token }}

@@ -7,13 +7,21 @@ on:
         description: The argument of .ci/run; none for the gate
         type: string
         default: ""
+      runner:
+        description: The label of an Ubuntu runner
+        type: string
+        default: ubuntu-24.04
+      artifact:
+        description: The id of uploaded packages, for the section `release` to check
+        type: string
+        default: ""
 permissions:
   contents: read
 jobs:
   run:
-    runs-on: ubuntu-24.04
+    runs-on: ${{ inputs.runner }}
     timeout-minutes: 300
-    # Debian 12 sets the oldest glibc that the packages run on. Some tests need root, mounts and network namespaces.
+    # Some tests need root, mounts and network namespaces.
     container:
       image: rust:1.95-bookworm
       options: --privileged --init
@@ -36,15 +44,14 @@ jobs:
           path: |
             ~/.cache/rejoin/target
             /usr/local/cargo/registry
-          key: gate-${{ hashFiles('**/Cargo.lock', 'Cargo.toml', '.github/workflows/run.yml') }}
+          key: gate-${{ runner.arch }}-${{ hashFiles('**/Cargo.lock', 'Cargo.toml', '.github/workflows/run.yml') }}
       # The checkout belongs to the runner's user.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - if: inputs.artifact != ''
+        uses: actions/download-artifact@v5
+        with:
+          artifact-ids: ${{ inputs.artifact }}
+          path: dist
       - run: .ci/run ${{ inputs.sections }}
         env:
-          REJOIN_TAG: ${{ github.ref_type == 'tag' && github.ref_name || '' }}
-      - if: inputs.sections == 'release'
-        uses: actions/upload-artifact@v4
-        with:
-          name: packages
-          path: dist
-          if-no-files-found: error
+          REJOIN_PACKAGES: ${{ inputs.artifact != '' && 'dist' || '' }}
