@@ -16,9 +16,14 @@ pub mod backup {
 
 #[path = "../src/cli/src/lines"]
 pub mod lines {
+    mod cells;
     pub mod fields;
+    mod header;
     mod json_lines;
     mod json_values;
+    mod nesting;
+    pub mod notes;
+    pub mod options;
     pub mod reader;
     pub mod record;
     mod source;
@@ -27,8 +32,12 @@ pub mod lines {
 
 #[path = "../src/cli/src/records"]
 pub mod records {
+    pub mod column;
     pub mod content;
+    pub mod expiry;
+    pub mod key;
     pub mod line;
+    mod number;
 }
 
 #[path = "../src/server/src/gateway"]

@@ -1,9 +1,14 @@
 //! Files for `rejoin import`: their layouts, the lines of an export, plain records, and content for a type.
 
-use rejoin_cli::lines::reader::{InputOptions, RecordReader};
-use rejoin_cli::lines::record::Unit;
+use rejoin_cli::lines::fields::{JsonFields, Scalar};
+use rejoin_cli::lines::options::InputOptions;
+use rejoin_cli::lines::reader::RecordReader;
+use rejoin_cli::lines::record::{RecordOrigin, Unit};
+use rejoin_cli::records::column::{NumberStyle, ValueColumn};
 use rejoin_cli::records::content::{PlainContent, ViewShape};
-use rejoin_cli::records::line::{self, ImportRecord, PlainFields};
+use rejoin_cli::records::expiry;
+use rejoin_cli::records::key::{KeyMaker, KeyRecipe};
+use rejoin_cli::records::line::{self, ImportRecord};
 use rejoin_wire::proto::v1 as proto;
 use serde::de::IgnoredAny;
 use std::io::Cursor;
@@ -14,10 +19,17 @@ const RECORD_BYTES_MAX: usize = 4096;
 const RECORDS_MAX: usize = 64;
 
 pub fn run(bytes: &[u8]) {
+    for records in [None, Some("."), Some("a.rows")] {
+        read(bytes, records);
+    }
+}
+
+fn read(bytes: &[u8], records: Option<&str>) {
     let options = InputOptions {
         record_bytes_max: RECORD_BYTES_MAX,
-        encoding: None,
+        records: records.map(str::to_owned),
         columns: vec!["id".to_owned()],
+        ..InputOptions::default()
     };
     let source = Box::new(Cursor::new(bytes.to_vec()));
     let Ok(mut reader) = RecordReader::new(source, Path::new("-"), &options) else {
@@ -31,7 +43,7 @@ pub fn run(bytes: &[u8]) {
             Unit::Line | Unit::Record => assert!(text.len() <= RECORD_BYTES_MAX),
         }
         exported(&text);
-        plain(&text);
+        plain(&text, &record.origin);
     }
 }
 
@@ -61,20 +73,43 @@ fn exported(text: &str) {
     }
 }
 
-fn plain(text: &str) {
-    let fields = PlainFields {
-        key: &["id".to_owned(), "a.b".to_owned()],
-        separator: "/",
-        value: Some("v"),
-    };
-    let Ok(record) = ImportRecord::parse_plain(text, &fields) else {
+fn plain(text: &str, origin: &RecordOrigin) {
+    let Ok(fields) = JsonFields::parse(text) else {
         return;
     };
-    assert!(record.key.contains(&b'/'));
-    let value = String::from_utf8_lossy(&record.values[0].bytes);
+    let paths = ["id".to_owned(), "a.b".to_owned()];
+    for digits in [None, Some(5)] {
+        let mut keys = KeyMaker::new(KeyRecipe {
+            paths: &paths,
+            separator: "/",
+            digits,
+            ..KeyRecipe::default()
+        });
+        assert!(
+            keys.key(&fields, origin, &|_| {})
+                .ok()
+                .is_none_or(|key| key.contains('/'))
+        );
+    }
+    expiry::likely_field(&fields, 0);
+    let Ok(value) = fields.require("v") else {
+        return;
+    };
+    expiry::parse(value, &|_| {});
+    if let Some(scalar) = Scalar::parse(value) {
+        for style in [NumberStyle::Unknown, NumberStyle::DecimalMark(',')] {
+            let mut column = ValueColumn::new(style);
+            column.observe(&scalar);
+            let read = [
+                column.count(&scalar, &|_| {}),
+                column.offer(&scalar, origin, &|_| {}),
+            ];
+            assert!(read.iter().flatten().all(|json| is_json(json)));
+        }
+    }
     for name in ["counter", "set", "map", "cart", "max"] {
         let shape = ViewShape::of_shipped(name).expect("a shipped type");
-        let Ok(content) = PlainContent::new(shape, &value) else {
+        let Ok(content) = PlainContent::new(shape, value) else {
             continue;
         };
         assert!(is_json(&content.creation()));
@@ -91,6 +126,9 @@ pub fn seeds() -> Vec<Vec<u8>> {
         r#"[{"id": {"$oid": "5f"}, "a": {"b": 1}, "v": {"items": {"x": 1.50e1}}}, 7, "]"]"#,
         "{\n  \"id\": {\"N\": \"1\"}, \"a.b\": \"c\", \"v\": [\"\\u00e9\", {}]\n}\n",
         "\u{feff}sep=;\r\nid;a.b;v;\r\n007;\"x\n\"\"y\";-12;\r\n;;;\r\n",
+        "A title\nid, a.b, v\n--,--,--\n1, 2.5, \"(1.200,5)\"\n(1 row)\nV\tID\n\"a\t1\nb\"\t2\n",
+        r#"{"a":{"rows":[{"id":{"$binary":"AA==","$type":"4"},"a.b":1E+2,"v":{"NS":["1"]}}]}}"#,
+        r#"{"x":{"id":1,"v":"2030-01-31T12:00:00+01:00"},"y":{"id":2,"ttl":1,"v":1900000000.5}}"#,
     ];
     let wide = files[4].encode_utf16().flat_map(u16::to_le_bytes).collect();
     files.map(Vec::from).into_iter().chain([wide]).collect()

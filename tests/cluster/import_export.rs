@@ -284,3 +284,87 @@ async fn replacing_import_warns_of_a_put_that_got_no_answer() {
     assert!(texts(&node.get("notes", "k").await).contains(&"late".to_owned()));
     harness.end().await;
 }
+
+#[tokio::test]
+async fn dry_run_stores_nothing_and_reports_what_the_import_then_does() {
+    let harness = shared::cluster().await;
+    let shell = shell_with(&harness, "sessions --value-bytes-max 64B").await;
+    let now = rejoin_security::rfc3339::now_ms() / 1000;
+    let large = "x".repeat(65);
+    let file = format!(
+        "Open sessions\nid,v,begun\na,1,{now}\na,1,{now}\na,2,\nb,3,2001-01-01\nc,{large},\nd,4,\n"
+    );
+    let arguments = "sessions --key-field id --value-field v --expiry-field begun --ttl 1h --json";
+    let summary = async |arguments: &str| {
+        let output = import(&shell, arguments, &file).await;
+        assert_eq!(output.status.code(), Some(exit::SKIPPED), "{output:?}");
+        serde_json::from_slice::<Value>(&output.stdout).unwrap()
+    };
+    let dry = summary(&format!("{arguments} --dry-run")).await;
+    assert_eq!(shell.text(&words("export sessions")).await, "");
+    let real = summary(arguments).await;
+    let counts = ["imported", "unchanged", "expired", "skipped", "ignored"];
+    for (name, rows) in counts.into_iter().zip([2, 1, 1, 2, 1]) {
+        assert!(dry[name] == rows && real[name] == rows, "{dry} {real}");
+    }
+    assert_eq!(dry["warnings"], real["warnings"]);
+    let stored = shell.line(&words("export sessions --prefix a")).await;
+    assert_eq!(dry["first"][0], stored);
+    assert_eq!(stored["expires_at_ms"], (now + 3600) * 1000);
+    harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn old_state_that_changes_nothing_is_not_counted_as_imported() {
+    let harness = shared::cluster().await;
+    let shell = shell_with(&harness, "tags --type set").await;
+    shell
+        .text(&words(r#"apply tags k {"add":["a","b"]}"#))
+        .await;
+    let old = shell.text(&words("export tags")).await;
+    shell.text(&words(r#"apply tags k {"remove":["a"]}"#)).await;
+    let summary = imported(&shell, "tags", &old).await;
+    assert_eq!(summary, "imported 0 records into tags, 1 already there");
+
+    shell_with(&harness, "copy --type set").await;
+    for state in [old, shell.text(&words("export tags")).await] {
+        assert_eq!(
+            imported(&shell, "copy", state).await,
+            "imported 1 record into copy"
+        );
+    }
+    harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn records_go_to_their_primaries_or_else_through_the_given_server() {
+    let mut harness = Harness::of(3).await;
+    let forwards = async |harness: &Harness, bucket: &str| {
+        let shell = shell_with(harness, &format!("{bucket} --collection-separator /")).await;
+        let file =
+            String::from_iter((0..60).map(|n| format!("{{\"key\":\"{n}/a\",\"value\":1}}\n")));
+        let summary = imported(&shell, bucket, file).await;
+        assert_eq!(summary, format!("imported 60 records into {bucket}"));
+        let mut total = 0;
+        for node in harness.nodes().await {
+            total += node.counter("forwards").await;
+        }
+        total
+    };
+    let routed = forwards(&harness, "direct").await;
+    assert!(routed < 5, "{routed}");
+
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = silent.local_addr().unwrap().to_string();
+    harness.kill(1).await;
+    harness.configure(1, |config| {
+        config.insert("advertise_client".to_owned(), address.into());
+    });
+    harness.restart(1).await;
+    harness.all_connected().await;
+    harness.all_agree().await;
+    assert!(forwards(&harness, "hidden").await > routed + 5);
+    harness.end().await;
+}

@@ -10,7 +10,7 @@ use crate::failure::{CommandEffect, FailureKind, kind_of_status};
 use crate::input;
 use crate::key_value::{condition, note_warnings};
 use crate::lines::fields::JsonFields;
-use crate::lines::reader::InputOptions;
+use crate::lines::options::InputOptions;
 use crate::lines::record::{Place, VALUE_RECORD_BYTES_MAX};
 use crate::lines::{LineError, LineJob};
 use crate::output::{BytesView, Format, ValueView};
@@ -107,8 +107,7 @@ async fn batch(
     }
     let options = InputOptions {
         record_bytes_max: VALUE_RECORD_BYTES_MAX,
-        encoding: None,
-        columns: Vec::new(),
+        ..InputOptions::default()
     };
     let mut job = LineJob::open(file, options, format)?;
     let apply = async |request: proto::ApplyRequest| {
@@ -131,7 +130,8 @@ async fn batch(
         let line = place.number;
         format.print(&BatchLineView { line, applied });
     };
-    job.run(|line, _| parse(line, template), apply, print).await;
+    job.run(|line, _, _| parse(line, template), apply, print)
+        .await;
     job.finish("later lines were not sent").await
 }
 

@@ -167,7 +167,7 @@ impl BytesView {
         Self { name, bytes }
     }
 
-    fn value(value: &Bytes) -> Self {
+    pub fn value(value: &Bytes) -> Self {
         let (name, bytes) = ("value", value.clone());
         Self { name, bytes }
     }

@@ -158,6 +158,18 @@ impl RoutingTable {
         &owners[..owners.len().min(usize::from(n))]
     }
 
+    /// The node to which a client in `zone` sends a conditional write first. For the command line.
+    #[doc(hidden)]
+    pub fn first_primary(&self, key: &Key, per_zone: u8, zone: &str) -> Option<&NodeId> {
+        let request = RouteRequest {
+            key: Some((key, CopyCount { n: 1, per_zone })),
+            zone: Some(zone),
+            is_ordered: true,
+            ..RouteRequest::default()
+        };
+        self.ranked_primaries(request).first().copied()
+    }
+
     /// Every member, with the target for its requests.
     pub fn targets(&self) -> impl Iterator<Item = (&NodeId, &Target)> {
         self.targets.iter()

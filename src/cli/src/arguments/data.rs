@@ -207,6 +207,32 @@ pub struct ImportArgs {
     /// Store only this field or column of a plain record, such as the count for a counter.
     #[arg(long, value_name = "PATH", requires = "key_field")]
     pub value_field: Option<String>,
+    /// Pad the number in the last key field with zeros to this many digits, so that keys sort by it.
+    #[arg(long, value_name = "COUNT", requires = "key_field", value_parser = clap::value_parser!(u8).range(1..))]
+    pub key_digits: Option<u8>,
+    /// The array or map that holds the records, such as `hits.hits`; `.` is the whole file.
+    ///
+    /// In a map, `--key-field @key` stands for the name of each record.
+    #[arg(long, value_name = "PATH")]
+    pub records: Option<String>,
+    /// A plain record expires at the time in this field: ISO 8601, or seconds or a finer unit since 1970.
+    #[arg(long, value_name = "PATH", requires = "key_field")]
+    pub expiry_field: Option<String>,
+    /// How long a plain record lives after its --expiry-field, or else from now, where 0 means no expiry.
+    #[arg(long = "ttl", value_name = "DURATION", value_parser = millis, requires = "key_field")]
+    pub ttl_ms: Option<u64>,
+    /// How numbers are written [default: as the file suggests].
+    #[arg(long, value_name = "STYLE")]
+    pub numbers: Option<NumbersChoice>,
+    /// What quotes mean in a table [default: as the file suggests].
+    #[arg(long, value_name = "STYLE", requires = "key_field")]
+    pub quotes: Option<QuotesChoice>,
+    /// What to do with spaces around keys and unquoted cells [default: trim cells under a padded header].
+    #[arg(long, value_name = "ACTION", requires = "key_field")]
+    pub spaces: Option<SpacesChoice>,
+    /// Store nothing: show the first keys and values, and the warnings, errors and counts of the whole file.
+    #[arg(long)]
+    pub dry_run: bool,
     /// The file's encoding, such as windows-1252 or shift_jis [default: UTF-8 or UTF-16].
     #[arg(long, value_name = "NAME", value_parser = encoding)]
     pub encoding: Option<&'static Encoding>,
@@ -225,6 +251,32 @@ pub enum IfExists {
     Keep,
     /// Replace the stored value.
     Replace,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum NumbersChoice {
+    /// Counts and offers are numbers such as $1,200.50.
+    DecimalPoint,
+    /// Counts and offers are numbers such as 1.200,50.
+    DecimalComma,
+    /// Cells are offered as strings, and keys stay as they are written.
+    Text,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum QuotesChoice {
+    /// They enclose a cell, which may span lines.
+    Csv,
+    /// They are ordinary characters, and each line is a row.
+    Text,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum SpacesChoice {
+    /// Remove them.
+    Trim,
+    /// Store them.
+    Keep,
 }
 
 fn encoding(name: &str) -> Result<&'static Encoding, String> {

@@ -25,6 +25,7 @@ const NUMBER_WRAPPERS: [&str; 5] = [
 const WRAPPERS_MAX: usize = 2;
 
 /// The fields that have not been taken yet. Errors are messages for the user.
+#[derive(Default)]
 pub struct JsonFields<'a>(Vec<(String, &'a RawValue)>);
 
 /// The bytes that a field stands for.
@@ -120,6 +121,18 @@ impl<'a> JsonFields<'a> {
             }
         }
         Ok(None)
+    }
+
+    /// Like `find`, for a field that must exist.
+    pub fn require(&self, path: &str) -> Result<&'a str, String> {
+        self.find(path)?.ok_or_else(|| {
+            let has_it =
+                |json| Self::parse(json).is_ok_and(|it| matches!(it.find(path), Ok(Some(_))));
+            match self.iter().find(|(_, json)| has_it(*json)) {
+                Some((name, _)) => format!("\"{path}\" is missing, but there is \"{name}.{path}\""),
+                None => format!("\"{path}\" is missing"),
+            }
+        })
     }
 
     /// Removes a field and parses it. `null` is not the same as a missing field.

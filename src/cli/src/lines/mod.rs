@@ -5,9 +5,14 @@
 //!
 //! Invariant: lines of the same key are sent one after the other, and all outcomes are reported in the order of their lines.
 
+mod cells;
 pub mod fields;
+mod header;
 pub(crate) mod json_lines;
 mod json_values;
+mod nesting;
+pub mod notes;
+pub mod options;
 pub mod reader;
 pub mod record;
 mod repeats;
@@ -22,8 +27,9 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesOrdered;
-use reader::{InputOptions, RecordReader};
-use record::{InputRecord, Place, Unit};
+use options::InputOptions;
+use reader::RecordReader;
+use record::{InputRecord, Place, RecordOrigin, Unit};
 use rejoin_core::escape::one_line;
 use rejoin_system::supervisor;
 use repeats::RepeatedErrors;
@@ -45,6 +51,10 @@ const QUICK_LINE: Duration = Duration::from_millis(200);
 const WINDOW_BYTES: usize = 4 * 1024 * 1024;
 /// Batches of lines that are read ahead of the window. One has about a buffer's worth, or ends with a longer line.
 const READ_AHEAD_BATCHES: usize = 4;
+/// Enough to tell what a column holds.
+const SAMPLE_LINES: usize = 10_000;
+/// How long the first line of a slow pipe waits for the rest of the sample.
+const SAMPLE_TIME: Duration = Duration::from_secs(2);
 
 /// The reasons for which a node refuses one line, and may accept the next.
 const LINE_REASONS: &[&str] = &[
@@ -136,12 +146,32 @@ impl LineJob {
         Self { window_max, ..self }
     }
 
+    /// The first lines, which `run` still gets.
+    pub async fn sample(&mut self) -> impl Iterator<Item = &InputRecord> {
+        let mut bytes = 0;
+        let mut end = None;
+        while self.lines.len() < SAMPLE_LINES && bytes < WINDOW_BYTES {
+            let batch = match end {
+                None => self.batches.recv().await,
+                Some(end) => tokio::time::timeout_at(end, self.batches.recv())
+                    .await
+                    .ok()
+                    .flatten(),
+            };
+            let Some(batch) = batch else { break };
+            end.get_or_insert(tokio::time::Instant::now() + SAMPLE_TIME);
+            bytes += batch.iter().map(InputRecord::bytes).sum::<usize>();
+            self.lines.extend(batch);
+        }
+        self.lines.iter().take(SAMPLE_LINES)
+    }
+
     /// Runs to the end of the input, or until a line stops the job and the requests in flight have ended.
     ///
     /// `parse` gives the key and the request of a line. `succeeded` gets the line's place and the result of `send`.
     pub async fn run<Q, R>(
         &mut self,
-        parse: impl Fn(&str, Unit) -> Result<(Bytes, Q), String>,
+        mut parse: impl FnMut(&str, Place, &RecordOrigin) -> Result<(Bytes, Q), String>,
         send: impl AsyncFn(Q) -> Result<R, LineError>,
         mut succeeded: impl FnMut(Place, R),
     ) {
@@ -181,7 +211,7 @@ impl LineJob {
                     }
                 }
                 line = self.next_line(), if has_more && waiting.is_none() => match line {
-                    Some(line) => waiting = Some(WindowEntry::parse(line, &parse)),
+                    Some(line) => waiting = Some(WindowEntry::parse(line, &mut parse)),
                     None => has_more = false,
                 },
                 else => break,
@@ -249,10 +279,12 @@ impl LineJob {
 impl WindowEntry {
     fn parse<Q>(
         line: InputRecord,
-        parse: impl Fn(&str, Unit) -> Result<(Bytes, Q), String>,
+        parse: impl FnOnce(&str, Place, &RecordOrigin) -> Result<(Bytes, Q), String>,
     ) -> (Self, Result<Q, String>) {
         let bytes = line.bytes();
-        let parsed = line.text.and_then(|text| parse(&text, line.place.unit));
+        let parsed = line
+            .text
+            .and_then(|text| parse(&text, line.place, &line.origin));
         let entry = Self {
             place: line.place,
             key: parsed.as_ref().ok().map(|(key, _)| key.clone()),

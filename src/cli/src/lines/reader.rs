@@ -1,25 +1,23 @@
-//! Finds out how an input is laid out, and splits it into records: JSON Lines, a JSON array, or a table.
+//! Finds out how an input is laid out, and splits it into records: JSON Lines, a JSON array or map, or a table.
 //!
-//! Invariant: it holds one record at a time, and never returns one that a read error has cut short.
+//! Invariant: it holds a bounded part of the input, and never returns one that a read error has cut short.
 
+use super::cells::{filled_lines, is_line_end, trimmed};
+use super::header::TableHeader;
 use super::json_lines::LineReader;
 use super::json_values::ValueReader;
-use super::record::{InputRecord, is_padding};
+use super::nesting::RecordNesting;
+use super::options::InputOptions;
+use super::record::{InputRecord, Unit};
 use super::source::{self, Source, unreadable};
-use super::table::{TableHeader, TableReader};
-use encoding_rs::Encoding;
+use super::table::TableReader;
+use rejoin_core::limits::VALUE_BYTES_MAX;
 use std::io;
 use std::path::Path;
 
 const COLUMNS_SHOWN_MAX: usize = 20;
-
-/// What a command knows of its input beforehand.
-pub struct InputOptions {
-    pub record_bytes_max: usize,
-    pub encoding: Option<&'static Encoding>,
-    /// An input is a table if its first row has these. Empty: the command takes no tables.
-    pub columns: Vec<String>,
-}
+/// More than a value may have, so that a record's own key is seen even if it follows an array of objects with that field.
+const SURVEY_BYTES: usize = 4 * VALUE_BYTES_MAX;
 
 pub enum RecordReader {
     Lines(LineReader),
@@ -30,29 +28,80 @@ pub enum RecordReader {
 impl RecordReader {
     /// The content decides. The name only tells a table with a fault from JSON Lines whose first line has one.
     pub fn new(source: Source, name: &Path, options: &InputOptions) -> io::Result<Self> {
-        let (start, source) = source::peek(source::text(source, options.encoding)?, |start| {
-            first_line(start).is_some()
+        let source = source::text(source, options.encoding)?;
+        if let Some(path) = &options.records {
+            return Ok(Self::Values(ValueReader::new(source, Some(path), options)));
+        }
+        let wanted = &options.columns;
+        let (mut start, mut source) = source::peek(source, |start| {
+            let ended = &start[..start.iter().rposition(is_line_end).unwrap_or(0)];
+            filled_lines(ended)
+                .map(trimmed)
+                .any(|line| wanted.is_empty() || line.starts_with('{'))
         })?;
-        let bytes_max = options.record_bytes_max;
-        let line = first_line(&start).unwrap_or_else(|| trimmed(&start));
-        if line == "{" {
-            return Ok(Self::Values(ValueReader::new(source, bytes_max)));
+        let line = filled_lines(&start).next().map(trimmed).unwrap_or_default();
+        if line.starts_with('{') {
+            return Self::of_objects(source, start, &line, options);
         }
-        if line.is_empty() || line.starts_with('{') {
-            return Ok(Self::Lines(LineReader::new(source, bytes_max)));
+        let (mut offset, mut header) = TableHeader::find(&start, wanted);
+        if header.has(wanted) && !wanted.is_empty() && offset + header.bytes == start.len() {
+            (start, source) = source::peek_far(source, options.record_bytes_max)?;
+            (offset, header) = TableHeader::find(&start, wanted);
         }
-        let header = TableHeader::guess(&start, &options.columns);
-        if !options.columns.is_empty() && header.has(&options.columns) {
-            let table = TableReader::new(source, &header, bytes_max)?;
+        // A string in an array could pass for a header.
+        let is_array = line
+            .strip_prefix('[')
+            .is_some_and(|rest| !rest.starts_with(char::is_alphanumeric));
+        if header.has(wanted) && !wanted.is_empty() && !is_array {
+            let table = TableReader::new(source, offset, header, options)?;
             return Ok(Self::Table(Box::new(table)));
         }
         if line.starts_with('[') {
-            return Ok(Self::Values(ValueReader::new(source, bytes_max)));
+            return Ok(Self::Values(ValueReader::new(source, None, options)));
         }
-        if is_table_name(name) {
-            return Err(missing_columns(&header, &options.columns));
+        if is_table_name(name) && !line.is_empty() {
+            return Err(missing_columns(&header, wanted));
         }
-        Ok(Self::Lines(LineReader::new(source, bytes_max)))
+        Ok(Self::Lines(LineReader::new(
+            source,
+            options.record_bytes_max,
+        )))
+    }
+
+    /// For an input whose first `line` begins with `{`.
+    fn of_objects(
+        mut source: Source,
+        mut start: Vec<u8>,
+        line: &str,
+        options: &InputOptions,
+    ) -> io::Result<Self> {
+        let mut spans_lines = line == "{";
+        if let Some(key) = options.columns.first() {
+            // JSON Lines from a pipe must not wait for more.
+            let is_whole = serde_json::from_str::<serde::de::IgnoredAny>(line).is_ok();
+            if !is_whole || matches!(RecordNesting::survey(&start, key), RecordNesting::Inside(_)) {
+                (start, source) = source::peek_far(source, SURVEY_BYTES)?;
+            }
+            let first = Unit::Record.at(1);
+            match RecordNesting::survey(&start, key) {
+                RecordNesting::Inside(path) => {
+                    let warning =
+                        format!("only the records in \"{path}\" are read; choose with --records");
+                    options.notes.warn(first, &warning);
+                    return Ok(Self::Values(ValueReader::new(source, Some(&path), options)));
+                }
+                RecordNesting::Flat(Some(advice)) => {
+                    options.notes.warn(first, &advice);
+                    spans_lines |= line.ends_with(['[', '{']);
+                }
+                RecordNesting::Flat(None) => {}
+            }
+        }
+        Ok(if spans_lines {
+            Self::Values(ValueReader::new(source, None, options))
+        } else {
+            Self::Lines(LineReader::new(source, options.record_bytes_max))
+        })
     }
 
     pub fn read(&mut self) -> io::Result<Option<InputRecord>> {
@@ -69,20 +118,6 @@ impl RecordReader {
     }
 }
 
-/// The first line with content, once it has ended. A line that only names a table's delimiter has none.
-fn first_line(start: &[u8]) -> Option<String> {
-    let is_end = |byte: &u8| matches!(byte, b'\n' | b'\r');
-    let ended = &start[..start.iter().rposition(is_end)?];
-    let mut lines = ended.split(is_end).map(trimmed);
-    lines.find(|line| !line.is_empty() && !line.trim_start_matches('"').starts_with("sep="))
-}
-
-fn trimmed(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes)
-        .trim_matches(is_padding)
-        .to_owned()
-}
-
 fn is_table_name(path: &Path) -> bool {
     let name = path.to_string_lossy().to_lowercase();
     let name = name.strip_suffix(".gz").unwrap_or(&name);
@@ -90,10 +125,13 @@ fn is_table_name(path: &Path) -> bool {
 }
 
 fn missing_columns(header: &TableHeader, wanted: &[String]) -> io::Error {
-    let found = &header.columns[..header.columns.len().min(COLUMNS_SHOWN_MAX)];
-    let fault = match wanted.iter().find(|name| !header.columns.contains(name)) {
+    let found = Vec::from_iter(header.names().take(COLUMNS_SHOWN_MAX));
+    let fault = match wanted
+        .iter()
+        .find(|name| header.names().all(|it| it != *name))
+    {
         Some(name) => format!("it has no column \"{name}\""),
         None => "a table needs `rejoin import --key-field COLUMN`".to_owned(),
     };
-    unreadable(format!("{fault}; its first row has {found:?}"))
+    unreadable(format!("{fault}; its header has {found:?}"))
 }

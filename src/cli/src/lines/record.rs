@@ -25,10 +25,24 @@ pub struct Place {
     pub number: u64,
 }
 
+/// What a record's text does not show.
+#[derive(Debug, PartialEq, Eq)]
+pub enum RecordOrigin {
+    Json,
+    /// Of a map.
+    Member {
+        name_json: String,
+    },
+    Table {
+        delimiter: u8,
+    },
+}
+
 /// A record that is not blank.
 #[derive(Debug, PartialEq, Eq)]
 pub struct InputRecord {
     pub place: Place,
+    pub origin: RecordOrigin,
     /// Without the white space around it; or why it cannot be read.
     pub text: Result<String, String>,
 }
@@ -61,7 +75,11 @@ impl Display for Place {
 
 impl InputRecord {
     pub fn bytes(&self) -> usize {
-        self.text.as_ref().map_or(0, String::len)
+        let name = match &self.origin {
+            RecordOrigin::Member { name_json } => name_json.len(),
+            _ => 0,
+        };
+        name + self.text.as_ref().map_or(0, String::len)
     }
 }
 
@@ -71,6 +89,10 @@ impl RecordBytes {
             bytes: Vec::new(),
             bytes_max,
         }
+    }
+
+    pub fn starts_with(&self, start: &[u8]) -> bool {
+        self.bytes.starts_with(start)
     }
 
     pub fn last(&self) -> Option<u8> {
@@ -90,10 +112,14 @@ impl RecordBytes {
     /// None if it is blank.
     pub fn finish(self, place: Place) -> Option<InputRecord> {
         let text = self.into_text(place.unit);
-        (text.as_deref() != Ok("")).then_some(InputRecord { place, text })
+        (text.as_deref() != Ok("")).then_some(InputRecord {
+            place,
+            origin: RecordOrigin::Json,
+            text,
+        })
     }
 
-    fn into_text(self, unit: Unit) -> Result<String, String> {
+    pub fn into_text(self, unit: Unit) -> Result<String, String> {
         if self.bytes.len() > self.bytes_max {
             return Err(too_long(unit, self.bytes_max));
         }

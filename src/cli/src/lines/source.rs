@@ -83,6 +83,20 @@ pub fn peek(source: Source, is_enough: impl Fn(&[u8]) -> bool) -> io::Result<(Ve
     Ok((start, Box::new(whole)))
 }
 
+/// Like `peek`, for so many bytes.
+pub fn peek_far(mut source: Source, bytes: usize) -> io::Result<(Vec<u8>, Source)> {
+    let mut start = Vec::new();
+    if !read_more(&mut source, &mut start, bytes)? {
+        source = Box::new(io::empty());
+    }
+    Ok((start.clone(), Box::new(Cursor::new(start).chain(source))))
+}
+
+/// Appends so many bytes; false if the source ends before that.
+pub fn read_more(source: &mut Source, buffer: &mut Vec<u8>, bytes: usize) -> io::Result<bool> {
+    Ok(source.take(bytes as u64).read_to_end(buffer)? == bytes)
+}
+
 /// The next bytes; none at the end.
 pub fn buffered(source: &mut BufReader<Source>) -> io::Result<&[u8]> {
     while let Err(error) = source.fill_buf() {

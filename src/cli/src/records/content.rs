@@ -2,7 +2,8 @@
 //!
 //! Invariant: the operation holds the user's JSON as it was written.
 
-use crate::lines::fields::{JsonFields, Scalar, is_json_number};
+use super::number::{ExactDecimal, written_out};
+use crate::lines::fields::{JsonElements, JsonFields, Scalar, is_json_number};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -45,7 +46,13 @@ impl PlainContent {
     pub fn new(shape: ViewShape, text: &str) -> Result<Self, String> {
         let json = match shape {
             ViewShape::Count => Scalar::parse(text)
-                .and_then(|count| count.text.trim().parse::<i64>().ok())
+                .and_then(|count| {
+                    written_out(&count.text)
+                        .unwrap_or(count.text)
+                        .trim()
+                        .parse::<i64>()
+                        .ok()
+                })
                 .map(|count| count.to_string())
                 .ok_or("a counter takes an integer of 64 bits, without separators or a fraction")?,
             ViewShape::Offer => match Scalar::parse(text) {
@@ -53,7 +60,9 @@ impl PlainContent {
                 Some(offer) => Value::from(offer.text).to_string(),
                 None => Err("an offer is a number or a string")?,
             },
-            ViewShape::Set => embedded(text, '[').ok_or("a set takes an array")?,
+            ViewShape::Set => embedded(text, '[')
+                .or_else(|| dynamo_set(text))
+                .ok_or("a set takes an array")?,
             ViewShape::Map => embedded(text, '{').ok_or("a map takes an object")?,
             ViewShape::Cart => {
                 let cart = embedded(text, '{').ok_or("a cart takes an object of quantities")?;
@@ -63,18 +72,8 @@ impl PlainContent {
         Ok(Self { shape, json })
     }
 
-    /// A table cannot say that a cell is a number, and as a string an offer would beat every number for good.
-    pub fn of_cell(shape: ViewShape, cell: &str) -> Result<Self, String> {
-        if is_json_number(cell.trim()) {
-            return Self::new(shape, cell.trim());
-        }
-        let is_numeric =
-            |it: char| it.is_ascii_digit() || it.is_whitespace() || ",.'+".contains(it);
-        if shape == ViewShape::Offer && cell.trim().trim_start_matches('-').chars().all(is_numeric)
-        {
-            return Err("the cell is empty or almost a number; write it as in -1200.5".to_owned());
-        }
-        Self::new(shape, &Value::from(cell).to_string())
+    pub fn json(&self) -> &str {
+        &self.json
     }
 
     /// The operation that gives an empty key this content.
@@ -100,17 +99,20 @@ impl PlainContent {
 
     /// Whether a key with this view has the content already.
     pub fn is_shown_by(&self, view: &[u8]) -> bool {
-        let view = String::from_utf8_lossy(view);
-        let meaning = |json: &str| match self.shape {
+        self.meaning(&self.json) == self.meaning(&String::from_utf8_lossy(view))
+    }
+
+    /// Equal for views of this shape that mean the same.
+    pub fn meaning(&self, json: &str) -> Vec<String> {
+        match self.shape {
             ViewShape::Set => sorted(elements(json, 0)),
             ViewShape::Cart => {
                 let mut lines = members(items(json).unwrap_or(json), 0);
-                lines.retain(|line| !line.ends_with(":0"));
+                lines.retain(|line| !line.ends_with(":0e0"));
                 lines
             }
             _ => vec![canonical(json, 0)],
-        };
-        meaning(&self.json) == meaning(&view)
+        }
     }
 }
 
@@ -138,7 +140,9 @@ fn canonical(json: &str, depth: usize) -> String {
         Some(b'[') => format!("[{}]", elements(json, depth).join(",")),
         Some(b'"') => serde_json::from_str::<Value>(json)
             .map_or_else(|_| json.to_owned(), |string| string.to_string()),
-        Some(b'-' | b'0'..=b'9') => decimal(json).unwrap_or_else(|| json.to_owned()),
+        Some(b'-' | b'0'..=b'9') => {
+            ExactDecimal::parse(json).map_or_else(|| json.to_owned(), |it| it.canonical())
+        }
         _ => json.to_owned(),
     }
 }
@@ -164,20 +168,19 @@ fn sorted(mut texts: Vec<String>) -> Vec<String> {
     texts
 }
 
-/// A number as its significant digits and a power of ten. The types' numbers are exact decimals.
-fn decimal(number: &str) -> Option<String> {
-    let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
-    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-    let all = [whole, fraction].concat();
-    let all = all.trim_start_matches(['-', '0']);
-    let digits = all.trim_end_matches('0');
-    if digits.is_empty() {
-        return Some("0".to_owned());
-    }
-    let shift = (all.len() - digits.len()) as i64 - fraction.len() as i64;
-    let exponent = exponent.parse::<i64>().ok()?.checked_add(shift)?;
-    let sign = if whole.starts_with('-') { "-" } else { "" };
-    Some(format!("{sign}{digits}e{exponent}"))
+/// The array for a set of DynamoDB, or for a list of its strings and numbers.
+fn dynamo_set(json: &str) -> Option<String> {
+    let fields = JsonFields::parse(json).ok()?;
+    let (kind @ ("SS" | "NS" | "BS" | "L"), array) = fields.only()? else {
+        return None;
+    };
+    let member = |json| match Scalar::parse(json)? {
+        it if it.is_number || kind == "NS" => Some(it.text).filter(|it| is_json_number(it)),
+        it => Some(Value::from(it.text).to_string()),
+    };
+    let elements: JsonElements<'_> = serde_json::from_str(array).ok()?;
+    let members: Option<Vec<String>> = elements.0.into_iter().map(member).collect();
+    Some(format!("[{}]", members?.join(",")))
 }
 
 #[cfg(test)]

@@ -2,25 +2,31 @@
 
 use super::content::ViewShape;
 use super::importer::{Importer, RecordOutcome};
-use super::parser::{RecordParser, view_shape};
+use super::parser::{ParsedRecord, RecordParser, view_shape};
+use super::rehearsal::{REHEARSED_KEYS_MAX, RehearsedValue};
 use crate::arguments::Server;
 use crate::arguments::data::{IfExists, ImportArgs};
 use crate::bucket;
 use crate::call_pool::{CallPool, POOLED_CALLS_MAX};
 use crate::lines::LineJob;
-use crate::lines::reader::InputOptions;
-use crate::lines::record::{KEY_RECORD_BYTES_MAX, Place, VALUE_RECORD_BYTES_MAX};
+use crate::lines::notes::{InputNotes, InputWarning};
+use crate::lines::record::Place;
+use crate::output::Format;
 use crate::progress::ProgressLine;
 use crate::readable::count;
 use rejoin_core::escape::one_line;
 use serde::Serialize;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::fmt::{self, Display, Formatter};
+
+/// How many values a dry run shows.
+const SHOWN_VALUES_MAX: usize = 10;
 
 pub async fn run(import: ImportArgs, server: &Server) -> anyhow::Result<()> {
     let format = server.format();
-    let pool = CallPool::open(server, import.write.trace).await?;
+    let mut pool = CallPool::open(server, import.write.trace).await?;
     let properties = bucket::fetch_properties(&import.bucket, pool.first()).await?;
+    pool.route(&import.bucket, &properties, import.write.options().quorum);
     let shape = view_shape(&properties);
     let is_plain = !import.key_field.is_empty();
     anyhow::ensure!(
@@ -29,34 +35,31 @@ pub async fn run(import: ImportArgs, server: &Server) -> anyhow::Result<()> {
             || (is_plain && shape.is_some_and(|shape| shape != ViewShape::Offer)),
         "--if-exists replace needs a bucket without a type, or plain records for a counter, set, map or cart, because states and offers are always merged; import into an empty bucket instead"
     );
-    let parser = RecordParser {
-        arguments: &import,
-        properties: &properties,
-        shape,
-    };
+    let (mut parser, options) = RecordParser::new(&import, &properties, shape);
+    let notes = options.notes.clone();
     let importer = Importer {
         pool: &pool,
         arguments: &import,
         properties: &properties,
         shape,
         has_unanswered_put: Cell::new(false),
-    };
-    let options = InputOptions {
-        record_bytes_max: if is_plain {
-            VALUE_RECORD_BYTES_MAX
-        } else {
-            KEY_RECORD_BYTES_MAX
-        },
-        encoding: import.encoding,
-        columns: Vec::from_iter(import.key_field.iter().chain(&import.value_field).cloned()),
+        rehearsed: RefCell::default(),
     };
     let mut job = LineJob::open(&import.file, options, format)?.with_window_max(POOLED_CALLS_MAX);
+    if matches!(shape, Some(ViewShape::Count | ViewShape::Offer)) {
+        job.sample().await.for_each(|record| parser.observe(record));
+    }
     let mut summary = ImportView {
         bucket: import.bucket.clone(),
+        dry_run: import.dry_run,
         ..ImportView::default()
     };
     let mut progress = ProgressLine::new(format);
-    let add = |place: Place, outcome: RecordOutcome| {
+    let add = |place: Place, (outcome, shown): (RecordOutcome, Vec<RehearsedValue>)| {
+        if !matches!(outcome, RecordOutcome::Expired | RecordOutcome::Kept) {
+            let room = SHOWN_VALUES_MAX - summary.first.len();
+            summary.first.extend(shown.into_iter().take(room));
+        }
         match outcome {
             RecordOutcome::Stored { warnings } => {
                 summary.imported += 1;
@@ -66,16 +69,42 @@ pub async fn run(import: ImportArgs, server: &Server) -> anyhow::Result<()> {
                 }
             }
             RecordOutcome::Unchanged => summary.unchanged += 1,
+            RecordOutcome::Superseded => {
+                summary.unchanged += 1;
+                notes.warn(place, "the key already includes this state and has changed since, so the import changes nothing; to get the old content, import into an empty bucket");
+            }
             RecordOutcome::Kept => summary.kept += 1,
             RecordOutcome::Expired => summary.expired += 1,
         }
+        if import.dry_run && summary.imported == REHEARSED_KEYS_MAX as u64 {
+            notes.warn(
+                place,
+                "a dry run does not notice if a key that first appears after this one is repeated",
+            );
+        }
+        summary.take_notes(&notes, format);
         progress.show(&format!("{place}: {summary}"));
     };
-    let store = async |(record, content)| importer.import(record, content).await;
-    job.run(|line, unit| parser.parse(line, unit), store, add)
-        .await;
+    let store = async |(record, content): ParsedRecord| {
+        let shown = if import.dry_run {
+            RehearsedValue::all(&record, content.as_ref(), properties.ttl_ms())
+        } else {
+            Vec::new()
+        };
+        Ok((importer.import(record, content).await?, shown))
+    };
+    job.run(
+        |line, place, origin| parser.parse(line, place, origin),
+        store,
+        add,
+    )
+    .await;
     drop(progress);
     summary.skipped = job.skipped();
+    summary.take_notes(&notes, format);
+    if format == Format::Text {
+        summary.first.iter().for_each(|value| format.print(value));
+    }
     format.print(&summary);
     if importer.has_unanswered_put.get() && import.if_exists == Some(IfExists::Replace) {
         errln!(
@@ -89,7 +118,7 @@ pub async fn run(import: ImportArgs, server: &Server) -> anyhow::Result<()> {
     job.finish(&advice).await
 }
 
-/// Every line that is not blank is in exactly one of the counts, apart from `warned`.
+/// Every line that is not blank, a header or a ruler is in exactly one of the counts, apart from `warned`.
 #[derive(Default, Serialize)]
 struct ImportView {
     bucket: String,
@@ -101,18 +130,44 @@ struct ImportView {
     kept: u64,
     expired: u64,
     skipped: u64,
+    /// Titles, comments and footers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ignored: Option<u64>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<InputWarning>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    dry_run: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    first: Vec<RehearsedValue>,
+}
+
+impl ImportView {
+    /// Prints the warnings that are new.
+    fn take_notes(&mut self, notes: &InputNotes, format: Format) {
+        self.ignored = Some(notes.ignored()).filter(|rows| *rows > 0);
+        for warning in notes.after(self.warnings.len()) {
+            errln!("{}", format.render(&warning));
+            self.warnings.push(warning);
+        }
+    }
 }
 
 impl Display for ImportView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let records = count(self.imported, "record");
-        write!(f, "imported {records} into {}", self.bucket)?;
+        let verb = if self.dry_run {
+            "would import"
+        } else {
+            "imported"
+        };
+        write!(f, "{verb} {records} into {}", self.bucket)?;
         let others = [
             (self.warned, "of them with a warning"),
             (self.unchanged, "already there"),
             (self.kept, "with another value that was kept"),
             (self.expired, "expired"),
             (self.skipped, "skipped"),
+            (self.ignored.unwrap_or(0), "ignored"),
         ];
         for (number, what) in others.into_iter().filter(|(number, _)| *number > 0) {
             write!(f, ", {number} {what}")?;

@@ -8,6 +8,7 @@
 
 use super::content::{PlainContent, ViewShape};
 use super::line::{ImportRecord, RecordExpiry, RecordValue};
+use super::rehearsal::RehearsedWrites;
 use crate::apply::random_id;
 use crate::arguments::bucket::quorum_choice;
 use crate::arguments::data::{IfExists, ImportArgs};
@@ -24,7 +25,7 @@ use rejoin_security::rfc3339::now_ms;
 use rejoin_wire::pipeline::UnaryRequest;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::write_options::WriteMessage as _;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use tonic::Status;
 use tonic_types::StatusExt as _;
 
@@ -32,12 +33,14 @@ use tonic_types::StatusExt as _;
 const RACES_MAX: usize = 3;
 
 pub struct Importer<'a> {
-    pub pool: &'a CallPool,
+    pub pool: &'a CallPool<'a>,
     pub arguments: &'a ImportArgs,
     pub properties: &'a proto::Properties,
     pub shape: Option<ViewShape>,
     /// Such a put can still take effect after a later line has replaced its value.
     pub has_unanswered_put: Cell<bool>,
+    /// Empty unless it is a dry run.
+    pub rehearsed: RefCell<RehearsedWrites>,
 }
 
 pub enum RecordOutcome {
@@ -46,6 +49,8 @@ pub enum RecordOutcome {
     },
     /// The key already has this content.
     Unchanged,
+    /// The key has a later state, which includes this one.
+    Superseded,
     /// The key has other content, which stays.
     Kept,
     Expired,
@@ -71,7 +76,7 @@ impl Importer<'_> {
         // Most keys are new, and a failed condition costs less than a get for each of them.
         let mut found = proto::GetResponse::default();
         let get = self.get_request(&record.key, content.is_some());
-        if self.is_typed() {
+        if self.is_typed() || self.arguments.dry_run {
             found = self.get(&get).await?;
         }
         let mut races = 0;
@@ -80,7 +85,7 @@ impl Importer<'_> {
                 Some(content) => self.reconcile_content(&record, content, &found).await,
                 None => self.reconcile(&record, &found).await,
             };
-            match outcome {
+            match outcome.map(|it| self.rehearse(it, &record, content.as_ref())) {
                 Err(status) if is_condition_failed(&status) && races < RACES_MAX => races += 1,
                 Err(status) => return Err(status.into()),
                 Ok(RecordOutcome::Kept) if self.arguments.if_exists != Some(IfExists::Keep) => {
@@ -93,6 +98,38 @@ impl Importer<'_> {
             }
             found = self.get(&get).await?;
         }
+    }
+
+    /// In a dry run, corrects an outcome by what earlier lines would have written.
+    fn rehearse(
+        &self,
+        outcome: RecordOutcome,
+        record: &ImportRecord,
+        content: Option<&PlainContent>,
+    ) -> RecordOutcome {
+        if !self.arguments.dry_run {
+            return outcome;
+        }
+        let mut rehearsed = self.rehearsed.borrow_mut();
+        let outcome = match (
+            rehearsed.has(record, content),
+            self.arguments.if_exists,
+            outcome,
+        ) {
+            (Some(true), _, _) => RecordOutcome::Unchanged,
+            (Some(false), Some(IfExists::Replace), RecordOutcome::Unchanged) => {
+                RecordOutcome::Stored {
+                    warnings: Vec::new(),
+                }
+            }
+            (None, _, outcome) | (_, Some(IfExists::Replace), outcome) => outcome,
+            (_, None, merged) if self.is_typed() && content.is_none() => merged,
+            _ => RecordOutcome::Kept,
+        };
+        if matches!(outcome, RecordOutcome::Stored { .. }) {
+            rehearsed.insert(record, content);
+        }
+        outcome
     }
 
     /// Writes what `found` lacks of the record.
@@ -124,6 +161,7 @@ impl Importer<'_> {
             }
         };
         let mut warnings = Vec::new();
+        let mut is_news = false;
         for (index, value) in values.into_iter().enumerate() {
             let mut request = self.put_request(&record.key, value);
             // The file and a typed key are concurrent, so the later expiry holds.
@@ -144,13 +182,46 @@ impl Importer<'_> {
                 // Without a condition, only this keeps a retry from adding the sibling twice.
                 request.request_id = random_id();
             }
-            let reply = self.write(&request).await;
+            if self.is_typed() && self.changes_nothing(&request, found).await {
+                continue;
+            }
+            is_news = true;
+            if self.arguments.dry_run {
+                warnings.extend(self.preview(&request).await?.warnings);
+                continue;
+            }
+            let reply = self.write(&record.key, &request).await;
             let reply = reply.map_err(|status| after_siblings(status, index))?;
             check_zones(request.write_zones, &reply.zones, &reply.coordinator)
                 .map_err(|error| Status::unknown(error.to_string()))?;
             warnings.extend(reply.warnings);
         }
-        Ok(RecordOutcome::Stored { warnings })
+        Ok(if is_news {
+            RecordOutcome::Stored { warnings }
+        } else {
+            RecordOutcome::Superseded
+        })
+    }
+
+    /// Whether merging a state gives what the key has. If the node cannot tell, the put is made, and reports any fault.
+    async fn changes_nothing(&self, put: &proto::PutRequest, found: &proto::GetResponse) -> bool {
+        let [stored] = &found.values[..] else {
+            return false;
+        };
+        let put = proto::PutRequest {
+            omit_value: false,
+            ..put.clone()
+        };
+        let merged = self.pool.preview(&put).await.ok().and_then(|it| it.merged);
+        merged.is_some_and(|it| {
+            it.value == stored.value
+                && it.expires_at_ms == stored.expires_at_ms
+                && it.metadata == stored.metadata
+        })
+    }
+
+    async fn preview(&self, put: &proto::PutRequest) -> Result<proto::PreviewResponse, Status> {
+        retrying(CommandEffect::Reads, async || self.pool.preview(put).await).await
     }
 
     /// Applies the operation that takes the key from the view in `found` to the content.
@@ -161,14 +232,29 @@ impl Importer<'_> {
         found: &proto::GetResponse,
     ) -> Result<RecordOutcome, Status> {
         let may_replace = self.arguments.if_exists == Some(IfExists::Replace);
+        let must_expire = !self.arguments.key_field.is_empty()
+            && matches!(
+                record.values[0].expiry,
+                RecordExpiry::AtMs(_) | RecordExpiry::AfterMs(_)
+            );
         let (operation, condition) = match found.values.first() {
             None => (content.creation(), proto::Condition::IfAbsent),
-            Some(view) if content.is_shown_by(&view.value) => return Ok(RecordOutcome::Unchanged),
+            Some(view)
+                if content.is_shown_by(&view.value)
+                    && (!must_expire || view.expires_at_ms.is_some()) =>
+            {
+                return Ok(RecordOutcome::Unchanged);
+            }
             Some(_) => match content.replacement().filter(|_| may_replace) {
                 Some(operation) => (operation, proto::Condition::IfContext),
                 None => return Ok(RecordOutcome::Kept),
             },
         };
+        if self.arguments.dry_run {
+            return Ok(RecordOutcome::Stored {
+                warnings: Vec::new(),
+            });
+        }
         let mut options = self.arguments.write.options();
         if let Some(majority) = self.majority() {
             options.quorum = proto::Quorum::Global.into();
@@ -188,7 +274,7 @@ impl Importer<'_> {
         if condition == proto::Condition::IfContext {
             request.context = found.context.clone();
         }
-        let reply = self.write(&request).await?;
+        let reply = self.write(&record.key, &request).await?;
         check_zones(request.write_zones, &reply.zones, &reply.coordinator)
             .map_err(|error| Status::unknown(error.to_string()))?;
         Ok(RecordOutcome::Stored {
@@ -230,9 +316,13 @@ impl Importer<'_> {
     }
 
     /// An unknown outcome is retried too: each write has a condition or a request id, or is a state.
-    async fn write<Q: UnaryRequest>(&self, request: &Q) -> Result<Q::Response, Status> {
+    async fn write<Q: UnaryRequest>(
+        &self,
+        key: &Bytes,
+        request: &Q,
+    ) -> Result<Q::Response, Status> {
         retrying(CommandEffect::Reads, async || {
-            self.pool.call(request).await.inspect_err(|status| {
+            self.pool.call(key, request).await.inspect_err(|status| {
                 if kind_of_status(status, CommandEffect::Writes) == FailureKind::UnknownOutcome {
                     self.has_unanswered_put.set(true);
                 }
@@ -259,7 +349,10 @@ impl Importer<'_> {
     }
 
     async fn get(&self, request: &proto::GetRequest) -> Result<proto::GetResponse, Status> {
-        retrying(CommandEffect::Reads, async || self.pool.call(request).await).await
+        retrying(CommandEffect::Reads, async || {
+            self.pool.call(&request.key, request).await
+        })
+        .await
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Invariant: parsing a written line gives the same bytes, content types, metadata and expiry times.
 
-use crate::lines::fields::{FieldBytes, JsonElements, JsonFields, Scalar};
+use crate::lines::fields::{FieldBytes, JsonElements, JsonFields};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -24,16 +24,6 @@ pub struct ImportRecord {
     pub values: Vec<RecordValue>,
 }
 
-/// Where plain records have their key and their value.
-pub struct PlainFields<'a> {
-    /// The paths of the key's parts.
-    pub key: &'a [String],
-    /// Stands between those parts.
-    pub separator: &'a str,
-    /// None: the whole record.
-    pub value: Option<&'a str>,
-}
-
 pub struct RecordValue {
     pub bytes: Bytes,
     /// They were written as JSON other than a string.
@@ -45,7 +35,7 @@ pub struct RecordValue {
     pub expiry: RecordExpiry,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum RecordExpiry {
     /// The bucket's time to live applies.
     Unspecified,
@@ -80,74 +70,21 @@ impl ImportRecord {
         })
     }
 
-    /// Parses any JSON object, of which all or one field becomes the value unchanged.
-    pub fn parse_plain(line: &str, plain: &PlainFields<'_>) -> Result<Self, String> {
-        let fields = JsonFields::parse(line).map_err(|error| {
-            if line.starts_with(['{', '[']) {
-                return error;
-            }
-            format!("{error}, and the first line does not have the named fields as its columns")
-        })?;
-        let key = plain.key_of(&fields)?;
-        let content = match plain.value {
-            Some(path) => FieldBytes::new(path, required(&fields, path)?)?,
-            None => FieldBytes::new("", line)?,
-        };
+    /// A record of another program.
+    pub fn plain(key: String, content: FieldBytes, expiry: RecordExpiry) -> Self {
         let value = RecordValue {
             bytes: content.bytes,
             is_json: content.is_json,
             is_state: false,
             content_type: if content.is_json { JSON } else { "" }.to_owned(),
             metadata: HashMap::new(),
-            expiry: RecordExpiry::Unspecified,
+            expiry,
         };
-        Ok(Self {
+        Self {
             key: key.into(),
             data_type: None,
             values: vec![value],
-        })
-    }
-}
-
-impl PlainFields<'_> {
-    fn key_of(&self, fields: &JsonFields<'_>) -> Result<String, String> {
-        let mut key = String::new();
-        for (index, path) in self.key.iter().enumerate() {
-            let json = required(fields, path)?;
-            let part = Scalar::parse(json).ok_or_else(|| no_key_part(path, json))?;
-            if part.text.is_empty() {
-                return Err(format!("\"{path}\" is empty"));
-            }
-            key += &part.text;
-            if index + 1 == self.key.len() {
-                break;
-            }
-            // Two records could otherwise get one key.
-            let joined = part.text.clone() + self.separator;
-            if joined.find(self.separator) != Some(part.text.len()) {
-                return Err(format!(
-                    "\"{path}\" contains the separator \"{}\", which only the last part of a key may",
-                    self.separator
-                ));
-            }
-            key += self.separator;
         }
-        Ok(key)
-    }
-}
-
-fn required<'a>(fields: &JsonFields<'a>, path: &str) -> Result<&'a str, String> {
-    fields
-        .find(path)?
-        .ok_or_else(|| format!("\"{path}\" is missing"))
-}
-
-fn no_key_part(path: &str, json: &str) -> String {
-    let error = format!("\"{path}\" must be a string or a number");
-    let fields = JsonFields::parse(json).ok();
-    match fields.as_ref().and_then(|fields| fields.iter().next()) {
-        Some((name, _)) => format!("{error}; name a field inside it, such as \"{path}.{name}\""),
-        None => error,
     }
 }
 

@@ -2,10 +2,18 @@
 //!
 //! Invariant: a record that the bucket would not return as it was given is refused before anything is sent.
 
+use super::column::{NumberStyle, ValueColumn};
 use super::content::{PlainContent, ViewShape};
-use super::line::{ImportRecord, PlainFields, RecordExpiry, RecordValue};
-use crate::arguments::data::ImportArgs;
-use crate::lines::record::Unit;
+use super::expiry::{self, EPOCH_SECONDS};
+use super::key::{KeyMaker, KeyRecipe};
+use super::line::{ImportRecord, RecordExpiry};
+use crate::arguments::data::{ImportArgs, NumbersChoice, QuotesChoice, SpacesChoice};
+use crate::lines::fields::{FieldBytes, JsonFields, Scalar};
+use crate::lines::notes::InputNotes;
+use crate::lines::options::InputOptions;
+use crate::lines::record::{
+    InputRecord, KEY_RECORD_BYTES_MAX, Place, RecordOrigin, VALUE_RECORD_BYTES_MAX,
+};
 use bytes::Bytes;
 use rejoin_core::limits::{CLOCK_SKEW_MS_MAX, TTL_MS_MAX, VALUE_BYTES_MAX};
 use rejoin_core::names::Digest;
@@ -13,40 +21,206 @@ use rejoin_security::rfc3339::now_ms;
 use rejoin_server::plugins::shipped::ShippedPlugin;
 use rejoin_wire::proto::v1 as proto;
 
+/// So many records are searched for a field that looks like an expiry, and then one in so many.
+const EXPIRY_SAMPLE: u64 = 1000;
+
 pub struct RecordParser<'a> {
-    pub arguments: &'a ImportArgs,
-    pub properties: &'a proto::Properties,
+    arguments: &'a ImportArgs,
+    properties: &'a proto::Properties,
     /// None unless the bucket's type takes plain content.
-    pub shape: Option<ViewShape>,
+    shape: Option<ViewShape>,
+    notes: InputNotes,
+    keys: KeyMaker<'a>,
+    column: ValueColumn,
+    /// The column has seen the records up to this number.
+    observed: u64,
+    seeks_expiry: bool,
 }
 
-type ParsedRecord = (ImportRecord, Option<PlainContent>);
+pub type ParsedRecord = (ImportRecord, Option<PlainContent>);
 
-impl RecordParser<'_> {
-    pub fn parse(&self, line: &str, unit: Unit) -> Result<(Bytes, ParsedRecord), String> {
-        let record = match &self.arguments.key_field[..] {
-            [] => ImportRecord::parse(line)?,
-            key => {
-                let separator = self.properties.collection_separator.as_str();
-                let fields = PlainFields {
-                    key,
-                    separator: if separator.is_empty() { "/" } else { separator },
-                    value: self.arguments.value_field.as_deref(),
-                };
-                let record = ImportRecord::parse_plain(line, &fields)?;
-                if record.values[0].bytes.len() > VALUE_BYTES_MAX {
-                    return Err(too_large());
-                }
-                record
-            }
+impl<'a> RecordParser<'a> {
+    /// Also returns how the input is to be read.
+    pub fn new(
+        arguments: &'a ImportArgs,
+        properties: &'a proto::Properties,
+        shape: Option<ViewShape>,
+    ) -> (Self, InputOptions) {
+        let numbers = match arguments.numbers {
+            None => NumberStyle::Unknown,
+            Some(NumbersChoice::DecimalPoint) => NumberStyle::DecimalMark('.'),
+            Some(NumbersChoice::DecimalComma) => NumberStyle::DecimalMark(','),
+            Some(NumbersChoice::Text) => NumberStyle::Text,
+        };
+        let paths = &arguments.key_field;
+        let options = InputOptions {
+            record_bytes_max: if paths.is_empty() {
+                KEY_RECORD_BYTES_MAX
+            } else {
+                VALUE_RECORD_BYTES_MAX
+            },
+            encoding: arguments.encoding,
+            columns: paths
+                .iter()
+                .chain(&arguments.value_field)
+                .chain(&arguments.expiry_field)
+                .cloned()
+                .collect(),
+            records: arguments.records.clone(),
+            has_quotes: arguments.quotes.map(|it| it == QuotesChoice::Csv),
+            trims: arguments.spaces.map(|it| it == SpacesChoice::Trim),
+            notes: InputNotes::default(),
+        };
+        let separator = properties.collection_separator.as_str();
+        let parser = Self {
+            arguments,
+            properties,
+            shape,
+            notes: options.notes.clone(),
+            keys: KeyMaker::new(KeyRecipe {
+                paths,
+                separator: if separator.is_empty() { "/" } else { separator },
+                digits: arguments.key_digits,
+                trims: options.trims,
+                numbers,
+            }),
+            column: ValueColumn::new(numbers),
+            observed: 0,
+            seeks_expiry: arguments.ttl_ms.is_none(),
+        };
+        (parser, options)
+    }
+
+    /// Looks at a record before its turn, so that an odd value is known as such even if it comes first.
+    pub fn observe(&mut self, record: &InputRecord) {
+        self.observed = record.place.number;
+        let Ok(line) = &record.text else { return };
+        let path = self.arguments.value_field.as_deref().unwrap_or("value");
+        let field = JsonFields::parse(line).and_then(|fields| fields.require(path));
+        if let Some(value) = Scalar::parse(field.unwrap_or(line)) {
+            self.column.observe(&value);
+        }
+    }
+
+    pub fn parse(
+        &mut self,
+        line: &str,
+        place: Place,
+        origin: &RecordOrigin,
+    ) -> Result<(Bytes, ParsedRecord), String> {
+        let notes = self.notes.clone();
+        let warn = |warning: &str| notes.warn(place, warning);
+        let record = if self.arguments.key_field.is_empty() {
+            let record = ImportRecord::parse(line)?;
+            record
+                .values
+                .iter()
+                .try_for_each(|it| check_unit(it.expiry, &warn))?;
+            record
+        } else {
+            self.plain(line, place, origin, &warn)?
         };
         self.check(&record)?;
-        let content = self.content(&record, unit)?;
+        let content = self.content(&record, place, origin, &warn)?;
         Ok((record.key.clone(), (record, content)))
     }
 
+    /// Any JSON object, of which all or one field becomes the value unchanged. A member of a map may be any JSON.
+    fn plain(
+        &mut self,
+        line: &str,
+        place: Place,
+        origin: &RecordOrigin,
+        warn: &dyn Fn(&str),
+    ) -> Result<ImportRecord, String> {
+        let is_member = matches!(origin, RecordOrigin::Member { .. });
+        let fields = match JsonFields::parse(line) {
+            Ok(fields) => fields,
+            Err(_) if is_member && serde_json::from_str::<serde::de::IgnoredAny>(line).is_ok() => {
+                JsonFields::default()
+            }
+            Err(error) if is_member || line.starts_with(['{', '[']) => return Err(error),
+            Err(error) => {
+                return Err(format!(
+                    "{error}, and no header has the named fields as its columns"
+                ));
+            }
+        };
+        let key = self.keys.key(&fields, origin, warn)?;
+        let content = match &self.arguments.value_field {
+            Some(path) => FieldBytes::new(path, fields.require(path)?)?,
+            None => FieldBytes::new(&key, line)?,
+        };
+        if content.bytes.len() > VALUE_BYTES_MAX {
+            return Err(too_large());
+        }
+        Ok(ImportRecord::plain(
+            key,
+            content,
+            self.expiry(&fields, place, warn)?,
+        ))
+    }
+
+    fn expiry(
+        &mut self,
+        fields: &JsonFields<'_>,
+        place: Place,
+        warn: &dyn Fn(&str),
+    ) -> Result<RecordExpiry, String> {
+        let ttl_ms = self.arguments.ttl_ms;
+        let Some(path) = &self.arguments.expiry_field else {
+            if self.seeks_expiry
+                && (place.number < EXPIRY_SAMPLE || place.number.is_multiple_of(EXPIRY_SAMPLE))
+                && let Some(path) = expiry::likely_field(fields, 0)
+            {
+                self.seeks_expiry = false;
+                warn(&format!(
+                    "\"{path}\" looks like an expiry, but is not used as one; choose with --expiry-field {path} or --ttl"
+                ));
+            }
+            return Ok(match ttl_ms {
+                None => RecordExpiry::Unspecified,
+                Some(0) => RecordExpiry::Never,
+                Some(ttl) => RecordExpiry::AfterMs(ttl),
+            });
+        };
+        let Some(json) = fields.find(path)? else {
+            warn(&format!(
+                "records without \"{path}\" expire only if the bucket has a time to live"
+            ));
+            return Ok(RecordExpiry::Unspecified);
+        };
+        let at = match expiry::parse(json, warn) {
+            Some(RecordExpiry::AtMs(at)) => at.saturating_add(ttl_ms.unwrap_or(0)),
+            Some(other) => return Ok(other),
+            None => {
+                return Err(format!(
+                    "\"{path}\" is neither a time since 1970 nor one such as 2030-01-31T12:00:00Z; for a duration, give --ttl"
+                ));
+            }
+        };
+        if at > now_ms() + TTL_MS_MAX {
+            warn(&format!(
+                "records whose \"{path}\" is more than ten years ahead are stored without an expiry"
+            ));
+            return Ok(RecordExpiry::Never);
+        }
+        if at <= now_ms() && ttl_ms.is_none() {
+            warn(&format!(
+                "records whose \"{path}\" has passed are left out; if their life begins at that time, add --ttl"
+            ));
+        }
+        Ok(RecordExpiry::AtMs(at))
+    }
+
     /// None if the record is put as it is. The states of the shipped types are never text.
-    fn content(&self, record: &ImportRecord, unit: Unit) -> Result<Option<PlainContent>, String> {
+    fn content(
+        &mut self,
+        record: &ImportRecord,
+        place: Place,
+        origin: &RecordOrigin,
+        warn: &dyn Fn(&str),
+    ) -> Result<Option<PlainContent>, String> {
         let (Some(shape), [value]) = (self.shape, &record.values[..]) else {
             return Ok(None);
         };
@@ -62,13 +236,23 @@ impl RecordParser<'_> {
         if text.len() > VALUE_BYTES_MAX {
             return Err(too_large());
         }
-        let content = if value.is_json {
-            PlainContent::new(shape, text)
-        } else if unit == Unit::Row {
-            PlainContent::of_cell(shape, text)
+        let mut json = if value.is_json {
+            text.to_owned()
         } else {
-            PlainContent::new(shape, &serde_json::Value::from(text).to_string())
+            serde_json::Value::from(text).to_string()
         };
+        if matches!(shape, ViewShape::Count | ViewShape::Offer)
+            && let Some(scalar) = Scalar::parse(&json)
+        {
+            if place.number > self.observed {
+                self.column.observe(&scalar);
+            }
+            json = match shape {
+                ViewShape::Count => self.column.count(&scalar, warn)?,
+                _ => self.column.offer(&scalar, origin, warn)?,
+            };
+        }
+        let content = PlainContent::new(shape, &json);
         let is_whole_record =
             !self.arguments.key_field.is_empty() && self.arguments.value_field.is_none();
         let advice = if is_whole_record {
@@ -96,16 +280,30 @@ impl RecordParser<'_> {
                     .to_owned(),
             );
         }
-        let latest = now_ms() + TTL_MS_MAX + CLOCK_SKEW_MS_MAX;
-        let is_too_late =
-            |it: &RecordValue| matches!(it.expiry, RecordExpiry::AtMs(at) if at > latest);
-        if record.values.iter().any(is_too_late) {
-            return Err(
-                "\"expires_at_ms\" is more than ten years ahead; use null for no expiry".to_owned(),
-            );
-        }
         Ok(())
     }
+}
+
+/// Refuses an `expires_at_ms` that was not meant in milliseconds.
+fn check_unit(expiry: RecordExpiry, warn: &dyn Fn(&str)) -> Result<(), String> {
+    let fault = match expiry {
+        RecordExpiry::AtMs(at) if EPOCH_SECONDS.contains(&at) => {
+            "seems to be in seconds; multiply it by 1000"
+        }
+        RecordExpiry::AtMs(at) if at > now_ms() + TTL_MS_MAX + CLOCK_SKEW_MS_MAX => {
+            "is more than ten years ahead; use null for no expiry"
+        }
+        RecordExpiry::AtMs(at) if at < EPOCH_SECONDS.start => {
+            warn(
+                "\"expires_at_ms\" is in 1970, so the record is not imported; use \"ttl_ms\" for a duration, and null for no expiry",
+            );
+            return Ok(());
+        }
+        _ => return Ok(()),
+    };
+    Err(format!(
+        "\"expires_at_ms\" {fault}, or have its unit found with --key-field key --value-field value --expiry-field expires_at_ms"
+    ))
 }
 
 /// An uploaded type may have the name of a shipped one, so the plugin's digest decides.

@@ -1,0 +1,152 @@
+//! Splits one row of a table into cells.
+//!
+//! It has no state, so that the same text can be tried in several dialects. The `csv` crate cannot do that, report a stray
+//! quote, or see a quote after a space.
+//!
+//! Invariant: a row of a text that is not empty takes at least one byte.
+
+use super::record::is_padding;
+use std::borrow::Cow;
+
+/// As many as a sheet of Excel has.
+pub const COLUMNS_MAX: usize = 16_384;
+
+#[derive(Clone, Copy)]
+pub struct TableDialect {
+    pub delimiter: u8,
+    pub has_quotes: bool,
+    /// White space may stand before an opening quote.
+    pub is_padded: bool,
+}
+
+#[derive(Default)]
+pub struct SplitRow<'a> {
+    /// At most one more than `COLUMNS_MAX`.
+    pub cells: Vec<SplitCell<'a>>,
+    /// The text that was looked at, with its line end.
+    pub written: &'a [u8],
+    /// A quote that begins a cell does not end it. Such a cell is taken literally.
+    pub has_stray_quote: bool,
+}
+
+pub struct SplitCell<'a> {
+    /// With its quotes and its padding.
+    pub written: &'a [u8],
+    /// What stands between its quotes.
+    pub quoted: Option<&'a [u8]>,
+}
+
+impl TableDialect {
+    /// The first row. It may be incomplete if it takes all of the text.
+    pub fn split(self, text: &[u8]) -> SplitRow<'_> {
+        let end_from = |start: usize| {
+            let is_end = |byte: &u8| *byte == self.delimiter || is_line_end(byte);
+            let length = text[start..].iter().position(is_end);
+            length.map_or(text.len(), |length| start + length)
+        };
+        let mut row = SplitRow::default();
+        let mut start = 0;
+        let mut reach = 0;
+        loop {
+            let mut end = end_from(start);
+            let mut quoted = None;
+            // Looking for a closing quote again in the same text would take quadratic time.
+            if let Some(open) = self
+                .opening_quote(&text[start..end])
+                .filter(|_| start >= reach)
+            {
+                let inside = start + open + 1;
+                match closing_quote(text, inside) {
+                    Some(close) if is_blank(&text[close + 1..end_from(close)]) => {
+                        quoted = Some(&text[inside..close]);
+                        end = end_from(close);
+                    }
+                    close => {
+                        reach = close.map_or(text.len(), end_from);
+                        row.has_stray_quote |= open == 0 || reach > end;
+                    }
+                }
+            }
+            let written = &text[start..end];
+            if row.cells.len() <= COLUMNS_MAX || !written.is_empty() {
+                row.cells.truncate(COLUMNS_MAX);
+                row.cells.push(SplitCell { written, quoted });
+            }
+            if text.get(end) != Some(&self.delimiter) {
+                row.written = &text[..reach.max(end + first_line(&text[end..]).len())];
+                return row;
+            }
+            start = end + 1;
+        }
+    }
+
+    fn opening_quote(self, cell: &[u8]) -> Option<usize> {
+        let at = cell.iter().position(|byte| *byte == b'"')?;
+        let is_first = at == 0 || (self.is_padded && is_blank(&cell[..at]));
+        (self.has_quotes && is_first).then_some(at)
+    }
+}
+
+impl SplitRow<'_> {
+    /// The cells that are not blank, without their padding.
+    pub fn words(&self) -> impl Iterator<Item = String> {
+        let words = self.cells.iter().map(SplitCell::trimmed);
+        words.filter(|word| !word.is_empty())
+    }
+
+    pub fn spans_lines(&self) -> bool {
+        self.written.trim_ascii().iter().any(is_line_end)
+    }
+}
+
+impl SplitCell<'_> {
+    /// Bytes that are not UTF-8 are replaced, so check the row before storing this.
+    pub fn text(&self) -> Cow<'_, str> {
+        match self.quoted {
+            Some(inside) => String::from_utf8_lossy(inside).replace("\"\"", "\"").into(),
+            None => String::from_utf8_lossy(self.written),
+        }
+    }
+
+    pub fn trimmed(&self) -> String {
+        self.text().trim_matches(is_padding).to_owned()
+    }
+}
+
+/// With its end: LF, CRLF or CR.
+pub fn first_line(text: &[u8]) -> &[u8] {
+    match text.iter().position(is_line_end) {
+        Some(end) if text[end..].starts_with(b"\r\n") => &text[..end + 2],
+        Some(end) => &text[..=end],
+        None => text,
+    }
+}
+
+/// The lines that are not blank, without their ends.
+pub fn filled_lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
+    text.split(is_line_end).filter(|line| !is_blank(line))
+}
+
+pub fn trimmed(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes)
+        .trim_matches(is_padding)
+        .to_owned()
+}
+
+pub fn is_line_end(byte: &u8) -> bool {
+    matches!(byte, b'\n' | b'\r')
+}
+
+fn is_blank(bytes: &[u8]) -> bool {
+    str::from_utf8(bytes).is_ok_and(|text| text.chars().all(is_padding))
+}
+
+fn closing_quote(text: &[u8], mut at: usize) -> Option<usize> {
+    loop {
+        at += text[at..].iter().position(|byte| *byte == b'"')?;
+        if text.get(at + 1) != Some(&b'"') {
+            return Some(at);
+        }
+        at += 2;
+    }
+}

@@ -1,0 +1,223 @@
+//! Recognises the header of a table: the first one, and those of files that were joined to it.
+//!
+//! Invariant: a row that fits the table is not taken for a header because of one cell, as in `id,Indonesian`.
+
+use super::cells::{COLUMNS_MAX, SplitCell, SplitRow, TableDialect, first_line, trimmed};
+use super::fields::is_json_number;
+use std::collections::{HashMap, HashSet};
+
+/// Of equally good ones, the last is chosen.
+const DELIMITERS: [u8; 4] = *b"|\t;,";
+/// Lines above the header: a title, or a licence in comments.
+const PREAMBLE_LINES_MAX: usize = 200;
+
+#[derive(Clone)]
+pub struct TableHeader {
+    pub dialect: TableDialect,
+    pub columns: Vec<TableColumn>,
+    /// With its line end.
+    pub bytes: usize,
+    pub is_quoted: bool,
+}
+
+#[derive(Clone)]
+pub struct TableColumn {
+    pub name: String,
+    /// The header shows that white space around its cells is layout.
+    pub is_padded: bool,
+}
+
+/// The names of the first header, whatever their case, with their spelling.
+pub struct ColumnNames(HashMap<String, String>);
+
+impl TableHeader {
+    /// The first row with the wanted columns, and its offset. Without one, the widest row.
+    pub fn find(text: &[u8], wanted: &[String]) -> (usize, Self) {
+        let mut delimiters = DELIMITERS.to_vec();
+        let mut widest = (0, Self::new(b"", b','));
+        let mut offset = 0;
+        for _ in 0..PREAMBLE_LINES_MAX {
+            let written = first_line(&text[offset..]);
+            let line = trimmed(written);
+            if written.is_empty() || line.starts_with('{') {
+                break;
+            }
+            if let Some(delimiter) = named_delimiter(&line) {
+                delimiters = vec![delimiter];
+            } else if let Some(header) = delimiters
+                .iter()
+                .map(|delimiter| Self::new(&text[offset..], *delimiter))
+                .max_by_key(|header| (header.has(wanted), header.columns.len()))
+            {
+                if header.has(wanted) {
+                    return (offset, header);
+                }
+                if header.names().count() > widest.1.names().count() {
+                    widest = (offset, header);
+                }
+            }
+            offset += written.len();
+        }
+        widest
+    }
+
+    fn new(text: &[u8], delimiter: u8) -> Self {
+        let mut dialect = TableDialect {
+            delimiter,
+            has_quotes: true,
+            is_padded: true,
+        };
+        let mut row = dialect.split(text);
+        if row.has_stray_quote {
+            row = dialect.split(first_line(text));
+        }
+        let begins = |cell: &SplitCell<'_>| {
+            String::from_utf8_lossy(cell.written).starts_with(char::is_whitespace)
+        };
+        let ends = |cell: &SplitCell<'_>| {
+            String::from_utf8_lossy(cell.written).ends_with(char::is_whitespace)
+        };
+        let is_aligned = row.cells.len() > 1
+            && row
+                .cells
+                .windows(2)
+                .all(|pair| ends(&pair[0]) || begins(&pair[1]));
+        let columns = Vec::from_iter(row.cells.iter().map(|cell| TableColumn {
+            name: cell.trimmed(),
+            is_padded: is_aligned || begins(cell),
+        }));
+        dialect.is_padded = columns.iter().any(|column| column.is_padded);
+        Self {
+            dialect,
+            columns,
+            bytes: row.written.len(),
+            is_quoted: row.cells.iter().any(|cell| cell.quoted.is_some()),
+        }
+    }
+
+    /// Those that are not empty.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        let names = self.columns.iter().map(|column| column.name.as_str());
+        names.filter(|name| !name.is_empty())
+    }
+
+    pub fn field_name(&self, index: usize) -> String {
+        match self.columns[index].name.as_str() {
+            "" => format!("column {}", index + 1),
+            name => name.to_owned(),
+        }
+    }
+
+    pub fn has(&self, wanted: &[String]) -> bool {
+        wanted.iter().all(|name| self.names().any(|it| it == name))
+    }
+
+    /// Whether the row has a cell for each name, and no text beyond the columns.
+    pub fn fits(&self, row: &SplitRow<'_>) -> bool {
+        let mut unfilled = self.columns.iter().skip(row.cells.len());
+        let mut surplus = row.cells.iter().skip(self.columns.len());
+        unfilled.all(|it| it.name.is_empty()) && surplus.all(|it| it.trimmed().is_empty())
+    }
+
+    pub fn check(&self) -> Result<(), String> {
+        if self.columns.len() > COLUMNS_MAX {
+            return Err(format!("it has more than {COLUMNS_MAX} columns"));
+        }
+        let mut seen = HashSet::new();
+        let mut names = (0..self.columns.len()).map(|index| self.field_name(index));
+        match names.find(|name| !seen.insert(name.clone())) {
+            Some(name) => Err(format!("two columns are called \"{name}\"; rename one")),
+            None => Ok(()),
+        }
+    }
+}
+
+impl ColumnNames {
+    pub fn new(header: &TableHeader) -> Self {
+        let folded = header
+            .names()
+            .map(|name| (name.to_lowercase(), name.to_owned()));
+        // Two columns may differ only in case.
+        let exact = header
+            .names()
+            .map(|name| (name.to_owned(), name.to_owned()));
+        Self(folded.chain(exact).collect())
+    }
+
+    fn spelling(&self, name: &str) -> Option<&String> {
+        self.0
+            .get(name)
+            .or_else(|| self.0.get(&name.to_lowercase()))
+    }
+
+    /// The header that this row is, if it is one, with the names spelled as in the first.
+    pub fn header(
+        &self,
+        row: &SplitRow<'_>,
+        current: &TableHeader,
+        wanted: &[String],
+    ) -> Option<TableHeader> {
+        let may_be_data = current.fits(row) && !row.written.starts_with("\u{feff}".as_bytes());
+        if may_be_data
+            && !row
+                .words()
+                .any(|word| self.spelling(word.trim_matches('"')).is_some())
+        {
+            return None;
+        }
+        let known =
+            |header: &TableHeader| header.names().filter_map(|it| self.spelling(it)).count();
+        let delimiters = DELIMITERS.into_iter().chain([current.dialect.delimiter]);
+        let mut header = delimiters
+            .map(|it| TableHeader::new(row.written, it))
+            .max_by_key(known)?;
+        let is_named = header.names().eq(current.names())
+            || (known(&header) > 1
+                && (!may_be_data || 2 * known(&header) >= header.names().count()))
+            || (!may_be_data && header.has(wanted));
+        for column in &mut header.columns {
+            match self.spelling(&column.name) {
+                Some(name) => column.name.clone_from(name),
+                None if is_json_number(&column.name) => return None,
+                None => {}
+            }
+        }
+        // A table that describes columns has their names as data, under a key of its own.
+        let is_plausible = !may_be_data || header.has(wanted);
+        (is_named && is_plausible && header.check().is_ok()).then_some(header)
+    }
+
+    /// Whether a row that is stored as data could be a header too.
+    pub fn resemble(&self, row: &SplitRow<'_>, wanted: &[String]) -> bool {
+        !row.words().any(|word| is_json_number(&word))
+            && (row.words().any(|word| wanted.contains(&word))
+                || row.words().filter_map(|word| self.spelling(&word)).count() > 1)
+    }
+
+    /// The header at the end of a row, where the file before it had no last line end.
+    pub fn appended(&self, row: &SplitRow<'_>, current: &TableHeader) -> Option<TableHeader> {
+        let (shared, others) = row.cells.get(current.columns.len() - 1..)?.split_first()?;
+        let shared = shared.trimmed();
+        let first = current
+            .names()
+            .filter(|name| shared.trim_end_matches('"').ends_with(name));
+        let mut names = vec![first.max_by_key(|name| name.len())?];
+        for cell in others {
+            names.push(self.spelling(&cell.trimmed())?);
+        }
+        let mut header = current.clone();
+        for (column, name) in header.columns.iter_mut().zip(&names) {
+            column.name = (*name).to_owned();
+        }
+        (names.len() == header.columns.len() && header.check().is_ok()).then_some(header)
+    }
+}
+
+/// The line in which Excel is told the delimiter, without its padding.
+pub fn named_delimiter(line: &str) -> Option<u8> {
+    match line.trim_matches('"').strip_prefix("sep=")?.as_bytes() {
+        [] => Some(b'\t'),
+        [delimiter, rest @ ..] => rest.iter().all(|it| it == delimiter).then_some(*delimiter),
+    }
+    .filter(|delimiter| *delimiter != b'"')
+}

@@ -1,0 +1,223 @@
+//! Reads the values for a counter, `max` or `min` in the light of the others in their column.
+//!
+//! A table cannot say that a cell is a number, and as a string an offer beats every number for good.
+//!
+//! Invariant: unless the user asked for text, a column that mixes numbers and strings gives an error or a warning.
+
+use super::number::{is_abbreviated, is_null_marker, localised};
+use crate::lines::fields::{Scalar, is_json_number};
+use crate::lines::record::RecordOrigin;
+use serde_json::Value;
+
+const CHOICE: &str = "choose with --numbers decimal-point, decimal-comma or text";
+
+/// What the user has said about numbers.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub enum NumberStyle {
+    #[default]
+    Unknown,
+    DecimalMark(char),
+    Text,
+}
+
+/// What has been seen of a column.
+#[derive(Default)]
+pub struct ValueColumn {
+    style: NumberStyle,
+    numbers: u64,
+    /// Not all of them are cells or strings.
+    has_json_number: bool,
+    dates: u64,
+    words: u64,
+    /// Some value can only be read with this decimal mark.
+    needs_point: bool,
+    needs_comma: bool,
+}
+
+#[derive(PartialEq, Eq)]
+enum ValueKind {
+    Number,
+    Missing,
+    /// Or a time of day.
+    Date,
+    Word,
+}
+
+impl ValueColumn {
+    pub fn new(style: NumberStyle) -> Self {
+        Self {
+            style,
+            ..Self::default()
+        }
+    }
+
+    pub fn observe(&mut self, value: &Scalar) {
+        match ValueKind::new(&value.text) {
+            ValueKind::Number => self.numbers += 1,
+            ValueKind::Date => self.dates += 1,
+            ValueKind::Word => self.words += 1,
+            ValueKind::Missing => {}
+        }
+        self.has_json_number |= value.is_number;
+        let [point, comma] = ['.', ','].map(|mark| localised(&value.text, mark).is_some());
+        self.needs_point |= point && !comma && !value.is_number && !is_abbreviated(&value.text);
+        self.needs_comma |= comma && !point;
+    }
+
+    /// The JSON of a count.
+    pub fn count(&self, value: &Scalar, warn: &dyn Fn(&str)) -> Result<String, String> {
+        let text = value.text.trim();
+        if value.is_number {
+            return Ok(text.to_owned());
+        }
+        if is_abbreviated(text) && self.style == NumberStyle::Unknown {
+            return Err("a count such as 1.23E+15 may have lost digits; write it in full, or give --numbers decimal-point".to_owned());
+        }
+        match self.by_mark(text, warn) {
+            Some(number) => number,
+            None if text.parse::<i64>().is_ok() => Ok(Value::from(text).to_string()),
+            None if is_json_number(text) && !is_ambiguous(text) => Ok(text.to_owned()),
+            None => Err("a counter takes an integer; for separators or a currency, give --numbers decimal-point or decimal-comma".to_owned()),
+        }
+    }
+
+    /// The JSON of an offer.
+    pub fn offer(
+        &self,
+        value: &Scalar,
+        origin: &RecordOrigin,
+        warn: &dyn Fn(&str),
+    ) -> Result<String, String> {
+        let text = value.text.trim();
+        let string = Value::from(value.text.as_str()).to_string();
+        let is_cell = matches!(origin, RecordOrigin::Table { .. });
+        let is_open = self.style == NumberStyle::Unknown;
+        let is_mixed =
+            is_open && self.numbers > 0 && self.dates + self.words > self.refused_words(is_cell);
+        if is_mixed {
+            warn(&format!(
+                "the values mix numbers and strings, and every string is greater than every number; {CHOICE}"
+            ));
+        }
+        if value.is_number {
+            return Ok(text.to_owned());
+        }
+        if self.style == NumberStyle::Text {
+            return Ok(string);
+        }
+        if (is_cell || !is_open)
+            && let Some(number) = self.by_mark(text, warn)
+        {
+            return number;
+        }
+        if is_cell && is_json_number(text) {
+            let has_commas = *origin == RecordOrigin::Table { delimiter: b',' };
+            if is_ambiguous(text) && (self.needs_comma || !(has_commas || self.needs_point)) {
+                warn(&format!(
+                    "a number such as 1.200 is read as 1.2, not as 1200; {CHOICE}"
+                ));
+            } else if is_abbreviated(text) {
+                warn("a number such as 1.23E+15 may have lost digits in a spreadsheet");
+            }
+            return Ok(text.to_owned());
+        }
+        let kind = ValueKind::new(text);
+        let is_refused = match kind {
+            _ if is_cell && is_almost_number(text) => true,
+            _ if !is_cell && !self.has_json_number => false,
+            ValueKind::Number => !is_json_number(text) && self.numbers > self.words,
+            ValueKind::Missing => self.numbers + self.dates > self.words,
+            ValueKind::Word => self.refused_words(is_cell) > 0,
+            ValueKind::Date => false,
+        };
+        if is_refused {
+            return Err(format!(
+                "the value is not a number such as -1200.5, and as a string it would be greater than every number; {CHOICE}"
+            ));
+        }
+        if matches!(kind, ValueKind::Number | ValueKind::Missing)
+            || (kind == ValueKind::Word && has_unit(text))
+        {
+            warn(&format!(
+                "a value that looks like a number or a missing one is compared as a string; {CHOICE}"
+            ));
+        } else if kind == ValueKind::Date && text.contains('/') && text.find('/') != Some(4) {
+            warn("dates are compared as strings, so they need the year first, as in 2026-01-31");
+        }
+        Ok(string)
+    }
+
+    /// Words among at least as many numbers are remarks, unless JSON says that they are strings.
+    fn refused_words(&self, is_cell: bool) -> u64 {
+        if is_cell && self.numbers >= self.words {
+            self.words
+        } else {
+            0
+        }
+    }
+
+    /// None unless the user has given a decimal mark, or the column shows one that matters to this text.
+    fn by_mark(&self, text: &str, warn: &dyn Fn(&str)) -> Option<Result<String, String>> {
+        if let NumberStyle::DecimalMark(mark) = self.style {
+            let plain = || {
+                (is_json_number(text) && (mark == '.' || !text.contains('.')))
+                    .then(|| text.to_owned())
+            };
+            let number = localised(text, mark).or_else(plain);
+            return Some(
+                number.ok_or_else(|| format!("the value is not a number such as -1200{mark}5")),
+            );
+        }
+        if self.needs_point == self.needs_comma
+            || !is_almost_number(text)
+            || !text.contains(['.', ','])
+        {
+            return None;
+        }
+        let mark = if self.needs_comma { ',' } else { '.' };
+        let number = localised(text, mark)?;
+        if self.needs_comma || !is_json_number(text) || (is_ambiguous(text) && text.ends_with("00"))
+        {
+            warn(&format!(
+                "the column is read with the decimal mark \"{mark}\"; {CHOICE}"
+            ));
+        }
+        Some(Ok(number))
+    }
+}
+
+impl ValueKind {
+    fn new(text: &str) -> Self {
+        let text = text.trim();
+        let amount = text.trim_end_matches('%');
+        if is_json_number(text)
+            || ['.', ',']
+                .iter()
+                .any(|mark| localised(amount, *mark).is_some())
+        {
+            Self::Number
+        } else if is_null_marker(text) {
+            Self::Missing
+        } else if text.starts_with(|it: char| it.is_ascii_digit()) && text.contains(['-', '/', ':'])
+        {
+            Self::Date
+        } else {
+            Self::Word
+        }
+    }
+}
+
+/// As `1.200` is.
+fn is_ambiguous(text: &str) -> bool {
+    matches!((localised(text, '.'), localised(text, ',')), (Some(one), Some(other)) if one != other)
+}
+
+fn is_almost_number(text: &str) -> bool {
+    let is_numeric = |it: char| it.is_ascii_digit() || it.is_whitespace() || ",.'+".contains(it);
+    text.trim_start_matches('-').chars().all(is_numeric)
+}
+
+/// As `12 kg` and `USD 12` have.
+fn has_unit(text: &str) -> bool {
+    ValueKind::new(text.trim_matches(char::is_alphabetic)) == ValueKind::Number
+}

@@ -1,0 +1,217 @@
+//! Makes the key of a plain record from its fields.
+//!
+//! Invariant: a key depends on its own record and the options alone. Other records only cause warnings.
+
+use super::column::NumberStyle;
+use super::number::{is_abbreviated, localised, written_out};
+use crate::lines::fields::{JsonFields, Scalar, is_json_number};
+use crate::lines::record::{RecordOrigin, is_padding};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use std::collections::HashMap;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+/// The key field that stands for a record's name in its map.
+const MEMBER_NAME: &str = "@key";
+/// About 2 MiB of hashes.
+const REMEMBERED_IDS_MAX: usize = 100_000;
+
+#[derive(Default)]
+pub struct KeyRecipe<'a> {
+    /// Of the key's parts.
+    pub paths: &'a [String],
+    /// Stands between those parts.
+    pub separator: &'a str,
+    /// The last part is a number, and is padded to this width.
+    pub digits: Option<u8>,
+    pub trims: Option<bool>,
+    pub numbers: NumberStyle,
+}
+
+pub struct KeyMaker<'a> {
+    recipe: KeyRecipe<'a>,
+    /// From the hash of a key to that of the fields that it was first made of.
+    ids: HashMap<u64, u64>,
+    /// The digits of the first numeric sort key.
+    width: Option<usize>,
+}
+
+impl<'a> KeyMaker<'a> {
+    pub fn new(recipe: KeyRecipe<'a>) -> Self {
+        Self {
+            recipe,
+            ids: HashMap::new(),
+            width: None,
+        }
+    }
+
+    pub fn key(
+        &mut self,
+        fields: &JsonFields<'_>,
+        origin: &RecordOrigin,
+        warn: &dyn Fn(&str),
+    ) -> Result<String, String> {
+        let KeyRecipe {
+            paths, separator, ..
+        } = self.recipe;
+        let mut key = String::new();
+        let mut id = 0;
+        for (index, path) in paths.iter().enumerate() {
+            let json = match origin {
+                RecordOrigin::Member { name_json } if path == MEMBER_NAME => name_json.as_str(),
+                _ if path == MEMBER_NAME => fields
+                    .require(path)
+                    .map_err(|error| error + "; name the map with --records")?,
+                _ => fields.require(path)?,
+            };
+            id = xxh3_64_with_seed(json.as_bytes(), id);
+            let part = self.part(path, json, warn)?;
+            if part.is_empty() {
+                return Err(format!("\"{path}\" is empty"));
+            }
+            if index + 1 == paths.len() {
+                key += &self.sortable(path, part, warn)?;
+                break;
+            }
+            // Two records could otherwise get one key.
+            let joined = part.clone() + separator;
+            if joined.find(separator) != Some(part.len()) {
+                return Err(format!(
+                    "\"{path}\" contains the separator \"{separator}\", which only the last part of a key may"
+                ));
+            }
+            key += &joined;
+        }
+        let hash = xxh3_64(key.as_bytes());
+        if self.ids.get(&hash).is_some_and(|first| *first != id) {
+            warn(
+                "two ids that differ, as 7 and \"7\" do, give the same key; a further --key-field can keep them apart",
+            );
+        } else if self.ids.len() < REMEMBERED_IDS_MAX {
+            self.ids.insert(hash, id);
+        }
+        Ok(key)
+    }
+
+    fn part(&self, path: &str, json: &str, warn: &dyn Fn(&str)) -> Result<String, String> {
+        let Some(Scalar { text, is_number }) = Scalar::parse(json) else {
+            return binary(json, warn).ok_or_else(|| no_key_part(path, json));
+        };
+        let numbers = self.recipe.numbers;
+        if is_number
+            && numbers != NumberStyle::Text
+            && let Some(plain) = written_out(&text).filter(|it| *it != text)
+        {
+            // To MongoDB, the double 7.0 is the id 7. Elsewhere 1.10 may be a version.
+            let is_double = json.contains("$numberDouble") || (path == "_id" && json == text);
+            if is_double || is_abbreviated(&text) || numbers != NumberStyle::Unknown {
+                if plain.len() > f64::DIGITS as usize {
+                    warn(&format!(
+                        "\"{path}\" is a floating-point number that may have lost its last digits"
+                    ));
+                }
+                return Ok(plain);
+            }
+            warn(&format!(
+                "\"{path}\" has a number such as 7.0, which is kept as written; --numbers decimal-point makes it 7"
+            ));
+        }
+        if numbers != NumberStyle::Text && is_abbreviated(&text) {
+            warn(&format!(
+                "\"{path}\" has a key such as 1.23E+15, which has probably lost digits in a spreadsheet; save the column as text, or accept it with --numbers text"
+            ));
+        } else if numbers == NumberStyle::Unknown
+            && !is_number
+            && text.ends_with(".0")
+            && is_json_number(&text)
+        {
+            warn(&format!(
+                "\"{path}\" has a key such as 7.0, which differs from the key 7; accept it with --numbers text"
+            ));
+        } else if ["NULL", "\\N", "#N/A", "N/A", "NaN"].contains(&text.as_str()) {
+            warn(&format!("\"{path}\" is {text}, which is used as a key"));
+        }
+        let trimmed = text.trim_matches(is_padding);
+        match self.recipe.trims {
+            Some(true) => return Ok(trimmed.to_owned()),
+            None if trimmed != text => warn(&format!(
+                "\"{path}\" has spaces around it, which stay in the key; choose with --spaces trim or --spaces keep"
+            )),
+            _ => {}
+        }
+        Ok(text)
+    }
+
+    /// The last part, by which the keys of a collection are ordered.
+    fn sortable(
+        &mut self,
+        path: &str,
+        part: String,
+        warn: &dyn Fn(&str),
+    ) -> Result<String, String> {
+        let width_of = |number: &str| number.find('.').unwrap_or(number.len());
+        let Some(digits) = self.recipe.digits.map(usize::from) else {
+            if self.recipe.paths.len() > 1
+                && self.recipe.numbers != NumberStyle::Text
+                && is_json_number(&part)
+            {
+                let width = width_of(&part);
+                if *self.width.get_or_insert(width) != width || part.starts_with('-') {
+                    warn(&format!(
+                        "\"{path}\" is a number, but keys sort as text, so 10 comes before 9; pad it with --key-digits"
+                    ));
+                }
+            }
+            return Ok(part);
+        };
+        let number = match self.recipe.numbers {
+            NumberStyle::DecimalMark(',') => localised(&part, ','),
+            _ if part.bytes().all(|it| it.is_ascii_digit()) => localised(&part, '.'),
+            _ => written_out(&part),
+        };
+        let number = number.filter(|it| !it.starts_with('-'));
+        let number = number.ok_or_else(|| {
+            format!(
+                "\"{path}\" is negative or not a number, so --key-digits cannot put it in order"
+            )
+        })?;
+        let zeros = digits.checked_sub(width_of(&number));
+        let zeros = zeros.ok_or_else(|| {
+            format!("\"{path}\" has more than {digits} digits; raise --key-digits")
+        })?;
+        Ok("0".repeat(zeros) + &number)
+    }
+}
+
+/// Binary data of MongoDB or DynamoDB, as a UUID or in hexadecimal, which keeps its order and has no separator.
+fn binary(json: &str, warn: &dyn Fn(&str)) -> Option<String> {
+    let fields = JsonFields::parse(json).ok()?;
+    let text = |path| serde_json::from_str::<String>(fields.find(path).ok()??).ok();
+    let base64 = text("$binary.base64")
+        .or_else(|| text("$binary"))
+        .or_else(|| fields.only().and(text("B")))?;
+    let mut digits = hex::encode(STANDARD.decode(base64).ok()?);
+    let subtype = text("$binary.subType").or_else(|| text("$type"));
+    if let (32, Some(subtype @ (3 | 4))) =
+        (digits.len(), subtype.and_then(|it| it.parse::<u8>().ok()))
+    {
+        if subtype == 3 {
+            warn(
+                "a UUID of subtype 3 is written in its stored byte order; the legacy Java and C# drivers show another",
+            );
+        }
+        for at in [20, 16, 12, 8] {
+            digits.insert(at, '-');
+        }
+    }
+    Some(digits)
+}
+
+fn no_key_part(path: &str, json: &str) -> String {
+    let error = format!("\"{path}\" must be a string or a number");
+    let fields = JsonFields::parse(json).ok();
+    match fields.as_ref().and_then(|fields| fields.iter().next()) {
+        Some((name, _)) => format!("{error}; name a field inside it, such as \"{path}.{name}\""),
+        None => error,
+    }
+}

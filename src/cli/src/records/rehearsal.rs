@@ -1,0 +1,92 @@
+//! What `rejoin import --dry-run` keeps in place of writing: the first records, and which keys it would have written.
+
+use super::content::PlainContent;
+use super::line::{ImportRecord, RecordExpiry};
+use crate::output::BytesView;
+use bytes::Bytes;
+use rejoin_security::rfc3339::{now_ms, written};
+use serde::Serialize;
+use std::collections::HashMap;
+use std::fmt::{self, Display, Formatter};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use xxhash_rust::xxh3::xxh3_64;
+
+/// About 17 MiB of hashes.
+pub const REHEARSED_KEYS_MAX: usize = 900_000;
+const SHOWN_CHARACTERS_MAX: usize = 400;
+
+/// From the hash of a key to that of its content.
+#[derive(Default)]
+pub struct RehearsedWrites(HashMap<u64, u64>);
+
+/// A value as it would be stored.
+#[derive(Serialize)]
+pub struct RehearsedValue {
+    #[serde(flatten)]
+    key: BytesView,
+    #[serde(flatten)]
+    value: BytesView,
+    expires_at_ms: Option<u64>,
+}
+
+impl RehearsedWrites {
+    /// Whether an earlier line would have given the key this content; None if it would have given it none.
+    pub fn has(&self, record: &ImportRecord, content: Option<&PlainContent>) -> Option<bool> {
+        Some(*self.0.get(&xxh3_64(&record.key))? == fingerprint(record, content))
+    }
+
+    pub fn insert(&mut self, record: &ImportRecord, content: Option<&PlainContent>) {
+        let key = xxh3_64(&record.key);
+        if self.0.len() < REHEARSED_KEYS_MAX || self.0.contains_key(&key) {
+            self.0.insert(key, fingerprint(record, content));
+        }
+    }
+}
+
+impl RehearsedValue {
+    /// `bucket_ttl_ms` is 0 for none.
+    pub fn all(
+        record: &ImportRecord,
+        content: Option<&PlainContent>,
+        bucket_ttl_ms: u64,
+    ) -> Vec<Self> {
+        let after = |ttl_ms| (ttl_ms > 0).then(|| now_ms().saturating_add(ttl_ms));
+        let view = content.map(|it| Bytes::from(it.json().to_owned()));
+        Vec::from_iter(record.values.iter().map(|value| Self {
+            key: BytesView::key(&record.key),
+            value: BytesView::value(view.as_ref().unwrap_or(&value.bytes)),
+            expires_at_ms: match value.expiry {
+                RecordExpiry::Unspecified => after(bucket_ttl_ms),
+                RecordExpiry::Never => None,
+                RecordExpiry::AtMs(at) => Some(at),
+                RecordExpiry::AfterMs(ttl) => after(ttl),
+            },
+        }))
+    }
+}
+
+impl Display for RehearsedValue {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let value = self.value.to_string();
+        write!(f, "{}\t{value:.SHOWN_CHARACTERS_MAX$}", self.key)?;
+        if value.chars().count() > SHOWN_CHARACTERS_MAX {
+            f.write_str("...")?;
+        }
+        self.expires_at_ms
+            .map_or(Ok(()), |at| write!(f, "\texpires {}", written(at)))
+    }
+}
+
+fn fingerprint(record: &ImportRecord, content: Option<&PlainContent>) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    match content {
+        Some(content) => content.meaning(content.json()).hash(&mut hasher),
+        None => {
+            for value in &record.values {
+                let metadata = std::collections::BTreeMap::from_iter(&value.metadata);
+                (&value.bytes, &value.content_type, metadata, value.expiry).hash(&mut hasher);
+            }
+        }
+    }
+    hasher.finish()
+}

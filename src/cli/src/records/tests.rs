@@ -1,0 +1,254 @@
+//! Files as other programs write them, from their bytes to the keys and values that an import would send.
+
+use super::content::ViewShape;
+use super::expiry;
+use super::line::RecordExpiry;
+use super::parser::RecordParser;
+use crate::arguments::data::ImportArgs;
+use crate::lines::reader::RecordReader;
+use clap::{Args as _, Command, FromArgMatches as _};
+use rejoin_wire::proto::v1 as proto;
+use std::io::Cursor;
+use std::path::Path;
+
+/// Options, the file, its records as `key=value` or `!` if refused, and part of a message; empty if there is to be none.
+type Case<'a> = (&'a str, &'a str, &'a str, &'a str);
+
+const ID_AND_V: &str = "--key-field id --value-field v";
+
+fn check(shape: Option<ViewShape>, shared: &str, cases: &[Case<'_>]) {
+    let mut failures = Vec::new();
+    for (options, file, expected, message) in cases {
+        let line = format!("import bucket {shared} {options}");
+        let matches = ImportArgs::augment_args(Command::new("import"))
+            .try_get_matches_from(line.split_whitespace())
+            .expect("options");
+        let arguments = ImportArgs::from_arg_matches(&matches).expect("options");
+        let properties = proto::Properties::default();
+        let (mut parser, input) = RecordParser::new(&arguments, &properties, shape);
+        let source = Box::new(Cursor::new(file.to_string()));
+        let mut reader = RecordReader::new(source, Path::new("-"), &input).expect(file);
+        let records = Vec::from_iter(std::iter::from_fn(|| reader.read().expect(file)));
+        records.iter().for_each(|record| parser.observe(record));
+        let mut said = String::new();
+        let stored = Vec::from_iter(records.into_iter().map(|it| {
+            match it
+                .text
+                .and_then(|text| parser.parse(&text, it.place, &it.origin))
+            {
+                Ok((key, (record, content))) => {
+                    let value = String::from_utf8_lossy(&record.values[0].bytes);
+                    let value = content.as_ref().map_or(&*value, |it| it.json());
+                    format!("{}={value}", String::from_utf8_lossy(&key))
+                }
+                Err(error) => {
+                    said += &error;
+                    "!".to_owned()
+                }
+            }
+        }))
+        .join("|");
+        said.extend(input.notes.after(0).iter().map(ToString::to_string));
+        if stored != *expected || !said.contains(message) || said.is_empty() != message.is_empty() {
+            failures.push(format!("{options} {file:.200?}: {stored:.200?} {said}"));
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn quotes_swallow_no_row_unnoticed() {
+    #[rustfmt::skip]
+    let cases = [
+        ("", "id\tv\n1\t\"a\n2\tb\n3\t5\"\n4\td\n", "1=\"a|2=b|3=5\"|4=d", "--quotes"),
+        ("--quotes csv", "id\tv\n1\t\"a\n2\tb\"\n", "1=a\n2\tb", ""),
+        ("", "id,v\n1,\"a\n2,5\"\n", "1=a\n2,5", "--quotes text"),
+        ("", "id,v\n1,\"a\n2,b,c\n3\"", "1=a\n2,b,c\n3", "--quotes text"),
+        ("--quotes text", "id;v\n1;\"a\n2;5\"\n", "1=\"a|2=5\"", ""),
+        ("", "id,v\n1,\"Main St\nSalem, OR\"\n2,5\" disk", "1=Main St\nSalem, OR|2=5\" disk", ""),
+        ("", "id\tv\r\n1\t\"a\n\n\"\"b\"\"\"\r\n", "1=a\n\n\"b\"", ""),
+        ("", "id\tv\n1\t\"Heroes\"\n", "1=Heroes", "--quotes text"),
+        ("", "id\tv\n1\t\"Al\" Y\n2\tb", "!|2=b", "--quotes text"),
+    ];
+    check(None, ID_AND_V, &cases);
+}
+
+#[test]
+fn each_part_of_joined_tables_is_read_by_its_own_header() {
+    for (second, message) in [
+        ("id,v\n2,b", ""),
+        ("ID,V\n2,b", ""),
+        ("v,id\nb,2", "another header"),
+        ("\u{feff}\"v\",\"id\"\nb,2", "another header"),
+        ("x,v,id\n0,b,2", "another header"),
+        ("sep=;\nv;id\nb;2", "another header"),
+        ("#TYPE System.Object\nid,v\n2,b", "comments"),
+        ("Second report\n\nid\tv\n2\tb", "above a header"),
+    ] {
+        let file = format!("id,v\n1,a\n{second}");
+        check(None, ID_AND_V, &[("", &file, "1=a|2=b", message)]);
+    }
+    #[rustfmt::skip]
+    let cases = [
+        ("", "id,x,v\n1,0,a\nv,id\nb,2", "1=a|2=b", "another header"),
+        ("", "id,v\n1,av,id\nb,2", "!|2=b", "line end"),
+        ("", "id,v\nID,Idaho\n7,id", "ID=Idaho|7=id", ""),
+        ("", "id,v\nid,Indonesian", "id=Indonesian", "looks like a header"),
+    ];
+    check(None, ID_AND_V, &cases);
+}
+
+#[test]
+fn layout_of_a_table_is_not_data() {
+    #[rustfmt::skip]
+    let cases = [
+        ("", "v, id\nAnna, 7\n\" a\", \"8,9\"", "7=Anna|8,9= a", "--spaces keep"),
+        ("--spaces keep", "v, id\nAnna, 7", " 7=Anna", ""),
+        ("", "v,id\n a,7\u{a0}", "7\u{a0}= a", "--spaces trim"),
+        ("--spaces trim", "v,id\n a,\t7\u{a0}", "7=a", ""),
+        ("", "Users,\n,\nid,v\n1,a\nMore,\nid,v\n2,", "1=a|2=", "above a header"),
+        ("", "#TYPE X\n\"id\",\"v\"\n\"1\",\"a\"\n# end", "1=a", "row 4: warning: comments"),
+        ("", " id | v\n----+----\n  1 | \"a\n(1 row)\n", "1=\"a", "row counts"),
+        ("", "id,v\n--,-\n  1,a \n\n(1 rows affected)", "1=a", "row counts"),
+        ("", "id,v\n#fff,a\nTotal,3\n4", "#fff=a|Total=3|!", "a total"),
+        ("", "id,v\n1.23E+15,a", "1.23E+15=a", "lost digits"),
+    ];
+    check(None, ID_AND_V, &cases);
+}
+
+#[test]
+fn an_odd_value_among_numbers_is_refused_wherever_it_stands() {
+    for odd in [
+        "N/A", "NULL", "NaN", "\\\\N", "#DIV/0!", "$12.50", "12%", "(12)", "-", "tbd",
+    ] {
+        for shape in [ViewShape::Offer, ViewShape::Count] {
+            let table = format!("id,v\na,{odd}\nb,1\nc,2\nd,3\ne,{odd}");
+            check(
+                Some(shape),
+                ID_AND_V,
+                &[("", &table, "!|b=1|c=2|d=3|!", "--numbers")],
+            );
+        }
+    }
+    #[rustfmt::skip]
+    let offers = [
+        ("", r#"[{"id":1,"v":"N/A"},{"id":2,"v":5},{"id":3,"v":"7"}]"#, r#"!|2=5|3="7""#, "as a string"),
+        ("", "id,v\na,2026-01-31\nb,NULL", "a=\"2026-01-31\"|!", "--numbers"),
+        ("", "id,v\na,Anna\nb,Bert", "a=\"Anna\"|b=\"Bert\"", ""),
+        ("", r#"{"id":1,"v":"007"}"#, r#"1="007""#, "as a string"),
+        ("", "id,v\na,1.200", "a=1.200", ""),
+        ("", "id;v\na;1.200", "a=1.200", "decimal-comma"),
+        ("", "id;v\na;1.200\nb;3,5", "a=1200|b=3.5", "decimal mark"),
+        ("--numbers decimal-comma", "id;v\na;1.200 €\nb;1.5", "a=1200|!", "-1200,5"),
+        ("--numbers decimal-point", "id;v\na;($1,200.50)\nb;1,5", "a=-1200.5|!", "-1200.5"),
+        ("--numbers text", "id,v\na,1.2.3\nb,7", "a=\"1.2.3\"|b=\"7\"", ""),
+    ];
+    check(Some(ViewShape::Offer), ID_AND_V, &offers);
+    #[rustfmt::skip]
+    let counts = [
+        ("", r#"[{"id":1,"v":12.0},{"id":2,"v":{"$numberDouble":"1.5E+06"}},{"id":3,"v":1.5}]"#, "1=12|2=1500000|!", "integer"),
+        ("", "id;v\na;1.000\nb;007\nc;1.23E+15", "!|b=7|!", "--numbers"),
+    ];
+    check(Some(ViewShape::Count), ID_AND_V, &counts);
+    let sets = r#"[{"id":1,"v":{"SS":["1"]}},{"id":2,"v":{"NS":["1"]}}]"#;
+    check(
+        Some(ViewShape::Set),
+        ID_AND_V,
+        &[("", sets, r#"1=["1"]|2=[1]"#, "")],
+    );
+}
+
+#[test]
+fn records_are_found_inside_an_object_with_all_their_digits() {
+    for (options, layout, message) in [
+        (
+            "",
+            "{\"total_rows\":2,\"rows\":[\r\n<,\r\n>\r\n]}",
+            "\"rows\"",
+        ),
+        (
+            "",
+            r#"{"Items":[]}{"Items":[<],"Count":1} {"Items":[>]}"#,
+            "\"Items\"",
+        ),
+        (
+            "",
+            "{\n \"hits\": {\"total\": {}, \"hits\": [<, >]}\n}",
+            "hits.hits",
+        ),
+        ("", r#"{"users":{"x":<,"y":>}}"#, "\"users\""),
+        (
+            "--records data.users",
+            r#"[{"data":{"users":[<],"posts":[<]}},{"data":{"users":[>]}}]"#,
+            "",
+        ),
+    ] {
+        let file = layout
+            .replace('<', r#"{"id":9007199254740993,"v":1.10}"#)
+            .replace('>', r#"{"id":2,"v":"]"}"#);
+        check(
+            None,
+            ID_AND_V,
+            &[(options, &file, "9007199254740993=1.10|2=]", message)],
+        );
+    }
+    let late_key = format!(
+        r#"{{"rows":[{}{{}}],"id":1,"v":2}}"#,
+        r#"{"id":0},"#.repeat(9000)
+    );
+    #[rustfmt::skip]
+    let cases = [
+        (ID_AND_V, late_key.as_str(), "1=2", "--records rows"),
+        (ID_AND_V, "{\"rows\":[{\"id\":5}]}\n{\"id\":1,\"v\":2}", "!|1=2", "missing"),
+        (ID_AND_V, r#"{"a":[{"id":1}],"b":[{"id":2}]}"#, "!", "--records a or b"),
+        (ID_AND_V, r#"{"x":{"v":1},"y":{"v":2}}"#, "!", "--records . --key-field @key"),
+        ("--records . --key-field @key", r#"{"x": {"v": 1}, "y": 2}"#, r#"x={"v":1}|y=2"#, ""),
+        ("--records row --key-field id", r#"{"rows":[{"id":1}]}"#, "!", "check --records"),
+    ];
+    check(None, "", &cases);
+}
+
+#[test]
+fn ids_become_the_keys_that_their_database_shows() {
+    #[rustfmt::skip]
+    let cases = [
+        ("", r#"{"$binary":{"base64":"ABEiM0RVZneImaq7zN3u/w==","subType":"04"}}"#, "00112233-4455-6677-8899-aabbccddeeff=0", ""),
+        ("", r#"{"$binary":"ABEiM0RVZneImaq7zN3u/w==","$type":"03"}"#, "00112233-4455-6677-8899-aabbccddeeff=0", "byte order"),
+        ("", r#"{"B":"AP8="} 1.234567E+06 {"$numberDouble":"7.0"}"#, "00ff=0|1234567=0|7=0", ""),
+        ("", "1.10", "1.10=0", "kept as written"),
+        ("", r#"7 "7""#, "7=0|7=0", "same key"),
+        ("--key-field id", "9 10", "9/9=0|10/10=0", "--key-digits"),
+        ("--key-digits 2", r#"{"N":"9"} 0.25 10 100 -1"#, "09=0|00.25=0|10=0|!|!", "raise --key-digits"),
+    ];
+    for (options, ids, keys, message) in cases {
+        let file = String::from_iter(
+            ids.split(' ')
+                .map(|id| format!("{{\"id\":{id},\"v\":0}}\n")),
+        );
+        check(None, ID_AND_V, &[(options, &file, keys, message)]);
+    }
+}
+
+#[test]
+fn an_expiry_is_read_in_any_unit_and_a_duration_is_not_one() {
+    let at = Some(RecordExpiry::AtMs(1_893_456_000_000));
+    #[rustfmt::skip]
+    let groups = [
+        (at, r#"1893456000|1.893456E+09|1893456000000|1893456000000000|1893456000000000000|{"N":"1893456000"}"#),
+        (at, r#""2030-01-01"|"2030-01-01 01:00:00+01"|{"$date":"2030-01-01T00:00:00Z"}|{"$date":{"$numberLong":"1893456000000"}}"#),
+        (Some(RecordExpiry::AtMs(253_402_300_799_000)), r#"253402300799|"9999-12-31T23:59:59Z""#),
+        (Some(RecordExpiry::Never), r#"null|0|-1|""|{"NULL":true}"#),
+        (None, r#"3600|"01/02/2030"|true"#),
+    ];
+    for (expected, spellings) in groups {
+        for json in spellings.split('|') {
+            assert_eq!(expiry::parse(json, &|_| {}), expected, "{json}");
+        }
+    }
+    #[rustfmt::skip]
+    let cases = [
+        (ID_AND_V, r#"{"id":1,"v":2,"Item":{"ttl":{"N":"1893456000"}}}"#, "1=2", "--expiry-field Item.ttl"),
+        ("", r#"{"key":1,"value":2,"expires_at_ms":1893456000}"#, "!", "in seconds"),
+    ];
+    check(None, "", &cases);
+}
