@@ -458,7 +458,13 @@ impl Dev {
         let line = timeout(WAIT_MAX, lines.next_line()).await.expect("in time");
         let line = line.expect("its output").expect("a line");
         let started: Value = serde_json::from_str(&line).expect("JSON");
-        assert_eq!(started["nodes"][2], "n3", "{started}");
+        let count = arguments.iter().skip_while(|it| **it != "--nodes").nth(1);
+        let count: usize = count.map_or(3, |count| count.parse().expect("a number"));
+        assert_eq!(
+            started["nodes"][count - 1],
+            format!("n{count}"),
+            "{started}"
+        );
         let url = started["urls"][0].as_str().expect("a URL").to_owned();
         Self { child, url }
     }
@@ -570,6 +576,31 @@ async fn nodes_that_dev_starts_beside_those_of_before_join_their_cluster() {
     let log = node.members().await.log;
     let log: Vec<&str> = log.iter().map(|entry| entry.what.as_str()).collect();
     assert_eq!(log, ["join n4"]);
+    dev.interrupt().await;
+}
+
+#[tokio::test]
+async fn a_single_dev_node_lowers_only_the_quorums_that_nobody_named() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let dev = Dev::start_with(folder.path(), &["--nodes", "1"]).await;
+    let shell = Shell {
+        url: dev.url.clone(),
+    };
+    for (arguments, expected) in [
+        (&["notes"][..], "n=3 r=1 w=1"),
+        (&["named", "--w", "2"], "n=3 r=1 w=2"),
+        (&["strict", "--pr", "2", "--pw", "2"], "n=3 r=2 w=2"),
+    ] {
+        let made = shell
+            .text(&[&["bucket", "create"], arguments].concat())
+            .await;
+        assert!(
+            made.contains(expected) && made.contains("durable"),
+            "{made}"
+        );
+    }
+    shell.text(&["put", "notes", "key", "kept"]).await;
+    assert_eq!(shell.text(&["get", "notes", "key"]).await, "kept");
     dev.interrupt().await;
 }
 

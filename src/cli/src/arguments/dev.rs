@@ -20,7 +20,7 @@ pub struct Dev {
     /// Client port of the first node; the other nodes use the next ports. Peer ports are 100 higher. 0: any free ports.
     #[arg(long, default_value_t = 7001, value_name = "PORT")]
     pub port: u16,
-    /// Number of nodes; additional nodes join an existing cluster
+    /// Number of nodes; additional nodes join an existing cluster. With one node, new buckets get R = W = 1
     /// [default: the size of the cluster in the folder, or 3].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=9), value_name = "COUNT")]
     pub nodes: Option<u16>,

@@ -139,7 +139,6 @@ async fn create_bucket(
         say(&format!(
             "durable writes need Linux, so {bucket} is buffered"
         ));
-        properties.set_ack(proto::Ack::Buffered);
     }
     let request = node.binding_request(proto::CreateBucketRequest {
         bucket: bucket.to_owned(),

@@ -144,7 +144,7 @@ fn plan(folder: PathBuf, nodes: usize, wiring: Wiring) -> anyhow::Result<Cluster
         wiring,
         storage: StorageEngine::Sled,
         shards: [0, 0],
-        settings: Vec::new(),
+        settings: vec![("REJOIN_DEVELOPMENT", "true".to_owned())],
         certificates: Vec::new(),
     })
 }
@@ -173,31 +173,17 @@ impl Display for DevView {
             "http://127.0.0.1:7001" => self.program.clone(),
             url => format!("{} --server {url}", self.program),
         };
-        // A bucket keeps three copies, and two of them answer each request, unless it says otherwise.
-        let alone = match self.nodes.len() {
-            1 => " --r 1 --w 1",
-            _ => "",
-        };
-        let ack = if HAS_DURABLE_WRITES {
-            ""
-        } else {
+        if !HAS_DURABLE_WRITES {
             writeln!(f, "durable writes need Linux: buckets here are buffered")?;
-            " --ack buffered"
-        };
+        }
         writeln!(f, "\nin another terminal:")?;
-        writeln!(f, "  {rejoin} bucket create notes{alone}{ack}")?;
+        writeln!(f, "  {rejoin} bucket create notes")?;
         writeln!(f, "  {rejoin} put notes hello 'world'")?;
         writeln!(f, "  {rejoin} get notes hello")?;
-        writeln!(
-            f,
-            "  {rejoin} bucket create likes --type counter{alone}{ack}"
-        )?;
+        writeln!(f, "  {rejoin} bucket create likes --type counter")?;
         writeln!(f, "  {rejoin} apply likes post-1 '{{\"increment\":1}}'")?;
         writeln!(f, "  {rejoin} plugin push {plugin}")?;
-        writeln!(
-            f,
-            "  {rejoin} bucket create carts --resolver shopping-cart{alone}{ack}"
-        )?;
+        writeln!(f, "  {rejoin} bucket create carts --resolver shopping-cart")?;
         writeln!(
             f,
             "  {rejoin} put carts anna '{{\"items\":{{\"milk\":1}}}}'"

@@ -2,6 +2,7 @@
 //!
 //! `plugins::binding` checks the plugins that the properties name.
 
+mod development;
 mod dry_run;
 mod protection;
 pub mod rivals;
@@ -262,6 +263,7 @@ impl BucketsService {
         checks.bind_type(&mut asked).await?;
         checks.bind_own_validator(&mut asked).await?;
         let mut properties = wire::decode(asked.clone()).map_err(status::of_properties)?;
+        let mut warnings = development::fit_defaults(&self.node, &asked, &mut properties);
         lookup::check_durability(&self.node, &properties)?;
         lookup::check_version(&self.node, &properties)?;
         self.check_zones(&properties)?;
@@ -269,7 +271,7 @@ impl BucketsService {
             checks.provide(digest).await?;
         }
         grant_new(&self.node.membership.catalog(), &asked, &mut properties);
-        let mut warnings = checks.check(&properties).await?;
+        warnings.extend(checks.check(&properties).await?);
         let laws = if is_restored_unchecked && properties.data_type.is_some() {
             LawVerdict::NotChecked
         } else {

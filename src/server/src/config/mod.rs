@@ -220,6 +220,9 @@ pub struct Config {
     /// Replace a running process with the same node name, which the operator knows to be the wrong one.
     #[serde(default)]
     pub take_over: bool,
+    /// Give new buckets defaults that work on one node, and without durable writes. `rejoin dev` sets it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub development: bool,
     /// Web pages that may use the client listener beside those of the members, as in `https://shop.example`.
     #[serde(default)]
     pub cors_origins: Vec<String>,
@@ -292,6 +295,7 @@ impl Config {
             tombstone_horizon: defaults::tombstone_horizon(),
             converge_quiet: defaults::converge_quiet(),
             take_over: false,
+            development: false,
             cors_origins: Vec::new(),
             insecure: true,
             plain_text: None,
