@@ -1,11 +1,15 @@
-//! The platform of Unix systems other than Linux. It asks the system for nothing, so it compiles everywhere.
+//! The platform of Unix systems other than Linux. It uses only POSIX.
 //!
 //! Invariant: it has the items of `linux`, and reports no durability and no confinement.
 
 use super::usage::{ProcessUsage, ThreadIo};
+use rustix::process::{Signal, getpid, getppid, kill_process};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
+use std::time::Duration;
+
+const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The tests of power loss run on Linux only, so nothing is promised here.
 pub const HAS_DURABLE_WRITES: bool = false;
@@ -43,9 +47,21 @@ pub fn limit_memory(_bytes: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Does nothing: the process outlives a parent that is killed.
+/// Sends SIGTERM to this process soon after its parent ends, when another process has adopted it.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the thread starts before the node, and ends it"
+)]
 pub fn end_with_parent() -> io::Result<()> {
-    Ok(())
+    let parent = getppid();
+    let watch = move || {
+        while getppid() == parent {
+            std::thread::sleep(PARENT_CHECK_INTERVAL);
+        }
+        kill_process(getpid(), Signal::TERM)
+    };
+    let thread = std::thread::Builder::new().name("parent".to_owned());
+    thread.spawn(watch).map(drop)
 }
 
 /// `None`: a program that was removed has no path.

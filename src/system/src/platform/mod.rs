@@ -2,15 +2,15 @@
 //!
 //! Invariant: no other module needs an interface that only Linux has; `tests/in_process/architecture` checks the known ones.
 
-#[cfg(any(test, not(target_os = "linux")))]
+#[cfg(any(test, feature = "portable", not(target_os = "linux")))]
 mod fallback;
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", any(test, not(feature = "portable"))))]
 mod linux;
 pub mod usage;
 
-#[cfg(not(target_os = "linux"))]
+#[cfg(any(feature = "portable", not(target_os = "linux")))]
 pub use fallback::*;
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub use linux::*;
 
 /// A path that starts the release that is running, also after a package upgrade has replaced its file, where the system has one.
@@ -49,7 +49,7 @@ mod tests {
     #[test]
     fn the_fallback_lets_a_node_and_its_compiler_start_and_says_that_it_confines_nothing() {
         fallback::hide_range_sync().expect("nothing to do");
-        fallback::end_with_parent().expect("nothing to do");
+        fallback::end_with_parent().expect("a thread");
         fallback::limit_memory(1).expect("nothing to do");
         let refused = fallback::confine().expect_err("it cannot");
         assert_eq!(refused.kind(), std::io::ErrorKind::Unsupported);
