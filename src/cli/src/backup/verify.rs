@@ -38,7 +38,12 @@ pub async fn run(arguments: VerifyArgs, format: Format) -> anyhow::Result<()> {
     let mut check = (!arguments.skip_merges).then(MergeCheck::default);
     let verified = verify(chain, check.as_mut(), format).await?;
     let merge_on_put_off = match &mut check {
-        Some(check) => laws::check(&verified.catalog, check).await,
+        Some(check) => {
+            let doing = "checking the laws of the resolvers, which --skip-merges leaves out";
+            ProgressLine::new(format)
+                .during(doing, laws::check(&verified.catalog, check))
+                .await
+        }
         None => Vec::new(),
     };
     let merges = check.filter(|_| verified.totals.merges > 0);

@@ -185,6 +185,9 @@ async fn set(set: SetBucket, connection: &Connection, format: Format) -> anyhow:
     let reply = reply.await?.into_inner();
     let names = connection.plugin_names(format).await;
     format.print(&ChangesView::new(&reply, set.bucket, &names));
+    if let Some(after) = &reply.after {
+        warn_too_few_nodes(after, reply.nodes_total);
+    }
     warn_all(&reply.warnings);
     warn_unreached(reply.nodes_reached, reply.nodes_total);
     Ok(())

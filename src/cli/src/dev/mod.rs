@@ -24,6 +24,7 @@ use std::time::Duration;
 
 const PLUGIN_FILE: &str = "shopping-cart.wasm";
 const MEETING_TIMEOUT: Duration = Duration::from_secs(10);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// A start that takes longer is explained, and a signal no longer waits for its end.
 const SLOW_START: Duration = Duration::from_secs(15);
 
@@ -44,6 +45,7 @@ pub async fn run(dev: Dev, format: Format) -> anyhow::Result<()> {
         (None, 0) => 3,
         (None, there) => there,
     };
+    let is_growing = (1..nodes).contains(&nodes_in(&folder));
     let zones = zones_in_turns(nodes, dev.zones.unwrap_or(0).into());
     let starting = LocalCluster::start_in_zones(plan(folder.clone(), nodes, wiring)?, &zones);
     let interrupted = async {
@@ -59,10 +61,20 @@ pub async fn run(dev: Dev, format: Format) -> anyhow::Result<()> {
         _ = interrupted => return Ok(()),
     };
     if format == Format::Text {
-        // The commands in the text upload it.
+        // Scripts written for earlier releases upload it from here.
         let plugin = folder.join(PLUGIN_FILE);
         std::fs::write(&plugin, demo::CART_PLUGIN)
             .with_context(|| format!("writing {}", plugin.display()))?;
+    }
+    if is_growing
+        && !matches!(
+            tokio::time::timeout(JOIN_TIMEOUT, joined(&cluster)).await,
+            Ok(Ok(()))
+        )
+    {
+        format.note(
+            "The new nodes are still joining; `rejoin cluster members` shows their progress.",
+        );
     }
     // Best effort: a node that has left the cluster never agrees with the others.
     let _ = tokio::time::timeout(MEETING_TIMEOUT, met(&cluster)).await;
@@ -109,6 +121,25 @@ async fn prepare_scripts() -> anyhow::Result<()> {
     if files::native_cache().is_some() {
         let offline = OfflineLibrary::open(PLUGIN_BYTES_DEFAULT)?;
         offline.library.packer().await?;
+    }
+    Ok(())
+}
+
+/// Waits until each node has all in its ring. Before that a new one refuses requests.
+async fn joined(cluster: &LocalCluster) -> anyhow::Result<()> {
+    let count = cluster.names().count();
+    for place in 0..count {
+        let node = Connection::to(&cluster.url(place), MEETING_TIMEOUT).await?;
+        loop {
+            let ring = node
+                .cluster()
+                .ring(node.request(proto::RingRequest {}))
+                .await;
+            if ring.is_ok_and(|ring| ring.get_ref().members.len() >= count) {
+                break;
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
     }
     Ok(())
 }
@@ -168,7 +199,6 @@ impl Display for DevView {
         }
         writeln!(f, "console: {}/console/", self.urls[0])?;
         writeln!(f, "data and logs: {}", self.folder.display())?;
-        let plugin = quoted(&self.folder.join(PLUGIN_FILE));
         let rejoin = match self.urls[0].as_str() {
             "http://127.0.0.1:7001" => self.program.clone(),
             url => format!("{} --server {url}", self.program),
@@ -176,27 +206,30 @@ impl Display for DevView {
         if !HAS_DURABLE_WRITES {
             writeln!(f, "durable writes need Linux: buckets here are buffered")?;
         }
+        // No guide uses the names of these buckets.
         writeln!(f, "\nin another terminal:")?;
-        writeln!(f, "  {rejoin} bucket create notes")?;
-        writeln!(f, "  {rejoin} put notes hello 'world'")?;
-        writeln!(f, "  {rejoin} get notes hello")?;
-        writeln!(f, "  {rejoin} bucket create likes --type counter")?;
-        writeln!(f, "  {rejoin} apply likes post-1 '{{\"increment\":1}}'")?;
-        writeln!(f, "  {rejoin} plugin push {plugin}")?;
-        writeln!(f, "  {rejoin} bucket create carts --resolver shopping-cart")?;
+        writeln!(f, "  {rejoin} bucket create greetings")?;
+        writeln!(f, "  {rejoin} put greetings hello 'world'")?;
+        writeln!(f, "  {rejoin} get greetings hello")?;
+        writeln!(f, "  {rejoin} bucket create visits --type counter")?;
+        writeln!(f, "  {rejoin} apply visits post-1 '{{\"increment\":1}}'")?;
         writeln!(
             f,
-            "  {rejoin} put carts anna '{{\"items\":{{\"milk\":1}}}}'"
+            "  {rejoin} bucket create groceries --resolver shopping-cart"
         )?;
         writeln!(
             f,
-            "  {rejoin} put carts anna '{{\"items\":{{\"bread\":2}}}}'"
+            "  {rejoin} put groceries anna '{{\"items\":{{\"milk\":1}}}}'"
         )?;
-        writeln!(f, "  {rejoin} get carts anna --siblings")?;
+        writeln!(
+            f,
+            "  {rejoin} put groceries anna '{{\"items\":{{\"bread\":2}}}}'"
+        )?;
+        writeln!(f, "  {rejoin} get groceries anna --siblings")?;
         writeln!(f, "  {rejoin} cluster status")?;
         writeln!(
             f,
-            "\nor over HTTP: curl {}/v1/buckets/carts/keys/anna",
+            "\nor over HTTP: curl {}/v1/buckets/groceries/keys/anna",
             self.urls[0]
         )?;
         writeln!(f, "\nCtrl-C stops the cluster and keeps its data.")
