@@ -26,6 +26,7 @@ pub mod lines {
     pub mod options;
     pub mod reader;
     pub mod record;
+    mod rows;
     mod source;
     mod table;
 }

@@ -101,7 +101,7 @@ fn plain(text: &str, origin: &RecordOrigin) {
             let mut column = ValueColumn::new(style);
             column.observe(&scalar);
             let read = [
-                column.count(&scalar, &|_| {}),
+                column.count(&scalar, origin, &|_| {}),
                 column.offer(&scalar, origin, &|_| {}),
             ];
             assert!(read.iter().flatten().all(|json| is_json(json)));

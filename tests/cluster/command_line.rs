@@ -601,6 +601,21 @@ async fn a_single_dev_node_lowers_only_the_quorums_that_nobody_named() {
     }
     shell.text(&["put", "notes", "key", "kept"]).await;
     assert_eq!(shell.text(&["get", "notes", "key"]).await, "kept");
+    shell
+        .text(&["bucket", "create", "likes", "--type", "counter"])
+        .await;
+    let counted = shell
+        .run(&["import", "likes"], r#"{"key":"k","value":3}"#)
+        .await;
+    assert!(counted.status.success(), "{counted:?}");
+    dev.interrupt().await;
+
+    let dev = Dev::start_with(folder.path(), &["--nodes", "2"]).await;
+    let shell = Shell {
+        url: dev.url.clone(),
+    };
+    let made = shell.text(&["bucket", "create", "later"]).await;
+    assert!(made.contains("r=2 w=2"), "{made}");
     dev.interrupt().await;
 }
 

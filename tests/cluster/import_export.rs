@@ -311,6 +311,11 @@ async fn dry_run_stores_nothing_and_reports_what_the_import_then_does() {
     let stored = shell.line(&words("export sessions --prefix a")).await;
     assert_eq!(dry["first"][0], stored);
     assert_eq!(stored["expires_at_ms"], (now + 3600) * 1000);
+
+    let shorter = "sessions --key-field id --value-field v --ttl 30m --if-exists replace";
+    imported(&shell, shorter, "id,v\na,1\n").await;
+    let stored = shell.line(&words("export sessions --prefix a")).await;
+    assert_ne!(stored["expires_at_ms"], (now + 3600) * 1000);
     harness.end().await;
 }
 

@@ -103,6 +103,12 @@ impl<'a> CallPool<'a> {
         &self.connections[0].connection
     }
 
+    /// False if the node does not say.
+    pub async fn has_one_member(&self) -> bool {
+        let ring = ring_at(self.first()).await;
+        ring.is_some_and(|ring| ring.members.len() == 1)
+    }
+
     /// What a put would do. Any node can tell.
     pub async fn preview(&self, put: &proto::PutRequest) -> Result<proto::PreviewResponse, Status> {
         let pooled = with_room(&self.connections).unwrap_or(&self.connections[0]);

@@ -224,6 +224,9 @@ pub struct ImportArgs {
     /// How numbers are written [default: as the file suggests].
     #[arg(long, value_name = "STYLE")]
     pub numbers: Option<NumbersChoice>,
+    /// Which rows of a table are headers [default: as the file suggests].
+    #[arg(long, value_name = "ROWS", requires = "key_field")]
+    pub headers: Option<HeadersChoice>,
     /// What quotes mean in a table [default: as the file suggests].
     #[arg(long, value_name = "STYLE", requires = "key_field")]
     pub quotes: Option<QuotesChoice>,
@@ -261,6 +264,14 @@ pub enum NumbersChoice {
     DecimalComma,
     /// Cells are offered as strings, and keys stay as they are written.
     Text,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum HeadersChoice {
+    /// Only the first that has the named fields.
+    First,
+    /// Each that has the named fields, as in joined files.
+    Joined,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

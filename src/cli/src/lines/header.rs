@@ -1,6 +1,6 @@
 //! Recognises the header of a table: the first one, and those of files that were joined to it.
 //!
-//! Invariant: a row that fits the table is not taken for a header because of one cell, as in `id,Indonesian`.
+//! Invariant: a row that fits the table is no header unless it has the wanted columns.
 
 use super::cells::{COLUMNS_MAX, SplitCell, SplitRow, TableDialect, first_line, trimmed};
 use super::fields::is_json_number;
@@ -150,31 +150,22 @@ impl ColumnNames {
             .or_else(|| self.0.get(&name.to_lowercase()))
     }
 
-    /// The header that this row is, if it is one, with the names spelled as in the first.
+    /// The header that this row would be, with the names spelled as in the first. None if it shares too few of them.
     pub fn header(
         &self,
         row: &SplitRow<'_>,
         current: &TableHeader,
         wanted: &[String],
     ) -> Option<TableHeader> {
-        let may_be_data = current.fits(row) && !row.written.starts_with("\u{feff}".as_bytes());
-        if may_be_data
-            && !row
-                .words()
-                .any(|word| self.spelling(word.trim_matches('"')).is_some())
-        {
+        let fits = current.fits(row);
+        let is_name = |word: String| self.spelling(word.trim_matches('"')).is_some();
+        if fits && !row.words().any(is_name) {
             return None;
         }
-        let known =
-            |header: &TableHeader| header.names().filter_map(|it| self.spelling(it)).count();
         let delimiters = DELIMITERS.into_iter().chain([current.dialect.delimiter]);
         let mut header = delimiters
             .map(|it| TableHeader::new(row.written, it))
-            .max_by_key(known)?;
-        let is_named = header.names().eq(current.names())
-            || (known(&header) > 1
-                && (!may_be_data || 2 * known(&header) >= header.names().count()))
-            || (!may_be_data && header.has(wanted));
+            .max_by_key(|header| self.known(header))?;
         for column in &mut header.columns {
             match self.spelling(&column.name) {
                 Some(name) => column.name.clone_from(name),
@@ -183,15 +174,20 @@ impl ColumnNames {
             }
         }
         // A table that describes columns has their names as data, under a key of its own.
-        let is_plausible = !may_be_data || header.has(wanted);
-        (is_named && is_plausible && header.check().is_ok()).then_some(header)
+        let is_plausible = header.has(wanted) || (!fits && self.known(&header) > 1);
+        (is_plausible && header.check().is_ok()).then_some(header)
+    }
+
+    /// How many of its names the first header has too.
+    pub fn known(&self, header: &TableHeader) -> usize {
+        header.names().filter_map(|it| self.spelling(it)).count()
     }
 
     /// Whether a row that is stored as data could be a header too.
     pub fn resemble(&self, row: &SplitRow<'_>, wanted: &[String]) -> bool {
+        let names = || row.words().filter_map(|word| self.spelling(&word));
         !row.words().any(|word| is_json_number(&word))
-            && (row.words().any(|word| wanted.contains(&word))
-                || row.words().filter_map(|word| self.spelling(&word)).count() > 1)
+            && (names().any(|name| wanted.contains(name)) || names().count() > 1)
     }
 
     /// The header at the end of a row, where the file before it had no last line end.

@@ -5,7 +5,7 @@
 //!
 //! Invariant: once the structure around the records is broken, nothing more is taken for a record.
 
-use super::options::InputOptions;
+use super::options::{InputOptions, MEMBER_NAME};
 use super::record::{InputRecord, RecordBytes, RecordOrigin, Unit};
 use super::source::{BUFFER_BYTES, Source, buffered, unreadable};
 use std::io::{self, BufRead as _, BufReader};
@@ -30,6 +30,8 @@ struct Level {
     /// What remains of the path. Empty: it holds the records.
     path: String,
     needs_comma: bool,
+    /// Of its next value.
+    index: u64,
     /// It is an object in which the path's next name has not come yet.
     lacks_path: bool,
 }
@@ -91,15 +93,27 @@ impl ValueReader {
                 return Err(self.unexpected(byte));
             } else {
                 level.needs_comma = true;
+                let index = level.index;
+                level.index += 1;
                 let path = level.path.clone();
                 let name = (level.closing == b'}')
                     .then(|| self.read_name())
                     .transpose()?;
                 if path.is_empty() {
+                    // Firebase writes a map with numeric ids as an array, with null in the gaps.
+                    let is_indexed = name.is_none()
+                        && self.path.is_some()
+                        && self.options.columns.iter().any(|it| it == MEMBER_NAME);
+                    let name = name.or_else(|| is_indexed.then(|| index.to_string()));
                     let origin = name.map_or(RecordOrigin::Json, |name_json| {
                         RecordOrigin::Member { name_json }
                     });
-                    return self.read_record(origin).map(Some);
+                    let record = self.read_record(origin)?;
+                    if is_indexed && record.text.as_deref() == Ok("null") {
+                        self.options.notes.ignore(record.place, "nulls in an array");
+                        continue;
+                    }
+                    return Ok(Some(record));
                 }
                 self.follow(&path, name.map(|it| serde_json::from_str(&it)).transpose()?)?;
             }
@@ -145,6 +159,7 @@ impl ValueReader {
         self.levels.push(Level {
             closing: if opening == b'[' { b']' } else { b'}' },
             needs_comma: false,
+            index: 0,
             lacks_path: opening == b'{' && !path.is_empty(),
             path,
         });

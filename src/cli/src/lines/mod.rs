@@ -16,6 +16,7 @@ pub mod options;
 pub mod reader;
 pub mod record;
 mod repeats;
+mod rows;
 pub(crate) mod source;
 mod table;
 

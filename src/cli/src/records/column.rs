@@ -65,7 +65,12 @@ impl ValueColumn {
     }
 
     /// The JSON of a count.
-    pub fn count(&self, value: &Scalar, warn: &dyn Fn(&str)) -> Result<String, String> {
+    pub fn count(
+        &self,
+        value: &Scalar,
+        origin: &RecordOrigin,
+        warn: &dyn Fn(&str),
+    ) -> Result<String, String> {
         let text = value.text.trim();
         if value.is_number {
             return Ok(text.to_owned());
@@ -73,7 +78,7 @@ impl ValueColumn {
         if is_abbreviated(text) && self.style == NumberStyle::Unknown {
             return Err("a count such as 1.23E+15 may have lost digits; write it in full, or give --numbers decimal-point".to_owned());
         }
-        match self.by_mark(text, warn) {
+        match self.by_mark(text, origin, warn) {
             Some(number) => number,
             None if text.parse::<i64>().is_ok() => Ok(Value::from(text).to_string()),
             None if is_json_number(text) && !is_ambiguous(text) => Ok(text.to_owned()),
@@ -106,7 +111,7 @@ impl ValueColumn {
             return Ok(string);
         }
         if (is_cell || !is_open)
-            && let Some(number) = self.by_mark(text, warn)
+            && let Some(number) = self.by_mark(text, origin, warn)
         {
             return number;
         }
@@ -128,7 +133,13 @@ impl ValueColumn {
             ValueKind::Number => !is_json_number(text) && self.numbers > self.words,
             ValueKind::Missing => self.numbers + self.dates > self.words,
             ValueKind::Word => self.refused_words(is_cell) > 0,
-            ValueKind::Date => false,
+            // Without a year or a time, it is a range, or what a spreadsheet made of one: `2-Jan`.
+            ValueKind::Date => {
+                is_cell
+                    && text.len() < "2026-01".len()
+                    && !text.contains(':')
+                    && self.numbers > self.dates + self.words
+            }
         };
         if is_refused {
             return Err(format!(
@@ -157,7 +168,12 @@ impl ValueColumn {
     }
 
     /// None unless the user has given a decimal mark, or the column shows one that matters to this text.
-    fn by_mark(&self, text: &str, warn: &dyn Fn(&str)) -> Option<Result<String, String>> {
+    fn by_mark(
+        &self,
+        text: &str,
+        origin: &RecordOrigin,
+        warn: &dyn Fn(&str),
+    ) -> Option<Result<String, String>> {
         if let NumberStyle::DecimalMark(mark) = self.style {
             let plain = || {
                 (is_json_number(text) && (mark == '.' || !text.contains('.')))
@@ -168,7 +184,10 @@ impl ValueColumn {
                 number.ok_or_else(|| format!("the value is not a number such as -1200{mark}5")),
             );
         }
+        // One mistyped cell must not scale a column, so the delimiter has to agree.
+        let has_semicolons = *origin == RecordOrigin::Table { delimiter: b';' };
         if self.needs_point == self.needs_comma
+            || self.needs_comma != has_semicolons
             || !is_almost_number(text)
             || !text.contains(['.', ','])
         {

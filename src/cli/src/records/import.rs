@@ -42,6 +42,7 @@ pub async fn run(import: ImportArgs, server: &Server) -> anyhow::Result<()> {
         arguments: &import,
         properties: &properties,
         shape,
+        is_alone: shape == Some(ViewShape::Count) && pool.has_one_member().await,
         has_unanswered_put: Cell::new(false),
         rehearsed: RefCell::default(),
     };
@@ -118,7 +119,7 @@ pub async fn run(import: ImportArgs, server: &Server) -> anyhow::Result<()> {
     job.finish(&advice).await
 }
 
-/// Every line that is not blank, a header or a ruler is in exactly one of the counts, apart from `warned`.
+/// Every line that is not blank, the current header or a ruler is in exactly one of the counts, apart from `warned`.
 #[derive(Default, Serialize)]
 struct ImportView {
     bucket: String,

@@ -37,6 +37,8 @@ pub struct Importer<'a> {
     pub arguments: &'a ImportArgs,
     pub properties: &'a proto::Properties,
     pub shape: Option<ViewShape>,
+    /// The cluster has one member, and so no partition.
+    pub is_alone: bool,
     /// Such a put can still take effect after a later line has replaced its value.
     pub has_unanswered_put: Cell<bool>,
     /// Empty unless it is a dry run.
@@ -59,6 +61,12 @@ pub enum RecordOutcome {
 impl Importer<'_> {
     fn is_typed(&self) -> bool {
         !self.properties.r#type.is_empty()
+    }
+
+    /// Whether an expiry is to be replaced. One that is sent as a time to live cannot be compared, so it is written again.
+    fn renews(&self) -> bool {
+        self.arguments.if_exists == Some(IfExists::Replace)
+            && (self.arguments.ttl_ms.is_some() || self.arguments.expiry_field.is_some())
     }
 
     pub async fn import(
@@ -139,7 +147,9 @@ impl Importer<'_> {
         found: &proto::GetResponse,
     ) -> Result<RecordOutcome, Status> {
         let all = Vec::from_iter(&record.values);
-        if missing(record, found.values.iter()).is_some_and(|missing| missing.is_empty()) {
+        let renews = self.renews() && matches!(record.values[0].expiry, RecordExpiry::AfterMs(_));
+        if !renews && missing(record, found.values.iter()).is_some_and(|missing| missing.is_empty())
+        {
             return Ok(RecordOutcome::Unchanged);
         }
         let (values, condition) = if self.is_typed() {
@@ -150,7 +160,7 @@ impl Importer<'_> {
         } else if found.values.is_empty() && live_siblings(found).next().is_none() {
             (all, proto::Condition::IfAbsent)
         } else {
-            match missing(record, live_siblings(found)) {
+            match missing(record, live_siblings(found)).filter(|_| !renews) {
                 Some(missing) if missing.is_empty() => return Ok(RecordOutcome::Unchanged),
                 // An earlier import was interrupted between two siblings.
                 Some(missing) => (missing, proto::Condition::Unspecified),
@@ -241,6 +251,7 @@ impl Importer<'_> {
             None => (content.creation(), proto::Condition::IfAbsent),
             Some(view)
                 if content.is_shown_by(&view.value)
+                    && !self.renews()
                     && (!must_expire || view.expires_at_ms.is_some()) =>
             {
                 return Ok(RecordOutcome::Unchanged);
@@ -286,7 +297,8 @@ impl Importer<'_> {
     pub fn majority(&self) -> Option<u32> {
         let write = &self.arguments.write;
         let is_chosen = write.pw.is_some() || write.quorum.is_some();
-        (self.shape == Some(ViewShape::Count) && !is_chosen).then(|| self.properties.n() / 2 + 1)
+        (self.shape == Some(ViewShape::Count) && !is_chosen && !self.is_alone)
+            .then(|| self.properties.n() / 2 + 1)
     }
 
     fn put_request(&self, key: &Bytes, value: &RecordValue) -> proto::PutRequest {

@@ -5,14 +5,13 @@
 use super::column::NumberStyle;
 use super::number::{is_abbreviated, localised, written_out};
 use crate::lines::fields::{JsonFields, Scalar, is_json_number};
+use crate::lines::options::MEMBER_NAME;
 use crate::lines::record::{RecordOrigin, is_padding};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use std::collections::HashMap;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-/// The key field that stands for a record's name in its map.
-const MEMBER_NAME: &str = "@key";
 /// About 2 MiB of hashes.
 const REMEMBERED_IDS_MAX: usize = 100_000;
 

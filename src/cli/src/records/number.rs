@@ -6,7 +6,7 @@ use crate::lines::fields::is_json_number;
 
 /// DynamoDB's numbers reach 1E+125. A greater exponent is not written out.
 const ZEROS_MAX: u64 = 130;
-const CURRENCIES: &str = "$€£¥₹₩₽₺₪¢";
+const CURRENCIES: &str = "$€£¥₹₩₽₺₪";
 const NULL_MARKERS: [&str; 18] = [
     "",
     "-",

@@ -7,7 +7,9 @@ use super::content::{PlainContent, ViewShape};
 use super::expiry::{self, EPOCH_SECONDS};
 use super::key::{KeyMaker, KeyRecipe};
 use super::line::{ImportRecord, RecordExpiry};
-use crate::arguments::data::{ImportArgs, NumbersChoice, QuotesChoice, SpacesChoice};
+use crate::arguments::data::{
+    HeadersChoice, ImportArgs, NumbersChoice, QuotesChoice, SpacesChoice,
+};
 use crate::lines::fields::{FieldBytes, JsonFields, Scalar};
 use crate::lines::notes::InputNotes;
 use crate::lines::options::InputOptions;
@@ -60,13 +62,9 @@ impl<'a> RecordParser<'a> {
                 VALUE_RECORD_BYTES_MAX
             },
             encoding: arguments.encoding,
-            columns: paths
-                .iter()
-                .chain(&arguments.value_field)
-                .chain(&arguments.expiry_field)
-                .cloned()
-                .collect(),
+            columns: named_fields(arguments),
             records: arguments.records.clone(),
+            is_joined: arguments.headers.map(|it| it == HeadersChoice::Joined),
             has_quotes: arguments.quotes.map(|it| it == QuotesChoice::Csv),
             trims: arguments.spaces.map(|it| it == SpacesChoice::Trim),
             notes: InputNotes::default(),
@@ -141,8 +139,9 @@ impl<'a> RecordParser<'a> {
             }
             Err(error) if is_member || line.starts_with(['{', '[']) => return Err(error),
             Err(error) => {
+                let columns = named_fields(self.arguments);
                 return Err(format!(
-                    "{error}, and no header has the named fields as its columns"
+                    "{error}, and no header has the columns {columns:?}"
                 ));
             }
         };
@@ -248,7 +247,7 @@ impl<'a> RecordParser<'a> {
                 self.column.observe(&scalar);
             }
             json = match shape {
-                ViewShape::Count => self.column.count(&scalar, warn)?,
+                ViewShape::Count => self.column.count(&scalar, origin, warn)?,
                 _ => self.column.offer(&scalar, origin, warn)?,
             };
         }
@@ -284,6 +283,11 @@ impl<'a> RecordParser<'a> {
     }
 }
 
+fn named_fields(arguments: &ImportArgs) -> Vec<String> {
+    let fields = arguments.key_field.iter().chain(&arguments.value_field);
+    fields.chain(&arguments.expiry_field).cloned().collect()
+}
+
 /// Refuses an `expires_at_ms` that was not meant in milliseconds.
 fn check_unit(expiry: RecordExpiry, warn: &dyn Fn(&str)) -> Result<(), String> {
     let fault = match expiry {
@@ -301,9 +305,7 @@ fn check_unit(expiry: RecordExpiry, warn: &dyn Fn(&str)) -> Result<(), String> {
         }
         _ => return Ok(()),
     };
-    Err(format!(
-        "\"expires_at_ms\" {fault}, or have its unit found with --key-field key --value-field value --expiry-field expires_at_ms"
-    ))
+    Err(format!("\"expires_at_ms\" {fault}"))
 }
 
 /// An uploaded type may have the name of a shipped one, so the plugin's digest decides.

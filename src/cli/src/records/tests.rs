@@ -5,6 +5,7 @@ use super::expiry;
 use super::line::RecordExpiry;
 use super::parser::RecordParser;
 use crate::arguments::data::ImportArgs;
+use crate::lines::options::InputOptions;
 use crate::lines::reader::RecordReader;
 use clap::{Args as _, Command, FromArgMatches as _};
 use rejoin_wire::proto::v1 as proto;
@@ -77,13 +78,13 @@ fn quotes_swallow_no_row_unnoticed() {
 fn each_part_of_joined_tables_is_read_by_its_own_header() {
     for (second, message) in [
         ("id,v\n2,b", ""),
-        ("ID,V\n2,b", ""),
+        ("ID,V\n2,b", "further header"),
         ("v,id\nb,2", "another header"),
         ("\u{feff}\"v\",\"id\"\nb,2", "another header"),
         ("x,v,id\n0,b,2", "another header"),
         ("sep=;\nv;id\nb;2", "another header"),
         ("#TYPE System.Object\nid,v\n2,b", "comments"),
-        ("Second report\n\nid\tv\n2\tb", "above a header"),
+        ("Second report\n\nid\tv\n2\tb", "above a further header"),
     ] {
         let file = format!("id,v\n1,a\n{second}");
         check(None, ID_AND_V, &[("", &file, "1=a|2=b", message)]);
@@ -92,10 +93,47 @@ fn each_part_of_joined_tables_is_read_by_its_own_header() {
     let cases = [
         ("", "id,x,v\n1,0,a\nv,id\nb,2", "1=a|2=b", "another header"),
         ("", "id,v\n1,av,id\nb,2", "!|2=b", "line end"),
-        ("", "id,v\nID,Idaho\n7,id", "ID=Idaho|7=id", ""),
+        ("", "id,v\nID,Idaho\n7,id", "ID=Idaho|7=id", "looks like a header"),
         ("", "id,v\nid,Indonesian", "id=Indonesian", "looks like a header"),
     ];
     check(None, ID_AND_V, &cases);
+}
+
+#[test]
+fn a_row_that_may_be_data_is_stored() {
+    #[rustfmt::skip]
+    let cases = [
+        ("", "id,v,x\na,b,c\nd,id,V\ne,f,g", "a=b|d=id|e=f", "--headers joined"),
+        ("--headers joined", "id,v,x\na,b,c\nd,id,V\ne,f,g", "a=b|f=g", "another header"),
+        ("", "id,v,x\n1,b,c\nd,ID,v\ne,2,g", "1=b|2=g", "another header"),
+        ("", "id,v\na,b\nId,V", "a=b|Id=V", "--headers"),
+        ("--headers first", "id,v\na,b\nv,id\nc,d", "a=b|v=id|c=d", ""),
+        ("", "id,v\n1,a\nname,nr\nb,2", "1=a|name=nr|b=2", "looks like a header"),
+        ("", "id,v\na,lost, v, id\nb,c", "!|b=c", "4 cells"),
+        ("", "Report\nid,v\na,x\nb,\nid,v\nc,y", "a=x|b=|c=y", "may be a title"),
+        ("", "id,v\n--,\n1,\"a\"", "--=|1=a", ""),
+        ("", "id,v\n--,--\n1,\"a, b\"", "1=a, b", "--headers first"),
+        ("", "id,v\n# of users,1,200", "!", "3 cells"),
+        ("", "id\tv\nmake\t\"all:\n\tcc\"", "make=all:\n\tcc", "--quotes"),
+        ("", "id\tv\na\t\"a\nb7\tc\"", "a=a\nb7\tc", "--quotes"),
+    ];
+    check(None, ID_AND_V, &cases);
+}
+
+#[test]
+fn data_above_the_header_stops_the_import() {
+    let options = InputOptions {
+        columns: vec!["id".to_owned()],
+        ..InputOptions::default()
+    };
+    for (file, message) in [
+        ("a1,Anna\nb2,Bert\nid,name\nz3,Zoe\n", "looks like data"),
+        ("Id,Name\nid,Indonesian\nit,Italian\n", "another case"),
+    ] {
+        let reader = RecordReader::new(Box::new(Cursor::new(file)), Path::new("-"), &options);
+        let error = reader.err().expect(file).to_string();
+        assert!(error.contains(message), "{error}");
+    }
 }
 
 #[test]
@@ -137,6 +175,8 @@ fn an_odd_value_among_numbers_is_refused_wherever_it_stands() {
         ("", "id,v\na,Anna\nb,Bert", "a=\"Anna\"|b=\"Bert\"", ""),
         ("", r#"{"id":1,"v":"007"}"#, r#"1="007""#, "as a string"),
         ("", "id,v\na,1.200", "a=1.200", ""),
+        ("", "id,v\na,1.250\nb,\"1,2\"", "a=1.250|!", "--numbers"),
+        ("", "id,v\na,1\nb,2\nc,2-Jan", "a=1|b=2|!", "--numbers"),
         ("", "id;v\na;1.200", "a=1.200", "decimal-comma"),
         ("", "id;v\na;1.200\nb;3,5", "a=1200|b=3.5", "decimal mark"),
         ("--numbers decimal-comma", "id;v\na;1.200 €\nb;1.5", "a=1200|!", "-1200,5"),
@@ -203,6 +243,7 @@ fn records_are_found_inside_an_object_with_all_their_digits() {
         (ID_AND_V, r#"{"a":[{"id":1}],"b":[{"id":2}]}"#, "!", "--records a or b"),
         (ID_AND_V, r#"{"x":{"v":1},"y":{"v":2}}"#, "!", "--records . --key-field @key"),
         ("--records . --key-field @key", r#"{"x": {"v": 1}, "y": 2}"#, r#"x={"v":1}|y=2"#, ""),
+        ("--records a --key-field @key", r#"{"a":[null,5,null,6]}"#, "1=5|3=6", "nulls"),
         ("--records row --key-field id", r#"{"rows":[{"id":1}]}"#, "!", "check --records"),
     ];
     check(None, "", &cases);

@@ -1,0 +1,420 @@
+//! Decides what each row of a table is, and writes a record as a JSON object of strings.
+//!
+//! Invariant: a row is a record, the current header or a ruler, or else it is counted as ignored.
+
+use super::cells::{SplitRow, filled_lines, first_line, trimmed};
+use super::fields::is_json_number;
+use super::header::{ColumnNames, TableHeader, named_delimiter};
+use super::options::InputOptions;
+use super::record::{InputRecord, Place, RecordOrigin, Unit, not_utf8, too_long};
+use super::source::unreadable;
+use serde_json::Value;
+use std::collections::HashMap;
+use std::io;
+
+pub const STRAY_QUOTE: &str = "a quote is not closed at the end of its cell; quote the whole cell and double the quotes inside it, or give --quotes text";
+/// How far below the title of a joined file its header is looked for.
+const TITLE_LINES_MAX: usize = 5;
+pub const TITLE_BYTES_MAX: usize = 4096;
+const TOTALS: [&str; 8] = [
+    "total",
+    "totals",
+    "grand total",
+    "subtotal",
+    "sum",
+    "summe",
+    "gesamt",
+    "totale",
+];
+
+pub struct RowJudge {
+    pub options: InputOptions,
+    pub header: TableHeader,
+    names: ColumnNames,
+    /// Fields keep the order of the first header, so that a row has one value in whichever file it is.
+    ranks: HashMap<String, usize>,
+    title_lines: usize,
+    /// For each column, whether every record since the header had a number in it. Empty before the first.
+    numeric: Vec<bool>,
+    header_place: Place,
+    pub place: Place,
+}
+
+impl RowJudge {
+    /// Takes the text above the first header, and that of the header.
+    pub fn new(
+        mut above: &[u8],
+        written: &[u8],
+        header: TableHeader,
+        options: &InputOptions,
+    ) -> io::Result<Self> {
+        let mut place = Unit::Row.at(1);
+        let mut title_lines = 0;
+        let mut full_rows = 0;
+        while !above.is_empty() {
+            let row = header.dialect.split(first_line(above));
+            above = &above[row.written.len()..];
+            let line = trimmed(row.written);
+            if named_delimiter(&line).is_some() {
+                continue;
+            }
+            let words = Vec::from_iter(row.words());
+            let is_row =
+                header.fits(&row) && words.len() > 1 && !is_comment(&line) && !is_ruler(&line);
+            full_rows += usize::from(is_row && 4 * words.len() >= 3 * header.names().count());
+            let has = |name: &String| words.iter().any(|it| it.eq_ignore_ascii_case(name));
+            if header.fits(&row) && options.columns.iter().all(has) {
+                return Err(unreadable(format!(
+                    "{place} looks like the header, but has its names in another case: {words:?}"
+                )));
+            }
+            if full_rows > 1 || (is_row && is_json_number(&words[0])) {
+                return Err(unreadable(format!(
+                    "{place} looks like data, but is above the header; move the header up, or remove the row"
+                )));
+            }
+            if row.words().next().is_some() && !is_ruler(&line) {
+                options.notes.ignore(place, "rows above a header");
+                title_lines += 1;
+            }
+            place.number += 1;
+        }
+        if str::from_utf8(written).is_err() {
+            return Err(unreadable(format!("{place}: {}", not_utf8(Unit::Row))));
+        }
+        header.check().map_err(unreadable)?;
+        let mut rows = Self {
+            options: options.clone(),
+            names: ColumnNames::new(&header),
+            ranks: (0..header.columns.len())
+                .map(|at| (header.field_name(at), at))
+                .collect(),
+            header: header.clone(),
+            title_lines,
+            numeric: Vec::new(),
+            header_place: place,
+            place,
+        };
+        rows.adopt(header);
+        Ok(rows)
+    }
+
+    fn warn(&self, warning: &str) {
+        self.options.notes.warn(self.place, warning);
+    }
+
+    fn adopt(&mut self, mut header: TableHeader) {
+        if !header.names().eq(self.header.names()) {
+            self.warn("this is another header, and the rows below it are read by its columns; choose with --headers first or --headers joined");
+        }
+        self.numeric.clear();
+        header.dialect.has_quotes = self.options.has_quotes.unwrap_or(true);
+        header.dialect.is_padded = self.options.trims.unwrap_or(header.dialect.is_padded);
+        self.header = header;
+        self.header_place = self.place;
+    }
+
+    /// Looks for rows between two quotes that were meant as text. True if the row has to be split again.
+    pub fn drops_quoting(&mut self, row: &SplitRow<'_>) -> bool {
+        if self.options.has_quotes.is_some() || row.has_stray_quote || !row.spans_lines() {
+            return false;
+        }
+        let header = &self.header;
+        let lines = || filled_lines(row.written).map(|line| header.dialect.split(line));
+        let key = self.key_column();
+        let has_digit = |line: &SplitRow<'_>| {
+            let written = line.cells.get(key?)?.written;
+            (!written.is_empty()).then(|| written.iter().any(u8::is_ascii_digit))
+        };
+        let first = lines().next().and_then(|line| has_digit(&line));
+        let is_whole = lines().all(|line| header.fits(&line));
+        let is_keyed = lines().skip(1).any(|line| {
+            has_digit(&line) == first
+                && (header.fits(&line) || (first == Some(true) && line.cells.len() > 1))
+        });
+        // Prose has commas, but hardly the same number of tabs on each line.
+        let is_certain =
+            header.dialect.delimiter == b'\t' && !header.is_quoted && is_whole && is_keyed;
+        let place = Unit::Row.at(self.place.number + 1);
+        if is_certain {
+            self.header.dialect.has_quotes = false;
+            self.options.notes.warn(place, "two quotes enclose whole rows, so quotes are read as text from here on; choose with --quotes text or --quotes csv");
+        } else if is_keyed
+            || (is_whole
+                && (header.dialect.delimiter != b',' || lines().count() + header.columns.len() > 4))
+        {
+            self.options.notes.warn(place, "a quoted cell has lines that look like rows, and is stored as one cell; choose with --quotes text or --quotes csv");
+        }
+        is_certain
+    }
+
+    pub fn judge(&mut self, row: &SplitRow<'_>, after: &[u8]) -> io::Result<Option<InputRecord>> {
+        self.place.number += 1;
+        if row.has_stray_quote && row.spans_lines() {
+            return Err(unreadable(format!("{}: {STRAY_QUOTE}", self.place)));
+        }
+        let line = trimmed(row.written);
+        let fits = self.header.fits(row);
+        if row.words().next().is_none() || named_delimiter(&line).is_some() {
+            return Ok(None);
+        }
+        let is_first = self.place.number == self.header_place.number + 1;
+        if is_ruler(&line) && (!fits || (is_first && self.underlines(row))) {
+            if fits {
+                self.options
+                    .notes
+                    .ignore(self.place, "without --headers first, dashes below a header");
+            }
+            // A database shell aligns its cells, and quotes none between bars.
+            if is_first && !self.header.is_quoted {
+                let has_quotes = self.header.dialect.delimiter != b'|';
+                self.header.dialect.has_quotes = self.options.has_quotes.unwrap_or(has_quotes);
+                self.header
+                    .columns
+                    .iter_mut()
+                    .for_each(|it| it.is_padded = true);
+            }
+            return Ok(None);
+        }
+        if let Some(what) = self.decoration(row, &line, after) {
+            self.options.notes.ignore(self.place, what);
+            return Ok(None);
+        }
+        if let Some(header) = self.further_header(row, after) {
+            if !row.words().eq(self.header.names()) {
+                self.options
+                    .notes
+                    .ignore(self.place, "without --headers first, further header rows");
+            }
+            self.adopt(header);
+            return Ok(None);
+        }
+        let mut text = self.object(row);
+        if text.is_ok() {
+            self.doubt(row, &line);
+            self.numeric.resize(self.header.columns.len(), true);
+            for (is_numeric, cell) in self.numeric.iter_mut().zip(&row.cells) {
+                *is_numeric = *is_numeric && is_json_number(&cell.trimmed());
+            }
+        } else if !fits && let Some(header) = self.names.appended(row, &self.header) {
+            self.adopt(header);
+            text = Err(
+                "the row runs into the header of the next file; put a line end between them"
+                    .to_owned(),
+            );
+        }
+        let origin = RecordOrigin::Table {
+            delimiter: self.header.dialect.delimiter,
+        };
+        Ok(Some(InputRecord {
+            place: self.place,
+            origin,
+            text,
+        }))
+    }
+
+    fn key_column(&self) -> Option<usize> {
+        let mut columns = self.header.columns.iter();
+        columns.position(|it| self.options.columns.first() == Some(&it.name))
+    }
+
+    /// Whether the row has no digit in a column that has had only numbers.
+    fn lacks_number(&self, row: &SplitRow<'_>, column: usize) -> bool {
+        self.numeric.get(column) == Some(&true)
+            && row
+                .cells
+                .get(column)
+                .is_some_and(|it| !it.written.iter().any(u8::is_ascii_digit))
+    }
+
+    fn underlines(&self, row: &SplitRow<'_>) -> bool {
+        let mut pairs = self.header.columns.iter().zip(&row.cells);
+        self.options.is_joined != Some(false)
+            && pairs.all(|(column, cell)| cell.trimmed().len() >= column.name.len().min(3))
+    }
+
+    /// Names alone are weak evidence, since data may have them too. In doubt, the row is no header.
+    fn further_header(&self, row: &SplitRow<'_>, after: &[u8]) -> Option<TableHeader> {
+        let header = self
+            .names
+            .header(row, &self.header, &self.options.columns)?;
+        let known = self.names.known(&header);
+        let is_familiar = known == header.names().count();
+        let is_likely = if self.header.fits(row) {
+            let differs_only_in_case =
+                header.names().eq(self.header.names()) && !row.words().eq(header.names());
+            let is_odd = |column| self.lacks_number(row, column);
+            (is_familiar && !differs_only_in_case)
+                || row.written.starts_with("\u{feff}".as_bytes())
+                || self.key_column().is_some_and(is_odd)
+                || (known > 1 && (0..self.numeric.len()).any(is_odd))
+        } else {
+            let next = filled_lines(after)
+                .next()
+                .map(|line| header.dialect.split(line));
+            (is_familiar && known > 1)
+                || next.map_or(known > 1, |next| header.fits(&next) || next.has_stray_quote)
+        };
+        self.options
+            .is_joined
+            .unwrap_or(is_likely)
+            .then_some(header)
+    }
+
+    /// What kind of row this is, if it has no data.
+    fn decoration(&self, row: &SplitRow<'_>, line: &str, after: &[u8]) -> Option<&'static str> {
+        let fits = self.header.fits(row);
+        if line.starts_with("#TYPE ")
+            || (!fits && row.cells.len() < self.header.columns.len() && is_comment(line))
+        {
+            return Some("comments");
+        }
+        if row.cells.len() == 1 && is_row_count(line) {
+            return Some("row counts");
+        }
+        let is_lone = self.header.columns.len() > 1
+            && row.words().nth(1).is_none()
+            && line.contains(char::is_alphabetic);
+        let may_be_record = fits
+            && self.key_column().is_some_and(|key| {
+                !row.cells[key].written.is_empty() && !self.lacks_number(row, key)
+            });
+        let reach = if !is_lone || self.options.is_joined == Some(false) {
+            0
+        } else if !fits && line.contains(' ') {
+            TITLE_LINES_MAX
+        } else {
+            self.title_lines
+        };
+        let below = filled_lines(after).map(|line| self.header.dialect.split(line));
+        for next in below.filter(|it| it.words().next().is_some()).take(reach) {
+            if self
+                .names
+                .header(&next, &self.header, &self.options.columns)
+                .is_some()
+            {
+                if may_be_record {
+                    self.warn(
+                        "the row may be a title, but is read as a record; remove it if it is none",
+                    );
+                }
+                return (!may_be_record).then_some("titles above a further header");
+            }
+            if next.words().nth(1).is_some() {
+                break;
+            }
+        }
+        None
+    }
+
+    /// Warns of a row that is stored, but may have been meant otherwise.
+    fn doubt(&self, row: &SplitRow<'_>, line: &str) {
+        let first = row.words().next().unwrap_or_default().to_lowercase();
+        let is_wordy = self
+            .key_column()
+            .is_some_and(|key| self.lacks_number(row, key))
+            && !line.contains(char::is_numeric);
+        if TOTALS.contains(&first.trim_end_matches(':')) {
+            self.warn(
+                "the row looks like a total, but is read as a record; remove it if it is none",
+            );
+        } else if is_comment(line) {
+            self.warn(
+                "the row looks like a comment, but is read as a record; remove it if it is none",
+            );
+        } else if self.options.is_joined != Some(false)
+            && (is_wordy || self.names.resemble(row, &self.options.columns))
+        {
+            self.warn("the row looks like a header, but is read as a record; choose with --headers first, or with --headers joined if it has the named fields");
+        }
+        let is_needless = |inside: &[u8]| {
+            !inside.is_empty() && !inside.iter().any(|it| b"\",;\t\r\n".contains(it))
+        };
+        if self.header.dialect.delimiter == b'\t'
+            && !self.header.is_quoted
+            && self.options.has_quotes.is_none()
+            && row
+                .cells
+                .iter()
+                .filter_map(|cell| cell.quoted)
+                .any(is_needless)
+        {
+            self.warn(
+                "the quotes around a cell are removed; choose with --quotes text or --quotes csv",
+            );
+        }
+    }
+
+    fn object(&self, row: &SplitRow<'_>) -> Result<String, String> {
+        if row.has_stray_quote {
+            return Err(STRAY_QUOTE.to_owned());
+        }
+        // JSON takes up to six bytes for a control character.
+        let controls = row.written.iter().filter(|byte| byte.is_ascii_control());
+        if row.written.len() + 5 * controls.count() > self.options.record_bytes_max {
+            return Err(too_long(Unit::Row, self.options.record_bytes_max));
+        }
+        let has_late_quote = self.options.trims.is_none()
+            && self.header.dialect.has_quotes
+            && row
+                .cells
+                .iter()
+                .any(|it| it.quoted.is_none() && it.written.starts_with(b" \""));
+        if has_late_quote {
+            self.warn(
+                "a quote after a space is read as text; choose with --spaces trim or --spaces keep",
+            );
+        }
+        if !self.header.fits(row) {
+            let columns = self.header.columns.len();
+            return Err(format!(
+                "the row has {} cells, and the header {columns}",
+                row.cells.len()
+            ));
+        }
+        str::from_utf8(row.written).map_err(|_| not_utf8(Unit::Row))?;
+        let mut fields = Vec::new();
+        for (index, (column, cell)) in self.header.columns.iter().zip(&row.cells).enumerate() {
+            let mut text = cell.text();
+            if cell.quoted.is_none() && self.options.trims.unwrap_or(column.is_padded) {
+                text = cell.trimmed().into();
+                if self.options.trims.is_none() && text.len() < cell.written.len() {
+                    self.warn("the header is padded, so the spaces around cells are removed; choose with --spaces trim or --spaces keep");
+                }
+            }
+            if !column.name.is_empty() || !text.is_empty() {
+                let name = self.header.field_name(index);
+                let rank = self.ranks.get(&name).copied().unwrap_or(usize::MAX);
+                fields.push((rank, format!("{}:{}", Value::from(name), Value::from(text))));
+            }
+        }
+        fields.sort_by_key(|(rank, _)| *rank);
+        let fields = Vec::from_iter(fields.into_iter().map(|(_, field)| field));
+        Ok(format!("{{{}}}", fields.join(",")))
+    }
+}
+
+fn is_ruler(line: &str) -> bool {
+    line.chars().all(|it| "-=+|:;, \t".contains(it))
+        && (line.contains("--") || line.contains("==="))
+}
+
+/// `#ff0000` and `#12` are data.
+fn is_comment(line: &str) -> bool {
+    line == "#"
+        || ["# ", "## ", "// ", "-- "]
+            .iter()
+            .any(|mark| line.starts_with(mark))
+}
+
+/// As psql, sqlcmd, mysql and SQL*Plus end a result.
+fn is_row_count(line: &str) -> bool {
+    let Some((number, rest)) = line.trim_start_matches('(').split_once(" row") else {
+        return false;
+    };
+    let rest = rest.trim_start_matches("(s)").trim_start_matches('s');
+    number.parse::<u64>().is_ok()
+        && [")", " affected", " in set", " selected"]
+            .iter()
+            .any(|end| rest.starts_with(end))
+}
