@@ -12,8 +12,6 @@ use rejoin_client::proto::{Binding, Properties};
 use rejoin_client::{Client, Error, Value, WatchEvent};
 use serde_json::json;
 
-const RESOLVER: &[u8] = include_bytes!("../plugins/bin/shopping-cart.wasm");
-
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let nodes = std::env::var("REJOIN_NODES");
@@ -45,20 +43,17 @@ async fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Uploads the resolver and binds it to a new bucket, unless an earlier run has done so.
+/// Creates the bucket with a shipped resolver, unless it exists.
 async fn create_carts(client: &Client) -> Result<(), Error> {
     let resolver = Binding {
-        plugin: client.push_plugin(RESOLVER).await?.digest,
+        plugin: "shopping-cart".to_owned(),
         ..Binding::default()
     };
     let properties = Properties {
         resolver: Some(resolver),
         ..Properties::default()
     };
-    match client.create_bucket("carts", properties).await {
-        Err(Error::Refused { reason, .. }) if reason == "BUCKET_EXISTS" => Ok(()),
-        created => created,
-    }
+    client.ensure_bucket("carts", properties).await
 }
 
 fn parse(values: &[Value]) -> anyhow::Result<serde_json::Value> {

@@ -59,6 +59,8 @@ async fn main() -> anyhow::Result<()> {
 }
 
 /// Three copies, two answers for a get, two durable acknowledgements for a put: the defaults.
+///
+/// On a secured cluster this is an administrator's step, even if the bucket exists.
 async fn create_bucket(channel: Channel) -> anyhow::Result<()> {
     let request = CreateBucketRequest {
         bucket: BUCKET.to_owned(),

@@ -6,6 +6,7 @@ usage: cluster.py [--tls] COMMAND [ARGUMENT ...]
 Runs the command against a new cluster, removes the cluster, and exits with the command's status. The command finds
 the nodes' URLs in REJOIN_NODES and their process ids in REJOIN_PIDS, both separated by commas. With --tls it also gets
 REJOIN_CA, REJOIN_TOKEN (an administrator's), and REJOIN_CERT and REJOIN_KEY (a client certificate of the same caller).
+REJOIN_APPLICATION_TOKEN, REJOIN_READER_TOKEN and REJOIN_WRITER_TOKEN are those of the other CALLERS.
 
 The binary is $REJOIN, or `rejoin` on the PATH. Needs only Python's standard library.
 
@@ -36,6 +37,13 @@ NAMES = ("n1", "n2", "n3")
 START_TIMEOUT_S = 120
 # Below the ports that the kernel gives to outgoing connections, so that the port of a killed node stays free.
 PORTS = range(10_000, 30_000)
+# The callers of a secured cluster: the name, the variable that holds the token, and the rights.
+CALLERS = (
+    ("tester", "REJOIN_TOKEN", "admin = true"),
+    ("application", "REJOIN_APPLICATION_TOKEN", 'grants = [{ bucket = "*", may = ["read", "write"] }]'),
+    ("reader", "REJOIN_READER_TOKEN", 'grants = [{ bucket = "app-*", may = ["read"] }]'),
+    ("writer", "REJOIN_WRITER_TOKEN", 'grants = [{ bucket = "app-*", may = ["write"] }]'),
+)
 
 
 def free_ports(count: int) -> list[int]:
@@ -73,6 +81,8 @@ class Cluster:
         self.folder = Path(tempfile.mkdtemp(prefix="rejoin-clients-"))
         # What a client needs besides the URLs, under the names that the command line reads.
         self.credentials: dict[str, str] = {}
+        # The token of each of the CALLERS, by its variable.
+        self.tokens: dict[str, str] = {}
         # Further lines for the configuration file of a node, by its name; set them before the `with` block.
         self.settings: dict[str, list[str]] = {}
         ports = iter(free_ports(3 * len(NAMES)))
@@ -161,17 +171,20 @@ class Cluster:
         for name in NAMES:
             self._run("cert", "node", name, "--host", "127.0.0.1", "--authority", "authority", "--out", f"{name}-tls")
         self._run("cert", "client", "tester", "--authority", "authority", "--out", "tester")
-        self._run("token", "new", "tester", "--out", "token")
-        token = (self.folder / "token").read_text().strip()
-        digest = hashlib.sha256(token.encode()).hexdigest()
+        entries = []
+        for name, variable, rights in CALLERS:
+            self._run("token", "new", name, "--out", f"{name}.token")
+            self.tokens[variable] = (self.folder / f"{name}.token").read_text().strip()
+            digest = hashlib.sha256(self.tokens[variable].encode()).hexdigest()
+            entries.append(f'[callers.{name}]\n{rights}\ntokens = [{{ sha256 = "{digest}" }}]\n')
         access = self.folder / "access.toml"
-        access.write_text(f'[callers.tester]\nadmin = true\ntokens = [{{ sha256 = "{digest}" }}]\n')
+        access.write_text("".join(entries))
         access.chmod(0o600)
         self.credentials = {
             "REJOIN_CA": str(self.folder / "authority" / "client-ca.crt"),
             "REJOIN_CERT": str(self.folder / "tester" / "tester.crt"),
             "REJOIN_KEY": str(self.folder / "tester" / "tester.key"),
-            "REJOIN_TOKEN": token,
+            "REJOIN_TOKEN": self.tokens["REJOIN_TOKEN"],
         }
 
     def _configure(self, node: Node) -> None:
@@ -249,7 +262,7 @@ def main(arguments: list[str]) -> int:
     with Cluster(tls=tls) as cluster:
         pids = [str(node.process.pid) for node in cluster.nodes.values() if node.process]
         found = {"REJOIN_NODES": ",".join(cluster.urls), "REJOIN_PIDS": ",".join(pids)}
-        return subprocess.run(command, env=os.environ | cluster.credentials | found).returncode
+        return subprocess.run(command, env=os.environ | cluster.credentials | cluster.tokens | found).returncode
 
 
 if __name__ == "__main__":

@@ -183,6 +183,38 @@ fn every_request_has_a_rule_and_every_rule_has_a_request() {
 }
 
 #[tokio::test]
+async fn ensure_bucket_needs_only_a_role_in_an_existing_bucket() {
+    let secured = SecuredNode::open(&[]).await;
+    secured.fill("mine").await;
+    secured.fill("other").await;
+    for (kind, bucket, is_permitted) in [
+        (Kind::Reader, "mine", true),
+        (Kind::Writer, "mine", true),
+        (Kind::Admin, "mine", true),
+        (Kind::Writer, "other", false),
+        (Kind::Writer, "mine-new", false),
+        (Kind::Admin, "mine-new", true),
+        (Kind::Writer, "mine-new", true),
+    ] {
+        let options = Options {
+            token: Some(BearerToken::new(&secured.token(kind)).expect("a token")),
+            ..Options::default()
+        };
+        let client = Client::with_options([secured.url()], options)
+            .await
+            .expect("a client");
+        let ensured = client.ensure_bucket(bucket, callers::of_one_node()).await;
+        if is_permitted {
+            assert_eq!(ensured, Ok(()), "{bucket} by {kind:?}");
+        } else {
+            let created = client.create_bucket(bucket, callers::of_one_node()).await;
+            assert_eq!(ensured, Err(created.expect_err("a refusal")), "{bucket}");
+        }
+    }
+    secured.end().await;
+}
+
+#[tokio::test]
 async fn each_request_is_answered_according_to_the_role_of_its_caller() {
     let secured = SecuredNode::open(&[]).await;
     secured.fill("mine").await;

@@ -122,6 +122,26 @@ func (c *Client) CreateBucket(ctx context.Context, name string, properties *rejo
 	})
 }
 
+// EnsureBucket is like [Client.CreateBucket], but succeeds if the bucket exists, whatever its properties are. Any role
+// in an existing bucket is enough; only an administrator may create one.
+func (c *Client) EnsureBucket(ctx context.Context, name string, properties *rejoinpb.Properties) error {
+	createErr := c.CreateBucket(ctx, name, properties)
+	if Reason(createErr) == "BUCKET_EXISTS" {
+		return nil
+	}
+	if Reason(createErr) != "NOT_PERMITTED" {
+		return createErr
+	}
+	err := c.cluster.do(ctx, call{effect: reads}, func(ctx context.Context, n *node) error {
+		_, err := n.buckets.Describe(ctx, &rejoinpb.DescribeBucketRequest{Bucket: name})
+		return err
+	})
+	if errors.Is(err, ErrRefused) {
+		return createErr
+	}
+	return err
+}
+
 // PushPlugin uploads a resolver or validator, and waits while the nodes compile and check it. It is safe to repeat.
 func (c *Client) PushPlugin(ctx context.Context, wasm []byte) (plugin *rejoinpb.Plugin, err error) {
 	return c.push(ctx, uploadParts(wasm, ""))

@@ -6,13 +6,10 @@ Start a cluster with `rejoin dev`, then run `python cart.py`. REJOIN_NODES names
 import asyncio
 import json
 import os
-from pathlib import Path
 from uuid import uuid4
 
 import rejoin
 from rejoin import aio
-
-RESOLVER = Path(__file__).resolve().parents[3] / "plugins" / "bin" / "shopping-cart.wasm"
 
 
 def add(cart: bytes | None, item: str, count: int) -> str:
@@ -22,8 +19,7 @@ def add(cart: bytes | None, item: str, count: int) -> str:
 
 async def main() -> None:
     async with await aio.connect(os.environ.get("REJOIN_NODES", "http://127.0.0.1:7001")) as client:
-        resolver = await client.push_plugin(RESOLVER.read_bytes())
-        await client.create_bucket("carts", resolver=resolver, exist_ok=True)
+        await client.create_bucket("carts", resolver="shopping-cart", exist_ok=True)
         carts, key = client.bucket("carts"), f"cart-{uuid4()}"
         await carts.update(key, lambda cart: add(cart, "milk", 1))
 

@@ -53,7 +53,10 @@ export interface BucketOptions extends ReadQuorum, WriteQuorum, RequestOptions {
   keepExpiry?: boolean;
   /** Gives the bucket a change feed that keeps its history for this long. */
   changesMs?: number;
-  /** Succeed if the bucket exists. It stays as it is, and `console.warn` names each given property that it does not have. */
+  /**
+   * Succeed if the bucket exists. It stays as it is, and `console.warn` names each given property that it does not have.
+   * Any role in an existing bucket is enough; only an administrator may create one.
+   */
   ifAbsent?: boolean;
 }
 
@@ -165,9 +168,9 @@ export class Client {
       });
       for (const warning of created.warnings) console.warn(`rejoin: bucket ${bucket}: ${warning}`);
     } catch (error) {
-      if (!(options.ifAbsent && error instanceof RefusedError && error.reason === "BUCKET_EXISTS")) throw error;
+      if (!(options.ifAbsent && error instanceof RefusedError)) throw error;
       const wanted = create(PropertiesSchema, properties);
-      const differing = await differences(this.#nodes, bucket, wanted, { timeoutMs: options.timeoutMs, signal });
+      const differing = await differences(this.#nodes, bucket, wanted, error, { timeoutMs: options.timeoutMs, signal });
       if (differing.length > 0) console.warn(`rejoin: the bucket ${bucket} exists with ${differing.join("; ")}`);
     }
   }

@@ -1,24 +1,28 @@
-// Compares an existing bucket with the properties that `createBucket` was given.
+// Checks whether a bucket that `createBucket` could not create exists, and how it differs from the one asked for.
 //
 // Invariant: only properties that were given are compared, and plugins only by name, because a bucket outlives versions.
 
 import { type JsonObject, type JsonValue, toJson } from "@bufbuild/protobuf";
 import { createClient } from "@connectrpc/connect";
-import { RejoinError } from "./errors.js";
+import { RefusedError, RejoinError } from "./errors.js";
 import { Buckets, type Properties, PropertiesSchema } from "./gen/rejoin/v1/buckets_pb.js";
 import { Plugins } from "./gen/rejoin/v1/plugins_pb.js";
 import type { Nodes, RequestOptions } from "./nodes.js";
 
 const DIGEST = /^[0-9a-f]{64}$/;
 
-/** Each as `n=3, not 2`. Empty also if no node describes the bucket. */
+/** Each as `n=3, not 2`. Throws `refusal`, the answer to the creation, unless the bucket exists. */
 export async function differences(
   nodes: Nodes,
   bucket: string,
   wanted: Properties,
+  refusal: RefusedError,
   options: RequestOptions,
 ): Promise<string[]> {
-  if (Object.keys(toJson(PropertiesSchema, wanted) as JsonObject).length === 0) return [];
+  // Only an administrator is told that the bucket exists, but any role in it may describe it.
+  const isKnownToExist = refusal.reason === "BUCKET_EXISTS";
+  if (!isKnownToExist && refusal.reason !== "NOT_PERMITTED") throw refusal;
+  if (isKnownToExist && Object.keys(toJson(PropertiesSchema, wanted) as JsonObject).length === 0) return [];
   try {
     return await nodes.call({ ...options, effect: "idempotent" }, async ({ transport }, attempt) => {
       const found = (await createClient(Buckets, transport).describe({ bucket }, attempt)).bucket?.properties;
@@ -28,8 +32,8 @@ export async function differences(
       return found ? compare(wanted, found, names) : [];
     });
   } catch (error) {
-    if (error instanceof RejoinError) return [];
-    throw error;
+    if (isKnownToExist && error instanceof RejoinError) return [];
+    throw error instanceof RefusedError ? refusal : error;
   }
 }
 

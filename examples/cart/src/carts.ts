@@ -7,7 +7,7 @@ const BUCKET = "carts";
 /** A page that reconnects starts a new feed, so a short history is enough. */
 const HISTORY_MS = 3_600_000;
 
-/** Creates the bucket. A deployment does this once, with an administrator's token. */
+/** Creates the bucket, with an administrator's token. Once it exists, the application's token is enough. */
 export async function install(client: Client): Promise<void> {
   // With `exact`, a click that is sent again counts once, whichever node gets it.
   // No id contains the separator, so each cart is a collection of one key.

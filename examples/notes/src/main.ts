@@ -14,7 +14,7 @@ const cluster = await startDevCluster({ corsOrigins: origins });
 for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => cluster.stop().then(() => process.exit()));
 
 const client = await connect({ nodes: cluster.nodes });
-console.log("the nodes compile the resolver and check its laws ...");
+console.log("the nodes compile the resolver ...");
 await install(client);
 const server = createServer(await buildSite(client, cluster.nodes));
 server.listen(port, "127.0.0.1", () => console.log(`notes, as two devices: ${origins.join("  ")}`));

@@ -1,6 +1,5 @@
-// Puts the Automerge resolver into the cluster, and takes the same module out again for the browser.
+// Binds the shipped Automerge resolver to the bucket, and downloads the same module for the browser.
 
-import { readFile } from "node:fs/promises";
 import { transpileBytes } from "@bytecodealliance/jco-transpile";
 import { bytes, type Client, RefusedError } from "rejoin-client";
 
@@ -9,13 +8,11 @@ export const BUCKET = "notes";
 export const NOTEBOOK = "shared";
 /** A page that was offline for longer downloads its notebook again. */
 const HISTORY_MS = 24 * 3_600_000;
-const RESOLVER = new URL("../../../plugins/bin/automerge-document.wasm", import.meta.url);
 
-/** Uploads the resolver and creates the bucket. A deployment does this once, with an administrator's token. */
+/** Creates the bucket, with an administrator's token. Once it exists, the application's token is enough. */
 export async function install(client: Client): Promise<void> {
-  const { digest } = await client.pushPlugin(await readFile(RESOLVER));
   await client.createBucket(BUCKET, {
-    resolver: digest,
+    resolver: "automerge-document",
     collectionSeparator: "/",
     changesMs: HISTORY_MS,
     ifAbsent: true,

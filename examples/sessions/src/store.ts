@@ -6,11 +6,9 @@
 // Invariant: after `logout` has resolved, `load` never returns the session again.
 
 import { createHash, randomBytes } from "node:crypto";
-import { readFile } from "node:fs/promises";
 import { type Bucket, type Client, type Context, json } from "rejoin-client";
 
 const BUCKET = "sessions";
-const RESOLVER = new URL("../../../plugins/bin/json-merge.wasm", import.meta.url);
 /** The other fields never change, so they need no rule. */
 const MERGE_RULES = { fields: { revoked: "max" } };
 
@@ -32,11 +30,10 @@ export interface Session {
 
 type Entry = { user: string; endsAt: number } | { revoked: 1 };
 
-/** Uploads the resolver and creates the bucket. A deployment does this once, with an administrator's token. */
+/** Creates the bucket, with an administrator's token. Once it exists, the application's token is enough. */
 export async function install(client: Client): Promise<void> {
-  const { digest } = await client.pushPlugin(await readFile(RESOLVER));
   await client.createBucket(BUCKET, {
-    resolver: { plugin: digest, params: JSON.stringify(MERGE_RULES) },
+    resolver: { plugin: "json-merge", params: JSON.stringify(MERGE_RULES) },
     // Two of the three primaries, for reads and for writes: so every read meets every acknowledged logout.
     pr: 2,
     pw: 2,

@@ -4,7 +4,7 @@
 
 use crate::bucket::Bucket;
 use crate::calls::{any_node, timed};
-use crate::descriptions::Descriptions;
+use crate::descriptions::{Descriptions, describe};
 use crate::error::Error;
 use crate::membership::{Fresh, within};
 use crate::nodes::{NodeChannel, Nodes};
@@ -249,6 +249,29 @@ impl Client {
             tracing::warn!(bucket = %asked.bucket, "{warning}");
         }
         Ok(())
+    }
+
+    /// Like `create_bucket`, but succeeds if the bucket exists, whatever its properties are.
+    ///
+    /// Any role in an existing bucket is enough; only an administrator may create one.
+    pub async fn ensure_bucket(
+        &self,
+        name: impl Into<String>,
+        properties: proto::Properties,
+    ) -> Result<(), Error> {
+        let name: String = name.into();
+        let created = self.create_bucket(name.clone(), properties).await;
+        match &created {
+            Err(Error::Refused { reason, .. }) if reason == "BUCKET_EXISTS" => Ok(()),
+            Err(Error::Refused { reason, .. }) if reason == "NOT_PERMITTED" => {
+                let timeout = self.deadline.min(Duration::from_millis(DEADLINE_MAX_MS));
+                match describe(&self.fresh.membership, &name, Instant::now() + timeout).await {
+                    Err(Error::Refused { .. }) => created,
+                    described => described.map(drop),
+                }
+            }
+            _ => created,
+        }
     }
 
     /// Creates a bucket of a data type, such as `counter`. For `exact` and other properties, use `create_bucket`.

@@ -63,13 +63,7 @@ impl Descriptions {
     pub async fn fetch(&self, membership: &Membership, bucket: &str, end: Instant) -> Description {
         let now = Instant::now();
         let end = now + end.saturating_duration_since(now) / 4;
-        let send = |line: Arc<NodeChannel>, left: Duration| {
-            let bucket = bucket.to_owned();
-            let request = timed(proto::DescribeBucketRequest { bucket }, left / 2);
-            async move { within(left / 2, line.buckets().describe(request)).await }
-        };
-        let description = match any_node(membership, end, |_, status| judge_get(status), send).await
-        {
+        let description = match describe(membership, bucket, end).await {
             Ok(reply) => {
                 let properties = reply.bucket.and_then(|bucket| bucket.properties);
                 let properties = properties.unwrap_or_default();
@@ -112,4 +106,18 @@ impl Descriptions {
     fn known(&self) -> MutexGuard<'_, BTreeMap<String, (Description, Instant)>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Asks one node after another until `end`.
+pub(crate) async fn describe(
+    membership: &Membership,
+    bucket: &str,
+    end: Instant,
+) -> Result<proto::DescribeBucketResponse, Error> {
+    let send = |line: Arc<NodeChannel>, left: Duration| {
+        let bucket = bucket.to_owned();
+        let request = timed(proto::DescribeBucketRequest { bucket }, left / 2);
+        async move { within(left / 2, line.buckets().describe(request)).await }
+    };
+    any_node(membership, end, |_, status| judge_get(status), send).await
 }

@@ -1,7 +1,6 @@
 // Cart is a shopping cart that two devices change at the same time.
 //
-// Start a cluster with `rejoin dev`, then run this with the path of plugins/bin/shopping-cart.wasm. REJOIN_NODES
-// names other nodes.
+// Start a cluster with `rejoin dev`, then run this. REJOIN_NODES names other nodes.
 package main
 
 import (
@@ -19,22 +18,20 @@ import (
 )
 
 func main() {
-	if len(os.Args) != 2 {
-		log.Fatal("usage: cart path/to/shopping-cart.wasm")
-	}
-	if err := run(context.Background(), os.Args[1]); err != nil {
+	if err := run(context.Background()); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func run(ctx context.Context, resolverFile string) error {
+func run(ctx context.Context) error {
 	nodes := cmp.Or(os.Getenv("REJOIN_NODES"), "http://127.0.0.1:7001")
 	client, err := rejoin.Connect(ctx, rejoin.Config{Nodes: strings.Split(nodes, ",")})
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	if err := createCarts(ctx, client, resolverFile); err != nil {
+	properties := &rejoinpb.Properties{Resolver: &rejoinpb.Binding{Plugin: "shopping-cart"}}
+	if err := client.EnsureBucket(ctx, "carts", properties); err != nil {
 		return err
 	}
 
@@ -62,22 +59,6 @@ func run(ctx context.Context, resolverFile string) error {
 	}
 	fmt.Printf("merged: %s\n", merged)
 	return nil
-}
-
-func createCarts(ctx context.Context, client *rejoin.Client, resolverFile string) error {
-	wasm, err := os.ReadFile(resolverFile)
-	if err != nil {
-		return err
-	}
-	resolver, err := client.PushPlugin(ctx, wasm)
-	if err != nil {
-		return err
-	}
-	err = client.CreateBucket(ctx, "carts", &rejoinpb.Properties{Resolver: &rejoinpb.Binding{Plugin: resolver.Digest}})
-	if rejoin.Reason(err) == "BUCKET_EXISTS" {
-		return nil
-	}
-	return err
 }
 
 func putChanged(ctx context.Context, carts *rejoin.Bucket, key string, read rejoin.Read, change rejoin.ChangeFunc) error {

@@ -1,4 +1,4 @@
-"""Compares an existing bucket with the properties that `create_bucket` was given.
+"""Checks whether a bucket that `create_bucket` could not create exists, and how it differs from the one asked for.
 
 Invariant: only properties that were given are compared, and plugins only by name, because a bucket outlives versions.
 """
@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 
 from google.protobuf.message import Message
 
@@ -17,9 +18,9 @@ from rejoin.v1 import buckets_pb2, plugins_pb2
 
 
 async def differences(
-    cluster: Cluster, bucket: str, wanted: buckets_pb2.Properties, timeout: float | None
+    cluster: Cluster, bucket: str, wanted: buckets_pb2.Properties, refusal: RefusedError, timeout: float | None
 ) -> list[str]:
-    """Each as `n=3, not 2`. Empty also if no node describes the bucket."""
+    """Each as `n=3, not 2`. Raises `refusal`, the answer to the creation, unless the bucket exists."""
 
     async def send(node: Node, timeout: float) -> list[str]:
         request = buckets_pb2.DescribeBucketRequest(bucket=bucket)
@@ -30,10 +31,16 @@ async def differences(
             names = {status.plugin.digest: status.plugin.name for status in listed.plugins}
         return compare(wanted, found, names)
 
-    try:
-        return await cluster.call(Effect.READ, send, timeout) if wanted.ListFields() else []
-    except (RefusedError, UnavailableError):
-        return []
+    if refusal.reason == "BUCKET_EXISTS":
+        try:
+            return await cluster.call(Effect.READ, send, timeout) if wanted.ListFields() else []
+        except (RefusedError, UnavailableError):
+            return []
+    if refusal.reason == "NOT_PERMITTED":
+        # Only an administrator is told that the bucket exists, but any role in it may describe it.
+        with suppress(RefusedError):
+            return await cluster.call(Effect.READ, send, timeout)
+    raise refusal
 
 
 def compare(wanted: buckets_pb2.Properties, found: buckets_pb2.Properties, names: Mapping[str, str]) -> list[str]:

@@ -179,6 +179,8 @@ class Client:
         the call is refused with `BUCKET_EXISTS`, unless `exist_ok` is set. Then a `UserWarning` names each given
         property that the bucket does not have. Another version of the same plugin is no difference.
 
+        Only an administrator may create a bucket. With `exist_ok`, any role in an existing bucket is enough.
+
         The node's warnings, such as that the resolver breaks a law of merging, go to the logger `rejoin`.
         """
         request = buckets_pb2.CreateBucketRequest(bucket=name, properties=properties)
@@ -209,8 +211,8 @@ class Client:
         )
         merged = request.properties
         merged.MergeFrom(named)
-        if timeout is None and (merged.type or merged.resolver.plugin or merged.validator.plugin):
-            timeout = _PLUGIN_TIMEOUT_S
+        binds_plugin = merged.type or merged.resolver.plugin or merged.validator.plugin
+        create_timeout = _PLUGIN_TIMEOUT_S if timeout is None and binds_plugin else timeout
 
         async def send(node: Node, timeout: float) -> None:
             created = await node.buckets.Create(request, timeout=timeout, metadata=node.metadata)
@@ -218,11 +220,11 @@ class Client:
                 _log.warning("bucket %s: %s", name, warning)
 
         try:
-            await self._cluster.call(Effect.WRITE, send, timeout)
+            await self._cluster.call(Effect.WRITE, send, create_timeout)
         except RefusedError as error:
-            if not (exist_ok and error.reason == "BUCKET_EXISTS"):
+            if not exist_ok:
                 raise
-            if differing := await differences(self._cluster, name, merged, timeout):
+            if differing := await differences(self._cluster, name, merged, error, timeout):
                 warnings.warn(f"the bucket {name} exists with {'; '.join(differing)}", stacklevel=2)
 
     async def push_plugin(self, wasm: bytes, *, timeout: float = _PLUGIN_TIMEOUT_S) -> Plugin:
