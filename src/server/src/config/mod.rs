@@ -221,7 +221,7 @@ pub struct Config {
     #[serde(default)]
     pub take_over: bool,
     /// Give new buckets defaults that work on one node, and without durable writes. `rejoin dev` sets it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default)]
     pub development: bool,
     /// Web pages that may use the client listener beside those of the members, as in `https://shop.example`.
     #[serde(default)]
