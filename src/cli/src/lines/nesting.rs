@@ -86,11 +86,14 @@ fn collect(value: &[u8], key: &str, path: &[&str], found: &mut BTreeMap<String, 
     };
     let objects = inner.iter().filter(|it| is_object(it)).count();
     let keyed = inner.iter().filter(|it| has(it, key)).count();
-    let container = match is_object(value) {
-        false if keyed > 0 => Some(Container::Keyed),
-        false => (objects > 0).then_some(Container::Array),
-        true if keyed > 1 && objects == inner.len() => Some(Container::Keyed),
-        true => (objects > 1 && objects == inner.len()).then_some(Container::Map),
+    let is_array = !is_object(value) && objects > 0;
+    let is_map = is_object(value) && objects > 1 && objects == inner.len();
+    let container = if (is_array && keyed > 0) || (is_map && keyed > 1) {
+        Some(Container::Keyed)
+    } else if is_array {
+        Some(Container::Array)
+    } else {
+        is_map.then_some(Container::Map)
     };
     if let Some(container) = container {
         let name = if path.is_empty() {
