@@ -5,7 +5,7 @@
 //!
 //! Invariant: these keys may have been deleted since; only a get tells.
 
-use super::{ITEM, bounds, stored_key};
+use super::{ITEM, bounds, record_types, stored_key};
 use crate::fault::Fault;
 use bytes::Bytes;
 use rocksdb::{DB, IteratorMode, Options, ReadTier};
@@ -67,5 +67,6 @@ fn open(folder: &Path, table: &str) -> Result<DB, Fault> {
         DB::repair(&options, &new)?;
         fs::rename(&new, &ready).map_err(fault)?;
     }
+    record_types::replace_recycled(&ready).map_err(fault)?;
     Ok(DB::open_for_read_only(&options, ready, false)?)
 }

@@ -6,6 +6,7 @@
 
 mod lone_tables;
 mod manifest;
+mod record_types;
 mod salvage;
 mod settings;
 mod upkeep;
@@ -78,6 +79,7 @@ impl Database for RocksdbFiles {
         let is_new = !folder.exists();
         files::make_folder(folder)
             .and_then(|()| manifest::fall_back(folder))
+            .and_then(|()| record_types::replace_recycled(folder))
             .map_err(|error| Fault::of_system(&error, error.to_string()))?;
         let mut options = settings::options(folder, options)?;
         // Otherwise RocksDB would answer the loss of its file CURRENT by deleting all the others.

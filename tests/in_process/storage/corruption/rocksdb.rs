@@ -18,12 +18,19 @@ use rejoin_storage::rocksdb_engine::RocksdbStorage;
 use rejoin_storage::scrub::Scrubbed;
 use rejoin_testkit::suite;
 use std::collections::BTreeMap;
-use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::mpsc;
+use std::time::Duration;
+use std::{fs, thread};
 
 /// Less than the record that adds a table, so that each of those is cut.
 const MANIFEST_STEP_BYTES: usize = 60;
+const LOG_BLOCK_BYTES: usize = 32 * 1024;
+/// Those that RocksDB knows, and some that it may add.
+const RECORD_TYPES: [Range<u8>; 2] = [0..16, 128..140];
+/// A trial takes milliseconds, unless RocksDB hangs.
+const TRIAL_LIMIT: Duration = Duration::from_secs(120);
 
 /// The files of a data folder, by their paths within it.
 type Image = BTreeMap<PathBuf, Vec<u8>>;
@@ -66,7 +73,11 @@ fn judge(image: &Image, model: &BTreeMap<Bytes, Bytes>) -> Outcome {
     for (name, bytes) in image {
         fs::write(folder.path().join(name), bytes).expect("writes");
     }
-    outcome::<RocksdbStorage>(folder.path(), model)
+    let (sender, receiver) = mpsc::channel();
+    let path = folder.path().to_owned();
+    let model = model.clone();
+    thread::spawn(move || sender.send(outcome::<RocksdbStorage>(&path, &model)));
+    receiver.recv_timeout(TRIAL_LIMIT).expect("the trial ends")
 }
 
 /// Ways to damage a file, each with what it leaves.
@@ -84,6 +95,19 @@ fn damages(kind: &str, bytes: &[u8], rng: &mut StdRng) -> Vec<(String, Option<Ve
         let mut flipped = bytes.to_vec();
         flipped[offset] ^= 1 << rng.random_range(0..8);
         damages.push((format!("flipped at {offset}"), Some(flipped)));
+    }
+    if ["MANIFEST", ".log"].contains(&kind) {
+        // The type of the last block's second record. RocksDB acts on it before it has compared the checksum.
+        let block = (bytes.len() - 1) / LOG_BLOCK_BYTES * LOG_BLOCK_BYTES;
+        let length = u16::from_le_bytes([bytes[block + 4], bytes[block + 5]]);
+        let offset = block + 7 + usize::from(length) + 6;
+        for record_type in RECORD_TYPES.into_iter().flatten() {
+            let mut changed = bytes.to_vec();
+            if let Some(byte) = changed.get_mut(offset) {
+                *byte = record_type;
+                damages.push((format!("type {record_type} at {offset}"), Some(changed)));
+            }
+        }
     }
     damages
 }
@@ -139,6 +163,22 @@ fn rocksdb_loses_no_synced_write_silently_after_a_flush() {
 #[test]
 fn rocksdb_loses_no_synced_write_silently_after_a_restart() {
     no_damaged_file_hides_a_loss(2, options().cache_bytes);
+}
+
+#[test]
+fn rocksdb_takes_a_record_of_any_type_behind_its_log_for_a_torn_write() {
+    let folder = room();
+    let (mut storage, _) = <RocksdbStorage as Engine>::open(folder.path()).expect("opens");
+    let model = churn(&mut storage, 50_000, 100, &mut StdRng::seed_from_u64(1));
+    let sound = snapshot(folder.path());
+    let is_log = |name: &&PathBuf| name.extension().is_some_and(|end| end == "log");
+    let log = sound.keys().rfind(is_log).expect("there is a log");
+    for record_type in RECORD_TYPES.into_iter().flatten() {
+        let mut image = sound.clone();
+        let torn = [9, 9, 9, 9, 1, 0, record_type, 9, 9, 9, 9, 9];
+        image.get_mut(log).expect("it was found").extend(torn);
+        assert_eq!(judge(&image, &model), Outcome::Harmless, "{record_type}");
+    }
 }
 
 #[test]
