@@ -1,12 +1,9 @@
-//! The storage engines side by side, and beside a raw append log. The features `rocksdb` and `compare-fjall` add those engines.
+//! The storage engines side by side, and beside a raw append log. The feature `rocksdb` adds that engine.
 //!
 //! *Durable puts*: one writer, then 64, put 1 KiB each and wait; one committer syncs for all who wait, as a node does. Compare the
 //! CPU per put and the ratios: the rates are the disk's. *Churn*: the same keys are overwritten. *Growth*: a process of its own
 //! writes `REJOIN_BENCH_KEYS` small keys, a million by default, and is killed; the next two open what it left.
 
-#[cfg(feature = "compare-fjall")]
-#[path = "../tests/power_loss/fjall_engine.rs"]
-mod fjall_engine;
 mod group_commit;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -33,8 +30,6 @@ const ENGINES: &[&str] = &[
     "redb",
     #[cfg(feature = "rocksdb")]
     "rocksdb",
-    #[cfg(feature = "compare-fjall")]
-    "fjall",
 ];
 const ROUNDS: u64 = 5;
 const CHURN_KEYS: u64 = 100_000;
@@ -61,8 +56,6 @@ fn open(name: &str, folder: &Path) -> Result<Engine> {
         "redb" => handles(RedbStorage::open(folder, options)?.storage),
         #[cfg(feature = "rocksdb")]
         "rocksdb" => handles(RocksdbStorage::open(folder, options)?.storage),
-        #[cfg(feature = "compare-fjall")]
-        "fjall" => handles(fjall_engine::Fjall::open(folder, CACHE_BYTES)?),
         _ => bail!("{name} is no engine"),
     })
 }

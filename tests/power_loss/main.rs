@@ -13,8 +13,6 @@
 
 mod disk;
 mod disk_errors;
-#[cfg(feature = "compare-fjall")]
-mod fjall_engine;
 #[allow(dead_code, reason = "only its client is needed here")]
 #[path = "../cluster/harness.rs"]
 mod harness;
@@ -211,22 +209,4 @@ fn rocksdb_loses_nothing_while_it_flushes_and_compacts() -> Result<()> {
 fn rocksdb_survives_a_second_failure_while_it_recovers() -> Result<()> {
     let test = "rocksdb_survives_a_second_failure_while_it_recovers";
     nothing_is_lost_twice(test, Engine::Rocksdb)
-}
-
-/// For the comparison in `docs/design.md#storage-engines`; no node uses fjall.
-#[cfg(feature = "compare-fjall")]
-#[test]
-fn fjall_loses_nothing_under_any_workload() -> Result<()> {
-    if is_recorded_process()? {
-        return Ok(());
-    }
-    for workload in Workload::ALL {
-        let images = match workload {
-            Workload::Bursts => BURST_IMAGES,
-            _ => IMAGES,
-        };
-        let test = "fjall_loses_nothing_under_any_workload";
-        nothing_is_lost(test, Engine::Fjall, workload, images)?;
-    }
-    Ok(())
 }

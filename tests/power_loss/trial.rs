@@ -3,8 +3,6 @@
 //! Invariant: a recording whose replay is not the folder that the process left is no evidence, and fails.
 
 use super::disk::{Disk, Naming, Survival, replay, same};
-#[cfg(feature = "compare-fjall")]
-use super::fjall_engine::Fjall;
 use super::log::{Log, Syncing};
 use super::recording::{Event, Recording};
 #[cfg(feature = "rocksdb")]
@@ -42,8 +40,6 @@ pub enum Engine {
     Redb,
     #[cfg(feature = "rocksdb")]
     Rocksdb,
-    #[cfg(feature = "compare-fjall")]
-    Fjall,
     SyncedLog,
     UnsyncedLog,
 }
@@ -55,8 +51,6 @@ const ENGINES: &[Engine] = &[
     Engine::Redb,
     #[cfg(feature = "rocksdb")]
     Engine::Rocksdb,
-    #[cfg(feature = "compare-fjall")]
-    Engine::Fjall,
     Engine::SyncedLog,
     Engine::UnsyncedLog,
 ];
@@ -144,11 +138,6 @@ fn work(engine: Engine, workload: Option<Workload>, seed: u64, room: &Path) -> R
         }
         Engine::Redb => {
             let storage = RedbStorage::open(&folder, options(Durability::Required))?.storage;
-            perform(workload, seed, storage, &teller)
-        }
-        #[cfg(feature = "compare-fjall")]
-        Engine::Fjall => {
-            let storage = Fjall::open(&folder, EngineOptions::default().cache_bytes)?;
             perform(workload, seed, storage, &teller)
         }
         #[cfg(feature = "rocksdb")]
@@ -408,15 +397,6 @@ impl Trial {
                 let opened = RedbStorage::open(folder, options)?;
                 (Box::new(opened.storage), told(opened.history))
             }
-            #[cfg(feature = "compare-fjall")]
-            Engine::Fjall => match Fjall::open(folder, options.cache_bytes) {
-                Ok(fjall) => (Box::new(fjall), None),
-                // A node would put it aside, and start empty.
-                Err(error) => {
-                    let empty = rejoin_storage::memory::MemoryStorage::new();
-                    (Box::new(empty), Some(error.to_string()))
-                }
-            },
             #[cfg(feature = "rocksdb")]
             Engine::Rocksdb => {
                 let opened = RocksdbStorage::open(folder, options)?;
