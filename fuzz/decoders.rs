@@ -16,6 +16,7 @@ pub mod backup {
 
 #[path = "../src/cli/src/lines"]
 pub mod lines {
+    mod backslashes;
     mod cells;
     pub mod fields;
     mod header;

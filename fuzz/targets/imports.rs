@@ -29,6 +29,7 @@ fn read(bytes: &[u8], records: Option<&str>) {
         record_bytes_max: RECORD_BYTES_MAX,
         records: records.map(str::to_owned),
         columns: vec!["id".to_owned()],
+        has_escapes: bytes.len().is_multiple_of(2),
         ..InputOptions::default()
     };
     let source = Box::new(Cursor::new(bytes.to_vec()));
@@ -96,6 +97,7 @@ fn plain(text: &str, origin: &RecordOrigin) {
         return;
     };
     expiry::parse(value, &|_| {});
+    expiry::parse_lifetime(value, 1000);
     if let Some(scalar) = Scalar::parse(value) {
         for style in [NumberStyle::Unknown, NumberStyle::DecimalMark(',')] {
             let mut column = ValueColumn::new(style);

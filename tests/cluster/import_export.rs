@@ -321,6 +321,38 @@ async fn dry_run_stores_nothing_and_reports_what_the_import_then_does() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn correcting_an_expiry_deletes_expired_records_but_no_newer_value() {
+    let harness = shared::cluster().await;
+    for bucket in ["plain", "counts --type counter"] {
+        let shell = shell_with(&harness, bucket).await;
+        let name = bucket.split(' ').next().unwrap();
+        let first = format!("{name} --key-field id --value-field v");
+        imported(&shell, &first, "id,v\ngone,1\nused,2\n").await;
+        let file = "id,v,until\ngone,1,1700000000\nused,1,1700000000\nnew,1,1700000000\n";
+        let again = format!("{first} --expiry-field until --json");
+        for (options, expired, left) in [
+            ("", 3, &["gone", "used"][..]),
+            (" --if-exists replace --dry-run", 2, &["gone", "used"]),
+            (" --if-exists replace", 2, &["used"]),
+        ] {
+            let output = import(&shell, &format!("{again}{options}"), file).await;
+            let summary: Value = serde_json::from_slice(&output.stdout).unwrap();
+            assert!(
+                summary["expired"] == expired && summary["skipped"] == 3 - expired,
+                "{summary}"
+            );
+            let export = shell.text(&["export", name]).await;
+            let key = |line| serde_json::from_str::<Value>(line).unwrap()["key"].clone();
+            let mut keys = Vec::from_iter(export.lines().map(key));
+            keys.sort_by_key(Value::to_string);
+            assert_eq!(keys, left, "{bucket}{options}");
+        }
+    }
+    harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn old_state_that_changes_nothing_is_not_counted_as_imported() {
     let harness = shared::cluster().await;
     let shell = shell_with(&harness, "tags --type set").await;

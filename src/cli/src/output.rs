@@ -171,6 +171,11 @@ impl BytesView {
         let (name, bytes) = ("value", value.clone());
         Self { name, bytes }
     }
+
+    /// For reading only: unlike `Display`, it does not double backslashes.
+    pub fn to_line(&self) -> String {
+        one_line(&printable_bytes(&self.bytes)).into_owned()
+    }
 }
 
 impl Serialize for BytesView {

@@ -221,6 +221,14 @@ pub struct ImportArgs {
     /// How long a plain record lives after its --expiry-field, or else from now, where 0 means no expiry.
     #[arg(long = "ttl", value_name = "DURATION", value_parser = millis, requires = "key_field")]
     pub ttl_ms: Option<u64>,
+    /// The --expiry-field holds the time that remains, in this unit, as a dump of Redis does.
+    #[arg(
+        long,
+        value_name = "UNIT",
+        requires = "expiry_field",
+        conflicts_with = "ttl_ms"
+    )]
+    pub lifetime_in: Option<LifetimeUnit>,
     /// How numbers are written [default: as the file suggests].
     #[arg(long, value_name = "STYLE")]
     pub numbers: Option<NumbersChoice>,
@@ -257,6 +265,12 @@ pub enum IfExists {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum LifetimeUnit {
+    Seconds,
+    Milliseconds,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum NumbersChoice {
     /// Counts and offers are numbers such as $1,200.50.
     DecimalPoint,
@@ -280,6 +294,8 @@ pub enum QuotesChoice {
     Csv,
     /// They are ordinary characters, and each line is a row.
     Text,
+    /// The same, but backslashes begin escapes, as in PostgreSQL's COPY and `mysql --batch`.
+    Backslash,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

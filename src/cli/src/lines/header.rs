@@ -2,7 +2,9 @@
 //!
 //! Invariant: a row that fits the table is no header unless it has the wanted columns.
 
-use super::cells::{COLUMNS_MAX, SplitCell, SplitRow, TableDialect, first_line, trimmed};
+use super::cells::{
+    COLUMNS_MAX, SplitCell, SplitRow, TableDialect, filled_lines, first_line, trimmed,
+};
 use super::fields::is_json_number;
 use std::collections::{HashMap, HashSet};
 
@@ -10,6 +12,8 @@ use std::collections::{HashMap, HashSet};
 const DELIMITERS: [u8; 4] = *b"|\t;,";
 /// Lines above the header: a title, or a licence in comments.
 const PREAMBLE_LINES_MAX: usize = 200;
+/// A longer cell is not taken for another spelling of a name.
+const NAME_BYTES_MAX: usize = 40;
 
 #[derive(Clone)]
 pub struct TableHeader {
@@ -28,7 +32,12 @@ pub struct TableColumn {
 }
 
 /// The names of the first header, whatever their case, with their spelling.
-pub struct ColumnNames(HashMap<String, String>);
+pub struct ColumnNames {
+    spellings: HashMap<String, String>,
+    stems: HashSet<String>,
+    /// As a table with a column for each year has.
+    has_numbers: bool,
+}
 
 impl TableHeader {
     /// The first row with the wanted columns, and its offset. Without one, the widest row.
@@ -49,7 +58,7 @@ impl TableHeader {
                 .map(|delimiter| Self::new(&text[offset..], *delimiter))
                 .max_by_key(|header| (header.has(wanted), header.columns.len()))
             {
-                if header.has(wanted) {
+                if header.has(wanted) && !header.is_preamble(&text[offset..], wanted) {
                     return (offset, header);
                 }
                 if header.names().count() > widest.1.names().count() {
@@ -59,6 +68,17 @@ impl TableHeader {
             offset += written.len();
         }
         widest
+    }
+
+    /// Whether this, at the start of `text`, is a comment or a title that mentions the columns of the header below it.
+    fn is_preamble(&self, text: &[u8], wanted: &[String]) -> bool {
+        let mut below = filled_lines(&text[self.bytes..]).take(PREAMBLE_LINES_MAX);
+        let Some(next) = below.find(|line| !is_comment(&trimmed(line))) else {
+            return false;
+        };
+        let is_comment = is_comment(&trimmed(first_line(text)));
+        let is_label = self.names().next().is_some_and(is_label);
+        (is_comment || is_label) && DELIMITERS.iter().any(|it| Self::new(next, *it).has(wanted))
     }
 
     fn new(text: &[u8], delimiter: u8) -> Self {
@@ -141,13 +161,17 @@ impl ColumnNames {
         let exact = header
             .names()
             .map(|name| (name.to_owned(), name.to_owned()));
-        Self(folded.chain(exact).collect())
+        Self {
+            spellings: folded.chain(exact).collect(),
+            stems: header.names().flat_map(stems).collect(),
+            has_numbers: header.names().any(is_json_number),
+        }
     }
 
     fn spelling(&self, name: &str) -> Option<&String> {
-        self.0
+        self.spellings
             .get(name)
-            .or_else(|| self.0.get(&name.to_lowercase()))
+            .or_else(|| self.spellings.get(&name.to_lowercase()))
     }
 
     /// The header that this row would be, with the names spelled as in the first. None if it shares too few of them.
@@ -167,10 +191,8 @@ impl ColumnNames {
             .map(|it| TableHeader::new(row.written, it))
             .max_by_key(|header| self.known(header))?;
         for column in &mut header.columns {
-            match self.spelling(&column.name) {
-                Some(name) => column.name.clone_from(name),
-                None if is_json_number(&column.name) => return None,
-                None => {}
+            if let Some(name) = self.spelling(&column.name) {
+                column.name.clone_from(name);
             }
         }
         // A table that describes columns has their names as data, under a key of its own.
@@ -183,11 +205,27 @@ impl ColumnNames {
         header.names().filter_map(|it| self.spelling(it)).count()
     }
 
-    /// Whether a row that is stored as data could be a header too.
-    pub fn resemble(&self, row: &SplitRow<'_>, wanted: &[String]) -> bool {
-        let names = || row.words().filter_map(|word| self.spelling(&word));
-        !row.words().any(|word| is_json_number(&word))
-            && (names().any(|name| wanted.contains(name)) || names().count() > 1)
+    /// Whether it has a number that the first header does not, which is more likely data than a name.
+    pub fn has_new_number(&self, header: &TableHeader) -> bool {
+        let is_new = |name: &str| is_json_number(name) && self.spelling(name).is_none();
+        header.names().any(is_new)
+    }
+
+    /// Whether a row that is stored as data could be a header too, perhaps with its names spelled otherwise.
+    pub fn resemble(&self, row: &SplitRow<'_>, wanted: &[String], key: Option<usize>) -> bool {
+        let (numbers, words): (Vec<_>, Vec<_>) = row.words().partition(|it| is_json_number(it));
+        let is_wanted = |word: &String| self.spelling(word).is_some_and(|it| wanted.contains(it));
+        if !numbers.is_empty() {
+            let key = key.and_then(|key| row.cells.get(key));
+            return key.is_some_and(|key| is_wanted(&key.trimmed()))
+                || (self.has_numbers && words.iter().any(is_wanted));
+        }
+        let is_similar = |word: &&String| {
+            word.len() <= NAME_BYTES_MAX && stems(word).iter().any(|it| self.stems.contains(it))
+        };
+        let names = words.iter().filter_map(|word| self.spelling(word)).count();
+        let similar = words.iter().filter(is_similar).count();
+        words.iter().any(is_wanted) || names > 1 || (similar > 1 && 2 * similar > words.len())
     }
 
     /// The header at the end of a row, where the file before it had no last line end.
@@ -207,6 +245,35 @@ impl ColumnNames {
         }
         (names.len() == header.columns.len() && header.check().is_ok()).then_some(header)
     }
+}
+
+/// The words of a name such as `E-Mail` or `firstName`, and all of them as one, in lower case.
+fn stems(name: &str) -> Vec<String> {
+    let mut spaced = String::new();
+    for character in name.chars() {
+        if character.is_uppercase() && spaced.ends_with(char::is_lowercase) {
+            spaced.push(' ');
+        }
+        spaced.push(character);
+    }
+    let words = spaced.split(|it: char| !it.is_alphabetic());
+    let mut stems = Vec::from_iter(words.map(str::to_lowercase));
+    stems.push(stems.concat());
+    stems.retain(|stem| stem.len() > 1);
+    stems
+}
+
+/// `#ff0000` and `#12` are data.
+pub fn is_comment(line: &str) -> bool {
+    line == "#"
+        || ["# ", "## ", "// ", "-- "]
+            .iter()
+            .any(|mark| line.starts_with(mark))
+}
+
+/// Whether a row that begins with this cell is a title, as `Date:,2026-01-31` is.
+pub fn is_label(first_cell: &str) -> bool {
+    first_cell.ends_with(':')
 }
 
 /// The line in which Excel is told the delimiter, without its padding.

@@ -5,6 +5,7 @@
 //!
 //! Invariant: lines of the same key are sent one after the other, and all outcomes are reported in the order of their lines.
 
+mod backslashes;
 mod cells;
 pub mod fields;
 mod header;

@@ -30,6 +30,8 @@ pub enum RecordNesting {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Container {
+    /// Of one object that has the key field. It may as well be part of a record.
+    LoneMap,
     Map,
     Array,
     /// Of objects that have the key field.
@@ -62,7 +64,7 @@ impl RecordNesting {
         let is_likely = if has_key {
             best == Container::Keyed
         } else {
-            is_single || best != Container::Map
+            is_single || best > Container::Map
         };
         let by_name = if best == Container::Map {
             " --key-field @key"
@@ -92,8 +94,10 @@ fn collect(value: &[u8], key: &str, path: &[&str], found: &mut BTreeMap<String, 
         Some(Container::Keyed)
     } else if is_array {
         Some(Container::Array)
+    } else if is_map {
+        Some(Container::Map)
     } else {
-        is_map.then_some(Container::Map)
+        (keyed == 1 && inner.len() == 1 && !path.is_empty()).then_some(Container::LoneMap)
     };
     if let Some(container) = container {
         let name = if path.is_empty() {

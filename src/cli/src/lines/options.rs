@@ -19,6 +19,8 @@ pub struct InputOptions {
     pub is_joined: Option<bool>,
     /// Whether quotes enclose the cells of a table.
     pub has_quotes: Option<bool>,
+    /// Backslashes in cells begin escapes.
+    pub has_escapes: bool,
     /// Whether the white space around a cell is removed.
     pub trims: Option<bool>,
     pub notes: InputNotes,

@@ -2,9 +2,10 @@
 //!
 //! Invariant: a row is a record, the current header or a ruler, or else it is counted as ignored.
 
+use super::backslashes::{seem_escapes, unescaped};
 use super::cells::{SplitRow, filled_lines, first_line, trimmed};
 use super::fields::is_json_number;
-use super::header::{ColumnNames, TableHeader, named_delimiter};
+use super::header::{ColumnNames, TableHeader, is_comment, is_label, named_delimiter};
 use super::options::InputOptions;
 use super::record::{InputRecord, Place, RecordOrigin, Unit, not_utf8, too_long};
 use super::source::unreadable;
@@ -59,11 +60,11 @@ impl RowJudge {
                 continue;
             }
             let words = Vec::from_iter(row.words());
-            let is_row =
-                header.fits(&row) && words.len() > 1 && !is_comment(&line) && !is_ruler(&line);
+            let is_remark = is_comment(&line) || words.first().is_some_and(|it| is_label(it));
+            let is_row = header.fits(&row) && words.len() > 1 && !is_remark && !is_ruler(&line);
             full_rows += usize::from(is_row && 4 * words.len() >= 3 * header.names().count());
             let has = |name: &String| words.iter().any(|it| it.eq_ignore_ascii_case(name));
-            if header.fits(&row) && options.columns.iter().all(has) {
+            if header.fits(&row) && !is_remark && options.columns.iter().all(has) {
                 return Err(unreadable(format!(
                     "{place} looks like the header, but has its names in another case: {words:?}"
                 )));
@@ -132,6 +133,16 @@ impl RowJudge {
             has_digit(&line) == first
                 && (header.fits(&line) || (first == Some(true) && line.cells.len() > 1))
         });
+        // Prose has a space after a comma, and code has its tabs at the start of a line.
+        let has_cells = |line: &[u8]| {
+            let is_tight = |pair: &[u8]| pair[0] == header.dialect.delimiter && pair[1] != b' ';
+            line.trim_ascii().windows(2).any(is_tight)
+        };
+        let mut quoted = row.cells.iter().filter_map(|cell| cell.quoted);
+        let hides_cells = !header.is_quoted
+            && lines().skip(1).any(|line| header.fits(&line))
+            && quoted
+                .any(|it| filled_lines(it).nth(1).is_some() && filled_lines(it).any(has_cells));
         // Prose has commas, but hardly the same number of tabs on each line.
         let is_certain =
             header.dialect.delimiter == b'\t' && !header.is_quoted && is_whole && is_keyed;
@@ -140,6 +151,7 @@ impl RowJudge {
             self.header.dialect.has_quotes = false;
             self.options.notes.warn(place, "two quotes enclose whole rows, so quotes are read as text from here on; choose with --quotes text or --quotes csv");
         } else if is_keyed
+            || hides_cells
             || (is_whole
                 && (header.dialect.delimiter != b',' || lines().count() + header.columns.len() > 4))
         {
@@ -181,7 +193,8 @@ impl RowJudge {
             return Ok(None);
         }
         if let Some(header) = self.further_header(row, after) {
-            if !row.words().eq(self.header.names()) {
+            // In a list, the one name may well be data.
+            if !row.words().eq(self.header.names()) || header.names().count() == 1 {
                 self.options
                     .notes
                     .ignore(self.place, "without --headers first, further header rows");
@@ -257,7 +270,7 @@ impl RowJudge {
         };
         self.options
             .is_joined
-            .unwrap_or(is_likely)
+            .unwrap_or(is_likely && !self.names.has_new_number(&header))
             .then_some(header)
     }
 
@@ -323,25 +336,31 @@ impl RowJudge {
                 "the row looks like a comment, but is read as a record; remove it if it is none",
             );
         } else if self.options.is_joined != Some(false)
-            && (is_wordy || self.names.resemble(row, &self.options.columns))
+            && (is_wordy
+                || self
+                    .names
+                    .resemble(row, &self.options.columns, self.key_column()))
         {
             self.warn("the row looks like a header, but is read as a record; choose with --headers first, or with --headers joined if it has the named fields");
         }
         let is_needless = |inside: &[u8]| {
-            !inside.is_empty() && !inside.iter().any(|it| b"\",;\t\r\n".contains(it))
+            !inside.is_empty() && !inside.iter().any(|it| b"\",;|\t\r\n".contains(it))
         };
-        if self.header.dialect.delimiter == b'\t'
-            && !self.header.is_quoted
-            && self.options.has_quotes.is_none()
-            && row
-                .cells
-                .iter()
-                .filter_map(|cell| cell.quoted)
-                .any(is_needless)
+        // Database shells write these two delimiters, and no quotes.
+        let delimiter = self.header.dialect.delimiter;
+        if !b"\t|".contains(&delimiter)
+            || self.header.is_quoted
+            || self.options.has_quotes.is_some()
         {
+            return;
+        }
+        if row.cells.iter().filter_map(|it| it.quoted).any(is_needless) {
             self.warn(
                 "the quotes around a cell are removed; choose with --quotes text or --quotes csv",
             );
+        }
+        if row.cells.iter().any(|cell| seem_escapes(cell.written)) {
+            self.warn("backslashes are read as text, though PostgreSQL and MySQL write escapes so; choose with --quotes text or --quotes backslash");
         }
     }
 
@@ -350,7 +369,11 @@ impl RowJudge {
             return Err(STRAY_QUOTE.to_owned());
         }
         // JSON takes up to six bytes for a control character.
-        let controls = row.written.iter().filter(|byte| byte.is_ascii_control());
+        let is_escape = |byte: u8| self.options.has_escapes && byte == b'\\';
+        let controls = row
+            .written
+            .iter()
+            .filter(|byte| byte.is_ascii_control() || is_escape(**byte));
         if row.written.len() + 5 * controls.count() > self.options.record_bytes_max {
             return Err(too_long(Unit::Row, self.options.record_bytes_max));
         }
@@ -385,7 +408,12 @@ impl RowJudge {
             if !column.name.is_empty() || !text.is_empty() {
                 let name = self.header.field_name(index);
                 let rank = self.ranks.get(&name).copied().unwrap_or(usize::MAX);
-                fields.push((rank, format!("{}:{}", Value::from(name), Value::from(text))));
+                let value = if self.options.has_escapes {
+                    Value::from(unescaped(&text)?)
+                } else {
+                    Value::from(text)
+                };
+                fields.push((rank, format!("{}:{value}", Value::from(name))));
             }
         }
         fields.sort_by_key(|(rank, _)| *rank);
@@ -397,14 +425,6 @@ impl RowJudge {
 fn is_ruler(line: &str) -> bool {
     line.chars().all(|it| "-=+|:;, \t".contains(it))
         && (line.contains("--") || line.contains("==="))
-}
-
-/// `#ff0000` and `#12` are data.
-fn is_comment(line: &str) -> bool {
-    line == "#"
-        || ["# ", "## ", "// ", "-- "]
-            .iter()
-            .any(|mark| line.starts_with(mark))
 }
 
 /// As psql, sqlcmd, mysql and SQL*Plus end a result.

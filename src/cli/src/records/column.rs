@@ -10,6 +10,8 @@ use crate::lines::record::RecordOrigin;
 use serde_json::Value;
 
 const CHOICE: &str = "choose with --numbers decimal-point, decimal-comma or text";
+const MONTHS: &str =
+    "january february march april may june july august september october november december";
 
 /// What the user has said about numbers.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -152,8 +154,14 @@ impl ValueColumn {
             warn(&format!(
                 "a value that looks like a number or a missing one is compared as a string; {CHOICE}"
             ));
-        } else if kind == ValueKind::Date && text.contains('/') && text.find('/') != Some(4) {
-            warn("dates are compared as strings, so they need the year first, as in 2026-01-31");
+        } else if is_unsortable_date(text) {
+            warn(
+                "dates and times are compared as strings, so they need the year first and all their digits, as in 2026-01-31 09:05",
+            );
+        } else if self.dates >= self.words.max(1) && !text.contains(char::is_numeric) {
+            warn(
+                "a word among dates is compared as a string, and so is later than all of them; remove it if it stands for no date",
+            );
         }
         Ok(string)
     }
@@ -234,6 +242,25 @@ fn is_ambiguous(text: &str) -> bool {
 fn is_almost_number(text: &str) -> bool {
     let is_numeric = |it: char| it.is_ascii_digit() || it.is_whitespace() || ",.'+".contains(it);
     text.trim_start_matches('-').chars().all(is_numeric)
+}
+
+/// As `31-01-2026`, `2026-1-5`, `Jan 5 2026` and `9:05` are.
+fn is_unsortable_date(text: &str) -> bool {
+    let mut words = text.split(|it: char| !it.is_alphabetic());
+    let is_month = |word: &str| {
+        word.len() >= 3
+            && MONTHS
+                .split(' ')
+                .any(|it| it.starts_with(&word.to_lowercase()))
+    };
+    if words.any(is_month) {
+        return text.contains(char::is_numeric);
+    }
+    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
+    matches!(
+        (digits, &text.as_bytes()[digits..]),
+        (1 | 2, [b'-' | b'/', ..]) | (1, [b':', ..]) | (4, [b'-' | b'/', _, b'-' | b'/', ..])
+    )
 }
 
 /// As `12 kg` and `USD 12` have.

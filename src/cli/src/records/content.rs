@@ -76,6 +76,19 @@ impl PlainContent {
         &self.json
     }
 
+    /// Whether a member is still in a wrapper of MongoDB or DynamoDB.
+    pub fn has_wrappers(&self) -> bool {
+        let is_wrapped = |json: &str| json.starts_with('{') && Scalar::parse(json).is_some();
+        if let Ok(fields) = JsonFields::parse(&self.json) {
+            return fields
+                .only()
+                .is_some_and(|(name, json)| name == "M" && json.starts_with('{'))
+                || fields.iter().any(|(_, json)| is_wrapped(json));
+        }
+        serde_json::from_str(&self.json)
+            .is_ok_and(|it: JsonElements<'_>| it.0.into_iter().any(is_wrapped))
+    }
+
     /// The operation that gives an empty key this content.
     pub fn creation(&self) -> String {
         let name = match self.shape {

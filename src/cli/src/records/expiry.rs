@@ -7,6 +7,7 @@ use super::number::{is_null_marker, written_out};
 use crate::lines::fields::{JsonFields, Scalar};
 use jiff::civil::{DateTime, Time};
 use jiff::fmt::temporal::Pieces;
+use rejoin_core::limits::TTL_MS_MAX;
 use std::ops::Range;
 
 /// From 1973 to beyond 9999, the usual way to write "never". As milliseconds, these would all be before 1980.
@@ -25,8 +26,11 @@ pub fn parse(json: &str, warn: &dyn Fn(&str)) -> Option<RecordExpiry> {
     if json == "null" || wrapper == Some("NULL") {
         return Some(RecordExpiry::Never);
     }
-    let value = Scalar::parse(json)?;
+    let value = scalar(json)?;
     let text = value.text.trim();
+    if text == "-infinity" {
+        return Some(RecordExpiry::AtMs(0));
+    }
     if is_null_marker(text) {
         return Some(RecordExpiry::Never);
     }
@@ -37,6 +41,20 @@ pub fn parse(json: &str, warn: &dyn Fn(&str)) -> Option<RecordExpiry> {
         None => date_ms(text, warn)?,
     };
     Some(RecordExpiry::AtMs(u64::try_from(at_ms.max(0)).ok()?))
+}
+
+/// The same for a field that holds the time that remains.
+pub fn parse_lifetime(json: &str, unit_ms: u64) -> Option<RecordExpiry> {
+    if parse(json, &|_| {}) == Some(RecordExpiry::Never) {
+        return Some(RecordExpiry::Never);
+    }
+    let number = written_out(Scalar::parse(json)?.text.trim())?;
+    let ms = thousandths(&number)?.checked_mul(unit_ms.into())? / 1000;
+    if ms <= 0 {
+        return Some(RecordExpiry::AtMs(0));
+    }
+    let ms = u64::try_from(ms).ok().filter(|ms| *ms <= TTL_MS_MAX)?;
+    Some(RecordExpiry::AfterMs(ms))
 }
 
 /// The path of a field whose name and value suggest an expiry.
@@ -55,8 +73,7 @@ pub fn likely_field(fields: &JsonFields<'_>, depth: usize) -> Option<String> {
             ]
             .contains(&word.as_str());
         if is_named
-            && Scalar::parse(json)
-                .is_some_and(|it| it.text.contains(|digit| ('1'..='9').contains(&digit)))
+            && scalar(json).is_some_and(|it| it.text.contains(|digit| ('1'..='9').contains(&digit)))
         {
             return Some(name.to_owned());
         }
@@ -65,10 +82,25 @@ pub fn likely_field(fields: &JsonFields<'_>, depth: usize) -> Option<String> {
     })
 }
 
+/// Also the seconds of a timestamp of Firestore or protobuf.
+fn scalar(json: &str) -> Option<Scalar> {
+    Scalar::parse(json).or_else(|| {
+        let fields = JsonFields::parse(json).ok()?;
+        let mut seconds = fields
+            .iter()
+            .filter(|(name, _)| ["_seconds", "seconds"].contains(name));
+        Scalar::parse(seconds.next()?.1)
+    })
+}
+
+fn thousandths(number: &str) -> Option<i128> {
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    format!("{whole}{fraction:0<3.3}").parse().ok()
+}
+
 /// The size tells seconds, milliseconds, microseconds and nanoseconds apart.
 fn number_ms(number: &str) -> Option<i128> {
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let thousandths: i128 = format!("{whole}{fraction:0<3.3}").parse().ok()?;
+    let thousandths = thousandths(number)?;
     let mut readings = (0..4).map(|unit| thousandths / 1000_i128.pow(unit));
     readings.find(|ms| u64::try_from(ms / 1000).is_ok_and(|it| EPOCH_SECONDS.contains(&it)))
 }

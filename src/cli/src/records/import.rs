@@ -33,7 +33,7 @@ pub async fn run(import: ImportArgs, server: &Server) -> anyhow::Result<()> {
         properties.r#type.is_empty()
             || import.if_exists != Some(IfExists::Replace)
             || (is_plain && shape.is_some_and(|shape| shape != ViewShape::Offer)),
-        "--if-exists replace needs a bucket without a type, or plain records for a counter, set, map or cart, because states and offers are always merged; import into an empty bucket instead"
+        "--if-exists replace needs a bucket without a type, or plain records for a counter, set, map or cart, because states and offers cannot be taken back; import into an empty bucket instead"
     );
     let (mut parser, options) = RecordParser::new(&import, &properties, shape);
     let notes = options.notes.clone();

@@ -4,7 +4,7 @@
 //! condition, so that a concurrent writer is noticed. States of a data type are merged by the node, which is idempotent.
 //! Plain content for a type becomes an operation under a condition.
 //!
-//! Invariant: repeating an import adds nothing, and a stored value is replaced only with `--if-exists replace`.
+//! Invariant: repeating an import adds nothing, and a stored value is replaced or deleted only with `--if-exists replace`.
 
 use super::content::{PlainContent, ViewShape};
 use super::line::{ImportRecord, RecordExpiry, RecordValue};
@@ -77,10 +77,13 @@ impl Importer<'_> {
         let now = now_ms();
         let is_expired =
             |it: &RecordValue| matches!(it.expiry, RecordExpiry::AtMs(at) if at <= now);
-        record.values.retain(|value| !is_expired(value));
-        if record.values.is_empty() {
+        if record.values.iter().all(is_expired) {
+            if self.renews() {
+                self.delete_expired(&record, content.as_ref()).await?;
+            }
             return Ok(RecordOutcome::Expired);
         }
+        record.values.retain(|value| !is_expired(value));
         // Most keys are new, and a failed condition costs less than a get for each of them.
         let mut found = proto::GetResponse::default();
         let get = self.get_request(&record.key, content.is_some());
@@ -97,8 +100,13 @@ impl Importer<'_> {
                 Err(status) if is_condition_failed(&status) && races < RACES_MAX => races += 1,
                 Err(status) => return Err(status.into()),
                 Ok(RecordOutcome::Kept) if self.arguments.if_exists != Some(IfExists::Keep) => {
+                    let advice = if content.is_some_and(|it| it.replacement().is_none()) {
+                        "keep it with --if-exists keep, or offer this one with `rejoin apply`"
+                    } else {
+                        "choose one with --if-exists"
+                    };
                     return Err(LineError::Skip(anyhow::anyhow!(
-                        "the key {} already has another value; choose one with --if-exists",
+                        "the key {} already has another value; {advice}",
                         escape(&record.key)
                     )));
                 }
@@ -106,6 +114,40 @@ impl Importer<'_> {
             }
             found = self.get(&get).await?;
         }
+    }
+
+    /// Removes what an earlier import stored without the record's expiry. Any other value may be in use, and stays.
+    async fn delete_expired(
+        &self,
+        record: &ImportRecord,
+        content: Option<&PlainContent>,
+    ) -> Result<(), LineError> {
+        let found = self
+            .get(&self.get_request(&record.key, content.is_some()))
+            .await?;
+        let Some(view) = found.values.first() else {
+            return Ok(());
+        };
+        let is_same = match content {
+            Some(content) => content.is_shown_by(&view.value),
+            None => live_siblings(&found).all(|it| it.value == record.values[0].bytes),
+        };
+        if is_same && self.arguments.dry_run {
+            return Ok(());
+        }
+        let request = proto::DeleteRequest {
+            bucket: self.arguments.bucket.clone(),
+            key: record.key.clone(),
+            context: found.context,
+            ..proto::DeleteRequest::default().with_options(self.arguments.write.options())
+        };
+        if is_same && self.write(&record.key, &request).await?.survivors == 0 {
+            return Ok(());
+        }
+        Err(LineError::Skip(anyhow::anyhow!(
+            "the record has expired, but the key {} has another value, which stays",
+            escape(&record.key)
+        )))
     }
 
     /// In a dry run, corrects an outcome by what earlier lines would have written.
@@ -327,7 +369,7 @@ impl Importer<'_> {
         }
     }
 
-    /// An unknown outcome is retried too: each write has a condition or a request id, or is a state.
+    /// An unknown outcome is retried too: each write has a condition, a context or a request id, or is a state.
     async fn write<Q: UnaryRequest>(
         &self,
         key: &Bytes,

@@ -117,7 +117,7 @@ impl<'a> KeyMaker<'a> {
         }
         if numbers != NumberStyle::Text && is_abbreviated(&text) {
             warn(&format!(
-                "\"{path}\" has a key such as 1.23E+15, which has probably lost digits in a spreadsheet; save the column as text, or accept it with --numbers text"
+                "\"{path}\" has a key such as 1.23E+15, which may have lost digits; export the column as text, or accept it with --numbers text"
             ));
         } else if numbers == NumberStyle::Unknown
             && !is_number
@@ -126,6 +126,10 @@ impl<'a> KeyMaker<'a> {
         {
             warn(&format!(
                 "\"{path}\" has a key such as 7.0, which differs from the key 7; accept it with --numbers text"
+            ));
+        } else if numbers != NumberStyle::Text && text.starts_with("ObjectId(") {
+            warn(&format!(
+                "\"{path}\" keeps ObjectId(...) around its digits, unlike in an export as JSON; accept it with --numbers text"
             ));
         } else if ["NULL", "\\N", "#N/A", "N/A", "NaN"].contains(&text.as_str()) {
             warn(&format!("\"{path}\" is {text}, which is used as a key"));

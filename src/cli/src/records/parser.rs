@@ -8,7 +8,7 @@ use super::expiry::{self, EPOCH_SECONDS};
 use super::key::{KeyMaker, KeyRecipe};
 use super::line::{ImportRecord, RecordExpiry};
 use crate::arguments::data::{
-    HeadersChoice, ImportArgs, NumbersChoice, QuotesChoice, SpacesChoice,
+    HeadersChoice, ImportArgs, LifetimeUnit, NumbersChoice, QuotesChoice, SpacesChoice,
 };
 use crate::lines::fields::{FieldBytes, JsonFields, Scalar};
 use crate::lines::notes::InputNotes;
@@ -66,6 +66,7 @@ impl<'a> RecordParser<'a> {
             records: arguments.records.clone(),
             is_joined: arguments.headers.map(|it| it == HeadersChoice::Joined),
             has_quotes: arguments.quotes.map(|it| it == QuotesChoice::Csv),
+            has_escapes: arguments.quotes == Some(QuotesChoice::Backslash),
             trims: arguments.spaces.map(|it| it == SpacesChoice::Trim),
             notes: InputNotes::default(),
         };
@@ -189,24 +190,35 @@ impl<'a> RecordParser<'a> {
             ));
             return Ok(RecordExpiry::Unspecified);
         };
+        if let Some(unit) = self.arguments.lifetime_in {
+            let unit_ms = match unit {
+                LifetimeUnit::Seconds => 1000,
+                LifetimeUnit::Milliseconds => 1,
+            };
+            return expiry::parse_lifetime(json, unit_ms).ok_or_else(|| {
+                format!(
+                    "\"{path}\" is not a number, or is more than ten years; check --lifetime-in"
+                )
+            });
+        }
         let at = match expiry::parse(json, warn) {
             Some(RecordExpiry::AtMs(at)) => at.saturating_add(ttl_ms.unwrap_or(0)),
             Some(other) => return Ok(other),
             None => {
                 return Err(format!(
-                    "\"{path}\" is neither a time since 1970 nor one such as 2030-01-31T12:00:00Z; for a duration, give --ttl"
+                    "\"{path}\" is neither a time since 1970 nor one such as 2030-01-31T12:00:00Z; for a duration, give --lifetime-in"
                 ));
             }
         };
         if at > now_ms() + TTL_MS_MAX {
             warn(&format!(
-                "records whose \"{path}\" is more than ten years ahead are stored without an expiry"
+                "records whose \"{path}\" is more than ten years ahead are stored without an expiry; if it is a duration, add --lifetime-in"
             ));
             return Ok(RecordExpiry::Never);
         }
         if at <= now_ms() && ttl_ms.is_none() {
             warn(&format!(
-                "records whose \"{path}\" has passed are left out; if their life begins at that time, add --ttl"
+                "records whose \"{path}\" has passed are left out; if their life begins at that time, add --ttl, and if it is a duration, --lifetime-in"
             ));
         }
         Ok(RecordExpiry::AtMs(at))
@@ -252,6 +264,11 @@ impl<'a> RecordParser<'a> {
             };
         }
         let content = PlainContent::new(shape, &json);
+        if content.as_ref().is_ok_and(PlainContent::has_wrappers) {
+            warn(
+                "wrappers such as {\"S\": ...} or {\"$numberInt\": ...} stay inside a set or map; export plain JSON to avoid them",
+            );
+        }
         let is_whole_record =
             !self.arguments.key_field.is_empty() && self.arguments.value_field.is_none();
         let advice = if is_whole_record {

@@ -67,7 +67,7 @@ impl RehearsedValue {
 
 impl Display for RehearsedValue {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let value = self.value.to_string();
+        let value = self.value.to_line();
         write!(f, "{}\t{value:.SHOWN_CHARACTERS_MAX$}", self.key)?;
         if value.chars().count() > SHOWN_CHARACTERS_MAX {
             f.write_str("...")?;

@@ -70,8 +70,45 @@ fn quotes_swallow_no_row_unnoticed() {
         ("", "id\tv\r\n1\t\"a\n\n\"\"b\"\"\"\r\n", "1=a\n\n\"b\"", ""),
         ("", "id\tv\n1\t\"Heroes\"\n", "1=Heroes", "--quotes text"),
         ("", "id\tv\n1\t\"Al\" Y\n2\tb", "!|2=b", "--quotes text"),
+        ("", "id|v\n1|\"Bert\"\n", "1=Bert", "--quotes text"),
+        ("", "id,v\nanna,\"a\nbert2,b\"\n", "anna=a\nbert2,b", "--quotes text"),
+        ("", "id\tv\tx\nA\t\"a\tx\nC1\tb\nD2\t1\"\ty\n", "A=a\tx\nC1\tb\nD2\t1", "--quotes text"),
+        ("", "v,id\n\"Main St\nSalem\",a\n", "a=Main St\nSalem", ""),
     ];
     check(None, ID_AND_V, &cases);
+}
+
+#[test]
+fn escapes_of_a_database_are_named_and_read_on_request() {
+    let file = "id\tv\n1\tC:\\\\a\n2\t\\N\n3\t\"x\\ny\"\n4\ta\\";
+    #[rustfmt::skip]
+    let cases = [
+        ("", file, "1=C:\\\\a|2=\\N|3=x\\ny|4=a\\", "--quotes backslash"),
+        ("--quotes backslash", file, "1=C:\\a|!|3=\"x\ny\"|!", "\"v\" is null"),
+        ("", "id\tv\n1\tC:\\Users", "1=C:\\Users", ""),
+    ];
+    check(None, ID_AND_V, &cases);
+}
+
+#[test]
+fn a_further_header_with_numbers_or_other_spellings_is_noticed() {
+    let years = "id,2024,2025\na,1,2\nid,2025,2026\nb,4,3";
+    #[rustfmt::skip]
+    let cases = [
+        ("", years, "a=2|id=2026|b=3", "--headers joined"),
+        ("--headers joined", years, "a=2|b=4", "another header"),
+        ("", "id,2024,2025\na,1,2\n2026,id,2025", "a=2|2026=2025", "--headers joined"),
+        ("", "id,2024,2025\na,2024,2025", "a=2025", ""),
+    ];
+    check(None, "--key-field id --value-field 2025", &cases);
+    #[rustfmt::skip]
+    let cases = [
+        ("", "email,first,last\na,b,c\nE-Mail,Last Name,firstName", "a=b|E-Mail=Last Name", "looks like a header"),
+        ("", "email,first,last\na@mail.example,Ann,Last", "a@mail.example=Ann", ""),
+    ];
+    check(None, "--key-field email --value-field first", &cases);
+    let list = [("", "word\na\nword\nb", "a=a|b=b", "--headers first")];
+    check(None, "--key-field word --value-field word", &list);
 }
 
 #[test]
@@ -150,6 +187,11 @@ fn layout_of_a_table_is_not_data() {
         ("", "id,v\n--,-\n  1,a \n\n(1 rows affected)", "1=a", "row counts"),
         ("", "id,v\n#fff,a\nTotal,3\n4", "#fff=a|Total=3|!", "a total"),
         ("", "id,v\n1.23E+15,a", "1.23E+15=a", "lost digits"),
+        ("", "id,v\nObjectId(5f),a", "ObjectId(5f)=a", "ObjectId"),
+        ("", "# columns: x,v,id\n# more\nid,v,x\n1,a,b", "1=a", "row 1: warning: rows above"),
+        ("", "Sorted by:,v,id\nid,v,x\n1,a,b", "1=a", "above a header"),
+        ("", "Name:,Sales\nDate:,2026-01-01\n\nid,v\n1,a", "1=a", "above a header"),
+        ("", "# x,id,v\n0,1,a", "1=a", ""),
     ];
     check(None, ID_AND_V, &cases);
 }
@@ -172,6 +214,7 @@ fn an_odd_value_among_numbers_is_refused_wherever_it_stands() {
     let offers = [
         ("", r#"[{"id":1,"v":"N/A"},{"id":2,"v":5},{"id":3,"v":"7"}]"#, r#"!|2=5|3="7""#, "as a string"),
         ("", "id,v\na,2026-01-31\nb,NULL", "a=\"2026-01-31\"|!", "--numbers"),
+        ("", "id,v\na,2026-01-31\nb,TBD", "a=\"2026-01-31\"|b=\"TBD\"", "word among dates"),
         ("", "id,v\na,Anna\nb,Bert", "a=\"Anna\"|b=\"Bert\"", ""),
         ("", r#"{"id":1,"v":"007"}"#, r#"1="007""#, "as a string"),
         ("", "id,v\na,1.200", "a=1.200", ""),
@@ -184,6 +227,22 @@ fn an_odd_value_among_numbers_is_refused_wherever_it_stands() {
         ("--numbers text", "id,v\na,1.2.3\nb,7", "a=\"1.2.3\"|b=\"7\"", ""),
     ];
     check(Some(ViewShape::Offer), ID_AND_V, &offers);
+    for (dates, message) in [
+        (
+            "31-01-2026|31-Jan-26|Jan 5 2026|1/31/2026|2026-1-5|9:05",
+            "year first",
+        ),
+        ("2026-01-31T09:05|2026/01/31|09:05|April|123e4567-e89b", ""),
+    ] {
+        for date in dates.split('|') {
+            let (file, stored) = (format!("id,v\na,{date}"), format!("a=\"{date}\""));
+            check(
+                Some(ViewShape::Offer),
+                ID_AND_V,
+                &[("", &file, &stored, message)],
+            );
+        }
+    }
     #[rustfmt::skip]
     let counts = [
         ("", r#"[{"id":1,"v":12.0},{"id":2,"v":{"$numberDouble":"1.5E+06"}},{"id":3,"v":1.5}]"#, "1=12|2=1500000|!", "integer"),
@@ -196,6 +255,16 @@ fn an_odd_value_among_numbers_is_refused_wherever_it_stands() {
         ID_AND_V,
         &[("", sets, r#"1=["1"]|2=[1]"#, "")],
     );
+    for (shape, wrapped) in [
+        (ViewShape::Set, r#"[{"$numberInt":"1"}]"#),
+        (ViewShape::Map, r#"{"M":{}}"#),
+    ] {
+        let (file, stored) = (
+            format!(r#"{{"id":1,"v":{wrapped}}}"#),
+            format!("1={wrapped}"),
+        );
+        check(Some(shape), ID_AND_V, &[("", &file, &stored, "wrappers")]);
+    }
 }
 
 #[test]
@@ -242,6 +311,7 @@ fn records_are_found_inside_an_object_with_all_their_digits() {
         (ID_AND_V, "{\"rows\":[{\"id\":5}]}\n{\"id\":1,\"v\":2}", "!|1=2", "missing"),
         (ID_AND_V, r#"{"a":[{"id":1}],"b":[{"id":2}]}"#, "!", "--records a or b"),
         (ID_AND_V, r#"{"x":{"v":1},"y":{"v":2}}"#, "!", "--records . --key-field @key"),
+        (ID_AND_V, r#"{"a":{"users":{"x":{"id":1}}}}"#, "!", "--records a.users"),
         ("--records . --key-field @key", r#"{"x": {"v": 1}, "y": 2}"#, r#"x={"v":1}|y=2"#, ""),
         ("--records a --key-field @key", r#"{"a":[null,5,null,6]}"#, "1=5|3=6", "nulls"),
         ("--records row --key-field id", r#"{"rows":[{"id":1}]}"#, "!", "check --records"),
@@ -278,7 +348,9 @@ fn an_expiry_is_read_in_any_unit_and_a_duration_is_not_one() {
         (at, r#"1893456000|1.893456E+09|1893456000000|1893456000000000|1893456000000000000|{"N":"1893456000"}"#),
         (at, r#""2030-01-01"|"2030-01-01 01:00:00+01"|{"$date":"2030-01-01T00:00:00Z"}|{"$date":{"$numberLong":"1893456000000"}}"#),
         (Some(RecordExpiry::AtMs(253_402_300_799_000)), r#"253402300799|"9999-12-31T23:59:59Z""#),
-        (Some(RecordExpiry::Never), r#"null|0|-1|""|{"NULL":true}"#),
+        (at, r#"{"_seconds":1893456000,"_nanoseconds":0}"#),
+        (Some(RecordExpiry::AtMs(0)), r#""-infinity""#),
+        (Some(RecordExpiry::Never), r#""infinity"|null|0|-1|""|{"NULL":true}"#),
         (None, r#"3600|"01/02/2030"|true"#),
     ];
     for (expected, spellings) in groups {
@@ -292,4 +364,24 @@ fn an_expiry_is_read_in_any_unit_and_a_duration_is_not_one() {
         ("", r#"{"key":1,"value":2,"expires_at_ms":1893456000}"#, "!", "in seconds"),
     ];
     check(None, "", &cases);
+    #[rustfmt::skip]
+    let durations = [
+        ("", "id,v,t\n1,a,3600", "!", "--lifetime-in"),
+        ("", "id,v,t\n1,a,604800000", "1=a", "--lifetime-in"),
+        ("", "id,v,t\n1,a,9592000000", "1=a", "--lifetime-in"),
+        ("--lifetime-in seconds", "id,v,t\n1,a,3600\n2,b,1893456000", "1=a|!", "ten years"),
+    ];
+    check(None, &format!("{ID_AND_V} --expiry-field t"), &durations);
+    for (json, unit_ms, expected) in [
+        ("1.5", 1000, RecordExpiry::AfterMs(1500)),
+        (r#""604800000""#, 1, RecordExpiry::AfterMs(604_800_000)),
+        ("-1", 1, RecordExpiry::Never),
+        ("-2", 1, RecordExpiry::AtMs(0)),
+    ] {
+        assert_eq!(
+            expiry::parse_lifetime(json, unit_ms),
+            Some(expected),
+            "{json}"
+        );
+    }
 }
