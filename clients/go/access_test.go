@@ -27,9 +27,9 @@ func TestEnsureBucketNeedsOnlyARoleInAnExistingBucket(t *testing.T) {
 		t.Cleanup(client.Close)
 
 		must(t, client.EnsureBucket(ctx, existing, properties))
-		for _, name := range []string{"app-absent", invisible.name} {
+		for name, cause := range map[string]string{"app-absent": "no bucket app-absent", invisible.name: "admin"} {
 			err := client.EnsureBucket(ctx, name, properties)
-			if Reason(err) != "NOT_PERMITTED" || !strings.Contains(err.Error(), "admin") {
+			if Reason(err) != "NOT_PERMITTED" || !strings.Contains(err.Error(), cause) {
 				t.Errorf("%s with %s: got %v; want the refusal of the creation", name, variable, err)
 			}
 		}

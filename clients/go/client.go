@@ -134,6 +134,10 @@ func (c *Client) EnsureBucket(ctx context.Context, name string, properties *rejo
 		_, err := n.buckets.Describe(ctx, &rejoinpb.DescribeBucketRequest{Bucket: name})
 		return err
 	})
+	if Reason(err) == "NO_SUCH_BUCKET" {
+		message := "there is no bucket " + name + ", and only an administrator may create it"
+		return &Error{Class: ErrRefused, Reason: Reason(createErr), Message: message}
+	}
 	if errors.Is(err, ErrRefused) {
 		return createErr
 	}

@@ -136,6 +136,7 @@ func (c *cluster) do(ctx context.Context, call call, send func(context.Context, 
 		case !failed.allowsAnotherNode():
 			return failed
 		// The word of a node that answered says more than the silence of another.
+		case last.isAnswer() && !failed.isAnswer():
 		case last.Class != ErrRefused && last.Reason != "NO_WHOLE_REPLICA":
 			last = failed
 		}

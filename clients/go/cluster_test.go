@@ -63,6 +63,19 @@ func TestARequestGoesFirstToTheFirstNodeOfThePreferenceList(t *testing.T) {
 	}
 }
 
+func TestANodesAnswerIsNotHiddenByALaterSilence(t *testing.T) {
+	ctx, client, _ := newBucket(t, nil)
+	next := "TOO_FEW_REPLICAS"
+	err := client.cluster.do(ctx, call{effect: reads}, func(context.Context, *node) error {
+		reason := next
+		next = "UNREACHABLE"
+		return unavailable(reason, "failed")
+	})
+	if Reason(err) != "TOO_FEW_REPLICAS" {
+		t.Errorf("got %v; want the first node's answer", err)
+	}
+}
+
 func TestANodeWhoseBatchBrokeOffIsAvoided(t *testing.T) {
 	ctx, client, _ := newBucket(t, nil)
 	var asked []*node

@@ -206,6 +206,12 @@ async fn ensure_bucket_needs_only_a_role_in_an_existing_bucket() {
         let ensured = client.ensure_bucket(bucket, callers::of_one_node()).await;
         if is_permitted {
             assert_eq!(ensured, Ok(()), "{bucket} by {kind:?}");
+        } else if bucket == "mine-new" {
+            let message = ensured.expect_err("a refusal").to_string();
+            assert!(
+                message.contains("no bucket mine-new") && message.contains("NOT_PERMITTED"),
+                "{message}"
+            );
         } else {
             let created = client.create_bucket(bucket, callers::of_one_node()).await;
             assert_eq!(ensured, Err(created.expect_err("a refusal")), "{bucket}");

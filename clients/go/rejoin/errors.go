@@ -47,6 +47,11 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("rejoin: %s (%s); %v", e.Message, e.Reason, e.Class)
 }
 
+// isAnswer tells a node's own error from the client's report of its silence.
+func (e *Error) isAnswer() bool {
+	return e.Reason != "" && e.Reason != "UNREACHABLE"
+}
+
 // Unwrap returns the class.
 func (e *Error) Unwrap() error {
 	return e.Class

@@ -41,8 +41,8 @@ def test_an_absent_or_invisible_bucket_keeps_the_refusal_of_its_creation() -> No
     invisible = uuid4().hex
     with connect("REJOIN_TOKEN") as admin, connect("REJOIN_WRITER_TOKEN") as client:
         admin.create_bucket(invisible)
-        for name in ("app-absent", invisible):
-            with pytest.raises(rejoin.RefusedError, match="admin") as refused:
+        for name, cause in (("app-absent", "no bucket app-absent"), (invisible, "admin")):
+            with pytest.raises(rejoin.RefusedError, match=cause) as refused:
                 client.create_bucket(name, exist_ok=True)
             assert refused.value.reason == "NOT_PERMITTED"
 

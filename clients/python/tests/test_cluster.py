@@ -224,6 +224,21 @@ def test_another_version_of_an_existing_buckets_type_is_no_difference(recwarn: p
         assert not [warning for warning in recwarn if name in str(warning.message)]
 
 
+def test_a_nodes_answer_is_not_hidden_by_a_later_silence() -> None:
+    reasons = iter(["TOO_FEW_REPLICAS"])
+
+    async def send(*_: object) -> None:
+        raise rejoin.UnavailableError("failed", next(reasons, "UNREACHABLE"))
+
+    async def check() -> None:
+        async with await aio.connect(NODES, tls=TLS, timeout=10) as client:
+            await client._cluster.call(Effect.READ, send)
+
+    with pytest.raises(rejoin.UnavailableError) as raised:
+        asyncio.run(check())
+    assert raised.value.reason == "TOO_FEW_REPLICAS"
+
+
 def test_closing_the_client_ends_a_loop_over_its_watch_in_another_thread() -> None:
     with ThreadPoolExecutor() as pool:
         with rejoin.connect(NODES, tls=TLS, timeout=10) as client:

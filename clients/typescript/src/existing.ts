@@ -33,6 +33,10 @@ export async function differences(
     });
   } catch (error) {
     if (isKnownToExist && error instanceof RejoinError) return [];
+    if (error instanceof RefusedError && error.reason === "NO_SUCH_BUCKET") {
+      const message = `there is no bucket ${bucket}, and only an administrator may create it`;
+      throw new RefusedError({ message, reason: refusal.reason, metadata: refusal.metadata, node: refusal.node });
+    }
     throw error instanceof RefusedError ? refusal : error;
   }
 }

@@ -47,9 +47,9 @@ for (const [name, connect] of Object.entries(transports)) {
     test("an absent or invisible bucket keeps the refusal of its creation", async () => {
       const invisible = randomUUID();
       await admin.createBucket(invisible);
-      for (const bucket of ["app-absent", invisible]) {
-        await assert.rejects(writer.createBucket(bucket, { ifAbsent: true }), REFUSAL);
-      }
+      await assert.rejects(writer.createBucket(invisible, { ifAbsent: true }), REFUSAL);
+      const absent = { ...REFUSAL, message: /no bucket app-absent/ };
+      await assert.rejects(writer.createBucket("app-absent", { ifAbsent: true }), absent);
     });
   });
 }

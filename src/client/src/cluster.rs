@@ -266,6 +266,14 @@ impl Client {
             Err(Error::Refused { reason, .. }) if reason == "NOT_PERMITTED" => {
                 let timeout = self.deadline.min(Duration::from_millis(DEADLINE_MAX_MS));
                 match describe(&self.fresh.membership, &name, Instant::now() + timeout).await {
+                    Err(Error::Refused { reason: cause, .. }) if cause == "NO_SUCH_BUCKET" => {
+                        Err(Error::Refused {
+                            reason: reason.clone(),
+                            message: format!(
+                                "there is no bucket {name}, and only an administrator may create it"
+                            ),
+                        })
+                    }
                     Err(Error::Refused { .. }) => created,
                     described => described.map(drop),
                 }

@@ -18,7 +18,7 @@ from typing import TypeVar
 from grpc.aio import AioRpcError
 
 from rejoin import _fork
-from rejoin._errors import Effect, Failure, RefusedError, RejoinError, UnavailableError, may_try_another_node
+from rejoin._errors import Effect, Failure, RefusedError, RejoinError, UnavailableError, is_answer, may_try_another_node
 from rejoin._liveness import Liveness
 from rejoin._node import Node
 from rejoin._routing import Route, Routing
@@ -147,7 +147,8 @@ class Cluster:
                 if not may_try_another_node(failed):
                     raise
                 # The word of a node that answered says more than the silence of another.
-                if not isinstance(error, RefusedError) and error.reason != "NO_WHOLE_REPLICA":
+                is_final = isinstance(error, RefusedError) or error.reason == "NO_WHOLE_REPLICA"
+                if not is_final and (is_answer(failed) or not is_answer(error)):
                     error = failed
             await asyncio.sleep(min(backoff(attempt), deadline - time.monotonic()))
         raise error

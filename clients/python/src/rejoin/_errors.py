@@ -130,6 +130,11 @@ def call_error(code: StatusCode, message: str, details: bytes | None = None) -> 
     return AioRpcError(code, Metadata(), Metadata(("grpc-status-details-bin", details or b"")), message)
 
 
+def is_answer(error: RejoinError) -> bool:
+    """Whether a node has named a cause, and not just been silent or late."""
+    return error.reason not in ("", "UNREACHABLE", "DEADLINE")
+
+
 def may_try_another_node(error: RejoinError) -> bool:
     # The caller has asked to hear of it, not to wait for that node.
     if error.reason == "FIRST_PRIMARY_UNREACHABLE":

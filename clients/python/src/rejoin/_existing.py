@@ -7,12 +7,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
 
 from google.protobuf.message import Message
 
 from rejoin._cluster import Cluster
-from rejoin._errors import Effect, RefusedError, UnavailableError
+from rejoin._errors import NO_SUCH_BUCKET, Effect, RefusedError, UnavailableError
 from rejoin._node import Node
 from rejoin.v1 import buckets_pb2, plugins_pb2
 
@@ -38,8 +37,12 @@ async def differences(
             return []
     if refusal.reason == "NOT_PERMITTED":
         # Only an administrator is told that the bucket exists, but any role in it may describe it.
-        with suppress(RefusedError):
+        try:
             return await cluster.call(Effect.READ, send, timeout)
+        except RefusedError as error:
+            if error.reason == NO_SUCH_BUCKET:
+                message = f"there is no bucket {bucket}, and only an administrator may create it"
+                raise RefusedError(message, refusal.reason) from None
     raise refusal
 
 
