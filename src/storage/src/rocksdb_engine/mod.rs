@@ -4,6 +4,7 @@
 //!
 //! Invariant: a database that opens has a prefix of what was written, without holes.
 
+mod log_blocks;
 mod lone_tables;
 mod manifest;
 mod record_types;
@@ -79,6 +80,7 @@ impl Database for RocksdbFiles {
         let is_new = !folder.exists();
         files::make_folder(folder)
             .and_then(|()| manifest::fall_back(folder))
+            .and_then(|()| manifest::cut_torn_end(folder))
             .and_then(|()| record_types::replace_recycled(folder))
             .map_err(|error| Fault::of_system(&error, error.to_string()))?;
         let mut options = settings::options(folder, options)?;

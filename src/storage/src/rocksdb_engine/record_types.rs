@@ -5,15 +5,12 @@
 //!
 //! Invariant: only bytes that RocksDB would discard are changed.
 
+use super::log_blocks::LogBlock;
 use std::fs::{self, File};
-use std::io::{self, Read as _};
+use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-/// No record crosses the end of a block, and RocksDB discards the rest of a block after a damaged one.
-const BLOCK_BYTES: usize = 32 * 1024;
-/// A checksum of four bytes, a length of two, and the type.
-const HEADER_BYTES: usize = 7;
 const RECYCLED_TYPES: [u8; 6] = [5, 6, 7, 8, 11, 131];
 const UNKNOWN_TYPE: u8 = 127;
 
@@ -32,29 +29,16 @@ pub fn replace_recycled(folder: &Path) -> io::Result<()> {
 }
 
 fn replace_in(path: &Path) -> io::Result<()> {
-    let file = File::open(path)?;
-    let mut block = Vec::with_capacity(BLOCK_BYTES);
-    for start in (0..file.metadata()?.len()).step_by(BLOCK_BYTES) {
-        block.clear();
-        (&file).take(BLOCK_BYTES as u64).read_to_end(&mut block)?;
-        if let Some(index) = first_recycled(&block) {
-            let offset = start + index as u64;
-            tracing::warn!(file = %path.display(), offset, byte = block[index], "marking a record of RocksDB as damaged");
+    for block in LogBlock::all(&File::open(path)?)? {
+        let block = block?;
+        let mut types = block.records().map(|record| record.type_at);
+        if let Some(index) = types.find(|at| RECYCLED_TYPES.contains(&block.bytes[*at])) {
+            let offset = block.offset + index as u64;
+            tracing::warn!(file = %path.display(), offset, byte = block.bytes[index], "marking a record of RocksDB as damaged");
             // No sync: if this is lost, the next start repeats it.
             let writer = File::options().write(true).open(path)?;
             writer.write_all_at(&[UNKNOWN_TYPE], offset)?;
         }
     }
     Ok(())
-}
-
-fn first_recycled(block: &[u8]) -> Option<usize> {
-    let mut start = 0;
-    loop {
-        let [.., low, high, kind] = *block.get(start..)?.first_chunk::<HEADER_BYTES>()?;
-        if RECYCLED_TYPES.contains(&kind) {
-            return Some(start + HEADER_BYTES - 1);
-        }
-        start += HEADER_BYTES + usize::from(u16::from_le_bytes([low, high]));
-    }
 }

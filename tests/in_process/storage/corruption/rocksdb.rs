@@ -26,6 +26,7 @@ use std::{fs, thread};
 
 /// Less than the record that adds a table, so that each of those is cut.
 const MANIFEST_STEP_BYTES: usize = 60;
+const SECTOR_BYTES: usize = 512;
 const LOG_BLOCK_BYTES: usize = 32 * 1024;
 /// Those that RocksDB knows, and some that it may add.
 const RECORD_TYPES: [Range<u8>; 2] = [0..16, 128..140];
@@ -95,6 +96,13 @@ fn damages(kind: &str, bytes: &[u8], rng: &mut StdRng) -> Vec<(String, Option<Ve
         let mut flipped = bytes.to_vec();
         flipped[offset] ^= 1 << rng.random_range(0..8);
         damages.push((format!("flipped at {offset}"), Some(flipped)));
+    }
+    if kind == "MANIFEST" {
+        for start in (0..bytes.len()).step_by(SECTOR_BYTES) {
+            let mut zeroed = bytes.to_vec();
+            zeroed[start..bytes.len().min(start + SECTOR_BYTES)].fill(0);
+            damages.push((format!("zeros at {start}"), Some(zeroed)));
+        }
     }
     if ["MANIFEST", ".log"].contains(&kind) {
         // The type of the last block's second record. RocksDB acts on it before it has compared the checksum.
@@ -178,6 +186,35 @@ fn rocksdb_takes_a_record_of_any_type_behind_its_log_for_a_torn_write() {
         let torn = [9, 9, 9, 9, 1, 0, record_type, 9, 9, 9, 9, 9];
         image.get_mut(log).expect("it was found").extend(torn);
         assert_eq!(judge(&image, &model), Outcome::Harmless, "{record_type}");
+    }
+}
+
+#[test]
+fn rocksdb_loses_nothing_to_a_torn_write_behind_its_manifest() {
+    let folder = room();
+    let (mut storage, _) = <RocksdbStorage as Engine>::open(folder.path()).expect("opens");
+    let model = churn(&mut storage, 50_000, 100, &mut StdRng::seed_from_u64(1));
+    let sound = snapshot(folder.path());
+    let is_manifest = |name: &&PathBuf| name.to_string_lossy().contains("MANIFEST");
+    let manifest = sound.keys().rfind(is_manifest).expect("there is one");
+    let synced = sound[manifest].len();
+    // A record of three sectors' length touches four. None stands for damage that no power failure leaves.
+    for lost in [Some(0), Some(1), Some(2), Some(3), None] {
+        let mut image = sound.clone();
+        let bytes = image.get_mut(manifest).expect("it was found");
+        bytes.extend([9, 9, 9, 9, 0, 6, 1]);
+        bytes.extend([9; 3 * SECTOR_BYTES]);
+        if let Some(lost) = lost {
+            let start = (synced / SECTOR_BYTES + lost) * SECTOR_BYTES;
+            let end = bytes.len().min(start + SECTOR_BYTES);
+            bytes[start.max(synced)..end].fill(0);
+        }
+        let outcome = judge(&image, &model);
+        assert_eq!(
+            outcome == Outcome::Harmless,
+            lost.is_some(),
+            "{lost:?}: {outcome:?}"
+        );
     }
 }
 
