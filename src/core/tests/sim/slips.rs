@@ -44,6 +44,8 @@ pub struct Slips {
     scans: u64,
     /// The puts that a member still had after another was given up, and then lost with its disk. The removal did not lose these.
     wiped_later: BTreeSet<usize>,
+    /// For a node that has left, the puts that a member lost with its disk after the handover. Its old copies of these do not count.
+    handed_over: BTreeMap<usize, BTreeSet<usize>>,
     /// Until when an operator's removal may be waiting for answers.
     deciding_until_ms: u64,
     seen: BTreeMap<&'static str, u64>,
@@ -207,8 +209,30 @@ impl World {
             let held = self.puts_on(node);
             self.slips.wiped_later.extend(held);
         }
+        for leaver in self.leavers_known_to(node) {
+            let held = self.puts_on(node);
+            self.slips
+                .handed_over
+                .entry(leaver)
+                .or_default()
+                .extend(held);
+        }
         self.wipe(node);
         self.nodes[node].member.founds_alone = self.rng.random_bool(0.3);
+    }
+
+    /// The nodes that have left and released all their partitions, as far as a member knows.
+    fn leavers_known_to(&self, member: usize) -> Vec<usize> {
+        let Some(membership) = &self.nodes[member].member.membership else {
+            return Vec::new();
+        };
+        let placement = &membership.snapshot().placement;
+        if !placement.is_settled() || !placement.nodes().contains(&self.nodes[member].id) {
+            return Vec::new();
+        }
+        (0..self.nodes.len())
+            .filter(|node| placement.is_draining(&self.nodes[*node].id))
+            .collect()
     }
 
     fn has_given_up_any(&self) -> bool {
@@ -396,7 +420,10 @@ impl World {
     /// Lets the cluster come to rest, and then looks in it for every acknowledged write that some disk had.
     fn judge_slips(&mut self) {
         let held: BTreeSet<usize> = (0..self.nodes.len())
-            .flat_map(|node| self.puts_on(node))
+            .flat_map(|node| match self.slips.handed_over.get(&node) {
+                Some(handed_over) => &self.puts_on(node) - handed_over,
+                None => self.puts_on(node),
+            })
             .collect();
         let founding = Some(self.setup.placement.change());
         let catalogs: Vec<_> = self
@@ -494,6 +521,15 @@ fn rare_orders_after_a_lost_disk_lose_nothing() {
         let violations = run(seed, Mutant::None, Trace::hashed()).history.violations;
         assert!(violations.is_empty(), "seed {seed}: {violations:?}");
     }
+}
+
+/// Both owners lose their disks after a leave, and before the node that left has deleted its old copies.
+#[test]
+fn old_copy_on_a_node_that_left_is_not_a_surviving_write() {
+    let world = run(1_798_870_318_842_185_092, Mutant::None, Trace::hashed());
+    assert!(!world.slips.handed_over.is_empty());
+    let violations = world.history.violations;
+    assert!(violations.is_empty(), "{violations:?}");
 }
 
 fn assert_caught(mutant: Mutant, check: Check) {
