@@ -341,6 +341,7 @@ async fn correcting_an_expiry_deletes_expired_records_but_no_newer_value() {
                 summary["expired"] == expired && summary["skipped"] == 3 - expired,
                 "{summary}"
             );
+            assert_eq!(summary["deleted"].as_u64().unwrap_or(0), 3 - expired);
             let export = shell.text(&["export", name]).await;
             let key = |line| serde_json::from_str::<Value>(line).unwrap()["key"].clone();
             let mut keys = Vec::from_iter(export.lines().map(key));

@@ -5,7 +5,7 @@ pub fn seem_escapes(cell: &[u8]) -> bool {
     cell == br"\N"
         || cell
             .windows(2)
-            .any(|pair| matches!(pair, [b'\\', b'\\' | b'n' | b'r' | b't']))
+            .any(|pair| matches!(pair, [b'\\', b'\\' | b'\n' | b'n' | b'r' | b't']))
 }
 
 /// None for `\N`, which is SQL's null.
@@ -29,7 +29,7 @@ pub fn unescaped(cell: &str) -> Result<Option<String>, String> {
             Some('t') => '\t',
             Some('v') => '\x0b',
             Some(mark) if !mark.is_alphanumeric() => mark,
-            _ => return Err("a cell has a backslash that begins no known escape".to_owned()),
+            _ => return Err("a backslash begins no known escape; check --quotes".to_owned()),
         });
     }
     Ok(Some(text))

@@ -17,6 +17,17 @@ pub struct TableDialect {
     pub has_quotes: bool,
     /// White space may stand before an opening quote.
     pub is_padded: bool,
+    /// The byte after a backslash ends no cell and no row.
+    pub has_escapes: bool,
+    pub row_end: RowEnd,
+}
+
+/// Which carriage returns end a row. A line feed always does.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum RowEnd {
+    Any,
+    Lf,
+    CrLf,
 }
 
 #[derive(Default)]
@@ -40,9 +51,8 @@ impl TableDialect {
     /// The first row. It may be incomplete if it takes all of the text.
     pub fn split(self, text: &[u8]) -> SplitRow<'_> {
         let end_from = |start: usize| {
-            let is_end = |byte: &u8| *byte == self.delimiter || is_line_end(byte);
-            let length = text[start..].iter().position(is_end);
-            length.map_or(text.len(), |length| start + length)
+            let is_end = |rest: &[u8]| rest[0] == self.delimiter || self.row_end.begins(rest);
+            self.find(text, start, is_end).unwrap_or(text.len())
         };
         let mut row = SplitRow::default();
         let mut start = 0;
@@ -56,7 +66,7 @@ impl TableDialect {
                 .filter(|_| start >= reach)
             {
                 let inside = start + open + 1;
-                match closing_quote(text, inside) {
+                match self.closing_quote(text, inside) {
                     Some(close) if is_blank(&text[close + 1..end_from(close)]) => {
                         quoted = Some(&text[inside..close]);
                         end = end_from(close);
@@ -80,10 +90,51 @@ impl TableDialect {
         }
     }
 
+    /// The first offset from `at` on that is not escaped, and whose rest of the text is wanted.
+    fn find(self, text: &[u8], mut at: usize, is_wanted: impl Fn(&[u8]) -> bool) -> Option<usize> {
+        while at < text.len() {
+            at += match &text[at..] {
+                [b'\\', b'\r', b'\n', ..] if self.has_escapes && self.row_end == RowEnd::CrLf => 3,
+                [b'\\', ..] if self.has_escapes => 2,
+                rest if is_wanted(rest) => return Some(at),
+                _ => 1,
+            };
+        }
+        None
+    }
+
+    fn closing_quote(self, text: &[u8], mut at: usize) -> Option<usize> {
+        loop {
+            at = self.find(text, at, |rest| rest[0] == b'"')?;
+            if text.get(at + 1) != Some(&b'"') {
+                return Some(at);
+            }
+            at += 2;
+        }
+    }
+
     fn opening_quote(self, cell: &[u8]) -> Option<usize> {
         let at = cell.iter().position(|byte| *byte == b'"')?;
         let is_first = at == 0 || (self.is_padded && is_blank(&cell[..at]));
         (self.has_quotes && is_first).then_some(at)
+    }
+}
+
+impl RowEnd {
+    /// That of a line, or `Any` if it has no line feed.
+    pub fn of_line(line: &[u8]) -> Self {
+        match line {
+            [.., b'\r', b'\n'] => Self::CrLf,
+            [.., b'\n'] => Self::Lf,
+            _ => Self::Any,
+        }
+    }
+
+    fn begins(self, text: &[u8]) -> bool {
+        matches!(
+            (self, text),
+            (_, [b'\n', ..]) | (Self::Any, [b'\r', ..]) | (Self::CrLf, [b'\r', b'\n', ..])
+        )
     }
 }
 
@@ -139,14 +190,4 @@ pub fn is_line_end(byte: &u8) -> bool {
 
 fn is_blank(bytes: &[u8]) -> bool {
     str::from_utf8(bytes).is_ok_and(|text| text.chars().all(is_padding))
-}
-
-fn closing_quote(text: &[u8], mut at: usize) -> Option<usize> {
-    loop {
-        at += text[at..].iter().position(|byte| *byte == b'"')?;
-        if text.get(at + 1) != Some(&b'"') {
-            return Some(at);
-        }
-        at += 2;
-    }
 }

@@ -3,7 +3,7 @@
 //! Invariant: a row that fits the table is no header unless it has the wanted columns.
 
 use super::cells::{
-    COLUMNS_MAX, SplitCell, SplitRow, TableDialect, filled_lines, first_line, trimmed,
+    COLUMNS_MAX, RowEnd, SplitCell, SplitRow, TableDialect, filled_lines, first_line, trimmed,
 };
 use super::fields::is_json_number;
 use std::collections::{HashMap, HashSet};
@@ -22,6 +22,7 @@ pub struct TableHeader {
     /// With its line end.
     pub bytes: usize,
     pub is_quoted: bool,
+    row_end: RowEnd,
 }
 
 #[derive(Clone)]
@@ -86,6 +87,8 @@ impl TableHeader {
             delimiter,
             has_quotes: true,
             is_padded: true,
+            has_escapes: false,
+            row_end: RowEnd::Any,
         };
         let mut row = dialect.split(text);
         if row.has_stray_quote {
@@ -112,6 +115,18 @@ impl TableHeader {
             columns,
             bytes: row.written.len(),
             is_quoted: row.cells.iter().any(|cell| cell.quoted.is_some()),
+            row_end: RowEnd::of_line(row.written),
+        }
+    }
+
+    /// Makes the dialect that of a database's dump, whose rows are written as its header is.
+    pub fn expect_escapes(&mut self) {
+        self.dialect.has_escapes = true;
+        self.dialect.has_quotes = self.is_quoted;
+        // MySQL does not escape a carriage return.
+        self.dialect.row_end = self.row_end;
+        if self.columns.len() == 1 {
+            self.dialect.delimiter = b'\t';
         }
     }
 

@@ -2,6 +2,7 @@
 //!
 //! Invariant: it holds a bounded part of the input, and never returns one that a read error has cut short.
 
+use super::backslashes::unescaped;
 use super::cells::{filled_lines, is_line_end, trimmed};
 use super::header::TableHeader;
 use super::json_lines::LineReader;
@@ -21,6 +22,8 @@ const SURVEY_BYTES: usize = 4 * VALUE_BYTES_MAX;
 
 pub enum RecordReader {
     Lines(LineReader),
+    /// JSON that a database has escaped once more, as it does any cell.
+    EscapedLines(LineReader),
     Values(ValueReader),
     Table(Box<TableReader>),
 }
@@ -28,6 +31,16 @@ pub enum RecordReader {
 impl RecordReader {
     /// The content decides. The name only tells a table with a fault from JSON Lines whose first line has one.
     pub fn new(source: Source, name: &Path, options: &InputOptions) -> io::Result<Self> {
+        match Self::for_layout(source, name, options)? {
+            Self::Lines(reader) if options.has_escapes => Ok(Self::EscapedLines(reader)),
+            Self::Values(_) if options.has_escapes => Err(unreadable(
+                "--quotes backslash needs a table, or one JSON record on each line; export other JSON with `psql -At` or `mysql --raw`",
+            )),
+            reader => Ok(reader),
+        }
+    }
+
+    fn for_layout(source: Source, name: &Path, options: &InputOptions) -> io::Result<Self> {
         let source = source::text(source, options.encoding)?;
         if let Some(path) = &options.records {
             return Ok(Self::Values(ValueReader::new(source, Some(path), options)));
@@ -107,6 +120,12 @@ impl RecordReader {
     pub fn read(&mut self) -> io::Result<Option<InputRecord>> {
         match self {
             Self::Lines(reader) => reader.read(),
+            Self::EscapedLines(reader) => Ok(reader.read()?.map(|record| InputRecord {
+                text: record.text.and_then(|line| {
+                    unescaped(&line)?.ok_or_else(|| "the line is null".to_owned())
+                }),
+                ..record
+            })),
             Self::Values(reader) => reader.read(),
             Self::Table(reader) => reader.read(),
         }
@@ -114,7 +133,7 @@ impl RecordReader {
 
     /// Whether the records so far should be handed over first. Only JSON Lines are written to a pipe one by one.
     pub fn may_wait(&self) -> bool {
-        matches!(self, Self::Lines(reader) if !reader.has_buffered_line())
+        matches!(self, Self::Lines(reader) | Self::EscapedLines(reader) if !reader.has_buffered_line())
     }
 }
 

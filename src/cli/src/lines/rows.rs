@@ -3,17 +3,18 @@
 //! Invariant: a row is a record, the current header or a ruler, or else it is counted as ignored.
 
 use super::backslashes::{seem_escapes, unescaped};
-use super::cells::{SplitRow, filled_lines, first_line, trimmed};
+use super::cells::{SplitCell, SplitRow, filled_lines, first_line, trimmed};
 use super::fields::is_json_number;
 use super::header::{ColumnNames, TableHeader, is_comment, is_label, named_delimiter};
 use super::options::InputOptions;
 use super::record::{InputRecord, Place, RecordOrigin, Unit, not_utf8, too_long};
 use super::source::unreadable;
+use crate::readable::count;
 use serde_json::Value;
 use std::collections::HashMap;
 use std::io;
 
-pub const STRAY_QUOTE: &str = "a quote is not closed at the end of its cell; quote the whole cell and double the quotes inside it, or give --quotes text";
+pub const STRAY_QUOTE: &str = "a quote is not closed at the end of its cell; quote the whole cell and double the quotes inside it, or give --quotes text or --quotes backslash";
 /// How far below the title of a joined file its header is looked for.
 const TITLE_LINES_MAX: usize = 5;
 pub const TITLE_BYTES_MAX: usize = 4096;
@@ -111,6 +112,9 @@ impl RowJudge {
         self.numeric.clear();
         header.dialect.has_quotes = self.options.has_quotes.unwrap_or(true);
         header.dialect.is_padded = self.options.trims.unwrap_or(header.dialect.is_padded);
+        if self.options.has_escapes {
+            header.expect_escapes();
+        }
         self.header = header;
         self.header_place = self.place;
     }
@@ -205,6 +209,7 @@ impl RowJudge {
         let mut text = self.object(row);
         if text.is_ok() {
             self.doubt(row, &line);
+            self.doubt_quoting(row);
             self.numeric.resize(self.header.columns.len(), true);
             for (is_numeric, cell) in self.numeric.iter_mut().zip(&row.cells) {
                 *is_numeric = *is_numeric && is_json_number(&cell.trimmed());
@@ -343,24 +348,40 @@ impl RowJudge {
         {
             self.warn("the row looks like a header, but is read as a record; choose with --headers first, or with --headers joined if it has the named fields");
         }
+    }
+
+    /// Warns of quotes and backslashes that may have been meant otherwise.
+    fn doubt_quoting(&self, row: &SplitRow<'_>) {
+        let has = |is_odd: fn(&SplitCell<'_>) -> bool| row.cells.iter().any(is_odd);
+        if self.options.has_escapes {
+            if has(|cell| cell.written == b"NULL") {
+                self.warn("NULL is stored as text, though `mysql --batch` also writes a null so; export with JSON_OBJECT to keep them apart");
+            }
+            if has(|cell| cell.quoted.is_none() && matches!(cell.written, [b'"', .., b'"'])) {
+                self.warn("the quotes around a cell are kept, because the header has none; if they enclose cells, quote its names too");
+            }
+        }
+        if self.options.has_quotes.is_some() {
+            return;
+        }
+        // A program that doubles quotes writes no escapes.
+        if has(|cell| {
+            seem_escapes(cell.written) && !cell.quoted.is_some_and(|it| it.contains(&b'"'))
+        }) {
+            self.warn("backslashes are read as text, though PostgreSQL and MySQL write escapes so; choose with --quotes backslash, or else --quotes text or --quotes csv");
+        }
         let is_needless = |inside: &[u8]| {
             !inside.is_empty() && !inside.iter().any(|it| b"\",;|\t\r\n".contains(it))
         };
         // Database shells write these two delimiters, and no quotes.
         let delimiter = self.header.dialect.delimiter;
-        if !b"\t|".contains(&delimiter)
-            || self.header.is_quoted
-            || self.options.has_quotes.is_some()
-        {
+        if !b"\t|".contains(&delimiter) || self.header.is_quoted {
             return;
         }
         if row.cells.iter().filter_map(|it| it.quoted).any(is_needless) {
             self.warn(
                 "the quotes around a cell are removed; choose with --quotes text or --quotes csv",
             );
-        }
-        if row.cells.iter().any(|cell| seem_escapes(cell.written)) {
-            self.warn("backslashes are read as text, though PostgreSQL and MySQL write escapes so; choose with --quotes text or --quotes backslash");
         }
     }
 
@@ -390,9 +411,14 @@ impl RowJudge {
         }
         if !self.header.fits(row) {
             let columns = self.header.columns.len();
+            let cells = count(row.cells.len() as u64, "cell");
+            let doubt = if row.cells.len() < columns {
+                "; if a cell has a line break, check the rows around it too"
+            } else {
+                ""
+            };
             return Err(format!(
-                "the row has {} cells, and the header {columns}",
-                row.cells.len()
+                "the row has {cells}, and the header {columns}{doubt}"
             ));
         }
         str::from_utf8(row.written).map_err(|_| not_utf8(Unit::Row))?;

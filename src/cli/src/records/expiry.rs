@@ -7,7 +7,6 @@ use super::number::{is_null_marker, written_out};
 use crate::lines::fields::{JsonFields, Scalar};
 use jiff::civil::{DateTime, Time};
 use jiff::fmt::temporal::Pieces;
-use rejoin_core::limits::TTL_MS_MAX;
 use std::ops::Range;
 
 /// From 1973 to beyond 9999, the usual way to write "never". As milliseconds, these would all be before 1980.
@@ -28,10 +27,11 @@ pub fn parse(json: &str, warn: &dyn Fn(&str)) -> Option<RecordExpiry> {
     }
     let value = scalar(json)?;
     let text = value.text.trim();
-    if text == "-infinity" {
+    if ["-infinity", "-inf"].contains(&text.to_lowercase().as_str()) {
         return Some(RecordExpiry::AtMs(0));
     }
-    if is_null_marker(text) {
+    // MySQL has a date of zeros for none.
+    if is_null_marker(text) || text.starts_with("0000-00-00") {
         return Some(RecordExpiry::Never);
     }
     let at_ms = match written_out(text).as_deref() {
@@ -44,17 +44,19 @@ pub fn parse(json: &str, warn: &dyn Fn(&str)) -> Option<RecordExpiry> {
 }
 
 /// The same for a field that holds the time that remains.
-pub fn parse_lifetime(json: &str, unit_ms: u64) -> Option<RecordExpiry> {
-    if parse(json, &|_| {}) == Some(RecordExpiry::Never) {
+pub fn parse_lifetime(json: &str, unit_ms: u64, warn: &dyn Fn(&str)) -> Option<RecordExpiry> {
+    let number = Scalar::parse(json).and_then(|it| written_out(it.text.trim()));
+    if number.as_deref() == Some("0") {
+        warn("records with a lifetime of 0 have expired, as in Redis; write -1 for never");
+    } else if parse(json, &|_| {}) == Some(RecordExpiry::Never) {
         return Some(RecordExpiry::Never);
     }
-    let number = written_out(Scalar::parse(json)?.text.trim())?;
+    let number = number?;
     let ms = thousandths(&number)?.checked_mul(unit_ms.into())? / 1000;
     if ms <= 0 {
         return Some(RecordExpiry::AtMs(0));
     }
-    let ms = u64::try_from(ms).ok().filter(|ms| *ms <= TTL_MS_MAX)?;
-    Some(RecordExpiry::AfterMs(ms))
+    Some(RecordExpiry::AfterMs(u64::try_from(ms).unwrap_or(u64::MAX)))
 }
 
 /// The path of a field whose name and value suggest an expiry.

@@ -57,7 +57,7 @@ pub async fn run(import: ImportArgs, server: &Server) -> anyhow::Result<()> {
     };
     let mut progress = ProgressLine::new(format);
     let add = |place: Place, (outcome, shown): (RecordOutcome, Vec<RehearsedValue>)| {
-        if !matches!(outcome, RecordOutcome::Expired | RecordOutcome::Kept) {
+        if !matches!(outcome, RecordOutcome::Expired { .. } | RecordOutcome::Kept) {
             let room = SHOWN_VALUES_MAX - summary.first.len();
             summary.first.extend(shown.into_iter().take(room));
         }
@@ -75,7 +75,12 @@ pub async fn run(import: ImportArgs, server: &Server) -> anyhow::Result<()> {
                 notes.warn(place, "the key already includes this state and has changed since, so the import changes nothing; to get the old content, import into an empty bucket");
             }
             RecordOutcome::Kept => summary.kept += 1,
-            RecordOutcome::Expired => summary.expired += 1,
+            RecordOutcome::Expired { deletes_key } => {
+                summary.expired += 1;
+                if deletes_key {
+                    *summary.deleted.get_or_insert(0) += 1;
+                }
+            }
         }
         if import.dry_run && summary.imported == REHEARSED_KEYS_MAX as u64 {
             notes.warn(
@@ -119,7 +124,7 @@ pub async fn run(import: ImportArgs, server: &Server) -> anyhow::Result<()> {
     job.finish(&advice).await
 }
 
-/// Every line that is not blank, the current header or a ruler is in exactly one of the counts, apart from `warned`.
+/// Every line that is not blank, the current header or a ruler is in exactly one of the counts, apart from `warned` and `deleted`.
 #[derive(Default, Serialize)]
 struct ImportView {
     bucket: String,
@@ -130,6 +135,9 @@ struct ImportView {
     unchanged: u64,
     kept: u64,
     expired: u64,
+    /// The keys that expired records deleted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deleted: Option<u64>,
     skipped: u64,
     /// Titles, comments and footers.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -167,6 +175,7 @@ impl Display for ImportView {
             (self.unchanged, "already there"),
             (self.kept, "with another value that was kept"),
             (self.expired, "expired"),
+            (self.deleted.unwrap_or(0), "of them deleted from the bucket"),
             (self.skipped, "skipped"),
             (self.ignored.unwrap_or(0), "ignored"),
         ];

@@ -55,7 +55,9 @@ pub enum RecordOutcome {
     Superseded,
     /// The key has other content, which stays.
     Kept,
-    Expired,
+    Expired {
+        deletes_key: bool,
+    },
 }
 
 impl Importer<'_> {
@@ -78,10 +80,9 @@ impl Importer<'_> {
         let is_expired =
             |it: &RecordValue| matches!(it.expiry, RecordExpiry::AtMs(at) if at <= now);
         if record.values.iter().all(is_expired) {
-            if self.renews() {
-                self.delete_expired(&record, content.as_ref()).await?;
-            }
-            return Ok(RecordOutcome::Expired);
+            let deletes_key =
+                self.renews() && self.delete_expired(&record, content.as_ref()).await?;
+            return Ok(RecordOutcome::Expired { deletes_key });
         }
         record.values.retain(|value| !is_expired(value));
         // Most keys are new, and a failed condition costs less than a get for each of them.
@@ -117,23 +118,24 @@ impl Importer<'_> {
     }
 
     /// Removes what an earlier import stored without the record's expiry. Any other value may be in use, and stays.
+    /// False if the key has no value.
     async fn delete_expired(
         &self,
         record: &ImportRecord,
         content: Option<&PlainContent>,
-    ) -> Result<(), LineError> {
+    ) -> Result<bool, LineError> {
         let found = self
             .get(&self.get_request(&record.key, content.is_some()))
             .await?;
         let Some(view) = found.values.first() else {
-            return Ok(());
+            return Ok(false);
         };
         let is_same = match content {
             Some(content) => content.is_shown_by(&view.value),
             None => live_siblings(&found).all(|it| it.value == record.values[0].bytes),
         };
         if is_same && self.arguments.dry_run {
-            return Ok(());
+            return Ok(true);
         }
         let request = proto::DeleteRequest {
             bucket: self.arguments.bucket.clone(),
@@ -142,7 +144,7 @@ impl Importer<'_> {
             ..proto::DeleteRequest::default().with_options(self.arguments.write.options())
         };
         if is_same && self.write(&record.key, &request).await?.survivors == 0 {
-            return Ok(());
+            return Ok(true);
         }
         Err(LineError::Skip(anyhow::anyhow!(
             "the record has expired, but the key {} has another value, which stays",

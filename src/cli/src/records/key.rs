@@ -211,6 +211,9 @@ fn binary(json: &str, warn: &dyn Fn(&str)) -> Option<String> {
 }
 
 fn no_key_part(path: &str, json: &str) -> String {
+    if json == "null" {
+        return format!("\"{path}\" is null, but a key must be a string or a number");
+    }
     let error = format!("\"{path}\" must be a string or a number");
     let fields = JsonFields::parse(json).ok();
     match fields.as_ref().and_then(|fields| fields.iter().next()) {

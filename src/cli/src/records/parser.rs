@@ -8,7 +8,7 @@ use super::expiry::{self, EPOCH_SECONDS};
 use super::key::{KeyMaker, KeyRecipe};
 use super::line::{ImportRecord, RecordExpiry};
 use crate::arguments::data::{
-    HeadersChoice, ImportArgs, LifetimeUnit, NumbersChoice, QuotesChoice, SpacesChoice,
+    HeadersChoice, IfExists, ImportArgs, LifetimeUnit, NumbersChoice, QuotesChoice, SpacesChoice,
 };
 use crate::lines::fields::{FieldBytes, JsonFields, Scalar};
 use crate::lines::notes::InputNotes;
@@ -191,15 +191,7 @@ impl<'a> RecordParser<'a> {
             return Ok(RecordExpiry::Unspecified);
         };
         if let Some(unit) = self.arguments.lifetime_in {
-            let unit_ms = match unit {
-                LifetimeUnit::Seconds => 1000,
-                LifetimeUnit::Milliseconds => 1,
-            };
-            return expiry::parse_lifetime(json, unit_ms).ok_or_else(|| {
-                format!(
-                    "\"{path}\" is not a number, or is more than ten years; check --lifetime-in"
-                )
-            });
+            return lifetime(path, json, unit, warn);
         }
         let at = match expiry::parse(json, warn) {
             Some(RecordExpiry::AtMs(at)) => at.saturating_add(ttl_ms.unwrap_or(0)),
@@ -217,8 +209,12 @@ impl<'a> RecordParser<'a> {
             return Ok(RecordExpiry::Never);
         }
         if at <= now_ms() && ttl_ms.is_none() {
+            let fate = match self.arguments.if_exists {
+                Some(IfExists::Replace) => "delete their keys",
+                _ => "are left out",
+            };
             warn(&format!(
-                "records whose \"{path}\" has passed are left out; if their life begins at that time, add --ttl, and if it is a duration, --lifetime-in"
+                "records whose \"{path}\" has passed {fate}; if their life begins at that time, add --ttl, and if it is a duration, --lifetime-in"
             ));
         }
         Ok(RecordExpiry::AtMs(at))
@@ -303,6 +299,34 @@ impl<'a> RecordParser<'a> {
 fn named_fields(arguments: &ImportArgs) -> Vec<String> {
     let fields = arguments.key_field.iter().chain(&arguments.value_field);
     fields.chain(&arguments.expiry_field).cloned().collect()
+}
+
+/// Refuses a time since 1970 that was given as the time that remains.
+fn lifetime(
+    path: &str,
+    json: &str,
+    unit: LifetimeUnit,
+    warn: &dyn Fn(&str),
+) -> Result<RecordExpiry, String> {
+    let unit_ms = match unit {
+        LifetimeUnit::Seconds => 1000,
+        LifetimeUnit::Milliseconds => 1,
+    };
+    match expiry::parse_lifetime(json, unit_ms, warn) {
+        None => Err(format!(
+            "\"{path}\" is not a number, which --lifetime-in needs"
+        )),
+        Some(RecordExpiry::AfterMs(ms)) if ms.abs_diff(now_ms()) <= TTL_MS_MAX => Err(format!(
+            "\"{path}\" looks like a time since 1970; leave out --lifetime-in"
+        )),
+        Some(RecordExpiry::AfterMs(ms)) if ms > TTL_MS_MAX => {
+            warn(&format!(
+                "records whose \"{path}\" is more than ten years are stored without an expiry; check --lifetime-in"
+            ));
+            Ok(RecordExpiry::Never)
+        }
+        Some(expiry) => Ok(expiry),
+    }
 }
 
 /// Refuses an `expires_at_ms` that was not meant in milliseconds.

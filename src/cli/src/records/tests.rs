@@ -88,6 +88,47 @@ fn escapes_of_a_database_are_named_and_read_on_request() {
         ("", "id\tv\n1\tC:\\Users", "1=C:\\Users", ""),
     ];
     check(None, ID_AND_V, &cases);
+    #[rustfmt::skip]
+    let unnamed = [
+        ("", "\"id\",\"v\"\n\"1\",\\N\n", "1=\\N", "--quotes backslash"),
+        ("", "\"id\",\"v\"\n\"1\",\"a\\\nb\"\n", "1=a\\\nb", "--quotes backslash"),
+        ("", "id,v\n1,a\\nb\n", "1=a\\nb", "--quotes backslash"),
+        ("", "id,v\n1,\"\"\"a\\nb\"\"\"\n", "1=\"a\\nb\"", ""),
+        ("", "id|v\n1|a\nb\n", "1=a|!", "1 cell, and the header 2; if a cell has a line break"),
+    ];
+    check(None, ID_AND_V, &unnamed);
+}
+
+#[test]
+fn dumps_of_mysql_and_postgresql_keep_their_text() {
+    #[rustfmt::skip]
+    let cases = [
+        // mysql --batch, also with the line ends of Windows
+        ("", "id\tv\n1\ta\r\\nb\n2\tc\r\n", "1=a\r\nb|2=c\r", ""),
+        ("", "id\tv\r\n1\ta\r\\nb\r\n2\tc\r\r\n", "1=a\r\nb|2=c\r", ""),
+        ("", "id\tv\n1\tNULL\n", "1=NULL", "JSON_OBJECT"),
+        // INTO OUTFILE
+        ("", "id\tv\n1\ta\\\nb\\\tc\n2\td\\\\\n3\te", "1=a\nb\tc|2=d\\|3=e", ""),
+        ("", "\"id\",\"v\"\n\"1\",\"a,\\\"\"\n2,\"\\\\\"\n\\N,\"c\"\n", "1=a,\"|2=\\|!", "\"id\" is null"),
+        ("", "id,v\n\"1\",\"a\"\n", "\"1\"=\"a\"", "quote its names"),
+        // COPY
+        ("", "id|v\n1|a\\|b\n", "1=a|b", ""),
+        ("", "{\"id\":1,\"v\":\"a\\\\n\\\\\"\"}\n", "1=a\n\"", ""),
+    ];
+    check(None, &format!("{ID_AND_V} --quotes backslash"), &cases);
+    let list = [("", "v\nSmith, Jo\n", "Smith, Jo=Smith, Jo", "")];
+    check(
+        None,
+        "--key-field v --value-field v --quotes backslash",
+        &list,
+    );
+    let options = InputOptions {
+        has_escapes: true,
+        ..InputOptions::default()
+    };
+    let array = RecordReader::new(Box::new(Cursor::new("[{}]")), Path::new("-"), &options);
+    let error = array.err().expect("a refusal").to_string();
+    assert!(error.contains("psql -At"), "{error}");
 }
 
 #[test]
@@ -235,7 +276,8 @@ fn an_odd_value_among_numbers_is_refused_wherever_it_stands() {
         ("2026-01-31T09:05|2026/01/31|09:05|April|123e4567-e89b", ""),
     ] {
         for date in dates.split('|') {
-            let (file, stored) = (format!("id,v\na,{date}"), format!("a=\"{date}\""));
+            let file = format!("id,v\na,{date}");
+            let stored = format!("a=\"{date}\"");
             check(
                 Some(ViewShape::Offer),
                 ID_AND_V,
@@ -259,10 +301,8 @@ fn an_odd_value_among_numbers_is_refused_wherever_it_stands() {
         (ViewShape::Set, r#"[{"$numberInt":"1"}]"#),
         (ViewShape::Map, r#"{"M":{}}"#),
     ] {
-        let (file, stored) = (
-            format!(r#"{{"id":1,"v":{wrapped}}}"#),
-            format!("1={wrapped}"),
-        );
+        let file = format!(r#"{{"id":1,"v":{wrapped}}}"#);
+        let stored = format!("1={wrapped}");
         check(Some(shape), ID_AND_V, &[("", &file, &stored, "wrappers")]);
     }
 }
@@ -349,8 +389,8 @@ fn an_expiry_is_read_in_any_unit_and_a_duration_is_not_one() {
         (at, r#""2030-01-01"|"2030-01-01 01:00:00+01"|{"$date":"2030-01-01T00:00:00Z"}|{"$date":{"$numberLong":"1893456000000"}}"#),
         (Some(RecordExpiry::AtMs(253_402_300_799_000)), r#"253402300799|"9999-12-31T23:59:59Z""#),
         (at, r#"{"_seconds":1893456000,"_nanoseconds":0}"#),
-        (Some(RecordExpiry::AtMs(0)), r#""-infinity""#),
-        (Some(RecordExpiry::Never), r#""infinity"|null|0|-1|""|{"NULL":true}"#),
+        (Some(RecordExpiry::AtMs(0)), r#""-infinity"|"-Infinity""#),
+        (Some(RecordExpiry::Never), r#""infinity"|"0000-00-00 00:00:00"|null|0|-1|""|{"NULL":true}"#),
         (None, r#"3600|"01/02/2030"|true"#),
     ];
     for (expected, spellings) in groups {
@@ -369,17 +409,21 @@ fn an_expiry_is_read_in_any_unit_and_a_duration_is_not_one() {
         ("", "id,v,t\n1,a,3600", "!", "--lifetime-in"),
         ("", "id,v,t\n1,a,604800000", "1=a", "--lifetime-in"),
         ("", "id,v,t\n1,a,9592000000", "1=a", "--lifetime-in"),
-        ("--lifetime-in seconds", "id,v,t\n1,a,3600\n2,b,1893456000", "1=a|!", "ten years"),
+        ("--lifetime-in seconds", "id,v,t\n1,a,3600\n2,b,1893456000", "1=a|!", "since 1970"),
+        ("--lifetime-in seconds", "id,v,t\n1,a,400000000", "1=a", "without an expiry"),
+        ("--lifetime-in seconds", "id,v,t\n1,a,0", "1=a", "have expired"),
+        ("--if-exists replace", "id,v,t\n1,a,1700000000", "1=a", "delete their keys"),
     ];
     check(None, &format!("{ID_AND_V} --expiry-field t"), &durations);
     for (json, unit_ms, expected) in [
         ("1.5", 1000, RecordExpiry::AfterMs(1500)),
         (r#""604800000""#, 1, RecordExpiry::AfterMs(604_800_000)),
         ("-1", 1, RecordExpiry::Never),
+        ("0", 1000, RecordExpiry::AtMs(0)),
         ("-2", 1, RecordExpiry::AtMs(0)),
     ] {
         assert_eq!(
-            expiry::parse_lifetime(json, unit_ms),
+            expiry::parse_lifetime(json, unit_ms, &|_| {}),
             Some(expected),
             "{json}"
         );
