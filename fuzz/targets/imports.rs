@@ -97,7 +97,7 @@ fn plain(text: &str, origin: &RecordOrigin) {
         return;
     };
     expiry::parse(value, &|_| {});
-    expiry::parse_lifetime(value, 1000);
+    expiry::parse_lifetime(value, 1000, &|_| {});
     if let Some(scalar) = Scalar::parse(value) {
         for style in [NumberStyle::Unknown, NumberStyle::DecimalMark(',')] {
             let mut column = ValueColumn::new(style);
