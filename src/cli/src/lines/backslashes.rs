@@ -3,6 +3,8 @@
 /// Whether a cell has one of the escapes that those programs write most.
 pub fn seem_escapes(cell: &[u8]) -> bool {
     cell == br"\N"
+        // It may escape the delimiter or the line end that follows.
+        || cell.ends_with(br"\")
         || cell
             .windows(2)
             .any(|pair| matches!(pair, [b'\\', b'\\' | b'\n' | b'n' | b'r' | b't']))

@@ -206,10 +206,10 @@ impl RowJudge {
             self.adopt(header);
             return Ok(None);
         }
+        self.doubt_quoting(row);
         let mut text = self.object(row);
         if text.is_ok() {
             self.doubt(row, &line);
-            self.doubt_quoting(row);
             self.numeric.resize(self.header.columns.len(), true);
             for (is_numeric, cell) in self.numeric.iter_mut().zip(&row.cells) {
                 *is_numeric = *is_numeric && is_json_number(&cell.trimmed());

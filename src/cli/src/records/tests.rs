@@ -94,6 +94,8 @@ fn escapes_of_a_database_are_named_and_read_on_request() {
         ("", "\"id\",\"v\"\n\"1\",\"a\\\nb\"\n", "1=a\\\nb", "--quotes backslash"),
         ("", "id,v\n1,a\\nb\n", "1=a\\nb", "--quotes backslash"),
         ("", "id,v\n1,\"\"\"a\\nb\"\"\"\n", "1=\"a\\nb\"", ""),
+        ("", "id,v\n1,a\\,b\n", "!", "--quotes backslash"),
+        ("", "id,v\n1,a\\,\n", "1=a\\", "--quotes backslash"),
         ("", "id|v\n1|a\nb\n", "1=a|!", "1 cell, and the header 2; if a cell has a line break"),
     ];
     check(None, ID_AND_V, &unnamed);
