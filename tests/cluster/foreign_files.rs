@@ -57,7 +57,8 @@ async fn one_error_of_many_lines_is_counted_in_text_and_listed_in_json() {
     let text = refused(&shell, exit::SKIPPED, arguments, file.as_bytes()).await;
     assert_eq!(text.matches("\"id\" is missing").count(), 6, "{text}");
     assert!(text.contains("495 more lines, up to line 500"), "{text}");
-    assert!(text.contains("line 501: \"id\" must be"), "{text}");
+    let other = "line 501: \"id\" is null, but a key must be a string or a number";
+    assert!(text.contains(other), "{text}");
     let arguments = "notes --key-field id --json";
     let json = refused(&shell, exit::SKIPPED, arguments, file.as_bytes()).await;
     assert_eq!(json.matches("is missing").count(), 500);
