@@ -90,7 +90,7 @@ impl TableDialect {
         }
     }
 
-    /// The first offset from `at` on that is not escaped, and whose rest of the text is wanted.
+    /// The first unescaped offset from `at` on for which `is_wanted` holds. It is given the text from that offset.
     fn find(self, text: &[u8], mut at: usize, is_wanted: impl Fn(&[u8]) -> bool) -> Option<usize> {
         while at < text.len() {
             at += match &text[at..] {

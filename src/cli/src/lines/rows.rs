@@ -3,7 +3,7 @@
 //! Invariant: a row is a record, the current header or a ruler, or else it is counted as ignored.
 
 use super::backslashes::{seem_escapes, unescaped};
-use super::cells::{SplitCell, SplitRow, filled_lines, first_line, trimmed};
+use super::cells::{RowEnd, SplitCell, SplitRow, filled_lines, first_line, trimmed};
 use super::fields::is_json_number;
 use super::header::{ColumnNames, TableHeader, is_comment, is_label, named_delimiter};
 use super::options::InputOptions;
@@ -359,6 +359,13 @@ impl RowJudge {
             }
             if has(|cell| cell.quoted.is_none() && matches!(cell.written, [b'"', .., b'"'])) {
                 self.warn("the quotes around a cell are kept, because the header has none; if they enclose cells, quote its names too");
+            }
+            let keeps_return =
+                |it: &SplitCell<'_>| it.quoted.is_none() && it.written.ends_with(b"\r");
+            if self.header.dialect.row_end == RowEnd::Lf
+                && row.cells.last().is_some_and(keeps_return)
+            {
+                self.warn("the carriage return at the end of the row is stored, because the header has none; if rows end in CRLF, end the header so too");
             }
         }
         if self.options.has_quotes.is_some() {

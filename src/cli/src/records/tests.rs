@@ -106,7 +106,8 @@ fn dumps_of_mysql_and_postgresql_keep_their_text() {
     #[rustfmt::skip]
     let cases = [
         // mysql --batch, also with the line ends of Windows
-        ("", "id\tv\n1\ta\r\\nb\n2\tc\r\n", "1=a\r\nb|2=c\r", ""),
+        ("", "id\tv\n1\ta\r\\nb\n2\tc\r\n", "1=a\r\nb|2=c\r", "end the header so too"),
+        ("", "id\tv\n1\ta\rb\n", "1=a\rb", ""),
         ("", "id\tv\r\n1\ta\r\\nb\r\n2\tc\r\r\n", "1=a\r\nb|2=c\r", ""),
         ("", "id\tv\n1\tNULL\n", "1=NULL", "JSON_OBJECT"),
         // INTO OUTFILE
