@@ -354,6 +354,31 @@ async fn correcting_an_expiry_deletes_expired_records_but_no_newer_value() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn dry_run_counts_what_rows_of_one_key_do_to_each_other() {
+    let harness = shared::cluster().await;
+    let file = "id,v,until\n\
+        made,1,\nmade,1,1700000000\n\
+        other,1,\nother,2,1700000000\n\
+        old,1,1700000000\nold,1,1700000000\nold,3,\n\
+        twice,1,\ntwice,2,\n";
+    for bucket in ["plain", "counts --type counter"] {
+        let shell = shell_with(&harness, bucket).await;
+        let first = format!("{} --key-field id --value-field v", words(bucket)[0]);
+        imported(&shell, &first, "id,v\nold,1\n").await;
+        for option in [" --dry-run", ""] {
+            let again = format!("{first} --expiry-field until --if-exists replace --json{option}");
+            let output = import(&shell, &again, file).await;
+            let summary: Value = serde_json::from_slice(&output.stdout).unwrap();
+            let counts =
+                ["imported", "expired", "deleted", "skipped"].map(|name| summary[name].clone());
+            assert_eq!(counts, [5, 3, 2, 1], "{again}: {summary}");
+        }
+    }
+    harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn old_state_that_changes_nothing_is_not_counted_as_imported() {
     let harness = shared::cluster().await;
     let shell = shell_with(&harness, "tags --type set").await;

@@ -8,7 +8,7 @@
 
 use super::content::{PlainContent, ViewShape};
 use super::line::{ImportRecord, RecordExpiry, RecordValue};
-use super::rehearsal::RehearsedWrites;
+use super::rehearsal::{EarlierWrite, RehearsedWrites};
 use crate::apply::random_id;
 use crate::arguments::bucket::quorum_choice;
 use crate::arguments::data::{IfExists, ImportArgs};
@@ -127,14 +127,17 @@ impl Importer<'_> {
         let found = self
             .get(&self.get_request(&record.key, content.is_some()))
             .await?;
-        let Some(view) = found.values.first() else {
-            return Ok(false);
-        };
-        let is_same = match content {
-            Some(content) => content.is_shown_by(&view.value),
-            None => live_siblings(&found).all(|it| it.value == record.values[0].bytes),
+        let earlier = self.rehearsed.borrow().earlier(record, content);
+        let is_same = match (earlier, found.values.first(), content) {
+            (Some(EarlierWrite::Deletion), _, _) | (None, None, _) => return Ok(false),
+            (Some(earlier), _, _) => earlier != EarlierWrite::OtherValue,
+            (None, Some(view), Some(content)) => content.is_shown_by(&view.value),
+            (None, Some(_), None) => {
+                live_siblings(&found).all(|it| it.value == record.values[0].bytes)
+            }
         };
         if is_same && self.arguments.dry_run {
+            self.rehearsed.borrow_mut().delete(&record.key);
             return Ok(true);
         }
         let request = proto::DeleteRequest {
@@ -163,19 +166,19 @@ impl Importer<'_> {
             return outcome;
         }
         let mut rehearsed = self.rehearsed.borrow_mut();
-        let outcome = match (
-            rehearsed.has(record, content),
-            self.arguments.if_exists,
-            outcome,
-        ) {
-            (Some(true), _, _) => RecordOutcome::Unchanged,
-            (Some(false), Some(IfExists::Replace), RecordOutcome::Unchanged) => {
-                RecordOutcome::Stored {
-                    warnings: Vec::new(),
-                }
-            }
-            (None, _, outcome) | (_, Some(IfExists::Replace), outcome) => outcome,
-            (_, None, merged) if self.is_typed() && content.is_none() => merged,
+        let if_exists = self.arguments.if_exists;
+        let replaces = if_exists == Some(IfExists::Replace);
+        let stored = RecordOutcome::Stored {
+            warnings: Vec::new(),
+        };
+        let outcome = match (rehearsed.earlier(record, content), outcome) {
+            (None, outcome)
+            | (Some(EarlierWrite::Deletion), outcome @ RecordOutcome::Stored { .. }) => outcome,
+            (Some(EarlierWrite::Deletion), _) => stored,
+            (Some(EarlierWrite::SameRecord), _) => RecordOutcome::Unchanged,
+            (_, RecordOutcome::Unchanged) if replaces => stored,
+            (_, outcome) if replaces => outcome,
+            (_, merged) if if_exists.is_none() && self.is_typed() && content.is_none() => merged,
             _ => RecordOutcome::Kept,
         };
         if matches!(outcome, RecordOutcome::Stored { .. }) {

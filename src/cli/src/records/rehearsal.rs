@@ -15,9 +15,26 @@ use xxhash_rust::xxh3::xxh3_64;
 pub const REHEARSED_KEYS_MAX: usize = 900_000;
 const SHOWN_CHARACTERS_MAX: usize = 400;
 
-/// From the hash of a key to that of its content.
+/// By the hash of the key.
 #[derive(Default)]
-pub struct RehearsedWrites(HashMap<u64, u64>);
+pub struct RehearsedWrites(HashMap<u64, Fingerprint>);
+
+/// What earlier lines would have left in the key of a record.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum EarlierWrite {
+    Deletion,
+    SameRecord,
+    /// With another expiry, content type or metadata.
+    SameValue,
+    OtherValue,
+}
+
+/// The default stands for a deletion.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct Fingerprint {
+    value: u32,
+    record: u32,
+}
 
 /// A value as it would be stored.
 #[derive(Serialize)]
@@ -30,15 +47,37 @@ pub struct RehearsedValue {
 }
 
 impl RehearsedWrites {
-    /// Whether an earlier line would have given the key this content; None if it would have given it none.
-    pub fn has(&self, record: &ImportRecord, content: Option<&PlainContent>) -> Option<bool> {
-        Some(*self.0.get(&xxh3_64(&record.key))? == fingerprint(record, content))
+    /// None if no earlier line would have written the key.
+    pub fn earlier(
+        &self,
+        record: &ImportRecord,
+        content: Option<&PlainContent>,
+    ) -> Option<EarlierWrite> {
+        let earlier = *self.0.get(&xxh3_64(&record.key))?;
+        let given = fingerprint(record, content);
+        Some(if earlier == Fingerprint::default() {
+            EarlierWrite::Deletion
+        } else if earlier == given {
+            EarlierWrite::SameRecord
+        } else if earlier.value == given.value {
+            EarlierWrite::SameValue
+        } else {
+            EarlierWrite::OtherValue
+        })
     }
 
     pub fn insert(&mut self, record: &ImportRecord, content: Option<&PlainContent>) {
-        let key = xxh3_64(&record.key);
+        self.set(&record.key, fingerprint(record, content));
+    }
+
+    pub fn delete(&mut self, key: &[u8]) {
+        self.set(key, Fingerprint::default());
+    }
+
+    fn set(&mut self, key: &[u8], fingerprint: Fingerprint) {
+        let key = xxh3_64(key);
         if self.0.len() < REHEARSED_KEYS_MAX || self.0.contains_key(&key) {
-            self.0.insert(key, fingerprint(record, content));
+            self.0.insert(key, fingerprint);
         }
     }
 }
@@ -77,16 +116,24 @@ impl Display for RehearsedValue {
     }
 }
 
-fn fingerprint(record: &ImportRecord, content: Option<&PlainContent>) -> u64 {
+fn fingerprint(record: &ImportRecord, content: Option<&PlainContent>) -> Fingerprint {
     let mut hasher = DefaultHasher::new();
     match content {
         Some(content) => content.meaning(content.json()).hash(&mut hasher),
-        None => {
-            for value in &record.values {
-                let metadata = std::collections::BTreeMap::from_iter(&value.metadata);
-                (&value.bytes, &value.content_type, metadata, value.expiry).hash(&mut hasher);
-            }
+        None => record
+            .values
+            .iter()
+            .for_each(|it| it.bytes.hash(&mut hasher)),
+    }
+    let value = hasher.finish() as u32;
+    if content.is_none() {
+        for value in &record.values {
+            let metadata = std::collections::BTreeMap::from_iter(&value.metadata);
+            (&value.content_type, metadata, value.expiry).hash(&mut hasher);
         }
     }
-    hasher.finish()
+    Fingerprint {
+        value,
+        record: hasher.finish() as u32,
+    }
 }
