@@ -19,7 +19,7 @@ use rejoin_core::limits::TOMBSTONE_HORIZON_MS_MIN;
 use rejoin_testkit::proxy::Flow;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
@@ -495,6 +495,10 @@ impl Faults {
         let (mut before, mut now) = (None, true);
         while self.patient(began, "").is_ok() {
             self.tend().await;
+            let database = self.harness.cluster.folder(place).join("rocksdb");
+            if database.join("DAMAGED").exists() {
+                return self.discard_database(place, &database).await;
+            }
             if let Some(reply) = self.scrubbing(place, now).await {
                 let before = *before.get_or_insert(reply.walks_finished);
                 if reply.walks_finished != before {
@@ -510,6 +514,16 @@ impl Faults {
             sleep(POLL).await;
         }
         self.history.note("the scrub did not end");
+    }
+
+    /// RocksDB keeps a damaged block until an operator has the node refilled. No backup is restored, because the checker
+    /// counts damage as a lost disk.
+    async fn discard_database(&mut self, place: usize, database: &Path) {
+        self.kill(place).await;
+        std::fs::remove_dir_all(database).expect("it can be deleted");
+        self.history
+            .note("a database with a damaged block was removed");
+        self.start(place).await;
     }
 
     async fn scrubbing(&self, place: usize, now: bool) -> Option<proto::ScrubResponse> {
