@@ -379,6 +379,37 @@ async fn dry_run_counts_what_rows_of_one_key_do_to_each_other() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn same_value_with_another_expiry_is_reported_or_replaced() {
+    let harness = shared::cluster().await;
+    let soon = rejoin_security::rfc3339::now_ms() + 3_600_000;
+    let later = soon + 3_600_000;
+    for bucket in ["plain", "counts --type counter"] {
+        let shell = shell_with(&harness, bucket).await;
+        let name = words(bucket)[0];
+        for (key, first, second, choice, expected) in [
+            ("same", soon, soon, "report", [1, 1, 0]),
+            ("later", soon, later, "report", [1, 0, 1]),
+            ("earlier", later, soon, "report", [1, 0, 1]),
+            ("never", soon, 0, "report", [1, 0, 1]),
+            ("replaced", soon, later, "replace", [2, 0, 0]),
+        ] {
+            let file = format!("id,v,until\n{key},1,{first}\n{key},1,{second}\n");
+            let arguments = format!(
+                "{name} --key-field id --value-field v --expiry-field until --json --if-exists {choice}"
+            );
+            for option in [" --dry-run", ""] {
+                let output = import(&shell, &format!("{arguments}{option}"), &file).await;
+                let summary: Value = serde_json::from_slice(&output.stdout).unwrap();
+                let counts = ["imported", "unchanged", "skipped"].map(|name| summary[name].clone());
+                assert_eq!(counts, expected, "{bucket}, {key}{option}: {summary}");
+            }
+        }
+    }
+    harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn old_state_that_changes_nothing_is_not_counted_as_imported() {
     let harness = shared::cluster().await;
     let shell = shell_with(&harness, "tags --type set").await;

@@ -31,6 +31,8 @@ use tonic_types::StatusExt as _;
 
 /// How often a record is compared again while another client keeps writing its key.
 const RACES_MAX: usize = 3;
+/// An operation carries its expiry as a time to live, so the stored time differs by the delay and the skew of the clocks.
+const EXPIRY_SKEW_MS_MAX: u64 = 60_000;
 
 pub struct Importer<'a> {
     pub pool: &'a CallPool<'a>,
@@ -168,6 +170,10 @@ impl Importer<'_> {
         let mut rehearsed = self.rehearsed.borrow_mut();
         let if_exists = self.arguments.if_exists;
         let replaces = if_exists == Some(IfExists::Replace);
+        let expiry = record.values[0].expiry;
+        let takes_any_expiry = expiry == RecordExpiry::Unspecified;
+        let rewrites =
+            self.renews() && (content.is_some() || matches!(expiry, RecordExpiry::AfterMs(_)));
         let stored = RecordOutcome::Stored {
             warnings: Vec::new(),
         };
@@ -175,7 +181,10 @@ impl Importer<'_> {
             (None, outcome)
             | (Some(EarlierWrite::Deletion), outcome @ RecordOutcome::Stored { .. }) => outcome,
             (Some(EarlierWrite::Deletion), _) => stored,
-            (Some(EarlierWrite::SameRecord), _) => RecordOutcome::Unchanged,
+            (Some(EarlierWrite::SameRecord), _) if !rewrites => RecordOutcome::Unchanged,
+            (Some(EarlierWrite::SameValue), _) if !rewrites && takes_any_expiry => {
+                RecordOutcome::Unchanged
+            }
             (_, RecordOutcome::Unchanged) if replaces => stored,
             (_, outcome) if replaces => outcome,
             (_, merged) if if_exists.is_none() && self.is_typed() && content.is_none() => merged,
@@ -289,17 +298,20 @@ impl Importer<'_> {
         found: &proto::GetResponse,
     ) -> Result<RecordOutcome, Status> {
         let may_replace = self.arguments.if_exists == Some(IfExists::Replace);
-        let must_expire = !self.arguments.key_field.is_empty()
-            && matches!(
-                record.values[0].expiry,
-                RecordExpiry::AtMs(_) | RecordExpiry::AfterMs(_)
-            );
+        let has_expiry = |view: &proto::Value| match (record.values[0].expiry, view.expires_at_ms) {
+            (RecordExpiry::Unspecified, _) => true,
+            (RecordExpiry::Never, stored) => stored.is_none(),
+            (RecordExpiry::AfterMs(_), stored) => stored.is_some(),
+            (RecordExpiry::AtMs(at), stored) => {
+                stored.is_some_and(|it| it.abs_diff(at) <= EXPIRY_SKEW_MS_MAX)
+            }
+        };
         let (operation, condition) = match found.values.first() {
             None => (content.creation(), proto::Condition::IfAbsent),
             Some(view)
                 if content.is_shown_by(&view.value)
                     && !self.renews()
-                    && (!must_expire || view.expires_at_ms.is_some()) =>
+                    && (self.arguments.key_field.is_empty() || has_expiry(view)) =>
             {
                 return Ok(RecordOutcome::Unchanged);
             }

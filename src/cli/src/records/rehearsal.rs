@@ -24,7 +24,7 @@ pub struct RehearsedWrites(HashMap<u64, Fingerprint>);
 pub enum EarlierWrite {
     Deletion,
     SameRecord,
-    /// With another expiry, content type or metadata.
+    /// With another expiry.
     SameValue,
     OtherValue,
 }
@@ -120,17 +120,16 @@ fn fingerprint(record: &ImportRecord, content: Option<&PlainContent>) -> Fingerp
     let mut hasher = DefaultHasher::new();
     match content {
         Some(content) => content.meaning(content.json()).hash(&mut hasher),
-        None => record
-            .values
-            .iter()
-            .for_each(|it| it.bytes.hash(&mut hasher)),
+        None => {
+            for value in &record.values {
+                let metadata = std::collections::BTreeMap::from_iter(&value.metadata);
+                (&value.bytes, &value.content_type, metadata).hash(&mut hasher);
+            }
+        }
     }
     let value = hasher.finish() as u32;
-    if content.is_none() {
-        for value in &record.values {
-            let metadata = std::collections::BTreeMap::from_iter(&value.metadata);
-            (&value.content_type, metadata, value.expiry).hash(&mut hasher);
-        }
+    for value in &record.values {
+        value.expiry.hash(&mut hasher);
     }
     Fingerprint {
         value,
