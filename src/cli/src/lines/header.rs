@@ -57,7 +57,14 @@ impl TableHeader {
             } else if let Some(header) = delimiters
                 .iter()
                 .map(|delimiter| Self::new(&text[offset..], *delimiter))
-                .max_by_key(|header| (header.has(wanted), header.columns.len()))
+                .max_by_key(|header| {
+                    let has = header.has(wanted);
+                    (
+                        has,
+                        has && !header.names().any(is_miscut),
+                        header.columns.len(),
+                    )
+                })
             {
                 if header.has(wanted) && !header.is_preamble(&text[offset..], wanted) {
                     return (offset, header);
@@ -298,4 +305,9 @@ pub fn named_delimiter(line: &str) -> Option<u8> {
         [delimiter, rest @ ..] => rest.iter().all(|it| it == delimiter).then_some(*delimiter),
     }
     .filter(|delimiter| *delimiter != b'"')
+}
+
+/// Whether the name seems to come from the wrong delimiter, such as the commas of `id<TAB>coalesce(a,id,b)`.
+fn is_miscut(name: &str) -> bool {
+    name.contains('\t') || name.matches('(').count() != name.matches(')').count()
 }

@@ -1,6 +1,6 @@
 //! Decides what each row of a table is, and writes a record as a JSON object of strings.
 //!
-//! Invariant: a row is a record, the current header or a ruler, or else it is counted as ignored.
+//! Invariant: a row is a record, blank, the header of a file or a ruler, or else it is counted as ignored.
 
 use super::backslashes::{seem_escapes, unescaped};
 use super::cells::{RowEnd, SplitCell, SplitRow, filled_lines, first_line, trimmed};
@@ -171,7 +171,7 @@ impl RowJudge {
         }
         let line = trimmed(row.written);
         let fits = self.header.fits(row);
-        if row.words().next().is_none() || named_delimiter(&line).is_some() {
+        if self.is_blank(row) || named_delimiter(&line).is_some() {
             return Ok(None);
         }
         let is_first = self.place.number == self.header_place.number + 1;
@@ -197,8 +197,10 @@ impl RowJudge {
             return Ok(None);
         }
         if let Some(header) = self.further_header(row, after) {
-            // In a list, the one name may well be data.
-            if !row.words().eq(self.header.names()) || header.names().count() == 1 {
+            // Only a byte order mark proves that the same names are no data.
+            if !row.words().eq(self.header.names())
+                || !row.written.starts_with("\u{feff}".as_bytes())
+            {
                 self.options
                     .notes
                     .ignore(self.place, "without --headers first, further header rows");
@@ -229,6 +231,19 @@ impl RowJudge {
             origin,
             text,
         }))
+    }
+
+    /// In a list, quotes or spaces alone can be a value. Spreadsheets write rows of empty cells below a table.
+    fn is_blank(&self, row: &SplitRow<'_>) -> bool {
+        let keeps_spaces = self
+            .options
+            .trims
+            .map_or(self.options.has_escapes, |trims| !trims);
+        let is_value = |cell: &SplitCell<'_>| {
+            cell.quoted.is_some() || (keeps_spaces && cell.written.contains(&b' '))
+        };
+        row.words().next().is_none()
+            && !(self.header.columns.len() == 1 && row.cells.iter().any(is_value))
     }
 
     fn key_column(&self) -> Option<usize> {
@@ -355,7 +370,7 @@ impl RowJudge {
         let has = |is_odd: fn(&SplitCell<'_>) -> bool| row.cells.iter().any(is_odd);
         if self.options.has_escapes {
             if has(|cell| cell.written == b"NULL") {
-                self.warn("NULL is stored as text, though `mysql --batch` also writes a null so; export with JSON_OBJECT to keep them apart");
+                self.warn("NULL is stored as text, though `mysql --batch` also writes a null so; export with `mysql -N` and JSON_OBJECT to keep them apart");
             }
             if has(|cell| cell.quoted.is_none() && matches!(cell.written, [b'"', .., b'"'])) {
                 self.warn("the quotes around a cell are kept, because the header has none; if they enclose cells, quote its names too");
@@ -375,7 +390,7 @@ impl RowJudge {
         if has(|cell| {
             seem_escapes(cell.written) && !cell.quoted.is_some_and(|it| it.contains(&b'"'))
         }) {
-            self.warn("backslashes are read as text, though PostgreSQL and MySQL write escapes so; choose with --quotes backslash, or else --quotes text or --quotes csv");
+            self.warn("backslashes are read as text, which is right for CSV, but MySQL and PostgreSQL's text format write escapes so; choose with --quotes backslash, or else --quotes text or --quotes csv");
         }
         let is_needless = |inside: &[u8]| {
             !inside.is_empty() && !inside.iter().any(|it| b"\",;|\t\r\n".contains(it))

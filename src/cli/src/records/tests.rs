@@ -135,6 +135,28 @@ fn dumps_of_mysql_and_postgresql_keep_their_text() {
 }
 
 #[test]
+fn commas_in_the_name_of_a_column_do_not_become_the_delimiter() {
+    #[rustfmt::skip]
+    let cases = [
+        ("", "id\tv\tx,v,id,y\n1\ta\tb,c,d,e\n", "1=a", ""),
+        ("", "id;v;f(x,v,id,y)\n1;a;b,c,d,e\n", "1=a", ""),
+        ("", "id\t,v\t,1) x\n1\t,a\t,b\n", "1=a", "--spaces"),
+    ];
+    check(None, ID_AND_V, &cases);
+}
+
+#[test]
+fn a_list_loses_no_value_that_looks_blank() {
+    #[rustfmt::skip]
+    let cases = [
+        ("", "v\na\n\"\"\n\n \nb\n", "a=a|!|b=b", "empty"),
+        ("--spaces keep", "v\na\n\n \nb\n\u{1a}", "a=a| = |b=b", ""),
+        ("--quotes backslash", "v\na\n \n", "a=a| = ", "--spaces"),
+    ];
+    check(None, "--key-field v --value-field v", &cases);
+}
+
+#[test]
 fn a_further_header_with_numbers_or_other_spellings_is_noticed() {
     let years = "id,2024,2025\na,1,2\nid,2025,2026\nb,4,3";
     #[rustfmt::skip]
@@ -158,7 +180,8 @@ fn a_further_header_with_numbers_or_other_spellings_is_noticed() {
 #[test]
 fn each_part_of_joined_tables_is_read_by_its_own_header() {
     for (second, message) in [
-        ("id,v\n2,b", ""),
+        ("id,v\n2,b", "further header"),
+        ("\u{feff}id,v\n2,b", ""),
         ("ID,V\n2,b", "further header"),
         ("v,id\nb,2", "another header"),
         ("\u{feff}\"v\",\"id\"\nb,2", "another header"),
