@@ -9,7 +9,6 @@ use super::header::{ColumnNames, TableHeader, is_comment, is_label, named_delimi
 use super::options::InputOptions;
 use super::record::{InputRecord, Place, RecordOrigin, Unit, not_utf8, too_long};
 use super::source::unreadable;
-use crate::readable::count;
 use serde_json::Value;
 use std::collections::HashMap;
 use std::io;
@@ -433,14 +432,15 @@ impl RowJudge {
         }
         if !self.header.fits(row) {
             let columns = self.header.columns.len();
-            let cells = count(row.cells.len() as u64, "cell");
-            let doubt = if row.cells.len() < columns {
+            let cells = row.cells.len();
+            let noun = if cells == 1 { "cell" } else { "cells" };
+            let doubt = if cells < columns {
                 "; if a cell has a line break, check the rows around it too"
             } else {
                 ""
             };
             return Err(format!(
-                "the row has {cells}, and the header {columns}{doubt}"
+                "the row has {cells} {noun}, and the header {columns}{doubt}"
             ));
         }
         str::from_utf8(row.written).map_err(|_| not_utf8(Unit::Row))?;
