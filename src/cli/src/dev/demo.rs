@@ -29,7 +29,7 @@ const LEFT: &str = r#"{"items":{"bread":2,"milk":1}}"#;
 const RIGHT: &str = r#"{"items":{"eggs":12,"milk":1}}"#;
 const MERGED: &str = r#"{"items":{"bread":2,"eggs":12,"milk":1}}"#;
 
-/// Runs the demo on a cluster of three nodes.
+/// Runs the demo on a cluster of three nodes that know each other.
 pub async fn tell(cluster: &LocalCluster) -> anyhow::Result<()> {
     let mut nodes = Vec::new();
     for index in 0..3 {
@@ -39,7 +39,6 @@ pub async fn tell(cluster: &LocalCluster) -> anyhow::Result<()> {
     for (index, name) in cluster.names().enumerate() {
         say(&format!("{name}  {}", cluster.url(index)));
     }
-    connected(&nodes, 2).await?;
 
     step(
         "Create a bucket of counters, and a bucket of carts with an uploaded WebAssembly resolver.",

@@ -266,8 +266,14 @@ async fn play(dev: Dev) -> anyhow::Result<()> {
     let folder = dev.data.unwrap_or_else(|| temporary.path().to_owned());
     let mut signals = Signals::listen()?;
     let cluster = LocalCluster::start(plan(folder, 3, Wiring::Links)?).await?;
+    let telling = async {
+        tokio::time::timeout(JOIN_TIMEOUT, met(&cluster))
+            .await
+            .context("the nodes did not find each other")??;
+        demo::tell(&cluster).await
+    };
     let told = tokio::select! {
-        told = demo::tell(&cluster) => told,
+        told = telling => told,
         signal = signals.received() => Err(anyhow::anyhow!("interrupted by {signal}")),
     };
     let failed = cluster.stop().await?;
