@@ -46,8 +46,8 @@ pub struct Rounds {
     interval_ms: u64,
     next_at: Option<Millis>,
     queue: VecDeque<Job>,
-    /// Could not be reached in this round.
-    skipped: BTreeSet<NodeId>,
+    /// The running comparison belongs to an earlier round. This round repeats it, so its failure does not count.
+    has_leftover: bool,
     seed: u64,
     begun: u64,
     /// The latest round covers all copies, and somebody may wait for it.
@@ -74,7 +74,7 @@ impl Rounds {
             interval_ms: ANTI_ENTROPY_INTERVAL_MS_DEFAULT,
             next_at: None,
             queue: VecDeque::new(),
-            skipped: BTreeSet::new(),
+            has_leftover: false,
             seed,
             begun: 0,
             is_commanded: false,
@@ -163,7 +163,7 @@ impl Rounds {
         self.begun += 1;
         self.next_at = None;
         self.status.is_in_progress = true;
-        self.skipped.clear();
+        self.has_leftover = true;
         self.queue.clear();
         let partitions = placement.partitions().all();
         for partition in partitions.filter(|partition| share.holds(*partition)) {
@@ -184,20 +184,22 @@ impl Rounds {
         }
     }
 
-    /// The next comparison of the round; none at its end.
+    /// The next comparison of the round; none at its end. Call it only while no comparison runs.
     pub fn next(&mut self, now: Millis, wall_ms: u64) -> Option<Job> {
         if !self.status.is_in_progress {
             return None;
         }
-        while let Some(job) = self.queue.pop_front() {
-            match self.skipped.contains(&job.peer) {
-                true => self.status.exchanges_failed += 1,
-                false => return Some(job),
-            }
+        self.has_leftover = false;
+        if let Some(job) = self.queue.pop_front() {
+            return Some(job);
         }
         self.status.is_in_progress = false;
         self.status.rounds_finished += 1;
         self.status.finished_at_ms = wall_ms;
+        if self.is_commanded {
+            // After a long round the next one is already due, and whoever waits for this one would never see it end.
+            self.next_at = None;
+        }
         self.arm(now);
         None
     }
@@ -208,12 +210,17 @@ impl Rounds {
 
     pub fn on_end(&mut self, is_well: bool) {
         self.status.exchanges += 1;
-        self.status.exchanges_failed += u64::from(!is_well);
+        self.status.exchanges_failed += u64::from(!is_well && !self.has_leftover);
     }
 
-    /// Skips a peer for the rest of the round.
+    /// Skips a peer for the rest of the round. Its comparisons count as failed at once: if they were counted when their turn
+    /// comes, the peer might be back by then, and whoever starts the next round would take them for failures of that one.
     pub fn skip(&mut self, peer: NodeId) {
-        self.skipped.insert(peer);
+        if !self.has_leftover {
+            let planned = self.queue.len();
+            self.queue.retain(|job| job.peer != peer);
+            self.status.exchanges_failed += (planned - self.queue.len()) as u64;
+        }
     }
 
     /// The placement changed: what is left of the round compares with the wrong nodes. A round on command starts over.
@@ -244,13 +251,62 @@ mod tests {
     use crate::ring::member::Member;
     use crate::ring::partition::Partitions;
 
-    #[test]
-    fn round_on_command_is_not_cut_short_by_a_new_placement() {
-        let nodes = ["a", "b"].map(|name| NodeId::new(name).expect("a good name"));
+    fn cluster<const N: usize>(names: [&str; N]) -> ([NodeId; N], Placement) {
+        let nodes = names.map(|name| NodeId::new(name).expect("a good name"));
         let members = nodes.clone().map(Member::new).to_vec();
         let ring =
             RingChange::first(Partitions::new(8).expect("in bounds"), members).expect("a ring");
         let placement = Placement::new(&ring, Default::default()).expect("good members");
+        (nodes, placement)
+    }
+
+    /// Ends all remaining comparisons well, and returns their number.
+    fn finish(rounds: &mut Rounds) -> usize {
+        std::iter::from_fn(|| rounds.next(Millis(0), 0).map(|_| rounds.on_end(true))).count()
+    }
+
+    #[test]
+    fn comparisons_with_an_unreachable_peer_fail_at_once_and_not_later() {
+        let (nodes, placement) = cluster(["a", "b", "c"]);
+        let counts = [Replicas::spread(3)].into();
+        let mut rounds = Rounds::new(0);
+        rounds.begin_all(&nodes[0], &placement, &counts, ShardShare::ALL);
+        let job = rounds.next(Millis(0), 0).expect("a comparison");
+        rounds.on_end(false);
+        rounds.skip(job.peer);
+        assert_eq!(rounds.status().exchanges_failed, 8);
+        assert_eq!(finish(&mut rounds), 8);
+        assert_eq!(rounds.status().exchanges_failed, 8);
+    }
+
+    #[test]
+    fn round_on_command_inherits_no_failure_from_the_round_that_it_replaces() {
+        let (nodes, placement) = cluster(["a", "b"]);
+        let counts = [Replicas::spread(2)].into();
+        let mut rounds = Rounds::new(0);
+        rounds.begin(&nodes[0], &placement, &counts, ShardShare::ALL);
+        let job = rounds.next(Millis(0), 0).expect("a comparison");
+        rounds.begin_all(&nodes[0], &placement, &counts, ShardShare::ALL);
+        rounds.on_end(false);
+        rounds.skip(job.peer);
+        assert_eq!(finish(&mut rounds), 8);
+        assert_eq!(rounds.status().exchanges_failed, 0);
+    }
+
+    #[test]
+    fn round_on_command_is_followed_by_a_pause_however_long_it_took() {
+        let (nodes, placement) = cluster(["a", "b"]);
+        let mut rounds = Rounds::new(0);
+        rounds.begin_all(&nodes[0], &placement, &BTreeSet::new(), ShardShare::ALL);
+        rounds.arm(Millis(0));
+        let end = Millis(2 * ANTI_ENTROPY_INTERVAL_MS_DEFAULT);
+        assert_eq!(rounds.next(end, 0), None);
+        assert!(rounds.wakes_at() > Some(end));
+    }
+
+    #[test]
+    fn round_on_command_is_not_cut_short_by_a_new_placement() {
+        let (nodes, placement) = cluster(["a", "b"]);
         let counts = [Replicas::spread(2)].into();
         let mut rounds = Rounds::new(0);
         rounds.begin_all(&nodes[0], &placement, &counts, ShardShare::ALL);
