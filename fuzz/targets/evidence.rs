@@ -52,6 +52,7 @@ impl GuestRunner for Longest {
             | Ask::View(_)
             | Ask::Query { .. }
             | Ask::Parse(_)
+            | Ask::Fit(_)
             | Ask::Review(_) => Answer::Failed(GuestFailure::WrongRole {
                 digest: question.binding.digest,
                 role: "updater",

@@ -64,7 +64,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let question = Question {
         key: bytes_of::key("k"),
         binding: Binding::new(Digest([5; 32])),
-        ask: Ask::Resolve(siblings),
+        ask: Ask::Resolve(siblings.try_into().expect("there are two")),
     };
     let mut seeds: Vec<Vec<u8>> = [
         question.encode().expect("a merge"),

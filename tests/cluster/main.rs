@@ -41,6 +41,7 @@ mod disk_full;
 mod editing;
 mod empty_contexts;
 mod erasure;
+mod expired_inputs;
 mod expiry;
 mod explaining;
 mod failures;

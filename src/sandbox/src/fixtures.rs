@@ -18,6 +18,7 @@ use rejoin_core::names::{BucketName, Key};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question, canonical};
 use rejoin_core::reconcile::review::{ReviewedWrite, WriteAction};
+use rejoin_core::reconcile::siblings::Siblings;
 use rejoin_core::reconcile::update::{Update, UpdateOutcome, UpdateWriter};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -273,10 +274,9 @@ fn question(
                     .transpose()?
                     .as_ref(),
             );
-            if listed.len() < 2 {
-                return Err(malformed("a resolver needs at least two siblings"));
-            }
-            (Ask::Resolve(canonical(listed.clone())), listed)
+            let siblings = Siblings::new(canonical(listed.clone()))
+                .ok_or_else(|| malformed("a resolver needs at least two siblings"))?;
+            (Ask::Resolve(siblings), listed)
         }
         (None, Some(incoming), None) => (validation(fixture, version(incoming)?)?, Vec::new()),
         _ => {

@@ -6,7 +6,7 @@
 
 use crate::engine::{EngineError, GuestEngine};
 use crate::guest::introduce;
-use crate::guest::{Caller, Plugin};
+use crate::guest::{CallClock, Caller, Plugin};
 use crate::inspection::StructureLimits;
 use crate::inspection::inspect;
 use crate::library::digest_of;
@@ -21,6 +21,7 @@ use rejoin_core::names::Key;
 use rejoin_core::reconcile::answer::Answer;
 use rejoin_core::reconcile::question::canonical;
 use rejoin_core::reconcile::question::{Ask, Question};
+use rejoin_core::reconcile::siblings::Siblings;
 use rejoin_core::reconcile::verdict::Verdict;
 use rejoin_core::reconcile::verdict::believe;
 use rejoin_system::supervisor::Supervisor;
@@ -85,13 +86,13 @@ impl LocalResolver {
     ) -> Verdict {
         siblings.retain(|sibling| !sibling.is_tombstone());
         assume_ancestor(&mut siblings, ancestor);
-        let mut siblings = canonical(siblings);
-        if siblings.len() < 2 {
-            return Verdict::One {
-                version: siblings.pop().unwrap_or(Version::tombstone(0)),
-                fuel: 0,
-            };
-        }
+        let siblings = match Siblings::try_from(canonical(siblings)) {
+            Ok(siblings) => siblings,
+            Err(only) => {
+                let version = only.map_or(Version::tombstone(0), |only| *only);
+                return Verdict::One { version, fuel: 0 };
+            }
+        };
         let question = Question {
             key,
             binding: self.binding.clone(),
@@ -111,6 +112,7 @@ impl LocalResolver {
             engine: &self.engine,
             plugin: &self.plugin,
             wall_ms: GUEST_WALL_MS_MAX,
+            clock: CallClock::Cpu,
             inline: None,
         };
         caller.answer(question).answer

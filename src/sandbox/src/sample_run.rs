@@ -12,6 +12,7 @@ use rejoin_core::codec::Writer;
 use rejoin_core::names::{BucketName, Digest, Key};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question, canonical};
+use rejoin_core::reconcile::siblings::Siblings;
 use sha2::{Digest as _, Sha256};
 
 /// What came of the samples.
@@ -99,9 +100,8 @@ fn asks(siblings: Vec<Version>, resolves: bool, validates: bool) -> Vec<Ask> {
     if validates {
         asks.extend(siblings.iter().cloned().map(Ask::Validate));
     }
-    // A resolver is never asked about fewer than two.
-    if resolves && siblings.len() > 1 {
-        asks.push(Ask::Resolve(siblings));
+    if resolves {
+        asks.extend(Siblings::new(siblings).map(Ask::Resolve));
     }
     asks
 }

@@ -470,7 +470,11 @@ impl Node {
         let question = Question {
             key: Key::new(bucket, Bytes::from(key)).expect("a good key"),
             binding: Binding::new(digest),
-            ask: Ask::Resolve(canonical(siblings.map(version).collect())),
+            ask: Ask::Resolve(
+                canonical(siblings.map(version).collect())
+                    .try_into()
+                    .expect("several siblings"),
+            ),
         };
         match self.library.answer(&question).answer {
             Answer::Resolved { resolution, .. } => resolution,

@@ -47,7 +47,14 @@ fn ask(digest: Digest, rng: &mut ChaCha8Rng) -> Question {
         let written_at_ms = rng.random_range(0..5);
         Version::value(value(rng), written_at_ms)
     });
-    asking(digest, Ask::Resolve(canonical(siblings.collect())))
+    asking(
+        digest,
+        Ask::Resolve(
+            canonical(siblings.collect())
+                .try_into()
+                .expect("several siblings"),
+        ),
+    )
 }
 
 /// A sum over all answers and their fuel; node by node, in the order of the questions.

@@ -51,7 +51,10 @@ impl Shipped {
         assert!(value.len() > VALUE_BYTES_MAX * 99 / 100, "{}", value.len());
         let copy = Version::value(format!("{value} "), 2);
         let siblings = canonical(vec![Version::value(value.clone(), 1), copy]);
-        let report = self.ask(params, Ask::Resolve(siblings));
+        let report = self.ask(
+            params,
+            Ask::Resolve(siblings.try_into().expect("several siblings")),
+        );
         match &report.answer {
             Answer::Resolved {
                 resolution: Resolution::Merged(merged),
@@ -99,7 +102,10 @@ async fn values_at_the_depth_limit_fit_the_stack() {
         ("json-merge", [11, 22].map(objects)),
     ] {
         let siblings = canonical(values.map(|value| Version::value(value, 1)).to_vec());
-        let report = Shipped::load(name).await.ask("", Ask::Resolve(siblings));
+        let report = Shipped::load(name).await.ask(
+            "",
+            Ask::Resolve(siblings.try_into().expect("several siblings")),
+        );
         let Answer::Resolved {
             resolution: Resolution::Merged(merged),
             ..
@@ -164,7 +170,10 @@ async fn pickers_and_the_validator_take_values_at_the_size_limit() {
     let siblings = [1, 2].map(|last| Version::value(format!("{common}{last}"), last));
     for (name, params) in [("max", r#"{"order":"bytes"}"#), ("last-writer", "")] {
         let picker = Shipped::load(name).await;
-        let report = picker.ask(params, Ask::Resolve(siblings.to_vec()));
+        let report = picker.ask(
+            params,
+            Ask::Resolve(siblings.to_vec().try_into().expect("several siblings")),
+        );
         let expected = Answer::Resolved {
             resolution: Resolution::Pick(1),
             fuel: report.fuel,

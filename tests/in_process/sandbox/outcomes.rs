@@ -69,7 +69,7 @@ async fn compiled_validator_gets_the_extras_of_its_level() {
     for (level, expected) in [("outcomes", &all[..]), ("writes", &all[..4])] {
         let digest = temp.admit(compiled(level, SHOW_EXTRA)).await;
         let admitted = temp.library.admitted(digest).unwrap();
-        let binding = asking(digest, Ask::Resolve(Vec::new())).binding;
+        let binding = asking(digest, Ask::View(Default::default())).binding;
         let failure = |index: usize| {
             let fixture = json!({
                 "action": "apply", "caller": "bert", "operation": "like", "document": true,

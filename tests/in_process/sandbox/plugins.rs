@@ -199,7 +199,10 @@ pub fn question(digest: Digest, values: &[&str]) -> Question {
     let values = values
         .iter()
         .map(|value| Version::value(Bytes::copy_from_slice(value.as_bytes()), 7));
-    asking(digest, Ask::Resolve(values.collect()))
+    asking(
+        digest,
+        Ask::Resolve(Vec::from_iter(values).try_into().expect("several siblings")),
+    )
 }
 
 pub fn asking(digest: Digest, ask: Ask) -> Question {

@@ -48,7 +48,11 @@ impl Loaded {
         let question = Question {
             key: Key::new(BucketName::new("b").expect("a name"), "k".into()).expect("a key"),
             binding,
-            ask: Ask::Resolve(siblings.collect()),
+            ask: Ask::Resolve(
+                Vec::from_iter(siblings)
+                    .try_into()
+                    .expect("several siblings"),
+            ),
         };
         self.library.answer(&question).answer
     }

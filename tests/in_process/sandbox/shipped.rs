@@ -67,7 +67,11 @@ impl Node {
         params: &str,
         siblings: Vec<Version>,
     ) -> (Resolution, u64) {
-        match self.ask(digest, params, Ask::Resolve(siblings)) {
+        match self.ask(
+            digest,
+            params,
+            Ask::Resolve(siblings.try_into().expect("several siblings")),
+        ) {
             Answer::Resolved { resolution, fuel } => (resolution, fuel),
             other => panic!("no resolution: {other:?}"),
         }
@@ -245,10 +249,11 @@ async fn the_same_question_costs_the_same_fuel_on_every_node() {
         .iter()
         .map(|v| Version::value(v.to_string(), 5))
         .collect();
-    let first = one.ask(digest, "", Ask::Resolve(siblings.clone()));
+    let ask = Ask::Resolve(siblings.try_into().expect("there are two"));
+    let first = one.ask(digest, "", ask.clone());
     for _ in 0..50 {
-        assert_eq!(one.ask(digest, "", Ask::Resolve(siblings.clone())), first);
-        assert_eq!(other.ask(digest, "", Ask::Resolve(siblings.clone())), first);
+        assert_eq!(one.ask(digest, "", ask.clone()), first);
+        assert_eq!(other.ask(digest, "", ask.clone()), first);
     }
 }
 

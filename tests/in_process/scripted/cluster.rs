@@ -594,7 +594,12 @@ fn answer(mood: &str, question: &Question) -> Answer {
         },
         (
             _,
-            Ask::Apply { .. } | Ask::View(_) | Ask::Query { .. } | Ask::Parse(_) | Ask::Review(_),
+            Ask::Apply { .. }
+            | Ask::View(_)
+            | Ask::Query { .. }
+            | Ask::Parse(_)
+            | Ask::Fit(_)
+            | Ask::Review(_),
         ) => Answer::Failed(GuestFailure::WrongRole {
             digest,
             role: "updater",

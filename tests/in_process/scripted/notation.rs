@@ -79,6 +79,7 @@ impl Names {
                 operations.len(),
                 self.versions(siblings)
             ),
+            Ask::Fit(_) => "the resolver whether a value fits".to_owned(),
             Ask::Parse(_) => "the resolver to parse a value".to_owned(),
             Ask::Review(write) => format!("the validator about a {}", write.action.name()),
             Ask::View(_) | Ask::Query { .. } => "the type for a view".to_owned(),

@@ -14,6 +14,7 @@ use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::names::{Digest, Key};
 use rejoin_core::reconcile::answer::Answer;
 use rejoin_core::reconcile::question::{Ask, Question};
+use rejoin_core::reconcile::siblings::Siblings;
 use rejoin_core::reconcile::verdict::{Verdict, believe};
 use rejoin_core::replica::record::MergeLogEntry;
 use rejoin_core::replica::record::fingerprint;
@@ -114,11 +115,10 @@ fn repeat(
     else {
         return Ok(None);
     };
-    let siblings = merge.shown();
     let binding = bucket.resolver_in(made.epoch).filter(|binding| {
         Some(binding.digest) == merge.merged_by && library.is_loaded(binding.digest)
     });
-    let Some(mut binding) = binding.filter(|_| siblings.len() > 1).cloned() else {
+    let Some((mut binding, siblings)) = binding.cloned().zip(Siblings::new(merge.shown())) else {
         return Ok(None);
     };
     binding.scaling = catalog.scaling_of(&binding);

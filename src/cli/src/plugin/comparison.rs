@@ -17,6 +17,7 @@ use rejoin_core::names::{BucketName, Key};
 use rejoin_core::reconcile::answer::{Answer, Judgement, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question, canonical};
 use rejoin_core::reconcile::review::{ReviewedWrite, WriteAction};
+use rejoin_core::reconcile::siblings::Siblings;
 use rejoin_core::reconcile::update::UpdateOutcome;
 use rejoin_sandbox::fixtures::{host_failure, json_excerpt, updates};
 use rejoin_sandbox::laws::report::LawReport;
@@ -165,11 +166,7 @@ impl<'a> Comparison<'a> {
         let sample_key = Key::new(bucket.clone(), Bytes::from_static(b"key"))?;
         let mut operations = Vec::new();
         if let Some(binding) = old.resolver.clone().filter(|_| is_typed) {
-            let question = Question {
-                key: sample_key.clone(),
-                binding,
-                ask: Ask::Resolve(Vec::new()),
-            };
+            let question = Question::blank(sample_key.clone(), binding);
             operations = library.operations(&question).result?;
         }
         let report = ComparisonReport {
@@ -291,15 +288,15 @@ impl<'a> Comparison<'a> {
     }
 
     fn merge(&mut self, key: Option<&Key>, siblings: Vec<Version>) -> anyhow::Result<bool> {
-        if siblings.len() < 2 {
+        let Some(asked) = Siblings::new(canonical(siblings.clone())) else {
             return Ok(false);
-        }
+        };
         let values = each(&siblings, |sibling| {
             json_excerpt(sibling.bytes().map_or(&[], |bytes| bytes))
         });
         self.call(
             key,
-            &Ask::Resolve(canonical(siblings)),
+            &Ask::Resolve(asked),
             format!("merge {}", values.join(" with ")),
         )
     }

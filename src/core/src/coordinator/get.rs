@@ -16,10 +16,10 @@ use super::request::{GetError, GetReply, GetRequest};
 use super::shown::{PolicyStep, ShownValues};
 use crate::bucket::Properties;
 use crate::causality::object::Object;
-use crate::causality::version::Version;
 use crate::names::{ClientId, Millis, NodeId};
 use crate::reconcile::answer::Answer;
 use crate::reconcile::question::{Ask, Question};
+use crate::reconcile::siblings::Siblings;
 use std::collections::BTreeMap;
 
 /// What the router has to do next.
@@ -36,7 +36,7 @@ pub enum GetStep {
 enum Phase {
     Gathering,
     Reconciling {
-        siblings: Vec<Version>,
+        siblings: Siblings,
         /// When the resolver was asked, and until when it is waited for.
         slice: (Millis, Millis),
         /// Replicas whose answers are in there, and how many of them are primaries.

@@ -17,6 +17,7 @@ use crate::causality::version::Version;
 use crate::names::{Digest, Key, NodeId};
 use crate::reconcile::answer::Answer;
 use crate::reconcile::question::{Ask, Question, distinct};
+use crate::reconcile::siblings::Siblings;
 use crate::reconcile::verdict::{Verdict, believe, last_write_wins};
 use crate::replica::record::{Provenance, fingerprint};
 use crate::replica::store::{MergeInputs, PendingWrite};
@@ -123,16 +124,19 @@ impl Merge {
         siblings.map(without_trail).collect()
     }
 
-    pub fn question(&self, key: Key, binding: Binding) -> Question {
-        Question {
-            key,
-            binding,
-            ask: Ask::Resolve(self.shown()),
-        }
+    /// Whether any input is still visible.
+    pub fn has_live_input(&self) -> bool {
+        !self.siblings.is_empty()
+    }
+
+    /// None if fewer than two inputs are live.
+    pub fn question(&self, key: Key, binding: Binding) -> Option<Question> {
+        let ask = Ask::Resolve(Siblings::new(self.shown())?);
+        Some(Question { key, binding, ask })
     }
 
     /// The question without the client's value; a lone stored value is merged with itself.
-    pub fn question_of_stored(&self, key: Key, binding: Binding) -> Question {
+    pub fn question_of_stored(&self, key: Key, binding: Binding) -> Option<Question> {
         let versions = self.shown().into_iter().zip(&self.siblings);
         let mut stored: Vec<Version> = versions
             .filter_map(|(version, (_, dot))| dot.is_some().then_some(version))
@@ -140,11 +144,8 @@ impl Merge {
         if stored.len() == 1 {
             stored.extend_from_within(..);
         }
-        Question {
-            key,
-            binding,
-            ask: Ask::Resolve(stored),
-        }
+        let ask = Ask::Resolve(Siblings::new(stored)?);
+        Some(Question { key, binding, ask })
     }
 
     /// What the built-in policy stores at this time of the coordinator's clock.

@@ -12,6 +12,7 @@ use crate::causality::version::Version;
 use crate::names::Millis;
 use crate::reconcile::answer::Answer;
 use crate::reconcile::question::canonical_siblings;
+use crate::reconcile::siblings::Siblings;
 use crate::reconcile::verdict::{Verdict, believe, last_write_wins};
 
 /// The values of a key, and how they came about.
@@ -27,7 +28,7 @@ pub struct ShownValues {
 pub enum PolicyStep<'a> {
     Show(ShownValues),
     /// The resolver has to be asked about these siblings.
-    Resolve(&'a Binding, Vec<Version>),
+    Resolve(&'a Binding, Siblings),
 }
 
 impl<'a> PolicyStep<'a> {
@@ -52,11 +53,14 @@ impl<'a> PolicyStep<'a> {
                 let latest = last_write_wins(&siblings, wall_ms).into_iter().collect();
                 show(latest, Resolved::Merged { by: None, fuel: 0 })
             }
-            Policy::Resolver(binding) if siblings.len() == 1 => {
-                let by = Some(binding.digest);
-                show(siblings, Resolved::Merged { by, fuel: 0 })
-            }
-            Policy::Resolver(binding) => Self::Resolve(binding, siblings),
+            Policy::Resolver(binding) => match Siblings::try_from(siblings) {
+                Ok(siblings) => Self::Resolve(binding, siblings),
+                Err(only) => {
+                    let by = Some(binding.digest);
+                    let only = Vec::from_iter(only.map(|only| *only));
+                    show(only, Resolved::Merged { by, fuel: 0 })
+                }
+            },
         }
     }
 }

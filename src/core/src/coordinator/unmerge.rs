@@ -40,7 +40,7 @@ pub enum Effort {
 /// The result for one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Unmerged {
-    /// No local version comes from a bad merge.
+    /// No local version comes from a bad merge, or all that went into one has expired.
     Unchanged,
     /// This node has nothing of the key.
     Absent,
@@ -114,13 +114,16 @@ impl UnmergePlan {
         for (dot, version) in bucket.with_expiry(object).versions() {
             walk.visit(Some(dot), version);
         }
-        match (walk.undone, walk.missing) {
-            (0, 0) => Self::Unchanged,
-            (0, _) => Self::NotRetained,
-            (_, missing) => Self::Rewrite {
-                merge: Box::new(Merge::again(walk.inputs, object.context(), wall_ms)),
-                is_whole: missing == 0,
-            },
+        let merge = Merge::again(walk.inputs, object.context(), wall_ms);
+        let is_whole = walk.missing == 0;
+        // Once all inputs have expired, the key is absent whichever resolver merged them.
+        if walk.undone > 0 && merge.has_live_input() {
+            let merge = Box::new(merge);
+            Self::Rewrite { merge, is_whole }
+        } else if is_whole {
+            Self::Unchanged
+        } else {
+            Self::NotRetained
         }
     }
 }
@@ -294,7 +297,9 @@ mod tests {
             "k".into(),
         );
         let question = merge.question(key.expect("a good key"), binding);
-        let crate::reconcile::question::Ask::Resolve(shown) = question.ask else {
+        let crate::reconcile::question::Ask::Resolve(shown) =
+            question.expect("several are live").ask
+        else {
             panic!("it resolves");
         };
         let text = |v: &Version| String::from_utf8_lossy(v.bytes().expect("a value")).into_owned();
@@ -427,6 +432,21 @@ mod tests {
             &bucket(),
         ));
         assert_eq!(back.0, ["a", "b", "c"]);
+    }
+
+    #[test]
+    fn key_that_has_expired_since_its_merge_is_left_alone() {
+        let until_20 = |version| Version {
+            expires_at_ms: Some(20),
+            ..version
+        };
+        let put = |text: &'static str| (None, until_20(Version::value(text, 0)));
+        let mut object = Object::default();
+        let dot = object.event(actor(1), until_20(bad("b")));
+        let retained = [merge(dot, 5, vec![put("a"), put("b")])];
+        let plan = |wall_ms| UnmergePlan::of(&object, &retained, &blame(), wall_ms, &bucket());
+        assert_eq!(inputs(plan(19)).0, ["a", "b"]);
+        assert_eq!(plan(20), UnmergePlan::Unchanged);
     }
 
     #[test]

@@ -9,5 +9,6 @@ pub mod answer;
 mod failure;
 pub mod question;
 pub mod review;
+pub mod siblings;
 pub mod update;
 pub mod verdict;

@@ -4,6 +4,7 @@
 //! same question, byte for byte (law 7).
 
 use super::review::ReviewedWrite;
+use super::siblings::Siblings;
 use super::update::Update;
 use crate::bucket::allowance::input_bytes;
 use crate::bucket::{Allowance, Binding, GuestLimits, Policy, Scaling, check_binding};
@@ -42,8 +43,10 @@ pub struct Sender {
 /// What is asked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Ask {
-    /// At least two values, in canonical order.
-    Resolve(Vec<Version>),
+    /// The values to merge, in canonical order.
+    Resolve(Siblings),
+    /// Whether a script could merge this value with another. Answered like `Validate`.
+    Fit(Bytes),
     /// A value that a client writes, or that a resolver merged.
     Validate(Version),
     /// The same for a validator that sees whole writes. Answered like `Validate`.
@@ -65,6 +68,15 @@ pub enum Ask {
 }
 
 impl Question {
+    /// Names a key and a binding, for the calls that bring their own input.
+    pub fn blank(key: Key, binding: Binding) -> Self {
+        Self {
+            key,
+            binding,
+            ask: Ask::View(Bytes::new()),
+        }
+    }
+
     /// What the call may use.
     pub fn allowance(&self) -> Allowance {
         self.binding.allowance_for(self.input_bytes(), self.steps())
@@ -76,6 +88,7 @@ impl Question {
             // Resolving the siblings and showing the state are steps too.
             Ask::Apply { operations, .. } => operations.len() + 2,
             Ask::Resolve(_)
+            | Ask::Fit(_)
             | Ask::Validate(_)
             | Ask::Review(_)
             | Ask::View(_)
@@ -102,15 +115,17 @@ impl Question {
                 let sizes = operations.iter().map(|update| update.operation.len());
                 input_bytes(siblings) + sizes.sum::<usize>()
             }
-            Ask::View(value) | Ask::Parse(value) => value.len(),
+            Ask::View(value) | Ask::Parse(value) | Ask::Fit(value) => value.len(),
             Ask::Query { state, query } => state.len() + query.len(),
         }
     }
 
     /// Canonical bytes, for the node that audits a merge; `None` for any question but a merge or operations.
     pub fn encode(&self) -> Option<Bytes> {
-        let (Ask::Resolve(siblings) | Ask::Apply { siblings, .. }) = &self.ask else {
-            return None;
+        let siblings: &[Version] = match &self.ask {
+            Ask::Resolve(siblings) => siblings,
+            Ask::Apply { siblings, .. } => siblings,
+            _ => return None,
         };
         let mut writer = Writer::default();
         writer.bytes(self.key.bucket().as_str().as_bytes());
@@ -155,8 +170,7 @@ impl Question {
         }
         binding.scaling = Scaling::decode_last(&mut reader)?;
         reader.finish()?;
-        if (count < 2 && operations.is_none())
-            || siblings.iter().any(Version::is_tombstone)
+        if siblings.iter().any(Version::is_tombstone)
             || check_binding("resolver", &binding).is_err()
         {
             return Err(malformed());
@@ -166,7 +180,7 @@ impl Question {
                 siblings,
                 operations,
             },
-            None => Ask::Resolve(siblings),
+            None => Ask::Resolve(Siblings::new(siblings).ok_or_else(malformed)?),
         };
         Ok(Self { key, binding, ask })
     }

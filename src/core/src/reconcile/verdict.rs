@@ -98,7 +98,7 @@ pub fn output_bytes_max(siblings: &[Version], value_bytes_max: usize) -> usize {
     value_bytes_max.min(4 * given + RESOLVED_SLACK_BYTES)
 }
 
-/// The version for bytes that were computed from these siblings, of which there must be at least one.
+/// The version for bytes that were computed from these siblings.
 pub fn merged_version(bytes: Bytes, siblings: &[Version]) -> Version {
     inherit(Content::Value(bytes), siblings)
 }
@@ -114,7 +114,12 @@ fn merged(content: Content, binding: &Binding, siblings: &[Version]) -> Version 
 /// the write time is that of the latest sibling and the expiry that of the longest-lived one, so the result is
 /// the same on every node.
 fn inherit(content: Content, siblings: &[Version]) -> Version {
-    let first = &siblings[0];
+    let Some(first) = siblings.first() else {
+        return Version {
+            content,
+            ..Version::tombstone(0)
+        };
+    };
     let agreed = |name: &String, value: &String| {
         siblings
             .iter()

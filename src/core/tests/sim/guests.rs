@@ -96,9 +96,12 @@ pub fn answer(question: &Question, timeout_ms: u64, rng: &mut ChaCha8Rng) -> Opt
     let answer = match &question.ask {
         Ask::Resolve(siblings) => resolve(guest, digest, siblings),
         Ask::Validate(version) => judge(guest, digest, version),
-        Ask::Apply { .. } | Ask::View(_) | Ask::Query { .. } | Ask::Parse(_) | Ask::Review(_) => {
-            Answer::Failed(wrong_role(digest, "updater"))
-        }
+        Ask::Apply { .. }
+        | Ask::View(_)
+        | Ask::Query { .. }
+        | Ask::Parse(_)
+        | Ask::Fit(_)
+        | Ask::Review(_) => Answer::Failed(wrong_role(digest, "updater")),
     };
     Some((delay_ms, answer))
 }

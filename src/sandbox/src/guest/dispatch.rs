@@ -6,8 +6,10 @@ use super::report::CallReport;
 use super::updater::TypeCaller;
 use super::wit_types::ExtraGiven;
 use super::write_extras::write_extras;
+use bytes::Bytes;
 use rejoin_core::bucket::ValidatorSight;
-use rejoin_core::reconcile::answer::GuestFailure;
+use rejoin_core::causality::version::Version;
+use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_core::reconcile::review::{ReviewedWrite, WriteAction};
 
@@ -16,6 +18,7 @@ impl Caller<'_> {
     pub(crate) fn answer(&self, question: &Question) -> CallReport {
         let answered = match &question.ask {
             Ask::Resolve(siblings) => self.resolve(question, siblings),
+            Ask::Fit(value) => self.fit(question, value),
             Ask::Validate(incoming) if self.plugin.sight >= ValidatorSight::Writes => self.review(
                 question,
                 &ReviewedWrite::new(WriteAction::Check, incoming.clone()),
@@ -38,6 +41,23 @@ impl Caller<'_> {
         };
         let digest = self.plugin.digest;
         answered.unwrap_or_else(|role| CallReport::failed(GuestFailure::WrongRole { digest, role }))
+    }
+
+    /// A packed script has no export for this. Given a single sibling, it checks the shape, and keeps what does not fit.
+    /// Its other answers are no merges, so they must not leave this function.
+    fn fit(&self, question: &Question, value: &Bytes) -> Result<CallReport, &'static str> {
+        let mut report = self.resolve(question, &[Version::value(value.clone(), 0)])?;
+        if let Answer::Resolved { resolution, fuel } = report.answer {
+            let judgement = match resolution {
+                Resolution::KeepSiblings(message) => Judgement::Refused {
+                    code: "unfit".to_owned(),
+                    message,
+                },
+                _ => Judgement::Accepted,
+            };
+            report.answer = Answer::Judged { judgement, fuel };
+        }
+        Ok(report)
     }
 
     fn review(

@@ -15,6 +15,7 @@ use rejoin_core::limits::{GUEST_WALL_MS_MAX, KEY_BYTES_MAX};
 use rejoin_core::names::{BucketName, Digest, Key};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question, canonical};
+use rejoin_core::reconcile::siblings::Siblings;
 use rejoin_core::reconcile::update::{TypeRefusal, Update};
 use rejoin_core::reconcile::verdict::{Verdict, believe};
 use std::collections::{BTreeMap, BTreeSet};
@@ -214,14 +215,17 @@ impl<'a> Examiner<'a> {
         Ok(())
     }
 
-    /// The question that a node would ask about these siblings.
-    pub fn question(&self, frame: &Frame, mut siblings: Vec<Version>) -> Question {
+    /// The question that a node would ask about these siblings, if any.
+    pub fn question(&self, frame: &Frame, mut siblings: Vec<Version>) -> Option<Question> {
         assume_ancestor(&mut siblings, frame.ancestor.as_ref());
-        Question {
-            key: key(&frame.key),
-            binding: self.binding(frame),
-            ask: Ask::Resolve(canonical(siblings)),
-        }
+        Some(Question {
+            ask: Ask::Resolve(Siblings::new(canonical(siblings))?),
+            ..self.blank_question(frame)
+        })
+    }
+
+    fn blank_question(&self, frame: &Frame) -> Question {
+        Question::blank(key(&frame.key), self.binding(frame))
     }
 
     /// What the node makes of these siblings: canonical order, one alone stands for itself, none is a delete.
@@ -270,7 +274,13 @@ impl<'a> Examiner<'a> {
         let binding = self.binding(frame);
         let mut given = siblings.to_vec();
         assume_ancestor(&mut given, frame.ancestor.as_ref());
-        let ask = Ask::Resolve(given);
+        let ask = match Siblings::try_from(given) {
+            Ok(given) => Ask::Resolve(given),
+            Err(_) => {
+                let only = siblings.first().cloned().unwrap_or(Version::tombstone(0));
+                return Ok(TrialOutcome::Priced(Box::new(TrialOutcome::One(only)), 0));
+            }
+        };
         let answer = self.ask(frame, binding.clone(), ask)?;
         let fuel = match &answer {
             Answer::Resolved { fuel, .. }
@@ -302,10 +312,7 @@ impl<'a> Examiner<'a> {
     pub fn upgrade(&mut self, frame: &Frame, value: &Bytes) -> Result<Option<Bytes>, CheckAbort> {
         self.spend(0)?;
         Ok(
-            match self.account(
-                self.guests
-                    .upgrade(&self.question(frame, Vec::new()), value),
-            )? {
+            match self.account(self.guests.upgrade(&self.blank_question(frame), value))? {
                 Answer::Resolved {
                     resolution: Resolution::Merged(upgraded),
                     ..
@@ -364,7 +371,7 @@ impl<'a> Examiner<'a> {
         self.spend(0)?;
         let call = self
             .guests
-            .delta(&self.question(frame, Vec::new()), state, update);
+            .delta(&self.blank_question(frame), state, update);
         let made = self.account_type_call(call)?.ok().and_then(Result::ok);
         Ok(made.map(|made| made.delta))
     }
@@ -375,7 +382,7 @@ impl<'a> Examiner<'a> {
         frame: &Frame,
     ) -> Result<Result<Vec<Bytes>, GuestFailure>, CheckAbort> {
         self.spend(0)?;
-        self.account_type_call(self.guests.operations(&self.question(frame, Vec::new())))
+        self.account_type_call(self.guests.operations(&self.blank_question(frame)))
     }
 
     /// The same for its typical queries.
@@ -384,7 +391,7 @@ impl<'a> Examiner<'a> {
         frame: &Frame,
     ) -> Result<Result<Vec<Bytes>, GuestFailure>, CheckAbort> {
         self.spend(0)?;
-        self.account_type_call(self.guests.queries(&self.question(frame, Vec::new())))
+        self.account_type_call(self.guests.queries(&self.blank_question(frame)))
     }
 
     /// Why the plugin's editor would not let a client put this value; `None` if it would.
@@ -467,7 +474,7 @@ impl<'a> Examiner<'a> {
     }
 
     fn library_question(&self, frame: &Frame) -> Question {
-        let mut question = self.question(frame, Vec::new());
+        let mut question = self.blank_question(frame);
         question.binding.fuel *= LIBRARY_FUEL_TIMES;
         question
     }

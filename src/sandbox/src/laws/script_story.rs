@@ -14,6 +14,7 @@ use rejoin_core::causality::ancestry::assume_ancestor;
 use rejoin_core::causality::version::Version;
 use rejoin_core::reconcile::answer::{Answer, Resolution};
 use rejoin_core::reconcile::question::Ask;
+use rejoin_core::reconcile::siblings::Siblings;
 use std::collections::BTreeMap;
 
 /// The siblings and partial merges whose pairs and triples are tried.
@@ -187,12 +188,12 @@ impl Merger<'_> {
         if let Some(known) = self.known.get(&pair) {
             return Some(known.clone());
         }
-        let mut siblings = pair.clone().map(|value| Version::value(value, 0)).to_vec();
+        let mut siblings = pair.clone().map(|value| Version::value(value, 0));
         assume_ancestor(&mut siblings, self.frame.ancestor.as_ref());
         let binding = self.examiner.binding(self.frame);
-        let answer = self
-            .examiner
-            .ask(self.frame, binding, Ask::Resolve(siblings));
+        let [first, second] = siblings;
+        let ask = Ask::Resolve(Siblings::pair(first, second));
+        let answer = self.examiner.ask(self.frame, binding, ask);
         let Ok(Answer::Resolved { resolution, .. }) = answer else {
             return None;
         };

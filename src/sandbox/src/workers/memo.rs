@@ -31,7 +31,8 @@ impl Name {
             | Ask::Query { .. }
             | Ask::Validate(_)
             | Ask::Review(_)
-            | Ask::Parse(_) => {
+            | Ask::Parse(_)
+            | Ask::Fit(_) => {
                 return None;
             }
         };
@@ -144,7 +145,7 @@ mod tests {
         Question {
             key: Key::new(bucket, Bytes::from("k")).unwrap(),
             binding: Binding::new(Digest([1; 32])),
-            ask: Ask::Resolve(siblings.collect()),
+            ask: Ask::Resolve(Vec::from_iter(siblings).try_into().unwrap()),
         }
     }
 
@@ -158,7 +159,7 @@ mod tests {
     #[test]
     fn whatever_an_answer_can_depend_on_is_in_the_name() {
         let plain = question(&["a", "b"]);
-        let mut others = vec![question(&["ab"]), question(&["a", "c"])];
+        let mut others = vec![question(&["ab", ""]), question(&["a", "c"])];
         let changes: [fn(&mut Question); 6] = [
             |q| q.binding.fuel += 1,
             |q| q.binding.params = Bytes::from("p"),

@@ -110,7 +110,7 @@ impl Tenants {
         // A validator or a data type without fuel would close its bucket: it waits for its turn instead. Operations are refused only
         // at a rate that the bucket chose.
         let is_limited = match &question.ask {
-            Ask::Resolve(_) => true,
+            Ask::Resolve(_) | Ask::Fit(_) => true,
             Ask::Apply { operations, .. } => {
                 !operations.is_empty() && rate != GUEST_FUEL_PER_SECOND_DEFAULT
             }
@@ -244,7 +244,7 @@ fn charge(question: &Question, report: &CallReport) -> u64 {
 /// Queries have breakers of their own, or a reader's failing query would stop the writes of its key.
 fn kind_of(question: &Question, sender: Option<&Sender>) -> usize {
     let kind = match question.ask {
-        Ask::Resolve(_) => 0,
+        Ask::Resolve(_) | Ask::Fit(_) => 0,
         Ask::Validate(_) | Ask::Review(_) | Ask::Apply { .. } | Ask::View(_) | Ask::Parse(_) => 1,
         Ask::Query { .. } => 2,
     };
@@ -326,7 +326,8 @@ mod tests {
     }
 
     fn resolving(bucket: &str) -> Question {
-        question(bucket, Ask::Resolve(Vec::new()))
+        let siblings = vec![Version::value("", 1); 2];
+        question(bucket, Ask::Resolve(siblings.try_into().unwrap()))
     }
 
     fn trap() -> GuestFailure {
@@ -476,7 +477,11 @@ mod tests {
             let mut small = resolving("b");
             small.binding.limits.fuel_per_second = rate;
             let large = Question {
-                ask: Ask::Resolve(vec![Version::value(vec![0; 500_000], 1); 2]),
+                ask: Ask::Resolve(
+                    vec![Version::value(vec![0; 500_000], 1); 2]
+                        .try_into()
+                        .unwrap(),
+                ),
                 ..small.clone()
             };
             tenants.admit(0, None, &large).unwrap();

@@ -34,6 +34,7 @@ use rejoin_core::metadata::facts::LINEAGE_SINCE;
 use rejoin_core::metadata::incident::IncidentScope;
 use rejoin_core::names::Key;
 use rejoin_core::reconcile::question::{Ask, Question, Sender, canonical};
+use rejoin_core::reconcile::siblings::Siblings;
 use rejoin_core::reconcile::verdict::{Verdict, believe};
 use rejoin_wire::bucket::decode_unbound;
 use rejoin_wire::key_value::{decode_key, encode_value};
@@ -198,9 +199,7 @@ impl Inbox for InboxService {
             let stored = found.siblings.into_iter().map(|(_, version)| version);
             versions = stored.filter(|version| version.is_live(wall_ms)).collect();
         }
-        let siblings = Some(canonical(versions))
-            .filter(|siblings| siblings.len() > 1)
-            .ok_or_else(no_conflict)?;
+        let siblings = Siblings::new(canonical(versions)).ok_or_else(no_conflict)?;
         let question = Question {
             key: key.clone().within(properties.stored_name(&name)),
             binding: binding.clone(),

@@ -1,16 +1,13 @@
 //! Warns at the put of a value that the bucket's script cannot merge, which would otherwise show only at the first conflict.
 //!
-//! Asked to resolve a single sibling, a script checks its shape, and keeps it with a reason if it does not fit.
-//!
 //! Invariant: the check changes nothing, and a put whose check fails or is late only goes without its warning.
 
 use crate::admission::deadline::Deadline;
 use crate::plugins::host::PluginHost;
-use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{PutRequest, Resolved};
 use rejoin_core::limits::{FIT_CHECK_BYTES_MAX, FIT_CHECK_MS, GUEST_DEADLINE_PARTS};
 use rejoin_core::metadata::incident::IncidentScope;
-use rejoin_core::reconcile::answer::{Answer, Resolution, shown};
+use rejoin_core::reconcile::answer::{Answer, Judgement, shown};
 use rejoin_core::reconcile::question::{Ask, Question};
 use std::time::{Duration, Instant};
 
@@ -40,7 +37,7 @@ impl FitCheck {
         Some(Self(Box::new(Question {
             key: request.key.clone(),
             binding,
-            ask: Ask::Resolve(vec![Version::value(value.clone(), 0)]),
+            ask: Ask::Fit(value.clone()),
         })))
     }
 
@@ -58,8 +55,8 @@ impl FitCheck {
         let end = Instant::now() + Duration::from_millis(wait_ms);
         // Boxed, so that other puts have no room for it in their futures.
         let answer = Box::pin(host.guests.workers().ask_optional(*self.0, end)).await?;
-        let Answer::Resolved {
-            resolution: Resolution::KeepSiblings(reason),
+        let Answer::Judged {
+            judgement: Judgement::Refused { message, .. },
             ..
         } = answer
         else {
@@ -67,7 +64,7 @@ impl FitCheck {
         };
         Some(format!(
             "a conflict with this value will not be merged: {}. If the value is right, extend the script's rules, `examples` or `shape`, or export `upgrade`; then push and activate it",
-            shown(&reason).replacen("a sibling", "the value", 1)
+            shown(&message).replacen("a sibling", "the value", 1)
         ))
     }
 }

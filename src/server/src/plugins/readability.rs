@@ -79,11 +79,8 @@ struct VersionChange {
 
 impl VersionChange {
     fn try_fresh(&self, library: &Library) -> Option<String> {
-        let question = Question {
-            key: Key::new(self.bucket.clone(), Bytes::from_static(b"sample")).ok()?,
-            binding: self.active.clone(),
-            ask: Ask::View(Bytes::new()),
-        };
+        let key = Key::new(self.bucket.clone(), Bytes::from_static(b"sample")).ok()?;
+        let question = Question::blank(key, self.active.clone());
         let state = operated_state(library, question.clone())
             .or_else(|| edited_state(library, &question))?;
         let is_editor = library

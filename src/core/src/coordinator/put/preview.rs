@@ -177,7 +177,6 @@ mod tests {
     fn answer(ask: Ask, failure: &Answer) -> Answer {
         match ask {
             Ask::Resolve(siblings) => {
-                assert!(siblings.len() >= 2);
                 let has = |text: &str| {
                     siblings
                         .iter()

@@ -12,6 +12,7 @@ use crate::names::Key;
 use crate::reconcile::answer::{Answer, Judgement};
 use crate::reconcile::question::{Ask, Question, canonical};
 use crate::reconcile::review::{ReviewedWrite, WriteAction};
+use crate::reconcile::siblings::Siblings;
 use crate::reconcile::verdict::{Verdict, believe, last_write_wins, merged_version};
 use bytes::Bytes;
 
@@ -255,8 +256,10 @@ impl Review {
             self.ask_resolver(Side::Previous, view_of(live.to_vec()), properties);
         } else if properties.policy == Policy::LastWriteWins {
             self.previous = Vec::from_iter(last_write_wins(live, self.write.next.written_at_ms));
-        } else if live.len() > 1 && properties.paused().is_none() {
-            self.ask_resolver(Side::Previous, Ask::Resolve(live.to_vec()), properties);
+        } else if properties.paused().is_none()
+            && let Some(siblings) = Siblings::new(live.to_vec())
+        {
+            self.ask_resolver(Side::Previous, Ask::Resolve(siblings), properties);
         }
     }
 

@@ -21,6 +21,7 @@ use crate::limits::scans::{
 use crate::names::{BucketName, Key, Millis, NodeId, Now};
 use crate::reconcile::answer::Answer;
 use crate::reconcile::question::{Ask, Question};
+use crate::reconcile::siblings::Siblings;
 use crate::replica::key_span::ScanSpan;
 use crate::ring::partition::{PartitionId, Partitions, Token};
 use bytes::Bytes;
@@ -96,7 +97,7 @@ enum ScanPhase {
     Reading(ScanRound),
     /// The resolver has the siblings of the first key that is not examined.
     Resolving {
-        siblings: Vec<Version>,
+        siblings: Siblings,
         /// When it was asked, and until when it is waited for.
         slice: (Millis, Millis),
     },

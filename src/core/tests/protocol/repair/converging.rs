@@ -71,7 +71,7 @@ fn union(question: &Question) -> Answer {
             judgement: Judgement::Accepted,
             fuel: 1,
         },
-        Ask::Apply { .. } | Ask::View(_) | Ask::Query { .. } | Ask::Parse(_) => {
+        Ask::Apply { .. } | Ask::View(_) | Ask::Query { .. } | Ask::Parse(_) | Ask::Fit(_) => {
             panic!("the bucket has no type")
         }
     }

@@ -106,7 +106,7 @@ pub fn again(key: &Key, replaced: &MergeLogEntry, binding: &Binding) -> Version 
     let question = Question {
         key: key.clone(),
         binding: binding.clone(),
-        ask: Ask::Resolve(siblings.clone()),
+        ask: Ask::Resolve(siblings.clone().try_into().expect("several siblings")),
     };
     match believe(answer(&question), binding, &siblings, 1_000_000) {
         Verdict::One { version, fuel } => {

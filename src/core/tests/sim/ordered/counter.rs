@@ -98,7 +98,7 @@ impl CounterType {
     pub fn answer(&mut self, node: &str, question: &Question) -> Answer {
         match &question.ask {
             Ask::Resolve(siblings) => Answer::Resolved {
-                resolution: Resolution::Merged(Counter::merged(siblings).encode()),
+                resolution: Resolution::Merged(Counter::merged(siblings.iter()).encode()),
                 fuel: 1,
             },
             Ask::Apply {
@@ -134,7 +134,7 @@ impl CounterType {
                 view: Ok(Counter::merged([&Version::value(state.clone(), 0)]).view()),
                 fuel: 1,
             },
-            Ask::Validate(_) | Ask::Review(_) | Ask::Parse(_) | Ask::Query { .. } => {
+            Ask::Validate(_) | Ask::Review(_) | Ask::Parse(_) | Ask::Fit(_) | Ask::Query { .. } => {
                 panic!("the bucket has no validator, editor or queries")
             }
         }

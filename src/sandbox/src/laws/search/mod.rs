@@ -463,9 +463,10 @@ impl<'a> Search<'a> {
         }
         self.examiner
             .spend(2 * entry.fuel + 16 * self.counts_seen.len() as u64)?;
-        let mut question = self
-            .examiner
-            .question(&entry.case.frame(), entry.case.siblings.clone());
+        let siblings = entry.case.siblings.clone();
+        let Some(mut question) = self.examiner.question(&entry.case.frame(), siblings) else {
+            return Ok(None);
+        };
         question.binding.fuel = 8 * entry.fuel + CALL_OVERHEAD_FUEL; // The probes burn fuel too.
         match self.library.trace(self.plugin, &question) {
             Err(failure) if !failure.is_deterministic() => Err(CheckAbort::Host(failure)),

@@ -312,7 +312,11 @@ mod tests {
         Question {
             key: Key::new(bucket(), Bytes::from_static(b"anna")).expect("a good key"),
             binding,
-            ask: Ask::Resolve(vec![Version::value("a", 1), Version::value("b", 2)]),
+            ask: Ask::Resolve(
+                vec![Version::value("a", 1), Version::value("b", 2)]
+                    .try_into()
+                    .unwrap(),
+            ),
         }
     }
 

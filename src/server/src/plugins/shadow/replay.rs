@@ -10,12 +10,12 @@ use crate::membership::handle::MembershipHandle;
 use crate::runtime::store::Store;
 use bytes::Bytes;
 use rejoin_core::bucket::{Binding, Properties};
-use rejoin_core::causality::version::Version;
 use rejoin_core::limits::SLICE_ITEMS_MAX;
 use rejoin_core::limits::versions::{REPLAY_MS_MAX, REPLAY_SETS_MAX};
 use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::names::{BucketId, BucketName, Key, NodeId};
 use rejoin_core::reconcile::question::{Ask, Question, canonical};
+use rejoin_core::reconcile::siblings::Siblings;
 use rejoin_core::replica::layout::{ReplicaRole, keys_range};
 use rejoin_core::replica::merge_log::retained_in;
 use rejoin_core::replica::record::{MergeLogEntry, Record};
@@ -158,10 +158,7 @@ impl Replay {
                 let replaced = retained_in(&self.by.store, partition, &key)?;
                 let live: Vec<_> = record.object.live(self.wall_ms).cloned().collect();
                 let recorded = replaced.iter().map(MergeLogEntry::shown);
-                for set in recorded.chain([canonical(live)]) {
-                    if set.len() < 2 {
-                        continue;
-                    }
+                for set in recorded.chain([canonical(live)]).filter_map(Siblings::new) {
                     if self.is_over() {
                         return Ok(false);
                     }
@@ -181,7 +178,7 @@ impl Replay {
             || self.by.library.is_stopping()
     }
 
-    fn ask(&mut self, key: &Key, set: Vec<Version>) {
+    fn ask(&mut self, key: &Key, set: Siblings) {
         self.sets += 1;
         let question = |binding: &Binding| {
             let mut binding = binding.clone();

@@ -577,7 +577,14 @@ impl Preparation {
         let Some(binding) = self.properties.policy.resolver() else {
             return self.keep_siblings("the bucket has no resolver");
         };
-        let question = merge.question(self.write.request.key.clone(), binding.clone());
+        let Some(question) = merge.question(self.write.request.key.clone(), binding.clone()) else {
+            // The client's value expired on its way here. It replaces what its context covers, and the rest keeps its dot.
+            return if self.write.origin.is_client() {
+                self.store_plain(None)
+            } else {
+                self.keep_siblings("there is nothing to merge")
+            };
+        };
         self.phase = Phase::Merging(merge);
         PutStep::Ask(Box::new(question))
     }
@@ -591,7 +598,9 @@ impl Preparation {
             && let Some(why) = incompatibility(&answer, self.properties.has_documents())
         {
             let key = self.write.request.key.clone();
-            let question = merge.question_of_stored(key, binding.clone());
+            let Some(question) = merge.question_of_stored(key, binding.clone()) else {
+                return self.keep_siblings(why);
+            };
             self.phase = Phase::MergingStored(why);
             return PutStep::Ask(Box::new(question));
         }
