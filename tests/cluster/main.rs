@@ -102,6 +102,7 @@ mod queries;
 mod quorums;
 mod raw_http;
 mod reaping;
+mod refused_starts;
 mod released;
 mod removed_plugins;
 mod removing;

@@ -233,14 +233,14 @@ async fn a_single_node_with_a_damaged_log_refuses_to_start_until_the_loss_is_acc
         let folder = harness.cluster.folder(0);
         damage(&folder, 7, is_cut);
         is_refused(&mut harness).await;
+        assert_eq!(accept(&harness, 0).await["kept"], true);
         if !is_cut {
-            let kept = fs::read(&entries_named(&folder, "discarded-")[0]).expect("reads");
+            let kept = fs::read(entries_named(&folder, "discarded-")[0].join("db")).expect("reads");
             assert!(
                 position(&kept, &value(KEYS - 1)).is_some(),
                 "the end of the log is kept"
             );
         }
-        assert_eq!(accept(&harness, 0).await["kept"], true);
         harness.restart(0).await;
         let node = harness.node(0).await;
         assert_eq!(records(&node, 0..7).await, 7);

@@ -6,8 +6,8 @@
 //! Invariant: nothing is deleted, and an interrupted or repeated run ends like a single one.
 
 use crate::any_engine::AnyEngine;
-use crate::convert::{ConvertError, SYNC_BYTES, marker_of, move_durably, remove};
-use crate::folder::DataFolder;
+use crate::convert::{ConvertError, SYNC_BYTES, marker_of};
+use crate::folder::{DataFolder, move_durably, remove};
 use crate::marker::EngineName;
 use crate::open::{EngineOptions, History, OnLoss};
 use crate::witness;

@@ -5,8 +5,8 @@
 //! Invariant: wherever it is interrupted, the folder starts with all of its data.
 
 use crate::any_engine::AnyEngine;
-use crate::convert::{ConversionProgress, ConvertError, SCRATCH, copy_verified, marker_of, remove};
-use crate::folder::{self, DataFolder};
+use crate::convert::{ConversionProgress, ConvertError, SCRATCH, copy_verified, marker_of};
+use crate::folder::{self, DataFolder, remove};
 use crate::marker::EngineName;
 use crate::open::{EngineOptions, OnLoss};
 use crate::redb_engine::RedbStorage;

@@ -7,7 +7,7 @@
 //! conversion is run again.
 
 use crate::any_engine::AnyEngine;
-use crate::folder::{self, FolderError};
+use crate::folder::{self, FolderError, move_durably, remove};
 use crate::marker::{EngineName, Marker, ParsedMarker};
 use crate::open::{EngineOptions, OnLoss, OpenError};
 use crate::space::{CRITICAL_BYTES, Space};
@@ -85,7 +85,11 @@ pub fn convert(
         .into_iter()
         .try_for_each(folder::require_built)?;
     let has = |name: &EngineName| data.join(name.as_str()).exists();
-    if data.join(SCRATCH).exists() && EngineName::ALL.into_iter().filter(has).count() > 1 {
+    // A copy that is still in the subfolder is unfinished, whatever else stands beside the original.
+    let is_unfinished = marker_of(&data.join(SCRATCH))
+        .is_ok_and(|copy| data.join(SCRATCH).join(copy.engine.as_str()).exists());
+    let has_both = EngineName::ALL.into_iter().filter(has).count() > 1;
+    if data.join(SCRATCH).exists() && has_both && !is_unfinished {
         let _lock = folder::lock(data)?;
         replace(data).map_err(ConvertError::Unfinished)?;
         return match marker_of(data)?.engine == engine {
@@ -202,19 +206,6 @@ fn replace(data: &Path) -> Result<(), FolderError> {
         remove(&scratch)?;
     }
     Ok(())
-}
-
-pub(crate) fn move_durably(from: &Path, to: &Path) -> Result<(), FolderError> {
-    fs::rename(from, to).map_err(folder::at("move", from))?;
-    let mut folders = [to, from].into_iter().filter_map(Path::parent);
-    folders.try_for_each(folder::sync)
-}
-
-pub(crate) fn remove(scratch: &Path) -> Result<(), FolderError> {
-    match scratch.exists() {
-        true => fs::remove_dir_all(scratch).map_err(folder::at("remove", scratch)),
-        false => Ok(()),
-    }
 }
 
 pub(crate) fn marker_of(data: &Path) -> Result<Marker, ConvertError> {
@@ -358,6 +349,23 @@ mod tests {
             convert(data, EngineName::Redb, &options(), drop).expect("finished");
             holds_all_on_redb(data);
         }
+    }
+
+    #[test]
+    fn unfinished_copy_never_replaces_the_original() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let data = folder.path();
+        filled(data, EngineName::Redb);
+        drop(AnyEngine::open(
+            &data.join(SCRATCH),
+            EngineName::Sled,
+            &options(),
+        ));
+        fs::create_dir(data.join("sled")).expect("made");
+        convert(data, EngineName::Sled, &options(), drop).expect_err("it has two databases");
+        fs::remove_dir(data.join("sled")).expect("removed");
+        remove(&data.join(SCRATCH)).expect("removed");
+        holds_all_on_redb(data);
     }
 
     #[test]

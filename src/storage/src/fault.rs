@@ -5,6 +5,7 @@
 //!
 //! Invariant: once halted, an engine stays halted until the process opens it again.
 
+use crate::folder::FolderError;
 use rejoin_core::replica::storage::StorageError;
 use std::any::Any;
 use std::io;
@@ -52,6 +53,15 @@ impl Fault {
                 "the database failed: {text}; start this node again, it puts a broken database aside and \
                  refills from its peers"
             )),
+        }
+    }
+}
+
+impl From<FolderError> for Fault {
+    fn from(error: FolderError) -> Self {
+        match error {
+            FolderError::Io { ref source, .. } => Self::of_system(source, error.to_string()),
+            error => Self::System(error.to_string()),
         }
     }
 }

@@ -4,7 +4,7 @@
 //! lock                    held while a process uses the folder; its pid is inside, for people
 //! marker                  see marker.rs
 //! witness                 see witness.rs
-//! discarded-<unix>-<n>    the end of a log that sled could not read; never deleted by us
+//! discarded-*             see discarded.rs
 //! sled/, redb/, rocksdb/  the engine's own files
 //! quarantine-<unix>-<n>/  a database that was given up; never deleted by us
 //! ```
@@ -18,9 +18,6 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
-
-/// Where an engine puts the end of a log that it cannot read, in its own folder.
-pub const DISCARDED_LOG: &str = "discarded";
 
 /// Why a data folder cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -170,27 +167,6 @@ impl DataFolder {
         Ok(to)
     }
 
-    /// Keeps the [`DISCARDED_LOG`] for the operator, if there is one, and says where.
-    pub fn keep_discarded_log(&self) -> Result<Option<PathBuf>, FolderError> {
-        let from = self.engine().join(DISCARDED_LOG);
-        if !from.exists() {
-            return Ok(None);
-        }
-        let to = self.unused_name("discarded");
-        fs::rename(&from, &to).map_err(at("move aside", &from))?;
-        sync(&self.path)?;
-        Ok(Some(to))
-    }
-
-    /// Removes the [`DISCARDED_LOG`], if there is one.
-    pub fn remove_discarded_log(&self) -> Result<(), FolderError> {
-        let path = self.engine().join(DISCARDED_LOG);
-        if !path.exists() {
-            return Ok(());
-        }
-        fs::remove_file(&path).map_err(at("remove", &path))
-    }
-
     /// Syncs the folder and the one it stands in, so that its own name survives.
     pub fn sync_names(&self) -> Result<(), FolderError> {
         sync(&self.path)?;
@@ -227,6 +203,19 @@ pub fn require_built(engine: EngineName) -> Result<(), FolderError> {
 pub fn sync(path: &Path) -> Result<(), FolderError> {
     let file = File::open(path).map_err(at("open", path))?;
     file.sync_all().map_err(at("sync", path))
+}
+
+pub(crate) fn move_durably(from: &Path, to: &Path) -> Result<(), FolderError> {
+    fs::rename(from, to).map_err(at("move", from))?;
+    let mut folders = [to, from].into_iter().filter_map(Path::parent);
+    folders.try_for_each(sync)
+}
+
+pub(crate) fn remove(scratch: &Path) -> Result<(), FolderError> {
+    if !scratch.exists() {
+        return Ok(());
+    }
+    fs::remove_dir_all(scratch).map_err(at("remove", scratch))
 }
 
 /// What stands in a folder.

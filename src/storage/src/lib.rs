@@ -15,6 +15,7 @@ pub mod changes;
 pub mod compact;
 pub mod compression;
 pub mod convert;
+mod discarded;
 pub mod durability;
 pub mod engine_guard;
 pub mod envelope;

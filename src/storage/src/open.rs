@@ -4,9 +4,13 @@
 //! files beside it: the marker names its generation and counts its sessions, and the witness counts its syncs. Each number
 //! grows inside the database first. Does not refill what was lost: the caller's peers do.
 //!
+//! An engine also repairs what it finds, by discarding what it cannot read. So it is first opened *on trial*, and its repairs count
+//! only when the database has been judged.
+//!
 //! Invariant: a database is `Continued` only if it is the one of the marker and not older than the marker or the
-//! witness; what is given up is moved aside, never deleted.
+//! witness; what is refused stays as it was found, and what is given up is moved aside like that, never deleted.
 
+use crate::discarded;
 use crate::durability::NotDurable;
 use crate::engine_guard::EngineGuard;
 use crate::envelope;
@@ -114,7 +118,8 @@ pub enum OpenError {
     #[error(
         "the database in {folder} has lost acknowledged writes: {reason}. It holds the only copy of some data, so \
          this node does not start. Restore the folder from a copy, or go on with what is left by running \
-         `rejoin storage accept-rollback --data {folder}`; then `rejoin backup restore` can bring back what a backup has",
+         `rejoin storage accept-rollback --data {folder}`; then `rejoin backup restore` can bring back what a backup has. \
+         The database is unchanged, and that command keeps a copy of it if the disk has space for one",
         folder = folder.display()
     )]
     OnlyCopy { folder: PathBuf, reason: String },
@@ -136,8 +141,22 @@ pub trait Database: Sized {
     /// Proves that the engine's sync is one, on this system.
     fn prove_durable(folder: &Path) -> Result<(), NotDurable>;
 
-    /// Opens or creates the database in its own folder, and finishes what a crash interrupted.
-    fn start(folder: &Path, options: &EngineOptions) -> Result<Self, Self::Error>;
+    /// Opens or creates the database on trial: its notes can be read, and [`Self::undo`] leaves its files as they were.
+    fn start(folder: &DataFolder, options: &EngineOptions) -> Result<Self, Fault>;
+
+    /// Ends the trial, and finishes what a crash interrupted. What the engine could not read is gone afterwards.
+    fn confirm(self, folder: &DataFolder, options: &EngineOptions) -> Result<Self, Fault>;
+
+    /// Takes back a trial that has failed, or whose database was dropped. Does nothing after [`Self::confirm`].
+    fn undo(folder: &DataFolder) -> Result<(), Fault>;
+
+    /// On trial: the files that hold what [`Self::confirm`] would discard, if the engine has it in files that it will not change.
+    fn discarded_files(&self, folder: &DataFolder) -> Result<Vec<PathBuf>, Fault>;
+
+    /// On trial: a loss that [`OnLoss::Accept`] has let pass, and that the numbers in the database may not show.
+    fn accepted_loss(&self) -> Option<String> {
+        None
+    }
 
     /// Something of this engine's own that is no item.
     fn read_note(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Self::Error>;
@@ -164,6 +183,12 @@ struct Found<D> {
 enum Stop {
     Lost(String),
     Failed(OpenError),
+}
+
+impl From<FolderError> for Stop {
+    fn from(error: FolderError) -> Self {
+        Self::Failed(error.into())
+    }
 }
 
 /// Opens the database in `folder`, or creates it; see [`EngineOptions`] and [`History`].
@@ -229,30 +254,74 @@ fn proceed<D: Database>(
     if let Some(reason) = marker.as_ref().and_then(|marker| marker.condemned.clone()) {
         return lose(folder, options, redundancy, reason);
     }
-    let started = start::<D>(&folder, options);
-    let found = match started.and_then(|database| identify(&folder, database, marker.as_ref())) {
-        Ok(found) => found,
-        Err(Stop::Lost(reason)) => return lose(folder, options, redundancy, reason),
-        Err(Stop::Failed(error)) => return Err(error),
-    };
-    let Some(mut reason) = find_rollback(&found, marker.as_ref(), witness) else {
-        // A power failure tore the end of the log, and none of that was acknowledged as durable.
-        folder.remove_discarded_log()?;
-        return settle(found, folder, options, redundancy, History::Continued);
-    };
-    if let Some(path) = folder.keep_discarded_log()? {
-        reason += &format!(" (the unreadable end of its log is in {})", path.display());
-    }
-    match (options.on_loss, redundancy) {
-        (OnLoss::Accept, _) | (OnLoss::Quarantine, Redundancy::CheckedByPeers) => {
-            let history = History::RolledBack { reason };
-            settle(found, folder, options, redundancy, history)
-        }
-        _ => {
-            drop(found);
-            lose(folder, options, redundancy, reason)
+    let may_roll_back = matches!(
+        (options.on_loss, redundancy),
+        (OnLoss::Accept, _) | (OnLoss::Quarantine, Redundancy::CheckedByPeers)
+    );
+    match judge(&folder, options, marker.as_ref(), witness, may_roll_back) {
+        Ok((found, history)) => settle(found, folder, options, redundancy, history),
+        Err(stop) => {
+            undo::<D>(&folder)?;
+            match stop {
+                Stop::Lost(reason) => lose(folder, options, redundancy, reason),
+                Stop::Failed(error) => Err(error),
+            }
         }
     }
+}
+
+/// Opens the database on trial, and confirms it if it may be used. After an error the caller undoes the trial.
+fn judge<D: Database>(
+    folder: &DataFolder,
+    options: &EngineOptions,
+    marker: Option<&Marker>,
+    witness: Option<WitnessRecord>,
+    may_roll_back: bool,
+) -> Result<(Found<D>, History), Stop> {
+    let trial = || identify(folder, start::<D>(folder, options)?, marker);
+    let mut found = trial()?;
+    let loss = find_rollback(&found, marker, witness).or_else(|| found.database.accepted_loss());
+    let history = match loss {
+        // A power failure may have torn the end of the log, but none of that was acknowledged as durable.
+        None => History::Continued,
+        Some(reason) if !may_roll_back => return Err(Stop::Lost(reason)),
+        Some(reason) => {
+            let kept = if discarded::has_space_for_all(folder, options.on_loss == OnLoss::Accept)? {
+                drop(found);
+                undo::<D>(folder).map_err(Stop::Failed)?;
+                let path = discarded::keep_all(folder)?;
+                found = trial()?;
+                format!("a copy of it as it was found is in {}", path.display())
+            } else {
+                keep_part(folder, &found.database)?
+            };
+            History::RolledBack {
+                reason: format!("{reason} ({kept})"),
+            }
+        }
+    };
+    let judged = (found.marker, found.syncs);
+    let found = identify(folder, confirm(found.database, folder, options)?, marker)?;
+    if (&found.marker, found.syncs) != (&judged.0, judged.1) {
+        let fault = Fault::System("it changed while it was opened".to_owned());
+        return Err(stop(folder, fault));
+    }
+    Ok((found, history))
+}
+
+/// Keeps what a database on trial cannot read, and describes the outcome.
+fn keep_part<D: Database>(folder: &DataFolder, database: &D) -> Result<String, Stop> {
+    const NO_COPY: &str = "there is no space for a copy of it";
+    let paths = guarded(|| database.discarded_files(folder))
+        .map_err(|fault| Stop::Failed(engine_error(folder, fault)))?;
+    if paths.is_empty() {
+        return Ok(NO_COPY.to_owned());
+    }
+    let path = discarded::keep_part(folder, &paths)?;
+    Ok(format!(
+        "{NO_COPY}; what could not be read is in {}",
+        path.display()
+    ))
 }
 
 /// What the witness says of the marker's database. An earlier release may have replaced the database and left the witness.
@@ -317,7 +386,8 @@ fn create<D: Database>(
     options: &EngineOptions,
     history: History,
 ) -> Result<Settled<D>, OpenError> {
-    match start(&folder, options) {
+    let created = start(&folder, options).and_then(|database| confirm(database, &folder, options));
+    match created.inspect_err(|_| remove_unused(&folder)) {
         Ok(database) => {
             let marker = Marker {
                 engine: D::NAME,
@@ -342,7 +412,26 @@ fn create<D: Database>(
 }
 
 fn start<D: Database>(folder: &DataFolder, options: &EngineOptions) -> Result<D, Stop> {
-    guarded(|| D::start(&folder.engine(), options)).map_err(|fault| stop(folder, fault))
+    guarded(|| D::start(folder, options)).map_err(|fault| stop(folder, fault))
+}
+
+fn confirm<D: Database>(
+    database: D,
+    folder: &DataFolder,
+    options: &EngineOptions,
+) -> Result<D, Stop> {
+    guarded(|| database.confirm(folder, options)).map_err(|fault| stop(folder, fault))
+}
+
+fn undo<D: Database>(folder: &DataFolder) -> Result<(), OpenError> {
+    guarded(|| D::undo(folder)).map_err(|fault| engine_error(folder, fault))
+}
+
+/// Removes a database that this start has created in vain. Otherwise each further start would put one more aside.
+fn remove_unused(folder: &DataFolder) {
+    if let Err(error) = folder::remove(&folder.engine()) {
+        tracing::warn!(%error, "the unfinished database could not be removed");
+    }
 }
 
 /// Reads the numbers inside a database; a loss if it is not the marker's database.
@@ -379,7 +468,7 @@ fn identify<D: Database>(
     })
 }
 
-/// Starts a session: the record inside, durably, then the witness and the marker.
+/// Starts a session.
 fn settle<D: Database>(
     found: Found<D>,
     folder: DataFolder,
@@ -395,21 +484,25 @@ fn settle<D: Database>(
     let summary =
         summary::take(folder.path(), &marker, syncs).filter(|_| history == History::Continued);
     marker.session = marker.session.saturating_add(1);
-    guarded(|| database.write_note(RECORD, &seal_record(&marker)))
-        .map_err(|fault| engine_error(&folder, fault))?;
-    restrict_files(&folder.engine())?;
-    // RocksDB syncs each of its thousands of files when it writes it.
-    if D::NAME != EngineName::Rocksdb {
-        sync_files(&folder.engine())?;
-    }
     let record = WitnessRecord {
         generation: marker.generation,
         syncs,
         redundancy,
     };
-    let witness = Witness::create(folder.path(), record)?;
-    folder.sync_names()?;
-    folder.mark(&marker)?;
+    let witness = match record_session(&database, &folder, &marker, record) {
+        Ok(witness) => witness,
+        Err(error) => {
+            drop(database);
+            // After a failed sync, the new marker may be in place.
+            let is_unmarked = folder
+                .marker()
+                .is_ok_and(|found| found != MarkerState::Valid(marker));
+            if is_unmarked && matches!(history, History::Fresh | History::Lost { .. }) {
+                remove_unused(&folder);
+            }
+            return Err(error);
+        }
+    };
     let note = guarded(|| database.read_note(reusable::NOTE))
         .map_err(|fault| engine_error(&folder, fault))?;
     let reusable = ReusableSpace::from_note(note.as_deref());
@@ -426,6 +519,26 @@ fn settle<D: Database>(
         ),
         history,
     })
+}
+
+/// Writes the record inside the database, durably, then the witness and the marker.
+fn record_session<D: Database>(
+    database: &D,
+    folder: &DataFolder,
+    marker: &Marker,
+    record: WitnessRecord,
+) -> Result<Witness, OpenError> {
+    guarded(|| database.write_note(RECORD, &seal_record(marker)))
+        .map_err(|fault| engine_error(folder, fault))?;
+    restrict_files(&folder.engine())?;
+    // RocksDB syncs each of its thousands of files when it writes it.
+    if D::NAME != EngineName::Rocksdb {
+        sync_files(&folder.engine())?;
+    }
+    let witness = Witness::create(folder.path(), record)?;
+    folder.sync_names()?;
+    folder.mark(marker)?;
+    Ok(witness)
 }
 
 /// An earlier release, or a copy of the folder, may have let others read the database.

@@ -4,4 +4,5 @@ mod compression;
 mod conformance;
 mod corruption;
 mod redb;
+mod refusals;
 mod sled;

@@ -67,6 +67,8 @@ fn open(folder: &Path, table: &str) -> Result<DB, Fault> {
         DB::repair(&options, &new)?;
         fs::rename(&new, &ready).map_err(fault)?;
     }
-    record_types::replace_recycled(&ready).map_err(fault)?;
+    for repair in record_types::repairs(&ready).map_err(fault)? {
+        repair.apply(&ready).map_err(fault)?;
+    }
     Ok(DB::open_for_read_only(&options, ready, false)?)
 }

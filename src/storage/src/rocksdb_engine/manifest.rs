@@ -1,4 +1,4 @@
-//! Undoes a change of the manifest that a power failure has interrupted.
+//! Finds a change of the manifest that a power failure has interrupted.
 //!
 //! RocksDB replaces its file CURRENT before the new manifest's name is synced, and a file system may keep only the former. It
 //! deletes the old manifest and log after that sync, so they are still whole. It also takes a record of which only some sectors
@@ -7,61 +7,58 @@
 //! Invariant: this proves nothing; the database is then checked like any other.
 
 use super::log_blocks::{LogBlock, LogRecord};
-use rejoin_system::files;
+use super::repair::{FileEdit, Repair};
 use std::path::Path;
 use std::{fs, io};
 
 /// The least that a disk writes as a whole.
 const SECTOR_BYTES: usize = 512;
 
-/// Points CURRENT at the preceding manifest, if the one that it names is missing.
-pub fn fall_back(folder: &Path) -> io::Result<()> {
-    let current = folder.join("CURRENT");
-    let name = fs::read_to_string(&current).unwrap_or_default();
-    let name = name.trim_end();
-    let Some(missing) = number(name) else {
-        return Ok(());
+/// Points CURRENT at the preceding manifest if the one that it names is missing, and cuts a torn write off the manifest.
+pub fn repairs(folder: &Path) -> io::Result<Vec<Repair>> {
+    let current = fs::read_to_string(folder.join("CURRENT")).unwrap_or_default();
+    let mut name = current.trim_end().to_owned();
+    let mut repairs = Vec::new();
+    let Some(named) = number(&name) else {
+        return Ok(repairs);
     };
-    if folder.join(name).try_exists()? {
-        return Ok(());
+    if !folder.join(&name).try_exists()? {
+        let numbers = fs::read_dir(folder)?
+            .flatten()
+            .filter_map(|entry| number(entry.file_name().to_str()?));
+        let Some(older) = numbers.filter(|number| *number < named).max() else {
+            return Ok(repairs);
+        };
+        name = format!("MANIFEST-{older:06}");
+        repairs.push(Repair {
+            file: "CURRENT".to_owned(),
+            change: FileEdit::Replace(format!("{name}\n")),
+        });
     }
-    let numbers = fs::read_dir(folder)?
-        .flatten()
-        .filter_map(|entry| number(entry.file_name().to_str()?));
-    let Some(older) = numbers.filter(|number| *number < missing).max() else {
-        return Ok(());
-    };
-    let new = folder.join("CURRENT.new");
-    files::write(&new, format!("MANIFEST-{older:06}\n"))?;
-    fs::File::open(&new)?.sync_all()?;
-    fs::rename(new, current)?;
-    fs::File::open(folder)?.sync_all()
+    if let Some(offset) = torn_end(&folder.join(&name))? {
+        tracing::warn!(
+            file = name,
+            offset,
+            "RocksDB's manifest ends in a torn write"
+        );
+        repairs.push(Repair {
+            file: name,
+            change: FileEdit::CutAt(offset),
+        });
+    }
+    Ok(repairs)
 }
 
-/// Ends the current manifest before its first damaged record, if a sector of that was never written. Other damage stays.
-pub fn cut_torn_end(folder: &Path) -> io::Result<()> {
-    let name = fs::read_to_string(folder.join("CURRENT")).unwrap_or_default();
-    let path = folder.join(name.trim_end());
-    if number(name.trim_end()).is_none() || !path.try_exists()? {
-        return Ok(());
-    }
-    for block in LogBlock::all(&fs::File::open(&path)?)? {
+/// The offset of the first damaged record, if a sector of that was never written. Other damage stays.
+fn torn_end(path: &Path) -> io::Result<Option<u64>> {
+    for block in LogBlock::all(&fs::File::open(path)?)? {
         let block = block?;
-        let Some(record) = block.records().find(|record| !block.is_sound(record)) else {
-            continue;
-        };
-        if lacks_sector(&block, &record) {
+        if let Some(record) = block.records().find(|record| !block.is_sound(record)) {
             let offset = block.offset + record.start as u64;
-            tracing::warn!(file = %path.display(), offset, "cutting a torn write off RocksDB's manifest");
-            // No sync: if this is lost, the next start repeats it.
-            fs::File::options()
-                .write(true)
-                .open(&path)?
-                .set_len(offset)?;
+            return Ok(lacks_sector(&block, &record).then_some(offset));
         }
-        break;
     }
-    Ok(())
+    Ok(None)
 }
 
 /// Such a sector has only zeros behind the earlier records.

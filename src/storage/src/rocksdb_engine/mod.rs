@@ -8,14 +8,17 @@ mod log_blocks;
 mod lone_tables;
 mod manifest;
 mod record_types;
+mod repair;
 mod salvage;
 mod settings;
 mod upkeep;
 
 use crate::buffered::BufferedStorage;
 use crate::buffered::file::{EngineFile, SealedWrite};
+use crate::discarded;
 use crate::durability::NotDurable;
 use crate::fault::Fault;
+use crate::folder::DataFolder;
 use crate::marker::EngineName;
 use crate::open::{Database, EngineOptions};
 use crate::reusable::ReusableSpace;
@@ -23,13 +26,15 @@ use crate::witness::{SYNCS_NOTE, seal_syncs};
 use bytes::Bytes;
 use rejoin_core::replica::storage::{Item, KeyOrder, Storage as _, StorageError};
 use rejoin_system::files;
+use repair::Repair;
 use rocksdb::{
     BottommostLevelCompaction, CompactOptions, DB, ErrorKind, ReadOptions, WriteBatch, WriteOptions,
 };
 use rustix::io::Errno;
+use std::collections::HashSet;
 use std::io;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, PoisonError};
 use upkeep::Upkeep;
@@ -45,6 +50,8 @@ const LAST_BATCH: &[u8] = b"\0last batch";
 const BATCH_COUNT: &[u8] = b"\0batch count";
 /// While this file exists, nothing is compacted: a compaction that meets a damaged block stops all writes.
 const DAMAGED_FILE: &str = "DAMAGED";
+/// With this many tables in level 0, RocksDB makes writes wait for a compaction. It is its default.
+const LEVEL_0_TABLES_MAX: u64 = 36;
 
 pub type RocksdbStorage = BufferedStorage<RocksdbFiles>;
 
@@ -52,6 +59,8 @@ pub type RocksdbStorage = BufferedStorage<RocksdbFiles>;
 #[derive(Debug)]
 pub struct RocksdbFiles {
     database: DB,
+    /// On trial, the database is open for reading only, and these have not been made yet.
+    repairs: Option<Vec<Repair>>,
     /// Held while a batch is written.
     batches: Mutex<u64>,
     is_damaged: AtomicBool,
@@ -76,27 +85,52 @@ impl Database for RocksdbFiles {
         Ok(())
     }
 
-    fn start(folder: &Path, options: &EngineOptions) -> Result<Self, Fault> {
-        let is_new = !folder.exists();
-        files::make_folder(folder)
-            .and_then(|()| manifest::fall_back(folder))
-            .and_then(|()| manifest::cut_torn_end(folder))
-            .and_then(|()| record_types::replace_recycled(folder))
-            .map_err(|error| Fault::of_system(&error, error.to_string()))?;
-        let mut options = settings::options(folder, options)?;
-        // Otherwise RocksDB would answer the loss of its file CURRENT by deleting all the others.
-        options.create_if_missing(is_new);
-        let files = Self {
-            database: DB::open(&options, folder)?,
-            batches: Mutex::default(),
-            is_damaged: folder.join(DAMAGED_FILE).exists().into(),
-            upkeep: Mutex::default(),
-            progress: AtomicU64::default(),
-        };
-        match files.check_batches() {
-            Ok(()) | Err(Fault::Unreadable(_)) => Ok(files),
-            Err(fault) => Err(fault),
+    fn start(folder: &DataFolder, options: &EngineOptions) -> Result<Self, Fault> {
+        let engine = folder.engine();
+        if !engine.exists() {
+            files::make_folder(&engine).map_err(system)?;
+            let mut settings = settings::options(&engine, options)?;
+            // Only here, or RocksDB would answer the loss of its file CURRENT by deleting all the others.
+            settings.create_if_missing(true);
+            return Self::checked(DB::open(&settings, &engine)?, None);
         }
+        let mut repairs = record_types::repairs(&engine).map_err(system)?;
+        repairs.extend(manifest::repairs(&engine).map_err(system)?);
+        let view = repair::view(&engine, &repairs).map_err(system)?;
+        let settings = settings::options(&engine, options)?;
+        let database = DB::open_for_read_only(&settings, view, false)?;
+        Self::checked(database, Some(repairs))
+    }
+
+    fn confirm(mut self, folder: &DataFolder, options: &EngineOptions) -> Result<Self, Fault> {
+        let Some(repairs) = self.repairs.take() else {
+            return Ok(self);
+        };
+        drop(self);
+        let engine = folder.engine();
+        repair::remove_view(&engine).map_err(system)?;
+        for repair in repairs {
+            repair.apply(&engine).map_err(system)?;
+        }
+        let settings = settings::options(&engine, options)?;
+        Self::checked(DB::open(&settings, &engine)?, None)
+    }
+
+    fn undo(folder: &DataFolder) -> Result<(), Fault> {
+        repair::remove_view(&folder.engine()).map_err(system)
+    }
+
+    /// Its logs and manifests, and the tables that the manifest has forgotten.
+    fn discarded_files(&self, folder: &DataFolder) -> Result<Vec<PathBuf>, Fault> {
+        let engine = folder.engine();
+        let tables = self.database.live_files()?;
+        let live: HashSet<_> = tables
+            .iter()
+            .map(|table| engine.join(table.name.trim_start_matches('/')))
+            .collect();
+        let mut paths = discarded::engine_files(folder)?;
+        paths.retain(|path| !live.contains(path));
+        Ok(paths)
     }
 
     fn read_note(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Fault> {
@@ -178,9 +212,17 @@ impl EngineFile for RocksdbFiles {
     }
 
     fn on_settled(&self) -> Result<(), Fault> {
-        if !self.has_unreadable_block() {
-            self.database
-                .set_options(&[("disable_auto_compactions", "false")])?;
+        if self.has_unreadable_block() {
+            return Ok(());
+        }
+        self.database
+            .set_options(&[("disable_auto_compactions", "false")])?;
+        // Each start adds a table. A node that keeps being refused for its configuration ends before any compaction does.
+        let tables = self
+            .database
+            .property_int_value("rocksdb.num-files-at-level0")?;
+        if tables >= Some(LEVEL_0_TABLES_MAX) {
+            self.commit(WriteBatch::default())?;
         }
         Ok(())
     }
@@ -206,6 +248,21 @@ impl EngineFile for RocksdbFiles {
 }
 
 impl RocksdbFiles {
+    fn checked(database: DB, repairs: Option<Vec<Repair>>) -> Result<Self, Fault> {
+        let files = Self {
+            is_damaged: database.path().join(DAMAGED_FILE).exists().into(),
+            database,
+            repairs,
+            batches: Mutex::default(),
+            upkeep: Mutex::default(),
+            progress: AtomicU64::default(),
+        };
+        match files.check_batches() {
+            Ok(()) | Err(Fault::Unreadable(_)) => Ok(files),
+            Err(fault) => Err(fault),
+        }
+    }
+
     fn commit(&self, mut batch: WriteBatch) -> Result<(), Fault> {
         let mut batches = self.batches.lock().unwrap_or_else(PoisonError::into_inner);
         *batches += 1;
@@ -251,13 +308,13 @@ impl RocksdbFiles {
         self.commit(WriteBatch::default())
     }
 
-    /// Sorts an error of the open database, and remembers a damaged block.
+    /// Sorts an error of the open database, and remembers a damaged block unless it is on trial.
     fn fault(&self, error: rocksdb::Error) -> Fault {
         let text = match Fault::from(error) {
             Fault::Broken(text) => text,
             fault => return fault,
         };
-        if !self.is_damaged.swap(true, Relaxed) {
+        if self.repairs.is_none() && !self.is_damaged.swap(true, Relaxed) {
             tracing::error!(
                 error = text,
                 "a block of the database is damaged; make a backup, and see \"A damaged block of RocksDB\" in the manual"
@@ -274,6 +331,10 @@ impl RocksdbFiles {
         }
         Fault::Unreadable(text)
     }
+}
+
+fn system(error: io::Error) -> Fault {
+    Fault::of_system(&error, error.to_string())
 }
 
 fn bounds(range: &Range<Bytes>) -> ReadOptions {
@@ -382,7 +443,9 @@ mod tests {
     #[test]
     fn rocksdb_that_has_lost_a_batch_before_its_last_does_not_open() {
         let parent = tempfile::tempdir().unwrap();
-        let start = || RocksdbFiles::start(&parent.path().join("db"), &EngineOptions::default());
+        let folder = DataFolder::claim(parent.path(), EngineName::Rocksdb).unwrap();
+        let options = EngineOptions::default();
+        let start = || RocksdbFiles::start(&folder, &options)?.confirm(&folder, &options);
         start().unwrap().write_note(b"first", b"").unwrap();
         let files = start().unwrap();
         *files.batches.lock().unwrap() += 1;

@@ -6,39 +6,43 @@
 //! Invariant: only bytes that RocksDB would discard are changed.
 
 use super::log_blocks::LogBlock;
+use super::repair::{FileEdit, Repair};
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 const RECYCLED_TYPES: [u8; 6] = [5, 6, 7, 8, 11, 131];
 const UNKNOWN_TYPE: u8 = 127;
 
 /// Replaces those types in all logs and manifests of a closed database.
-pub fn replace_recycled(folder: &Path) -> io::Result<()> {
+pub fn repairs(folder: &Path) -> io::Result<Vec<Repair>> {
+    let mut repairs = Vec::new();
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
-        let name = entry.file_name();
-        let name = name.to_string_lossy();
-        let number = name.strip_prefix("MANIFEST-").or(name.strip_suffix(".log"));
-        if number.is_some_and(|number| number.parse::<u64>().is_ok()) {
-            replace_in(&entry.path())?;
+        let file = entry.file_name().to_string_lossy().into_owned();
+        let number = file.strip_prefix("MANIFEST-").or(file.strip_suffix(".log"));
+        if number.is_none_or(|number| number.parse::<u64>().is_err()) {
+            continue;
+        }
+        let offsets = recycled_offsets(&entry.path())?;
+        if let Some(offset) = offsets.first() {
+            tracing::warn!(file, offset, "a record of RocksDB has a damaged type");
+            let byte = UNKNOWN_TYPE;
+            let change = FileEdit::SetBytes { offsets, byte };
+            repairs.push(Repair { file, change });
         }
     }
-    Ok(())
+    Ok(repairs)
 }
 
-fn replace_in(path: &Path) -> io::Result<()> {
+/// The first in each block.
+fn recycled_offsets(path: &Path) -> io::Result<Vec<u64>> {
+    let mut offsets = Vec::new();
     for block in LogBlock::all(&File::open(path)?)? {
         let block = block?;
         let mut types = block.records().map(|record| record.type_at);
-        if let Some(index) = types.find(|at| RECYCLED_TYPES.contains(&block.bytes[*at])) {
-            let offset = block.offset + index as u64;
-            tracing::warn!(file = %path.display(), offset, byte = block.bytes[index], "marking a record of RocksDB as damaged");
-            // No sync: if this is lost, the next start repeats it.
-            let writer = File::options().write(true).open(path)?;
-            writer.write_all_at(&[UNKNOWN_TYPE], offset)?;
-        }
+        let index = types.find(|at| RECYCLED_TYPES.contains(&block.bytes[*at]));
+        offsets.extend(index.map(|index| block.offset + index as u64));
     }
-    Ok(())
+    Ok(offsets)
 }

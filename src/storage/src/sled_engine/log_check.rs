@@ -10,16 +10,28 @@ use super::extent::SEGMENT_BYTES;
 use super::log_format::{
     LAST_MESSAGE_OFFSET, MessageKind, SEGMENT_HEADER_BYTES, SegmentHeader, messages,
 };
-use crate::folder::DISCARDED_LOG;
-use rejoin_system::files;
 use std::collections::HashMap;
 use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 /// A segment whose header was not written yet may be this far ahead of the others; sled has only a few open at a time.
 const SEGMENTS_AHEAD_MAX: u64 = 16;
+
+/// What opening sled would do to its log.
+pub struct LogReport {
+    /// Describes damage that sled would skip.
+    pub hole: Option<String>,
+    /// Whether the hole is at the start of the tail. Then sled zeroes all that was written since its snapshot.
+    pub discards_all: bool,
+    /// The number of the tail's first segment.
+    pub tail_start: u64,
+    /// The offsets of the tail's segments, and of the earlier ones that sled would not read to their end.
+    pub endangered: Vec<u64>,
+    /// Whether it would discard intact messages. They may hold the only copy of a write.
+    pub has_unread_messages: bool,
+}
 
 /// The log file, and what its segment headers say.
 struct Log {
@@ -40,18 +52,51 @@ struct Segment {
     has_more: bool,
 }
 
-/// Describes the hole in the log of the database in `folder`, if there is one. Copies a tail that sled is about to zero to
-/// [`DISCARDED_LOG`]: it may hold the only copy of a write.
-pub fn find_hole(folder: &Path) -> io::Result<Option<String>> {
-    let log = match Log::open(&folder.join("db")) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        opened => opened?,
-    };
+/// Reads the log of the closed database in `folder`.
+pub fn examine(folder: &Path) -> io::Result<LogReport> {
+    let log = Log::open(&folder.join("db"))?;
     let first = first_replayed(folder)?;
     let stable_before = log.headers.iter().flatten().map(|h| h.stable_before);
     let tail_start = stable_before.fold(first, u64::max);
     let segments = log.segments_from(first)?;
     let (stable, tail) = segments.split_at(segments.partition_point(|s| s.number < tail_start));
+    // A header names this segment only after that has reached the disk, so no crash leaves it without its own.
+    let has_header = log.headers.iter().flatten().any(|h| h.number == tail_start);
+    let discards_all = tail_start > first && !has_header;
+    let hole = if discards_all {
+        Some(format!(
+            "segment {tail_start} of its log is damaged or gone"
+        ))
+    } else {
+        find_hole(&log, stable, &segments)?
+    };
+    let is_tail_unread = tail.iter().zip(0..).any(|(segment, index)| {
+        let is_last = index + 1 == tail.len() as u64;
+        segment.number != tail_start + index
+            || (segment.stops_at.is_some() && (segment.has_more || !is_last))
+    });
+    let damaged = stable.iter().filter(|segment| segment.stops_at.is_some());
+    Ok(LogReport {
+        tail_start,
+        endangered: damaged.chain(tail).map(|segment| segment.offset).collect(),
+        has_unread_messages: hole.is_some() || is_tail_unread,
+        hole,
+        discards_all,
+    })
+}
+
+/// The offsets of the segments whose header has this number or a later one.
+pub fn offsets_from(folder: &Path, first: u64) -> io::Result<Vec<u64>> {
+    let headers = Log::open(&folder.join("db"))?.headers;
+    Ok(headers
+        .iter()
+        .zip((0..).step_by(SEGMENT_BYTES))
+        .filter(|(header, _)| header.is_some_and(|header| header.number >= first))
+        .map(|(_, offset)| offset)
+        .collect())
+}
+
+fn find_hole(log: &Log, stable: &[Segment], segments: &[Segment]) -> io::Result<Option<String>> {
     let mut replaced = None;
     for segment in stable {
         let Some(offset) = segment.stops_at else {
@@ -62,17 +107,11 @@ pub fn find_hole(folder: &Path) -> io::Result<Option<String>> {
         }
         let replaced = match &mut replaced {
             Some(replaced) => replaced,
-            empty => empty.insert(log.last_replacements(&segments)?),
+            empty => empty.insert(log.last_replacements(segments)?),
         };
         if log.is_in_use(segment, replaced)? {
             return Ok(Some(format!("its log is damaged at byte {offset}")));
         }
-    }
-    if let Some(torn) = tail.iter().position(|segment| segment.stops_at.is_some())
-        && (tail[torn].has_more || torn + 1 < tail.len())
-        && let Err(error) = log.copy(&tail[torn..], &folder.join(DISCARDED_LOG))
-    {
-        tracing::warn!(%error, "the unreadable end of the log could not be copied");
     }
     Ok(None)
 }
@@ -196,14 +235,5 @@ impl Log {
             .filter(|message| message.segment == segment.number)
             .map(|message| message.kind)
             .collect())
-    }
-
-    fn copy(&self, segments: &[Segment], to: &Path) -> io::Result<()> {
-        let mut options = files::options();
-        let mut file = options.write(true).create(true).truncate(true).open(to)?;
-        for segment in segments {
-            file.write_all(&self.read(segment.offset, SEGMENT_BYTES)?)?;
-        }
-        file.sync_all()
     }
 }

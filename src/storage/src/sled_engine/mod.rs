@@ -26,6 +26,7 @@ mod startup;
 mod stored;
 mod stripes;
 mod sync_counter;
+mod undo;
 
 use crate::buffer::{BufferedWrite, Syncer};
 use crate::changes::last_changes;

@@ -7,22 +7,27 @@
 //!
 //! Invariant: what `write` was given is there as a whole or not at all, whenever the power fails.
 
+mod held_file;
+
 use crate::buffered::BufferedStorage;
 use crate::buffered::file::{EngineFile, SealedWrite};
 use crate::durability::NotDurable;
 use crate::envelope;
 use crate::fault::Fault;
+use crate::folder::DataFolder;
 use crate::marker::EngineName;
 use crate::open::{Database, EngineOptions};
 use crate::reusable::{self, ReusableSpace, item_bytes};
 use crate::witness::{SYNCS_NOTE, seal_syncs};
 use bytes::Bytes;
+use held_file::HeldFile;
 use redb::{CompactionMode, ReadableDatabase, ReadableTable, TableDefinition};
 use rejoin_core::replica::storage::{Item, KeyOrder};
 use std::fs;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+const FILE: &str = "db";
 /// Items, each in its envelope.
 const ITEMS: TableDefinition<'static, &'static [u8], &'static [u8]> = TableDefinition::new("items");
 /// What the engine itself notes.
@@ -37,6 +42,7 @@ pub type RedbStorage = BufferedStorage<RedbFile>;
 #[derive(Debug)]
 pub struct RedbFile {
     database: redb::Database,
+    file: HeldFile,
 }
 
 impl Database for RedbFile {
@@ -48,17 +54,27 @@ impl Database for RedbFile {
         Ok(())
     }
 
-    fn start(folder: &Path, options: &EngineOptions) -> Result<Self, redb::Error> {
-        fs::create_dir_all(folder)?;
-        let mut builder = redb::Database::builder();
-        builder.set_cache_size(usize::try_from(options.cache_bytes).unwrap_or(usize::MAX));
-        builder.set_check_integrity_on_open(true);
-        let database = builder.create(folder.join("db"))?;
-        let transaction = database.begin_write()?;
-        transaction.open_table(ITEMS)?;
-        transaction.open_table(NOTES)?;
-        transaction.commit()?;
-        Ok(Self { database })
+    fn start(folder: &DataFolder, options: &EngineOptions) -> Result<Self, Fault> {
+        let engine = folder.engine();
+        if engine.exists() && matches!(engine.join(FILE).try_exists(), Ok(false)) {
+            return Err(Fault::Broken("its file is gone".to_owned()));
+        }
+        Ok(Self::open(&engine, options)?)
+    }
+
+    fn confirm(self, _folder: &DataFolder, _options: &EngineOptions) -> Result<Self, Fault> {
+        self.file.release().map_err(redb::Error::from)?;
+        Ok(self)
+    }
+
+    /// A trial has written nothing.
+    fn undo(_folder: &DataFolder) -> Result<(), Fault> {
+        Ok(())
+    }
+
+    /// The pages of a damaged commit lie anywhere in the file.
+    fn discarded_files(&self, _folder: &DataFolder) -> Result<Vec<PathBuf>, Fault> {
+        Ok(Vec::new())
     }
 
     fn read_note(&self, key: &[u8]) -> Result<Option<Vec<u8>>, redb::Error> {
@@ -125,6 +141,22 @@ impl EngineFile for RedbFile {
 }
 
 impl RedbFile {
+    fn open(folder: &Path, options: &EngineOptions) -> Result<Self, redb::Error> {
+        fs::create_dir_all(folder)?;
+        let mut access = fs::File::options();
+        let access = access.read(true).write(true).create(true).truncate(false);
+        let file = HeldFile::new(access.open(folder.join(FILE))?);
+        let mut builder = redb::Database::builder();
+        builder.set_cache_size(usize::try_from(options.cache_bytes).unwrap_or(usize::MAX));
+        builder.set_check_integrity_on_open(true);
+        let database = builder.create_with_backend(file.clone())?;
+        let transaction = database.begin_write()?;
+        transaction.open_table(ITEMS)?;
+        transaction.open_table(NOTES)?;
+        transaction.commit()?;
+        Ok(Self { database, file })
+    }
+
     fn view(&self) -> Result<View, redb::Error> {
         Ok(self.database.begin_read()?.open_table(ITEMS)?)
     }
