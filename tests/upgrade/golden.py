@@ -21,6 +21,7 @@ from typing import Any
 import typed_archive
 from archives import ENGINES, differences, hints, pack, readdress, save_addresses, stable, unpack
 from nodes import ROOT, CheckError, Cluster, Node, duration_flag, execute, require, takes_durations, until
+from rule_data import RULES
 from script_data import SCRIPTS
 from storage_data import STORAGE
 from typed_data import SCENARIOS
@@ -250,7 +251,7 @@ def main() -> None:
     arguments = parser.parse_args()
     binary = arguments.binary.resolve()
 
-    typed = {f"{scenario.name}.tar.xz": scenario for scenario in (*SCENARIOS, STORAGE, SCRIPTS)}
+    typed = {f"{scenario.name}.tar.xz": scenario for scenario in (*SCENARIOS, STORAGE, SCRIPTS, RULES)}
     if arguments.write:
         folder = GOLDEN / arguments.write
         folder.mkdir(exist_ok=True)

@@ -20,12 +20,16 @@ from typing import Any
 from nodes import COMPILE_SECONDS_MAX, ROOT, CheckError, Cluster, Node, execute, require, until
 from typed_data import require_equal
 
-SOURCES = ROOT / "tests/golden/d10366e/scripts"
+COMMIT = "d10366e"
 CALLERS = ("admin", "anna", "ben")
 
 
-def source_of(name: str) -> str:
-    return (SOURCES / f"{name}.js.txt").read_text()
+def sources(commit: str) -> Path:
+    return ROOT / "tests/golden" / commit / "scripts"
+
+
+def source_of(name: str, commit: str = COMMIT) -> str:
+    return (sources(commit) / f"{name}.js.txt").read_text()
 
 
 def texts(node: Node, bucket: str, key: str) -> list[str]:
@@ -38,8 +42,8 @@ def require_refused(node: Node, line: str, argument: str, *reasons: str) -> None
     require(is_refused, f"`{line} {argument[:100]}` should fail with {reasons}, and gives: {done.stdout}{done.stderr}")
 
 
-def push(node: Node, name: str, roles: list[str], more: str = "") -> Any:
-    (node.folder / f"{name}.js").write_text(source_of(name) + more)
+def push(node: Node, name: str, roles: list[str], more: str = "", commit: str = COMMIT) -> Any:
+    (node.folder / f"{name}.js").write_text(source_of(name, commit) + more)
     report = node.ask(f"plugin push {name}.js")
     require_equal("the plugin", (report["name"], report["version"], sorted(report["roles"])), (name, "1.0.0", roles))
     return report
@@ -237,24 +241,28 @@ def start_with_callers(cluster: Cluster, binary: Path) -> Node:
     return admin
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(usage=__doc__)
-    parser.add_argument("binary", type=Path)
-    parser.add_argument("checks", nargs="*")
-    arguments = parser.parse_args()
-    binary = arguments.binary.resolve()
-    require_equal("the list of sources", {file.name for file in SOURCES.iterdir()}, {f"{n}.js.txt" for n in CHECKS})
-    require(set(arguments.checks) <= set(CHECKS), f"the checks are {', '.join(CHECKS)}")
+def run(binary: Path, commit: str, checks: dict[str, Callable[[Node], None]], names: list[str]) -> None:
+    found = {file.name for file in sources(commit).iterdir()}
+    require_equal("the list of sources", found, {f"{name}.js.txt" for name in checks})
+    require(set(names) <= set(checks), f"the checks are {', '.join(checks)}")
 
     with tempfile.TemporaryDirectory(prefix="rejoin-scripts-") as folder, Cluster(Path(folder), 1, binary) as cluster:
         node = start_with_callers(cluster, binary)
-        for name in arguments.checks or CHECKS:
-            CHECKS[name](node)
-            print(f"{name}.js of 0.3.0 does what its manual says", flush=True)
+        for name in names or checks:
+            checks[name](node)
+            print(f"{name}.js of {commit} does what its manual says", flush=True)
+
+
+def main(usage: str | None, commit: str, checks: dict[str, Callable[[Node], None]]) -> None:
+    parser = argparse.ArgumentParser(usage=usage)
+    parser.add_argument("binary", type=Path)
+    parser.add_argument("checks", nargs="*")
+    arguments = parser.parse_args()
+    try:
+        run(arguments.binary.resolve(), commit, checks, arguments.checks)
+    except CheckError as error:
+        sys.exit(str(error))
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except CheckError as error:
-        sys.exit(str(error))
+    main(__doc__, COMMIT, CHECKS)

@@ -1,6 +1,6 @@
 """Writes and checks the archives with typed buckets and zones, which releases have from 0.2.0 on.
 
-Each is a `Scenario` of typed_data.py, storage_data.py or script_data.py.
+Each is a `Scenario` of typed_data.py, storage_data.py, script_data.py or rule_data.py.
 
 An archive has a folder for each engine, so that it holds each plugin once. Its two zones were last written while
 the other was down: they have concurrent states, and hints for each other.

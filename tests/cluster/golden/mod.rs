@@ -1,9 +1,10 @@
 //! Data folders of past releases: this one finds everything in them, and goes on with them.
 //!
-//! `tests/golden/VERSION/ENGINE` holds what the three nodes of a cluster of that release left behind, stopped in the
+//! `tests/golden/RELEASE/ENGINE` holds what the three nodes of a cluster of that release left behind, stopped in the
 //! middle of things: siblings, a delete, a merge on put with what it replaced, hints for a node that was down, buckets of
-//! every policy, a removed one, and a plugin. Folders are never changed; each release adds its own, with
-//! `REJOIN_GOLDEN=write cargo test-long golden::`, which does nothing where the folder is there.
+//! every policy, a removed one, and a plugin. Folders are never changed; a release adds its own with
+//! `REJOIN_GOLDEN=COMMIT cargo test-long golden::`, which does nothing where the folder is there. The folders of `0.4.0` were
+//! written before that release was finished.
 //!
 //! Invariant: no test but the one that was asked to writes into `tests/golden`.
 
@@ -218,6 +219,23 @@ async fn find_all(nodes: &[Node]) {
     }
 }
 
+/// The first node, which has one shard, reads no partition, and still knows how many keys it has.
+async fn starts_from_checkpoints(reopened: &Reopened) {
+    let log = || std::fs::read_to_string(reopened.cluster.log_file(0)).unwrap_or_default();
+    until("its shard is ready", async || {
+        log().contains("trees and counts are ready")
+    })
+    .await;
+    assert!(log().contains("after scanning 0 partitions"), "{}", log());
+    let node = Node::at(&reopened.cluster.url(0)).await;
+    until("it has counted its keys", async || {
+        let usage = node.status().await.usage;
+        let keys = |bucket| usage.get(bucket).map(|usage| usage.keys);
+        ["notes", "highest", "latest"].map(keys) == [5, 1, 1].map(Some)
+    })
+    .await;
+}
+
 /// It is a cluster like any other: it takes writes, resolves, and keeps them over a restart.
 async fn goes_on(nodes: &[Node]) {
     let two = nodes[2].get("notes", "two").await;
@@ -273,6 +291,9 @@ async fn check_folder(kept: &Path, storage: StorageEngine) {
     }
     let mut reopened = Reopened::start(folder, storage).await;
     find_all(&reopened.nodes().await).await;
+    if storage == StorageEngine::Rocksdb && !kept.ends_with("0.4.0/rocksdb") {
+        starts_from_checkpoints(&reopened).await;
+    }
     goes_on(&reopened.nodes().await).await;
     reopened.restart().await;
     has_gone_on(&reopened.nodes().await).await;
@@ -296,7 +317,7 @@ async fn everything_in_the_rocksdb_folders_of_past_releases_is_found_and_gone_on
     check_engine(StorageEngine::Rocksdb, "rocksdb").await;
 }
 
-/// With `REJOIN_GOLDEN=write` they become this release's golden folders, unless it has some.
+/// With `REJOIN_GOLDEN=COMMIT` they become this release's golden folders, unless it has some.
 #[tokio::test]
 #[ignore = "long"]
 async fn folders_of_this_release_pass_the_checks_of_golden_ones() {
@@ -312,10 +333,9 @@ async fn rocksdb_folders_of_this_release_pass_the_checks_of_golden_ones() {
 
 async fn check_this_release(engines: &[(StorageEngine, &str)]) {
     let scratch = Reopened::folder();
-    let root = if std::env::var("REJOIN_GOLDEN").as_deref() == Ok("write") {
-        Path::new(GOLDEN).join(env!("CARGO_PKG_VERSION"))
-    } else {
-        scratch.path().to_owned()
+    let root = match std::env::var("REJOIN_GOLDEN") {
+        Ok(commit) => Path::new(GOLDEN).join(commit),
+        Err(_) => scratch.path().to_owned(),
     };
     for &(storage, engine) in engines {
         let kept = root.join(engine);
