@@ -135,8 +135,8 @@ async fn a_get_whose_plugin_loops_answers_siblings_within_its_deadline() {
     harness.all_agree().await;
     node.put("endless", "key", "apple").await;
     harness.node(1).await.put("endless", "key", "pear").await;
-    // Longer than the slice of a guest, and shorter.
-    for timeout_ms in [3_000, 400] {
+    // Longer than the 2 s that this guest may take, and shorter.
+    for timeout_ms in [3_000, 1_900] {
         let hurried = connection(&harness, 0, timeout_ms).await;
         let asked = hurried.request(getting("endless", "key"));
         let reply = hurried.kv().get(asked).await.expect("within its deadline");

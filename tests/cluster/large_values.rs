@@ -54,6 +54,17 @@ async fn reason(node: &Node, bucket: &str, key: &str) -> String {
     reason.chars().take(4).collect()
 }
 
+/// The same, but also waits for the end of the rest that several timeouts in a row impose on a key.
+async fn reason_after_rest(node: &Node, bucket: &str, key: &str) -> String {
+    let mut found = String::new();
+    until("the key does not rest", async || {
+        found = reason(node, bucket, key).await;
+        found != "R010"
+    })
+    .await;
+    found
+}
+
 #[tokio::test]
 async fn default_fuel_grows_with_the_input_and_chosen_fuel_does_not() {
     let settings = [("REJOIN_AUDIT_ONE_IN", "1")];
@@ -63,7 +74,7 @@ async fn default_fuel_grows_with_the_input_and_chosen_fuel_does_not() {
     fill(&harness, "default", bound(&plugin)).await;
     // The auditing node must grant as much.
     until("a merge is audited", async || {
-        assert_eq!(reason(&node, "default", "large").await, "help");
+        assert_eq!(reason_after_rest(&node, "default", "large").await, "help");
         node.counter("merges_audited").await > 0
     })
     .await;
@@ -72,7 +83,7 @@ async fn default_fuel_grows_with_the_input_and_chosen_fuel_does_not() {
         ..bound(&plugin)
     };
     fill(&harness, "chosen", chosen).await;
-    assert_eq!(reason(&node, "chosen", "large").await, "R002");
+    assert_eq!(reason_after_rest(&node, "chosen", "large").await, "R002");
     assert!(!node.plugins().await[0].is_quarantined);
     harness.end().await;
 }

@@ -16,7 +16,7 @@ use crate::guest::call_types::{EditRequest, TypeCall, UpdateDelta};
 use crate::guest::introduce;
 use crate::guest::library_calls::LibraryCaller;
 use crate::guest::updater::TypeCaller;
-use crate::guest::{CallReport, Caller, GuestLog, ParamsError};
+use crate::guest::{CallClock, CallReport, Caller, GuestLog, ParamsError};
 use crate::inspection::{StructureLimits, inspect};
 use crate::instrument::{CodeMap, instrument};
 use crate::plugin_store::{PluginStore, apart, disk};
@@ -53,7 +53,7 @@ pub struct LibrarySettings {
     pub compiler: PathBuf,
     /// Guests that may run at a time.
     pub concurrency: usize,
-    /// Wall-clock backstop of one call, whatever its bucket grants.
+    /// The time limit of one call, whatever its bucket grants.
     pub guest_wall_ms: u64,
     /// Of the thread that interrupts guests.
     pub supervisor: Supervisor,
@@ -230,9 +230,13 @@ impl Library {
         apart(move || Packer::new(&native)).await
     }
 
-    /// Answers a question on this thread; at most the wall limit, and the wait for a slot, from now.
+    /// Answers a question on this thread. Only the thread's CPU time counts against the limit, so a busy machine gives the
+    /// same answer.
     pub fn answer(&self, question: &Question) -> CallReport {
-        self.answer_by(question, None)
+        self.ready(question.binding.digest)
+            .map_or_else(CallReport::failed, |loaded| {
+                self.caller(&loaded.plugin).answer(question)
+            })
     }
 
     /// The same, with as many calls as its operations need.
@@ -289,13 +293,14 @@ impl Library {
         answer
     }
 
-    /// The same as `answer`, and not beyond a deadline: what is left of it bounds the call like the wall limit does.
+    /// The same as `answer`, but by the wall clock, and not beyond a deadline: what is left of it bounds the call like its limit does.
     pub fn answer_by(&self, question: &Question, deadline: Option<Instant>) -> CallReport {
         let loaded = match self.ready(question.binding.digest) {
             Ok(loaded) => loaded,
             Err(failure) => return CallReport::failed(failure),
         };
         let mut caller = self.caller(&loaded.plugin);
+        caller.clock = CallClock::Wall;
         if let Some(deadline) = deadline {
             let left = deadline.saturating_duration_since(Instant::now());
             caller.wall_ms = caller.wall_ms.min(left.as_millis() as u64);
@@ -308,6 +313,7 @@ impl Library {
     pub fn answer_inline(&self, question: &Question) -> Option<CallReport> {
         let loaded = self.loaded(question.binding.digest)?;
         let caller = Caller {
+            clock: CallClock::Wall,
             inline: Some(self.engine.free_slot()?),
             ..self.caller(&loaded.plugin)
         };
@@ -446,6 +452,7 @@ impl Library {
             engine: &self.engine,
             plugin,
             wall_ms: self.settings.guest_wall_ms,
+            clock: CallClock::Cpu,
             inline: None,
         }
     }

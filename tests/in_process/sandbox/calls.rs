@@ -98,6 +98,42 @@ async fn the_clock_stops_a_guest_with_too_much_fuel_and_says_that_it_was_the_clo
     assert!(!failure(&report).is_deterministic());
 }
 
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_call_of_the_law_check_gets_all_its_cpu_time_on_a_busy_core() {
+    use rustix::thread::{CpuSet, sched_getcpu, sched_setaffinity};
+    use rustix::time::{ClockId, clock_gettime};
+    use std::time::Duration;
+
+    let limit_ms = 200;
+    let mut settings = settings();
+    settings.guest_wall_ms = limit_ms;
+    let temp = TempLibrary::with(settings);
+    let digest = temp.admit(Text::resolver(FOREVER).component()).await;
+    let mut question = question(digest, &["apple", "pear"]);
+    question.binding.fuel = FUEL_MAX;
+    let mut core = CpuSet::new();
+    core.set(sched_getcpu());
+    let (report, cpu_time) = std::thread::scope(|scope| {
+        let call = scope.spawn(|| {
+            sched_setaffinity(None, &core).expect("the core is allowed");
+            let report = temp.library.answer(&question);
+            (report, clock_gettime(ClockId::ThreadCPUTime))
+        });
+        sched_setaffinity(None, &core).expect("the core is allowed");
+        while !call.is_finished() {
+            std::hint::spin_loop();
+        }
+        call.join().expect("the call returns")
+    });
+    assert_eq!(
+        failure(&report),
+        &GuestFailure::OutOfTime { digest, limit_ms }
+    );
+    let cpu_time = Duration::try_from(cpu_time).expect("not negative");
+    assert!(cpu_time >= Duration::from_millis(limit_ms), "{cpu_time:?}");
+}
+
 #[tokio::test]
 async fn memory_is_refused_beyond_its_bound_and_the_trap_says_so() {
     let temp = TempLibrary::open();

@@ -6,6 +6,7 @@
 //! Invariant: the same question to the same plugin gives the same answer and the same fuel, or a failure
 //! that says that it is this node's own (law 7).
 
+mod backstop;
 pub mod call_types;
 mod declared_limits;
 mod dispatch;
@@ -24,6 +25,7 @@ pub use host::{GuestLog, LogLine};
 pub use report::{CallReport, Description, Laws, ParamsError, ReportSource, Sample};
 pub use wit_types::Level;
 
+pub(crate) use backstop::CallClock;
 pub use plugin::{Admitted, Roles};
 pub(crate) use plugin::{Plugin, check_name};
 
@@ -40,6 +42,7 @@ use wit_types::{
 use crate::engine::{GuestEngine, Slot, TICK_MS};
 use crate::instrument::TRACE_FUNCTION;
 use crate::upload_error::UploadError;
+use backstop::Backstop;
 use host::{Budget, Host, Phase};
 use pauses::Pauses;
 use rejoin_core::causality::version::{Content, Version};
@@ -53,7 +56,7 @@ use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_core::reconcile::verdict::output_bytes_max;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use wasmtime::Store;
 use wasmtime::component::{ComponentExportIndex, Instance};
 use wit_types::judgement;
@@ -63,6 +66,7 @@ pub(super) struct Caller<'a> {
     pub(super) engine: &'a GuestEngine,
     pub(super) plugin: &'a Plugin,
     pub(super) wall_ms: u64,
+    pub(super) clock: CallClock,
     /// The slot of a call that runs inline: it waits for nothing, and has only the budget of a short call.
     pub(super) inline: Option<Slot<'a>>,
 }
@@ -72,6 +76,8 @@ struct Ran<R> {
     result: Result<(R, u64), GuestFailure>,
     log: GuestLog,
     wall_us: u64,
+    /// On the caller's clock.
+    spent: Duration,
     fuel: u64,
     start_fuel: u64,
     memory_bytes: usize,
@@ -91,6 +97,7 @@ pub(super) fn introduce(
         engine,
         plugin: &plugin,
         wall_ms: DEADLINE_DEFAULT_MS,
+        clock: CallClock::Cpu,
         inline: None,
     }
     .describe()?;
@@ -347,7 +354,7 @@ impl Caller<'_> {
         store.limiter(|host| host);
         store.set_hostcall_fuel(budget.output_bytes);
         store.set_max_component_handles(GUEST_HANDLES_MAX);
-        store.set_epoch_deadline(budget.wall_ms.div_ceil(TICK_MS) + 1);
+        let backstop = Backstop::start(&mut store, self.clock, budget.wall_ms);
         let (mut phase, mut start_fuel) = (Phase::Start, budget.start_fuel);
         let mut pauses = Pauses::within(budget.wall_ms);
         let result = self
@@ -378,6 +385,7 @@ impl Caller<'_> {
             result,
             log: std::mem::take(&mut host.log),
             wall_us,
+            spent: backstop.spent(),
             fuel,
             start_fuel,
             memory_bytes: host.memory_bytes(),

@@ -57,6 +57,7 @@ impl TypeCaller<'_> {
         let limit_ms = self.budget.wall_ms;
         let mut batch = Batch::default();
         let mut report = CallReport::not_started();
+        let mut spent_us = 0;
         loop {
             batch.earlier_fuel = report.fuel;
             let first = batch.outcomes.len();
@@ -72,6 +73,7 @@ impl TypeCaller<'_> {
                 .await
             });
             report.fuel += std::mem::take(&mut batch.fuel);
+            spent_us += ran.spent.as_micros() as u64;
             let was_out_of_memory = ran.was_refused_memory;
             let failure = match ran.add_to(&mut report, self.budget.log_lines) {
                 Ok(view) => {
@@ -99,7 +101,7 @@ impl TypeCaller<'_> {
                 batch.outcomes.push(UpdateOutcome::Failed(failure));
                 batch.effects.push(UpdateEffect::NotShown);
             }
-            self.budget.wall_ms = limit_ms.saturating_sub(report.wall_us / 1_000);
+            self.budget.wall_ms = limit_ms.saturating_sub(spent_us / 1_000);
             if self.budget.wall_ms == 0 {
                 let digest = self.caller.plugin.digest;
                 report.answer = Answer::Failed(GuestFailure::OutOfTime { digest, limit_ms });
