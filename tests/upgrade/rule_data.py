@@ -1,6 +1,6 @@
 """The data of the archive `rules`, which releases have from 0.4.0 on.
 
-It has packed scripts with merge rules, the buckets that need catalog 5, cursors of a collection, and backups with indexes.
+It has packed scripts with merge rules, the buckets of catalog 5, a cursor of a collection, and backups with indexes.
 
 Invariant: nothing is pushed after the upgrade, and every script has work to do, so the stored plugins run.
 """
