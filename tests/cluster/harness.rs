@@ -22,6 +22,7 @@ use tonic_types::StatusExt as _;
 pub const WAIT_MAX: Duration = Duration::from_secs(120);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 const POLL_INTERVAL: Duration = Duration::from_millis(15);
+const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The engines of this build that keep files.
 pub const ENGINES: &[StorageEngine] = &[
@@ -349,14 +350,23 @@ fn wiring(nodes: usize) -> Wiring {
 }
 
 /// Asks again and again until the answer is yes.
-pub async fn until(claim: &str, mut holds: impl AsyncFnMut() -> bool) {
+pub async fn until(claim: &str, holds: impl AsyncFnMut() -> bool) {
+    poll(POLL_INTERVAL, claim, holds).await;
+}
+
+/// The same for a long wait with a costly question, such as one that runs commands: asked without a pause, it keeps a core busy.
+pub async fn until_slowly(claim: &str, holds: impl AsyncFnMut() -> bool) {
+    poll(SLOW_POLL_INTERVAL, claim, holds).await;
+}
+
+async fn poll(interval: Duration, claim: &str, mut holds: impl AsyncFnMut() -> bool) {
     let end = Instant::now() + WAIT_MAX;
     while !holds().await {
         assert!(
             Instant::now() < end,
             "after {WAIT_MAX:?} still not: {claim}"
         );
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep(interval).await;
     }
 }
 

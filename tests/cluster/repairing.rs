@@ -73,6 +73,8 @@ async fn a_wiped_node_has_its_records_back_after_one_round_and_three_more_write_
     let on_command = [
         ("REJOIN_ANTI_ENTROPY_INTERVAL", "0"),
         ("REJOIN_HINTS_MAX", "0"),
+        // Each of the ten rounds compares every partition.
+        ("REJOIN_PARTITIONS", "32"),
     ];
     let mut harness = Harness::with_settings(StorageEngine::Sled, 3, 0, &on_command).await;
     let nodes = harness.nodes().await;

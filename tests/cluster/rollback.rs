@@ -1,6 +1,6 @@
 //! A disk that went backwards is noticed, and brings no deleted key back (invariants 1 and 9).
 
-use super::harness::{ENGINES, Harness, Node, WAIT_MAX, engine_name, putting, until};
+use super::harness::{ENGINES, Harness, Node, WAIT_MAX, engine_name, putting, until, until_slowly};
 use bytes::Bytes;
 use rejoin_core::metadata::departure::DiskId;
 use rejoin_core::metadata::ledger::{Ledger, Mark};
@@ -89,7 +89,7 @@ async fn reap_now(harness: &Harness) {
 async fn delete_for_good(harness: &Harness, contexts: &[Bytes]) {
     delete(harness, contexts).await;
     for node in harness.nodes().await {
-        until("the tombstones are removed", async || {
+        until_slowly("the tombstones are removed", async || {
             reap_now(harness).await;
             records(&node, 0..contexts.len()).await == 0
         })
