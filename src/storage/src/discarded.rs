@@ -18,7 +18,7 @@ const SCRATCH: &str = "discarding";
 
 /// Whether [`keep_all`] leaves the node enough space. Unless a person has asked for it, a copy takes at most half of what is spare.
 pub fn has_space_for_all(folder: &DataFolder, is_requested: bool) -> Result<bool, FolderError> {
-    if destination(folder, "")?.exists() {
+    if whole_copy(folder)?.is_some() {
         return Ok(true);
     }
     let mut bytes = 0u64;
@@ -29,6 +29,11 @@ pub fn has_space_for_all(folder: &DataFolder, is_requested: bool) -> Result<bool
     let space = Space::of(folder.path()).map_err(folder::at("measure", folder.path()))?;
     let share = if is_requested { 1 } else { 2 };
     Ok(bytes <= space.spare(0) / share)
+}
+
+/// What [`keep_all`] has kept of the present database, if anything.
+pub fn whole_copy(folder: &DataFolder) -> Result<Option<PathBuf>, FolderError> {
+    Ok(Some(destination(folder, "")?).filter(|path| path.exists()))
 }
 
 /// Keeps all files of a closed database, and says where.

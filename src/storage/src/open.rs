@@ -263,7 +263,13 @@ fn proceed<D: Database>(
         Err(stop) => {
             undo::<D>(&folder)?;
             match stop {
-                Stop::Lost(reason) => lose(folder, options, redundancy, reason),
+                Stop::Lost(reason) => {
+                    let reason = match discarded::whole_copy(&folder)? {
+                        Some(path) => format!("{reason} ({})", describe_copy(&path)),
+                        None => reason,
+                    };
+                    lose(folder, options, redundancy, reason)
+                }
                 Stop::Failed(error) => Err(error),
             }
         }
@@ -291,7 +297,7 @@ fn judge<D: Database>(
                 undo::<D>(folder).map_err(Stop::Failed)?;
                 let path = discarded::keep_all(folder)?;
                 found = trial()?;
-                format!("a copy of it as it was found is in {}", path.display())
+                describe_copy(&path)
             } else {
                 keep_part(folder, &found.database)?
             };
@@ -307,6 +313,10 @@ fn judge<D: Database>(
         return Err(stop(folder, fault));
     }
     Ok((found, history))
+}
+
+fn describe_copy(path: &Path) -> String {
+    format!("a copy of it as it was found is in {}", path.display())
 }
 
 /// Keeps what a database on trial cannot read, and describes the outcome.

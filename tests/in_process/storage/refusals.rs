@@ -338,8 +338,11 @@ fn sled_keeps_a_log_of_several_segments() {
             continue;
         }
         refusals += 1;
-        accept(data);
+        let told = format!("{:?}", accept(data));
         let kept = ["discarded-", "quarantine-"].map(|prefix| entries_named(data, prefix));
+        for path in kept.concat() {
+            assert!(told.contains(&*path.to_string_lossy()), "{told}");
+        }
         // The quarantined one is the second choice: sled has tried to open it.
         let aside = temporary();
         fs::rename(&kept.concat()[0], aside.path().join("sled")).expect("moves");

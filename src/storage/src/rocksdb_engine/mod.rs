@@ -356,7 +356,7 @@ fn stored_key(kind: u8, key: &[u8]) -> Vec<u8> {
 /// The C interface gives only a text, which ends with the system's own for an error number.
 impl From<rocksdb::Error> for Fault {
     fn from(error: rocksdb::Error) -> Self {
-        let text = format!("rocksdb: {error}");
+        let text = repair::without_view(&format!("rocksdb: {error}"));
         let names = |errno: Errno| {
             let system = io::Error::from(errno).to_string();
             system

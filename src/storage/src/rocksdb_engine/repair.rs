@@ -66,6 +66,11 @@ pub fn view(folder: &Path, repairs: &[Repair]) -> io::Result<PathBuf> {
     Ok(view)
 }
 
+/// Makes a message name the files themselves, because the view is gone when somebody reads it.
+pub fn without_view(message: &str) -> String {
+    message.replace(&format!("rocksdb/{VIEW}/"), "rocksdb/")
+}
+
 pub fn remove_view(folder: &Path) -> io::Result<()> {
     match fs::remove_dir_all(folder.join(VIEW)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

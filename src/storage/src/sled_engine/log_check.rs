@@ -10,7 +10,7 @@ use super::extent::SEGMENT_BYTES;
 use super::log_format::{
     LAST_MESSAGE_OFFSET, MessageKind, SEGMENT_HEADER_BYTES, SegmentHeader, messages,
 };
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt as _;
@@ -96,6 +96,31 @@ pub fn offsets_from(folder: &Path, first: u64) -> io::Result<Vec<u64>> {
         .collect())
 }
 
+/// Whether the log has all that was intact in earlier copies of its last segments, and more. Each copy comes with its offset.
+pub fn has_outgrown(
+    folder: &Path,
+    tail_start: u64,
+    copies: impl Iterator<Item = io::Result<(u64, Vec<u8>)>>,
+) -> io::Result<bool> {
+    let log = Log::open(&folder.join("db"))?;
+    let mut added = offsets_from(folder, tail_start)?;
+    let mut has_more = false;
+    for copy in copies {
+        let (offset, mut earlier) = copy?;
+        added.retain(|other| *other != offset);
+        let mut present = log.read(offset.min(log.length), SEGMENT_BYTES)?;
+        for bytes in [&mut earlier, &mut present] {
+            bytes.resize(SEGMENT_BYTES, 0);
+        }
+        let (earlier, present) = (log.intact_parts(&earlier), log.intact_parts(&present));
+        if !present.is_superset(&earlier) {
+            return Ok(false);
+        }
+        has_more |= present.len() > earlier.len();
+    }
+    Ok(has_more || !added.is_empty())
+}
+
 fn find_hole(log: &Log, stable: &[Segment], segments: &[Segment]) -> io::Result<Option<String>> {
     let mut replaced = None;
     for segment in stable {
@@ -151,6 +176,14 @@ impl Log {
         let mut bytes = vec![0; (self.length - offset).min(bytes_max as u64) as usize];
         self.file.read_exact_at(&mut bytes, offset)?;
         Ok(bytes)
+    }
+
+    /// The header and the messages of a segment whose checksums hold, each with its offset.
+    fn intact_parts<'a>(&self, bytes: &'a [u8]) -> HashSet<(usize, &'a [u8])> {
+        let header = SegmentHeader::decode(bytes).map(|_| 0..SEGMENT_HEADER_BYTES);
+        let messages = messages(bytes, self.segment_max).map(|message| message.start..message.end);
+        let ranges = header.into_iter().chain(messages);
+        ranges.map(|range| (range.start, &bytes[range])).collect()
     }
 
     /// The segments from this number on, in the order of the log.

@@ -9,7 +9,7 @@ use super::extent::SEGMENT_BYTES;
 use super::journal::{Identities, RecoveryError, Trees, recover};
 use super::log_check;
 use super::segment_gc::SegmentGc;
-use super::undo;
+use super::undo::{self, Trial};
 use crate::discarded;
 use crate::durability::{self, NotDurable};
 use crate::fault::Fault;
@@ -73,7 +73,7 @@ impl Database for Started {
     }
 
     fn undo(folder: &DataFolder) -> Result<(), Fault> {
-        undo::restore(folder).map_err(failed("put back the end of its log"))
+        restore(folder, Trial::Refused)
     }
 
     fn discarded_files(&self, folder: &DataFolder) -> Result<Vec<PathBuf>, Fault> {
@@ -101,8 +101,7 @@ fn prepare(folder: &DataFolder, on_loss: OnLoss) -> Result<Option<String>, Fault
     if matches!(engine.join("db").try_exists(), Ok(false)) {
         return Err(Fault::Broken("its log is gone".to_owned()));
     }
-    // A crash may have ended an earlier trial.
-    Started::undo(folder)?;
+    restore(folder, Trial::Crashed)?;
     database::remove_half_snapshots(&engine)?;
     database::check_settings(&engine)?;
     let report = log_check::examine(&engine).map_err(failed("read its log"))?;
@@ -119,6 +118,10 @@ fn prepare(folder: &DataFolder, on_loss: OnLoss) -> Result<Option<String>, Fault
     }
     undo::save(folder, &report).map_err(failed("save the end of its log"))?;
     Ok(report.hole)
+}
+
+fn restore(folder: &DataFolder, trial: Trial) -> Result<(), Fault> {
+    undo::restore(folder, trial).map_err(failed("put back the end of its log"))
 }
 
 fn failed(what: &'static str) -> impl FnOnce(io::Error) -> Fault {

@@ -7,7 +7,8 @@
 //! The file is a series of envelopes, each behind its length: a header, then one for each snapshot or segment. The header has the
 //! marker, because a release that ignores this file may have used the database since.
 //!
-//! Invariant: while the file exists and the marker is unchanged, nothing that sled has written was acknowledged.
+//! Invariant: while the file exists and the marker is unchanged, nothing that sled has written was acknowledged. A log that an
+//! operator has repaired meanwhile stays repaired.
 
 use super::extent::SEGMENT_BYTES;
 use super::log_check::{self, LogReport};
@@ -37,6 +38,15 @@ struct Part {
     bytes: Vec<u8>,
 }
 
+/// How the trial ended that is taken back.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Trial {
+    /// In this process, so only sled has touched the files.
+    Refused,
+    /// Since then an operator may have repaired them.
+    Crashed,
+}
+
 /// The file, if there is one.
 pub fn path(folder: &DataFolder) -> Option<PathBuf> {
     Some(folder.engine().join(FILE)).filter(|path| path.exists())
@@ -60,41 +70,35 @@ pub fn save(folder: &DataFolder, report: &LogReport) -> io::Result<()> {
 }
 
 /// Puts back what was saved, if anything. Can be interrupted and repeated.
-pub fn restore(folder: &DataFolder) -> io::Result<()> {
+pub fn restore(folder: &DataFolder, trial: Trial) -> io::Result<()> {
     let Some(path) = path(folder) else {
         return Ok(());
     };
     // Nothing is changed unless all of it can be read.
     parts(&path)?.try_for_each(|part| part.map(drop))?;
-    let mut parts = parts(&path)?;
-    let header = parts.next().ok_or_else(damaged)??;
+    let header = parts(&path)?.next().ok_or_else(damaged)??;
     if header.text != marker_text(folder)? {
         return forget(folder);
     }
     let tail_start = u64::from_be_bytes(header.bytes.try_into().map_err(|_| damaged())?);
     let engine = folder.engine();
     let log = open_log(&engine)?;
-    log.set_len(header.number)?;
-    let mut added = log_check::offsets_from(&engine, tail_start)?;
-    for name in snapshots(&engine)? {
-        fs::remove_file(engine.join(name))?;
-    }
-    for part in parts {
-        let part = part?;
-        if part.text == LOG {
-            added.retain(|offset| *offset != part.number);
-            put_segment(&log, part.number, part.bytes)?;
-        } else {
-            let snapshot = engine.join(part.text);
-            files::write(&snapshot, part.bytes)?;
-            sync(&snapshot)?;
+    let is_repaired =
+        trial == Trial::Crashed && log_check::has_outgrown(&engine, tail_start, segments(&path)?)?;
+    if !is_repaired {
+        log.set_len(header.number)?;
+        let mut added = log_check::offsets_from(&engine, tail_start)?;
+        for segment in segments(&path)? {
+            let (offset, bytes) = segment?;
+            added.retain(|other| *other != offset);
+            put_segment(&log, offset, bytes)?;
         }
+        for offset in added {
+            put_segment(&log, offset, Vec::new())?;
+        }
+        log.sync_all()?;
     }
-    for offset in added {
-        put_segment(&log, offset, Vec::new())?;
-    }
-    log.sync_all()?;
-    sync(&engine)?;
+    restore_snapshots(&engine, &path, trial)?;
     forget(folder)
 }
 
@@ -105,6 +109,26 @@ pub fn forget(folder: &DataFolder) -> io::Result<()> {
     };
     fs::remove_file(path)?;
     sync(&folder.engine())
+}
+
+fn restore_snapshots(engine: &Path, path: &Path, trial: Trial) -> io::Result<()> {
+    let mut others = snapshots(engine)?;
+    for part in parts(path)?.skip(1) {
+        let part = part?;
+        // sled gives a new snapshot a new name, so only an operator can have changed one that is still there.
+        let stays = trial == Trial::Crashed && others.contains(&part.text);
+        others.retain(|name| *name != part.text);
+        if part.text != LOG && !stays {
+            let scratch = engine.join(SCRATCH);
+            files::write(&scratch, part.bytes)?;
+            sync(&scratch)?;
+            fs::rename(scratch, engine.join(part.text))?;
+        }
+    }
+    for name in others {
+        fs::remove_file(engine.join(name))?;
+    }
+    sync(engine)
 }
 
 fn write(
@@ -149,6 +173,14 @@ fn parts(path: &Path) -> io::Result<impl Iterator<Item = io::Result<Part>> + use
         decode(&read(length)?).map(Some).ok_or_else(damaged)
     };
     Ok(std::iter::from_fn(move || next().transpose()))
+}
+
+/// The saved segments, each with its offset in the log.
+fn segments(path: &Path) -> io::Result<impl Iterator<Item = io::Result<(u64, Vec<u8>)>> + use<>> {
+    Ok(parts(path)?.skip(1).filter_map(|part| {
+        part.map(|part| (part.text == LOG).then_some((part.number, part.bytes)))
+            .transpose()
+    }))
 }
 
 fn decode(sealed: &[u8]) -> Option<Part> {
@@ -265,6 +297,28 @@ mod tests {
         assert!(fs::read(&log).unwrap() != bytes);
         SledStorage::open(data.path(), options()).unwrap_err();
         assert!(fs::read(&log).unwrap() == bytes);
+    }
+
+    #[test]
+    fn log_that_was_copied_again_after_such_a_crash_is_not_damaged_again() {
+        let damages: [fn(&mut Vec<u8>, usize); 2] = [
+            |bytes, offset| bytes[offset] ^= 1,
+            |bytes, offset| bytes.truncate(offset),
+        ];
+        for damage in damages {
+            let data = tempfile::tempdir().unwrap();
+            let log = data.path().join("sled/db");
+            put(data.path(), "cart");
+            let sound = fs::read(&log).unwrap();
+            let offset = sound.windows(8).position(|part| part == b"value of");
+            let mut bytes = sound.clone();
+            damage(&mut bytes, offset.unwrap());
+            fs::write(&log, &bytes).unwrap();
+            die_on_trial(data.path());
+            fs::write(&log, &sound).unwrap();
+            let storage = SledStorage::open(data.path(), options()).unwrap().storage;
+            assert!(storage.get(b"cart").unwrap().is_some());
+        }
     }
 
     #[test]
