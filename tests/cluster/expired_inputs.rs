@@ -81,6 +81,9 @@ async fn put_that_expired_on_its_way_leaves_another_clients_value_as_it_was() {
         expires_at_ms: expired.value.expect("a value").expires_at_ms,
         ..putting("posts", "1", r#"{"tags":["mine","late"]}"#)
     };
+    let preview = node.connection.request(late.clone());
+    let preview = node.connection.kv().preview(preview).await;
+    assert_eq!(preview.expect("the preview").into_inner().siblings, 1);
     let late = node.try_put(late).await.expect("the put");
     assert_eq!(texts(&read(&node, "posts", "1").await), [THEIRS]);
     assert_eq!((late.siblings, late.merged), (1, None));

@@ -99,8 +99,8 @@ impl PutPreview {
                 self.follow(step)
             }
             PutStep::Store(write) => {
-                let siblings =
-                    self.uncovered(&write.context) + usize::from(!write.version.is_tombstone());
+                let is_live = write.version.is_live(self.wall_ms);
+                let siblings = self.uncovered(&write.context) + usize::from(is_live);
                 let request = &self.put.write().request;
                 let is_concurrent = if self.is_typed {
                     self.uncovered(&Context::default()) > 0
