@@ -59,19 +59,30 @@ impl Deaf {
 
     /// Asks so many times, as long as the node takes requests.
     async fn ask(&mut self, times: usize, method: &str, messages: &[impl Message]) {
+        let asked = self.try_ask(times, method, messages).await;
+        asked.expect("the connection stays open");
+    }
+
+    async fn try_ask(
+        &mut self,
+        times: usize,
+        method: &str,
+        messages: &[impl Message],
+    ) -> Result<(), h2::Error> {
         for _ in 0..times {
             let asked = tokio::time::timeout(DEADLINE, self.raw.ask(method, messages)).await;
             let Ok(asked) = asked else {
-                return; // All streams of the connection are taken.
+                return Ok(()); // All streams of the connection are taken.
             };
-            let (response, asking): Asked = asked.expect("it is taken");
+            let (response, asking): Asked = asked?;
             let response = tokio::time::timeout(DEADLINE, response).await;
-            let response = response.expect("in time").expect("an answer");
+            let response = response.expect("in time")?;
             match Status::from_header_map(response.headers()) {
                 Some(status) => self.refused.push(status),
                 None => self.answered.push((response.into_body(), asking)),
             }
         }
+        Ok(())
     }
 }
 
@@ -112,7 +123,9 @@ async fn a_client_that_reads_no_answer_is_turned_away_and_everybody_else_is_serv
         page_size: Some(300),
         ..proto::ListKeysRequest::default()
     };
-    lists.ask(400, "Kv/ListKeys", &[page]).await;
+    // Pages are costly. A starved node may still be making them when it is time to close this connection too.
+    let is_closed = lists.try_ask(400, "Kv/ListKeys", &[page]).await.is_err();
+    assert!(!is_closed || sample(&harness, 0, CLOSED).await == 2.0);
     let mut batch = Deaf::at(&harness).await;
     let batched = vec![getting("notes", "large"); 400];
     batch.ask(1, "Kv/BatchGet", &batched).await;
@@ -126,15 +139,20 @@ async fn a_client_that_reads_no_answer_is_turned_away_and_everybody_else_is_serv
         lists.refused.len()
     );
     assert!(grown < 112 * 1024, "{grown} KiB more");
+    assert_eq!(gets.answered.len() + gets.refused.len(), 400);
+    assert!(is_closed || lists.answered.len() + lists.refused.len() == 400);
     for asked in [&gets, &lists] {
-        assert_eq!(asked.answered.len() + asked.refused.len(), 400);
         for status in &asked.refused {
             assert_eq!(status.code(), Code::ResourceExhausted);
             assert_eq!(error_info(status).0, "UNREAD_ANSWERS");
         }
     }
     let refused = sample(&harness, 0, REFUSED).await as usize;
-    assert_eq!(refused, gets.refused.len() + lists.refused.len());
+    let heard = gets.refused.len() + lists.refused.len();
+    assert!(
+        (heard..=heard + usize::from(is_closed)).contains(&refused),
+        "{refused}, {heard}"
+    );
     let unread = sample(&harness, 0, UNREAD).await as u64;
     println!("{unread} bytes unread");
     let most = 3 * (UNREAD_MIB + 1) * MIB;
