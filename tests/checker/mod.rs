@@ -9,6 +9,8 @@
 pub mod combination;
 mod controls;
 pub mod coverage;
+#[allow(dead_code, reason = "only the nemesis has replicas to compare")]
+pub mod elements;
 mod expiry;
 pub mod feed_copy;
 pub mod formats;

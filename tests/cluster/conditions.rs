@@ -4,7 +4,7 @@ use super::harness::{Harness, Node, error_info, putting, texts, until};
 use super::shared;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
-use rejoin_testkit::suite;
+use rejoin_sim::suite;
 use rejoin_wire::proto::v1 as proto;
 use tonic::{Code, Status};
 

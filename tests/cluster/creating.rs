@@ -3,7 +3,7 @@
 //! `REJOIN_BUCKETS` says how many.
 
 use super::harness::{Harness, until};
-use rejoin_testkit::suite;
+use rejoin_sim::suite;
 use rejoin_wire::proto::v1 as proto;
 use std::time::Instant;
 

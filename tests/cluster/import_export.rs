@@ -7,7 +7,7 @@ use super::shared;
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use rejoin_testkit::suite;
+use rejoin_sim::suite;
 use rejoin_wire::proto::v1 as proto;
 use serde_json::Value;
 use std::io::Write as _;

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use rejoin_server::config::StorageEngine;
-use rejoin_testkit::suite;
+use rejoin_sim::suite;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::proto::v1::change_request::Wish;
 use std::sync::Arc;

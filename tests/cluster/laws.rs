@@ -5,7 +5,7 @@ use super::harness::{
 };
 use crate::written_plugins::chooser;
 use rejoin_cli::plugin::push;
-use rejoin_testkit::suite;
+use rejoin_sim::suite;
 use rejoin_wire::proto::v1 as proto;
 use serde_json::Value;
 use std::path::{Path, PathBuf};

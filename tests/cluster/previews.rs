@@ -9,7 +9,7 @@ use rejoin_core::causality::version::Version;
 use rejoin_core::reconcile::verdict::Verdict;
 use rejoin_sandbox::local::LocalResolver;
 use rejoin_server::config::StorageEngine;
-use rejoin_testkit::suite;
+use rejoin_sim::suite;
 use rejoin_wire::key_value::decode_key;
 use rejoin_wire::proto::v1 as proto;
 

@@ -3,7 +3,7 @@
 use super::harness::{Harness, Node, bound, converged, getting, most_time, resolved, texts};
 use super::written_plugins::{KEEP, LOOP, PICK_TENTH, TRAP, resolver};
 use crate::shared;
-use rejoin_testkit::suite;
+use rejoin_sim::suite;
 use rejoin_wire::proto::v1 as proto;
 
 const BREAD: &str = r#"{"items":{"bread":2,"milk":1}}"#;

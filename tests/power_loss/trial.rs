@@ -14,13 +14,14 @@ use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use rejoin_core::replica::storage::Storage;
+use rejoin_sim::suite;
 use rejoin_storage::durability;
 use rejoin_storage::open::{Durability, EngineOptions, History, OpenError};
 use rejoin_storage::redb_engine::RedbStorage;
 #[cfg(feature = "rocksdb")]
 use rejoin_storage::rocksdb_engine::RocksdbStorage;
 use rejoin_storage::sled_engine::SledStorage;
-use rejoin_testkit::{scratch, suite};
+use rejoin_testkit::scratch;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};

@@ -8,4 +8,3 @@ pub mod links;
 pub mod local;
 pub mod proxy;
 pub mod scratch;
-pub mod suite;

@@ -4,7 +4,7 @@
 //!
 //! Invariant: no more requests are under way than connections times requests on each, and none when `end` returns.
 
-use super::checker::FLOOD;
+use super::buckets::FLOOD;
 use super::doors::REQUEST_TIMEOUT;
 use crate::harness::{Node, getting, putting};
 use rejoin_cli::connection::Connection;

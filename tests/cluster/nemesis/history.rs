@@ -1,10 +1,11 @@
 //! What happened, as JSON lines, written as it happens.
 //!
-//! Judges nothing: `checker` does, from the file alone, so a kept history can be judged again.
+//! Judges nothing: `verdict` does, from the file alone, so a kept history can be judged again.
 //!
 //! Invariant: an operation stands in the file before its request leaves, so whatever is stored was announced.
 
 use super::schedule::Kind;
+use crate::checker::elements::operation::{Action, Outcome};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -13,28 +14,6 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Instant, UNIX_EPOCH};
-
-/// What a client asked for.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Action {
-    Read,
-    /// A put whose value has this element, which no other put of the run brings in.
-    Add(String),
-    /// A delete with the context of a read that showed these.
-    Delete(Vec<String>),
-}
-
-/// What a client was told.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Outcome {
-    Ok,
-    /// Perhaps; also when the connection broke.
-    Unknown,
-    /// Certainly not stored; of a read, not answered.
-    Refused,
-}
 
 /// One line.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,7 +2,7 @@
 //!
 //! Every request is sent to one node after the other until one says yes, for a while; none of them may.
 
-use super::checker::UNION;
+use super::buckets::UNION;
 use super::doors::Doors;
 use super::schedule::NODES;
 use super::settling::{members, status};

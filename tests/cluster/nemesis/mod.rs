@@ -2,9 +2,8 @@
 //!
 //! See `docs/testing.md`.
 
-mod checker;
+mod buckets;
 mod combinations;
-mod counters;
 mod disk;
 mod doors;
 mod faults;
@@ -20,5 +19,6 @@ mod schedule;
 mod settling;
 mod sickness;
 mod slips;
+mod verdict;
 mod workloads;
 mod zones;

@@ -2,57 +2,9 @@
 //!
 //! A calm begins when the cluster has settled, and ends with the next fault, or with a node that ends by itself.
 
-use super::history::{Action, Line, Outcome, Record};
+use super::history::{Line, Record};
+use crate::checker::elements::operation::{End, Operation};
 use std::collections::BTreeMap;
-
-/// How an operation ended.
-#[derive(Debug, Clone)]
-pub struct End {
-    pub at_us: u64,
-    pub outcome: Outcome,
-    pub seen: Vec<String>,
-    pub siblings: usize,
-    pub primaries: u32,
-}
-
-/// One request of a client.
-#[derive(Debug, Clone)]
-pub struct Operation {
-    pub client: u32,
-    pub node: usize,
-    pub bucket: String,
-    pub key: String,
-    pub action: Action,
-    pub began_us: u64,
-    /// When the calm began in which it began and ended.
-    pub calm: Option<u64>,
-    /// None: the history ends before.
-    pub end: Option<End>,
-}
-
-impl Operation {
-    pub fn outcome(&self) -> Outcome {
-        let end = self.end.as_ref();
-        end.map_or(Outcome::Unknown, |end| end.outcome)
-    }
-
-    /// The end of one that went well.
-    pub fn success(&self) -> Option<&End> {
-        self.end.as_ref().filter(|end| end.outcome == Outcome::Ok)
-    }
-
-    pub fn place(&self) -> (&str, &str) {
-        (&self.bucket, &self.key)
-    }
-
-    /// The element that it brings in.
-    pub fn added(&self) -> Option<&str> {
-        match &self.action {
-            Action::Add(element) => Some(element),
-            _ => None,
-        }
-    }
-}
 
 /// All operations in the order in which they began.
 pub fn of(lines: &[Line]) -> Vec<Operation> {

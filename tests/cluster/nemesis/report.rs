@@ -2,10 +2,12 @@
 //!
 //! Judges nothing. An operation belongs to every fault that was in force when it began.
 
-use super::checker::{BLIND, Finding, LAST_WRITE, Verdict};
-use super::history::{Action, Line, Outcome, Record};
-use super::operations::{self, Operation};
+use super::buckets::{BLIND, LAST_WRITE};
+use super::history::{Line, Record};
+use super::operations;
 use super::schedule::{Fault, Kind};
+use crate::checker::elements::operation::{Action, Operation, Outcome};
+use crate::checker::elements::{Finding, Verdict};
 use std::collections::BTreeMap;
 
 /// Within which a fault is to be noticed, in microseconds.

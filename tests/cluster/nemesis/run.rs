@@ -6,9 +6,7 @@
 //!
 //! Invariant: what is judged is the file, and the file of a run that fails is kept.
 
-use super::checker::{
-    BLIND, COUNTERS, DELETES, EXACT, FLOOD, Finding, LAST_WRITE, SIBLINGS, UNION, Verdict, judge,
-};
+use super::buckets::{BLIND, COUNTERS, DELETES, EXACT, FLOOD, LAST_WRITE, SIBLINGS, UNION};
 use super::combinations::{self, Combinations};
 use super::disk::{self, SmallDisk};
 use super::faults::Faults;
@@ -17,7 +15,9 @@ use super::history::{self, History, Record};
 use super::progress;
 use super::report;
 use super::schedule::{Fault, Kind, NODES, SMALL_DISK, Window, drawn};
+use super::verdict::{incidents, judge};
 use super::workloads::{self, Crowd};
+use crate::checker::elements::{Finding, Verdict};
 use crate::harness::{Harness, bound, until};
 use crate::typed_buckets::later_version;
 use rejoin_server::config::StorageEngine;
@@ -210,6 +210,7 @@ pub fn conclude(file: &Path) {
     let verdict: Verdict = judge(&lines);
     report::print(&lines, &verdict);
     let wrong = combinations::verdict::wrong_keys(&lines);
+    assert_eq!(incidents(&lines), []);
     assert!(verdict.findings.is_empty(), "{:#?}", verdict.findings);
     let shortfalls = progress::shortfalls(&lines);
     assert!(shortfalls.is_empty(), "{shortfalls:#?}");

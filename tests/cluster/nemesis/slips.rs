@@ -73,7 +73,7 @@ impl Faults {
         self.harness.restart(place).await;
         let node = self.harness.node(place).await;
         until("it has the cluster's buckets", async || {
-            node.knows_bucket(super::checker::UNION).await
+            node.knows_bucket(super::buckets::UNION).await
         })
         .await;
         // The restart interrupts its refill.

@@ -5,12 +5,13 @@
 //!
 //! Invariant: a client that has no answer does not know. It never asks the same again, except in an exact bucket.
 
-use super::checker::{
+use super::buckets::{
     BLIND, COUNTERS, COUNTS, DELETES, EXACT, EXPIRING, LAST_WRITE, SIBLINGS, UNION,
 };
-use super::counters::{self, INCREMENTS_PER_KEY};
 use super::doors::Doors;
-use super::history::{Action, History, Outcome, Record};
+use super::history::{History, Record};
+use crate::checker::elements::counters::{self, INCREMENTS_PER_KEY};
+use crate::checker::elements::operation::{Action, Outcome};
 use crate::harness::{getting, putting};
 use bytes::Bytes;
 use rand::rngs::StdRng;

@@ -251,7 +251,9 @@ fn cut(graph: &mut Graph, circle: &[String]) {
 #[test]
 fn a_public_type_name_occurs_once() {
     let mut places = BTreeMap::<String, Vec<String>>::new();
-    for file in production() {
+    // The simulator is no part of the binary, and names its nodes and disks after those that they stand for.
+    let is_simulated = |file: &Source| file.path.starts_with("src/sim/");
+    for file in production().iter().filter(|file| !is_simulated(file)) {
         for line in without_tests(&code_of(&file.text)).lines() {
             if let ["pub", "struct" | "enum" | "trait" | "type", name] =
                 words(line).take(3).collect::<Vec<_>>()[..]

@@ -43,7 +43,7 @@ fn collect(root: &Path, place: &Path, paths: &mut BTreeSet<String>) {
     }
 }
 
-/// The files that are compiled into the binary: all under `src` but the crates' own tests and build scripts.
+/// The files of the binary and the libraries: all under `src` but the crates' own tests and build scripts.
 pub fn production() -> Vec<Source> {
     let mut files = sources(&["src"]);
     files.retain(|file| !file.module.is_empty() || file.path == "src/main.rs");

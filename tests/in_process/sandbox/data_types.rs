@@ -14,7 +14,7 @@ use rejoin_core::reconcile::update::{UpdateOutcome, WantedView};
 use rejoin_sandbox::laws::admission::examine_upload;
 use rejoin_sandbox::library::{Origin, digest_of};
 use rejoin_server::plugins::shipped::{SHIPPED, ShippedPlugin};
-use rejoin_testkit::suite;
+use rejoin_sim::suite;
 
 /// Fuel has to decide, not the clock of a busy machine.
 const PATIENT_MS: u64 = 120_000;

@@ -11,7 +11,7 @@ use rand_chacha::ChaCha8Rng;
 use rejoin_core::causality::version::Version;
 use rejoin_core::names::Digest;
 use rejoin_core::reconcile::question::{Ask, Question, canonical};
-use rejoin_testkit::suite;
+use rejoin_sim::suite;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 /// Enough to show a difference in a test of seconds; the figure in the documents is of 100,000.

@@ -24,7 +24,7 @@ use rejoin_sandbox::laws::report::{Counterexample, LawReport};
 use rejoin_sandbox::laws::search::{Generator, SearchOptions};
 use rejoin_sandbox::library::{Admitted, Library, digest_of};
 use rejoin_sandbox::upload_error::UploadError;
-use rejoin_testkit::suite;
+use rejoin_sim::suite;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 

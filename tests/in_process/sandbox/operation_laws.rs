@@ -15,7 +15,7 @@ use rejoin_sandbox::laws::operations::evidence::HistoryEvidence;
 use rejoin_sandbox::laws::operations::report::TypeGrade;
 use rejoin_sandbox::laws::report::LawReport;
 use rejoin_sandbox::library::Admitted;
-use rejoin_testkit::suite;
+use rejoin_sim::suite;
 
 const GOLDEN_HISTORY: &str = include_str!("../../golden-evidence/history-1.json");
 

@@ -13,7 +13,7 @@ use rejoin_core::causality::version::Version;
 use rejoin_core::metadata::grade::Grade;
 use rejoin_sandbox::laws::admission::{Terms, examine_binding};
 use rejoin_sandbox::laws::case::CaseOrigin;
-use rejoin_testkit::suite;
+use rejoin_sim::suite;
 
 /// A faulty resolver, its correct twin if it has one, and siblings that tell them apart.
 type Witness = (&'static str, Option<&'static str>, Vec<Vec<u8>>);

@@ -1,4 +1,4 @@
-//! The nodes of a script, the links between them, and the guests and disks that the script directs.
+//! The simulated cluster as a script directs it: its requests, links, guests and disks.
 //!
 //! Invariant: whatever an effect asks for is done, told, or both.
 
@@ -7,14 +7,12 @@ use super::notation::{Names, listed};
 use bytes::Bytes;
 use rejoin_core::bucket::{Ack, Binding, BucketTable, Policy, Properties};
 use rejoin_core::causality::context::Context;
-use rejoin_core::causality::dot::Incarnation;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{GetRequest, PutRequest, ReadOptions, Ttl, WriteOptions};
 use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
-use rejoin_core::machine::router::Machine;
-use rejoin_core::names::{BucketName, ClientId, Digest, Key, Millis, NodeId, Now, RequestId};
+use rejoin_core::names::{BucketName, ClientId, Digest, Key, NodeId};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_core::repair::settings::RepairSettings;
@@ -22,87 +20,37 @@ use rejoin_core::replica::disk_space::DiskSpace;
 use rejoin_core::replica::key_range::KeyRange;
 use rejoin_core::replica::layout::{decode_hint_key, hints_range, object_key};
 use rejoin_core::replica::record::Record;
-use rejoin_core::replica::storage::{Batch, Item, Storage, StorageError};
+use rejoin_core::replica::storage::Storage;
 use rejoin_core::ring::change::{ChangeProgress, RingChange};
 use rejoin_core::ring::member::Member;
 use rejoin_core::ring::partition::{PartitionId, Partitions};
 use rejoin_core::ring::placement::Placement;
 use rejoin_core::ring::preference::Ring;
-use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
-use std::ops::Range;
-use std::rc::Rc;
+use rejoin_sim::clocks::Clocks;
+use rejoin_sim::cluster::Cluster;
+use rejoin_sim::disk::{Disk, Handle, Health};
+use rejoin_sim::network::Outage;
+use rejoin_sim::node::{Node, Startup};
+use rejoin_sim::scenario::{PluginCall, Scenario};
+use rejoin_sim::shell::Shell as _;
+use rejoin_sim::weather::{FOR_EVER_MS, Sickness};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 pub const RESOLVER: Digest = Digest([1; 32]);
 pub const VALIDATOR: Digest = Digest([2; 32]);
 const TIMEOUT_MS: u64 = 5_000;
 
-/// How a node's engine takes the next batches.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Engine {
-    Good,
-    ReadOnly,
-    Failing,
-}
-
-/// A storage that the script can reach under the machine.
-#[derive(Debug)]
-struct Disk<S>(Rc<RefCell<(S, Engine)>>);
-
-impl<S: Storage> Storage for Disk<S> {
-    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
-        self.0.borrow().0.get(key)
-    }
-
-    fn scan(&self, range: Range<Bytes>, items_max: usize) -> Result<Vec<Item>, StorageError> {
-        self.0.borrow().0.scan(range, items_max)
-    }
-
-    fn apply(&mut self, batch: Batch) -> Result<(), StorageError> {
-        let mut disk = self.0.borrow_mut();
-        match disk.1 {
-            Engine::Good => disk.0.apply(batch),
-            Engine::ReadOnly => Err(StorageError::ReadOnly("no space is left".to_owned())),
-            Engine::Failing => {
-                disk.0.apply(batch)?;
-                Err(StorageError::Failed("input/output error".to_owned()))
-            }
-        }
-    }
-
-    fn sync(&mut self) -> Result<(), StorageError> {
-        self.0.borrow_mut().0.sync()
-    }
-}
-
-/// What a wire does with messages.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Wire {
-    Refuses,
-    Swallows,
-    Holds,
-}
-
-struct Actor<S> {
-    machine: Machine<Disk<S>>,
-    disk: Rc<RefCell<(S, Engine)>>,
-    /// Messages that wait for the disk.
-    unsynced: Vec<(NodeId, Message)>,
-}
-
-pub struct ScriptedCluster<S> {
-    actors: BTreeMap<NodeId, Actor<S>>,
+pub struct ScriptedCluster {
+    cluster: Cluster,
     names: Names,
     placement: Arc<Placement>,
     buckets: Arc<BucketTable>,
-    now_ms: u64,
-    wires: BTreeMap<(NodeId, NodeId), Wire>,
-    on_the_way: VecDeque<(NodeId, NodeId, Message)>,
-    held: Vec<(NodeId, NodeId, Message)>,
+    /// The links whose messages wait for `release`, and those messages.
+    holding: BTreeSet<(usize, usize)>,
+    held: Vec<(usize, usize, Message)>,
     guest: String,
-    asked: VecDeque<(NodeId, RequestId, Question)>,
-    syncs_by_hand: bool,
+    asked: VecDeque<PluginCall>,
     contexts: BTreeMap<String, Context>,
     requests: BTreeMap<ClientId, String>,
     told: Vec<String>,
@@ -149,8 +97,8 @@ fn properties(command: &Command<'_>) -> Properties {
     properties
 }
 
-impl<S: Storage> ScriptedCluster<S> {
-    pub fn of(command: &Command<'_>, open: &mut impl FnMut(&str) -> S) -> Self {
+impl ScriptedCluster {
+    pub fn of<S: Storage>(command: &Command<'_>, open: &mut impl FnMut(&str) -> S) -> Self {
         assert_eq!(command.verb, "cluster", "a script starts with its cluster");
         let names: Vec<NodeId> = command.text("nodes").split(',').map(node).collect();
         let members = names.iter().cloned().map(Member::new).collect();
@@ -158,55 +106,41 @@ impl<S: Storage> ScriptedCluster<S> {
         let ring = Ring::new(partitions.expect("in bounds"), members).expect("distinct");
         let placement = Arc::new(Placement::still(ring));
         let buckets = Arc::new(BucketTable::from([(bucket(), properties(command))]));
-        let table = Arc::clone(&buckets);
-        let actors = names.iter().zip(1..).map(|(id, incarnation)| {
-            let disk = Rc::new(RefCell::new((open(id.as_str()), Engine::Good)));
-            let storage = Disk(Rc::clone(&disk));
-            let incarnation = Incarnation(incarnation);
-            let mut machine =
-                Machine::new(id.clone(), incarnation, storage, Arc::clone(&placement));
-            let only_on_command = RepairSettings {
+        let nodes = names.iter().map(|id| {
+            let mut node = Node::new(id.clone(), Clocks::PLAIN);
+            node.disk = Handle::new(Disk::new(open(id.as_str())));
+            node.sickness = command
+                .has("sync-by-hand")
+                .then_some(Sickness::SyncsTake(FOR_EVER_MS));
+            node
+        });
+        let mut scripted = Self {
+            cluster: Cluster::new(0, nodes.collect()),
+            names: Names::of(&names),
+            placement,
+            buckets,
+            holding: BTreeSet::new(),
+            held: Vec::new(),
+            guest: "willing".to_owned(),
+            asked: VecDeque::new(),
+            contexts: BTreeMap::new(),
+            requests: BTreeMap::new(),
+            told: Vec::new(),
+        };
+        for (index, id) in names.iter().enumerate() {
+            let mut only_on_command = RepairSettings {
                 anti_entropy_interval_ms: 0,
                 reap_interval_ms: 0,
                 tombstone_horizon_ms: 30_000,
                 converge_quiet_ms: 0,
                 ..RepairSettings::default()
             };
-            let settings = match command.get("full-of-hints") == Some(id.as_str()) {
-                true => RepairSettings {
-                    hints_max: 0,
-                    ..only_on_command
-                },
-                false => only_on_command,
-            };
-            let buckets = Event::Buckets(Arc::clone(&buckets));
-            for event in [Event::Settings(settings), buckets] {
-                machine.step(now(0), event, &mut Vec::new());
+            if command.get("full-of-hints") == Some(id.as_str()) {
+                only_on_command.hints_max = 0;
             }
-            let unsynced = Vec::new();
-            let actor = Actor {
-                machine,
-                disk,
-                unsynced,
-            };
-            (id.clone(), actor)
-        });
-        Self {
-            actors: actors.collect(),
-            names: Names::of(&names),
-            placement: Arc::clone(&placement),
-            buckets: table,
-            now_ms: 0,
-            wires: BTreeMap::new(),
-            on_the_way: VecDeque::new(),
-            held: Vec::new(),
-            guest: "willing".to_owned(),
-            asked: VecDeque::new(),
-            syncs_by_hand: command.has("sync-by-hand"),
-            contexts: BTreeMap::new(),
-            requests: BTreeMap::new(),
-            told: Vec::new(),
+            scripted.start(index, index as u64 + 1, only_on_command);
         }
+        scripted
     }
 
     /// Carries out one command and tells what it led to.
@@ -215,29 +149,35 @@ impl<S: Storage> ScriptedCluster<S> {
             "get" => self.get(command),
             "put" | "delete" => self.put(command),
             "list" => self.list(command),
-            "cut" => self.set_wires(command, Wire::Refuses),
-            "lose" => self.set_wires(command, Wire::Swallows),
-            "hold" => self.set_wires(command, Wire::Holds),
-            "heal" => self.wires.clear(),
-            "release" => self.on_the_way.extend(self.held.drain(..)),
-            "repeat" => self.on_the_way.extend(self.held.iter().cloned()),
-            "advance" => self.advance(command.number("ms").expect("`advance` needs ms=")),
+            "cut" => self.set_links(command, Some(Outage::Refuses)),
+            "lose" => self.set_links(command, Some(Outage::Swallows)),
+            "hold" => self.set_links(command, None),
+            "heal" => {
+                self.cluster.network.heal();
+                self.holding.clear();
+            }
+            "release" => {
+                self.send_held();
+                self.held.clear();
+            }
+            "repeat" => self.send_held(),
+            "advance" => self.run_in_turn(command.number("ms").expect("`advance` needs ms=")),
             "guest" => self.guest = command.words[0].to_owned(),
             "answer" => self.answer_all(),
-            "sync" => self.release_acknowledgements(&node(command.words[0])),
+            "sync" => self.sync(self.index(command.words[0])),
             "disk" => self.set_engine(command),
             "room" => self.set_room(command),
             "forget" => self.forget(command),
-            "reap" => self.step(&node(command.words[0]), Event::ReapNow),
-            "repair" => self.step(&node(command.words[0]), Event::ExchangeNow),
+            "reap" => self.step(self.index(command.words[0]), Event::ReapNow),
+            "repair" => self.step(self.index(command.words[0]), Event::ExchangeNow),
             "show" => self.show(&key(command)),
             "hints" => self.show_hints(),
             "opinions" => self.show_opinions(),
             "members" => self.set_members(command),
-            "restart" => self.restart(&node(command.words[0])),
+            "restart" => self.restart(self.index(command.words[0])),
             other => panic!("no command `{other}`"),
         }
-        self.settle();
+        self.deliver();
         std::mem::take(&mut self.told)
     }
 
@@ -257,7 +197,7 @@ impl<S: Storage> ScriptedCluster<S> {
             request,
             timeout_ms,
         };
-        self.step(&node(command.text("via")), event);
+        self.step(self.index(command.text("via")), event);
     }
 
     fn put(&mut self, command: &Command<'_>) {
@@ -283,7 +223,7 @@ impl<S: Storage> ScriptedCluster<S> {
             request: Box::new(request),
             timeout_ms,
         };
-        self.step(&node(command.text("via")), event);
+        self.step(self.index(command.text("via")), event);
     }
 
     fn list(&mut self, command: &Command<'_>) {
@@ -303,7 +243,7 @@ impl<S: Storage> ScriptedCluster<S> {
             timeout_ms,
             options: ReadOptions::default(),
         };
-        self.step(&node(command.text("via")), event);
+        self.step(self.index(command.text("via")), event);
     }
 
     /// A request of the client `as=`, who keeps the contexts it is given; without a name, of a stranger.
@@ -314,43 +254,45 @@ impl<S: Storage> ScriptedCluster<S> {
         id
     }
 
-    /// `a>b` is one direction, `a-b` both.
-    fn set_wires(&mut self, command: &Command<'_>, wire: Wire) {
+    fn index(&self, name: &str) -> usize {
+        self.cluster.index(&node(name))
+    }
+
+    /// `a>b` is one direction, `a-b` both. Without an outage, the links hold their messages.
+    fn set_links(&mut self, command: &Command<'_>, outage: Option<Outage>) {
         for word in &command.words {
             let (from, to) = word.split_once(['>', '-']).expect("a>b or a-b");
-            self.wires.insert((node(from), node(to)), wire);
-            if word.contains('-') {
-                self.wires.insert((node(to), node(from)), wire);
+            let [from, to] = [from, to].map(|name| self.index(name));
+            let back = word.contains('-').then_some((to, from));
+            for (from, to) in std::iter::once((from, to)).chain(back) {
+                if let Some(outage) = outage {
+                    self.holding.remove(&(from, to));
+                    self.cluster.network.cut(from, to, outage);
+                } else {
+                    self.holding.insert((from, to));
+                }
             }
         }
     }
 
-    fn advance(&mut self, ms: u64) {
-        let end_ms = self.now_ms + ms;
-        while let Some((at, id)) = self.next_timer().filter(|(at, _)| *at <= end_ms) {
-            self.now_ms = at;
-            self.step(&id, Event::Tick);
-            self.settle();
+    fn send_held(&mut self) {
+        for (from, to, message) in &self.held {
+            self.cluster.inject(0, *from, *to, message.clone());
         }
-        self.now_ms = end_ms;
     }
 
-    fn next_timer(&self) -> Option<(u64, NodeId)> {
-        let timers = self
-            .actors
-            .iter()
-            .filter_map(|(id, actor)| Some((actor.machine.next_deadline()?.0, id.clone())));
-        timers.min()
+    fn disk(&self, name: &str) -> &Handle {
+        &self.cluster.nodes[self.index(name)].disk
     }
 
     fn set_engine(&mut self, command: &Command<'_>) {
-        let engine = match command.words[1] {
-            "good" => Engine::Good,
-            "read-only" => Engine::ReadOnly,
-            "failing" => Engine::Failing,
+        let health = match command.words[1] {
+            "good" => Health::Good,
+            "read-only" => Health::ReadOnly,
+            "failing" => Health::FailsAndApplies,
             other => panic!("no disk is {other}"),
         };
-        self.actors[&node(command.words[0])].disk.borrow_mut().1 = engine;
+        self.disk(command.words[0]).borrow_mut().health = health;
     }
 
     fn set_room(&mut self, command: &Command<'_>) {
@@ -360,21 +302,19 @@ impl<S: Storage> ScriptedCluster<S> {
             "spent" => DiskSpace::Exhausted,
             other => panic!("no room is {other}"),
         };
-        self.step(&node(command.words[0]), Event::Room(room));
-        self.settle();
+        self.step(self.index(command.words[0]), Event::Room(room));
     }
 
     fn forget(&mut self, command: &Command<'_>) {
         let key = key(command);
-        let mut batch = Batch::default();
-        batch.delete(object_key(self.placement.partition_of(&key), &key));
-        let disk = &self.actors[&node(command.words[0])].disk;
-        disk.borrow_mut().0.apply(batch).expect("a good disk");
+        let place = object_key(self.placement.partition_of(&key), &key);
+        self.disk(command.words[0]).borrow_mut().forget(&place);
     }
 
     fn show(&mut self, key: &Key) {
-        for (id, actor) in &mut self.actors {
-            let (record, merges) = actor.machine.inspect(key).expect("a good disk");
+        for node in &mut self.cluster.nodes {
+            let (record, merges) = node.machine_mut().inspect(key).expect("a good disk");
+            let id = &node.id;
             let object = self.names.object(&record.object);
             let kept = merges
                 .iter()
@@ -387,8 +327,8 @@ impl<S: Storage> ScriptedCluster<S> {
 
     /// What each node keeps for others.
     fn show_hints(&mut self) {
-        for (id, actor) in &self.actors {
-            let hints = actor.disk.borrow().0.scan(hints_range(), usize::MAX);
+        for Node { id, disk, .. } in &self.cluster.nodes {
+            let hints = disk.scan(hints_range(), usize::MAX);
             for (place, bytes) in hints.expect("a good disk") {
                 let (home, _, _) = decode_hint_key(&place).expect("the place of a hint");
                 let object = Record::decode(bytes).expect("a record").object;
@@ -399,8 +339,8 @@ impl<S: Storage> ScriptedCluster<S> {
     }
 
     fn show_opinions(&mut self) {
-        for (id, actor) in &self.actors {
-            for (peer, _) in actor.machine.opinions() {
+        for Node { id, machine, .. } in &self.cluster.nodes {
+            for (peer, _) in machine.as_ref().expect("it is up").opinions() {
                 self.told.push(format!("{id} holds {peer} to be down"));
             }
         }
@@ -421,91 +361,31 @@ impl<S: Storage> ScriptedCluster<S> {
             done.copied.insert(partition);
             done.released.insert(partition);
         }
-        let everyone = self.actors.keys().cloned();
+        let everyone = self.cluster.nodes.iter().map(|node| node.id.clone());
         let progress = everyone.map(|id| (id, done.clone())).collect();
         let placement = Placement::new(&change, progress).expect("good members");
         self.placement = Arc::new(placement);
-        let ignorant = command.get("but").map(node);
-        let told: Vec<NodeId> = self.actors.keys().cloned().collect();
-        for id in told.into_iter().filter(|id| Some(id) != ignorant.as_ref()) {
-            self.step(&id, Event::Placement(Arc::clone(&self.placement)));
+        let ignorant = command.get("but").map(|name| self.index(name));
+        for node in (0..self.cluster.nodes.len()).filter(|node| Some(*node) != ignorant) {
+            self.step(node, Event::Placement(Arc::clone(&self.placement)));
         }
     }
 
     /// The process ends without warning, and the next one starts on what is on the disk.
-    fn restart(&mut self, id: &NodeId) {
-        let actor = self.actors.get_mut(id).expect("a node of the cluster");
-        let incarnation = self.names.born(id);
-        let storage = Disk(Rc::clone(&actor.disk));
-        let placement = Arc::clone(&self.placement);
-        actor.machine = Machine::new(id.clone(), incarnation, storage, placement);
-        actor.unsynced.clear();
-        let buckets = Event::Buckets(Arc::clone(&self.buckets));
-        actor
-            .machine
-            .step(now(self.now_ms), buckets, &mut Vec::new());
+    fn restart(&mut self, node: usize) {
+        let incarnation = self.names.born(&self.cluster.nodes[node].id);
+        self.start(node, incarnation.0, RepairSettings::default());
     }
 
-    fn step(&mut self, id: &NodeId, event: Event) {
-        let mut effects = Vec::new();
-        let actor = self.actors.get_mut(id).expect("a node of the cluster");
-        actor.machine.step(now(self.now_ms), event, &mut effects);
-        for effect in effects {
-            self.carry_out(id, effect);
-        }
-    }
-
-    fn carry_out(&mut self, id: &NodeId, effect: Effect) {
-        match effect {
-            Effect::Send { to, message } => self.send(id, to, message),
-            Effect::SendOnceSynced { to, message } if self.syncs_by_hand => {
-                let line = self.names.message(&message);
-                self.told.push(format!("{id} -> {to}  {line}, once synced"));
-                let actor = self.actors.get_mut(id).expect("it exists");
-                actor.unsynced.push((to, message));
-            }
-            Effect::SendOnceSynced { to, message } => self.send(id, to, message),
-            Effect::Ask {
-                request_id,
-                question,
-                ..
-            } => {
-                let line = self.names.question(&question);
-                self.told.push(format!("{id} asks {line}"));
-                self.asked.push_back((id.clone(), request_id, question));
-                if self.guest != "silent" {
-                    self.answer_all();
-                }
-            }
-            Effect::Progress {
-                partition, stage, ..
-            } => {
-                let line = format!("{id} has partition {} {stage:?}", partition.0);
-                self.told.push(line);
-            }
-            Effect::ReplyGet { client, outcome } => {
-                if let Ok(reply) = &outcome {
-                    self.keep_context(client, &reply.context);
-                }
-                self.told.push(self.names.got(&outcome));
-            }
-            Effect::ReplyScan { .. } | Effect::ReplyFeed { .. } => unreachable!("no script scans"),
-            Effect::ReplyUnmerge { .. } => unreachable!("no script undoes merges"),
-            Effect::ReplyList { outcome, .. } => self.told.push(listed(&outcome)),
-            Effect::ReplyPut { client, outcome } => {
-                if let Ok(reply) = &outcome {
-                    self.keep_context(client, &reply.context);
-                }
-                self.told.push(self.names.put(&outcome));
-            }
-            Effect::ReplyRestore { .. } => unreachable!("no client of a transcript restores"),
-            Effect::Read(_) => unreachable!("these nodes read their memory directly"),
-            Effect::Reported { .. }
-            | Effect::Refilled(_)
-            | Effect::Changed(_)
-            | Effect::Resync
-            | Effect::WakeFeeds(_) => {}
-        }
+    fn start(&mut self, node: usize, incarnation: u64, settings: RepairSettings) {
+        let startup = Startup {
+            incarnation,
+            placement: Arc::clone(&self.placement),
+            buckets: Some(Arc::clone(&self.buckets)),
+            settings,
+            reads: None,
+        };
+        self.start_process(node, startup);
     }
 
     fn keep_context(&mut self, client: ClientId, context: &Context) {
@@ -515,57 +395,98 @@ impl<S: Storage> ScriptedCluster<S> {
         }
     }
 
-    fn send(&mut self, from: &NodeId, to: NodeId, message: Message) {
-        let wire = self.wires.get(&(from.clone(), to.clone())).copied();
-        let fate = match wire {
-            None => "",
-            Some(Wire::Refuses) => "  (refused)",
-            Some(Wire::Swallows) => "  (lost)",
-            Some(Wire::Holds) => "  (held)",
-        };
-        let line = self.names.message(&message);
-        // Probes are many, and `opinions` says what came of them.
-        if !matches!(message, Message::Ping { .. } | Message::Pong { .. }) {
-            self.told.push(format!("{from} -> {to}  {line}{fate}"));
-        }
-        match wire {
-            None => self.on_the_way.push_back((from.clone(), to, message)),
-            Some(Wire::Holds) => self.held.push((from.clone(), to, message)),
-            Some(Wire::Swallows) => {}
-            Some(Wire::Refuses) => {
-                let refusal = message.undelivered();
-                let refusal = refusal.map(|message| (to, from.clone(), message));
-                self.on_the_way.extend(refusal);
-            }
-        }
-    }
-
-    fn settle(&mut self) {
-        while let Some((from, to, message)) = self.on_the_way.pop_front() {
-            self.step(&to, Event::Message { from, message });
-        }
-    }
-
-    fn release_acknowledgements(&mut self, id: &NodeId) {
-        let actor = self.actors.get_mut(id).expect("a node of the cluster");
-        actor.disk.borrow_mut().0.sync().expect("a good disk");
-        for (to, message) in std::mem::take(&mut actor.unsynced) {
-            self.send(id, to, message);
-        }
+    fn sync(&mut self, node: usize) {
+        let batches = self.cluster.nodes[node].disk.borrow().batches();
+        self.finish_sync(node, batches);
     }
 
     fn answer_all(&mut self) {
-        while let Some((id, request_id, question)) = self.asked.pop_front() {
-            let answer = answer(&self.guest, &question);
-            self.step(&id, Event::Answered { request_id, answer });
+        while let Some(call) = self.asked.pop_front() {
+            let answer = answer(&self.guest, &call.question);
+            let request_id = call.request_id;
+            self.step(call.node, Event::Answered { request_id, answer });
         }
     }
 }
 
-fn now(ms: u64) -> Now {
-    Now {
-        monotonic: Millis(ms),
-        wall_ms: ms,
+impl Scenario for ScriptedCluster {
+    type Cue = ();
+    type Notes = ();
+
+    fn cluster(&mut self) -> &mut Cluster {
+        &mut self.cluster
+    }
+
+    fn on_cue(&mut self, (): ()) {}
+
+    /// An answer comes before the step's other effects, so that a transcript shows it beside its question.
+    fn answer(&mut self, call: PluginCall) -> Option<(u64, Answer)> {
+        let id = &self.cluster.nodes[call.node].id;
+        let line = self.names.question(&call.question);
+        self.told.push(format!("{id} asks {line}"));
+        self.asked.push_back(call);
+        if self.guest != "silent" {
+            self.answer_all();
+        }
+        None
+    }
+
+    fn on_report(&mut self, node: usize, effect: Effect) {
+        match effect {
+            Effect::Progress {
+                partition, stage, ..
+            } => {
+                let id = &self.cluster.nodes[node].id;
+                let line = format!("{id} has partition {} {stage:?}", partition.0);
+                self.told.push(line);
+            }
+            Effect::ReplyGet { client, outcome } => {
+                if let Ok(reply) = &outcome {
+                    self.keep_context(client, &reply.context);
+                }
+                self.told.push(self.names.got(&outcome));
+            }
+            Effect::ReplyList { outcome, .. } => self.told.push(listed(&outcome)),
+            Effect::ReplyPut { client, outcome } => {
+                if let Ok(reply) = &outcome {
+                    self.keep_context(client, &reply.context);
+                }
+                self.told.push(self.names.put(&outcome));
+            }
+            Effect::Reported { .. }
+            | Effect::Refilled(_)
+            | Effect::Changed(_)
+            | Effect::Resync
+            | Effect::WakeFeeds(_) => {}
+            other => unreachable!("no script leads to {other:?}"),
+        }
+    }
+
+    fn on_hold(&mut self, node: usize, to: &NodeId, message: &Message) {
+        let id = &self.cluster.nodes[node].id;
+        let line = self.names.message(message);
+        self.told.push(format!("{id} -> {to}  {line}, once synced"));
+    }
+
+    fn on_send(&mut self, from: usize, to: usize, message: Message) -> Option<Message> {
+        let is_held = self.holding.contains(&(from, to));
+        let fate = match self.cluster.network.outage(from, to) {
+            _ if is_held => "  (held)",
+            None => "",
+            Some(Outage::Refuses) => "  (refused)",
+            Some(_) => "  (lost)",
+        };
+        // Probes are many, and `opinions` says what came of them.
+        if !matches!(message, Message::Ping { .. } | Message::Pong { .. }) {
+            let [from, to] = [from, to].map(|node| &self.cluster.nodes[node].id);
+            let line = self.names.message(&message);
+            self.told.push(format!("{from} -> {to}  {line}{fate}"));
+        }
+        if is_held {
+            self.held.push((from, to, message));
+            return None;
+        }
+        Some(message)
     }
 }
 

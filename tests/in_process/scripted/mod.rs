@@ -8,13 +8,11 @@
 //! Invariant: the same script gives the same transcript on every correct storage.
 
 mod cluster;
-#[path = "../../../src/core/tests/protocol/memory.rs"]
-mod memory;
 mod notation;
 
 use cluster::ScriptedCluster;
-use memory::Memory;
 use rejoin_core::replica::storage::Storage;
+use rejoin_sim::memory::Memory;
 use std::collections::BTreeMap;
 
 /// One command line, taken apart: a verb, plain words, and `name=value` pairs.
@@ -63,7 +61,7 @@ pub fn play(script: &str) -> String {
 
 /// Plays a script on storages that `open` makes, one for each node's name.
 pub fn play_on<S: Storage>(script: &str, mut open: impl FnMut(&str) -> S) -> String {
-    let mut cluster: Option<ScriptedCluster<S>> = None;
+    let mut cluster: Option<ScriptedCluster> = None;
     let mut transcript = Vec::new();
     let mut told = Vec::new();
     let mut is_output = false;

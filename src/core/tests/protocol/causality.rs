@@ -6,7 +6,6 @@
 //!
 //! Invariant: the oracle and the objects are compared after every single step.
 
-use crate::memory::Memory;
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -21,6 +20,7 @@ use rejoin_core::replica::record::{MergeLogEntry, Provenance, Record};
 use rejoin_core::replica::storage::{Batch, Item, Storage, StorageError};
 use rejoin_core::replica::store::ReplicaStore;
 use rejoin_core::ring::partition::PartitionId;
+use rejoin_sim::memory::Memory;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

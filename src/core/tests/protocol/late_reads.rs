@@ -1,6 +1,5 @@
 //! What a shard keeps in memory of its disk is what the disk has, however reads and writes overlap.
 
-use crate::memory::Memory;
 use bytes::Bytes;
 use proptest::prelude::*;
 use rejoin_core::names::{BucketName, Key, Millis, RequestId};
@@ -11,6 +10,7 @@ use rejoin_core::replica::layout::{object_key, retained_range};
 use rejoin_core::replica::span_read::{SpanPart, SpanRead};
 use rejoin_core::replica::storage::{Batch, Item, KeyOrder, ReadLimit, Storage, StorageError};
 use rejoin_core::ring::partition::PartitionId;
+use rejoin_sim::memory::Memory;
 
 const PLACES: u8 = 12;
 const READS: u8 = 24;

@@ -13,13 +13,10 @@
 
 mod causality;
 mod collections;
-#[path = "../sim/consumer.rs"]
-mod consumer;
 mod gossip_bytes;
 mod gossip_network;
 mod late_reads;
 mod membership;
-mod memory;
 mod repair;
 mod scale;
 mod scan_pages;

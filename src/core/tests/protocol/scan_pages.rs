@@ -1,24 +1,25 @@
 //! A page of a scan ends when its resolver has used the page's fuel or time, and the next page goes on from there.
 
-use crate::memory::Memory;
 use bytes::Bytes;
 use rejoin_core::bucket::{Binding, BucketTable, Policy, Properties};
-use rejoin_core::causality::dot::Incarnation;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{PutRequest, ReadOptions};
 use rejoin_core::coordinator::scan::{ScanRequest, ScannedPage};
 use rejoin_core::limits::scans::SCAN_PAGE_FUEL;
 use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
-use rejoin_core::machine::router::Machine;
-use rejoin_core::names::{BucketName, ClientId, Digest, Key, Millis, NodeId, Now};
+use rejoin_core::names::{BucketName, ClientId, Digest, Key, NodeId};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Resolution};
 use rejoin_core::repair::settings::RepairSettings;
 use rejoin_core::replica::key_span::ScanSpan;
 use rejoin_core::replica::storage::KeyOrder;
 use rejoin_core::ring::partition::Partitions;
 use rejoin_core::ring::placement::Placement;
-use std::collections::VecDeque;
+use rejoin_sim::clocks::Clocks;
+use rejoin_sim::cluster::Cluster;
+use rejoin_sim::node::{Node, Startup};
+use rejoin_sim::scenario::{PluginCall, Scenario};
+use rejoin_sim::shell::Shell as _;
 use std::sync::Arc;
 
 const KEYS: u8 = 10;
@@ -26,10 +27,9 @@ const TIMEOUT_MS: u64 = 1_000;
 
 /// One node whose keys each have two siblings.
 struct OneNode {
-    me: NodeId,
+    cluster: Cluster,
     bucket: BucketName,
-    machine: Machine<Memory>,
-    now_ms: u64,
+    page: Option<Box<ScannedPage>>,
     /// What the resolver answers, and after how long. None: it never does.
     resolver: Option<(Answer, u64)>,
 }
@@ -39,12 +39,10 @@ impl OneNode {
         let me = NodeId::new("n1").expect("a name");
         let bucket = BucketName::new("feed").expect("a name");
         let placement = Placement::alone(Partitions::new(8).expect("a count"), me.clone());
-        let storage = Memory::default();
         let mut node = Self {
-            machine: Machine::new(me.clone(), Incarnation(1), storage, Arc::new(placement)),
-            me,
+            cluster: Cluster::new(0, vec![Node::new(me, Clocks::PLAIN)]),
             bucket: bucket.clone(),
-            now_ms: 0,
+            page: None,
             resolver,
         };
         let properties = Properties {
@@ -58,56 +56,33 @@ impl OneNode {
             merge_on_put: false,
             ..Properties::default()
         };
-        node.run(Event::Settings(RepairSettings {
-            converge_quiet_ms: 0,
-            ..RepairSettings::default()
-        }));
-        let buckets = BucketTable::from([(bucket.clone(), properties)]);
-        node.run(Event::Buckets(Arc::new(buckets)));
+        let startup = Startup {
+            incarnation: 1,
+            placement: Arc::new(placement),
+            buckets: Some(Arc::new(BucketTable::from([(bucket.clone(), properties)]))),
+            settings: RepairSettings {
+                converge_quiet_ms: 0,
+                ..RepairSettings::default()
+            },
+            reads: None,
+        };
+        node.start_process(0, startup);
         for (number, value) in (0..KEYS).flat_map(|number| [(number, "a"), (number, "b")]) {
             let key = Key::new(bucket.clone(), vec![number].into()).expect("a key");
-            node.run(Event::Put {
-                client: ClientId(0),
-                request: Box::new(PutRequest {
-                    version: Version::value(value, 0),
-                    ..PutRequest::background(key, 0)
-                }),
-                timeout_ms: TIMEOUT_MS,
-            });
+            node.step(
+                0,
+                Event::Put {
+                    client: ClientId(0),
+                    request: Box::new(PutRequest {
+                        version: Version::value(value, 0),
+                        ..PutRequest::background(key, 0)
+                    }),
+                    timeout_ms: TIMEOUT_MS,
+                },
+            );
+            node.deliver();
         }
         node
-    }
-
-    /// Handles an event and all that follows from it without a timer.
-    fn run(&mut self, event: Event) -> Option<Box<ScannedPage>> {
-        let mut events = VecDeque::from([event]);
-        let mut page = None;
-        while let Some(event) = events.pop_front() {
-            let now = Now {
-                monotonic: Millis(self.now_ms),
-                wall_ms: self.now_ms,
-            };
-            let mut effects = Vec::new();
-            self.machine.step(now, event, &mut effects);
-            for effect in effects {
-                match effect {
-                    Effect::Send { message, .. } | Effect::SendOnceSynced { message, .. } => {
-                        let from = self.me.clone();
-                        events.push_back(Event::Message { from, message });
-                    }
-                    Effect::Ask { request_id, .. } => {
-                        if let Some((answer, after_ms)) = self.resolver.clone() {
-                            self.now_ms += after_ms;
-                            events.push_back(Event::Answered { request_id, answer });
-                        }
-                    }
-                    Effect::ReplyPut { outcome, .. } => drop(outcome.expect("stored")),
-                    Effect::ReplyScan { outcome, .. } => page = Some(outcome.expect("a page")),
-                    _ => {}
-                }
-            }
-        }
-        page
     }
 
     /// Checks that the pages come in time and have every key once. Returns their lengths.
@@ -117,23 +92,24 @@ impl OneNode {
         let mut keys = Vec::new();
         let mut lengths = Vec::new();
         loop {
-            let deadline_ms = self.now_ms + TIMEOUT_MS;
-            let mut page = self.run(Event::Scan {
-                client: ClientId(0),
-                request: Box::new(ScanRequest {
-                    bucket: self.bucket.clone(),
-                    span: span.clone(),
-                    items_max: 100,
-                    options: ReadOptions::default(),
-                }),
-                timeout_ms: TIMEOUT_MS,
-            });
-            while page.is_none() && self.now_ms < deadline_ms {
-                self.now_ms += 10;
-                page = self.run(Event::Tick);
+            let deadline_ms = self.cluster.now_ms + TIMEOUT_MS;
+            self.step(
+                0,
+                Event::Scan {
+                    client: ClientId(0),
+                    request: Box::new(ScanRequest {
+                        bucket: self.bucket.clone(),
+                        span: span.clone(),
+                        items_max: 100,
+                        options: ReadOptions::default(),
+                    }),
+                    timeout_ms: TIMEOUT_MS,
+                },
+            );
+            while self.page.is_none() {
+                assert!(self.advance(deadline_ms - 1), "the page is late");
             }
-            assert!(self.now_ms < deadline_ms, "the page is late");
-            let page = page.expect("a reply");
+            let page = self.page.take().expect("a reply");
             lengths.push(page.items.len());
             for item in page.items {
                 assert_eq!(item.shown.versions.len(), values_of_a_key);
@@ -144,6 +120,30 @@ impl OneNode {
         }
         assert_eq!(keys, Vec::from_iter(0..KEYS));
         lengths
+    }
+}
+
+impl Scenario for OneNode {
+    type Cue = ();
+    type Notes = ();
+
+    fn cluster(&mut self) -> &mut Cluster {
+        &mut self.cluster
+    }
+
+    fn on_cue(&mut self, (): ()) {}
+
+    fn answer(&mut self, _: PluginCall) -> Option<(u64, Answer)> {
+        let (answer, after_ms) = self.resolver.clone()?;
+        Some((after_ms, answer))
+    }
+
+    fn on_report(&mut self, _: usize, effect: Effect) {
+        match effect {
+            Effect::ReplyPut { outcome, .. } => drop(outcome.expect("stored")),
+            Effect::ReplyScan { outcome, .. } => self.page = Some(outcome.expect("a page")),
+            _ => {}
+        }
     }
 }
 
@@ -168,7 +168,8 @@ fn failed_call_counts_with_all_its_fuel() {
 
 #[test]
 fn page_ends_at_half_of_its_deadline() {
-    let mut slow = OneNode::new(Some((merged(1), TIMEOUT_MS / 8)));
+    // The fourth answer comes just in time, and the fifth does not.
+    let mut slow = OneNode::new(Some((merged(1), TIMEOUT_MS / 8 - 1)));
     assert_eq!(slow.page_lengths(1), [4, 4, 2]);
     let silent = OneNode::new(None).page_lengths(2);
     assert!(silent.len() > 1 && !silent.contains(&0), "{silent:?}");

@@ -1,11 +1,9 @@
 //! Nodes that start from checkpoints and deltas, which must give what a scan gives (invariant 18).
 
-use super::disk::{Defect, Disk, Handle};
 use super::history::Check;
 use super::mutant::Mutant;
 use super::plan::{Fault, Manners, Plan};
 use super::run::{Report, run_unread_with};
-use super::trace::Trace;
 use super::world::World;
 use super::{MUTANT_SEEDS, suite, survey};
 use rejoin_core::bucket::BucketTable;
@@ -20,9 +18,9 @@ use rejoin_core::replica::storage::{Batch, Storage};
 use rejoin_core::replica::store::ReplicaStore;
 use rejoin_core::replica::usage::{Usage, UsageTable};
 use rejoin_core::ring::partition::PartitionId;
-use std::cell::RefCell;
+use rejoin_sim::disk::Handle;
+use rejoin_sim::trace::Trace;
 use std::collections::BTreeMap;
-use std::rc::Rc;
 
 const PARTITION: PartitionId = PartitionId(0);
 const NOT_RESTORED: &str = "has restored what a scan does not find";
@@ -30,12 +28,12 @@ const NOT_RESTORED: &str = "has restored what a scan does not find";
 impl World {
     /// Call it before a node starts.
     pub fn prepare_checkpoints(&mut self, place: usize) {
-        let node = &mut self.nodes[place];
+        let node = &mut self.cluster.nodes[place];
         node.review_ms = self.setup.plan.checkpoint_review_ms;
         if self.mutant == Mutant::LosesDeltas {
             for partition in self.setup.placement.partitions().all() {
                 let slots = delta_key(partition, 0)..delta_key(partition, u32::MAX);
-                let deltas = Handle(Rc::clone(&node.disk)).scan(slots, usize::MAX);
+                let deltas = node.disk.clone().scan(slots, usize::MAX);
                 for (slot, _) in deltas.expect("it reads") {
                     node.disk.borrow_mut().forget(&slot);
                 }
@@ -45,11 +43,11 @@ impl World {
 
     /// Call it right after the start, before anti-entropy can correct a tree.
     pub fn check_restored(&mut self, place: usize, buckets: &BucketTable) {
-        let node = &self.nodes[place];
+        let node = &self.cluster.nodes[place];
         let (Some(machine), Some(_)) = (&node.machine, node.review_ms) else {
             return;
         };
-        let mut store = ReplicaStore::new(Handle(Rc::clone(&node.disk)), Incarnation(0));
+        let mut store = ReplicaStore::new(node.disk.clone(), Incarnation(0));
         store.keep_merges(buckets);
         let (restored_trees, restored_usage) = machine.derived();
         for partition in self.setup.placement.partitions().all() {
@@ -118,7 +116,7 @@ fn key(number: u8) -> Key {
 }
 
 fn with_three_deltas() -> ReplicaStore<Handle> {
-    let disk = Handle(Rc::new(RefCell::new(Disk::new(Defect::None))));
+    let disk = Handle::default();
     let incarnation = Incarnation(1);
     let mut store = ReplicaStore::new(disk, incarnation);
     store
@@ -157,7 +155,7 @@ fn damage_to_any_item_invalidates_the_checkpoint() {
     let deltas = (0..3).map(|slot| delta_key(PARTITION, slot));
     for place in deltas.chain([checkpoint_key(PARTITION)]) {
         let store = with_three_deltas();
-        store.storage().0.borrow_mut().corrupt(&place);
+        store.storage().borrow_mut().corrupt(&place);
         assert_eq!(deltas_found(&store), None, "{place:?}");
     }
 }

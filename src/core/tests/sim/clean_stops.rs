@@ -1,24 +1,24 @@
 //! Nodes that stop cleanly, and start from the summary that they saved (law 18).
 
-use super::disk::Health;
 use super::history::Check;
 use super::mutant::Mutant;
 use super::plan::{Fault, Manners, Plan};
 use super::run::{Report, run_unread_with};
-use super::trace::Trace;
 use super::world::World;
 use super::{MUTANT_SEEDS, suite, survey};
 use rand::RngExt;
 use rejoin_core::replica::storage::Storage;
+use rejoin_sim::disk::Health;
+use rejoin_sim::trace::Trace;
 
 impl World {
     /// Decides whether a node that goes down does so cleanly, and saves its summary if so.
     pub fn stops_cleanly(&mut self, place: usize) -> bool {
         let is_clean = self.setup.plan.has_clean_stops
             && !self.is_earlier_release(place)
-            && self.nodes[place].disk.borrow().health == Health::Good
-            && self.rng.random_bool(0.5);
-        let node = &mut self.nodes[place];
+            && self.cluster.nodes[place].disk.borrow().health == Health::Good
+            && self.cluster.rng.random_bool(0.5);
+        let node = &mut self.cluster.nodes[place];
         if is_clean {
             node.summary = node.machine.as_mut().map(|machine| machine.summary());
         } else if self.mutant != Mutant::KeepsSummaries {
@@ -29,7 +29,7 @@ impl World {
 
     /// Anti-entropy rebuilds a wrong tree, but nothing corrects a wrong count.
     pub fn check_counts(&mut self) {
-        for node in &self.nodes {
+        for node in &self.cluster.nodes {
             let Some(machine) = &node.machine else {
                 continue;
             };

@@ -2,7 +2,6 @@
 //!
 //! Invariant: every value lives for longer than a run, so whatever a clock says, nothing acknowledged may be gone.
 
-use super::defects::DAY_MS;
 use super::history::Check;
 use super::plan::{Manners, Plan};
 use super::world::World;
@@ -10,6 +9,7 @@ use rejoin_core::bucket::Policy;
 use rejoin_core::causality::dot::Dot;
 use rejoin_core::machine::message::Message;
 use rejoin_core::repair::inquiry::{TreeAnswer, TreeQuery};
+use rejoin_sim::defects::DAY_MS;
 
 const TTL_MS: u64 = 2 * 60 * 60 * 1_000;
 
@@ -68,8 +68,8 @@ impl World {
             let age_ms = self.setup.plan.buckets[name.bucket()].retention.age_ms;
             let mut kept: Vec<(u64, Vec<(Dot, u64)>)> = Vec::new();
             for node in self.setup.replicas(key) {
-                let wall_ms = self.nodes[node].now(self.now_ms).wall_ms;
-                let Some(machine) = self.nodes[node].machine.as_mut() else {
+                let wall_ms = self.cluster.nodes[node].now(self.cluster.now_ms).wall_ms;
+                let Some(machine) = self.cluster.nodes[node].machine.as_mut() else {
                     continue;
                 };
                 let (_, replaced) = machine.inspect(&name).expect("all disks are good");

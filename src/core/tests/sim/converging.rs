@@ -30,7 +30,11 @@ pub fn lawful(seed: u64) -> Plan {
 impl World {
     /// Merges in the background, by the processes that run now.
     pub fn background_merges(&self) -> u64 {
-        let machines = self.nodes.iter().filter_map(|node| node.machine.as_ref());
+        let machines = self
+            .cluster
+            .nodes
+            .iter()
+            .filter_map(|node| node.machine.as_ref());
         machines.map(|machine| machine.converged().merged).sum()
     }
 
@@ -46,7 +50,11 @@ impl World {
                 }
             }
         }
-        let machines = self.nodes.iter().filter_map(|node| node.machine.as_ref());
+        let machines = self
+            .cluster
+            .nodes
+            .iter()
+            .filter_map(|node| node.machine.as_ref());
         let open: u64 = machines.map(|machine| machine.converged().open).sum();
         if open > 0 {
             let what = format!("{open} keys are taken to be in conflict");

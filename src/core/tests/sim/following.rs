@@ -2,13 +2,11 @@
 //!
 //! Invariant: once the cluster is at rest and the consumer has caught up, its copy has the values that the owners have.
 
-use super::consumer::{Consumer, values};
 use super::guests::{Guest, union};
 use super::history::Check;
 use super::mutant::Mutant;
 use super::plan::{Fault, Manners, Plan, fresh};
 use super::run::WORK_MS_MAX;
-use super::trace::Trace;
 use super::world::World;
 use super::{MUTANT_SEEDS, number, suite, survey};
 use rand::seq::IndexedRandom;
@@ -21,6 +19,9 @@ use rejoin_core::coordinator::feed::cursor::FeedCursor;
 use rejoin_core::coordinator::feed::page::FeedPage;
 use rejoin_core::machine::event::Event;
 use rejoin_core::names::{ClientId, Key};
+use rejoin_sim::consumer::{Consumer, values};
+use rejoin_sim::shell::Shell as _;
+use rejoin_sim::trace::Trace;
 
 /// The first six are the collection `a`.
 const KEYS: [&str; 12] = [
@@ -70,8 +71,8 @@ impl World {
     ) -> Option<Box<FeedPage>> {
         let request = consumer.request(self.setup.plan.keys[0].bucket(), keys_max, wait_ms > 0);
         self.feed_wakes.clear();
-        let life = self.nodes[node].life;
-        let due_ms = self.now_ms + TIMEOUT_MS;
+        let life = self.cluster.nodes[node].life;
+        let due_ms = self.cluster.now_ms + TIMEOUT_MS;
         self.step(
             node,
             Event::Feed {
@@ -79,21 +80,22 @@ impl World {
                 request,
                 timeout_ms: TIMEOUT_MS,
             },
-            None,
         );
-        while self.feed_reply.is_none() && self.nodes[node].is_up() && self.nodes[node].life == life
+        while self.feed_reply.is_none()
+            && self.cluster.nodes[node].is_up()
+            && self.cluster.nodes[node].life == life
         {
-            if self.now_ms > due_ms {
+            if self.cluster.now_ms > due_ms {
                 self.history
                     .accuse(Check::Replies, "a page of changes never came");
                 break;
             }
-            self.run_to(self.now_ms + STEP_MS);
+            self.run_to(self.cluster.now_ms + STEP_MS);
         }
         let page = self.feed_reply.take()?.ok()?;
-        let until_ms = self.now_ms + wait_ms;
-        while page.is_empty() && self.feed_wakes.is_empty() && self.now_ms < until_ms {
-            self.run_to(self.now_ms + STEP_MS);
+        let until_ms = self.cluster.now_ms + wait_ms;
+        while page.is_empty() && self.feed_wakes.is_empty() && self.cluster.now_ms < until_ms {
+            self.run_to(self.cluster.now_ms + STEP_MS);
         }
         Some(page)
     }
@@ -141,8 +143,8 @@ fn run(seed: u64) -> Option<Consumer> {
             FeedCursor::of_collection("a".into(), world.setup.placement.partition_of(first));
     }
     let mut rng = ChaCha8Rng::seed_from_u64(seed.rotate_left(47));
-    while !world.clients.are_done() && world.now_ms < WORK_MS_MAX {
-        let node = rng.random_range(0..world.nodes.len());
+    while !world.clients.are_done() && world.cluster.now_ms < WORK_MS_MAX {
+        let node = rng.random_range(0..world.cluster.nodes.len());
         if world.serves(node)
             && let Some(page) = world.read_page(
                 &consumer,
@@ -160,7 +162,7 @@ fn run(seed: u64) -> Option<Consumer> {
             }
         }
         world.run_to(
-            world.now_ms
+            world.cluster.now_ms
                 + *[1, 1, 1, 30, 30, 1_500]
                     .choose(&mut rng)
                     .expect("not empty"),
@@ -169,7 +171,7 @@ fn run(seed: u64) -> Option<Consumer> {
     world.finish();
     let is_caught_up = world.catch_up(&mut consumer);
     if let Some(first) = world.history.violations.first() {
-        panic!("seed {seed}: {first}\n{}", world.trace.tail());
+        panic!("seed {seed}: {first}\n{}", world.cluster.trace.tail());
     }
     if !is_caught_up {
         return None;

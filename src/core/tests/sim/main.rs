@@ -18,10 +18,7 @@ mod checkpoints;
 mod clean_stops;
 mod clients;
 mod clocks;
-mod consumer;
 mod converging;
-mod defects;
-mod disk;
 mod following;
 mod guests;
 mod history;
@@ -29,8 +26,6 @@ mod marks;
 mod members;
 mod mutant;
 mod nemesis;
-mod network;
-mod node;
 mod ordered;
 mod plan;
 mod quorums;
@@ -38,6 +33,7 @@ mod reads;
 mod reaping;
 mod releases;
 mod replies;
+mod requests;
 mod returning;
 mod rollback;
 mod run;
@@ -45,10 +41,7 @@ mod scanning;
 mod scrubs;
 mod sick;
 mod slips;
-#[allow(dead_code, reason = "the testkit itself would bring the whole server")]
-#[path = "../../../testkit/src/suite.rs"]
-mod suite;
-mod trace;
+mod stored;
 mod versions;
 mod views;
 mod world;
@@ -59,11 +52,13 @@ use history::{Check, Violation};
 use mutant::Mutant;
 use plan::{Fault, Manners, Plan};
 use rejoin_core::bucket::{Ack, Policy};
+use rejoin_sim::seeds::number;
+use rejoin_sim::suite;
+use rejoin_sim::trace::Trace;
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
-use trace::Trace;
 
 const SEEDS_DEFAULT: u64 = 1_000;
 /// Runs in which a mutant has to be caught.
@@ -83,11 +78,6 @@ fn fresh_base() -> u64 {
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH);
     let now = since_1970.expect("after 1970").as_nanos() as u64;
     number("REJOIN_SEED_BASE").map_or(now, plan::fresh)
-}
-
-fn number(name: &str) -> Option<u64> {
-    let text = std::env::var(name).ok()?;
-    Some(text.parse().expect("a number"))
 }
 
 /// The seeds of a test that expects no violation: the first `count`, or the first `REJOIN_SEEDS`.

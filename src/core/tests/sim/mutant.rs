@@ -4,9 +4,17 @@
 //!
 //! Invariant: a world without a mutant runs none of this.
 
+use super::scanning::distorted;
+use super::world::World;
 use bytes::Bytes;
+use rejoin_core::bucket::Ack;
 use rejoin_core::causality::context::Context;
+use rejoin_core::machine::effect::Effect;
+use rejoin_core::machine::event::Event;
+use rejoin_core::machine::message::Message;
+use rejoin_core::names::NodeId;
 use rejoin_core::reconcile::answer::{Answer, Resolution};
+use rejoin_sim::shell::Shell as _;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mutant {
@@ -81,6 +89,75 @@ pub enum Mutant {
     ScansNoTombstones,
     /// Replicas do not say that they stopped before the end of a scan's range.
     ScansClaimTheEnd,
+}
+
+impl World {
+    /// What the mutant leaves of an effect. `attempt` is the put that led to it.
+    pub fn mutated(
+        &mut self,
+        node: usize,
+        effect: Effect,
+        attempt: Option<usize>,
+    ) -> Option<Effect> {
+        match (self.mutant, effect) {
+            (Mutant::AcknowledgesEarly, Effect::SendOnceSynced { to, message }) => {
+                Some(Effect::Send { to, message })
+            }
+            (Mutant::HidesProgress, Effect::Progress { .. }) => None,
+            (_, Effect::Send { to, message }) => {
+                let message = self.mutated_message(node, &to, message, attempt)?;
+                Some(Effect::Send { to, message })
+            }
+            (_, effect) => Some(effect),
+        }
+    }
+
+    /// A forwarded put arrives once more, as if it were another.
+    pub fn forward_again(&mut self, from: usize, to: usize, message: &Message) {
+        let mut message = message.clone();
+        if let Message::Forward { request_id, .. } = &mut message {
+            request_id.count = !request_id.count;
+            let from = self.cluster.nodes[from].id.clone();
+            self.step(to, Event::Message { from, message });
+        }
+    }
+
+    fn mutated_message(
+        &mut self,
+        node: usize,
+        to: &NodeId,
+        message: Message,
+        attempt: Option<usize>,
+    ) -> Option<Message> {
+        match message {
+            // The write is confirmed, and never arrives.
+            Message::Write {
+                request_id,
+                hint_for: None,
+                ack: Ack::Durable,
+                passes_on,
+                ..
+            } if (self.mutant == Mutant::ConfirmsHintsUnseen && attempt.is_none())
+                || (self.mutant == Mutant::ConfirmsRelaysUnseen && passes_on) =>
+            {
+                let confirmation = Message::WriteReply {
+                    request_id,
+                    outcome: Ok(()),
+                };
+                self.cluster
+                    .inject(0, self.setup.place(to), node, confirmation);
+                None
+            }
+            _ if self.mutant == Mutant::ReapsUnasked && super::reaping::is_vouch(&message) => {
+                self.vouch_unasked(node, to, &message);
+                None
+            }
+            _ if self.mutant == Mutant::ComparesObjectsAlone => {
+                Some(super::clocks::without_merges(message))
+            }
+            _ => Some(distorted(message, self.mutant)),
+        }
+    }
 }
 
 /// The same context, one write wider per actor.

@@ -169,7 +169,7 @@ impl Plan {
             buckets,
             nodes,
             settings: RepairSettings::default(),
-            reads: super::node::read_settings(seed),
+            reads: rejoin_sim::node::read_settings(seed),
             tells_of_connections: false,
             has_deaf_nodes: false,
             rebinds: false,
@@ -267,6 +267,15 @@ impl Plan {
                 false => 0,
             },
             ..self.settings
+        }
+    }
+
+    /// The probability of a fault, if it is switched on.
+    pub fn probability(&self, fault: Fault, if_on: f64) -> f64 {
+        if self.faults.contains(&fault) {
+            if_on
+        } else {
+            0.0
         }
     }
 

@@ -6,13 +6,14 @@
 //! Invariant: where reads are to be strict, they are by every setting.
 
 use super::mutant::Mutant;
-use super::world::{Happening, World};
+use super::world::{Cue, World};
 use rand::RngExt;
 use rand::seq::IteratorRandom;
 use rejoin_core::bucket::{BucketTable, Properties};
 use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::metadata::row::{Fact, Subject};
 use rejoin_core::names::BucketName;
+use rejoin_sim::gossip::GossipShell as _;
 use std::sync::Arc;
 
 /// Most replicas of a bucket here.
@@ -22,23 +23,26 @@ impl World {
     /// An operator gives a bucket another N, R and W.
     pub fn requorum(&mut self) {
         let names = self.setup.plan.buckets.keys();
-        let bucket = names.choose(&mut self.rng).expect("not empty").clone();
+        let bucket = names
+            .choose(&mut self.cluster.rng)
+            .expect("not empty")
+            .clone();
         let most = self.setup.plan.founders.min(REPLICAS_MAX) as u8;
-        let n = self.rng.random_range(1..=most);
-        let r = self.rng.random_range(1..=n);
+        let n = self.cluster.rng.random_range(1..=most);
+        let r = self.cluster.rng.random_range(1..=n);
         let w = match self.setup.plan.is_strict() {
             true => n + 1 - r,
-            false => self.rng.random_range(1..=n),
+            false => self.cluster.rng.random_range(1..=n),
         };
         if let Some(speaker) = self.speaker() {
             self.set_quorums(speaker, &bucket, (n, r, w));
         }
-        let pause_ms = self.rng.random_range(300..4_000);
-        self.queue.push(self.now_ms + pause_ms, Happening::Requorum);
+        let pause_ms = self.cluster.rng.random_range(300..4_000);
+        self.cluster.cue(pause_ms, Cue::Requorum);
     }
 
     fn set_quorums(&mut self, speaker: usize, bucket: &BucketName, (n, r, w): (u8, u8, u8)) {
-        let membership = self.nodes[speaker].member.membership.as_ref();
+        let membership = self.cluster.nodes[speaker].membership.as_ref();
         let membership = membership.filter(|membership| membership.check_heard().is_ok()); // Others are refused.
         let catalog = membership.map(|membership| Arc::clone(&membership.snapshot().catalog));
         let known = catalog.and_then(|catalog| catalog.bucket(&bucket.of(0)).cloned());
@@ -57,13 +61,15 @@ impl World {
         };
         self.setup
             .plan
-            .choose_zoning(&mut after, is_strict, &mut self.rng);
+            .choose_zoning(&mut after, is_strict, &mut self.cluster.rng);
         let Properties {
             n, r, w, zoning, ..
         } = after;
-        self.trace.note(self.now_ms, &[b'q', speaker as u8], || {
-            format!("n{speaker} sets {bucket} to n={n} r={r} w={w} {zoning:?}")
-        });
+        self.cluster
+            .trace
+            .note(self.cluster.now_ms, &[b'q', speaker as u8], || {
+                format!("n{speaker} sets {bucket} to n={n} r={r} w={w} {zoning:?}")
+            });
         // Whoever coordinates a put may know any of the settings that there were.
         let plan = &mut self.setup.plan;
         plan.buckets.insert(bucket.clone(), after.clone());

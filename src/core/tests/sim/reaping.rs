@@ -5,13 +5,11 @@
 //!
 //! Invariant: a run in which tombstones are left, or a value comes back, is reported.
 
-use super::disk::Applied;
 use super::history::Check;
 use super::mutant::Mutant;
 use super::plan::{Fault, Manners, Plan};
 use super::run::Report;
-use super::trace::Trace;
-use super::world::{Happening, World};
+use super::world::{Cue, World};
 use rejoin_core::bucket::Ack;
 use rejoin_core::causality::object::Object;
 use rejoin_core::machine::message::Message;
@@ -20,6 +18,9 @@ use rejoin_core::repair::inquiry::{AttestStep, Attestation, TreeAnswer, TreeQuer
 use rejoin_core::replica::record::Record;
 use rejoin_core::replica::storage::Mutation;
 use rejoin_core::replica::tombstone_gc::is_deleted;
+use rejoin_sim::disk::Applied;
+use rejoin_sim::shell::Shell as _;
+use rejoin_sim::trace::Trace;
 use std::collections::BTreeSet;
 
 const SEEDS: u64 = 24;
@@ -57,7 +58,7 @@ impl World {
                 false => self.setup.replicas(key).contains(&node),
             };
             if let Some(before) = before.filter(is_reaped) {
-                self.trace.note(self.now_ms, place, || {
+                self.cluster.trace.note(self.cluster.now_ms, place, || {
                     format!("n{node} lets go of key {key}: {before:?}")
                 });
                 self.history.on_reaped(node, key, &before.object);
@@ -84,21 +85,20 @@ impl World {
                 is_holder: true,
             }),
         };
-        let answer = Happening::Arrival {
-            from: self.setup.place(to),
-            to: node,
-            message: Message::Repaired {
-                holding: Default::default(),
-                request_id: *request_id,
-                answer: Box::new(granted),
-            },
-            life: Some(self.nodes[node].life),
+        let answer = Message::Repaired {
+            holding: Default::default(),
+            request_id: *request_id,
+            answer: Box::new(granted),
         };
-        self.queue.push(self.now_ms, answer);
+        self.cluster.inject(0, self.setup.place(to), node, answer);
     }
 
     pub fn reaped(&self) -> u64 {
-        let machines = self.nodes.iter().filter_map(|node| node.machine.as_ref());
+        let machines = self
+            .cluster
+            .nodes
+            .iter()
+            .filter_map(|node| node.machine.as_ref());
         let counts = machines.map(|machine| machine.activity().copies.tombstones_reaped);
         counts.sum()
     }
@@ -108,6 +108,7 @@ impl World {
         for key in 0..self.setup.plan.keys.len() {
             let name = self.setup.plan.keys[key].clone();
             let machines = self
+                .cluster
                 .nodes
                 .iter_mut()
                 .filter_map(|node| node.machine.as_mut());
@@ -124,9 +125,11 @@ impl World {
     fn check_dead(&mut self) {
         let keys = 0..self.setup.plan.keys.len();
         let finals: Vec<Vec<Object>> = keys.map(|key| self.copies(key)).collect();
-        let nodes = &self.nodes;
+        let nodes = &self.cluster.nodes;
         let destroyed = |key: usize, ack: Ack| {
-            let harmed = nodes.iter().filter(|node| node.harm.touches(key, ack));
+            let harmed = nodes
+                .iter()
+                .filter(|node| node.notes.harm.touches(key, ack));
             harmed.count()
         };
         self.history.check_resurrected(&finals, destroyed);
@@ -165,22 +168,22 @@ fn plan(seed: u64) -> Plan {
 /// Works under faults, makes peace, and waits. Says what was broken, and how many records went before peace was made.
 fn run(plan: Plan, mutant: Mutant) -> (Report, [u64; 2]) {
     let mut world = World::new(plan, mutant, Trace::hashed());
-    while !world.clients.are_done() && world.now_ms < WORK_MS_MAX && !world.is_idle() {
-        world.run_to(world.now_ms + 1_000);
+    while !world.clients.are_done() && world.cluster.now_ms < WORK_MS_MAX && !world.is_idle() {
+        world.run_to(world.cluster.now_ms + 1_000);
     }
     // Nobody writes for a while, and faults go on; then keys are written anew where others may still be reaping.
-    world.run_to(world.now_ms + IDLE_MS);
+    world.run_to(world.cluster.now_ms + IDLE_MS);
     let reaped_at_work = world.reaped();
     for client in 0..world.setup.plan.clients {
         world.clients.all[client].left = world.setup.plan.requests_per_client;
-        world.queue.push(world.now_ms, Happening::Act { client });
+        world.cluster.cue(0, Cue::Act { client });
     }
-    while !world.clients.are_done() && world.now_ms < WORK_MS_MAX && !world.is_idle() {
-        world.run_to(world.now_ms + 1_000);
+    while !world.clients.are_done() && world.cluster.now_ms < WORK_MS_MAX && !world.is_idle() {
+        world.run_to(world.cluster.now_ms + 1_000);
     }
     world.make_peace();
     world.settle();
-    world.run_to(world.now_ms + REST_MS);
+    world.run_to(world.cluster.now_ms + REST_MS);
     world.check_equal();
     world.check_reaped();
     world.check_dead();
@@ -189,7 +192,7 @@ fn run(plan: Plan, mutant: Mutant) -> (Report, [u64; 2]) {
     let report = Report {
         background_merges: world.background_merges(),
         violations: world.history.violations,
-        trace: world.trace,
+        trace: world.cluster.trace,
     };
     (report, reaped)
 }

@@ -4,21 +4,21 @@
 //! partition, and see only the first key of a batch. Their own proofs, which today's nodes refuse, are left out.
 //! `tests/upgrade` runs the released binaries.
 
-use super::disk::Defect;
 use super::world::World;
 use rand::RngExt;
 use rejoin_core::machine::message::Message;
 use rejoin_core::repair::inquiry::{TreeAnswer, TreeQuery};
+use rejoin_sim::disk::Defect;
 
 impl World {
     pub fn is_earlier_release(&self, node: usize) -> bool {
-        self.nodes[node].disk.borrow().defect == Defect::KeepsNoIndex
+        self.cluster.nodes[node].disk.borrow().defect == Defect::KeepsNoIndex
     }
 
     /// Call it before the first write.
     pub fn mix_releases(&mut self) {
-        for node in &self.nodes {
-            if self.rng.random_bool(0.4) {
+        for node in &self.cluster.nodes {
+            if self.cluster.rng.random_bool(0.4) {
                 node.disk.borrow_mut().defect = Defect::KeepsNoIndex;
             }
         }
@@ -26,9 +26,11 @@ impl World {
 
     /// Restarts one of the remaining earlier nodes with this release.
     pub fn upgrade_one(&mut self) {
-        if let Some(node) = (0..self.nodes.len()).find(|node| self.is_earlier_release(*node)) {
+        if let Some(node) =
+            (0..self.cluster.nodes.len()).find(|node| self.is_earlier_release(*node))
+        {
             self.crash(node);
-            self.nodes[node].disk.borrow_mut().defect = Defect::None;
+            self.cluster.nodes[node].disk.borrow_mut().defect = Defect::None;
         }
     }
 

@@ -17,10 +17,11 @@ use rejoin_core::names::ClientId;
 
 impl World {
     pub fn on_get_reply(&mut self, id: ClientId, outcome: Result<Box<GetReply>, GetError>) {
-        self.trace
-            .note(self.now_ms, &[b'g', u8::from(outcome.is_ok())], || {
-                format!("client {} got {outcome:?}", id.0)
-            });
+        self.cluster.trace.note(
+            self.cluster.now_ms,
+            &[b'g', u8::from(outcome.is_ok())],
+            || format!("client {} got {outcome:?}", id.0),
+        );
         let Some(pending) = self.close(id) else {
             return;
         };
@@ -44,10 +45,11 @@ impl World {
     }
 
     pub fn on_put_reply(&mut self, id: ClientId, outcome: Result<Box<PutReply>, PutError>) {
-        self.trace
-            .note(self.now_ms, &[b'p', u8::from(outcome.is_ok())], || {
-                format!("client {} got {outcome:?}", id.0)
-            });
+        self.cluster.trace.note(
+            self.cluster.now_ms,
+            &[b'p', u8::from(outcome.is_ok())],
+            || format!("client {} got {outcome:?}", id.0),
+        );
         if self.mutant == Mutant::SwallowsReplies {
             return;
         }
@@ -107,8 +109,8 @@ impl World {
             self.history.accuse(Check::Replies, what);
             return None;
         };
-        if self.now_ms > pending.due_ms {
-            let late_ms = self.now_ms - pending.due_ms;
+        if self.cluster.now_ms > pending.due_ms {
+            let late_ms = self.cluster.now_ms - pending.due_ms;
             let what = format!("request {} was answered {late_ms} ms late", id.0);
             self.history.accuse(Check::Replies, what);
         }
@@ -142,7 +144,7 @@ impl World {
     /// The values of a reply are those of its siblings, or what a lawful policy makes of them.
     pub fn check_view(&mut self, (node, key): (usize, usize), reply: &GetReply) {
         let siblings = reply.siblings.iter().map(|(_, version)| version);
-        let wall_ms = self.nodes[node].now(self.now_ms).wall_ms;
+        let wall_ms = self.cluster.nodes[node].now(self.cluster.now_ms).wall_ms;
         let live: Vec<&Version> = siblings
             .filter(|version| version.is_live(wall_ms))
             .collect();
@@ -175,7 +177,11 @@ impl World {
         if plan.manners != Manners::Polite {
             return;
         }
-        let machines = self.nodes.iter().filter_map(|node| node.machine.as_ref());
+        let machines = self
+            .cluster
+            .nodes
+            .iter()
+            .filter_map(|node| node.machine.as_ref());
         let most = machines
             .map(|machine| machine.activity().copies.siblings_max)
             .max();

@@ -10,12 +10,14 @@ use super::marks::Marks;
 use super::mutant::Mutant;
 use super::plan::{Fault, Manners, Plan};
 use super::run::Report;
-use super::trace::Trace;
 use super::world::World;
 use rejoin_core::membership::plan::Wish as Change;
 use rejoin_core::replica::storage::Storage as _;
+use rejoin_sim::gossip::GossipShell as _;
+use rejoin_sim::network::Outage;
+use rejoin_sim::shell::Shell as _;
+use rejoin_sim::trace::Trace;
 use std::collections::BTreeSet;
-use std::rc::Rc;
 use std::sync::Arc;
 
 const SEEDS: u64 = 24;
@@ -77,9 +79,9 @@ impl World {
         let before = self.history.violations.len();
         self.ask_to_delete_everything();
         self.settle();
-        let end_ms = self.now_ms + REAP_MS;
-        while self.now_ms < end_ms && self.found() > 0 {
-            self.run_to(self.now_ms + 2_000);
+        let end_ms = self.cluster.now_ms + REAP_MS;
+        while self.cluster.now_ms < end_ms && self.found() > 0 {
+            self.run_to(self.cluster.now_ms + 2_000);
         }
         // The oracle does not know what the operator has seen.
         self.history.violations.truncate(before);
@@ -91,7 +93,7 @@ impl World {
 
     /// Waits for as long as it takes until a node that is back has been heard, if it is heard at all.
     fn look_for_the_deleted(&mut self, back: usize) {
-        self.run_to(self.now_ms + BACK_MS);
+        self.run_to(self.cluster.now_ms + BACK_MS);
         if self.found() > 0 {
             let what = format!("{} keys are back with n{back}", self.found());
             self.history.accuse(Check::Resurrected, what);
@@ -99,7 +101,7 @@ impl World {
     }
 
     fn holds(&self, node: usize) -> usize {
-        let disk = super::disk::Handle(Rc::clone(&self.nodes[node].disk));
+        let disk = self.cluster.nodes[node].disk.clone();
         let places = self.setup.stored_at.keys();
         let held = places.filter(|place| matches!(disk.get(place), Ok(Some(_))));
         held.count()
@@ -116,10 +118,10 @@ impl World {
 /// A cluster that has worked under faults and is at rest, and one of its nodes.
 fn at_rest(plan: Plan, mutant: Mutant) -> (World, usize) {
     let mut world = World::new(plan, mutant, Trace::hashed());
-    let one = (world.setup.plan.seed as usize / 1_000) % world.nodes.len();
-    world.queue.is_scripted = true;
-    while !world.clients.are_done() && world.now_ms < WORK_MS_MAX && !world.is_idle() {
-        world.run_to(world.now_ms + 1_000);
+    let one = (world.setup.plan.seed as usize / 1_000) % world.cluster.nodes.len();
+    world.is_scripted = true;
+    while !world.clients.are_done() && world.cluster.now_ms < WORK_MS_MAX && !world.is_idle() {
+        world.run_to(world.cluster.now_ms + 1_000);
     }
     world.make_peace();
     world.reunite();
@@ -132,20 +134,20 @@ fn run(plan: Plan, mutant: Mutant) -> (Report, usize) {
     let (mut world, gone) = at_rest(plan, mutant);
     world.crash(gone); // It may lose what it had not synced.
     let held = world.holds(gone);
-    world.nodes[gone].member.is_gone = true;
+    world.cluster.nodes[gone].notes.member.is_gone = true;
     world.reunite();
     world.settle();
     // It was given up by force: nothing is reaped before an operator has said once more that it is gone.
-    let id = world.nodes[gone].id.clone();
+    let id = world.cluster.nodes[gone].id.clone();
     world.commit(&Change::Remove([id].into()), false);
     world.delete_for_good();
-    world.nodes[gone].member.is_gone = false;
+    world.cluster.nodes[gone].notes.member.is_gone = false;
     world.start(gone);
     world.look_for_the_deleted(gone);
     // One that left alive, and was heard until it had handed over everything, holds nothing; else it keeps what it had, but
     // for hints of its own.
-    let id = &world.nodes[gone].id;
-    let membership = world.nodes[gone].member.membership.as_ref();
+    let id = &world.cluster.nodes[gone].id;
+    let membership = world.cluster.nodes[gone].membership.as_ref();
     let keeps = membership.is_some_and(|membership| membership.snapshot().departed(id).is_some());
     if mutant == Mutant::None && keeps && world.holds(gone) < held {
         let what = format!("n{gone} had {held} records, and has {}", world.holds(gone));
@@ -154,7 +156,7 @@ fn run(plan: Plan, mutant: Mutant) -> (Report, usize) {
     let report = Report {
         background_merges: world.background_merges(),
         violations: world.history.violations,
-        trace: world.trace,
+        trace: world.cluster.trace,
     };
     (report, held)
 }
@@ -163,12 +165,16 @@ fn run(plan: Plan, mutant: Mutant) -> (Report, usize) {
 /// changed as well, and more often; then the cut heals.
 fn run_beside_a_cut(plan: Plan, mutant: Mutant) -> Report {
     let (mut world, beyond) = at_rest(plan, mutant);
-    let others: Vec<usize> = (0..world.nodes.len()).filter(|n| *n != beyond).collect();
+    let others: Vec<usize> = (0..world.cluster.nodes.len())
+        .filter(|n| *n != beyond)
+        .collect();
     for other in &others {
-        world.network.cut(beyond, *other);
-        world.network.cut(*other, beyond);
+        world
+            .cluster
+            .network
+            .separate(beyond, *other, Outage::Either);
     }
-    let id = world.nodes[beyond].id.clone();
+    let id = world.cluster.nodes[beyond].id.clone();
     // With a majority, and forced because some buckets have W = 1.
     world.with_membership(others[0], |membership, now, effects| {
         membership
@@ -189,17 +195,17 @@ fn run_beside_a_cut(plan: Plan, mutant: Mutant) -> Report {
         };
         // Nobody else is asked: it has no majority behind it.
         world.commit_at(beyond, &heavier, true);
-        world.run_to(world.now_ms + BACK_MS / 3);
+        world.run_to(world.cluster.now_ms + BACK_MS / 3);
     }
-    let membership = world.nodes[others[0]].member.membership.as_ref();
+    let membership = world.cluster.nodes[others[0]].membership.as_ref();
     world.setup.placement = Arc::clone(&membership.expect("it runs").snapshot().placement);
     world.delete_for_good();
-    world.network.heal();
+    world.cluster.network.heal();
     world.look_for_the_deleted(beyond);
     Report {
         background_merges: world.background_merges(),
         violations: world.history.violations,
-        trace: world.trace,
+        trace: world.cluster.trace,
     }
 }
 

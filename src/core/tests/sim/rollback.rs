@@ -5,12 +5,10 @@
 //!
 //! Invariant: a run is reported if a deleted value is on a serving node again, or if a disk that never went backwards is accused.
 
-use super::disk::Handle;
 use super::history::Check;
 use super::mutant::Mutant;
 use super::plan::{self, Fault, Plan};
 use super::run::Report;
-use super::trace::Trace;
 use super::world::World;
 use bytes::Bytes;
 use rand::RngExt;
@@ -24,8 +22,11 @@ use rejoin_core::metadata::ledger::Ledger;
 use rejoin_core::replica::storage::Batch;
 use rejoin_core::replica::stored_ledger::{LEDGER_KEY, load_ledger};
 use rejoin_core::ring::refill::RefillCause;
+use rejoin_sim::gossip::GossipShell as _;
+use rejoin_sim::network::Outage;
+use rejoin_sim::shell::Shell as _;
+use rejoin_sim::trace::Trace;
 use std::collections::BTreeSet;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -54,7 +55,7 @@ impl RollbackState {
 
 impl World {
     fn stored_ledger(&self, node: usize) -> Option<Ledger> {
-        let disk = Handle(Rc::clone(&self.nodes[node].disk));
+        let disk = self.cluster.nodes[node].disk.clone();
         load_ledger(&disk).expect("reads work")
     }
 
@@ -66,52 +67,64 @@ impl World {
         let disk = self
             .stored_ledger(node)
             .map_or(DiskAtStart::New, DiskAtStart::Known);
-        let guard = RollbackGuard::new(self.nodes[node].id.clone(), disk);
-        self.nodes[node].rollback.guard = Some(guard);
-        self.nodes[node].rollback.greeted.clear();
+        let guard = RollbackGuard::new(self.cluster.nodes[node].id.clone(), disk);
+        self.cluster.nodes[node].notes.rollback.guard = Some(guard);
+        self.cluster.nodes[node].notes.rollback.greeted.clear();
         self.tick_guard(node);
     }
 
     /// Whether there is a stream between two nodes. Tries the handshake if there was none yet.
     pub fn has_stream(&mut self, one: usize, other: usize) -> bool {
         let pairs = [(one, other), (other, one)];
-        if !self.nodes[one].is_up() || !self.nodes[other].is_up() {
+        if !self.cluster.nodes[one].is_up() || !self.cluster.nodes[other].is_up() {
             return false;
         }
         if pairs
             .iter()
-            .any(|(node, _)| self.nodes[*node].rollback.guard.is_none())
+            .any(|(node, _)| self.cluster.nodes[*node].notes.rollback.guard.is_none())
         {
             return true;
         }
         let is_open = |world: &Self| {
             pairs
                 .iter()
-                .all(|(node, _)| !world.nodes[*node].rollback.is_held())
+                .all(|(node, _)| !world.cluster.nodes[*node].notes.rollback.is_held())
         };
-        let life = self.nodes[other].life;
-        if is_open(self) && self.nodes[one].rollback.greeted.contains(&(other, life)) {
+        let life = self.cluster.nodes[other].life;
+        if is_open(self)
+            && self.cluster.nodes[one]
+                .notes
+                .rollback
+                .greeted
+                .contains(&(other, life))
+        {
             return true;
         }
         if pairs
             .iter()
-            .any(|(from, to)| self.network.is_cut(*from, *to))
+            .any(|(from, to)| self.cluster.network.outage(*from, *to).is_some())
         {
             return false;
         }
         for (from, to) in pairs {
-            let sender = &self.nodes[from];
-            let ledger = Arc::clone(sender.rollback.guard.as_ref().expect("checked").stored());
-            let disk = sender
-                .member
-                .membership
-                .as_ref()
-                .expect("it runs")
-                .snapshot()
-                .disk;
+            let sender = &self.cluster.nodes[from];
+            let ledger = Arc::clone(
+                sender
+                    .notes
+                    .rollback
+                    .guard
+                    .as_ref()
+                    .expect("checked")
+                    .stored(),
+            );
+            let disk = sender.membership.as_ref().expect("it runs").snapshot().disk;
             let life = sender.life;
             self.on_ledger((from, disk), to, ledger, false);
-            self.nodes[to].rollback.greeted.insert((from, life));
+            self.cluster.nodes[to]
+                .notes
+                .rollback
+                .greeted
+                .insert((from, life));
         }
         is_open(self)
     }
@@ -124,14 +137,14 @@ impl World {
         wants_answer: bool,
     ) {
         let peer = PeerLedger {
-            node: self.nodes[from].id.clone(),
+            node: self.cluster.nodes[from].id.clone(),
             disk,
             ledger,
             wants_answer,
         };
-        let node = &mut self.nodes[to];
-        let now = node.now(self.now_ms).monotonic;
-        let (Some(guard), Some(membership)) = (&mut node.rollback.guard, &node.member.membership)
+        let node = &mut self.cluster.nodes[to];
+        let now = node.now(self.cluster.now_ms).monotonic;
+        let (Some(guard), Some(membership)) = (&mut node.notes.rollback.guard, &node.membership)
         else {
             return;
         };
@@ -143,17 +156,17 @@ impl World {
     }
 
     pub fn tick_guard(&mut self, place: usize) {
-        if self.nodes[place].rollback.guard.is_none() {
+        if self.cluster.nodes[place].notes.rollback.guard.is_none() {
             return;
         }
-        for other in (0..self.nodes.len()).filter(|other| *other != place) {
+        for other in (0..self.cluster.nodes.len()).filter(|other| *other != place) {
             self.has_stream(place, other);
         }
-        let node = &mut self.nodes[place];
-        let now = node.now(self.now_ms).monotonic;
+        let node = &mut self.cluster.nodes[place];
+        let now = node.now(self.cluster.now_ms).monotonic;
         let (Some(guard), Some(membership), Some(machine)) = (
-            &mut node.rollback.guard,
-            &node.member.membership,
+            &mut node.notes.rollback.guard,
+            &node.membership,
             &node.machine,
         ) else {
             return;
@@ -170,12 +183,14 @@ impl World {
 
     fn obey_guard(&mut self, node: usize, effects: Vec<RollbackEffect>) {
         for effect in effects {
-            self.trace.note(self.now_ms, &[b'R', node as u8], || {
-                format!("n{node}: {effect:?}")
-            });
+            self.cluster
+                .trace
+                .note(self.cluster.now_ms, &[b'R', node as u8], || {
+                    format!("n{node}: {effect:?}")
+                });
             let is_accusation =
                 matches!(effect, RollbackEffect::Repair(_) | RollbackEffect::Hold(_));
-            if is_accusation && !self.nodes[node].rollback.was_restored {
+            if is_accusation && !self.cluster.nodes[node].notes.rollback.was_restored {
                 self.history
                     .accuse(Check::Rollback, format!("n{node} is accused: {effect:?}"));
             }
@@ -186,17 +201,17 @@ impl World {
                         return self.crash(node);
                     }
                 }
-                RollbackEffect::Send { to, gossip } => self.post(node, &to, &gossip),
-                RollbackEffect::Witnessed(time) => self.step(node, Event::Witnessed(time), None),
+                RollbackEffect::Send { to, gossip } => self.send_gossip(node, &to, &gossip),
+                RollbackEffect::Witnessed(time) => self.step(node, Event::Witnessed(time)),
                 RollbackEffect::Repair(_) => {
-                    self.nodes[node].rollback.repaired += 1;
+                    self.cluster.nodes[node].notes.rollback.repaired += 1;
                     self.with_membership(node, |membership, now, effects| {
                         membership.on_lost_writes(now, RefillCause::Loss, effects)
                     });
                 }
                 RollbackEffect::Hold(_) | RollbackEffect::Release => {}
                 RollbackEffect::SetAside(_) => {
-                    self.nodes[node].rollback.set_aside += 1;
+                    self.cluster.nodes[node].notes.rollback.set_aside += 1;
                     return self.wipe(node);
                 }
                 RollbackEffect::Refuse(_, why) => self.history.accuse(Check::Rollback, why),
@@ -206,28 +221,27 @@ impl World {
 
     /// Time passes while nodes crash or are upgraded, and one at a time is cut off.
     fn run_roughly(&mut self, total_ms: u64, may_cut: bool) {
-        let end_ms = self.now_ms + total_ms;
-        while self.now_ms < end_ms {
-            let node = self.rng.random_range(0..self.nodes.len());
-            match self.rng.random_range(0..24) {
+        let end_ms = self.cluster.now_ms + total_ms;
+        while self.cluster.now_ms < end_ms {
+            let node = self.cluster.rng.random_range(0..self.cluster.nodes.len());
+            match self.cluster.rng.random_range(0..24) {
                 0 => self.crash(node),
                 1 if may_cut => self.cut_off(node),
                 2..=7 => {
-                    self.network.heal();
+                    self.cluster.network.heal();
                     self.upgrade_one();
                 }
-                _ => self.network.heal(),
+                _ => self.cluster.network.heal(),
             }
-            let pause_ms = self.rng.random_range(200..2_000);
-            self.run_to(self.now_ms + pause_ms);
+            let pause_ms = self.cluster.rng.random_range(200..2_000);
+            self.run_to(self.cluster.now_ms + pause_ms);
         }
-        self.network.heal();
+        self.cluster.network.heal();
     }
 
     fn cut_off(&mut self, node: usize) {
-        for other in (0..self.nodes.len()).filter(|other| *other != node) {
-            self.network.cut(node, other);
-            self.network.cut(other, node);
+        for other in (0..self.cluster.nodes.len()).filter(|other| *other != node) {
+            self.cluster.network.separate(node, other, Outage::Either);
         }
     }
 
@@ -245,12 +259,17 @@ impl World {
     /// Deletes every key, and syncs the tombstones that have arrived within a second.
     fn begin_deletes(&mut self) {
         self.ask_to_delete_everything();
-        self.run_to(self.now_ms + 1_000);
+        self.run_to(self.cluster.now_ms + 1_000);
         self.sync_all();
     }
 
     fn check_nobody_is_held(&mut self) {
-        if let Some(node) = self.nodes.iter().position(|node| node.rollback.is_held()) {
+        if let Some(node) = self
+            .cluster
+            .nodes
+            .iter()
+            .position(|node| node.notes.rollback.is_held())
+        {
             self.history
                 .accuse(Check::Rollback, format!("n{node} is still held"));
         }
@@ -286,12 +305,12 @@ fn plan(seed: u64) -> Plan {
 
 /// Clients work under faults; the disks of `early` are copied in the middle of that. Then the replicas become equal.
 fn work(world: &mut World, early: &[usize]) {
-    world.queue.is_scripted = true;
-    let copy_ms = world.rng.random_range(0..6_000);
+    world.is_scripted = true;
+    let copy_ms = world.cluster.rng.random_range(0..6_000);
     world.run_to(copy_ms);
     early.iter().for_each(|node| world.roll_back(*node));
-    while !world.clients.are_done() && world.now_ms < WORK_MS_MAX && !world.is_idle() {
-        world.run_to(world.now_ms + 1_000);
+    while !world.clients.are_done() && world.cluster.now_ms < WORK_MS_MAX && !world.is_idle() {
+        world.run_to(world.cluster.now_ms + 1_000);
     }
     world.make_peace();
     world.settle();
@@ -311,19 +330,24 @@ fn run(seed: u64, mutant: Mutant, trace: Trace) -> World {
         .values()
         .map(|bucket| bucket.n)
         .min();
-    let mut victims: Vec<usize> = (0..world.nodes.len()).collect();
-    victims.shuffle(&mut world.rng);
-    victims.truncate(world.rng.random_range(1..usize::from(n.expect("a bucket"))));
-    let (early, late) = victims.split_at(world.rng.random_range(0..=victims.len()));
+    let mut victims: Vec<usize> = (0..world.cluster.nodes.len()).collect();
+    victims.shuffle(&mut world.cluster.rng);
+    victims.truncate(
+        world
+            .cluster
+            .rng
+            .random_range(1..usize::from(n.expect("a bucket"))),
+    );
+    let (early, late) = victims.split_at(world.cluster.rng.random_range(0..=victims.len()));
     work(&mut world, early);
-    let (before, during) = late.split_at(world.rng.random_range(0..=late.len()));
+    let (before, during) = late.split_at(world.cluster.rng.random_range(0..=late.len()));
     before.iter().for_each(|node| world.roll_back(*node));
     world.begin_deletes();
     during.iter().for_each(|node| world.roll_back(*node));
-    let pause_ms = world.rng.random_range(0..40_000);
+    let pause_ms = world.cluster.rng.random_range(0..40_000);
     world.run_roughly(pause_ms, true);
     // A delete that a replica has not stored yet can be lost with the disks that have it.
-    let is_deleted = world.live_keys() == 0 && world.nodes.iter().all(|node| node.is_up());
+    let is_deleted = world.live_keys() == 0 && world.cluster.nodes.iter().all(|node| node.is_up());
     if !is_deleted {
         world.settle();
     }
@@ -336,13 +360,13 @@ fn run(seed: u64, mutant: Mutant, trace: Trace) -> World {
     victims.iter().for_each(|node| world.roll_back(*node));
     // Two restored nodes could fill each other while nobody who remembers is reachable; the manual says so.
     if let [victim] = victims[..]
-        && world.rng.random_bool(0.5)
+        && world.cluster.rng.random_bool(0.5)
     {
         world.cut_off(victim);
-        world.run_to(world.now_ms + 15_000);
+        world.run_to(world.cluster.now_ms + 15_000);
     }
     world.run_roughly(15_000, victims.len() == 1);
-    world.run_to(world.now_ms + AFTER_MS);
+    world.run_to(world.cluster.now_ms + AFTER_MS);
     world.check_nobody_is_held();
     let live = world.live_keys();
     if live > 0 {
@@ -354,7 +378,7 @@ fn run(seed: u64, mutant: Mutant, trace: Trace) -> World {
 
 impl World {
     pub fn sync_all(&mut self) {
-        for node in 0..self.nodes.len() {
+        for node in 0..self.cluster.nodes.len() {
             assert!(self.store(node, Vec::new()).is_ok(), "the disks are good");
         }
     }
@@ -373,12 +397,16 @@ impl World {
         Report {
             background_merges: 0,
             violations: self.history.violations,
-            trace: self.trace,
+            trace: self.cluster.trace,
         }
     }
 
     fn count(&self, counter: impl Fn(&RollbackState) -> u64) -> u64 {
-        self.nodes.iter().map(|node| counter(&node.rollback)).sum()
+        self.cluster
+            .nodes
+            .iter()
+            .map(|node| counter(&node.notes.rollback))
+            .sum()
     }
 }
 
@@ -422,23 +450,23 @@ fn nodes_that_do_not_remember_disks_are_caught() {
 fn restore_everything(seed: u64, is_accepted: bool) -> World {
     let mut world = World::new(plan(seed), Mutant::None, Trace::hashed());
     work(&mut world, &[]);
-    for node in 0..world.nodes.len() {
+    for node in 0..world.cluster.nodes.len() {
         world.roll_back(node);
         world.begin_deletes();
-        world.run_to(world.now_ms + 4_000);
+        world.run_to(world.cluster.now_ms + 4_000);
     }
     // All stop at the same moment, so no restored node meets one of before.
-    for node in 0..world.nodes.len() {
+    for node in 0..world.cluster.nodes.len() {
         world.roll_back(node);
     }
     if is_accepted {
         let ledger = world.stored_ledger(0).unwrap_or_default().next_era(1);
         let mut batch = Batch::default();
         batch.put(Bytes::from_static(LEDGER_KEY), ledger.encode());
-        world.nodes[0].disk.borrow_mut().place(&batch);
+        world.cluster.nodes[0].disk.borrow_mut().place(&batch);
         world.start(0);
     }
-    world.run_to(world.now_ms + AFTER_MS);
+    world.run_to(world.cluster.now_ms + AFTER_MS);
     world
 }
 
@@ -466,7 +494,7 @@ fn a_restore_that_nobody_accepts_leaves_a_replica_of_every_key() {
             let replicas = world.setup.replicas(key);
             let is_kept = replicas
                 .iter()
-                .any(|node| world.nodes[*node].rollback.set_aside == 0);
+                .any(|node| world.cluster.nodes[*node].notes.rollback.set_aside == 0);
             assert!(
                 is_kept,
                 "seed {seed}: all replicas of key {key} were set aside"

@@ -3,16 +3,17 @@
 //! Invariant: every loop here is bounded, so a run that does not settle is reported and not waited for.
 
 use super::clients::Wish;
-use super::disk::Defect;
 use super::history::{Check, Violation};
 use super::mutant::Mutant;
 use super::plan::{Fault, Plan};
-use super::trace::Trace;
 use super::world::Node;
 use super::world::World;
 use rejoin_core::bucket::Ack;
 use rejoin_core::causality::object::Object;
 use rejoin_core::repair::hints::HintBacklog;
+use rejoin_sim::disk::Defect;
+use rejoin_sim::shell::Shell as _;
+use rejoin_sim::trace::Trace;
 
 /// Longer than any run takes: clients x requests x the longest timeout.
 pub const WORK_MS_MAX: u64 = 3_600_000;
@@ -48,14 +49,14 @@ pub fn run(seed: u64, mutant: Mutant, trace: Trace) -> Report {
 
 pub fn run_plan(plan: Plan, mutant: Mutant, trace: Trace) -> Report {
     let mut world = World::new(plan, mutant, trace);
-    while !world.clients.are_done() && world.now_ms < WORK_MS_MAX && !world.is_idle() {
-        world.run_to(world.now_ms + 1_000);
+    while !world.clients.are_done() && world.cluster.now_ms < WORK_MS_MAX && !world.is_idle() {
+        world.run_to(world.cluster.now_ms + 1_000);
     }
     world.finish();
     Report {
         background_merges: world.background_merges(),
         violations: world.history.violations,
-        trace: world.trace,
+        trace: world.cluster.trace,
     }
 }
 
@@ -66,19 +67,19 @@ pub fn run_unread(plan: Plan, trace: Trace) -> Report {
 
 pub fn run_unread_with(plan: Plan, mutant: Mutant, trace: Trace) -> Report {
     let mut world = World::new(plan, mutant, trace);
-    while !world.clients.are_done() && world.now_ms < WORK_MS_MAX && !world.is_idle() {
-        world.run_to(world.now_ms + 1_000);
+    while !world.clients.are_done() && world.cluster.now_ms < WORK_MS_MAX && !world.is_idle() {
+        world.run_to(world.cluster.now_ms + 1_000);
     }
     world.make_peace();
     world.reunite();
     world.settle();
-    world.run_to(world.now_ms + UNREAD_MS);
+    world.run_to(world.cluster.now_ms + UNREAD_MS);
     world.check_equal();
     if world.setup.plan.has_clean_stops {
         world.check_counts();
     }
     let before = (world.storage_writes(), world.repairs());
-    world.run_to(world.now_ms + UNREAD_MS);
+    world.run_to(world.cluster.now_ms + UNREAD_MS);
     let after = (world.storage_writes(), world.repairs());
     if before != after {
         let what = format!("{before:?} writes and repairs became {after:?} between equal replicas");
@@ -99,7 +100,7 @@ pub fn run_unread_with(plan: Plan, mutant: Mutant, trace: Trace) -> Report {
     Report {
         background_merges: world.background_merges(),
         violations: world.history.violations,
-        trace: world.trace,
+        trace: world.cluster.trace,
     }
 }
 
@@ -111,14 +112,14 @@ impl World {
         self.settle();
         self.compare_unread();
         if self.mutant == Mutant::LosesDisks {
-            let disks = self.nodes.iter().map(|node| &node.disk);
+            let disks = self.cluster.nodes.iter().map(|node| &node.disk);
             disks.for_each(|disk| disk.borrow_mut().wipe());
         }
         if self.mutant == Mutant::SwallowsWrites {
-            for node in &self.nodes {
+            for node in &self.cluster.nodes {
                 node.disk.borrow_mut().defect = Defect::Swallows;
             }
-            self.nodes[0].disk.borrow_mut().wipe();
+            self.cluster.nodes[0].disk.borrow_mut().wipe();
         }
         self.converge();
         self.rest();
@@ -127,13 +128,14 @@ impl World {
 
     /// Everything that is under way comes to its end, and nothing else happens.
     pub fn settle(&mut self) {
-        self.run_to(self.now_ms + SETTLE_MS);
+        self.run_to(self.cluster.now_ms + SETTLE_MS);
         // A background merge that comes to nothing is tried again now and then; each try ends soon, and its hints are taken soon.
-        let end_ms = self.now_ms + SETTLE_MS;
-        while self.now_ms < end_ms && !(self.is_idle() && self.hints().is_empty()) {
-            self.run_to(self.now_ms + 100);
+        let end_ms = self.cluster.now_ms + SETTLE_MS;
+        while self.cluster.now_ms < end_ms && !(self.is_idle() && self.hints().is_empty()) {
+            self.run_to(self.cluster.now_ms + 100);
         }
         let open: usize = self
+            .cluster
             .nodes
             .iter()
             .filter_map(|node| node.machine.as_ref())
@@ -160,11 +162,11 @@ impl World {
     /// What is kept for others by those who hand it over. A disk that has departed keeps what it holds for its operator.
     pub fn hints(&self) -> Vec<HintBacklog> {
         let has_departed = |node: &Node| {
-            let membership = node.member.membership.as_ref();
+            let membership = node.membership.as_ref();
             membership
                 .is_some_and(|membership| membership.snapshot().placement.has_departed(&node.id))
         };
-        let nodes = self.nodes.iter().filter(|node| !has_departed(node));
+        let nodes = self.cluster.nodes.iter().filter(|node| !has_departed(node));
         let machines = nodes.filter_map(|node| node.machine.as_ref());
         machines.flat_map(|machine| machine.hints()).collect()
     }
@@ -217,9 +219,9 @@ impl World {
         if interval_ms == 0 || self.setup.plan.faults.contains(&Fault::Forget) {
             return;
         }
-        let end_ms = self.now_ms + 2 * interval_ms + UNREAD_MS;
-        while self.now_ms < end_ms && self.unequal().is_some() {
-            self.run_to(self.now_ms + UNREAD_STEP_MS);
+        let end_ms = self.cluster.now_ms + 2 * interval_ms + UNREAD_MS;
+        while self.cluster.now_ms < end_ms && self.unequal().is_some() {
+            self.run_to(self.cluster.now_ms + UNREAD_STEP_MS);
         }
         self.check_equal();
     }
@@ -228,12 +230,12 @@ impl World {
     fn rest(&mut self) {
         if self.setup.plan.faults.contains(&Fault::Forget) {
             // Reads have repaired a record that a disk forgot; the inputs of its merges come with the next comparison.
-            self.run_to(self.now_ms + 2 * self.setup.plan.anti_entropy_interval_ms);
+            self.run_to(self.cluster.now_ms + 2 * self.setup.plan.anti_entropy_interval_ms);
         }
         // A cluster that still has a tombstone to reap is not at rest yet. Each key has one at most.
         for _ in 0..=self.setup.plan.keys.len() {
             let (before, reaped) = ((self.batches(), self.repairs()), self.reaped());
-            self.run_to(self.now_ms + REST_MS);
+            self.run_to(self.cluster.now_ms + REST_MS);
             let after = (self.batches(), self.repairs());
             if before == after {
                 return;
@@ -247,19 +249,31 @@ impl World {
     }
 
     fn batches(&self) -> u64 {
-        let disks = self.nodes.iter().map(|node| node.disk.borrow().batches());
+        let disks = self
+            .cluster
+            .nodes
+            .iter()
+            .map(|node| node.disk.borrow().batches());
         disks.sum()
     }
 
     fn storage_writes(&self) -> u64 {
-        let machines = self.nodes.iter().filter_map(|node| node.machine.as_ref());
+        let machines = self
+            .cluster
+            .nodes
+            .iter()
+            .filter_map(|node| node.machine.as_ref());
         machines
             .map(|machine| machine.activity().copies.storage_writes)
             .sum()
     }
 
     fn repairs(&self) -> u64 {
-        let machines = self.nodes.iter().filter_map(|node| node.machine.as_ref());
+        let machines = self
+            .cluster
+            .nodes
+            .iter()
+            .filter_map(|node| node.machine.as_ref());
         machines
             .map(|machine| machine.anti_entropy().keys_repaired)
             .sum()
@@ -271,7 +285,7 @@ impl World {
         let replicas = self.setup.replicas(key);
         let mut copies = Vec::new();
         for node in replicas {
-            let Some(machine) = self.nodes[node].machine.as_mut() else {
+            let Some(machine) = self.cluster.nodes[node].machine.as_mut() else {
                 continue; // Reported when the members were looked at.
             };
             let (record, _) = machine.inspect(&name).expect("all disks are good");
@@ -293,9 +307,9 @@ impl World {
         let plan = &self.setup.plan;
         let bucket = &plan.keys[key].bucket().of(0);
         plan.changes_members
-            && self.nodes[..plan.founders]
+            && self.cluster.nodes[..plan.founders]
                 .iter()
-                .all(|node| node.harm.wiped)
+                .all(|node| node.notes.harm.wiped)
             && self
                 .memberships()
                 .all(|node| node.snapshot().catalog.bucket(&bucket.of(0)).is_none())
@@ -307,7 +321,7 @@ impl World {
             let Some(first) = copies.first().map(Object::encode) else {
                 continue; // As above.
             };
-            self.trace.note(self.now_ms, &first, || {
+            self.cluster.trace.note(self.cluster.now_ms, &first, || {
                 format!("key {key} ends as {:?}", copies[0])
             });
             if copies.iter().any(|copy| copy.encode() != first) && !self.is_bucket_lost(key) {
@@ -323,9 +337,11 @@ impl World {
         let finals: Vec<Vec<Object>> = (0..self.setup.plan.keys.len())
             .map(|key| self.copies(key))
             .collect();
-        let (nodes, plan) = (&self.nodes, &self.setup.plan);
+        let (nodes, plan) = (&self.cluster.nodes, &self.setup.plan);
         let destroyed = |key: usize, ack: Ack| {
-            let harmed = nodes.iter().filter(|node| node.harm.touches(key, ack));
+            let harmed = nodes
+                .iter()
+                .filter(|node| node.notes.harm.touches(key, ack));
             let harmed = harmed.count();
             // Lowering N drops the copies beyond it, however many had acknowledged: losing N disks then loses all.
             match plan.least_n.get(plan.keys[key].bucket()) {

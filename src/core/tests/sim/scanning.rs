@@ -11,7 +11,6 @@ use super::marks::Marks;
 use super::mutant::Mutant;
 use super::plan::{Fault, Manners, Plan};
 use super::run::WORK_MS_MAX;
-use super::trace::Trace;
 use super::world::World;
 use super::{MUTANT_SEEDS, suite, survey};
 use rand::seq::IndexedRandom;
@@ -30,6 +29,8 @@ use rejoin_core::replica::record::Record;
 use rejoin_core::replica::span_read::HeldCopy;
 use rejoin_core::replica::storage::{KeyOrder, Storage as _};
 use rejoin_core::replica::usage::{Usage, UsageTable};
+use rejoin_sim::shell::Shell as _;
+use rejoin_sim::trace::Trace;
 use std::collections::BTreeMap;
 
 const KEYS: [&str; 12] = [
@@ -124,9 +125,9 @@ fn plan(seed: u64, weather: Weather) -> Plan {
 fn run(seed: u64, weather: Weather, mutant: Mutant, trace: Trace) -> World {
     let mut world = World::new(plan(seed, weather), mutant, trace);
     let mut rng = ChaCha8Rng::seed_from_u64(seed.rotate_left(41));
-    while !world.clients.are_done() && world.now_ms < WORK_MS_MAX {
+    while !world.clients.are_done() && world.cluster.now_ms < WORK_MS_MAX {
         world.ask_for_page(weather, &mut rng);
-        world.run_to(world.now_ms + STEP_MS);
+        world.run_to(world.cluster.now_ms + STEP_MS);
     }
     world.finish();
     world.forget_broken_scans();
@@ -142,7 +143,7 @@ fn run(seed: u64, weather: Weather, mutant: Mutant, trace: Trace) -> World {
 impl World {
     fn ask_for_page(&mut self, weather: Weather, rng: &mut ChaCha8Rng) {
         self.forget_broken_scans();
-        let node = rng.random_range(0..self.nodes.len());
+        let node = rng.random_range(0..self.cluster.nodes.len());
         if self.scanners.pending.len() >= SCANNERS || !self.serves(node) {
             return;
         }
@@ -162,8 +163,8 @@ impl World {
         let pending = PendingPage {
             request: request.clone(),
             node,
-            life: self.nodes[node].life,
-            due_ms: self.now_ms + timeout_ms,
+            life: self.cluster.nodes[node].life,
+            due_ms: self.cluster.now_ms + timeout_ms,
             must_see: must_see.collect(),
         };
         self.scanners.asked += 1;
@@ -174,23 +175,24 @@ impl World {
             request: Box::new(request),
             timeout_ms,
         };
-        self.step(node, event, None);
+        self.step(node, event);
     }
 
     /// A page dies with its coordinator.
     fn forget_broken_scans(&mut self) {
-        let nodes = &self.nodes;
+        let nodes = &self.cluster.nodes;
         let pending = &mut self.scanners.pending;
         pending.retain(|_, page| nodes[page.node].is_up() && nodes[page.node].life == page.life);
     }
 
     pub fn on_scan_reply(&mut self, id: ClientId, outcome: Result<Box<ScannedPage>, GetError>) {
-        self.trace
-            .note(self.now_ms, &[b'S', u8::from(outcome.is_ok())], || {
-                format!("a scanner got {outcome:?}")
-            });
+        self.cluster.trace.note(
+            self.cluster.now_ms,
+            &[b'S', u8::from(outcome.is_ok())],
+            || format!("a scanner got {outcome:?}"),
+        );
         let pending = self.scanners.pending.remove(&id);
-        let Some(pending) = pending.filter(|pending| self.now_ms <= pending.due_ms) else {
+        let Some(pending) = pending.filter(|pending| self.cluster.now_ms <= pending.due_ms) else {
             let what = "a page came late, or twice";
             return self.history.accuse(Check::Replies, what);
         };
@@ -273,7 +275,12 @@ impl World {
 
     /// After all the writes, transfers and restarts, each node's running counts are those of its disk.
     fn check_usage(&mut self) {
-        for machine in self.nodes.iter().filter_map(|node| node.machine.as_ref()) {
+        for machine in self
+            .cluster
+            .nodes
+            .iter()
+            .filter_map(|node| node.machine.as_ref())
+        {
             let records = machine.storage().scan("o".into().."p".into(), usize::MAX);
             let mut stored = UsageTable::new();
             for (place, record) in records.expect("scans work") {
@@ -328,7 +335,7 @@ fn survey_in(weather: Weather) {
         let world = run(seed, weather, Mutant::None, Trace::hashed());
         if let Some(first) = world.history.violations.first() {
             let replay = run(seed, weather, Mutant::None, Trace::kept());
-            panic!("seed {seed}: {first}\n{}", replay.trace.tail());
+            panic!("seed {seed}: {first}\n{}", replay.cluster.trace.tail());
         }
         shown += world.scanners.shown;
         hidden += world.scanners.hidden;

@@ -2,13 +2,14 @@
 
 use super::mutant::Mutant;
 use super::plan::{Fault, Plan};
-use super::trace::Trace;
 use super::world::World;
 use super::{MUTANT_SEEDS, suite, survey};
 use rejoin_core::repair::hash_trees::Verification;
 use rejoin_core::repair::key_ranges::KeySpan;
 use rejoin_core::replica::layout::{object_at, object_partition_from};
 use rejoin_core::ring::partition::PartitionId;
+use rejoin_sim::shell::Shell as _;
+use rejoin_sim::trace::Trace;
 use std::collections::BTreeMap;
 
 const STEP_MS: u64 = 50;
@@ -45,8 +46,8 @@ fn run(seed: u64, mutant: Mutant) -> Vec<Verification> {
     let spans = spans(&world);
     let mut outcomes = Vec::new();
     for (partition, span) in spans.iter().cycle().take((RUN_MS / STEP_MS) as usize) {
-        world.run_to(world.now_ms + STEP_MS);
-        for node in &mut world.nodes {
+        world.run_to(world.cluster.now_ms + STEP_MS);
+        for node in &mut world.cluster.nodes {
             if let Some(machine) = &mut node.machine {
                 outcomes.extend(machine.verify_trees(*partition, span).ok());
             }

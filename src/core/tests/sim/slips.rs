@@ -6,13 +6,12 @@
 //! Invariant: a run is reported if an unmarked reply lacks a key, or if only a departed disk has an acknowledged write.
 
 use super::clients::{Token, Wish as Request};
-use super::disk::Handle;
 use super::history::{Check, Fate};
 use super::mutant::Mutant;
 use super::plan::{self, Fault, Manners, Plan};
+use super::requests::named;
 use super::run::Report;
-use super::trace::Trace;
-use super::world::{World, named};
+use super::world::World;
 use super::{fresh_base, number, suite};
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{RngExt as _, SeedableRng as _};
@@ -29,8 +28,11 @@ use rejoin_core::names::{BucketName, ClientId, Key};
 use rejoin_core::replica::key_span::ScanSpan;
 use rejoin_core::replica::record::Record;
 use rejoin_core::replica::storage::{KeyOrder, Storage as _};
+use rejoin_sim::gossip::GossipShell as _;
+use rejoin_sim::network::Outage;
+use rejoin_sim::shell::Shell as _;
+use rejoin_sim::trace::Trace;
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
 
 const SEEDS: u64 = 400;
 const KEYS: usize = 6;
@@ -103,15 +105,15 @@ fn plan(seed: u64) -> Plan {
 
 fn run(seed: u64, mutant: Mutant, trace: Trace) -> World {
     let mut world = World::new(plan(seed), mutant, trace);
-    world.queue.is_scripted = true;
-    world.queue.is_at_peace = true; // The faults come from this file alone.
-    let loss = std::mem::take(&mut world.network.loss);
+    world.is_scripted = true;
+    world.set_peace(true); // The faults come from this file alone.
+    let loss = std::mem::take(&mut world.cluster.network.loss);
     world.run_to(1_500);
     (0..KEYS).for_each(|key| world.put_blindly(0, key));
-    if world.rng.random_bool(0.6) {
+    if world.cluster.rng.random_bool(0.6) {
         let policy = MembershipPolicy {
             replace_after_ms: Some(5_000),
-            auto_join: world.rng.random(),
+            auto_join: world.cluster.rng.random(),
             paused: false,
         };
         world.edit_at(0, Subject::Policy, Fact::Policy(policy));
@@ -121,20 +123,20 @@ fn run(seed: u64, mutant: Mutant, trace: Trace) -> World {
         (0..KEYS).find(|key| world.copies(*key).iter().any(|copy| copy.is_empty()))
     {
         assert!(
-            world.now_ms < 60_000,
+            world.cluster.now_ms < 60_000,
             "seed {seed}: key {key} does not reach its owners"
         );
         world.put_blindly(0, key);
-        world.run_to(world.now_ms + 1_000);
+        world.run_to(world.cluster.now_ms + 1_000);
     }
     world.sync_all();
-    world.network.loss = loss;
+    world.cluster.network.loss = loss;
     world.slips.is_judging = true;
-    for _ in 0..world.rng.random_range(1..=3) {
+    for _ in 0..world.cluster.rng.random_range(1..=3) {
         world.episode();
     }
     world.make_peace();
-    world.run_to(world.now_ms + 2 * TIMEOUT_MS);
+    world.run_to(world.cluster.now_ms + 2 * TIMEOUT_MS);
     world.slips.is_judging = false;
     world.judge_slips();
     world
@@ -166,38 +168,39 @@ impl World {
     fn episode(&mut self) {
         let plan = &self.setup.plan;
         let mut group: Vec<usize> = (0..plan.founders).collect();
-        group.shuffle(&mut self.rng);
-        if plan.zones > 0 && self.rng.random() {
+        group.shuffle(&mut self.cluster.rng);
+        if plan.zones > 0 && self.cluster.rng.random() {
             let zone = plan.zone_of(group[0]);
             group.retain(|node| plan.zone_of(*node) == zone);
         } else {
-            group.truncate(self.rng.random_range(1..=3));
+            group.truncate(self.cluster.rng.random_range(1..=3));
         }
-        let fault = self.rng.random_range(0..4);
+        let fault = self.cluster.rng.random_range(0..4);
         for &node in &group {
             match if fault == 3 {
-                self.rng.random_range(0..3)
+                self.cluster.rng.random_range(0..3)
             } else {
                 fault
             } {
                 0 => self.lose_disk(node),
                 1 => {
                     self.crash(node);
-                    self.nodes[node].member.is_awaited = true;
+                    self.cluster.nodes[node].notes.member.is_awaited = true;
                 }
                 _ => {
-                    for other in (0..self.nodes.len()).filter(|other| !group.contains(other)) {
-                        self.network.cut(node, other);
-                        self.network.cut(other, node);
+                    for other in
+                        (0..self.cluster.nodes.len()).filter(|other| !group.contains(other))
+                    {
+                        self.cluster.network.separate(node, other, Outage::Either);
                     }
                 }
             }
         }
-        let steps = self.rng.random_range(2..30);
+        let steps = self.cluster.rng.random_range(2..30);
         self.work_on(steps, &group);
-        self.network.heal();
+        self.cluster.network.heal();
         for &node in &group {
-            self.nodes[node].member.is_awaited = false;
+            self.cluster.nodes[node].notes.member.is_awaited = false;
             self.start(node);
             self.work_on(2, &group);
         }
@@ -218,20 +221,20 @@ impl World {
                 .extend(held);
         }
         self.wipe(node);
-        self.nodes[node].member.founds_alone = self.rng.random_bool(0.3);
+        self.cluster.nodes[node].notes.member.founds_alone = self.cluster.rng.random_bool(0.3);
     }
 
     /// The nodes that have left and released all their partitions, as far as a member knows.
     fn leavers_known_to(&self, member: usize) -> Vec<usize> {
-        let Some(membership) = &self.nodes[member].member.membership else {
+        let Some(membership) = &self.cluster.nodes[member].membership else {
             return Vec::new();
         };
         let placement = &membership.snapshot().placement;
-        if !placement.is_settled() || !placement.nodes().contains(&self.nodes[member].id) {
+        if !placement.is_settled() || !placement.nodes().contains(&self.cluster.nodes[member].id) {
             return Vec::new();
         }
-        (0..self.nodes.len())
-            .filter(|node| placement.is_draining(&self.nodes[*node].id))
+        (0..self.cluster.nodes.len())
+            .filter(|node| placement.is_draining(&self.cluster.nodes[*node].id))
             .collect()
     }
 
@@ -240,14 +243,16 @@ impl World {
             .memberships()
             .filter_map(|it| it.snapshot().catalog.change())
             .flat_map(|change| &change.log);
-        self.now_ms < self.slips.deciding_until_ms
+        self.cluster.now_ms < self.slips.deciding_until_ms
             || log
                 .any(|entry| entry.what.starts_with("remove") || entry.what.starts_with("replace"))
     }
 
     fn puts_on(&self, node: usize) -> BTreeSet<usize> {
         let mut held = BTreeSet::new();
-        for (place, bytes) in Handle(Rc::clone(&self.nodes[node].disk))
+        for (place, bytes) in self.cluster.nodes[node]
+            .disk
+            .clone()
             .scan("h".into().."p".into(), usize::MAX)
             .expect("scans work")
         {
@@ -266,15 +271,14 @@ impl World {
 
     fn work_on(&mut self, steps: usize, failed: &[usize]) {
         for _ in 0..steps {
-            let node = self.rng.random_range(0..self.nodes.len());
-            let key = self.rng.random_range(0..KEYS);
-            let has_bucket = self.nodes[node]
-                .member
+            let node = self.cluster.rng.random_range(0..self.cluster.nodes.len());
+            let key = self.cluster.rng.random_range(0..KEYS);
+            let has_bucket = self.cluster.nodes[node]
                 .membership
                 .as_ref()
                 .is_some_and(|it| it.snapshot().catalog.has_had_buckets());
             if self.serves(node) && !self.is_outsider(node) && has_bucket {
-                match self.rng.random_range(0..10) {
+                match self.cluster.rng.random_range(0..10) {
                     0..3 => self.put_blindly(node, key),
                     3..5 => self.ask(
                         None,
@@ -290,8 +294,8 @@ impl World {
                     _ => self.slip(node, failed),
                 }
             }
-            let pause_ms = self.rng.random_range(0..1_000);
-            self.run_to(self.now_ms + pause_ms);
+            let pause_ms = self.cluster.rng.random_range(0..1_000);
+            self.run_to(self.cluster.now_ms + pause_ms);
         }
     }
 
@@ -300,12 +304,15 @@ impl World {
             .setup
             .plan
             .nodes
-            .choose(&mut self.rng)
+            .choose(&mut self.cluster.rng)
             .expect("not empty")
             .clone();
         let failed: Vec<_> = failed.iter().map(|node| plan::node(*node)).collect();
-        let gone = failed.choose(&mut self.rng).expect("not empty").clone();
-        let wish = match self.rng.random_range(0..10) {
+        let gone = failed
+            .choose(&mut self.cluster.rng)
+            .expect("not empty")
+            .clone();
+        let wish = match self.cluster.rng.random_range(0..10) {
             0..3 => Wish::Remove([gone].into()),
             3 => Wish::Remove(failed.into_iter().collect()),
             4 => Wish::Remove([any].into()),
@@ -318,7 +325,7 @@ impl World {
             8 => return self.raise_n(at),
             _ => {
                 let spare = self.setup.plan.founders;
-                self.nodes[spare].member.is_awaited = false;
+                self.cluster.nodes[spare].notes.member.is_awaited = false;
                 self.start(spare);
                 return self.name_seeds();
             }
@@ -331,7 +338,7 @@ impl World {
                 .is_err()
         });
         if !is_refused && !wish.given_up().is_empty() {
-            self.slips.deciding_until_ms = self.now_ms + MAJORITY_TIMEOUT_MS;
+            self.slips.deciding_until_ms = self.cluster.now_ms + MAJORITY_TIMEOUT_MS;
         }
         self.slips.note(if is_refused {
             "changes refused"
@@ -341,8 +348,7 @@ impl World {
     }
 
     fn raise_n(&mut self, at: usize) {
-        let snapshot = self.nodes[at]
-            .member
+        let snapshot = self.cluster.nodes[at]
             .membership
             .as_ref()
             .expect("it serves")
@@ -368,7 +374,7 @@ impl World {
             span: ScanSpan::new(&"".into(), &"".into(), &"".into(), KeyOrder::Ascending),
             items_max: 100,
             options: ReadOptions {
-                allows_partial: self.rng.random_bool(0.2),
+                allows_partial: self.cluster.rng.random_bool(0.2),
                 ..ReadOptions::default()
             },
         });
@@ -379,7 +385,6 @@ impl World {
                 request,
                 timeout_ms: TIMEOUT_MS,
             },
-            None,
         );
     }
 
@@ -419,7 +424,7 @@ impl World {
 
     /// Lets the cluster come to rest, and then looks in it for every acknowledged write that some disk had.
     fn judge_slips(&mut self) {
-        let held: BTreeSet<usize> = (0..self.nodes.len())
+        let held: BTreeSet<usize> = (0..self.cluster.nodes.len())
             .flat_map(|node| match self.slips.handed_over.get(&node) {
                 Some(handed_over) => &self.puts_on(node) - handed_over,
                 None => self.puts_on(node),
@@ -443,14 +448,13 @@ impl World {
         if self.has_given_up_any() {
             self.slips.note("runs that gave a member up");
         }
-        for node in 0..self.nodes.len() {
-            let is_apart = self.nodes[node]
-                .member
+        for node in 0..self.cluster.nodes.len() {
+            let is_apart = self.cluster.nodes[node]
                 .membership
                 .as_ref()
                 .and_then(|it| it.snapshot().catalog.change())
                 .is_some_and(|it| it.founding() != founding);
-            self.nodes[node].member.founds_alone = false;
+            self.cluster.nodes[node].notes.member.founds_alone = false;
             if is_apart {
                 self.wipe(node); // No member dials it, so the operator corrects its list.
             }
@@ -477,11 +481,15 @@ impl World {
 fn no_slip_loses_a_write_or_denies_a_key() {
     if let Some(seed) = number("REJOIN_SEED") {
         let world = run(seed, Mutant::None, Trace::kept());
-        println!("{:?}\n{}", world.setup.plan.buckets, world.trace.tail());
+        println!(
+            "{:?}\n{}",
+            world.setup.plan.buckets,
+            world.cluster.trace.tail()
+        );
         return Report {
             background_merges: 0,
             violations: world.history.violations,
-            trace: world.trace,
+            trace: world.cluster.trace,
         }
         .assert_lawful(seed);
     }

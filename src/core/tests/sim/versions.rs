@@ -6,10 +6,11 @@
 //! Invariant: at peace every node works by the latest row.
 
 use super::guests::Guest;
-use super::world::{Happening, World};
+use super::world::{Cue, World};
 use rand::RngExt;
 use rejoin_core::bucket::{Policy, Properties};
 use rejoin_core::machine::event::Event;
+use rejoin_sim::shell::Shell as _;
 use std::sync::Arc;
 
 /// Between two changes.
@@ -21,26 +22,25 @@ impl World {
     pub fn rebind(&mut self) {
         let mut buckets = (*self.setup.buckets).clone();
         for properties in buckets.values_mut() {
-            let choice = self.rng.random_range(0..3);
+            let choice = self.cluster.rng.random_range(0..3);
             *properties = changed(properties, choice);
         }
         self.setup.buckets = Arc::new(buckets);
-        for node in 0..self.nodes.len() {
-            let news_ms = self.rng.random_range(0..NEWS_MS_MAX);
-            self.queue
-                .push(self.now_ms + news_ms, Happening::Hear { node });
+        for node in 0..self.cluster.nodes.len() {
+            let news_ms = self.cluster.rng.random_range(0..NEWS_MS_MAX);
+            self.cluster.cue(news_ms, Cue::Hear { node });
         }
-        let pause_ms = self.rng.random_range(0..PAUSE_MS_MAX);
+        let pause_ms = self.cluster.rng.random_range(0..PAUSE_MS_MAX);
         // Clients that are done are followed by nothing.
         if !self.clients.are_done() {
-            self.queue.push(self.now_ms + pause_ms, Happening::Rebind);
+            self.cluster.cue(pause_ms, Cue::Rebind);
         }
     }
 
     pub fn hear(&mut self, node: usize) {
-        if self.nodes[node].is_up() {
+        if self.cluster.nodes[node].is_up() {
             let buckets = Arc::clone(&self.setup.buckets);
-            self.step(node, Event::Buckets(buckets), None);
+            self.step(node, Event::Buckets(buckets));
         }
     }
 }

@@ -2,7 +2,6 @@
 //!
 //! Invariant: a view is judged when a node begins to work by it, not when somebody asks.
 
-use super::disk::Handle;
 use super::history::Check;
 use super::world::Node;
 use super::world::World;
@@ -17,8 +16,9 @@ use rejoin_core::ring::partition::PartitionId;
 use rejoin_core::ring::placement::Placement;
 use rejoin_core::ring::preference::Ring;
 use rejoin_core::ring::replicas::Replicas;
+use rejoin_sim::gossip::GossipShell as _;
+use rejoin_sim::shell::Shell as _;
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
 use std::sync::Arc;
 
 /// Time in which a healed cluster has to come to rest: several retries of whatever had failed.
@@ -28,7 +28,7 @@ const STEP_MS: u64 = 4_000;
 
 impl World {
     /// A node works by this from now on.
-    pub fn on_view(&mut self, node: usize, snapshot: &Snapshot) {
+    pub fn check_owners(&mut self, node: usize, snapshot: &Snapshot) {
         let Some(change) = snapshot.catalog.change() else {
             return; // It serves nothing yet.
         };
@@ -40,8 +40,9 @@ impl World {
             true => usize::MAX,
             false => change.members_before.len(),
         };
-        self.trace
-            .note(self.now_ms, &placement.hash().to_be_bytes(), || {
+        self.cluster
+            .trace
+            .note(self.cluster.now_ms, &placement.hash().to_be_bytes(), || {
                 format!("n{node} works by {}", shown(&placement))
             });
         for key in 0..self.setup.plan.keys.len() {
@@ -87,19 +88,19 @@ impl World {
         if !self.setup.plan.changes_members {
             return;
         }
-        let end_ms = self.now_ms + REUNION_MS;
+        let end_ms = self.cluster.now_ms + REUNION_MS;
         let mut is_whole = false;
-        while self.now_ms < end_ms {
+        while self.cluster.now_ms < end_ms {
             self.name_seeds();
             self.wipe_the_departed();
             self.accept_losses();
-            if self.now_ms + REUNION_MS / 2 > end_ms {
+            if self.cluster.now_ms + REUNION_MS / 2 > end_ms {
                 self.recreate_lost_buckets();
             }
             if self.has_dead_members() {
                 self.remove_the_gone(true);
             }
-            self.run_to(self.now_ms + STEP_MS);
+            self.run_to(self.cluster.now_ms + STEP_MS);
             let was_whole = std::mem::replace(&mut is_whole, self.unrest().is_none());
             if was_whole && is_whole {
                 break;
@@ -113,7 +114,7 @@ impl World {
         self.setup.placement = placement.expect("founders have a cluster");
         self.take_over_quorums();
         let members = self.setup.placement.nodes().iter();
-        let is_down = |id: &&NodeId| !self.nodes[self.setup.place(id)].is_up();
+        let is_down = |id: &&NodeId| !self.cluster.nodes[self.setup.place(id)].is_up();
         let down: Vec<&NodeId> = members.filter(is_down).collect();
         if !down.is_empty() {
             let what = format!("{down:?} are down and take part");
@@ -124,7 +125,7 @@ impl World {
     /// The operator accepts that partitions are lost, which only the loss of a disk can cause.
     fn accept_losses(&mut self) {
         let has_lost = |node: &Node| {
-            node.member.membership.as_ref().is_some_and(|membership| {
+            node.membership.as_ref().is_some_and(|membership| {
                 let snapshot = membership.snapshot();
                 membership.check_heard().is_ok()
                     && !snapshot
@@ -133,13 +134,14 @@ impl World {
                         .is_empty()
             })
         };
-        let Some(node) = self.nodes.iter().position(has_lost) else {
+        let Some(node) = self.cluster.nodes.iter().position(has_lost) else {
             return;
         };
         if !self
+            .cluster
             .nodes
             .iter()
-            .any(|node| node.harm.wiped || node.rollback.was_restored)
+            .any(|node| node.notes.harm.wiped || node.notes.rollback.was_restored)
         {
             self.history.accuse(
                 Check::Dishonest,
@@ -154,8 +156,8 @@ impl World {
     /// Records and hints of a bucket that no catalog knows hold a change back, until the operator creates the bucket again.
     fn recreate_lost_buckets(&mut self) {
         for key in 0..self.setup.plan.keys.len() {
-            let member =
-                (0..self.nodes.len()).find(|node| self.serves(*node) && !self.is_outsider(*node));
+            let member = (0..self.cluster.nodes.len())
+                .find(|node| self.serves(*node) && !self.is_outsider(*node));
             if let Some(node) = member.filter(|_| self.is_bucket_lost(key)) {
                 let plan = &self.setup.plan;
                 let row = (
@@ -173,10 +175,11 @@ impl World {
 
     /// The operator gives those that have left with data an empty disk, as they are told to.
     fn wipe_the_departed(&mut self) {
-        for node in 0..self.nodes.len() {
-            let membership = self.nodes[node].member.membership.as_ref();
+        for node in 0..self.cluster.nodes.len() {
+            let membership = self.cluster.nodes[node].membership.as_ref();
             let snapshot = membership.map(|membership| Arc::clone(membership.snapshot()));
-            let is_departed = snapshot.is_some_and(|s| s.departed(&self.nodes[node].id).is_some());
+            let is_departed =
+                snapshot.is_some_and(|s| s.departed(&self.cluster.nodes[node].id).is_some());
             if is_departed {
                 self.wipe(node);
             }
@@ -184,13 +187,17 @@ impl World {
     }
 
     pub fn memberships(&self) -> impl Iterator<Item = &MembershipNode> {
-        let memberships = self.nodes.iter();
-        let memberships = memberships.filter_map(|node| node.member.membership.as_ref());
+        let memberships = self.cluster.nodes.iter();
+        let memberships = memberships.filter_map(|node| node.membership.as_ref());
         memberships.filter(|membership| membership.has_cluster())
     }
 
     fn has_dead_members(&self) -> bool {
-        let gone = self.nodes.iter().filter(|node| node.member.is_gone);
+        let gone = self
+            .cluster
+            .nodes
+            .iter()
+            .filter(|node| node.notes.member.is_gone);
         let gone: Vec<_> = gone.map(|node| &node.id).collect();
         self.memberships().any(|membership| {
             let snapshot = membership.snapshot();
@@ -209,12 +216,12 @@ impl World {
         if hashes.len() != 1 {
             return Some((Check::Views, format!("{} views are left", hashes.len())));
         }
-        if let Some(node) = self.nodes.iter().find(|node| waits(node)) {
+        if let Some(node) = self.cluster.nodes.iter().find(|node| waits(node)) {
             let what = format!("{} waits to be let in", node.id);
             return Some((Check::Unsettled, what));
         }
-        for node in &self.nodes {
-            let (Some(membership), Some(machine)) = (&node.member.membership, &node.machine) else {
+        for node in &self.cluster.nodes {
+            let (Some(membership), Some(machine)) = (&node.membership, &node.machine) else {
                 continue;
             };
             let placement = &membership.snapshot().placement;
@@ -244,12 +251,12 @@ impl World {
     /// Records where they do not belong.
     fn strays(&self) -> Vec<String> {
         let mut strays = Vec::new();
-        for node in self.nodes.iter().filter(|node| node.is_up()) {
-            let Some(membership) = &node.member.membership else {
+        for node in self.cluster.nodes.iter().filter(|node| node.is_up()) {
+            let Some(membership) = &node.membership else {
                 continue;
             };
             let placement = &membership.snapshot().placement;
-            let disk = Handle(Rc::clone(&node.disk));
+            let disk = node.disk.clone();
             for (stored_at, key) in &self.setup.stored_at {
                 let is_stored = matches!(disk.get(stored_at), Ok(Some(_)));
                 let name = &self.setup.plan.keys[*key];
@@ -277,7 +284,7 @@ fn fewest_holders(change: &RingChange, partition: PartitionId) -> usize {
 
 /// Whether a node will become a member without being told to.
 fn waits(node: &Node) -> bool {
-    let Some(membership) = &node.member.membership else {
+    let Some(membership) = &node.membership else {
         return false;
     };
     let catalog = &membership.snapshot().catalog;

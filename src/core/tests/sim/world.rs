@@ -1,87 +1,78 @@
-//! The whole cluster in one thread: virtual time, one queue of what is to happen, one random generator.
+//! The scenario of the main survey: what its plan makes of the simulated cluster.
 //!
-//! Carries out the effects of the machines as a faithful shell would, unless a mutant tells it not to.
-//! Faults come from the nemesis, requests from the clients, judgement from the history.
+//! Faults come from the nemesis, requests from the clients, judgement from the history. A mutant breaks the cluster on purpose.
 //!
 //! Invariant: the same plan and mutant give the same trace.
 
-use super::clients::{Clients, Pending, Wish};
-use super::disk::{Applied, Defect, Handle};
+use super::clients::Clients;
 use super::guests::{self, Guest};
-use super::history::{Check, History, Meant, Stored};
-use super::members;
+use super::history::{Check, History};
+use super::members::{self, MemberState};
 use super::mutant::Mutant;
-use super::network::{Network, Route};
-use super::node::Held;
+use super::nemesis::Harm;
 use super::plan::{Fault, Manners, Plan};
-use super::scanning::{Scanners, distorted};
-use super::trace::Trace;
+use super::requests::named;
+use super::rollback::RollbackState;
+use super::scanning::Scanners;
 use bytes::Bytes;
-use rand::{Rng, RngExt, SeedableRng};
-use rand_chacha::ChaCha8Rng;
-use rejoin_core::bucket::zones::QuorumScope;
-use rejoin_core::bucket::{Ack, BucketTable, Policy};
-use rejoin_core::causality::dot::Dot;
+use rand::Rng;
+use rejoin_core::bucket::{BucketTable, Policy};
 use rejoin_core::causality::object::Object;
-use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::feed::page::FeedPage;
 use rejoin_core::coordinator::feed::wake::FeedWake;
-use rejoin_core::coordinator::request::{
-    GetError, GetRequest, PutRequest, ReadOptions, WriteOptions,
-};
+use rejoin_core::coordinator::request::GetError;
 use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
+use rejoin_core::membership::gossip::Gossip;
+use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::metadata::departure::DiskId;
 use rejoin_core::names::{NodeId, RequestId};
 use rejoin_core::reconcile::answer::Answer;
-use rejoin_core::repair::convergence::Converged;
-use rejoin_core::repair::inquiry::TreeAnswer;
-use rejoin_core::replica::disk::jobs::{FinishedJob, ReadJob};
 use rejoin_core::replica::disk_space::DiskSpace;
-use rejoin_core::replica::layout::{decode_hint_key, hints_range, is_checkpoint_item, object_key};
-use rejoin_core::replica::record::{MergeLogEntry, Record};
-use rejoin_core::replica::storage::{Mutation, Storage as _};
+use rejoin_core::replica::layout::object_key;
 use rejoin_core::ring::placement::Placement;
 use rejoin_core::ring::preference::Ring;
+use rejoin_sim::agenda::{Happening, Task};
+use rejoin_sim::clocks::Clocks;
+use rejoin_sim::cluster::Cluster;
+use rejoin_sim::disk::{Applied, Defect, Image};
+use rejoin_sim::gossip::GossipShell as _;
+use rejoin_sim::network::Outage;
+use rejoin_sim::node::Startup;
+use rejoin_sim::scenario::{PluginCall, Scenario, View};
+use rejoin_sim::shell::Shell as _;
+use rejoin_sim::trace::Trace;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-pub type Node = super::node::Node<super::members::MemberState, super::rollback::RollbackState>;
+pub type Node = rejoin_sim::node::Node<Notes>;
 
-/// A client's version carries the number of its put, so that the oracle knows it again.
-const PUT_NAME: &str = "put";
+pub struct World {
+    pub cluster: Cluster<Cue, Notes>,
+    pub setup: Setup,
+    pub mutant: Mutant,
+    pub is_at_peace: bool,
+    /// Members change only where the test says so.
+    pub is_scripted: bool,
+    /// No catalog reaches it, and its own reaches nobody.
+    pub deaf: Option<usize>,
+    /// Two changes were committed apart, with as many majorities behind each.
+    /// Reads may miss what the loser has moved until it is handed back (`docs/design.md#membership-changes`).
+    pub has_rival_changes: bool,
+    /// The zones that have had no member in some view.
+    pub drained_zones: BTreeSet<String>,
+    pub clients: Clients,
+    pub scanners: Scanners,
+    pub feed_wakes: Vec<FeedWake>,
+    pub feed_reply: Option<Result<Box<FeedPage>, GetError>>,
+    pub slips: super::slips::Slips,
+    pub history: History,
+    stepping: Stepping,
+}
 
-/// Something that will happen.
-pub enum Happening {
-    Arrival {
-        from: usize,
-        to: usize,
-        message: Message,
-        /// A second copy dies with the connection, that is with the receiver's process.
-        life: Option<u64>,
-    },
-    Answer {
-        node: usize,
-        life: u64,
-        request_id: RequestId,
-        answer: Answer,
-    },
-    Synced {
-        node: usize,
-        life: u64,
-        batches: u64,
-    },
-    Read {
-        node: usize,
-        life: u64,
-        job: ReadJob,
-    },
-    ReadEnded {
-        node: usize,
-        life: u64,
-        job: FinishedJob,
-    },
+/// What the plan has in store.
+pub enum Cue {
     Start {
         node: usize,
     },
@@ -93,14 +84,6 @@ pub enum Happening {
         client: usize,
     },
     Strike,
-    /// A message between two membership nodes.
-    Gossip {
-        from: usize,
-        to: usize,
-        /// Of the sender.
-        disk: DiskId,
-        encoded: Bytes,
-    },
     /// The members are to change.
     Reshape,
     /// An operator changes N, R and W of a bucket.
@@ -117,18 +100,35 @@ pub enum Happening {
     },
 }
 
-impl Happening {
-    /// Whether nobody's request is behind it.
-    fn is_background(&self) -> bool {
-        match self {
-            Happening::Arrival { message, .. } => {
-                matches!(message, Message::Repair { .. } | Message::Repaired { .. })
-            }
-            Happening::Read { .. } | Happening::ReadEnded { .. } => true,
-            Happening::Synced { .. } | Happening::Gossip { .. } | Happening::Emptied { .. } => true,
-            _ => false,
-        }
-    }
+/// What the nemesis and the oracle keep about a node.
+#[derive(Default)]
+pub struct Notes {
+    pub process: Process,
+    pub harm: Harm,
+    pub member: MemberState,
+    pub rollback: RollbackState,
+    /// A copy of the disk from some earlier time.
+    pub backup: Option<Image>,
+}
+
+/// What dies with the process.
+#[derive(Debug, Default)]
+pub struct Process {
+    /// The put that a guest's answer, or the answer of whom it was passed on to, belongs to.
+    pub asks: BTreeMap<RequestId, usize>,
+    /// The records that the disk lost last, by key. A put that was under way may still hold them.
+    pub forgotten: BTreeMap<usize, Object>,
+    /// Batches that the oracle has not been told to be durable.
+    pub unsynced: Vec<(u64, usize, Object)>,
+}
+
+/// What was known before the step that is being made.
+#[derive(Default, Clone, Copy)]
+struct Stepping {
+    /// The put that its event belongs to.
+    attempt: Option<usize>,
+    is_for_client: bool,
+    merges: u64,
 }
 
 /// What is known of the cluster before anything happens.
@@ -140,57 +140,6 @@ pub struct Setup {
     pub stored_at: BTreeMap<Bytes, usize>,
     /// By key, everybody who was one of its primaries in any view.
     pub homes: Vec<BTreeSet<usize>>,
-}
-
-pub struct World {
-    pub setup: Setup,
-    pub mutant: Mutant,
-    /// No catalog reaches it, and its own reaches nobody.
-    pub deaf: Option<usize>,
-    /// Two changes were committed apart, with as many majorities behind each.
-    /// Reads may miss what the loser has moved until it is handed back (`docs/design.md#membership-changes`).
-    pub has_rival_changes: bool,
-    /// The zones that have had no member in some view.
-    pub drained_zones: BTreeSet<String>,
-    pub rng: ChaCha8Rng,
-    pub now_ms: u64,
-    pub queue: Queue,
-    pub nodes: Vec<Node>,
-    pub network: Network,
-    pub clients: Clients,
-    pub scanners: Scanners,
-    pub feed_wakes: Vec<FeedWake>,
-    pub feed_reply: Option<Result<Box<FeedPage>, GetError>>,
-    pub slips: super::slips::Slips,
-    pub history: History,
-    pub trace: Trace,
-    /// Read jobs, and reads that a step made itself.
-    pub reads: (u64, u64),
-}
-
-/// What is to happen, in the order of its time.
-#[derive(Default)]
-pub struct Queue {
-    pub is_at_peace: bool,
-    /// Members change only where the test says so.
-    pub is_scripted: bool,
-    entries: BTreeMap<(u64, u64), Happening>,
-    used: u64,
-}
-
-impl Queue {
-    pub fn push(&mut self, at_ms: u64, happening: Happening) {
-        self.used += 1;
-        self.entries.insert((at_ms, self.used), happening);
-    }
-
-    fn next_ms(&self) -> Option<u64> {
-        self.entries.first_key_value().map(|((at, _), _)| *at)
-    }
-
-    fn pop(&mut self) -> Option<Happening> {
-        self.entries.pop_first().map(|(_, happening)| happening)
-    }
 }
 
 impl Setup {
@@ -240,32 +189,16 @@ impl Setup {
 
 impl World {
     pub fn new(plan: Plan, mutant: Mutant, trace: Trace) -> Self {
-        let defect = match mutant {
-            Mutant::DropsSiblings => Defect::DropsSiblings,
-            Mutant::Hoards => Defect::Hoards,
-            Mutant::ForgetsByOneClock => Defect::ForgetsExpired,
-            _ => Defect::None,
-        };
         let setup = Setup::new(plan);
         let plan = &setup.plan;
-        let nodes = plan.nodes.iter().zip(&plan.clocks);
         let mut world = Self {
+            cluster: cluster(plan, mutant),
             mutant,
-            reads: (0, 0),
+            is_at_peace: false,
+            is_scripted: false,
             deaf: None,
             has_rival_changes: false,
             drained_zones: BTreeSet::new(),
-            rng: ChaCha8Rng::seed_from_u64(!plan.seed),
-            now_ms: 0,
-            queue: Queue::default(),
-            nodes: nodes
-                .map(|(id, clocks)| Node::new(id.clone(), *clocks, defect))
-                .collect(),
-            network: Network::new(
-                weather(plan, Fault::Loss, 0.05),
-                weather(plan, Fault::Duplication, 0.1),
-                plan.delay_ms_max,
-            ),
             clients: Clients::new(plan),
             scanners: Scanners::default(),
             feed_reply: None,
@@ -277,508 +210,195 @@ impl World {
                     .map(|key| setup.is_lawful(key))
                     .collect(),
             ),
-            trace,
+            stepping: Stepping::default(),
             setup,
         };
-        for node in 0..world.nodes.len() {
-            world.nodes[node].member.is_awaited = node >= world.setup.plan.founders;
+        world.cluster.trace = trace;
+        world.set_peace(false);
+        for node in 0..world.cluster.nodes.len() {
+            world.cluster.nodes[node].notes.member.is_awaited = node >= world.setup.plan.founders;
             world.start(node);
         }
-        for client in 0..world.setup.plan.clients {
-            world.queue.push(0, Happening::Act { client });
+        let World { cluster, setup, .. } = &mut world;
+        for client in 0..setup.plan.clients {
+            cluster.cue(0, Cue::Act { client });
         }
-        if world.setup.plan.manners == Manners::Any {
-            world.queue.push(50, Happening::Strike);
+        if setup.plan.manners == Manners::Any {
+            cluster.cue(50, Cue::Strike);
         }
-        if world.setup.plan.changes_members {
-            world.queue.push(400, Happening::Reshape);
+        if setup.plan.changes_members {
+            cluster.cue(400, Cue::Reshape);
         }
-        if world.setup.plan.changes_quorums {
-            world.queue.push(300, Happening::Requorum);
+        if setup.plan.changes_quorums {
+            cluster.cue(300, Cue::Requorum);
         }
-        if world.setup.plan.rebinds {
-            world.queue.push(200, Happening::Rebind);
+        if setup.plan.rebinds {
+            cluster.cue(200, Cue::Rebind);
         }
         world
     }
 
     pub fn start(&mut self, node: usize) {
-        if self.nodes[node].is_up() || !self.nodes[node].member.is_open() {
+        if self.cluster.nodes[node].is_up() || !self.cluster.nodes[node].notes.member.is_open() {
             return;
         }
         let incarnation = match self.mutant {
             Mutant::ReusesIncarnation => node as u64,
-            _ => self.rng.next_u64(),
+            _ => self.cluster.rng.next_u64(),
         };
-        let view = self.view_at_start(node);
-        let buckets = Arc::clone(&view.1);
+        let (placement, buckets) = self.view_at_start(node);
         self.prepare_checkpoints(node);
-        let (now_ms, settings) = (self.now_ms, self.setup.plan.settings());
-        let effects =
-            self.nodes[node].start(incarnation, view, (settings, self.setup.plan.reads), now_ms);
+        let startup = Startup {
+            incarnation,
+            placement,
+            buckets: Some(Arc::clone(&buckets)),
+            settings: self.setup.plan.settings(),
+            reads: self.setup.plan.reads,
+        };
+        self.start_process(node, startup);
         self.check_restored(node, &buckets);
-        self.trace.note(self.now_ms, &[b's', node as u8], || {
-            format!("n{node} starts as {incarnation:x}")
-        });
-        for effect in effects {
-            self.carry_out(node, effect, None);
+        if self.setup.plan.tells_of_connections {
+            self.announce(node, true);
+            self.tell_newcomer(node);
         }
-        self.tell_of(node, true);
-        self.tell_newcomer(node);
-        self.start_membership(node);
+        self.introduce(node, self.cluster.nodes[node].notes.member.seed.clone());
         self.start_guard(node);
-    }
-
-    /// A node that has started dials the others, and is told of those that are there.
-    fn tell_newcomer(&mut self, newcomer: usize) {
-        if !self.setup.plan.tells_of_connections {
-            return;
-        }
-        for peer in (0..self.nodes.len()).filter(|peer| *peer != newcomer) {
-            let event = Event::Peer {
-                node: self.nodes[peer].id.clone(),
-                is_connected: self.nodes[peer].is_up(),
-            };
-            self.step(newcomer, event, None);
-        }
-    }
-
-    /// The others notice that a connection came up or broke, if that is to be noticed at all.
-    pub fn tell_of(&mut self, peer: usize, is_connected: bool) {
-        if !self.setup.plan.tells_of_connections {
-            return;
-        }
-        let id = self.nodes[peer].id.clone();
-        for node in (0..self.nodes.len()).filter(|node| *node != peer) {
-            let node_id = id.clone();
-            let event = Event::Peer {
-                node: node_id,
-                is_connected,
-            };
-            self.step(node, event, None);
-        }
-    }
-
-    /// Lets everything happen that is due by `end_ms`.
-    pub fn run_to(&mut self, end_ms: u64) {
-        loop {
-            let wakes = self.next_timer();
-            let timer_ms = wakes.map(|(at, _)| at);
-            let at_ms = timer_ms.into_iter().chain(self.queue.next_ms()).min();
-            let Some(at_ms) = at_ms.filter(|at| *at <= end_ms) else {
-                break;
-            };
-            self.now_ms = self.now_ms.max(at_ms);
-            match wakes.filter(|(timer_ms, _)| *timer_ms <= at_ms) {
-                Some((_, node)) if self.nodes[node].wakes_membership(self.now_ms) => {
-                    self.tick_membership(node);
-                }
-                Some((_, node)) => self.step(node, Event::Tick, None),
-                None => {
-                    let happening = self.queue.pop().expect("it is due");
-                    self.happen(happening);
-                }
-            }
-        }
-        self.now_ms = end_ms;
     }
 
     /// Nothing is left but what nodes do by themselves.
     pub fn is_idle(&self) -> bool {
-        let machines = self.nodes.iter().filter_map(|node| node.machine.as_ref());
+        let machines = self
+            .cluster
+            .nodes
+            .iter()
+            .filter_map(|node| node.machine.as_ref());
         let open: usize = machines.map(|machine| machine.in_flight()).sum();
-        open == 0 && self.queue.entries.values().all(Happening::is_background)
+        open == 0 && self.cluster.agenda.iter().all(is_background)
     }
 
-    fn next_timer(&self) -> Option<(u64, usize)> {
-        if self.mutant == Mutant::StopsTimers {
-            return None;
-        }
-        let nodes = self.nodes.iter().enumerate();
-        nodes
-            .filter_map(|(place, node)| Some((node.wakes_at()?, place)))
-            .min()
-    }
-
-    fn happen(&mut self, happening: Happening) {
-        match happening {
-            Happening::Arrival {
-                from,
-                to,
-                message,
-                life,
-            } => {
-                let is_same = life.is_none_or(|life| life == self.nodes[to].life);
-                if is_same {
-                    self.arrive(from, to, message);
-                }
-            }
-            Happening::Answer {
-                node,
-                life,
-                request_id,
-                answer,
-            } if life == self.nodes[node].life => {
-                let attempt = self.nodes[node].process.asks.get(&request_id).copied();
-                self.step(node, Event::Answered { request_id, answer }, attempt);
-            }
-            Happening::Synced {
-                node,
-                life,
-                batches,
-            } if life == self.nodes[node].life => self.on_synced(node, batches),
-            Happening::Crash { node, life } if life == self.nodes[node].life => self.crash(node),
-            Happening::Answer { .. } | Happening::Synced { .. } | Happening::Crash { .. } => {}
-            Happening::Read { node, life, job } if life == self.nodes[node].life => {
-                self.run_read(node, job)
-            }
-            Happening::ReadEnded { node, life, job } if life == self.nodes[node].life => {
-                self.step(node, Event::Read(job), None)
-            }
-            Happening::Read { .. } | Happening::ReadEnded { .. } => {}
-            Happening::Start { node } => self.start(node),
-            Happening::Act { client } => self.act(client),
-            Happening::Strike if self.queue.is_at_peace => {}
-            Happening::Strike => self.strike(),
-            Happening::Gossip {
-                from,
-                to,
-                disk,
-                encoded,
-            } => self.on_gossip((from, disk), to, encoded),
-            Happening::Reshape if self.queue.is_at_peace || self.queue.is_scripted => {}
-            Happening::Reshape => self.reshape(),
-            Happening::Requorum if self.queue.is_at_peace || self.queue.is_scripted => {}
-            Happening::Requorum => self.requorum(),
-            Happening::Rebind if self.queue.is_at_peace => {}
-            Happening::Rebind => self.rebind(),
-            Happening::Hear { node } => self.hear(node),
-            Happening::Emptied { node } => self.empty(node),
-        }
-    }
-
-    fn arrive(&mut self, from: usize, to: usize, message: Message) {
-        let message = self.across_releases(from, to, message);
-        let attempt = match &message {
-            Message::Forward { request, .. } => named(&request.version),
-            // A refusal makes the node go on with the put itself.
-            Message::ForwardReply { request_id, .. } => {
-                self.nodes[to].process.asks.get(request_id).copied()
-            }
-            _ => None,
-        };
-        let again = match (&message, self.mutant) {
-            (
-                Message::Forward {
-                    request_id,
-                    request,
-                    timeout_ms,
-                    is_fallback,
-                },
-                Mutant::ForwardsTwice,
-            ) => Some(Message::Forward {
-                request_id: RequestId {
-                    count: !request_id.count,
-                    ..*request_id
-                },
-                request: request.clone(),
-                timeout_ms: *timeout_ms,
-                is_fallback: *is_fallback,
-            }),
-            _ => None,
-        };
-        let from = self.nodes[from].id.clone();
-        for message in std::iter::once(message).chain(again) {
-            let from = from.clone();
-            self.step(to, Event::Message { from, message }, attempt);
-        }
-    }
-
-    /// One event for one machine, and all that follows from it.
-    pub fn step(&mut self, node: usize, event: Event, attempt: Option<usize>) {
-        let now = self.nodes[node].now(self.now_ms);
-        self.trace.note(self.now_ms, &[node as u8], || {
-            format!("n{node} <- {event:?}")
-        });
-        let mut effects = Vec::new();
-        let Some(machine) = &mut self.nodes[node].machine else {
-            return;
-        };
-        // One whose write failed counts too: it may be there all the same.
-        let merges = |converged: Converged| converged.merged + converged.failed;
-        let before = merges(machine.converged());
-        // The first node is always under pressure, so that background work also runs at its lowest rate.
-        let is_slow = node == 0 && event.client_work().is_some();
-        let blocked = machine.blocking_reads();
-        machine.step(now, event, &mut effects);
-        self.reads.1 += machine.blocking_reads() - blocked;
-        if is_slow {
-            machine.on_wait(u64::MAX);
-        }
-        let has_merged = merges(machine.converged()) > before;
-        self.nodes[node].disturb();
-        let log = self.nodes[node].disk.borrow_mut().take_log();
-        if self.nodes[node].room == DiskSpace::Exhausted && !log.is_empty() {
-            let what = format!("n{node} wrote {} batches without room", log.len());
-            self.history.accuse(Check::Overfull, what);
-        }
-        for (count, applied) in (1..).zip(&log) {
-            self.on_applied(node, (applied, &log[count..]), attempt, has_merged);
-        }
-        for effect in effects {
-            self.carry_out(node, effect, attempt);
-        }
-        if !self.history.violations.is_empty() {
-            self.trace.freeze();
-        }
-    }
-
-    /// `has_merged`: in this step a node has merged siblings although nobody asked it to.
-    fn on_applied(
-        &mut self,
-        node: usize,
-        (applied, later): (&Applied, &[Applied]),
-        attempt: Option<usize>,
-        has_merged: bool,
-    ) {
-        self.on_removed(node, applied);
-        let mut object = None;
-        let mut replaced = None;
-        for change in &applied.batch.changes {
-            let Mutation::Put { key, value } = change else {
-                self.note_deleted(node, change);
-                continue;
+    /// A node that has started dials the others, and is told of those that are there.
+    fn tell_newcomer(&mut self, newcomer: usize) {
+        for peer in (0..self.cluster.nodes.len()).filter(|peer| *peer != newcomer) {
+            let event = Event::Peer {
+                node: self.cluster.nodes[peer].id.clone(),
+                is_connected: self.cluster.nodes[peer].is_up(),
             };
-            match self.setup.stored_at.get(key) {
-                Some(place) => object = Some((*place, key, value)),
-                None => match self.hinted_key(key) {
-                    Some(place) => object = Some((place, key, value)),
-                    None if is_checkpoint_item(key) => {}
-                    None => replaced = MergeLogEntry::decode(value.clone()).ok(),
-                },
-            }
-        }
-        let Some((key, place, bytes)) = object else {
-            return;
-        };
-        self.trace.note(self.now_ms, bytes, || {
-            format!(
-                "n{node} stores key {key}: {:?}",
-                Record::decode(bytes.clone())
-            )
-        });
-        let Ok(after) = Record::decode(bytes.clone()) else {
-            let what = format!("n{node} stores a record of key {key} that cannot be read");
-            return self.history.accuse(Check::Lost, what);
-        };
-        let before = applied.before.get(place).cloned();
-        let before = before.and_then(|bytes| Record::decode(bytes).ok());
-        let mut before = before.unwrap_or_default().object;
-        let is_new = |(dot, _): (Dot, _)| !self.history.knows(key, dot);
-        let is_fallback = self.hinted_key(place).is_some();
-        if is_fallback && after.object.versions().any(is_new) {
-            // Who stands in makes a dot from all that it knows.
-            before.sync(self.known_elsewhere(node, key, place, later));
-        }
-        // A blind delete covers the record that its node still had in memory.
-        if let Some(forgotten) = self.nodes[node].process.forgotten.get(&key)
-            && after
-                .object
-                .versions()
-                .any(|new| new.1.is_tombstone() && is_new(new))
-            && after.object.descends(forgotten)
-        {
-            before.sync(forgotten.clone());
-        }
-        // A put that waited for another's merge may go on in that one's step: what is stored names its put.
-        let merged = replaced.iter().flat_map(|replaced| &replaced.inputs);
-        let merged = merged
-            .filter_map(named)
-            .find(|put| self.history.is_unstored(*put));
-        let is_unasked = has_merged && replaced.is_some() && merged.is_none() && attempt.is_none();
-        let plain = match replaced {
-            Some(_) => None,
-            None => self.newest_named(key, &after.object),
-        };
-        self.history.on_stored(&Stored {
-            is_unasked,
-            node,
-            key,
-            before: &before,
-            after: &after.object,
-            replaced: replaced.as_ref(),
-            attempt: merged
-                .or(plain)
-                .or(attempt)
-                .or_else(|| self.newest_named(key, &after.object)),
-        });
-        let unsynced = &mut self.nodes[node].process.unsynced;
-        unsynced.push((applied.number, key, after.object));
-    }
-
-    fn note_deleted(&mut self, node: usize, change: &Mutation) {
-        if let Mutation::Delete { key: place } = change
-            && let Some(key) = self.setup.stored_at.get(place).copied()
-        {
-            self.trace
-                .note(self.now_ms, &[b'D', node as u8, key as u8], || {
-                    format!("n{node} deletes key {key}")
-                });
+            self.step(newcomer, event);
         }
     }
 
-    /// The key that a hint stored here is about.
-    pub fn hinted_key(&self, place: &Bytes) -> Option<usize> {
-        let (_, _, key) = decode_hint_key(place).ok()?;
-        let mut keys = self.setup.plan.keys.iter();
-        keys.position(|planned| *planned == key)
+    /// One whose write failed counts too: it may be there all the same.
+    fn merges_at(&self, node: usize) -> u64 {
+        let converged = self.cluster.nodes[node]
+            .machine
+            .as_ref()
+            .map(|it| it.converged());
+        converged.map_or(0, |it| it.merged + it.failed)
+    }
+}
+
+impl Scenario for World {
+    type Cue = Cue;
+    type Notes = Notes;
+
+    fn cluster(&mut self) -> &mut Cluster<Cue, Notes> {
+        &mut self.cluster
     }
 
-    /// What a node's disk held of a key before these batches, but for one record.
-    fn known_elsewhere(
-        &self,
-        node: usize,
-        key: usize,
-        besides: &Bytes,
-        later: &[Applied],
-    ) -> Object {
-        let disk = Handle(std::rc::Rc::clone(&self.nodes[node].disk));
-        let mut known = Object::default();
-        let hints = disk.scan(hints_range(), usize::MAX).expect("scans work");
-        let hints = hints
-            .into_iter()
-            .filter(|(place, _)| place != besides && self.hinted_key(place) == Some(key));
-        let homes = self.setup.stored_at.iter();
-        let homes = homes.filter(|(place, found)| **found == key && *place != besides);
-        let homes =
-            homes.filter_map(|(place, _)| Some((place.clone(), disk.get(place).ok().flatten()?)));
-        for (place, now) in hints.chain(homes) {
-            let is_there = |change: &Mutation| match change {
-                Mutation::Put { key, .. } | Mutation::Delete { key } => *key == place,
-            };
-            // One step may store two puts of a key, each in the place of another primary.
-            let overwritten = later.iter().find(|l| l.batch.changes.iter().any(is_there));
-            let then = match overwritten {
-                Some(overwritten) => overwritten.before.get(&place).cloned(),
-                None => Some(now),
-            };
-            let record = then.and_then(|bytes| Record::decode(bytes).ok());
-            known.sync(record.unwrap_or_default().object);
+    fn on_cue(&mut self, cue: Cue) {
+        match cue {
+            Cue::Start { node } => self.start(node),
+            Cue::Crash { node, life } if life == self.cluster.nodes[node].life => self.crash(node),
+            Cue::Crash { .. } => {}
+            Cue::Act { client } => self.act(client),
+            Cue::Strike | Cue::Reshape | Cue::Requorum | Cue::Rebind if self.is_at_peace => {}
+            Cue::Reshape | Cue::Requorum if self.is_scripted => {}
+            Cue::Strike => self.strike(),
+            Cue::Reshape => self.reshape(),
+            Cue::Requorum => self.requorum(),
+            Cue::Rebind => self.rebind(),
+            Cue::Hear { node } => self.hear(node),
+            Cue::Emptied { node } => self.empty(node),
         }
-        known
     }
 
-    /// On a timer's turn the put is known by what it stores.
-    fn newest_named(&self, key: usize, object: &Object) -> Option<usize> {
-        let fresh = object
-            .versions()
-            .find(|(dot, _)| !self.history.knows(key, *dot));
-        fresh.and_then(|(_, version)| named(version))
+    fn answer(&mut self, call: PluginCall) -> Option<(u64, Answer)> {
+        let (after_ms, answer) =
+            guests::answer(&call.question, call.timeout_ms, &mut self.cluster.rng)?;
+        if self.mutant == Mutant::MergesNothing {
+            return Some((after_ms, super::mutant::emptied(answer)));
+        }
+        Some((after_ms, answer))
     }
 
-    fn carry_out(&mut self, node: usize, effect: Effect, attempt: Option<usize>) {
+    fn on_report(&mut self, _: usize, effect: Effect) {
         match effect {
-            Effect::Send { to, message } => {
-                let is_relayed = matches!(
-                    message,
-                    Message::Write {
-                        passes_on: true,
-                        ..
-                    }
-                );
-                if (self.mutant == Mutant::ConfirmsHintsUnseen && attempt.is_none())
-                    || (self.mutant == Mutant::ConfirmsRelaysUnseen && is_relayed)
-                {
-                    return self.confirm_unseen(node, &to, message);
-                }
-                if self.mutant == Mutant::ReapsUnasked && super::reaping::is_vouch(&message) {
-                    return self.vouch_unasked(node, &to, &message);
-                }
-                let message = match self.mutant == Mutant::ComparesObjectsAlone {
-                    true => super::clocks::without_merges(message),
-                    false => message,
-                };
-                self.send(node, &to, distorted(message, self.mutant));
-            }
-            Effect::Read(job) => self.start_read(node, job),
-            Effect::SendOnceSynced { to, message } => self.hold(node, to, message),
-            Effect::Ask {
-                request_id,
-                question,
-                timeout_ms,
-                ..
-            } => {
-                if let Some(attempt) = attempt {
-                    let asks = &mut self.nodes[node].process.asks;
-                    asks.entry(request_id).or_insert(attempt);
-                }
-                let answer = guests::answer(&question, timeout_ms, &mut self.rng);
-                if let Some((delay_ms, mut answer)) = answer {
-                    if self.mutant == Mutant::MergesNothing {
-                        answer = super::mutant::emptied(answer);
-                    }
-                    let life = self.nodes[node].life;
-                    let answer = Happening::Answer {
-                        node,
-                        life,
-                        request_id,
-                        answer,
-                    };
-                    self.queue.push(self.now_ms + delay_ms, answer);
-                }
-            }
             Effect::ReplyGet { client, outcome } => self.on_get_reply(client, outcome),
             Effect::ReplyPut { client, outcome } => self.on_put_reply(client, outcome),
-            Effect::ReplyRestore { .. } => unreachable!("no client of this world restores"),
-            Effect::ReplyList { .. } => unreachable!("no client of this world lists keys"),
             Effect::ReplyScan { outcome, .. } if self.slips.is_judging => {
                 self.check_whole_page(outcome)
             }
             Effect::ReplyScan { client, outcome } => self.on_scan_reply(client, outcome),
             Effect::ReplyFeed { outcome, .. } => self.feed_reply = Some(outcome),
-            Effect::ReplyUnmerge { .. } => unreachable!("nobody undoes merges here"),
-            Effect::Progress {
-                change,
-                partition,
-                stage,
-            } => self.on_progress(node, change, partition, stage),
-            Effect::Refilled(report) => self.with_membership(node, |membership, now, _| {
-                membership.on_refilled(now, report)
-            }),
-            Effect::Reported { reported, share } => self.on_reported(node, reported, share),
             Effect::WakeFeeds(wake) => self.feed_wakes.push(wake),
             Effect::Changed(_) | Effect::Resync => {} // Nobody watches.
+            other => unreachable!("nobody in this world asks for {other:?}"),
         }
     }
 
-    /// A hint that is handed over is confirmed, and never arrives.
-    fn confirm_unseen(&mut self, node: usize, to: &NodeId, message: Message) {
-        let Message::Write {
-            request_id,
-            hint_for: None,
-            ack: Ack::Durable,
-            ..
-        } = message
-        else {
-            return self.send(node, to, message);
+    fn before_step(&mut self, node: usize, event: &Event) {
+        if !self.history.violations.is_empty() {
+            self.cluster.trace.freeze();
+        }
+        let asks = &self.cluster.nodes[node].notes.process.asks;
+        let attempt = match event {
+            Event::Put { request, .. }
+            | Event::Message {
+                message: Message::Forward { request, .. },
+                ..
+            } => named(&request.version),
+            // A refusal makes the node go on with the put itself.
+            Event::Answered { request_id, .. }
+            | Event::Message {
+                message: Message::ForwardReply { request_id, .. },
+                ..
+            } => asks.get(request_id).copied(),
+            _ => None,
         };
-        let outcome = Ok(());
-        let confirmation = Happening::Arrival {
-            from: self.setup.place(to),
-            to: node,
-            message: Message::WriteReply {
-                request_id,
-                outcome,
-            },
-            life: Some(self.nodes[node].life),
+        self.stepping = Stepping {
+            attempt,
+            is_for_client: event.client_work().is_some(),
+            merges: self.merges_at(node),
         };
-        self.queue.push(self.now_ms, confirmation);
     }
 
-    fn send(&mut self, from: usize, to: &NodeId, message: Message) {
-        self.trace.note(self.now_ms, &feed(&message), || {
-            format!("n{from} -> {to} {message:?}")
-        });
+    fn after_step(&mut self, node: usize, written: &[Applied], effects: &mut Vec<Effect>) {
+        let attempt = self.stepping.attempt;
+        // The first node is always under pressure, so that background work also runs at its lowest rate.
+        if node == 0 && self.stepping.is_for_client {
+            self.cluster.nodes[node].machine_mut().on_wait(u64::MAX);
+        }
+        if self.cluster.nodes[node].room == DiskSpace::Exhausted && !written.is_empty() {
+            let what = format!("n{node} wrote {} batches without room", written.len());
+            self.history.accuse(Check::Overfull, what);
+        }
+        let has_merged = self.merges_at(node) > self.stepping.merges;
+        for (count, applied) in (1..).zip(written) {
+            self.on_applied(node, (applied, &written[count..]), attempt, has_merged);
+        }
+        for effect in effects.iter() {
+            if let (Effect::Ask { request_id, .. }, Some(attempt)) = (effect, attempt) {
+                let asks = &mut self.cluster.nodes[node].notes.process.asks;
+                asks.entry(*request_id).or_insert(attempt);
+            }
+        }
+        if self.mutant != Mutant::None {
+            let all = std::mem::take(effects).into_iter();
+            effects.extend(all.filter_map(|effect| self.mutated(node, effect, attempt)));
+        }
+    }
+
+    fn on_send(&mut self, from: usize, _: usize, message: Message) -> Option<Message> {
         if let Message::Forward {
             request_id,
             request,
@@ -786,299 +406,118 @@ impl World {
         } = &message
             && let Some(attempt) = named(&request.version)
         {
-            self.nodes[from].process.asks.insert(*request_id, attempt);
+            self.cluster.nodes[from]
+                .notes
+                .process
+                .asks
+                .insert(*request_id, attempt);
         }
-        let to = self.setup.place(to);
-        if to == from {
-            let arrival = Happening::Arrival {
-                from,
-                to,
-                message,
-                life: Some(self.nodes[to].life),
-            };
-            return self.queue.push(self.now_ms, arrival);
-        }
-        let is_up = self.can_reach(from, to);
-        match self.network.route(from, to, is_up, &mut self.rng) {
-            Route::Swallowed => {}
-            Route::Refused => {
-                if let Some(message) = message.undelivered() {
-                    let life = Some(self.nodes[from].life);
-                    let refusal = Happening::Arrival {
-                        from: to,
-                        to: from,
-                        message,
-                        life,
-                    };
-                    self.queue.push(self.now_ms, refusal);
-                }
-            }
-            Route::Arrives { first, again } => {
-                if let Some(later) = again {
-                    let copy = Happening::Arrival {
-                        from,
-                        to,
-                        message: message.clone(),
-                        life: Some(self.nodes[to].life),
-                    };
-                    self.queue.push(self.now_ms + later, copy);
-                }
-                let life = None;
-                let arrival = Happening::Arrival {
-                    from,
-                    to,
-                    message,
-                    life,
-                };
-                self.queue.push(self.now_ms + first, arrival);
-            }
-        }
+        Some(message)
     }
 
-    /// Whether the receiver of a message runs and, where disks are guarded, has a stream with the sender.
-    pub fn can_reach(&mut self, from: usize, to: usize) -> bool {
+    fn on_arrival(&mut self, from: usize, to: usize, message: Message) -> Message {
+        let message = self.across_releases(from, to, message);
+        if self.mutant == Mutant::ForwardsTwice {
+            self.forward_again(from, to, &message);
+        }
+        message
+    }
+
+    /// Where disks are guarded, the receiver must also have a stream with the sender.
+    fn can_reach(&mut self, from: usize, to: usize) -> bool {
         if self.setup.plan.guards_disks {
             self.has_stream(from, to)
         } else {
-            self.nodes[to].is_up()
+            self.cluster.nodes[to].is_up()
         }
-    }
-
-    /// An acknowledgement waits for a sync that starts after everything applied so far.
-    fn hold(&mut self, node: usize, to: NodeId, message: Message) {
-        if self.mutant == Mutant::AcknowledgesEarly {
-            return self.send(node, &to, message);
-        }
-        let batches = self.nodes[node].disk.borrow().batches();
-        self.nodes[node].process.held.push(Held {
-            batches,
-            to,
-            message,
-        });
-        self.sync(node);
-    }
-
-    fn sync(&mut self, node: usize) {
-        if self.nodes[node].process.syncing || self.nodes[node].process.held.is_empty() {
-            return;
-        }
-        self.nodes[node].process.syncing = true;
-        let slow = self.setup.plan.faults.contains(&Fault::SlowSync) && !self.queue.is_at_peace;
-        let delay_ms = match slow && self.rng.random_bool(0.2) {
-            true => self.rng.random_range(0..2_000),
-            false => self.rng.random_range(0..5),
-        };
-        let batches = self.nodes[node].disk.borrow().batches();
-        let life = self.nodes[node].life;
-        let fails = self.setup.plan.faults.contains(&Fault::FailedSync)
-            && !self.queue.is_at_peace
-            && self.rng.random_bool(0.02);
-        let end = match fails {
-            true => Happening::Crash { node, life },
-            false => Happening::Synced {
-                node,
-                life,
-                batches,
-            },
-        };
-        self.queue.push(self.now_ms + delay_ms, end);
     }
 
     fn on_synced(&mut self, node: usize, batches: u64) {
-        self.nodes[node].disk.borrow_mut().sync_to(batches);
-        self.nodes[node].process.syncing = false;
-        let unsynced = std::mem::take(&mut self.nodes[node].process.unsynced);
-        for (number, key, object) in unsynced {
-            match number <= batches {
-                true => self.history.on_synced(node, key, &object),
-                false => self.nodes[node]
-                    .process
-                    .unsynced
-                    .push((number, key, object)),
-            }
+        let unsynced = &mut self.cluster.nodes[node].notes.process.unsynced;
+        for (_, key, object) in unsynced.extract_if(.., |(number, ..)| *number <= batches) {
+            self.history.on_synced(node, key, &object);
         }
-        let held = std::mem::take(&mut self.nodes[node].process.held);
-        for held in held {
-            match held.batches <= batches {
-                true => self.send(node, &held.to, held.message),
-                false => self.nodes[node].process.held.push(held),
-            }
-        }
-        self.sync(node);
     }
 
-    fn act(&mut self, client: usize) {
-        let up: Vec<usize> = (0..self.nodes.len())
-            .filter(|node| self.serves(*node) && self.setup.plan.is_asked(*node))
-            .collect();
-        if self.clients.all[client].left == 0 {
-            return;
-        }
-        if up.is_empty() {
-            return self.act_again(client, 500);
-        }
-        self.clients.all[client].left -= 1;
-        let node = up[self.rng.random_range(0..up.len())];
-        let wish = self.clients.wish(client, &self.setup.plan, &mut self.rng);
-        self.ask(Some(client), node, wish);
+    fn on_disk_failure(&mut self, node: usize) {
+        self.crash(node);
     }
 
-    /// The client thinks, and then asks for the next thing.
-    pub fn act_again(&mut self, client: usize, pause_ms: u64) {
-        let pause_ms = self.rng.random_range(0..=pause_ms);
-        let act = Happening::Act { client };
-        self.queue.push(self.now_ms + pause_ms, act);
+    fn on_view(&mut self, node: usize, snapshot: &Snapshot) -> View {
+        self.check_owners(node, snapshot);
+        if self.mutant == Mutant::LeaversDrop {
+            self.drop_what_leaves(node, &snapshot.placement);
+        }
+        (self.shown_placement(snapshot), self.shown_buckets(snapshot))
     }
 
-    /// Sends a client's request to a node.
-    pub fn ask(&mut self, client: Option<usize>, node: usize, wish: Wish) {
-        match wish {
-            Wish::Get {
-                key,
-                r,
-                pr,
-                timeout_ms,
-            } => {
-                let is_strict = self.setup.plan.is_strict() && !self.is_outsider(node);
-                let pending = Pending {
-                    client,
-                    node,
-                    key,
-                    due_ms: self.now_ms + timeout_ms,
-                    attempt: None,
-                    must_see: is_strict.then(|| self.history.acknowledged(key)),
-                };
-                let id = self.clients.open(pending);
-                let key = self.setup.plan.keys[key].clone();
-                let event = Event::Get {
-                    client: id,
-                    request: GetRequest {
-                        key,
-                        options: ReadOptions {
-                            quorum: (client.is_none() && !self.slips.is_judging)
-                                .then_some(QuorumScope::Global),
-
-                            r,
-                            pr,
-                            ..ReadOptions::default()
-                        },
-                    },
-                    timeout_ms,
-                };
-                self.step(node, event, None);
-            }
-            Wish::Put {
-                key,
-                mut token,
-                delete,
-                w,
-                pw,
-                ack,
-                timeout_ms,
-            } => {
-                if self.mutant == Mutant::ForgetsContexts {
-                    token = super::clients::Token::default();
-                }
-                let name = self.setup.plan.keys[key].clone();
-                let context = token.context(&name);
-                let properties = self.setup.plan.properties(key);
-                let least = self.setup.plan.least.get(name.bucket()).copied();
-                let (least_w, least_pw) = least.unwrap_or((properties.w, properties.pw));
-                let (w_meant, ack_meant) = (w.unwrap_or(least_w), ack.unwrap_or(properties.ack));
-                let sweeps = delete && context.is_absent();
-                let meant = Meant {
-                    w: usize::from(w_meant),
-                    pw: usize::from(pw.unwrap_or(least_pw)),
-                    ack: ack_meant,
-                    dw: match (ack, properties.dw) {
-                        (None, Some(dw)) => usize::from(dw.min(w_meant)),
-                        _ => 0,
-                    },
-                };
-                let attempt = self.history.begin(key, token.seen, sweeps, meant);
-                let pending = Pending {
-                    client,
-                    node,
-                    key,
-                    due_ms: self.now_ms + timeout_ms,
-                    attempt: Some(attempt),
-                    must_see: None,
-                };
-                let id = self.clients.open(pending);
-                let request = PutRequest {
-                    options: WriteOptions {
-                        w,
-                        pw,
-                        ack,
-                        zones: self.setup.plan.zone_terms(attempt),
-                        ..WriteOptions::default()
-                    },
-                    ..PutRequest::new(name, context, version(attempt, delete))
-                };
-                let request = Box::new(request);
-                let event = Event::Put {
-                    client: id,
-                    request,
-                    timeout_ms,
-                };
-                self.step(node, event, Some(attempt));
-            }
+    fn on_membership_tick(&mut self, node: usize) {
+        self.tick_guard(node);
+        if self.mutant == Mutant::WritesIdly && self.is_at_peace {
+            let bytes = Bytes::from_static(b"again");
+            drop(self.store(node, vec![(Bytes::from_static(b"m/idle"), Some(bytes))]));
         }
+    }
+
+    fn on_gossip_sent(&mut self, from: usize, to: usize, gossip: &Gossip) -> bool {
+        let is_deaf = [Some(from), Some(to)].contains(&self.deaf) && !self.is_at_peace;
+        let is_kept_back = self.mutant == Mutant::KeepsRowsBack
+            && matches!(gossip, Gossip::Rows { .. } | Gossip::Pulled { .. });
+        !is_deaf && !is_kept_back
+    }
+
+    fn on_gossip(&mut self, from: (usize, DiskId), to: usize, gossip: Gossip) -> Option<Gossip> {
+        match gossip {
+            Gossip::Ledger {
+                ledger,
+                wants_answer,
+            } => self.on_ledger(from, to, ledger, wants_answer),
+            gossip if self.mutant == Mutant::HearsDeparted => {
+                let from = self.cluster.nodes[from.0].id.clone();
+                self.with_membership(to, |membership, now, effects| {
+                    membership.on_gossip(now, from, gossip, effects)
+                });
+            }
+            gossip => return Some(gossip),
+        }
+        None
     }
 }
 
-fn weather(plan: &Plan, fault: Fault, probability: f64) -> f64 {
-    match plan.faults.contains(&fault) {
-        true => probability,
-        false => 0.0,
-    }
-}
-
-fn version(attempt: usize, delete: bool) -> Version {
-    let mut version = match delete {
-        true => Version::tombstone(0),
-        false => Version::value(format!("w{attempt}"), 0),
+/// The nodes and the network of a plan.
+fn cluster(plan: &Plan, mutant: Mutant) -> Cluster<Cue, Notes> {
+    let defect = match mutant {
+        Mutant::DropsSiblings => Defect::DropsSiblings,
+        Mutant::Hoards => Defect::Hoards,
+        Mutant::ForgetsByOneClock => Defect::ForgetsExpired,
+        _ => Defect::None,
     };
-    let name = PUT_NAME.to_owned();
-    version.metadata.insert(name, attempt.to_string());
-    version
+    let nodes = plan.nodes.iter().zip(&plan.clocks);
+    let nodes = nodes.map(|(id, &(skew_ms, origin_ms))| {
+        let node = Node::new(id.clone(), Clocks { skew_ms, origin_ms });
+        node.disk.borrow_mut().defect = defect;
+        node
+    });
+    let mut cluster = Cluster::new(!plan.seed, nodes.collect());
+    cluster.has_timers = mutant != Mutant::StopsTimers;
+    cluster.network.loss = plan.probability(Fault::Loss, 0.05);
+    cluster.network.duplication = plan.probability(Fault::Duplication, 0.1);
+    cluster.network.delay_ms = 0..=plan.delay_ms_max;
+    cluster.network.down = Outage::Either;
+    cluster
 }
 
-pub fn named(version: &Version) -> Option<usize> {
-    version.metadata.get(PUT_NAME)?.parse().ok()
-}
-
-/// What of a message goes into the trace's hash.
-fn feed(message: &Message) -> Vec<u8> {
-    let request_id = message.request_id();
-    let mut bytes = request_id.life.to_be_bytes().to_vec();
-    bytes.extend(request_id.count.to_be_bytes());
-    match message {
-        Message::ReadReply {
-            outcome: Ok(object),
-            ..
+/// Whether nobody's request is behind it.
+fn is_background(happening: &Happening<Cue>) -> bool {
+    match happening {
+        Happening::Arrival { message, .. } => {
+            matches!(message, Message::Repair { .. } | Message::Repaired { .. })
         }
-        | Message::Write { object, .. } => bytes.extend(object.encode()),
-        Message::Read { .. } => bytes.push(1),
-        Message::ReadReply { .. } | Message::ReadMatch { .. } => bytes.push(2),
-        Message::WriteReply { outcome, .. } => bytes.push(3 + u8::from(outcome.is_ok())),
-        Message::Forward { .. } => bytes.push(5),
-        Message::ForwardReply { outcome, .. } => bytes.push(6 + u8::from(outcome.is_ok())),
-        Message::Repair { ask, .. } => bytes.extend(ask.size_bytes().to_be_bytes()),
-        Message::Repaired { answer, .. } => match &**answer {
-            TreeAnswer::Root(root) => bytes.extend(root.to_be_bytes()),
-            TreeAnswer::Copies(copies) => {
-                bytes.extend(copies.iter().flat_map(|copy| copy.object.encode()))
-            }
-            other => bytes.extend(other.size_bytes().to_be_bytes()),
-        },
-        Message::Ping { .. } => bytes.push(8),
-        Message::Pong { .. } => bytes.push(9),
-        Message::List { .. } | Message::ListReply { .. } => bytes.push(10),
-        Message::Scan { .. } | Message::ScanReply { .. } => bytes.push(20),
-        Message::Feed { .. } | Message::FeedReply { .. } | Message::FeedChanged { .. } => {
-            bytes.push(21)
-        }
+        Happening::Local { task, .. } => matches!(
+            task,
+            Task::Read(_) | Task::Input(Event::Read(_)) | Task::Synced(_)
+        ),
+        Happening::Gossip { .. } => true,
+        Happening::Cue(cue) => matches!(cue, Cue::Emptied { .. }),
     }
-    bytes
 }

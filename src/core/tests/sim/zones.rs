@@ -7,7 +7,6 @@
 use super::history::{Check, Violation};
 use super::mutant::Mutant;
 use super::plan::{self, Fault, Manners, Plan};
-use super::trace::Trace;
 use super::world::World;
 use super::{Scenario, check, check_all, fresh_base, number, run, suite};
 use rand::{RngExt as _, SeedableRng as _};
@@ -16,6 +15,8 @@ use rejoin_core::bucket::Properties;
 use rejoin_core::bucket::zones::{QuorumScope, Zoning};
 use rejoin_core::coordinator::request::{PutReply, ZoneTerms};
 use rejoin_core::limits::zones::SIGN_OF_LIFE_MS;
+use rejoin_sim::network::Outage;
+use rejoin_sim::trace::Trace;
 
 const SEEDS_DEFAULT: u64 = 600;
 const ZONED: Scenario = ("zones_are_lost", Plan::zoned);
@@ -106,13 +107,16 @@ impl World {
         let plan = &self.setup.plan;
         let zone = plan.nodes_in(&plan.zone_of(node));
         let is_doomed = plan.zone_of(node) == plan.zone_of((plan.seed / 7 % 3) as usize);
-        self.network.heal();
+        self.cluster.network.heal();
         for &inside in &zone {
             match fault {
                 Fault::ZoneCut => {
-                    for outside in (0..self.nodes.len()).filter(|other| !zone.contains(other)) {
-                        self.network.cut(inside, outside);
-                        self.network.cut(outside, inside);
+                    for outside in
+                        (0..self.cluster.nodes.len()).filter(|other| !zone.contains(other))
+                    {
+                        self.cluster
+                            .network
+                            .separate(inside, outside, Outage::Either);
                     }
                 }
                 Fault::ZoneWipe if is_doomed => self.wipe(inside),
@@ -156,9 +160,12 @@ impl World {
             !self
                 .drained_zones
                 .contains(&self.setup.plan.zone_of(zone[0]))
-                && zone
-                    .iter()
-                    .all(|node| !self.nodes[*node].harm.touches(put.key, put.meant.ack))
+                && zone.iter().all(|node| {
+                    !self.cluster.nodes[*node]
+                        .notes
+                        .harm
+                        .touches(put.key, put.meant.ack)
+                })
         })
     }
 }

@@ -5,8 +5,6 @@ use crate::checker::feed_copy::CopiedValues;
 use crate::checker::formats::{facts, operation};
 use crate::checker::history::{Outcome, Reply, View};
 use crate::checker::request::{Action, Condition, Request};
-use crate::cluster::{self, TIMEOUT_MS, is_unknown};
-use crate::node::WALL_MS;
 use crate::plugins::Compiled;
 use bytes::Bytes;
 use rejoin_core::causality::context::Context;
@@ -24,6 +22,8 @@ use rejoin_core::reconcile::update::{Update, UpdateWriter};
 use rejoin_core::reconcile::verdict::merged_version;
 use rejoin_core::replica::key_span::ScanSpan;
 use rejoin_core::replica::storage::KeyOrder;
+use rejoin_sim::clocks::WALL_MS;
+use rejoin_sim::service::{self, TIMEOUT_MS, is_unknown};
 use std::sync::Arc;
 
 pub struct Clients {
@@ -96,9 +96,9 @@ impl Clients {
     pub fn outcome(
         &self,
         request: &Request,
-        outcome: cluster::Outcome,
+        outcome: service::Outcome,
     ) -> (Outcome, Option<Context>) {
-        use cluster::Outcome::{Got, Put, Scanned};
+        use service::Outcome::{Got, Put, Scanned};
         let read = |versions, is_from_primary| {
             Outcome::Done(Reply {
                 is_from_primary,
@@ -107,14 +107,14 @@ impl Clients {
             })
         };
         match outcome {
-            Got(Some(reply)) => {
+            Got(Ok(reply)) => {
                 let is_denied = reply.versions.is_empty() && !reply.is_unconfirmed;
                 (
                     read(reply.versions, reply.primaries_answered > 0 || is_denied),
                     Some(reply.context),
                 )
             }
-            Scanned(Some(mut page)) => match page.items.pop() {
+            Scanned(Ok(mut page)) => match page.items.pop() {
                 Some(item) => (read(item.shown.versions, true), Some(item.object.context())),
                 None if page.resume_after.is_none() => (read(Vec::new(), true), None),
                 None => (Outcome::NotStored, None),

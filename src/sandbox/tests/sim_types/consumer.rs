@@ -4,15 +4,16 @@
 
 use crate::checker::feed_copy::{FeedCopy, KeyChange};
 use crate::clients::Clients;
-use crate::cluster::{Cluster, Outcome, TIMEOUT_MS};
-use crate::node::WALL_MS;
 use rejoin_core::bucket::read_policy::ReadPolicy;
 use rejoin_core::coordinator::feed::FeedRequest;
 use rejoin_core::coordinator::feed::cursor::FeedCursor;
 use rejoin_core::machine::event::Event;
-use rejoin_core::names::ClientId;
+use rejoin_core::names::{ClientId, Key};
 use rejoin_core::replica::change_journal::topic::FeedTopic;
 use rejoin_core::ring::partition::PartitionId;
+use rejoin_core::ring::placement::Placement;
+use rejoin_sim::clocks::WALL_MS;
+use rejoin_sim::service::{Outcome, TIMEOUT_MS};
 
 /// Far more than the changes of one key fill.
 const PAGES_MAX: usize = 100;
@@ -33,16 +34,15 @@ pub enum Progress {
 }
 
 impl Consumer {
-    pub fn new(cluster: &Cluster, is_viewed: bool) -> Self {
-        let placement = &cluster.membership.placement;
-        let cursor = match FeedTopic::all_of(&cluster.key).find_map(|topic| topic.collection) {
-            Some(name) => FeedCursor::of_collection(name, placement.partition_of(&cluster.key)),
+    pub fn new(placement: &Placement, key: &Key, is_viewed: bool) -> Self {
+        let cursor = match FeedTopic::all_of(key).find_map(|topic| topic.collection) {
+            Some(name) => FeedCursor::of_collection(name, placement.partition_of(key)),
             None => FeedCursor::new(0..placement.partitions().count()),
         };
         Self {
             copy: FeedCopy::default(),
             request: FeedRequest {
-                bucket: cluster.key.bucket().clone(),
+                bucket: key.bucket().clone(),
                 cursor,
                 keys_max: 10,
                 listens: false,
@@ -76,7 +76,7 @@ impl Consumer {
     }
 
     fn apply(&mut self, outcome: Outcome, clients: &Clients) -> Progress {
-        let Outcome::Followed(Some(page)) = outcome else {
+        let Outcome::Followed(Ok(page)) = outcome else {
             return Progress::Failed;
         };
         if self

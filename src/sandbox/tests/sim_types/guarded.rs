@@ -6,8 +6,6 @@ use crate::checker::combination::{Combination, Feature, Plugin, Quorums};
 use crate::checker::guarded::{Guard, GuardedHistory, Round, Shown};
 use crate::checker::guarded_write::{Caller, Store, Verb, Write};
 use crate::clients::write_condition;
-use crate::cluster::{NODES, Outcome, SKEW_MS, TIMEOUT_MS, is_unknown};
-use crate::node::WALL_MS;
 use crate::plugins::{GUARDS, shipped};
 use crate::run::Run;
 use crate::script::Step;
@@ -21,6 +19,8 @@ use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{PutRequest, Ttl, WriteKind, WriteOptions, ZoneTerms};
 use rejoin_core::names::ClientId;
 use rejoin_core::reconcile::question::{Ask, Question};
+use rejoin_sim::clocks::WALL_MS;
+use rejoin_sim::service::{NODES, Outcome, SKEW_MS, TIMEOUT_MS, is_unknown};
 use std::collections::BTreeSet;
 
 const SEEDS_DEFAULT: u64 = 1_000;
@@ -121,6 +121,7 @@ fn start(setting: &Setting) -> Run {
         bucket,
         key,
         Box::new(guests),
+        false,
     )
 }
 
@@ -133,7 +134,7 @@ fn play(run: &mut Run, setting: &Setting, moves: &[Move]) -> GuardedHistory {
                 run.take(step);
                 is_settled |= matches!(step, Step::Settle);
             }
-            Move::Rebind { is_paused } => run.cluster.edit(|bucket| {
+            Move::Rebind { is_paused } => run.edit(|bucket| {
                 bucket.activation.epoch += 1;
                 bucket.activation.is_paused = *is_paused && bucket.policy.resolver().is_some();
             }),
@@ -142,7 +143,7 @@ fn play(run: &mut Run, setting: &Setting, moves: &[Move]) -> GuardedHistory {
                 ..round(run, writes, &mut gets)
             }),
         }
-        if setting.combination.has(Feature::Feed) && run.cluster.rng.random() {
+        if setting.combination.has(Feature::Feed) && run.service.cluster.rng.random() {
             run.follow();
         }
     }
@@ -160,14 +161,14 @@ fn round(run: &mut Run, writes: &[Write], gets: &mut Vec<(BTreeSet<u32>, Context
     };
     for (client, write) in (0..).zip(writes) {
         let request = request(run, write, gets);
-        run.cluster.write_within(
+        run.service.write_within(
             ClientId(client),
             request,
             write.deadline_ms.unwrap_or(TIMEOUT_MS),
         );
     }
     for _ in writes {
-        let (client, outcome) = run.cluster.next_outcome();
+        let (client, outcome) = run.service.next_outcome();
         let write = writes[client.0 as usize].clone();
         match outcome {
             Outcome::Put(Ok(_)) => round.accepted.push(write),
@@ -191,7 +192,7 @@ fn round(run: &mut Run, writes: &[Write], gets: &mut Vec<(BTreeSet<u32>, Context
         ));
         round.shown = Some(shown);
     }
-    round.wall_ms = (WALL_MS + SKEW_MS) as u64 + run.cluster.now_ms;
+    round.wall_ms = (WALL_MS + SKEW_MS) as u64 + run.service.cluster.now_ms;
     round
 }
 
@@ -202,7 +203,7 @@ fn request(run: &Run, write: &Write, gets: &[(BTreeSet<u32>, Context)]) -> PutRe
         metadata: write.metadata.clone(),
         expires_at_ms: write
             .expires_in_ms
-            .map(|ms| WALL_MS as u64 + run.cluster.now_ms + ms),
+            .map(|ms| WALL_MS as u64 + run.service.cluster.now_ms + ms),
         ..Version::value(value, 0)
     };
     let version = match write.verb {
@@ -290,20 +291,20 @@ fn copy_of_a_feed_equals_a_get_in_every_kind_of_bucket_in_fresh_seeds() {
         let mut run = start(setting);
         let history = play(&mut run, setting, moves);
         run.take(&Step::Settle);
-        let earliest_ms = (WALL_MS - SKEW_MS) as u64 + run.cluster.now_ms;
+        let earliest_ms = (WALL_MS - SKEW_MS) as u64 + run.service.cluster.now_ms;
         if !run.follow() {
             return Err(("the consumer does not catch up", String::new()));
         }
         let versions = run.get().expect("all members are up").versions;
         let got = run.clients.values(versions);
-        let reads = earliest_ms..=(WALL_MS + SKEW_MS) as u64 + run.cluster.now_ms;
-        let (stored, _) = run.cluster.stored();
+        let reads = earliest_ms..=(WALL_MS + SKEW_MS) as u64 + run.service.cluster.now_ms;
+        let (stored, _) = run.stored();
         let is_expiring = stored.values().any(|value| {
             value
                 .expires_at_ms
                 .is_some_and(|at_ms| reads.contains(&at_ms))
         });
-        let copy = run.consumer.copy.values(run.cluster.now_ms);
+        let copy = run.consumer.copy.values(run.service.cluster.now_ms);
         match copy.filter(|_| !is_expiring) {
             Some(copy) if copy != got => {
                 Err(("the copy differs", format!("{copy:?}, not {got:?}")))

@@ -2,7 +2,6 @@
 
 use crate::checker::combination::{Combination, Feature, Plugin, Quorums};
 use crate::checker::lifelong::{Observation, Routine, Stage, judge};
-use crate::cluster::{NODES, Outcome};
 use crate::plugins::{Compiled, shipped};
 use crate::run::Run;
 use crate::script::Step;
@@ -17,6 +16,7 @@ use rejoin_core::coordinator::unmerge::{Effort, UnmergeRequest, Unmerged};
 use rejoin_core::names::{ClientId, Digest};
 use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_core::reconcile::update::{Update, UpdateWriter};
+use rejoin_sim::service::{NODES, Outcome};
 use serde_json::{Value, json};
 use std::cell::Cell;
 use std::rc::Rc;
@@ -71,6 +71,7 @@ impl Life {
                 bucket,
                 (seed % 16).to_string(),
                 Box::new(guests),
+                false,
             ),
             is_exact: combination.has(Feature::Exact),
             writer,
@@ -154,7 +155,7 @@ impl Life {
 
     fn unmerge(&mut self, extensions: u32) {
         let good = self.run.clients.plugin.binding.clone();
-        let digest = Digest(self.run.cluster.rng.random());
+        let digest = Digest(self.run.service.cluster.rng.random());
         self.bind(Binding {
             digest,
             ..good.clone()
@@ -175,19 +176,23 @@ impl Life {
             effort: Effort::Best,
         };
         loop {
-            self.run.cluster.unmerge(ClientId(0), request.clone());
-            let (_, outcome) = self.run.cluster.next_outcome();
+            self.run.service.unmerge(ClientId(0), request.clone());
+            let (_, outcome) = self.run.service.next_outcome();
             if !matches!(
                 outcome,
-                Outcome::Unmerged(Unmerged::Elsewhere | Unmerged::Later { .. })
+                Outcome::Unmerged(Ok(Unmerged::Elsewhere | Unmerged::Later { .. }))
             ) {
+                assert!(
+                    matches!(outcome, Outcome::Unmerged(Ok(_))),
+                    "the unmerge failed"
+                );
                 break;
             }
         }
     }
 
     fn bind(&mut self, binding: Binding) {
-        self.run.cluster.edit(|bucket| {
+        self.run.edit(|bucket| {
             bucket.policy = Policy::Resolver(binding);
             bucket.activation.epoch += 1;
         });

@@ -13,29 +13,13 @@
 #[path = "../../../../tests/checker/mod.rs"]
 mod checker;
 mod clients;
-#[allow(dead_code, reason = "shared with the core's simulator")]
-#[path = "../../../core/tests/sim/ordered/cluster.rs"]
-mod cluster;
 mod consumer;
-#[path = "../../../core/tests/sim/defects.rs"]
-mod defects;
-#[allow(dead_code, reason = "shared with the core's simulator")]
-#[path = "../../../core/tests/sim/disk.rs"]
-mod disk;
 mod guarded;
 mod lifelong;
-#[path = "../../../core/tests/sim/ordered/membership.rs"]
-mod membership;
-#[allow(dead_code, reason = "shared with the core's simulator")]
-#[path = "../../../core/tests/sim/node.rs"]
-mod node;
 mod plugins;
 mod recipes;
 mod run;
 mod script;
-#[allow(dead_code, reason = "the testkit itself would bring the whole server")]
-#[path = "../../../testkit/src/suite.rs"]
-mod suite;
 mod survey;
 
 use checker::combination::{Combination, Feature, Plugin, Quorums};
@@ -43,6 +27,7 @@ use checker::coverage::Coverage;
 use checker::rules::{Rule, judge};
 use checker::shrinking::shrink;
 use plugins::Compiled;
+use rejoin_sim::suite;
 use script::Script;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -119,6 +104,28 @@ fn clients_get_right_answers_in_fresh_seeds() {
     );
 }
 
+/// A change that is refused would leave the survey with nothing to find.
+#[test]
+fn members_change_beside_sick_nodes_with_and_without_zones_and_gossip() {
+    let set = plugins::shipped(Plugin::Set);
+    for quorums in [Quorums::Strict, Quorums::AllZones, Quorums::OwnZone] {
+        let combination = Combination {
+            plugin: Plugin::Set,
+            quorums,
+            features: [Feature::Deletes, Feature::RequestIds].into(),
+        };
+        for gossips in [false, true] {
+            let scripts = (0..200).map(|seed| Script::draw_for(combination.clone(), seed));
+            let run = scripts
+                .filter(|script| script.faults.contains("SickMembers"))
+                .map(|script| run::played(&Script { gossips, ..script }, &set))
+                .find(|run| run.changes_beside_sickness > 0)
+                .unwrap_or_else(|| panic!("no change with {quorums:?}, gossips: {gossips}"));
+            assert_eq!(judge(&run.history), [], "{}", run.history);
+        }
+    }
+}
+
 #[test]
 fn the_set_of_0_2_0_is_found_to_lose_retried_members() {
     let released = Compiled::read("tests/golden-plugins/set.wasm");
@@ -129,6 +136,7 @@ fn the_set_of_0_2_0_is_found_to_lose_retried_members() {
     };
     let script = (0..10_000)
         .map(|seed| Script::draw_for(combination.clone(), seed))
+        .filter(|script| script.faults.iter().eq(["Partition"]))
         .find(|script| breaks(script, &released, Rule::Lost))
         .expect("a loss");
     let script = shrunk(&script, &released, Rule::Lost);

@@ -2,7 +2,6 @@
 
 use crate::checker::combination::{Combination, Plugin, Quorums};
 use crate::checker::lifelong::Sizes;
-use crate::cluster::{Outcome, TIMEOUT_MS};
 use crate::plugins::shipped;
 use crate::run::{Run, key};
 use crate::suite;
@@ -17,6 +16,7 @@ use rejoin_core::machine::event::Event;
 use rejoin_core::names::ClientId;
 use rejoin_core::replica::key_span::ScanSpan;
 use rejoin_core::replica::storage::KeyOrder;
+use rejoin_sim::service::{Outcome, TIMEOUT_MS};
 use serde_json::json;
 
 const MINUTE_MS: u64 = 60_000;
@@ -43,6 +43,7 @@ fn start(data_type: Option<Plugin>, ttl_ms: Option<u64>) -> Run {
         Properties { ttl_ms, ..bucket },
         "anna/0000".to_owned(),
         Box::new(move |_, question| plugin.answer(question)),
+        false,
     )
 }
 
@@ -191,16 +192,12 @@ fn feed_shows_its_newest_items_for_a_month() {
             options: ReadOptions::default(),
         });
         let client = ClientId(0);
-        run.cluster.submit(
+        run.service.submit(Event::Scan {
             client,
-            Event::Scan {
-                client,
-                request,
-                timeout_ms: TIMEOUT_MS,
-            },
-            false,
-        );
-        let (_, Outcome::Scanned(Some(page))) = run.cluster.next_outcome() else {
+            request,
+            timeout_ms: TIMEOUT_MS,
+        });
+        let (_, Outcome::Scanned(Ok(page))) = run.service.next_outcome() else {
             panic!("no page in round {round}");
         };
         let items = page

@@ -5,17 +5,22 @@ use crate::checker::history::{Attempt, History, Outcome};
 use crate::checker::lifelong::Sizes;
 use crate::checker::request::{Action, Request};
 use crate::clients::Clients;
-use crate::cluster::{self, Cluster, Guests, Layout, NODES, RUN_MS_MAX, SKEW_MS, TIMEOUT_MS};
 use crate::consumer::{Consumer, Progress};
 use crate::plugins::{Compiled, shipped};
 use crate::script::{Script, Step};
+use rand::RngExt as _;
 use rejoin_core::bucket::{BucketTable, Properties};
 use rejoin_core::causality::context::Context;
+use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{GetReply, PutError, PutReply, PutRequest, WriteKind};
 use rejoin_core::limits::REAP_INTERVAL_MS_DEFAULT;
 use rejoin_core::machine::event::Event;
 use rejoin_core::names::{BucketName, ClientId, Key, NodeId};
+use rejoin_sim::network::Outage;
+use rejoin_sim::service::{self, Layout, NODES, Plugins, RUN_MS_MAX, SKEW_MS, Service, TIMEOUT_MS};
+use rejoin_sim::shell::Shell as _;
+use rejoin_sim::weather::Sickness;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -25,20 +30,30 @@ const BACKLOG_KEYS: u64 = 8;
 const TRANSIT_MS: u64 = 20;
 
 pub struct Run {
-    pub cluster: Cluster,
+    pub service: Service,
+    /// With the stored name of its bucket.
+    pub stored_key: Key,
     pub clients: Clients,
     pub consumer: Consumer,
+    pub history: History,
+    /// The changes of the members that began while a node was sick.
+    pub changes_beside_sickness: usize,
     bucket: Properties,
-    history: History,
     /// The attempts without a reply, and whether it is to be lost.
     open: BTreeMap<usize, bool>,
     /// Of the latest view.
     context: Option<(usize, Context)>,
     /// The clients of the backlog count down from here.
     last_writer: u64,
+    /// One disk of a run at most does, so that a write with two acknowledgements survives.
+    has_lost_data: bool,
 }
 
 pub fn play(script: &Script, plugin: &Arc<Compiled>) -> History {
+    played(script, plugin).history
+}
+
+pub fn played(script: &Script, plugin: &Arc<Compiled>) -> Run {
     let combination = &script.combination;
     let bucket = plugin.bucket(combination, 1 + (script.seed % 2) as u8);
     let guests = Arc::clone(plugin);
@@ -48,11 +63,12 @@ pub fn play(script: &Script, plugin: &Arc<Compiled>) -> History {
         bucket,
         format!("c/{}", script.seed % 16),
         Box::new(move |_, question| guests.answer(question)),
+        script.gossips,
     );
     run.clients.plugin = Arc::clone(plugin);
     script.steps.iter().for_each(|step| run.take(step));
     run.drain();
-    run.history
+    run
 }
 
 pub fn key(bucket: &str, key: String) -> Key {
@@ -69,30 +85,33 @@ impl Run {
         combination: &Combination,
         bucket: Properties,
         name: String,
-        guests: Guests,
+        plugins: Plugins,
+        gossips: bool,
     ) -> Self {
         let key = key("typed", name);
         let stored_name = bucket.stored_name(key.bucket());
-        let layout = Layout {
-            buckets: BucketTable::from([
-                (stored_name.clone(), bucket.clone()),
-                (
-                    BucketName::new("backlog").expect("a name"),
-                    Properties::default(),
-                ),
-            ]),
-            key: key.clone().within(stored_name),
-            zones: if bucket.zoning.is_per_zone {
-                ["a", "a", "b", "b", "b"]
-            } else {
-                [""; NODES]
-            },
-            has_skew: true,
-        };
-        let cluster = Cluster::healthy(seed, layout, guests);
+        let stored_key = key.clone().within(stored_name.clone());
+        let buckets = BucketTable::from([
+            (stored_name, bucket.clone()),
+            (
+                BucketName::new("backlog").expect("a name"),
+                Properties::default(),
+            ),
+        ]);
+        let mut layout = Layout::hasty(seed, buckets);
+        layout.gossips = gossips;
+        if bucket.zoning.is_per_zone {
+            layout.zones = vec!["a", "a", "b", "b", "b"];
+        }
+        let service = Service::new(seed, layout, plugins);
         let mut run = Self {
-            consumer: Consumer::new(&cluster, bucket.data_type.is_some()),
-            cluster,
+            consumer: Consumer::new(
+                &service.placement(),
+                &stored_key,
+                bucket.data_type.is_some(),
+            ),
+            service,
+            stored_key,
             clients: Clients {
                 kind: combination.plugin,
                 plugin: shipped(combination.plugin),
@@ -104,6 +123,8 @@ impl Run {
             open: BTreeMap::new(),
             context: None,
             last_writer: CLOCK.0,
+            has_lost_data: false,
+            changes_beside_sickness: 0,
         };
         run.clients.primaries = run.primaries();
         run.history.calms.push(0..u64::MAX);
@@ -126,9 +147,9 @@ impl Run {
 
     /// Waits for the reply, like `get`. Neither is recorded, and no other request may be open.
     pub fn write(&mut self, request: PutRequest) -> Result<Box<PutReply>, PutError> {
-        self.cluster.write(ClientId(0), request);
-        match self.cluster.next_outcome() {
-            (_, cluster::Outcome::Put(reply)) => reply,
+        self.service.write(ClientId(0), request);
+        match self.service.next_outcome() {
+            (_, service::Outcome::Put(reply)) => reply,
             _ => panic!("not the outcome of a write"),
         }
     }
@@ -139,9 +160,9 @@ impl Run {
             &Request::new(0, Action::Get),
             Context::default(),
         );
-        self.cluster.submit(ClientId(0), event, false);
-        match self.cluster.next_outcome() {
-            (_, cluster::Outcome::Got(reply)) => reply,
+        self.service.submit(event);
+        match self.service.next_outcome() {
+            (_, service::Outcome::Got(reply)) => reply.ok(),
             _ => panic!("not the outcome of a get"),
         }
     }
@@ -149,9 +170,8 @@ impl Run {
     /// Returns whether the consumer has caught up. Like `get`, it is not recorded.
     pub fn follow(&mut self) -> bool {
         loop {
-            self.cluster
-                .submit(ClientId(0), self.consumer.event(ClientId(0)), false);
-            let (_, outcome) = self.cluster.next_outcome();
+            self.service.submit(self.consumer.event(ClientId(0)));
+            let (_, outcome) = self.service.next_outcome();
             let progress = self.consumer.on_page(outcome, &self.clients);
             if progress != Progress::Behind {
                 return progress == Progress::CaughtUp;
@@ -159,23 +179,32 @@ impl Run {
         }
     }
 
+    /// All copies of the key, synced, and the latest wall-clock time.
+    pub fn stored(&mut self) -> (Object, u64) {
+        self.service.stored(&self.stored_key)
+    }
+
+    pub fn edit(&mut self, change: impl FnOnce(&mut Properties)) {
+        self.service.edit(self.stored_key.bucket(), change);
+    }
+
     pub fn sizes(&mut self) -> Sizes {
         let context = self.get().expect("all members are up").context;
         Sizes {
             context_bytes: context.encode(&self.clients.key).len(),
-            record_bytes: self.cluster.stored().0.encode().len(),
+            record_bytes: self.stored().0.encode().len(),
         }
     }
 
     /// Lets any time pass, and then starts the collection of tombstones if it is due.
     pub fn idle(&mut self, ms: u64) {
         let is_due =
-            self.cluster.now_ms % REAP_INTERVAL_MS_DEFAULT + ms >= REAP_INTERVAL_MS_DEFAULT;
-        self.cluster.end_ms = self.cluster.now_ms + ms + RUN_MS_MAX;
-        self.cluster.expiring.clear();
+            self.service.cluster.now_ms % REAP_INTERVAL_MS_DEFAULT + ms >= REAP_INTERVAL_MS_DEFAULT;
+        self.service.end_ms = self.service.cluster.now_ms + ms + RUN_MS_MAX;
+        self.service.expiring.clear();
         self.wait(ms);
         if is_due {
-            (0..NODES).for_each(|node| self.cluster.step(node, Event::ReapNow));
+            self.service.tell_all(&Event::ReapNow);
         }
     }
 
@@ -203,37 +232,41 @@ impl Run {
             Step::Cut { sides, is_noticed } => {
                 self.end_calm();
                 self.heal();
-                (self.cluster.sides, self.cluster.is_cut_noticed) = (sides, is_noticed);
-                self.history
-                    .cuts
-                    .push((self.cluster.now_ms + TRANSIT_MS..u64::MAX, sides.to_vec()));
+                let outage = if is_noticed {
+                    Outage::Refuses
+                } else {
+                    Outage::Swallows
+                };
+                self.service.cluster.network.partition(&sides, outage);
+                self.history.cuts.push((
+                    self.service.cluster.now_ms + TRANSIT_MS..u64::MAX,
+                    sides.to_vec(),
+                ));
                 self.wait(TRANSIT_MS);
             }
             Step::Lossy => {
                 self.end_calm();
-                self.cluster.is_lossy = true;
+                self.service.set_lossy(true);
             }
             Step::Heal => self.heal(),
             Step::Stop(node) => {
                 self.drain();
-                let mut disk = self.cluster.nodes[node].disk.borrow_mut();
-                let batches = disk.batches();
-                disk.sync_to(batches);
-                drop(disk);
-                self.crash(node);
+                self.end_calm();
+                self.service.start_all();
+                self.service.stop(node);
             }
             Step::Wipe(node) if self.history.keeps_replicas => {
-                self.history.keeps_replicas = false;
+                self.lose_data();
                 self.crash(node);
-                self.cluster.nodes[node].disk.borrow_mut().wipe();
+                self.service.cluster.nodes[node].disk.borrow_mut().wipe();
             }
             Step::Crash(node) | Step::Wipe(node) => self.crash(node),
-            Step::StartAll => self.start_all(),
+            Step::StartAll => self.service.start_all(),
             Step::Backlog => {
                 for _ in 0..BACKLOG_KEYS {
                     self.last_writer -= 1;
                     let key = key("backlog", self.last_writer.to_string());
-                    self.cluster.write(
+                    self.service.write(
                         ClientId(self.last_writer),
                         PutRequest::new(key, Context::default(), Version::value("v", 0)),
                     );
@@ -242,9 +275,24 @@ impl Run {
             Step::ChangeMembers => {
                 self.end_calm();
                 self.history.keeps_replicas = false;
-                if self.cluster.membership.placement.is_settled() {
-                    self.cluster.change_members();
+                if self.service.is_settled() {
+                    // Only the last three have a zone that can spare a node.
+                    let first = if self.bucket.zoning.is_per_zone { 2 } else { 0 };
+                    let leaver = self.service.cluster.rng.random_range(first..NODES);
+                    let has_begun = self.service.change_members(leaver);
+                    let mut nodes = self.service.cluster.nodes.iter();
+                    let is_sick = nodes.any(|node| node.sickness.is_some());
+                    self.changes_beside_sickness += usize::from(has_begun && is_sick);
                 }
+            }
+            Step::Afflict(_, Sickness::Damaged) if self.has_lost_data => {}
+            Step::Afflict(node, sickness) => {
+                self.end_calm();
+                if sickness == Sickness::Damaged {
+                    self.lose_data();
+                }
+                self.service.cure(node);
+                self.service.afflict(node, sickness);
             }
             Step::Settle => self.settle(),
         }
@@ -252,13 +300,9 @@ impl Run {
 
     /// Goes to the next member if the node does not serve.
     fn send(&mut self, mut request: Request, node: usize, loses_reply: bool) {
-        let members = self.cluster.membership.placement.nodes();
-        let serves = |node: &usize| {
-            self.cluster.nodes[*node].is_up() && members.contains(&self.cluster.nodes[*node].id)
-        };
         let node = (node..NODES)
             .chain(0..node)
-            .find(serves)
+            .find(|node| self.service.serves(*node))
             .expect("one node at most is down");
         // The consumer reads one page at a time.
         let is_follow =
@@ -275,14 +319,9 @@ impl Run {
             self.clients
                 .event(client, &request, context.unwrap_or_default())
         };
-        self.cluster.submit_at(
-            node,
-            client,
-            event,
-            request.is_update() || request.is_delete(),
-        );
+        self.service.submit_at(node, event);
         self.open.insert(index, loses_reply);
-        let now_ms = self.cluster.now_ms;
+        let now_ms = self.service.cluster.now_ms;
         let time = now_ms..now_ms + TIMEOUT_MS + TRANSIT_MS;
         self.history.attempts.push(Attempt {
             request,
@@ -295,21 +334,20 @@ impl Run {
 
     /// Records the next reply, and returns its client.
     fn advance(&mut self) -> ClientId {
-        let (client, outcome) = self.cluster.next_outcome();
+        let (client, outcome) = self.service.next_outcome();
         if let Some((index, loses_reply)) = self.open.remove_entry(&(client.0 as usize)) {
             let attempt = &mut self.history.attempts[index];
             let (outcome, context) = if attempt.request.action == Action::Follow {
                 let reply = match self.consumer.on_page(outcome, &self.clients) {
                     Progress::Behind => {
                         self.open.insert(index, loses_reply);
-                        self.cluster
-                            .submit(client, self.consumer.event(client), false);
+                        self.service.submit(self.consumer.event(client));
                         return client;
                     }
                     Progress::CaughtUp => self
                         .consumer
                         .copy
-                        .reply(self.clients.kind, self.cluster.now_ms - 1),
+                        .reply(self.clients.kind, self.service.cluster.now_ms - 1),
                     Progress::Failed => None,
                 };
                 (reply.map_or(Outcome::NotStored, Outcome::Done), None)
@@ -317,7 +355,7 @@ impl Run {
                 self.clients.outcome(&attempt.request, outcome)
             };
             if outcome != Outcome::Unknown {
-                attempt.time.end = self.cluster.now_ms - 1;
+                attempt.time.end = self.service.cluster.now_ms - 1;
             }
             if !loses_reply {
                 attempt.outcome = outcome;
@@ -336,78 +374,81 @@ impl Run {
     }
 
     fn wait(&mut self, ms: u64) {
-        self.cluster.wake(CLOCK, ms);
+        self.service.wake(CLOCK, ms);
         while self.advance() != CLOCK {}
+    }
+
+    fn lose_data(&mut self) {
+        self.has_lost_data = true;
+        self.history.keeps_replicas = false;
     }
 
     fn end_calm(&mut self) {
         if let Some(calm) = self.history.calms.last_mut() {
-            calm.end = calm.end.min(self.cluster.now_ms);
+            calm.end = calm.end.min(self.service.cluster.now_ms);
         }
     }
 
     fn heal(&mut self) {
-        self.cluster.sides = [false; NODES];
+        self.service.cluster.network.heal();
         if let Some((cut, _)) = self.history.cuts.last_mut() {
-            cut.end = cut.end.min(self.cluster.now_ms);
+            cut.end = cut.end.min(self.service.cluster.now_ms);
         }
     }
 
     fn crash(&mut self, node: usize) {
         self.end_calm();
-        self.start_all();
-        self.cluster.crash(node);
-    }
-
-    fn start_all(&mut self) {
-        for node in 0..NODES {
-            if !self.cluster.nodes[node].is_up() {
-                self.cluster.start(node);
-            }
-        }
+        self.service.start_all();
+        self.service.crash(node);
     }
 
     fn settle(&mut self) {
         self.drain();
         self.end_calm();
         self.heal();
-        self.start_all();
-        self.cluster.is_lossy = false;
+        self.service.start_all();
+        self.service.set_lossy(false);
+        (0..NODES).for_each(|node| self.service.cure(node));
         self.wait(TIMEOUT_MS + TRANSIT_MS);
-        let began_ms = self.cluster.now_ms;
-        while !self.cluster.membership.placement.is_settled() {
+        let began_ms = self.service.cluster.now_ms;
+        while !self.service.is_settled() {
             self.wait(400);
         }
         self.wait(400);
         while !self.is_settled() {
             assert!(
-                self.cluster.now_ms < began_ms + 100_000,
+                self.service.cluster.now_ms < began_ms + 100_000,
                 "the replicas never agree\n{}",
                 self.history
             );
-            (0..NODES).for_each(|node| self.cluster.step(node, Event::ExchangeNow));
+            self.service.tell_all(&Event::ExchangeNow);
             self.wait(400);
         }
-        self.history.settlings.push(began_ms..self.cluster.now_ms);
-        self.history.calms.push(self.cluster.now_ms..u64::MAX);
+        self.history
+            .settlings
+            .push(began_ms..self.service.cluster.now_ms);
+        self.history
+            .calms
+            .push(self.service.cluster.now_ms..u64::MAX);
     }
 
     fn primaries(&self) -> Vec<NodeId> {
-        let placement = &self.cluster.membership.placement;
+        let placement = self.service.placement();
         placement.primaries(
-            placement.partition_of(&self.cluster.key),
+            placement.partition_of(&self.stored_key),
             self.bucket.replicas(),
         )
     }
 
     fn is_settled(&mut self) -> bool {
-        let (all, _) = self.cluster.stored();
+        let (all, _) = self.stored();
         let primaries = self.primaries();
-        let Cluster { nodes, key, .. } = &mut self.cluster;
-        let mut machines = nodes
-            .iter_mut()
+        let nodes = self.service.cluster.nodes.iter_mut();
+        nodes
             .filter(|node| primaries.contains(&node.id))
-            .filter_map(|node| node.machine.as_mut());
-        machines.all(|machine| machine.inspect(key).expect("readable").0.object == all)
+            .all(|node| {
+                let found = node.machine_mut().inspect(&self.stored_key);
+                found.is_ok_and(|(record, _)| record.object == all)
+            })
     }
 }

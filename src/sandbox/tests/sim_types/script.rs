@@ -2,12 +2,32 @@
 
 use crate::checker::combination::{Combination, Feature, Plugin, Quorums};
 use crate::checker::request::{Action, FINAL_CALL, Request, Requests};
-use crate::cluster::NODES;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
+use rejoin_core::limits::reads::DISK_HUNG_MS;
+use rejoin_core::replica::disk_space::DiskSpace;
+use rejoin_sim::service::NODES;
+use rejoin_sim::weather::{FOR_EVER_MS, Sickness};
 use std::collections::BTreeSet;
 use std::fmt;
+
+/// Only the first destroys data. The delays lie below and above a request's deadline.
+const SICKNESSES: [Sickness; 11] = [
+    Sickness::Damaged,
+    Sickness::Room(DiskSpace::Low),
+    Sickness::Room(DiskSpace::Exhausted),
+    Sickness::FailingReads,
+    Sickness::ReadsTake(40),
+    Sickness::ReadsTake(1_000),
+    Sickness::ReadsTake(FOR_EVER_MS),
+    Sickness::SyncsTake(100),
+    Sickness::SyncsTake(1_000),
+    Sickness::SyncsTake(FOR_EVER_MS),
+    Sickness::NarrowLinks,
+];
+/// Longer than a node takes to notice that its disk hangs.
+const NOTICED_MS: u64 = 2 * DISK_HUNG_MS;
 
 #[derive(Clone)]
 pub struct Script {
@@ -15,6 +35,8 @@ pub struct Script {
     pub combination: Combination,
     pub steps: Vec<Step>,
     pub faults: BTreeSet<String>,
+    /// Whether real membership nodes run.
+    pub gossips: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -43,6 +65,8 @@ pub enum Step {
     Backlog,
     /// A node leaves, or the one that has left joins.
     ChangeMembers,
+    /// The node stays sick until the next `Settle`. Only one disk in a run is damaged or wiped.
+    Afflict(usize, Sickness),
     /// Ends all other faults, and waits until the replicas agree.
     Settle,
 }
@@ -56,6 +80,9 @@ enum Episode {
     Lossy,
     Wipe,
     Members,
+    Sick,
+    /// The members change while a node is sick.
+    SickMembers,
 }
 
 struct Author {
@@ -63,6 +90,8 @@ struct Author {
     requests: Requests,
     /// It sends few requests, because later ones tend to hide a loss.
     is_terse: bool,
+    /// Every acknowledged write is on two disks.
+    survives_a_disk: bool,
     steps: Vec<Step>,
     /// What is to be sent again, each with its number of attempts so far.
     retries: Vec<(Request, u8)>,
@@ -84,7 +113,9 @@ impl Script {
     }
 
     pub fn draw_for(combination: Combination, seed: u64) -> Self {
-        use Episode::{Calm, Crash, Lossy, Members, Partition, RollingRestart, Wipe};
+        use Episode::{
+            Calm, Crash, Lossy, Members, Partition, RollingRestart, Sick, SickMembers, Wipe,
+        };
         let mut rng = ChaCha8Rng::seed_from_u64(!seed);
         let mut episodes = vec![
             Calm,
@@ -96,19 +127,26 @@ impl Script {
             RollingRestart,
             Crash,
             Lossy,
+            Sick,
+            Sick,
         ];
-        if matches!(combination.quorums, Quorums::Sloppy | Quorums::Strict) {
-            episodes.push(if rng.random() { Wipe } else { Members });
+        let survives_a_disk = matches!(combination.quorums, Quorums::Sloppy | Quorums::Strict);
+        if survives_a_disk && rng.random() {
+            episodes.push(Wipe);
+        } else {
+            episodes.extend([Members, SickMembers, SickMembers]);
         }
+        let gossips = rng.random_ratio(1, 4);
         let requests = Requests::new(&combination, &mut rng);
         let mut author = Author {
             is_terse: rng.random(),
+            survives_a_disk,
             rng,
             requests,
             steps: Vec::new(),
             retries: Vec::new(),
         };
-        let mut faults = BTreeSet::new();
+        let mut faults = BTreeSet::from_iter(gossips.then(|| "Gossip".to_owned()));
         let node = author.node();
         author.one_at(node, false);
         author.burst(2);
@@ -134,6 +172,7 @@ impl Script {
             combination,
             steps: author.steps,
             faults,
+            gossips,
         }
     }
 }
@@ -149,13 +188,30 @@ impl Author {
             Episode::Lossy => Step::Lossy,
             Episode::Wipe => Step::Wipe(node),
             Episode::Members => Step::ChangeMembers,
+            Episode::Sick => self.sickness(node),
+            Episode::SickMembers => {
+                let sickness = self.sickness(node);
+                self.steps.push(sickness);
+                Step::ChangeMembers
+            }
         };
         self.burst(4);
         self.steps
             .extend([Step::Wait(self.rng.random_range(0..12)), fault]);
         self.burst(8);
+        if matches!(episode, Episode::Sick | Episode::SickMembers) {
+            // The others notice the sickness, and the partitions begin to move.
+            self.steps
+                .push(Step::Wait(self.rng.random_range(0..NOTICED_MS)));
+            self.burst(8);
+        }
         self.steps.push(Step::StartAll);
         self.burst(4);
+    }
+
+    fn sickness(&mut self, node: usize) -> Step {
+        let kinds = &SICKNESSES[usize::from(!self.survives_a_disk)..];
+        Step::Afflict(node, *kinds.choose(&mut self.rng).expect("a choice"))
     }
 
     /// One node's replies are often all lost, and its clients go to another.

@@ -7,9 +7,7 @@ use std::fmt::Debug;
 
 /// The first seed, and how many there are.
 pub fn seeds(count_default: u64) -> (u64, u64) {
-    let base = number("REJOIN_SEED_BASE").unwrap_or_else(|| rand::random::<u32>().into());
-    let count = number("REJOIN_SEEDS").unwrap_or(suite::size(count_default));
-    let (base, count) = number("REJOIN_SEED").map_or((base, count), |seed| (seed, 1));
+    let (base, count) = rejoin_sim::seeds::fresh(suite::size(count_default));
     println!("{count} seeds from {base} on");
     (base, count)
 }
@@ -49,8 +47,4 @@ pub fn search<Setting: Debug, Step: Debug + Clone, Fault: Debug + Ord>(
         "replay one: REJOIN_SEED=SEED cargo test --test sim_types fresh_seeds"
     );
     assert!(count < 30 || judged > 2 * count, "too few writes succeed");
-}
-
-fn number(variable: &str) -> Option<u64> {
-    Some(std::env::var(variable).ok()?.parse().expect("a number"))
 }

@@ -6,7 +6,7 @@ mod message;
 mod undrawn;
 pub mod verdict;
 
-use super::checker::SIBLINGS;
+use super::buckets::SIBLINGS;
 use super::doors::REQUEST_TIMEOUT;
 use super::faults::Faults;
 use super::history::Record;

@@ -36,7 +36,7 @@ fn a_pending_owner_does_not_count_for_w_though_it_is_asked_to_stand_in_as_well()
     let owners = cluster.primaries(&key);
     // Two of three owners are gone: the coordinator and a pending owner are left.
     for id in &owners[1..] {
-        cluster.machines.remove(id);
+        cluster.stop(id);
     }
     let is_acknowledged = cluster.put(owners[0].as_str(), &key, "milk");
     cluster.run(6_000);
@@ -83,7 +83,7 @@ fn a_node_that_has_left_is_no_fallback_for_members_that_have_not_heard_of_it() {
             .extend(has_departed.then(|| fallback.clone()));
         let view = Placement::clone(&cluster.placement).with_leavers(leavers);
         cluster.step(&fallback, Event::Placement(Arc::new(view)));
-        cluster.machines.remove(&owners[1]);
+        cluster.stop(&owners[1]);
         cluster.w = Some(2);
         cluster.put(owners[0].as_str(), &key, "milk");
         cluster.run(6_000);

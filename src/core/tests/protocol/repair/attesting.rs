@@ -144,7 +144,7 @@ fn put_that_waits_for_its_validator_keeps_its_key() {
 #[test]
 fn write_that_waits_for_the_disk_keeps_its_key() {
     let mut member = Member::outsider();
-    member.cluster.slow_disks.insert(member.id.clone());
+    member.cluster.hang_reads(member.id.clone());
     write(
         &mut member.cluster,
         &member.id,
@@ -152,7 +152,7 @@ fn write_that_waits_for_the_disk_keeps_its_key() {
         &member.key,
         &live(),
     );
-    member.cluster.slow_disks.clear();
+    member.cluster.cure_disks();
     assert_eq!(member.cluster.stored(member.id.as_str()), 0);
     assert!(!member.consents());
 }

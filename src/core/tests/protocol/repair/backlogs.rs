@@ -16,13 +16,13 @@ fn comparing_every(interval_ms: u64) -> Cluster {
 }
 
 fn rounds(cluster: &Cluster, name: &str) -> u64 {
-    cluster.machines[&node(name)].anti_entropy().rounds_finished
+    cluster.machine(&node(name)).anti_entropy().rounds_finished
 }
 
 /// `c` has just returned, and `a` has hints for it.
 fn with_backlog(interval_ms: u64) -> (Cluster, Vec<Key>) {
     let mut cluster = comparing_every(interval_ms);
-    cluster.machines.remove(&node("c"));
+    cluster.stop(&node("c"));
     let keys = Vec::from_iter((0..5_000).map(|number| key("notes", &number.to_string())));
     for key in &keys {
         cluster.put("a", key, "missed");
@@ -62,7 +62,7 @@ fn move_does_not_wait_for_a_backlog() {
 #[test]
 fn deletes_are_no_backlog_whatever_the_clock_says() {
     let mut cluster = comparing_every(200);
-    cluster.ahead_ms.insert(node("b"), 60_000);
+    cluster.set_ahead(node("b"), 60_000);
     for number in 0..6 * HINT_BACKLOG_MIN {
         let key = key("notes", &number.to_string());
         cluster.put("a", &key, "brief");

@@ -50,10 +50,10 @@ fn record_that_was_listed_is_not_read_again_to_be_sent() {
         cluster.wipe("b");
         cluster.start("b");
         cluster.run(10_000);
-        cluster.disks[&node("a")].records_read.take();
+        cluster.disk(&node("a")).borrow().records_read.take();
         cluster.step(&node("a"), Event::ExchangeNow);
         cluster.run(1_000);
-        let reads = cluster.disks[&node("a")].records_read.take();
+        let reads = cluster.disk(&node("a")).borrow().records_read.take();
         assert!((1_024..1_100).contains(&reads), "{reads}");
     });
 }
@@ -85,7 +85,7 @@ fn earlier_release_that_sees_one_key_of_a_batch_gets_and_gives_them_all() {
 #[test]
 fn unconfirmed_records_take_at_most_a_second_at_100_kbit() {
     each_direction(1_000, 1_000, |mut cluster, keys| {
-        cluster.stuck.insert(node("b"));
+        cluster.hang_syncs(node("b"));
         cluster.run(5_000);
         let bytes = 1_000
             * keys

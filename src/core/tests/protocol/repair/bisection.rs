@@ -84,7 +84,7 @@ fn any_few_differences_are_found_though_the_ranges_of_the_nodes_differ() {
             });
         }
         for key in &differing {
-            cluster.cut.insert((node("a"), node("b")));
+            cluster.cut(&node("a"), &node("b"));
             cluster.w = Some(1);
             cluster.put(
                 ["a", "b"][rng.random_range(0..2)],
@@ -92,7 +92,7 @@ fn any_few_differences_are_found_though_the_ranges_of_the_nodes_differ() {
                 &format!("in {turn}"),
             );
             cluster.run(6_000);
-            cluster.cut.clear();
+            cluster.mend_links();
         }
         let (_, slices) = round(&mut cluster);
         cluster.check_settled(&differing);
@@ -124,9 +124,9 @@ fn a_range_that_has_grown_long_is_split_without_reading_the_others() {
     for key in &all[9_000..] {
         cluster.put("a", key, "first");
     }
-    cluster.disks[&node("a")].records_read.take();
+    cluster.disk(&node("a")).borrow().records_read.take();
     round(&mut cluster);
-    let reads = cluster.disks[&node("a")].records_read.take();
+    let reads = cluster.disk(&node("a")).borrow().records_read.take();
     assert!(reads <= 3_000, "{reads}");
     cluster.put_to_one(&all[11_000], "second");
     assert_eq!(round(&mut cluster).1, 1);

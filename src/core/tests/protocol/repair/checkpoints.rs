@@ -41,7 +41,7 @@ fn with_keys(count: usize) -> Cluster {
 }
 
 fn keep_checkpoints(cluster: &mut Cluster) {
-    let machine = cluster.machines.get_mut(&node("a")).expect("it runs");
+    let machine = cluster.machine_mut(&node("a"));
     machine.keep_checkpoints(REVIEW_MS);
 }
 
@@ -52,12 +52,12 @@ fn kill(cluster: &mut Cluster) {
 
 /// Returns the number of partitions that were scanned.
 fn finish_start(cluster: &mut Cluster) -> usize {
-    cluster.disks[&node("a")].records_read.take();
+    cluster.disk(&node("a")).borrow().records_read.take();
     cluster.tell_buckets("a");
     cluster.run(5_000);
-    let machine = cluster.machines.get_mut(&node("a")).expect("it runs");
+    let machine = cluster.machine_mut(&node("a"));
     let scanned = machine.take_ready().expect("it is ready");
-    let reads = cluster.disks[&node("a")].records_read.take();
+    let reads = cluster.disk(&node("a")).borrow().records_read.take();
     assert!(scanned > 0 || reads < 20, "{reads}");
     scanned
 }
@@ -68,7 +68,7 @@ fn restart(cluster: &mut Cluster) -> usize {
 }
 
 fn derived(cluster: &Cluster) -> (Vec<u128>, UsageTable, BTreeMap<BucketName, u64>) {
-    let machine = &cluster.machines[&node("a")];
+    let machine = &cluster.machine(&node("a"));
     let (trees, _) = machine.derived();
     let roots = PARTITIONS.map(|partition| {
         [2u8, 3].map(|n| trees.tree(partition, n.into()).expect("it is built").root())
@@ -79,7 +79,7 @@ fn derived(cluster: &Cluster) -> (Vec<u128>, UsageTable, BTreeMap<BucketName, u6
 fn tamper(cluster: &Cluster, change: impl FnOnce(&mut Batch)) {
     let mut batch = Batch::default();
     change(&mut batch);
-    let mut disk = cluster.disks[&node("a")].clone();
+    let mut disk = cluster.disk(&node("a")).clone();
     disk.apply(batch).expect("a good disk");
 }
 
@@ -95,7 +95,8 @@ fn assert_equals_a_scan(cluster: &mut Cluster) {
 
 fn checkpoint_items(cluster: &Cluster) -> Vec<Item> {
     let all = checkpoint_key(PartitionId(0))..checkpoint_key(PartitionId(2));
-    cluster.disks[&node("a")]
+    cluster
+        .disk(&node("a"))
         .scan(all, usize::MAX)
         .expect("a good disk")
 }
@@ -156,7 +157,7 @@ fn merge_logs_are_counted_and_still_expire() {
     assert_eq!(restart(&mut cluster), 0);
     assert_equals_a_scan(&mut cluster);
     assert_eq!(restart(&mut cluster), 0);
-    let disk = cluster.disks[&node("a")].clone();
+    let disk = cluster.disk(&node("a")).clone();
     assert_ne!(disk.scan(retained_of_all(), 1), Ok(Vec::new()));
     cluster.run(80_000);
     assert_eq!(disk.scan(retained_of_all(), 1), Ok(Vec::new()));
@@ -219,7 +220,7 @@ fn checkpoints_serve_another_number_of_shards() {
         );
         keep_checkpoints(&mut cluster);
         assert_eq!(finish_start(&mut cluster), 0);
-        let usage = cluster.machines[&node("a")].usage();
+        let usage = cluster.machine(&node("a")).usage();
         records += usage.values().map(|usage| usage.records).sum::<u64>();
     }
     assert_eq!(records, KEYS as u64);
@@ -244,7 +245,7 @@ fn replaced_damaged_record_is_counted_once() {
 fn refused_write_costs_no_scan() {
     let mut cluster = with_keys(KEYS);
     for is_refused in [true, false] {
-        cluster.disks[&node("a")].is_read_only.set(is_refused);
+        cluster.set_read_only(&node("a"), is_refused);
         write(
             &mut cluster,
             &node("a"),

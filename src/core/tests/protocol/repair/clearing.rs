@@ -68,7 +68,7 @@ fn a_removed_bucket_goes_from_every_disk_and_the_others_stay() {
 fn a_node_that_was_away_gives_nothing_back_and_clears_its_own_disk_when_it_hears() {
     let keys = notes(60);
     let mut cluster = filled(silent(), &keys);
-    cluster.machines.remove(&node("d"));
+    cluster.stop(&node("d"));
     cluster.remove_notes(false);
     ["a", "b", "c"]
         .iter()
@@ -88,7 +88,7 @@ fn a_node_that_was_away_gives_nothing_back_and_clears_its_own_disk_when_it_hears
 #[test]
 fn backlogs_show_their_age_until_they_are_gone() {
     let mut cluster = Cluster::with(&["a", "b", "c"], 1, silent());
-    cluster.silent.insert(node("c"));
+    cluster.silence(node("c"));
     cluster.put("a", &notes(1)[0], "missed by c");
     cluster.run(10_000);
     cluster.step(&node("a"), Event::Room(DiskSpace::Exhausted));
@@ -96,7 +96,7 @@ fn backlogs_show_their_age_until_they_are_gone() {
     cluster.tell_buckets("a");
     cluster.run(60_000);
     cluster.step(&node("a"), Event::Tick);
-    let activity = cluster.machines[&node("a")].activity();
+    let activity = cluster.machine(&node("a")).activity();
     assert!(
         (60_000..=70_000).contains(&activity.hint_age_ms),
         "{activity:?}"
@@ -104,7 +104,7 @@ fn backlogs_show_their_age_until_they_are_gone() {
     assert_eq!(activity.clearing_age_ms, Some(60_000));
     cluster.step(&node("a"), Event::Room(DiskSpace::Low));
     cluster.run(10_000);
-    let activity = cluster.machines[&node("a")].activity();
+    let activity = cluster.machine(&node("a")).activity();
     assert_eq!((activity.hint_age_ms, activity.clearing_age_ms), (0, None));
 }
 
@@ -112,14 +112,14 @@ fn backlogs_show_their_age_until_they_are_gone() {
 fn hints_of_a_removed_bucket_go_too_and_are_not_counted_any_more() {
     let keys = notes(60);
     let mut cluster = filled(silent(), &[]);
-    cluster.machines.remove(&node("d"));
+    cluster.stop(&node("d"));
     for key in &keys {
         cluster.put("a", key, "for all");
         cluster.run(10);
     }
     cluster.run(5_000);
     let pending = |cluster: &Cluster| -> u64 {
-        let machines = cluster.machines.values();
+        let machines = cluster.machines();
         machines
             .map(|machine| machine.activity().hints_pending)
             .sum()
@@ -140,7 +140,7 @@ fn hints_of_a_removed_bucket_go_too_and_are_not_counted_any_more() {
 fn a_bucket_that_is_created_again_is_empty_whoever_still_has_the_old_records() {
     let keys = notes(60);
     let mut cluster = filled(silent(), &keys);
-    cluster.machines.remove(&node("d"));
+    cluster.stop(&node("d"));
     cluster.remove_notes(true);
     ["a", "b", "c"]
         .iter()

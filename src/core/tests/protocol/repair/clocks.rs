@@ -3,7 +3,6 @@
 //! Invariant: what is live by the clock of the test is looked for where it is stored.
 
 use super::cluster::{Cluster, key, node};
-use crate::memory::Memory;
 use bytes::Bytes;
 use rejoin_core::bucket::activation::Retention;
 use rejoin_core::bucket::{Ack, BucketTable, Properties};
@@ -18,6 +17,7 @@ use rejoin_core::replica::layout::ReplicaRole;
 use rejoin_core::replica::record::MergeLogEntry;
 use rejoin_core::replica::store::ReplicaStore;
 use rejoin_core::ring::partition::PartitionId;
+use rejoin_sim::memory::Memory;
 
 const PARTITION: PartitionId = PartitionId(0);
 const HOUR_MS: u64 = 60 * 60 * 1_000;
@@ -37,9 +37,9 @@ fn table(retention: Retention) -> BucketTable {
 #[test]
 fn a_put_through_a_clock_that_is_ahead_destroys_no_live_sibling() {
     let mut cluster = Cluster::of(&["a", "b", "c"], 4);
-    cluster.now_ms = 1_000 * HOUR_MS;
+    cluster.sim.now_ms = 1_000 * HOUR_MS;
     cluster.rule(table(Retention::default()));
-    cluster.ahead_ms.insert(node("b"), 24 * HOUR_MS);
+    cluster.set_ahead(node("b"), 24 * HOUR_MS);
     let key = key("notes", "cart");
     cluster.begin_lasting_put("a", &key, "lent for half an hour", Ttl::Of(HOUR_MS / 2));
     cluster.run(1_000);
@@ -47,7 +47,7 @@ fn a_put_through_a_clock_that_is_ahead_destroys_no_live_sibling() {
     cluster.run(1_000);
     for name in ["a", "b", "c"] {
         let object = cluster.object(&node(name), &key);
-        let live = object.live(cluster.now_ms).count();
+        let live = object.live(cluster.sim.now_ms).count();
         assert_eq!(live, 2, "nobody has seen the first: {name} has {object:?}");
     }
 }
@@ -56,7 +56,7 @@ fn a_put_through_a_clock_that_is_ahead_destroys_no_live_sibling() {
 #[test]
 fn a_coordinator_forgets_what_it_wrote_itself_once_its_time_has_passed_by_the_same_clock() {
     let mut cluster = Cluster::of(&["a", "b", "c"], 4);
-    cluster.now_ms = 1_000 * HOUR_MS;
+    cluster.sim.now_ms = 1_000 * HOUR_MS;
     cluster.rule(table(Retention::default()));
     let key = key("notes", "cart");
     for _ in 0..40 {
@@ -70,13 +70,13 @@ fn a_coordinator_forgets_what_it_wrote_itself_once_its_time_has_passed_by_the_sa
     // Its clock is set ahead: what it wrote before has not lived for longer than it has.
     cluster.begin_lasting_put("a", &key, "lent for an hour", Ttl::Of(HOUR_MS));
     cluster.run(1_000);
-    cluster.ahead_ms.insert(node("a"), 24 * HOUR_MS);
+    cluster.set_ahead(node("a"), 24 * HOUR_MS);
     assert!(cluster.put("a", &key, "other"));
     cluster.run(1_000);
     let object = cluster.object(&node("c"), &key);
     let lent = |version: &&Version| version.bytes() == Some(&Bytes::from("lent for an hour"));
     assert_eq!(
-        object.live(cluster.now_ms).filter(lent).count(),
+        object.live(cluster.sim.now_ms).filter(lent).count(),
         1,
         "{object:?}"
     );
@@ -92,7 +92,7 @@ fn reap(cluster: &mut Cluster) {
 #[test]
 fn a_record_of_which_all_has_expired_goes_once_every_clock_says_so() {
     let mut cluster = Cluster::of(&["a", "b", "c", "d"], 4);
-    cluster.now_ms = 1_000 * HOUR_MS;
+    cluster.sim.now_ms = 1_000 * HOUR_MS;
     cluster.rule(table(Retention::default()));
     let key = key("notes", "cart");
     let via = cluster.primaries(&key)[0].clone();
@@ -104,7 +104,7 @@ fn a_record_of_which_all_has_expired_goes_once_every_clock_says_so() {
     };
     // Whoever walks has a clock that is ahead, and so has one more.
     for id in cluster.primaries(&key).into_iter().take(2) {
-        cluster.ahead_ms.insert(id, 24 * HOUR_MS);
+        cluster.set_ahead(id, 24 * HOUR_MS);
     }
     reap(&mut cluster);
     assert_eq!(
@@ -112,10 +112,12 @@ fn a_record_of_which_all_has_expired_goes_once_every_clock_says_so() {
         3,
         "two of four clocks say that it is not over"
     );
-    cluster.ahead_ms.clear();
+    for id in cluster.ids() {
+        cluster.set_ahead(id, 0);
+    }
     reap(&mut cluster);
     assert_eq!(holders(&cluster), 3, "it has not expired for long enough");
-    cluster.now_ms += HOUR_MS;
+    cluster.sim.now_ms += HOUR_MS;
     cluster.run(1_000);
     reap(&mut cluster);
     assert_eq!(holders(&cluster), 0, "it has expired for all");
@@ -125,7 +127,7 @@ fn a_record_of_which_all_has_expired_goes_once_every_clock_says_so() {
 #[test]
 fn the_only_owner_of_an_expired_record_does_not_decide_alone() {
     let mut cluster = Cluster::of(&["a", "b", "c"], 4);
-    cluster.now_ms = 1_000 * HOUR_MS;
+    cluster.sim.now_ms = 1_000 * HOUR_MS;
     let mut buckets = table(Retention::default());
     for properties in buckets.values_mut() {
         (properties.n, properties.r, properties.w) = (1, 1, 1);
@@ -135,7 +137,7 @@ fn the_only_owner_of_an_expired_record_does_not_decide_alone() {
     let owner = cluster.primaries(&key)[0].clone();
     cluster.begin_lasting_put(owner.as_str(), &key, "for a minute", Ttl::Of(60_000));
     cluster.run(1_000);
-    cluster.ahead_ms.insert(owner.clone(), 24 * HOUR_MS);
+    cluster.set_ahead(owner.clone(), 24 * HOUR_MS);
     reap(&mut cluster);
     assert!(
         cluster.has(&owner, &key),

@@ -1,14 +1,12 @@
-//! A cluster of machines without a network: what one sends the other has, unless the link is cut. Time is the test's.
+//! The simulated cluster for directed tests: nothing takes time, nodes go by name, and what they tell is noted.
 //!
 //! Plays the part of the membership: progress that a machine tells is known to all at once, or when the test says so.
 //!
 //! Invariant: messages arrive in the order in which they were sent.
 
-use super::disk::Disk;
 use bytes::Bytes;
 use rejoin_core::bucket::removed::RemovedBuckets;
 use rejoin_core::bucket::{Ack, BucketTable, Properties};
-use rejoin_core::causality::dot::Incarnation;
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::feed::page::FeedPage;
@@ -30,7 +28,6 @@ use rejoin_core::repair::settings::RepairSettings;
 use rejoin_core::repair::transfer::TransferStage;
 use rejoin_core::replica::change::KeyChange;
 use rejoin_core::replica::disk::ReadSettings;
-use rejoin_core::replica::disk::jobs::FinishedJob;
 use rejoin_core::replica::key_range::{KeyFilter, KeyRange};
 use rejoin_core::replica::layout::object_key;
 use rejoin_core::replica::storage::Storage as _;
@@ -40,19 +37,18 @@ use rejoin_core::ring::partition::Partitions;
 use rejoin_core::ring::placement::Placement;
 use rejoin_core::ring::replicas::Replicas;
 use rejoin_core::ring::zone_holders::ZonedBefore;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use rejoin_sim::clocks::Clocks;
+use rejoin_sim::disk::{Applied, Handle};
+use rejoin_sim::node::{Node, Startup};
+use rejoin_sim::scenario::{PluginCall, Scenario};
+use rejoin_sim::shell::Shell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub struct Cluster {
-    pub machines: BTreeMap<NodeId, Machine<Disk>>,
-    pub disks: BTreeMap<NodeId, Disk>,
-    pub now_ms: u64,
+    pub sim: rejoin_sim::cluster::Cluster,
     pub placement: Arc<Placement>,
     pub sent: Vec<(NodeId, NodeId, Message)>,
-    /// Pairs that cannot talk, in either direction.
-    pub cut: BTreeSet<(NodeId, NodeId)>,
-    /// Whatever is sent to them is lost.
-    pub silent: BTreeSet<NodeId>,
     /// What was told of each partition, in order.
     pub told: Vec<(NodeId, u16, TransferStage)>,
     /// Told progress reaches nobody.
@@ -66,7 +62,6 @@ pub struct Cluster {
     pub guest: Option<fn(&Question) -> Answer>,
     /// Plugins that a node does not have.
     pub lacks: BTreeSet<(NodeId, Digest)>,
-    answers: VecDeque<(NodeId, RequestId, Answer)>,
     /// Gets and puts that were turned away because there is too much to do.
     pub turned_away: u64,
     /// What puts ask for instead of their bucket's W.
@@ -90,8 +85,8 @@ pub struct Cluster {
     pub changes: Vec<KeyChange>,
     /// How many keys the last listing named; none: it failed.
     pub listed: Option<usize>,
-    /// By how much the wall clocks of some nodes are ahead.
-    pub ahead_ms: BTreeMap<NodeId, u64>,
+    /// The same for the last page of a scan.
+    pub scanned: Option<usize>,
     /// They took part in a change that lost.
     pub owing: BTreeSet<NodeId>,
     /// Changes are committed without a majority.
@@ -102,19 +97,13 @@ pub struct Cluster {
     pub disagrees: bool,
     /// Applied to each message on its way.
     pub alter: fn(&mut Message),
-    /// Nodes whose syncs never end.
-    pub stuck: BTreeSet<NodeId>,
     /// For the nodes that start from now on.
     pub reads: ReadSettings,
-    /// Nodes whose reads end only with `finish_slow_reads`, and those reads.
-    pub slow_disks: BTreeSet<NodeId>,
-    pub slow_reads: Vec<(NodeId, FinishedJob)>,
     change: RingChange,
     progress: BTreeMap<NodeId, ChangeProgress>,
     buckets: Arc<BucketTable>,
     removed: Arc<RemovedBuckets>,
     settings: RepairSettings,
-    queue: VecDeque<(NodeId, NodeId, Message)>,
     clients: u64,
     lives: u64,
 }
@@ -173,13 +162,9 @@ impl Cluster {
         let change = RingChange::first(partitions, members(names)).expect("good members");
         let placement = Placement::new(&change, BTreeMap::new()).expect("good members");
         let mut cluster = Self {
-            machines: BTreeMap::new(),
-            disks: BTreeMap::new(),
-            now_ms: 1_000,
+            sim: rejoin_sim::cluster::Cluster::new(0, Vec::new()),
             placement: Arc::new(placement.agreed()),
             sent: Vec::new(),
-            cut: BTreeSet::new(),
-            silent: BTreeSet::new(),
             told: Vec::new(),
             is_mute: false,
             replies: 0,
@@ -187,7 +172,6 @@ impl Cluster {
             asked: Vec::new(),
             guest: None,
             lacks: BTreeSet::new(),
-            answers: VecDeque::new(),
             turned_away: 0,
             w: None,
             pw: None,
@@ -201,17 +185,14 @@ impl Cluster {
             resyncs: 0,
             changes: Vec::new(),
             listed: None,
-            ahead_ms: BTreeMap::new(),
+            scanned: None,
             deaf: BTreeSet::new(),
             disagrees: false,
             alter: |_| {},
-            stuck: BTreeSet::new(),
             reads: ReadSettings {
                 cache_bytes: 0,
                 jobs_max: 8,
             },
-            slow_disks: BTreeSet::new(),
-            slow_reads: Vec::new(),
             is_forced: false,
             owing: BTreeSet::new(),
             change,
@@ -219,10 +200,11 @@ impl Cluster {
             buckets: Arc::new(buckets()),
             removed: Arc::default(),
             settings,
-            queue: VecDeque::new(),
             clients: 0,
             lives: 0,
         };
+        cluster.sim.now_ms = 1_000;
+        cluster.add_nodes(names);
         names.iter().for_each(|name| cluster.start(name));
         cluster
     }
@@ -329,27 +311,32 @@ impl Cluster {
 
     /// Everything that a node stores of keys.
     pub fn stored(&self, name: &str) -> usize {
-        let disk = &self.disks[&node(name)];
+        let disk = &self.disk(&node(name));
         let whole = Bytes::from_static(b"a")..Bytes::from_static(b"z");
         disk.scan(whole, usize::MAX).expect("a good disk").len()
     }
 
     /// A process that nobody has told of any bucket.
     pub fn start_ignorant(&mut self, name: &str) {
-        let id = node(name);
         self.lives += 1;
-        let disk = self.disks.entry(id.clone()).or_default().clone();
-        let placement = Arc::clone(&self.placement);
-        let mut machine = Machine::new(id.clone(), Incarnation(self.lives), disk, placement);
-        let settings = Event::Settings(self.settings);
-        machine.step(self.now_at(&id), settings, &mut Vec::new());
-        machine.read_asynchronously(self.reads);
-        self.machines.insert(id, machine);
+        let startup = Startup {
+            incarnation: self.lives,
+            placement: Arc::clone(&self.placement),
+            buckets: None,
+            settings: self.settings,
+            reads: Some(self.reads),
+        };
+        self.add_nodes(&[name]);
+        self.start_process(self.sim.index(&node(name)), startup);
     }
 
-    pub fn wipe(&mut self, name: &str) {
-        self.machines.remove(&node(name));
-        self.disks.insert(node(name), Disk::default());
+    /// Those that are new get an empty disk, and no process.
+    fn add_nodes(&mut self, names: &[&str]) {
+        for id in names.iter().map(|name| node(name)) {
+            if self.sim.find(&id).is_none() {
+                self.sim.nodes.push(Node::new(id, Clocks::PLAIN));
+            }
+        }
     }
 
     /// From now on these are the members.
@@ -360,6 +347,7 @@ impl Cluster {
 
     /// The same, by somebody who sees how far the change before has come like this. All that run go on with it.
     pub fn change_seen_from(&mut self, view: &Placement, names: &[&str], dead: &[&str]) {
+        self.add_nodes(names);
         let mut ancestors = self.change.ancestors.clone();
         ancestors.push(self.change.id());
         self.change = RingChange {
@@ -445,164 +433,57 @@ impl Cluster {
         self.place(placement);
     }
 
+    /// The nodes that are up, in order.
     pub fn ids(&self) -> Vec<NodeId> {
-        self.machines.keys().cloned().collect()
+        let up = self.sim.nodes.iter().filter(|node| node.is_up());
+        let mut ids = Vec::from_iter(up.map(|node| node.id.clone()));
+        ids.sort();
+        ids
     }
 
-    /// The clocks of one node.
-    fn now_at(&self, id: &NodeId) -> Now {
-        let ahead_ms = self.ahead_ms.get(id).copied().unwrap_or(0);
-        let now = self.now();
-        Now {
-            wall_ms: now.wall_ms + ahead_ms,
-            ..now
-        }
+    #[track_caller]
+    pub fn machine(&self, id: &NodeId) -> &Machine<Handle> {
+        let machine = self.sim.nodes[self.sim.index(id)].machine.as_ref();
+        machine.expect("it is up")
+    }
+
+    #[track_caller]
+    pub fn machine_mut(&mut self, id: &NodeId) -> &mut Machine<Handle> {
+        self.node_mut(id).machine_mut()
+    }
+
+    pub fn machines(&self) -> impl Iterator<Item = &Machine<Handle>> {
+        self.ids().into_iter().map(|id| self.machine(&id))
+    }
+
+    pub fn disk(&self, id: &NodeId) -> &Handle {
+        &self.sim.nodes[self.sim.index(id)].disk
+    }
+
+    pub fn disks(&self) -> impl Iterator<Item = &Handle> {
+        self.sim.nodes.iter().map(|node| &node.disk)
+    }
+
+    pub fn node_mut(&mut self, id: &NodeId) -> &mut Node {
+        let index = self.sim.index(id);
+        &mut self.sim.nodes[index]
     }
 
     pub fn now(&self) -> Now {
         Now {
-            monotonic: Millis(self.now_ms),
-            wall_ms: self.now_ms,
+            monotonic: Millis(self.sim.now_ms),
+            wall_ms: self.sim.now_ms,
         }
-    }
-
-    /// The latest first.
-    pub fn finish_slow_reads(&mut self) {
-        self.slow_disks.clear();
-        while let Some((id, job)) = self.slow_reads.pop() {
-            self.step(&id, Event::Read(job));
-        }
-        self.run(0);
     }
 
     pub fn step(&mut self, id: &NodeId, event: Event) {
-        let now = self.now_at(id);
-        let Some(machine) = self.machines.get_mut(id) else {
-            return;
-        };
-        let mut effects = Vec::new();
-        let blocked = machine.blocking_reads();
-        machine.step(now, event, &mut effects);
-        while !self.slow_disks.contains(id)
-            && let Some(place) = effects
-                .iter()
-                .position(|effect| matches!(effect, Effect::Read(_)))
-            && let Effect::Read(job) = effects.remove(place)
-        {
-            machine.step(now, Event::Read(job.run(&self.disks[id])), &mut effects);
-        }
-        assert_eq!(
-            machine.blocking_reads(),
-            blocked,
-            "{id} has waited for its disk"
-        );
-        for effect in effects {
-            match effect {
-                Effect::Read(job) => self.slow_reads.push((id.clone(), job.run(&self.disks[id]))),
-                Effect::SendOnceSynced { .. } if self.stuck.contains(id) => {}
-                Effect::Send { to, message } | Effect::SendOnceSynced { to, message } => {
-                    self.send(id, to, message);
-                }
-                Effect::Progress {
-                    change,
-                    partition,
-                    stage,
-                } => {
-                    assert_eq!(change, self.placement.change());
-                    self.told.push((id.clone(), partition.0, stage));
-                    let partitions = self.placement.partitions();
-                    let progress = self.progress.entry(id.clone());
-                    let progress = progress.or_insert(ChangeProgress::none(change, partitions));
-                    match stage {
-                        TransferStage::Released => progress.released.insert(partition),
-                        TransferStage::Drained => false, // The catalogs' to know; nobody is let off here.
-                        _ => progress.copied.insert(partition),
-                    };
-                    if !self.is_mute {
-                        self.spread();
-                    }
-                }
-                Effect::ReplyPut { outcome, .. } => {
-                    self.replies += 1;
-                    self.acknowledged += u64::from(outcome.is_ok());
-                    let is_away = matches!(outcome, Err(PutError::Overloaded { .. }));
-                    self.turned_away += u64::from(is_away);
-                    self.refused.extend(outcome.clone().err());
-                    self.put_outcome = Some(outcome);
-                }
-                Effect::ReplyGet { outcome, .. } => {
-                    self.replies += 1;
-                    let is_away = matches!(outcome, Err(GetError::Overloaded { .. }));
-                    self.turned_away += u64::from(is_away);
-                    self.got = Some(outcome);
-                }
-                Effect::ReplyList { outcome, .. } => {
-                    self.replies += 1;
-                    self.listed = outcome.as_ref().ok().map(|keys| keys.live.len());
-                    let is_away = matches!(outcome, Err(GetError::Overloaded { .. }));
-                    self.turned_away += u64::from(is_away);
-                }
-                Effect::ReplyRestore { outcome, .. } => self.restored.push(outcome),
-                Effect::ReplyScan { .. } => self.replies += 1,
-                Effect::ReplyUnmerge { outcome, .. } => {
-                    self.replies += 1;
-                    self.unmerged = Some(outcome);
-                }
-                Effect::Ask {
-                    request_id,
-                    question,
-                    ..
-                } => {
-                    if let Some(guest) = self.guest {
-                        let digest = question.binding.digest;
-                        let answer = if self.lacks.contains(&(id.clone(), digest)) {
-                            Answer::Failed(GuestFailure::Missing { digest })
-                        } else {
-                            guest(&question)
-                        };
-                        self.answers.push_back((id.clone(), request_id, answer));
-                    }
-                    self.asked.push((id.clone(), request_id, question));
-                }
-                Effect::Refilled(_) => unreachable!("no placement here has a refill"),
-                Effect::Reported { reported, .. } => self.on_reported(id, &reported),
-                Effect::ReplyFeed { outcome, .. } => {
-                    self.feed_page = Some(outcome.expect("a page"))
-                }
-                Effect::Changed(change) => self.changes.push(change),
-                Effect::WakeFeeds(wake) => self.feed_wakes.push(wake),
-                Effect::Resync => self.resyncs += 1,
-            }
-        }
-    }
-
-    fn send(&mut self, from: &NodeId, to: NodeId, mut message: Message) {
-        self.sent.push((from.clone(), to.clone(), message.clone()));
-        (self.alter)(&mut message);
-        let pair = (from.clone().min(to.clone()), from.clone().max(to.clone()));
-        if self.silent.contains(&to) {
-            return;
-        }
-        match self.cut.contains(&pair) || !self.machines.contains_key(&to) {
-            false => self.queue.push_back((from.clone(), to, message)),
-            true => {
-                if let Some(answer) = message.undelivered() {
-                    self.queue.push_back((to, from.clone(), answer));
-                }
-            }
+        if let Some(node) = self.sim.find(id) {
+            Shell::step(self, node, event);
         }
     }
 
     pub fn deliver(&mut self) {
-        loop {
-            if let Some((id, request_id, answer)) = self.answers.pop_front() {
-                self.step(&id, Event::Answered { request_id, answer });
-            } else if let Some((from, to, message)) = self.queue.pop_front() {
-                self.step(&to, Event::Message { from, message });
-            } else {
-                return;
-            }
-        }
+        Shell::deliver(self);
     }
 
     /// From now on these are the buckets.
@@ -614,14 +495,7 @@ impl Cluster {
 
     /// Lets everything happen that is due within so many milliseconds.
     pub fn run(&mut self, ms: u64) {
-        let end_ms = self.now_ms + ms;
-        self.deliver();
-        while let Some((at, id)) = self.next_timer().filter(|(at, _)| *at <= end_ms) {
-            self.now_ms = self.now_ms.max(at);
-            self.step(&id, Event::Tick);
-            self.deliver();
-        }
-        self.now_ms = end_ms;
+        self.run_in_turn(ms);
     }
 
     /// A millisecond at a time, until something is so.
@@ -632,13 +506,7 @@ impl Cluster {
             }
             self.run(1);
         }
-        panic!("it has not come to pass in {} ms", self.now_ms);
-    }
-
-    fn next_timer(&self) -> Option<(u64, NodeId)> {
-        let machines = self.machines.iter();
-        let timers = machines.filter_map(|(id, m)| Some((m.next_deadline()?.0, id.clone())));
-        timers.min()
+        panic!("it has not come to pass in {} ms", self.sim.now_ms);
     }
 
     /// A put that every replica is sent at once. Says whether it was acknowledged at once.
@@ -750,12 +618,11 @@ impl Cluster {
     /// A put to which only the first primary is there.
     pub fn put_to_one(&mut self, key: &Key, value: &str) -> NodeId {
         let first = self.primaries(key).remove(0);
-        let others = self.ids().into_iter().filter(|id| *id != first);
-        let cut = others.map(|id| (id.clone().min(first.clone()), id.max(first.clone())));
-        let before = std::mem::replace(&mut self.cut, cut.collect());
+        let network = self.sim.network.clone();
+        self.isolate(first.as_str());
         self.put(first.as_str(), key, value);
         self.run(6_000);
-        self.cut = before;
+        self.sim.network = network;
         first
     }
 
@@ -769,14 +636,14 @@ impl Cluster {
     }
 
     pub fn object(&mut self, name: &NodeId, key: &Key) -> Object {
-        let machine = self.machines.get_mut(name).expect("it is up");
+        let machine = self.machine_mut(name);
         machine.inspect(key).expect("a good disk").0.object
     }
 
     /// Whether anything is stored for a key on the disk of a node.
     pub fn has(&self, name: &NodeId, key: &Key) -> bool {
         let place = object_key(self.placement.partition_of(key), key);
-        self.disks[name].get(&place).expect("a good disk").is_some()
+        self.disk(name).get(&place).expect("a good disk").is_some()
     }
 
     /// The primaries of the keys hold the same, and something; everybody else holds nothing.
@@ -795,12 +662,109 @@ impl Cluster {
     }
 
     pub fn storage_writes(&self) -> u64 {
-        let machines = self.machines.values();
+        let machines = self.machines();
         machines.map(|m| m.activity().copies.storage_writes).sum()
     }
 
     pub fn repairs(&self) -> u64 {
-        let machines = self.machines.values();
+        let machines = self.machines();
         machines.map(|m| m.activity().anti_entropy_repairs).sum()
+    }
+}
+
+impl Scenario for Cluster {
+    type Cue = ();
+    type Notes = ();
+
+    fn cluster(&mut self) -> &mut rejoin_sim::cluster::Cluster {
+        &mut self.sim
+    }
+
+    fn on_cue(&mut self, (): ()) {}
+
+    fn answer(&mut self, call: PluginCall) -> Option<(u64, Answer)> {
+        let id = self.sim.nodes[call.node].id.clone();
+        let digest = call.question.binding.digest;
+        let answer = self.guest.map(|guest| {
+            if self.lacks.contains(&(id.clone(), digest)) {
+                Answer::Failed(GuestFailure::Missing { digest })
+            } else {
+                guest(&call.question)
+            }
+        });
+        self.asked.push((id, call.request_id, call.question));
+        Some((0, answer?))
+    }
+
+    fn on_report(&mut self, node: usize, effect: Effect) {
+        let id = &self.sim.nodes[node].id.clone();
+        match effect {
+            Effect::Progress {
+                change,
+                partition,
+                stage,
+            } => {
+                assert_eq!(change, self.placement.change());
+                self.told.push((id.clone(), partition.0, stage));
+                let partitions = self.placement.partitions();
+                let progress = self.progress.entry(id.clone());
+                let progress = progress.or_insert(ChangeProgress::none(change, partitions));
+                match stage {
+                    TransferStage::Released => progress.released.insert(partition),
+                    TransferStage::Drained => false, // The catalogs' to know; nobody is let off here.
+                    _ => progress.copied.insert(partition),
+                };
+                if !self.is_mute {
+                    self.spread();
+                }
+            }
+            Effect::ReplyPut { outcome, .. } => {
+                self.replies += 1;
+                self.acknowledged += u64::from(outcome.is_ok());
+                let is_away = matches!(outcome, Err(PutError::Overloaded { .. }));
+                self.turned_away += u64::from(is_away);
+                self.refused.extend(outcome.clone().err());
+                self.put_outcome = Some(outcome);
+            }
+            Effect::ReplyGet { outcome, .. } => {
+                self.replies += 1;
+                let is_away = matches!(outcome, Err(GetError::Overloaded { .. }));
+                self.turned_away += u64::from(is_away);
+                self.got = Some(outcome);
+            }
+            Effect::ReplyList { outcome, .. } => {
+                self.replies += 1;
+                self.listed = outcome.as_ref().ok().map(|keys| keys.live.len());
+                let is_away = matches!(outcome, Err(GetError::Overloaded { .. }));
+                self.turned_away += u64::from(is_away);
+            }
+            Effect::ReplyRestore { outcome, .. } => self.restored.push(outcome),
+            Effect::ReplyScan { outcome, .. } => {
+                self.replies += 1;
+                self.scanned = outcome.ok().map(|page| page.items.len());
+            }
+            Effect::ReplyUnmerge { outcome, .. } => {
+                self.replies += 1;
+                self.unmerged = Some(outcome);
+            }
+            Effect::Reported { reported, .. } => self.on_reported(id, &reported),
+            Effect::ReplyFeed { outcome, .. } => self.feed_page = Some(outcome.expect("a page")),
+            Effect::Changed(change) => self.changes.push(change),
+            Effect::WakeFeeds(wake) => self.feed_wakes.push(wake),
+            Effect::Resync => self.resyncs += 1,
+            other => unreachable!("nothing here leads to {other:?}"),
+        }
+    }
+
+    fn after_step(&mut self, node: usize, _: &[Applied], _: &mut Vec<Effect>) {
+        let id = &self.sim.nodes[node].id;
+        assert_eq!(self.sim.blocking_reads, 0, "{id} has waited for its disk");
+    }
+
+    fn on_send(&mut self, from: usize, to: usize, mut message: Message) -> Option<Message> {
+        let [from, to] = [from, to].map(|node| self.sim.nodes[node].id.clone());
+        self.sent.push((from, to, message.clone()));
+        (self.alter)(&mut message);
+        Some(message)
     }
 }

@@ -1,7 +1,6 @@
 //! The feed of one collection: what it delivers, what waiting costs, and that its copy equals gets under every policy.
 
 use super::cluster::{Cluster, node};
-use crate::consumer::Consumer;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
@@ -17,6 +16,7 @@ use rejoin_core::machine::message::Message;
 use rejoin_core::names::{BucketName, Digest, Key};
 use rejoin_core::reconcile::answer::{Answer, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question};
+use rejoin_sim::consumer::Consumer;
 
 const SMALL_HISTORY: Option<FeedLimits> = Some(FeedLimits {
     age_ms: 86_400_000,
@@ -114,9 +114,12 @@ fn other_collections_cause_no_message_no_read_and_no_reset_while_a_consumer_wait
         );
         let keys = cluster.fill("ann", own);
         assert_eq!(cluster.has_woken(&consumer), own > 0);
-        cluster.disks[&node("a")].entries_read.set(0);
+        cluster.disk(&node("a")).borrow().entries_read.set(0);
         cluster.assert_copied(&mut consumer, &keys);
-        assert_eq!(cluster.disks[&node("a")].entries_read.get(), 2 * own);
+        assert_eq!(
+            cluster.disk(&node("a")).borrow().entries_read.get(),
+            2 * own
+        );
     }
     assert_eq!((consumer.events, consumer.resets), (1, 1));
 }
@@ -170,11 +173,10 @@ fn a_quiet_stretch_does_not_hide_a_restored_disk() {
     let mut other = Consumer::new(1);
     other.cursor = consumer.cursor.clone();
     cluster.follow("a", &mut consumer);
-    let disks = cluster.disks.iter();
-    let images = disks.map(|(id, disk)| (id.clone(), disk.image())).collect();
+    let images = cluster.images();
     let keys = cluster.fill("ann", 1);
     cluster.follow("a", &mut consumer);
-    cluster.disks = images;
+    cluster.restore_images(images);
     ["a", "b", "c"].into_iter().for_each(|it| cluster.start(it));
     cluster.follow("a", &mut other);
     cluster.fill("bob", 5);
@@ -220,7 +222,7 @@ fn a_busy_collection_is_scanned_once_although_its_writes_outlast_the_history() {
         assert!(has_caught_up);
         cluster.assert_copied(&mut consumer, &keys);
         assert_eq!(consumer.resets, consumer.cursor.parts.len());
-        assert!(cluster.machines[&node("a")].activity().journal_bytes <= FEED_BYTES_MIN);
+        assert!(cluster.machine(&node("a")).activity().journal_bytes <= FEED_BYTES_MIN);
     }
 }
 

@@ -9,7 +9,7 @@ use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
 use rejoin_core::limits::{CONFLICTS_KNOWN_MAX, KEY_BYTES_MAX, KEYS_KNOWN_BYTES_MAX};
 use rejoin_core::machine::event::Event;
-use rejoin_core::names::{BucketName, Digest, Key, NodeId};
+use rejoin_core::names::{BucketName, Digest, Key};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_core::repair::settings::RepairSettings;
@@ -105,12 +105,12 @@ fn torn(names: &[&str], keys: &[Key]) -> Cluster {
 }
 
 fn open(cluster: &Cluster) -> u64 {
-    let machines = cluster.machines.values();
+    let machines = cluster.machines();
     machines.map(|machine| machine.converged().open).sum()
 }
 
 fn merged(cluster: &Cluster) -> u64 {
-    let machines = cluster.machines.values();
+    let machines = cluster.machines();
     machines.map(|machine| machine.converged().merged).sum()
 }
 
@@ -180,7 +180,7 @@ fn a_process_that_starts_finds_the_conflicts_that_are_stored() {
     let mut cluster = torn(&["a", "b", "c"], &keys);
     cluster.rule(buckets(merging));
     for name in ["a", "b", "c"] {
-        cluster.machines.remove(&node(name));
+        cluster.stop(&node(name));
     }
     for name in ["a", "b", "c"] {
         cluster.start(name);
@@ -190,24 +190,17 @@ fn a_process_that_starts_finds_the_conflicts_that_are_stored() {
     check_rest(&mut cluster);
 }
 
-fn parted(cluster: &Cluster, alone: &str) -> BTreeSet<(NodeId, NodeId)> {
-    let alone = node(alone);
-    let others = cluster.ids().into_iter().filter(|id| *id != alone);
-    let pairs = others.map(|id| (id.clone().min(alone.clone()), id.max(alone.clone())));
-    pairs.collect()
-}
-
 #[test]
 fn two_owners_that_merge_the_same_at_once_breed_no_merge() {
     let keys = keys(60);
     let mut cluster = torn(&["a", "b", "c"], &keys);
-    cluster.cut = parted(&cluster, "a");
+    cluster.isolate("a");
     cluster.rule(buckets(merging));
     // Both sides take the other for dead, and merge everything.
     cluster.run(60_000);
     let both = merged(&cluster);
     assert_eq!(both, 2 * keys.len() as u64, "each side has merged each key");
-    cluster.cut.clear();
+    cluster.mend_links();
     cluster.run(10_000);
     for id in cluster.ids() {
         cluster.step(&id, Event::ExchangeNow);
@@ -323,12 +316,12 @@ fn law_10_validators_judge_what_clients_write_and_never_what_is_replicated() {
         assert!(cluster.put("a", key, "first"));
     }
     // Hints, and their delivery.
-    cluster.cut = parted(&cluster, "c");
+    cluster.isolate("c");
     for key in &keys {
         assert!(cluster.put("a", key, "second"));
         cluster.run(1_500);
     }
-    cluster.cut.clear();
+    cluster.mend_links();
     cluster.run(60_000);
     // Anti-entropy, onto a disk that was lost.
     cluster.wipe("b");
@@ -414,10 +407,10 @@ fn conflicts_that_the_resolver_fails_on_do_not_hold_up_the_others() {
 fn the_search_for_conflicts_ends_although_many_keys_keep_two_equal_merges() {
     let keys = too_many_keys();
     let mut cluster = torn(&["a", "b", "c"], &keys);
-    cluster.cut = parted(&cluster, "a");
+    cluster.isolate("a");
     cluster.rule(buckets(merging));
     cluster.run(300_000);
-    cluster.cut.clear();
+    cluster.mend_links();
     cluster.run(10_000);
     for id in cluster.ids() {
         cluster.step(&id, Event::ExchangeNow);

@@ -18,7 +18,7 @@ fn place(cluster: &Cluster, key: &Key) -> Bytes {
 fn damage(cluster: &Cluster, name: &str, key: &Key) {
     let mut batch = Batch::default();
     batch.put(place(cluster, key), Bytes::new());
-    let mut disk = cluster.disks[&node(name)].clone();
+    let mut disk = cluster.disk(&node(name)).clone();
     disk.apply(batch).expect("a good disk");
 }
 
@@ -29,7 +29,7 @@ fn damage_and_report(cluster: &mut Cluster, name: &str, key: &Key) {
 }
 
 fn is_damaged(cluster: &Cluster, name: &str, key: &Key) -> bool {
-    cluster.disks[&node(name)].get(&place(cluster, key)) == Ok(Some(Bytes::new()))
+    cluster.disk(&node(name)).get(&place(cluster, key)) == Ok(Some(Bytes::new()))
 }
 
 fn with_one_key(names: &[&str]) -> (Cluster, Key) {
@@ -74,12 +74,12 @@ fn damaged_only_copy_fails_reads_until_it_is_written() {
 #[test]
 fn repair_waits_for_the_owner_with_the_last_good_copy() {
     let (mut cluster, key) = with_one_key(&["a", "b", "c"]);
-    cluster.silent.insert(node("c"));
+    cluster.silence(node("c"));
     damage_and_report(&mut cluster, "a", &key);
     damage_and_report(&mut cluster, "b", &key);
     cluster.run(20_000);
     assert!(is_damaged(&cluster, "a", &key) && is_damaged(&cluster, "b", &key));
-    cluster.silent.clear();
+    cluster.end_silence();
     cluster.run(60_000);
     cluster.check_settled(&[key]);
 }
@@ -114,7 +114,7 @@ fn damaged_only_copy_holds_its_partition_back_until_it_is_written() {
 #[test]
 fn new_owner_is_not_made_whole_from_a_damaged_copy() {
     let (mut cluster, key) = with_one_key(&["a", "b"]);
-    cluster.silent.insert(node("b"));
+    cluster.silence(node("b"));
     damage_and_report(&mut cluster, "a", &key);
     cluster.start("c");
     cluster.change(&["a", "c"], &["b"]);

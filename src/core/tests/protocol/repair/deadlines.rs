@@ -71,14 +71,14 @@ fn a_node_that_was_paused_does_not_pass_a_refused_put_on_after_its_deadline() {
     let mut cluster = Cluster::of(&NODES, 8);
     let key = key("notes", "k");
     let outsider = outsider(&cluster, &key);
-    cluster.silent.extend(cluster.primaries(&key));
+    cluster.silence_only(cluster.primaries(&key));
     cluster.begin_put(outsider.as_str(), &key, "late");
     let (_, tried, forward) = cluster.sent.pop().expect("it is forwarded");
-    cluster.silent.clear();
+    cluster.end_silence();
     cluster.sent.clear();
 
     // The refusal is read before the overdue timer fires.
-    cluster.now_ms += 20_000;
+    cluster.sim.now_ms += 20_000;
     let event = Event::Message {
         from: tried,
         message: forward.undelivered().expect("a refusal"),

@@ -3,7 +3,6 @@
 //! Invariant: the bytes are searched for in every stored item, of whatever kind.
 
 use super::cluster::{Cluster, key, node};
-use crate::consumer::Consumer;
 use bytes::Bytes;
 use rejoin_core::bucket::Policy;
 use rejoin_core::bucket::feed::FeedLimits;
@@ -18,6 +17,7 @@ use rejoin_core::repair::settings::RepairSettings;
 use rejoin_core::replica::backup_record::BackupRecord;
 use rejoin_core::replica::disk_space::DiskSpace;
 use rejoin_core::replica::storage::Storage;
+use rejoin_sim::consumer::Consumer;
 
 const ALL: [&str; 3] = ["a", "b", "c"];
 const NONE: [&str; 0] = [];
@@ -64,7 +64,8 @@ fn holders(cluster: &Cluster) -> Vec<&'static str> {
     };
     let holds = |name: &&str| {
         let everything = Bytes::new()..Bytes::from_static(&[0xff]);
-        let items = cluster.disks[&node(name)]
+        let items = cluster
+            .disk(&node(name))
             .scan(everything, usize::MAX)
             .expect("a good disk");
         items
@@ -146,7 +147,7 @@ fn entries_of_an_earlier_process_expire_on_a_nearly_full_disk_with_a_member_down
     for number in 0..200 {
         overwrite(&mut cluster, &key("notes", &format!("key-{number}")));
     }
-    cluster.machines.remove(&node("c"));
+    cluster.stop(&node("c"));
     for name in ["a", "b"] {
         cluster.start(name);
         cluster.step(&node(name), Event::Room(DiskSpace::Low));
@@ -168,9 +169,9 @@ fn sweep_reads_only_the_records_of_expired_entries_and_returns_for_the_others() 
     cluster.start("a");
     cluster.run(5_000);
     let stored = cluster.stored("a");
-    cluster.disks[&node("a")].records_read.take();
+    cluster.disk(&node("a")).borrow().records_read.take();
     cluster.run(AGE_MS / 2 + LATE_MS);
-    let read = cluster.disks[&node("a")].records_read.get();
+    let read = cluster.disk(&node("a")).borrow().records_read.get();
     assert_eq!(cluster.stored("a"), stored - 1);
     assert!(read <= 1, "{read}");
     cluster.run(AGE_MS / 2);
@@ -180,7 +181,7 @@ fn sweep_reads_only_the_records_of_expired_entries_and_returns_for_the_others() 
 #[test]
 fn replica_that_cannot_delete_spreads_no_expired_entry_and_catches_up() {
     let mut cluster = with_logged_secret();
-    cluster.disks[&node("c")].is_read_only.set(true);
+    cluster.set_read_only(&node("c"), true);
     cluster.run(AGE_MS + LATE_MS);
     let writes = cluster.storage_writes();
     exchange(&mut cluster);
@@ -202,7 +203,7 @@ fn replica_that_cannot_delete_spreads_no_expired_entry_and_catches_up() {
     cluster.step(&node("c"), get);
     cluster.run_until(|cluster| cluster.has(&node("b"), &cart()));
     assert_eq!(holders(&cluster), ["c"]);
-    cluster.disks[&node("c")].is_read_only.set(false);
+    cluster.set_read_only(&node("c"), false);
     cluster.run(15_000);
     assert_eq!(holders(&cluster), NONE);
 }
@@ -215,10 +216,10 @@ fn hint_carries_no_expired_entry() {
     };
     let mut cluster = merging(Cluster::with(&ALL, 2, settings));
     cluster.edit("notes", |bucket| bucket.keeps_expired_merges = true);
-    cluster.silent.insert(node("c"));
+    cluster.silence(node("c"));
     overwrite(&mut cluster, &cart());
     cluster.run(AGE_MS + LATE_MS);
-    cluster.silent.clear();
+    cluster.end_silence();
     cluster.run_until(|cluster| cluster.has(&node("c"), &cart()));
     assert_eq!(holders(&cluster), ["a", "b"]);
 }
@@ -226,7 +227,7 @@ fn hint_carries_no_expired_entry() {
 #[test]
 fn restore_brings_back_an_entry_only_within_its_retention() {
     let mut source = with_logged_secret();
-    let machine = source.machines.get_mut(&node("a")).expect("it is up");
+    let machine = source.machine_mut(&node("a"));
     let (record, replaced) = machine.inspect(&cart()).expect("a good disk");
     let saved = vec![BackupRecord {
         key: cart(),
@@ -262,7 +263,9 @@ fn expiry_waits_for_members_of_earlier_releases() {
 #[test]
 fn forward_jump_of_all_clocks_neither_shortens_nor_prolongs_the_retention() {
     let mut cluster = with_logged_secret();
-    cluster.ahead_ms = ALL.map(|name| (node(name), DAY_MS)).into();
+    for name in ALL {
+        cluster.set_ahead(node(name), DAY_MS);
+    }
     assert!(cluster.put("a", &cart(), "after the jump"));
     cluster.run(AGE_MS - 100);
     assert_eq!(holders(&cluster), ALL);
@@ -275,7 +278,7 @@ fn forward_jump_of_all_clocks_neither_shortens_nor_prolongs_the_retention() {
 fn merge_by_a_clock_that_is_far_behind_gets_its_whole_retention() {
     let mut cluster = merging(reaping_rarely());
     for name in ["b", "c"] {
-        cluster.ahead_ms.insert(node(name), DAY_MS);
+        cluster.set_ahead(node(name), DAY_MS);
         cluster.start(name);
     }
     cluster.run(1_000);
@@ -382,13 +385,13 @@ fn hint_leaves_when_its_member_returns_or_is_removed() {
             .map(|number| key("notes", &format!("key-{number}")))
             .find(|key| !cluster.primaries(key).contains(&node("c")))
             .expect("a key whose fallback is c");
-        cluster.machines.remove(&node("d"));
+        cluster.stop(&node("d"));
         cluster.w = Some(3);
         cluster.begin_put("a", &missed, SECRET);
         cluster.run(10_000);
         assert_eq!(holders(&cluster), ALL);
         // The hint misses the next write.
-        cluster.machines.remove(&node("c"));
+        cluster.stop(&node("c"));
         cluster.put_over("a", &missed, "public");
         cluster.run(10_000);
         cluster.start("c");

@@ -1,7 +1,6 @@
 //! Change feeds: each way in which a copy could go wrong, and what a page costs. `tests/mutants` breaks the rules behind them.
 
 use super::cluster::{Cluster, key, node};
-use crate::consumer::{Consumer, values};
 use rejoin_core::bucket::feed::FeedLimits;
 use rejoin_core::coordinator::feed::page::FeedPage;
 use rejoin_core::coordinator::feed::wake::FeedWake;
@@ -12,6 +11,7 @@ use rejoin_core::names::{BucketName, ClientId, Key};
 use rejoin_core::replica::layout::{journal_key, journals_range};
 use rejoin_core::replica::storage::{Batch, Storage as _};
 use rejoin_core::ring::partition::PartitionId;
+use rejoin_sim::consumer::{Consumer, values};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -95,21 +95,14 @@ impl Cluster {
     }
 
     fn journal_entries(&self, name: &str) -> usize {
-        self.disks[&node(name)]
+        self.disk(&node(name))
             .scan(journals_range(), usize::MAX)
             .expect("a good disk")
             .len()
     }
 
-    fn isolate(&mut self, name: &str) {
-        let others = self.ids().into_iter().filter(|id| *id != node(name));
-        self.cut = others
-            .map(|id| (id.clone().min(node(name)), id.max(node(name))))
-            .collect();
-    }
-
     fn heal(&mut self) {
-        self.cut.clear();
+        self.mend_links();
         self.run(10_000);
     }
 
@@ -167,9 +160,9 @@ fn restarts_repeat_nothing_and_resuming_reads_only_what_changed() {
     }
     cluster.assert_copied(&mut consumer, &keys);
     cluster.put_over("b", &keys[0], "eggs");
-    cluster.disks[&node("a")].records_read.set(0);
+    cluster.disk(&node("a")).borrow().records_read.set(0);
     cluster.follow("c", &mut consumer);
-    assert_eq!(cluster.disks[&node("a")].records_read.get(), 1);
+    assert_eq!(cluster.disk(&node("a")).borrow().records_read.get(), 1);
     assert_eq!((consumer.events, consumer.resets), (701, 0));
 }
 
@@ -195,9 +188,9 @@ fn nothing_is_delivered_before_it_is_on_a_disk() {
     let (mut cluster, consumer) = following(1, DAY_MS);
     cluster.isolate("a");
     cluster.put("a", &keys(1)[0], "milk");
-    cluster.stuck.insert(node("a"));
+    cluster.hang_syncs(node("a"));
     assert_eq!(cluster.page("a", &consumer, 10).keys().count(), 0);
-    cluster.stuck.clear();
+    cluster.cure_disks();
     assert_eq!(cluster.page("a", &consumer, 10).keys().count(), 1);
 }
 
@@ -230,14 +223,10 @@ fn restored_disks_are_noticed_although_the_position_is_older_and_their_numbers_h
     let keys = keys(9);
     cluster.put("a", &keys[0], "old");
     cluster.put("a", &keys[1], "old");
-    let images = cluster
-        .disks
-        .iter()
-        .map(|(id, disk)| (id.clone(), disk.image()))
-        .collect();
+    let images = cluster.images();
     cluster.put_over("a", &keys[0], "lost");
     cluster.follow_once("a", &mut consumer, 1);
-    cluster.disks = images;
+    cluster.restore_images(images);
     ["a", "b", "c"]
         .into_iter()
         .for_each(|name| cluster.start(name));
@@ -252,14 +241,10 @@ fn restored_disks_are_noticed_although_the_position_is_older_and_their_numbers_h
 fn a_restored_journal_that_is_as_long_again_is_noticed() {
     let (mut cluster, mut consumer) = following(1, DAY_MS);
     let keys = keys(2);
-    let images = cluster
-        .disks
-        .iter()
-        .map(|(id, disk)| (id.clone(), disk.image()))
-        .collect();
+    let images = cluster.images();
     cluster.put("a", &keys[0], "lost");
     cluster.follow("a", &mut consumer);
-    cluster.disks = images;
+    cluster.restore_images(images);
     ["a", "b", "c"]
         .into_iter()
         .for_each(|name| cluster.start(name));
@@ -299,9 +284,8 @@ fn a_missing_entry_resets_its_partition() {
     let mut batch = Batch::default();
     batch.delete(journal_key(PartitionId(0), &notes(), 2));
     cluster
-        .disks
-        .values_mut()
-        .for_each(|disk| disk.apply(batch.clone()).unwrap());
+        .disks()
+        .for_each(|disk| disk.clone().apply(batch.clone()).unwrap());
     cluster.assert_copied(&mut consumer, &keys);
     assert_eq!(consumer.resets, 1);
 }
@@ -312,8 +296,10 @@ fn a_damaged_last_entry_resets_its_partition_after_a_restart() {
     let keys = keys(2);
     cluster.put("a", &keys[0], "milk");
     for name in ["a", "b", "c"] {
-        let disk = cluster.disks.get_mut(&node(name)).unwrap();
-        disk.damage(journal_key(PartitionId(0), &notes(), 1));
+        cluster
+            .disk(&node(name))
+            .borrow_mut()
+            .corrupt(&journal_key(PartitionId(0), &notes(), 1));
         cluster.start(name);
         cluster.run(1_000);
     }
@@ -389,16 +375,16 @@ fn writes_go_on_without_journals_and_their_readers_start_over() {
     let (mut cluster, mut consumer) = following(4, DAY_MS);
     let keys = keys(1);
     for id in cluster.ids() {
-        cluster.disks[&id].has_unreadable_journals.set(true);
+        cluster.disk(&id).borrow_mut().has_unreadable_journals = true;
         cluster.start(id.as_str());
-        let machine = cluster.machines.get_mut(&id).unwrap();
+        let machine = cluster.machine_mut(&id);
         assert!(machine.take_journal_error().is_some());
         assert_eq!(machine.activity().journals_unreadable, 4);
     }
     assert!(cluster.put("a", &keys[0], "milk"));
     assert!(cluster.page("a", &consumer, 10).lacks_quorum);
     for id in cluster.ids() {
-        cluster.disks[&id].has_unreadable_journals.set(false);
+        cluster.disk(&id).borrow_mut().has_unreadable_journals = false;
         cluster.start(id.as_str());
     }
     cluster.assert_copied(&mut consumer, &keys);
@@ -417,7 +403,7 @@ fn malformed_entries_stop_neither_writes_nor_the_feed() {
         for id in cluster.ids() {
             let mut batch = Batch::default();
             batch.put(place.clone(), "junk".into());
-            cluster.disks.get_mut(&id).unwrap().apply(batch).unwrap();
+            cluster.disk(&id).clone().apply(batch).unwrap();
             cluster.start(id.as_str());
         }
         assert!(cluster.put("a", &keys[1], "eggs"));
@@ -466,7 +452,7 @@ fn journals_keep_to_their_bytes_and_go_with_their_feed() {
         cluster.put("a", key, "milk");
     }
     cluster.run(5_000);
-    let bytes = cluster.machines[&node("b")].activity().journal_bytes;
+    let bytes = cluster.machine(&node("b")).activity().journal_bytes;
     assert!(
         (limits.bytes * 3 / 4..=limits.bytes).contains(&bytes),
         "{bytes}"
@@ -489,9 +475,9 @@ fn a_watch_names_dots_only_when_a_default_get_shows_them() {
         cluster.step(&id, Event::Watched(notes()));
     }
     let keys = keys(2);
-    cluster.silent.insert(node("c"));
+    cluster.silence(node("c"));
     cluster.put("a", &keys[0], "on two owners");
-    cluster.silent.insert(node("b"));
+    cluster.silence(node("b"));
     cluster.put("a", &keys[1], "on one");
     cluster.run(1_000);
     let reports = Vec::from_iter(

@@ -34,7 +34,7 @@ fn forwarded_to(cluster: &Cluster) -> Vec<&NodeId> {
 #[test]
 fn put_goes_to_the_next_primary_and_never_to_the_frozen_one() {
     let (mut cluster, key, primaries, via) = scene();
-    cluster.silent.insert(primaries[0].clone());
+    cluster.silence(primaries[0].clone());
     cluster.put(via.as_str(), &key, "v");
     cluster.run(SIGN_OF_LIFE_MS);
     assert_eq!(cluster.acknowledged, 1);
@@ -48,7 +48,7 @@ fn put_goes_to_the_next_primary_and_never_to_the_frozen_one() {
 #[test]
 fn put_is_stored_as_a_hint_when_all_primaries_are_frozen() {
     let (mut cluster, key, primaries, via) = scene();
-    cluster.silent.extend(primaries);
+    cluster.silence_only(primaries);
     cluster.put(via.as_str(), &key, "v");
     cluster.run(SUSPECT_MS + 2 * SIGN_OF_LIFE_MS);
     assert_eq!((cluster.acknowledged, forwarded_to(&cluster).len()), (1, 0));
@@ -57,7 +57,7 @@ fn put_is_stored_as_a_hint_when_all_primaries_are_frozen() {
 #[test]
 fn ordered_write_waits_until_the_first_primary_counts_as_down() {
     let (mut cluster, key, primaries, via) = scene();
-    cluster.silent.insert(primaries[0].clone());
+    cluster.silence(primaries[0].clone());
     let mut request = Box::new(PutRequest::background(key, 0));
     request.version = Version::value("v", 0);
     request.terms.request_id = "once".into();
@@ -80,7 +80,7 @@ fn ordered_write_waits_until_the_first_primary_counts_as_down() {
 fn put_that_a_primary_took_before_it_froze_ends_early_and_is_not_sent_again() {
     let (mut cluster, key, primaries, via) = scene();
     assert!(cluster.put(via.as_str(), &key, "v"));
-    cluster.silent.insert(primaries[0].clone());
+    cluster.silence(primaries[0].clone());
     cluster.sent.clear();
     cluster.put(via.as_str(), &key, "w");
     assert_eq!(

@@ -52,7 +52,7 @@ fn puts_that_wait_beyond_their_deadline_are_not_stored_and_the_key_stays_writabl
         cluster.begin_put("a", &heavy, "1");
     }
     cluster.deliver();
-    cluster.now_ms += 20_000;
+    cluster.sim.now_ms += 20_000;
     cluster.run(1);
     assert_eq!(cluster.refused.len(), BURST - 1);
     let is_not_stored = |error: &PutError| matches!(error, PutError::NotStored(_));

@@ -71,7 +71,7 @@ fn where_replicas_agree_most_gets_ask_one_peer_and_the_peers_take_turns() {
 #[test]
 fn a_silent_replica_costs_the_delay_and_nothing_once_it_is_suspected() {
     let (mut cluster, key) = cluster(2);
-    cluster.silent.insert(node("b"));
+    cluster.silence(node("b"));
     let is_held_up = (0..20).any(|_| get(&mut cluster, "a", &key) == [node("b")]);
     assert!(is_held_up && cluster.got.is_none());
     cluster.run(HEDGE_MS - 1);
@@ -88,7 +88,7 @@ fn a_silent_replica_costs_the_delay_and_nothing_once_it_is_suspected() {
 #[test]
 fn a_get_whose_deadline_is_shorter_than_the_delay_survives_a_silent_replica() {
     let (mut cluster, key) = cluster(2);
-    cluster.silent.insert(node("b"));
+    cluster.silence(node("b"));
     let is_held_up = (0..20).any(|client| {
         cluster.got = None;
         let event = Event::Get {
@@ -112,7 +112,7 @@ fn a_get_whose_deadline_is_shorter_than_the_delay_survives_a_silent_replica() {
 fn a_replica_that_cannot_be_reached_costs_no_delay() {
     for lost in ["b", "c"] {
         let (mut cluster, key) = cluster(2);
-        cluster.cut.insert((node("a"), node(lost)));
+        cluster.cut(&node("a"), &node(lost));
         get(&mut cluster, "a", &key);
         assert!(matches!(cluster.got, Some(Ok(_))), "without {lost}");
     }

@@ -83,7 +83,7 @@ fn cancelled(kept: Quorum, keys: &mut Vec<Key>, written: Written, heard: Heard) 
         put(&mut cluster);
     }
     NEW.iter().for_each(|name| cluster.start(name));
-    cluster.machines.remove(&node("n"));
+    cluster.stop(&node("n"));
     cluster.change(&all, &[]);
     let nothing = cluster.placement.clone();
     cluster.run(120_000);
@@ -115,14 +115,14 @@ fn missing(kept: Quorum, heard: Heard) -> Vec<String> {
         let down = owners
             .into_iter()
             .find(|id| kept.is_one_down && cluster.has(id, key));
-        let machine = down.as_ref().and_then(|id| cluster.machines.remove(id));
+        let machine = down.as_ref().and_then(|id| cluster.stop(id));
         cluster.got = None;
         cluster.get(reader.expect("somebody"), key);
         if matches!(&cluster.got, Some(Ok(reply)) if reply.versions.is_empty()) {
             missing.push(key.to_string());
         }
         if let (Some(id), Some(machine)) = (down, machine) {
-            cluster.machines.insert(id, machine);
+            cluster.resume(id, machine);
         }
     }
     missing
@@ -162,7 +162,7 @@ fn newcomers_that_are_cancelled_from_a_view_that_is_behind_hand_over_what_only_t
     cluster.run(120_000);
     assert!(cluster.placement.is_settled());
     for name in NEW {
-        cluster.machines.remove(&node(name));
+        cluster.stop(&node(name));
     }
     let lost: Vec<&Key> = keys.iter().filter(|key| !held(&cluster, key)).collect();
     assert_eq!(lost, Vec::<&Key>::new(), "of {}", keys.len());
@@ -178,7 +178,7 @@ fn a_stray_copy_is_kept_until_all_that_take_part_name_the_same_owners() {
     cluster.run(60_000);
     assert!(cluster.placement.is_settled());
     let dropped = |cluster: &Cluster| -> u64 {
-        let machines = cluster.machines.values();
+        let machines = cluster.machines();
         machines.map(|m| m.activity().strays_handed_over).sum()
     };
     assert_eq!(dropped(&cluster), 0);
@@ -213,7 +213,7 @@ fn a_stranger_by_a_change_that_lost_hands_over_all_it_has_and_says_so_only_then(
         !cluster.placement.is_settled(),
         "some are on strangers alone"
     );
-    cluster.cut.insert((node("b"), node("e")));
+    cluster.cut(&node("b"), &node("e"));
     cluster.run(60_000);
     let drained = |cluster: &Cluster, name: &str| {
         let told = cluster.told.iter();
@@ -222,12 +222,12 @@ fn a_stranger_by_a_change_that_lost_hands_over_all_it_has_and_says_so_only_then(
     };
     assert_eq!(drained(&cluster, "e"), 0, "an owner lacks what it has");
     assert_eq!((drained(&cluster, "f"), drained(&cluster, "g")), (16, 16));
-    cluster.cut.clear();
+    cluster.mend_links();
     cluster.run(60_000);
     assert_eq!(drained(&cluster, "e"), 16);
     assert!(["e", "f", "g"].iter().all(|name| cluster.stored(name) == 0));
     for name in ["e", "f", "g"] {
-        cluster.machines.remove(&node(name));
+        cluster.stop(&node(name));
     }
     for key in &keys {
         let owners = cluster.primaries(key);

@@ -35,7 +35,7 @@ fn exchange(cluster: &mut Cluster) {
 
 fn kept(cluster: &mut Cluster, key: &Key) -> [usize; 3] {
     NAMES.map(|name| {
-        let machine = cluster.machines.get_mut(&node(name)).expect("it is up");
+        let machine = cluster.machine_mut(&node(name));
         machine.inspect(key).expect("a good disk").1.len()
     })
 }
@@ -44,10 +44,10 @@ fn kept(cluster: &mut Cluster, key: &Key) -> [usize; 3] {
 fn merged_without_c(cluster: &mut Cluster, key: &Key) {
     assert!(cluster.put("a", key, "milk"));
     cluster.run(10_000);
-    cluster.cut = [(node("a"), node("c")), (node("b"), node("c"))].into();
+    cluster.isolate("c");
     assert!(cluster.put("a", key, "eggs"), "a and b are two");
     cluster.run(10_000);
-    cluster.cut.clear();
+    cluster.mend_links();
     cluster.run(10_000);
 }
 
@@ -62,10 +62,10 @@ fn what_merges_replaced_survives_single_losses_that_are_repaired_in_between() {
     assert_eq!(kept(&mut cluster, &key), [1, 1, 1], "after anti-entropy");
     for name in ["a", "b"] {
         cluster.wipe(name);
-        cluster.cut = [(node("a"), node("b"))].into(); // It is filled again by c.
+        cluster.cut(&node("a"), &node("b")); // It is filled again by c.
         cluster.start(name);
         exchange(&mut cluster);
-        cluster.cut.clear();
+        cluster.mend_links();
         exchange(&mut cluster);
         cluster.check_settled(std::slice::from_ref(&key));
         assert_eq!(
@@ -105,16 +105,13 @@ fn replicas_that_missed_different_merges_end_with_the_same_ones_and_then_rest() 
     let mut written = 0;
     for round in 0..9 {
         let gone = NAMES[round % 3];
-        let others = NAMES.iter().filter(|name| **name != gone);
-        cluster.cut = others
-            .map(|name| (node(name).min(node(gone)), node(name).max(node(gone))))
-            .collect();
+        cluster.isolate(gone);
         let via = NAMES[(round + 1) % 3];
         for key in &keys {
             written += u64::from(cluster.put(via, key, &format!("value {round}")));
         }
         cluster.run(10_000);
-        cluster.cut.clear();
+        cluster.mend_links();
         cluster.run(1_000);
     }
     assert_eq!(written, 180);
@@ -122,7 +119,7 @@ fn replicas_that_missed_different_merges_end_with_the_same_ones_and_then_rest() 
     exchange(&mut cluster);
     for key in &keys {
         let dots = NAMES.map(|name| {
-            let machine = cluster.machines.get_mut(&node(name)).expect("it is up");
+            let machine = cluster.machine_mut(&node(name));
             let (_, replaced) = machine.inspect(key).expect("a good disk");
             let mut dots: Vec<_> = replaced.iter().map(|merge| merge.dot).collect();
             dots.sort();
@@ -144,13 +141,13 @@ fn replicas_that_missed_different_merges_end_with_the_same_ones_and_then_rest() 
 fn different_ends_of_retention_cause_no_repair() {
     let mut cluster = merging();
     let hour_ms = 60 * 60 * 1_000;
-    cluster.now_ms = 1_000 * hour_ms;
-    cluster.ahead_ms.insert(node("c"), 48 * hour_ms);
+    cluster.sim.now_ms = 1_000 * hour_ms;
+    cluster.set_ahead(node("c"), 48 * hour_ms);
     let key = key("notes", "cart");
     for (number, value) in ["milk", "eggs", "bread"].into_iter().enumerate() {
         assert!(cluster.put("a", &key, value));
         cluster.run(5_000);
-        cluster.now_ms += number as u64 * 25 * hour_ms; // Past the retention of what came before.
+        cluster.sim.now_ms += number as u64 * 25 * hour_ms; // Past the retention of what came before.
         cluster.run(5_000);
     }
     exchange(&mut cluster);

@@ -20,9 +20,9 @@ mod contact;
 mod converging;
 mod damage;
 mod deadlines;
-mod disk;
 mod empty_contexts;
 mod erasure;
+mod faults;
 mod feed;
 mod frozen;
 mod heavy_keys;
@@ -115,7 +115,7 @@ fn s4_7_replicas_that_diverged_become_equal_without_being_read() {
     cluster.run(60_000);
     cluster.check_settled(&keys);
     assert!(cluster.repairs() >= 20, "{}", cluster.repairs());
-    for machine in cluster.machines.values() {
+    for machine in cluster.machines() {
         let status = machine.anti_entropy();
         assert_eq!((status.rounds_finished, status.exchanges_failed), (1, 0));
         assert!(!status.is_in_progress && machine.exchanges() == 0);
@@ -138,7 +138,7 @@ fn a_first_round_over_some_hundred_keys_waits_for_no_tree() {
     let mut cluster = filled(&["a", "b", "c"], 256, &keys(300));
     cluster.step(&node("a"), Event::ExchangeNow);
     cluster.run(300); // Of the test's clock: a tree that is waited for costs a third of that, and there are hundreds.
-    let status = cluster.machines[&node("a")].anti_entropy();
+    let status = cluster.machine(&node("a")).anti_entropy();
     assert_eq!((status.rounds_finished, status.exchanges_left), (1, 0));
     assert!(status.exchanges >= 2 * 256, "{status:?}");
 }
@@ -167,7 +167,7 @@ fn comparing_equal_replicas_costs_two_small_messages_and_writes_nothing() {
         cluster.step(&node("a"), Event::ExchangeNow);
         cluster.run(10_000);
     }
-    let exchanges = cluster.machines[&node("a")].anti_entropy().exchanges;
+    let exchanges = cluster.machine(&node("a")).anti_entropy().exchanges;
     assert_eq!(exchanges % 4, 0, "four rounds");
     assert_eq!(cluster.sent.len() as u64, 2 * exchanges * 3 / 4);
     for (_, _, message) in &cluster.sent {
@@ -191,7 +191,7 @@ fn law_6_a_settled_idle_cluster_repairs_and_writes_nothing_for_three_rounds() {
     cluster.run(2 * interval_ms);
     let (writes, repairs) = (cluster.storage_writes(), cluster.repairs());
     let rounds = |cluster: &Cluster| -> Vec<u64> {
-        let machines = cluster.machines.values();
+        let machines = cluster.machines();
         machines.map(|m| m.anti_entropy().rounds_finished).collect()
     };
     let before = rounds(&cluster);
@@ -235,10 +235,10 @@ fn each_pair_of_primaries_is_compared_once_in_a_regular_round() {
 fn a_round_skips_a_peer_that_is_gone_and_still_ends() {
     let keys = keys(40);
     let mut cluster = filled(&["a", "b", "c"], 8, &keys);
-    cluster.machines.remove(&node("c"));
+    cluster.stop(&node("c"));
     cluster.step(&node("a"), Event::ExchangeNow);
     cluster.run(1_000);
-    let status = cluster.machines[&node("a")].anti_entropy();
+    let status = cluster.machine(&node("a")).anti_entropy();
     assert!(!status.is_in_progress);
     assert_eq!(status.rounds_finished, 1);
     let asked = cluster.sent.iter().filter(|(_, to, message)| {
@@ -254,7 +254,7 @@ fn an_exchange_that_is_cut_off_ends_and_the_next_goes_on_where_it_was() {
     let mut cluster = filled(&["a", "b", "c"], 1, &keys);
     cluster.wipe("b");
     cluster.start("b");
-    cluster.cut.insert((node("b"), node("c")));
+    cluster.cut(&node("b"), &node("c"));
     cluster.step(&node("b"), Event::ExchangeNow);
     let held = |cluster: &Cluster| {
         let keys = keys.iter();
@@ -264,10 +264,10 @@ fn an_exchange_that_is_cut_off_ends_and_the_next_goes_on_where_it_was() {
     cluster.run_until(|cluster| held(cluster) >= 50);
     cluster.alter = |_| {};
     let held = held(&cluster);
-    cluster.cut.insert((node("a"), node("b")));
+    cluster.cut(&node("a"), &node("b"));
     cluster.run(30_000);
-    assert!(!cluster.machines[&node("b")].anti_entropy().is_in_progress);
-    cluster.cut.clear();
+    assert!(!cluster.machine(&node("b")).anti_entropy().is_in_progress);
+    cluster.mend_links();
     cluster.sent.clear();
     cluster.step(&node("b"), Event::ExchangeNow);
     cluster.run(30_000);

@@ -29,12 +29,11 @@ fn s4_9_a_node_that_joins_is_given_its_partitions_and_the_givers_keep_nothing() 
     cluster.check_settled(&keys);
     assert!(keys.iter().any(|key| cluster.has(&node("e"), key)));
     let handed_over: u64 = cluster
-        .machines
-        .values()
+        .machines()
         .map(|machine| machine.activity().strays_handed_over)
         .sum();
     assert!(handed_over > 0, "old owners have dropped their copies");
-    for machine in cluster.machines.values() {
+    for machine in cluster.machines() {
         assert_eq!((machine.transfers().len(), machine.exchanges()), (0, 0));
     }
 }
@@ -44,10 +43,10 @@ fn an_heir_that_has_not_heard_of_the_change_confirms_no_transfer() {
     // Empty partitions have equal trees, so no record is sent that the heir could refuse.
     let mut cluster = Cluster::of(&["a", "b", "c", "d"], 16);
     let heir = node("d");
-    let unaware = cluster.machines.remove(&heir).expect("it is up");
+    let unaware = cluster.stop(&heir).expect("it is up");
     cluster.is_mute = true;
     cluster.change(&["b", "c", "d"], &[]);
-    cluster.machines.insert(heir.clone(), unaware);
+    cluster.resume(heir.clone(), unaware);
     cluster.run(10_000);
     let placement = &cluster.placement;
     let inherited = |partition: &PartitionId| {
@@ -79,7 +78,7 @@ fn s4_9_a_node_that_leaves_gives_away_all_it_has() {
 fn s4_9_what_a_dead_node_held_is_taken_from_those_that_are_left() {
     let keys = keys(200);
     let mut cluster = filled(&["a", "b", "c", "d", "e"], 16, &keys);
-    cluster.machines.remove(&node("e"));
+    cluster.stop(&node("e"));
     cluster.change(&["a", "b", "c", "d"], &["e"]);
     settle(&mut cluster);
     cluster.check_settled(&keys);
@@ -221,7 +220,7 @@ fn the_stop_button_stops_transfers_and_lets_them_go_on() {
     let keys = keys(3_000);
     let mut cluster = filled(&["a", "b", "c", "d"], 4, &keys);
     cluster.start("e");
-    cluster.stuck.insert(node("e")); // So that no transfer ends before the pause.
+    cluster.hang_syncs(node("e")); // So that no transfer ends before the pause.
     cluster.change(&["a", "b", "c", "d", "e"], &[]);
     (0..100)
         .find(|_| {
@@ -235,9 +234,9 @@ fn the_stop_button_stops_transfers_and_lets_them_go_on() {
         .expect("the transfers begin");
     for id in cluster.ids() {
         cluster.step(&id, Event::Pause(true));
-        assert_eq!(cluster.machines[&id].exchanges(), 0);
+        assert_eq!(cluster.machine(&id).exchanges(), 0);
     }
-    cluster.stuck.clear();
+    cluster.cure_disks();
     cluster.run(10);
     cluster.sent.clear();
     cluster.run(60_000);
@@ -258,10 +257,10 @@ fn a_shard_has_a_bounded_number_of_transfers_at_a_time_and_tells_how_far_they_ar
     cluster.change(&["a", "b", "c", "d", "e"], &[]);
     let mut seen = 0;
     for _ in 0..2_000 {
-        for machine in cluster.machines.values() {
+        for machine in cluster.machines() {
             assert!(machine.exchanges() <= TRANSFERS_MAX + 1, "and one stray");
         }
-        let told = cluster.machines[&node("a")].transfers();
+        let told = cluster.machine(&node("a")).transfers();
         seen += usize::from(
             told.iter()
                 .any(|t| t.stage == TransferStage::Copying && t.left > 0),
@@ -277,7 +276,7 @@ fn with_a_stray() -> (Cluster, rejoin_core::names::Key) {
     let stray = key("notes", "stray");
     let mut cluster = Cluster::of(&["a", "b", "c", "d"], 4);
     let first = cluster.put_to_one(&stray, "precious");
-    let disk = cluster.disks[&first].clone();
+    let disk = cluster.disk(&first).clone();
     let owners = cluster.primaries(&stray);
     let outsider = cluster.ids().into_iter().find(|id| !owners.contains(id));
     let outsider = outsider.expect("four nodes, three copies");
@@ -285,8 +284,8 @@ fn with_a_stray() -> (Cluster, rejoin_core::names::Key) {
     for id in &owners {
         cluster.wipe(id.as_str());
     }
-    cluster.disks.insert(outsider.clone(), disk);
-    cluster.machines.remove(&outsider);
+    cluster.node_mut(&outsider).disk = disk;
+    cluster.stop(&outsider);
     (cluster, stray)
 }
 
@@ -309,7 +308,7 @@ fn a_stray_copy_goes_to_all_owners_and_only_then_away() {
     cluster.start(owners[2].as_str());
     cluster.run(60_000);
     cluster.check_settled(&[stray]);
-    let activity = cluster.machines[&node(outsider)].activity();
+    let activity = cluster.machine(&node(outsider)).activity();
     assert_eq!(activity.strays_handed_over, 1);
 }
 
@@ -329,28 +328,24 @@ fn second_of_gets(cluster: &mut Cluster, local_wait_ms: u64) -> u64 {
                 ..ReadOptions::default()
             },
         };
-        let client = ClientId(1_000_000 + cluster.now_ms * 10 + client);
+        let client = ClientId(1_000_000 + cluster.sim.now_ms * 10 + client);
         let event = Event::Get {
             client,
             request,
             timeout_ms: 500,
         };
         cluster.step(&node("a"), event);
-        cluster
-            .machines
-            .get_mut(&node("a"))
-            .expect("a node")
-            .on_wait(local_wait_ms);
+        cluster.machine_mut(&node("a")).on_wait(local_wait_ms);
     }
     cluster.run(1_000);
     assert_eq!(cluster.replies, before + 5);
-    cluster.machines[&node("a")].activity().background_rate
+    cluster.machine(&node("a")).activity().background_rate
 }
 
 #[test]
 fn s6_5_waiting_for_other_nodes_does_not_slow_background_work() {
     let mut cluster = filled(&["a", "b", "c"], 1, &keys(2));
-    cluster.silent.insert(node("c"));
+    cluster.silence(node("c"));
     for _ in 0..12 {
         assert_eq!(second_of_gets(&mut cluster, 0), BACKGROUND_RATE_MAX);
     }
@@ -364,23 +359,23 @@ fn s6_5_clients_that_do_not_wait_hold_up_no_hints() {
             ..RepairSettings::default()
         };
         let mut cluster = Cluster::with(&["a", "b", "c"], 1, settings);
-        cluster.silent.insert(node("c"));
+        cluster.silence(node("c"));
         for number in 0..1_000 {
             assert!(cluster.put("a", &key("notes", &format!("key-{number}")), "missed by c"));
         }
         cluster.run(20_000);
-        cluster.silent.clear();
+        cluster.end_silence();
         let mut begun_ms = None;
         for _ in 0..6_000 {
             if has_clients {
                 cluster.get("a", &key("notes", "other"));
             }
             cluster.run(10);
-            let kept = cluster.machines[&node("a")].hints();
+            let kept = cluster.machine(&node("a")).hints();
             match kept.iter().map(|backlog| backlog.count).sum() {
-                0 => return cluster.now_ms - begun_ms.expect("there were hints"),
+                0 => return cluster.sim.now_ms - begun_ms.expect("there were hints"),
                 1_000_usize => {}
-                _ => begun_ms = begun_ms.or(Some(cluster.now_ms)),
+                _ => begun_ms = begun_ms.or(Some(cluster.sim.now_ms)),
             }
         }
         panic!("the hints stay");
@@ -400,19 +395,19 @@ fn s6_5_hints_give_way_to_clients_that_wait() {
     let keys: Vec<_> = (0..2_000)
         .map(|n| key("notes", &format!("key-{n}")))
         .collect();
-    cluster.silent.insert(node("c"));
+    cluster.silence(node("c"));
     for key in &keys {
         assert!(cluster.put("a", key, "missed by c"));
     }
     cluster.run(10_000);
     let kept = |cluster: &Cluster| -> usize {
-        let waiting = ["a", "b"].map(|name| cluster.machines[&node(name)].hints());
+        let waiting = ["a", "b"].map(|name| cluster.machine(&node(name)).hints());
         waiting.iter().flatten().map(|waiting| waiting.count).sum()
     };
     assert_eq!(kept(&cluster), keys.len());
     let rates: Vec<u64> = (0..12).map(|_| wait_for_a_second(&mut cluster)).collect();
     assert_eq!(rates.last(), Some(&BACKGROUND_RATE_MIN), "{rates:?}");
-    cluster.silent = [node("b")].into(); // Clients of `a` go on waiting.
+    cluster.silence_only([node("b")]); // Clients of `a` go on waiting.
     for _ in 0..60 {
         wait_for_a_second(&mut cluster);
         if kept(&cluster) < keys.len() {
@@ -429,7 +424,7 @@ fn s6_5_hints_give_way_to_clients_that_wait() {
         (450..550).contains(&delivered),
         "{delivered} hints in two seconds"
     );
-    cluster.silent.clear();
+    cluster.end_silence();
     cluster.run(10_000);
     assert_eq!(kept(&cluster), 0, "nobody asks any more");
     assert!(keys.iter().all(|key| cluster.has(&node("c"), key)));
@@ -446,7 +441,7 @@ fn handed_over_after_ms(slow_seconds: usize) -> u64 {
     let keys: Vec<_> = (0..300)
         .map(|n| key("notes", &format!("key-{n}")))
         .collect();
-    cluster.silent.insert(node("c"));
+    cluster.silence(node("c"));
     for key in &keys {
         assert!(cluster.put("a", key, "missed by c"));
     }
@@ -454,13 +449,13 @@ fn handed_over_after_ms(slow_seconds: usize) -> u64 {
     for _ in 0..slow_seconds {
         wait_for_a_second(&mut cluster);
     }
-    cluster.silent.clear();
-    let before_ms = cluster.now_ms;
+    cluster.end_silence();
+    let before_ms = cluster.sim.now_ms;
     cluster.run_until(|cluster| {
-        let waiting = ["a", "b"].map(|name| cluster.machines[&node(name)].hints());
+        let waiting = ["a", "b"].map(|name| cluster.machine(&node(name)).hints());
         waiting.iter().flatten().all(|waiting| waiting.count == 0)
     });
-    cluster.now_ms - before_ms
+    cluster.sim.now_ms - before_ms
 }
 
 #[test]
@@ -480,16 +475,16 @@ fn s6_5_hints_move_in_a_cluster_that_nobody_asks_any_more_though_it_was_slow_bef
 #[test]
 fn s6_5_transfers_give_way_to_clients_that_wait() {
     let keys = keys(300);
-    let rate = |cluster: &Cluster| cluster.machines[&node("a")].activity().background_rate;
+    let rate = |cluster: &Cluster| cluster.machine(&node("a")).activity().background_rate;
     let mut cluster = filled(&["a", "b", "c"], 1, &keys);
     assert_eq!(rate(&cluster), BACKGROUND_RATE_MAX);
     cluster.wipe("c");
-    cluster.silent.insert(node("c"));
+    cluster.silence(node("c"));
     let rates: Vec<u64> = (0..12).map(|_| wait_for_a_second(&mut cluster)).collect();
     assert!(rates.is_sorted_by(|a, b| a >= b), "{rates:?}");
     assert_eq!(*rates.last().expect("twelve"), BACKGROUND_RATE_MIN);
     // At the floor the work goes on, slowly, as long as clients wait.
-    cluster.silent = [node("b")].into();
+    cluster.silence_only([node("b")]);
     cluster.start("c");
     cluster.step(&node("a"), Event::ExchangeNow);
     let held = |cluster: &Cluster| {
@@ -512,7 +507,7 @@ fn s6_5_transfers_give_way_to_clients_that_wait() {
             .contains(&(moved as u64)),
         "{moved} keys in two seconds"
     );
-    cluster.silent.clear();
+    cluster.end_silence();
     cluster.step(&node("a"), Event::ExchangeNow);
     cluster.run(300_000);
     cluster.check_settled(&keys);

@@ -46,14 +46,14 @@ fn wait(cluster: &mut Cluster, names: &[NodeId], waiting: usize) {
 #[test]
 fn puts_go_round_a_node_that_does_not_answer_and_come_back_when_it_does() {
     let (mut cluster, key, primaries) = cluster();
-    cluster.silent.insert(primaries[0].clone());
+    cluster.silence(primaries[0].clone());
     assert!(!cluster.put("a", &key, "into the void"));
     cluster.run(300);
     for round in 0..20 {
         assert!(cluster.put("a", &key, "next"), "{round}");
     }
     assert_eq!(passed_to(&cluster, &primaries[0]), 1);
-    cluster.silent.clear();
+    cluster.end_silence();
     cluster.run(20_000);
     assert!(cluster.put("a", &key, "again"));
     assert_eq!(passed_to(&cluster, &primaries[0]), 2);

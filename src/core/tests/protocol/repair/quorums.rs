@@ -114,13 +114,11 @@ fn replicas_that_are_given_up_hand_over_what_they_alone_hold() {
     for key in &keys[40..] {
         let first = cluster.primaries(key).remove(0);
         // Whoever is left when N is one has not got it.
-        let others = cluster.ids().into_iter().filter(|id| *id != first);
-        let cut = others.map(|id| (id.clone().min(first.clone()), id.max(first.clone())));
-        cluster.cut = cut.collect();
+        cluster.isolate(first.as_str());
         let second = cluster.primaries(key).remove(1);
         assert!(cluster.put(second.as_str(), key, "second"), "{key}");
         cluster.run(2_000);
-        cluster.cut.clear();
+        cluster.mend_links();
         assert!(!cluster.has(&first, key));
     }
     cluster.run(10_000);
@@ -172,7 +170,7 @@ fn a_replica_that_is_being_given_up_counts_for_w_and_not_for_pw() {
         let owners = cluster.primaries(&key);
         cluster.deaf.insert(owners[1].clone()); // Keeps the transition open.
         cluster.set_quorums("notes", (1, 1, 1));
-        cluster.silent.insert(owners[0].clone());
+        cluster.silence(owners[0].clone());
         cluster.pw = Some(pw);
         cluster.put(owners[2].as_str(), &key, "milk");
         cluster.run(6_000);

@@ -73,18 +73,19 @@ fn with_confirmed_record(key: &Key) -> Cluster {
 fn a_replica_confirms_a_clock_again_without_its_disk() {
     let key = key("notes", "k");
     let mut cluster = with_confirmed_record(&key);
-    cluster.slow_disks.extend([node("b"), node("c")]);
+    cluster.hang_reads(node("b"));
+    cluster.hang_reads(node("c"));
     assert_eq!(replies(&mut cluster, "a", &key), (0, 2));
-    assert!(cluster.slow_reads.is_empty());
+    assert_eq!(cluster.hung_reads(), 0);
 }
 
 #[test]
 fn a_replica_does_not_confirm_a_clock_that_it_has_replaced() {
     let key = key("notes", "k");
     let mut cluster = with_confirmed_record(&key);
-    cluster.cut.insert((node("a"), node("b")));
+    cluster.cut(&node("a"), &node("b"));
     assert!(cluster.put("b", &key, "second"));
-    cluster.cut.clear();
+    cluster.mend_links();
     assert_eq!(replies(&mut cluster, "a", &key), (2, 0));
 }
 
@@ -92,7 +93,7 @@ fn a_replica_does_not_confirm_a_clock_that_it_has_replaced() {
 fn a_replica_reads_a_record_again_after_a_report_of_damage() {
     let key = key("notes", "k");
     let mut cluster = with_confirmed_record(&key);
-    cluster.slow_disks.insert(node("b"));
+    cluster.hang_reads(node("b"));
     let place = object_key(cluster.placement.partition_of(&key), &key);
     cluster.step(&node("b"), Event::Damaged(place));
     assert_eq!(replies(&mut cluster, "a", &key), (0, 1));

@@ -80,14 +80,16 @@ impl Released {
                 .expect("somebody has nothing to do with it");
             let down: Vec<_> = stay
                 .iter()
-                .map(|id| (id.clone(), cluster.machines.remove(id).expect("it is up")))
+                .map(|id| (id.clone(), cluster.stop(id).expect("it is up")))
                 .collect();
             if !is_found(cluster, question, &reader, key) {
                 missing.push(format!(
                     "{key}: {before:?} -> {goal:?}, {late} is late, asked at {reader}"
                 ));
             }
-            cluster.machines.extend(down);
+            for (id, machine) in down {
+                cluster.resume(id, machine);
+            }
         }
         (tried, missing)
     }
@@ -156,12 +158,12 @@ fn who_has_released_is_believed_where_its_heir_is_down() {
         };
         tried += 1;
         cluster.spread_without_releases_of(&late);
-        let heir = cluster.machines.remove(&goal[0]).expect("it is up");
+        let heir = cluster.stop(&goal[0]).expect("it is up");
         let mut readers = ALL.iter().map(|name| node(name));
         let reader = readers.find(|id| *id != late && !before.contains(id) && !goal.contains(id));
         let reader = reader.expect("somebody has nothing to do with it");
         assert!(is_found(cluster, Question::Get, &reader, key), "{key}");
-        cluster.machines.insert(goal[0].clone(), heir);
+        cluster.resume(goal[0].clone(), heir);
     }
     assert!(tried > 0, "nothing was tried");
 }

@@ -83,13 +83,11 @@ fn a_node_that_is_away_keeps_every_tombstone_and_walks_go_on_by_themselves() {
     let key = key("notes", "k");
     cluster.put("a", &key, "milk");
     cluster.run(5_000);
-    let away = cluster.machines.remove(&node("c"));
+    let away = cluster.stop(&node("c"));
     cluster.delete("a", &key);
     cluster.run(300_000);
     assert_eq!(holders(&cluster, &key).len(), 2);
-    cluster
-        .machines
-        .insert(node("c"), away.expect("it was there"));
+    cluster.resume(node("c"), away.expect("it was there"));
     cluster.run(120_000);
     assert_eq!(holders(&cluster, &key), []);
     assert!(
@@ -185,8 +183,8 @@ fn nothing_is_reaped_while_a_node_is_given_up_without_a_majority() {
         assert!(cluster.put(via.as_str(), &key, "milk"));
         cluster.run(10_000);
         // Alive on the other side of a cut, with the value, for all that is known here.
-        cluster.machines.remove(&node("d"));
-        cluster.machines.remove(&node("e"));
+        cluster.stop(&node("d"));
+        cluster.stop(&node("e"));
         cluster.is_forced = is_forced;
         cluster.change(&["a", "b", "c"], &["d", "e"]);
         cluster.run(60_000);

@@ -42,7 +42,7 @@ fn restore(cluster: &mut Cluster, keys: &[Key]) -> Result<(), RestoreError> {
     };
     cluster.step(&node("a"), event);
     cluster.run(6_000);
-    assert_eq!(cluster.machines[&node("a")].in_flight(), 0);
+    assert_eq!(cluster.machine(&node("a")).in_flight(), 0);
     assert_eq!(cluster.restored.len(), 1);
     cluster.restored.remove(0)
 }
@@ -116,7 +116,7 @@ fn batch_that_is_taken_in_part_is_sent_again_as_writes() {
 fn batch_is_not_confirmed_before_every_owner_has_synced() {
     for name in ALL {
         let mut cluster = Cluster::of(&ALL, 1);
-        cluster.stuck.insert(node(name));
+        cluster.hang_syncs(node(name));
         let silent = RestoreError::Silent {
             key: key("notes", "00"),
             missing: vec![node(name)],
@@ -130,7 +130,7 @@ fn full_or_unreachable_owner_fails_a_batch_by_name() {
     let mut full = Cluster::of(&ALL, 1);
     full.step(&node("c"), Event::Room(DiskSpace::Low));
     let mut cut = Cluster::of(&ALL, 1);
-    cut.cut.insert((node("a"), node("c")));
+    cut.cut(&node("a"), &node("c"));
     for (mut cluster, why) in [
         (full, "its disk is full"),
         (cut, "the node cannot be reached"),

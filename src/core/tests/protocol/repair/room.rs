@@ -182,7 +182,7 @@ fn f_a_full_node_is_asked_once_a_second_and_nobody_waits_for_it() {
         assert!(cluster.put(primaries[1].as_str(), &key, "value"));
     }
     assert_eq!(writes_to(&cluster, &primaries[0]), 1);
-    cluster.now_ms += FULL_REMEMBERED_MS;
+    cluster.sim.now_ms += FULL_REMEMBERED_MS;
     assert!(cluster.put(primaries[1].as_str(), &key, "value"));
     assert_eq!(writes_to(&cluster, &primaries[0]), 2);
 }
@@ -235,7 +235,7 @@ fn f_deletes_are_taken_where_room_is_scarce_and_nothing_where_there_is_none() {
     cluster.delete("a", &gone);
     assert_eq!(cluster.object(&node("a"), &gone).values().count(), 0);
     let written = |cluster: &Cluster| {
-        let copies = cluster.machines[&node("a")].activity().copies;
+        let copies = cluster.machine(&node("a")).activity().copies;
         copies.storage_writes
     };
     set_room(&mut cluster, &[node("a")], DiskSpace::Exhausted);
@@ -266,20 +266,20 @@ fn f_a_shard_without_room_wakes_no_more_often_than_it_has_to() {
     let key = key("notes", "cart");
     assert!(cluster.put("a", &key, "value"));
     // A hint for a node that is away, and a round that is due: both would write.
-    cluster.silent.insert(node("c"));
+    cluster.silence(node("c"));
     assert!(cluster.put("a", &key, "value"));
     cluster.run(3_000);
-    cluster.silent.clear();
+    cluster.end_silence();
     set_room(&mut cluster, &[node("a"), node("b")], DiskSpace::Exhausted);
     cluster.step(&node("a"), Event::ExchangeNow);
     let mut wakes = 0;
-    let end_ms = cluster.now_ms + 10_000;
-    while let Some(at) = cluster.machines[&node("a")].next_deadline() {
+    let end_ms = cluster.sim.now_ms + 10_000;
+    while let Some(at) = cluster.machine(&node("a")).next_deadline() {
         if at.0 > end_ms || wakes > 1_000 {
             break;
         }
         wakes += 1;
-        cluster.now_ms = cluster.now_ms.max(at.0);
+        cluster.sim.now_ms = cluster.sim.now_ms.max(at.0);
         cluster.step(&node("a"), Event::Tick);
         cluster.deliver();
     }

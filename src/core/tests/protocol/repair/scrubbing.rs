@@ -22,13 +22,13 @@ fn with_trees(keys: &[Key]) -> Cluster {
 fn reads_of_a_round(cluster: &mut Cluster) -> usize {
     cluster.step(&node("a"), Event::ExchangeNow);
     cluster.run(5_000);
-    cluster.disks[&node("a")].records_read.take()
+    cluster.disk(&node("a")).borrow().records_read.take()
 }
 
 fn verify(cluster: &mut Cluster, span: &KeySpan) -> Verification {
-    let machine = cluster.machines.get_mut(&node("a")).expect("it runs");
+    let machine = cluster.machine_mut(&node("a"));
     let verification = machine.verify_trees(PARTITION, span).expect("a good disk");
-    cluster.disks[&node("a")].records_read.take();
+    cluster.disk(&node("a")).borrow().records_read.take();
     verification
 }
 
@@ -75,7 +75,7 @@ fn trees_serve_and_follow_writes_on_both_sides_of_the_scrub() {
 fn scrub_of_sound_trees_leaves_nothing_to_save() {
     let keys = keys(600);
     let mut cluster = with_trees(&keys);
-    let saved = |cluster: &mut Cluster| cluster.machines.get_mut(&node("a")).unwrap().summary();
+    let saved = |cluster: &mut Cluster| cluster.machine_mut(&node("a")).summary();
     let before = (saved(&mut cluster), cluster.storage_writes());
     let span = KeySpan {
         after: None,
@@ -91,14 +91,12 @@ fn record_that_has_vanished_is_repaired_once_the_scrub_has_corrected_its_tree() 
     let mut cluster = with_trees(&keys);
     let mut batch = Batch::default();
     batch.delete(object_key(PARTITION, &keys[7]));
-    cluster.disks[&node("a")].clone().apply(batch).unwrap();
+    cluster.disk(&node("a")).clone().apply(batch).unwrap();
     // The restart empties the cache, and keeps the trees.
-    let summary = cluster.machines.get_mut(&node("a")).unwrap().summary();
+    let summary = cluster.machine_mut(&node("a")).summary();
     cluster.start_ignorant("a");
     cluster
-        .machines
-        .get_mut(&node("a"))
-        .unwrap()
+        .machine_mut(&node("a"))
         .resume_from(summary)
         .unwrap();
     cluster.tell_buckets("a");
@@ -164,7 +162,7 @@ fn merges_before_and_during_a_recount_to_a_shorter_retention_leave_true_trees() 
     for turn in 0..16 {
         merge(&mut cluster, 1 + turn % 4);
     }
-    let machine = cluster.machines.get_mut(&node("a")).unwrap();
+    let machine = cluster.machine_mut(&node("a"));
     assert!(machine.inspect(&keys[1]).unwrap().1.len() > 2);
     reads_of_a_round(&mut cluster);
     cluster.edit("notes", |bucket| bucket.retention.merges = 2);

@@ -10,8 +10,11 @@ use rejoin_core::limits::disk::{RECOVERED_AFTER_MS, SICK_AFTER_MS};
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::names::{ClientId, Key, NodeId};
+use rejoin_core::repair::inquiry::{TreeAnswer, TreeQuery};
 use rejoin_core::repair::settings::RepairSettings;
 use rejoin_core::replica::disk_space::{DiskReport, DiskSpace};
+use rejoin_sim::shell::Shell as _;
+use rejoin_sim::weather::Sickness;
 
 const NODES: [&str; 5] = ["a", "b", "c", "d", "e"];
 
@@ -41,8 +44,7 @@ fn disk(spare_bytes: Option<u64>, sync_ms: u64) -> Event {
 
 fn hints(cluster: &Cluster) -> u64 {
     cluster
-        .machines
-        .values()
+        .machines()
         .map(|machine| machine.activity().hints_pending)
         .sum()
 }
@@ -90,11 +92,11 @@ fn full_owners_confirm_nothing_while_the_nodes_with_their_hints_are_down() {
     assert!(cluster.put(via, &key, "value"));
     cluster.list_one(via, &key);
     assert_eq!(cluster.listed.take(), Some(1));
-    cluster.silent = cluster
+    let silent = cluster
         .ids()
         .into_iter()
-        .filter(|id| !primaries.contains(id))
-        .collect();
+        .filter(|id| !primaries.contains(id));
+    cluster.silence_only(silent);
     cluster.get(via, &key);
     cluster.run(5_000);
     assert!(cluster.got.unwrap().unwrap().is_unconfirmed);
@@ -140,17 +142,19 @@ fn full_owner_does_not_list_a_key_whose_delete_it_has_missed() {
 #[test]
 fn key_keeps_one_coordinator_when_all_disks_are_slow() {
     let mut cluster = cluster(&["a", "b", "c"]);
-    cluster.slow_disks = cluster.ids().into_iter().collect();
+    for id in cluster.ids() {
+        cluster.hang_reads(id);
+    }
     cluster.get("a", &key("notes", "other"));
     cluster.run(SICK_AFTER_MS + 1_500);
     for id in cluster.ids() {
-        assert!(cluster.machines[&id].health().has(Ailment::FailingReads));
+        assert!(cluster.machine(&id).health().has(Ailment::FailingReads));
         begin_put(&mut cluster, &id, &key("notes", "lock"), |request| {
             request.terms.condition = Some(WriteCondition::IfAbsent)
         });
     }
     cluster.run(100);
-    cluster.finish_slow_reads();
+    cluster.finish_hung_reads();
     assert_eq!(
         (cluster.acknowledged, cluster.refused.len()),
         (1, 2),
@@ -181,13 +185,13 @@ fn key_returns_to_a_recovered_primary_only_after_the_deadlines_of_the_writes_tha
         primaries.iter().position(|node| node == from)
     };
     let ordered = |request: &mut PutRequest| request.terms.request_id = "once".into();
-    cluster.slow_disks.insert(primaries[0].clone());
+    cluster.hang_reads(primaries[0].clone());
     assert_eq!(coordinator(&mut cluster, ordered), Some(1));
-    cluster.finish_slow_reads();
+    cluster.finish_hung_reads();
     for _ in 0..4 {
         assert_eq!(coordinator(&mut cluster, ordered), Some(1));
     }
-    assert!(cluster.machines[&primaries[0]].health().is_sound());
+    assert!(cluster.machine(&primaries[0]).health().is_sound());
     let strict = |request: &mut PutRequest| {
         request.terms.request_id = "twice".into();
         request.options.require_first_primary = true;
@@ -199,11 +203,7 @@ fn key_returns_to_a_recovered_primary_only_after_the_deadlines_of_the_writes_tha
 #[test]
 fn slow_syncs_do_not_flap_and_end_on_an_idle_disk() {
     let mut cluster = cluster(&["a"]);
-    let is_sick = |cluster: &Cluster| {
-        cluster.machines[&node("a")]
-            .health()
-            .has(Ailment::SlowSyncs)
-    };
+    let is_sick = |cluster: &Cluster| cluster.machine(&node("a")).health().has(Ailment::SlowSyncs);
     for sync_ms in [3_000, 5, 5, 3_000, 5, 3_000] {
         tell_all(&mut cluster, disk(None, sync_ms));
         assert!(is_sick(&cluster));
@@ -239,7 +239,7 @@ fn coordinator_with_late_syncs_asks_the_others_for_the_durable_copy() {
 fn missed_writes_give_way_on_a_crowded_disk_and_anti_entropy_makes_up_for_them() {
     let mut cluster = cluster(&["a", "b", "c"]);
     let keys = Vec::from_iter((0..200).map(|number| key("notes", &number.to_string())));
-    cluster.silent.insert(node("c"));
+    cluster.silence(node("c"));
     tell_all(&mut cluster, disk(Some(400_000), 0));
     for key in &keys {
         cluster.put("a", key, &"v".repeat(1_000));
@@ -249,7 +249,7 @@ fn missed_writes_give_way_on_a_crowded_disk_and_anti_entropy_makes_up_for_them()
     tell_all(&mut cluster, disk(Some(0), 0));
     cluster.run(10_000);
     assert_eq!(hints(&cluster), 0);
-    cluster.silent.clear();
+    cluster.end_silence();
     cluster.run(5_000);
     tell_all(&mut cluster, Event::ExchangeNow);
     cluster.run(30_000);
@@ -267,7 +267,7 @@ fn crowded_fallback_keeps_its_hints_and_gets_only_those_that_a_quorum_needs() {
         .into_iter()
         .find(|id| !primaries.contains(id))
         .unwrap();
-    cluster.silent.insert(primaries[2].clone());
+    cluster.silence(primaries[2].clone());
     cluster.step(&fallback, disk(Some(0), 0));
     let mut put = |keys: &[Key], w| {
         cluster.w = Some(w);
@@ -276,9 +276,49 @@ fn crowded_fallback_keeps_its_hints_and_gets_only_those_that_a_quorum_needs() {
             cluster.run(3_000);
         }
         assert_eq!(cluster.refused, []);
-        cluster.machines[&fallback].activity().hints_pending
+        cluster.machine(&fallback).activity().hints_pending
     };
     assert_eq!(put(&keys[..3], 3), 3);
     assert_eq!(put(&keys[3..10], 2), 3);
     assert_eq!(put(&keys[10..12], 3), 5);
+}
+
+/// Whoever compares with the node, or is refilled from it, waits for as long as the number grows.
+#[test]
+fn hints_do_not_pass_for_progress_on_a_tree_that_cannot_be_read() {
+    let mut cluster = cluster(&["a", "b", "c"]);
+    let key = key("notes", "cart");
+    assert!(cluster.put("a", &key, "milk"));
+    let mut sent = cluster.sent.iter().map(|(.., message)| message.clone());
+    let mut hint = sent
+        .find(|it| matches!(it, Message::Write { .. }))
+        .expect("a write");
+    let request_id = hint.request_id();
+    if let Message::Write { is_from_hint, .. } = &mut hint {
+        *is_from_hint = true;
+    }
+    let question = Message::Repair {
+        request_id,
+        partition: cluster.placement.partition_of(&key),
+        n: cluster.copies(&key),
+        ask: Box::new(TreeQuery::Root),
+    };
+    cluster.start_ignorant("b");
+    cluster.afflict(cluster.sim.index(&node("b")), Sickness::FailingReads);
+    cluster.tell_buckets("b");
+    cluster.sent.clear();
+    for message in [question.clone(), hint, question] {
+        let from = node("a");
+        cluster.step(&node("b"), Event::Message { from, message });
+        cluster.run(10);
+    }
+    let answers = cluster
+        .sent
+        .iter()
+        .filter_map(|(.., message)| match message {
+            Message::Repaired { answer, .. } => Some(&**answer),
+            _ => None,
+        });
+    let no_progress = &TreeAnswer::Building { records: 0 };
+    assert_eq!(Vec::from_iter(answers), [no_progress; 2]);
 }

@@ -21,9 +21,7 @@ fn with_cache(names: &[&str], cache_bytes: usize) -> Cluster {
 
 fn values_at(cluster: &mut Cluster, name: &str, key: &Key) -> Vec<Vec<u8>> {
     let (record, _) = cluster
-        .machines
-        .get_mut(&node(name))
-        .expect("it runs")
+        .machine_mut(&node(name))
         .inspect(key)
         .expect("a good disk");
     record
@@ -38,13 +36,13 @@ fn misses_are_read_side_by_side_within_a_bound_and_a_cached_key_does_not_wait_fo
     let mut cluster = with_cache(&["a"], 1 << 20);
     let hot = key("notes", "hot");
     assert!(cluster.put("a", &hot, "first"));
-    cluster.slow_disks.insert(node("a"));
+    cluster.hang_reads(node("a"));
     for key in keys(100) {
         assert!(!cluster.put("a", &key, "cold"));
     }
-    assert_eq!(cluster.slow_reads.len(), cluster.reads.jobs_max - 1);
+    assert_eq!(cluster.hung_reads(), cluster.reads.jobs_max - 1);
     assert!(cluster.put("a", &hot, "second"));
-    cluster.finish_slow_reads();
+    cluster.finish_hung_reads();
     assert_eq!(cluster.acknowledged, 102);
 }
 
@@ -52,18 +50,13 @@ fn misses_are_read_side_by_side_within_a_bound_and_a_cached_key_does_not_wait_fo
 fn puts_of_one_key_share_a_read_and_keep_their_order() {
     let mut cluster = with_cache(&["a"], 0);
     let key = key("notes", "cold");
-    cluster.slow_disks.insert(node("a"));
+    cluster.hang_reads(node("a"));
     for value in ["1", "2", "3"] {
         cluster.put("a", &key, value);
     }
-    assert_eq!(cluster.slow_reads.len(), 1);
-    cluster.finish_slow_reads();
-    let (record, _) = cluster
-        .machines
-        .get_mut(&node("a"))
-        .unwrap()
-        .inspect(&key)
-        .unwrap();
+    assert_eq!(cluster.hung_reads(), 1);
+    cluster.finish_hung_reads();
+    let (record, _) = cluster.machine_mut(&node("a")).inspect(&key).unwrap();
     let counters = Vec::from_iter(
         record
             .object
@@ -78,7 +71,7 @@ fn puts_of_one_key_share_a_read_and_keep_their_order() {
 fn another_primary_takes_a_put_from_a_node_whose_disk_does_not_answer() {
     let mut cluster = with_cache(&["a", "b", "c"], 0);
     let key = key("notes", "cold");
-    cluster.slow_disks.insert(node("a"));
+    cluster.hang_reads(node("a"));
     assert!(!cluster.put("a", &key, "milk"));
     cluster.run(PUT_DISK_WAIT_MS);
     assert_eq!(cluster.acknowledged, 1);
@@ -95,7 +88,7 @@ fn another_primary_takes_a_put_from_a_node_whose_disk_does_not_answer() {
             )
     };
     assert!(cluster.sent.iter().any(is_refusal));
-    cluster.finish_slow_reads();
+    cluster.finish_hung_reads();
     assert!(
         values_at(&mut cluster, "a", &key).is_empty(),
         "a refused write is not stored later"
@@ -108,9 +101,7 @@ fn an_ordered_write_leaves_its_first_primary_only_once_that_disk_counts_as_faile
     for via in ["a", "b", "c"] {
         let mut cluster = with_cache(&["a", "b", "c"], 0);
         let key = key("notes", "cold");
-        cluster
-            .slow_disks
-            .insert(cluster.primaries(&key)[0].clone());
+        cluster.hang_reads(cluster.primaries(&key)[0].clone());
         let mut request = Box::new(PutRequest::new(
             key,
             Default::default(),
@@ -133,16 +124,13 @@ fn an_ordered_write_leaves_its_first_primary_only_once_that_disk_counts_as_faile
 #[test]
 fn a_put_that_has_nobody_else_is_refused_at_its_deadline_and_never_stored() {
     let mut cluster = with_cache(&["a"], 0);
-    cluster.slow_disks.insert(node("a"));
+    cluster.hang_reads(node("a"));
     cluster.put("a", &key("notes", "cold"), "milk");
     cluster.run(10_000);
     assert!(cluster.refused[0].to_string().contains("the disk of a"));
-    cluster.finish_slow_reads();
+    cluster.finish_hung_reads();
     assert_eq!(
-        (
-            cluster.stored("a"),
-            cluster.machines[&node("a")].in_flight()
-        ),
+        (cluster.stored("a"), cluster.machine(&node("a")).in_flight()),
         (0, 0)
     );
 }
@@ -153,7 +141,7 @@ fn a_get_asks_the_others_if_its_own_disk_does_not_answer() {
     let key = key("notes", "cold");
     cluster.put("a", &key, "milk");
     cluster.run(2_000);
-    cluster.slow_disks.insert(node("a"));
+    cluster.hang_reads(node("a"));
     cluster.get("a", &key);
     cluster.run(50);
     assert_eq!(cluster.got.take().unwrap().unwrap().versions.len(), 1);
@@ -164,16 +152,16 @@ fn repair_does_not_evict_the_keys_that_clients_use() {
     let mut cluster = with_cache(&["a", "b", "c"], 64 * 1024);
     let hot = key("notes", "hot");
     cluster.put("a", &hot, "first");
-    cluster.silent.insert(node("a"));
+    cluster.silence(node("a"));
     for key in keys(2_000) {
         cluster.put("b", &key, "cold");
     }
     cluster.run(20_000);
-    cluster.silent.clear();
+    cluster.end_silence();
     cluster.step(&node("a"), Event::ExchangeNow);
     cluster.run(20_000);
     assert!(cluster.stored("a") > 1_600);
-    cluster.slow_disks.insert(node("a"));
+    cluster.hang_reads(node("a"));
     assert!(cluster.put("a", &hot, "second"));
 }
 
@@ -186,6 +174,6 @@ fn the_cache_does_not_hide_a_damaged_record() {
         &node("a"),
         Event::Damaged(object_key(cluster.placement.partition_of(&key), &key)),
     );
-    cluster.slow_disks.insert(node("a"));
+    cluster.hang_reads(node("a"));
     assert!(!cluster.put("a", &key, "second"));
 }

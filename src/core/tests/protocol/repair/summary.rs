@@ -27,15 +27,11 @@ fn with_trees(partitions: u16) -> Cluster {
 fn reads_of_a_round(cluster: &mut Cluster) -> usize {
     cluster.step(&node("a"), Event::ExchangeNow);
     cluster.run(5_000);
-    cluster.disks[&node("a")].records_read.take()
+    cluster.disk(&node("a")).borrow().records_read.take()
 }
 
 fn summary(cluster: &mut Cluster) -> Bytes {
-    cluster
-        .machines
-        .get_mut(&node("a"))
-        .expect("it runs")
-        .summary()
+    cluster.machine_mut(&node("a")).summary()
 }
 
 /// Returns how many records `a` reads from its start to the end of a round.
@@ -51,9 +47,7 @@ fn start_from(
 ) -> usize {
     cluster.start_ignorant("a");
     cluster
-        .machines
-        .get_mut(&node("a"))
-        .expect("it runs")
+        .machine_mut(&node("a"))
         .resume_from(summary)
         .expect("it is whole");
     before_the_buckets(cluster);
@@ -75,8 +69,8 @@ fn trees_counts_and_conflicts_survive_restarts_and_follow_later_writes() {
     }
     let derived = |cluster: &Cluster| {
         (
-            cluster.machines[&node("a")].usage(),
-            cluster.machines[&node("a")].conflicts(),
+            cluster.machine(&node("a")).usage(),
+            cluster.machine(&node("a")).conflicts(),
         )
     };
     let resumed = derived(&cluster);
@@ -90,11 +84,11 @@ fn trees_counts_and_conflicts_survive_restarts_and_follow_later_writes() {
 #[test]
 fn golden_summary_matches_the_trees_of_the_peers() {
     let mut cluster = with_trees(1);
-    let usage = cluster.machines[&node("a")].usage();
+    let usage = cluster.machine(&node("a")).usage();
     let golden = Bytes::from_static(include_bytes!("summary-1.bin"));
     let reads = start_from(&mut cluster, golden, |_| {});
     assert!(reads < 20, "{reads}");
-    assert_eq!(cluster.machines[&node("a")].usage(), usage);
+    assert_eq!(cluster.machine(&node("a")).usage(), usage);
 }
 
 #[test]
@@ -127,7 +121,8 @@ fn record_that_arrives_before_the_buckets_is_counted() {
     restart(&mut cluster, |cluster| {
         write(cluster, &node("a"), None, &key("notes", "early"), &live())
     });
-    let counted: u64 = cluster.machines[&node("a")]
+    let counted: u64 = cluster
+        .machine(&node("a"))
         .usage()
         .values()
         .map(|usage| usage.records)
@@ -139,24 +134,24 @@ fn record_that_arrives_before_the_buckets_is_counted() {
 #[test]
 fn stop_during_the_first_walk_saves_no_counts() {
     let mut cluster = with_trees(2);
-    let usage = cluster.machines[&node("a")].usage();
+    let usage = cluster.machine(&node("a")).usage();
     cluster.start("a");
     restart(&mut cluster, |_| {});
-    assert_eq!(cluster.machines[&node("a")].usage(), usage);
+    assert_eq!(cluster.machine(&node("a")).usage(), usage);
 }
 
 #[test]
 fn truncated_summary_is_refused() {
     let mut cluster = with_trees(1);
     let summary = summary(&mut cluster);
-    let machine = cluster.machines.get_mut(&node("a")).unwrap();
+    let machine = cluster.machine_mut(&node("a"));
     assert!((0..summary.len()).all(|end| machine.resume_from(summary.slice(..end)).is_err()));
 }
 
 #[test]
 fn trees_do_not_expire_while_a_node_runs_or_is_stopped() {
     let mut cluster = with_trees(2);
-    let wait = |cluster: &mut Cluster| cluster.now_ms += 2 * SCRUB_INTERVAL_MS;
+    let wait = |cluster: &mut Cluster| cluster.sim.now_ms += 2 * SCRUB_INTERVAL_MS;
     wait(&mut cluster);
     let reads = reads_of_a_round(&mut cluster) + restart(&mut cluster, wait);
     assert!(reads < 20, "{reads}");
@@ -174,7 +169,7 @@ fn with_notes_removed() -> Cluster {
         cluster.put("a", &key("notes", "merged"), "again");
         cluster.run(10);
     }
-    let machine = cluster.machines.get_mut(&node("a")).expect("it runs");
+    let machine = cluster.machine_mut(&node("a"));
     let (_, merges) = machine.inspect(&key("notes", "merged")).expect("it reads");
     assert_eq!(merges.len(), 6);
     reads_of_a_round(&mut cluster);
@@ -198,7 +193,8 @@ fn removing_a_bucket_reads_only_its_own_records() {
     let mut cluster = with_notes_removed();
     cluster.run(10_000);
     let reads = reads_of_a_round(&mut cluster);
-    let cleared = cluster.machines[&node("a")]
+    let cleared = cluster
+        .machine(&node("a"))
         .activity()
         .copies
         .records_cleared;

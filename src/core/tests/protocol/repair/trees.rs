@@ -1,6 +1,5 @@
 //! Hash trees against trees that are built anew, after any sequence of writes.
 
-use crate::memory::Memory;
 use bytes::Bytes;
 use proptest::prelude::*;
 use rejoin_core::bucket::{BucketTable, Properties};
@@ -13,6 +12,7 @@ use rejoin_core::repair::hash_trees::HashTrees;
 use rejoin_core::replica::layout::ReplicaRole;
 use rejoin_core::replica::store::ReplicaStore;
 use rejoin_core::ring::partition::PartitionId;
+use rejoin_sim::memory::Memory;
 
 const PARTITION: PartitionId = PartitionId(3);
 

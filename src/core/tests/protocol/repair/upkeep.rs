@@ -145,7 +145,7 @@ fn one_proof_removes_twenty_thousand_keys_with_two_questions_to_other_members() 
             .count(),
         2
     );
-    assert_eq!(cluster.disks[&outsider].records_read.get(), 0);
+    assert_eq!(cluster.disk(&outsider).borrow().records_read.get(), 0);
 }
 
 #[test]
@@ -163,15 +163,13 @@ fn live_records_are_not_read_and_the_gauges_show_the_dead_ones() {
     );
     store(&mut cluster, &numbered("dead", 10), &deleted());
     cluster
-        .disks
-        .values()
-        .for_each(|disk| disk.records_read.set(0));
+        .disks()
+        .for_each(|disk| disk.borrow().records_read.set(0));
     open(&mut cluster);
     let gauges = |cluster: &Cluster| {
         Vec::from_iter(
             cluster
-                .machines
-                .values()
+                .machines()
                 .map(|machine| machine.activity())
                 .map(|it| (it.dead_keys, it.dead_key_age_ms >= 2_000)),
         )
@@ -181,9 +179,8 @@ fn live_records_are_not_read_and_the_gauges_show_the_dead_ones() {
     assert_eq!(gauges(&cluster), [(0, false); 3]);
     assert!(
         cluster
-            .disks
-            .values()
-            .all(|disk| disk.records_read.get() <= 31)
+            .disks()
+            .all(|disk| disk.borrow().records_read.get() <= 31)
     );
 }
 
@@ -255,7 +252,7 @@ fn restart_of_a_member_without_a_copy_or_a_new_change_voids_the_proof() {
 fn few_proofs_ask_at_a_time() {
     let mut cluster = Cluster::of(&["a", "b", "c"], 128);
     store(&mut cluster, &numbered("k", 500), &deleted());
-    cluster.silent.insert(node("c"));
+    cluster.silence(node("c"));
     cluster.step(&node("a"), Event::ReapNow);
     cluster.run(1_000);
     let asked = cluster.sent.iter().filter(|(_, to, _)| *to == node("c"));
@@ -281,15 +278,12 @@ fn missing_entries_are_added_and_outdated_ones_remove_nothing() {
         let mut batch = Batch::default();
         batch.put(entry(&keys[0]), "".into());
         batch.delete(entry(&keys[1]));
-        cluster.disks[&id]
-            .clone()
-            .apply(batch)
-            .expect("a good disk");
+        cluster.disk(&id).clone().apply(batch).expect("a good disk");
         // The first walk fails.
-        cluster.disks[&id].is_read_only.set(true);
+        cluster.set_read_only(&id, true);
         cluster.start(id.as_str());
         cluster.run(1_000);
-        cluster.disks[&id].is_read_only.set(false);
+        cluster.set_read_only(&id, false);
     }
     cluster.run(WALK_RETRY_MS);
     open(&mut cluster);
@@ -327,20 +321,17 @@ fn key_with_a_merge_log_is_left_alone_until_its_retention_ends() {
     }
     prove(&mut cluster);
     cluster
-        .disks
-        .values()
-        .for_each(|disk| disk.records_read.set(0));
+        .disks()
+        .for_each(|disk| disk.borrow().records_read.set(0));
     prove(&mut cluster);
     assert!(
         cluster
-            .disks
-            .values()
-            .all(|disk| disk.records_read.get() <= 1)
+            .disks()
+            .all(|disk| disk.borrow().records_read.get() <= 1)
     );
     assert!(
         cluster
-            .machines
-            .values()
+            .machines()
             .all(|machine| machine.reaping().refused == 0)
     );
     assert_eq!(kept(&cluster, &keys), keys);
@@ -356,9 +347,7 @@ fn with_absent_owner(key: &Key) -> (Cluster, Vec<NodeId>) {
     cluster.begin_lasting_put(owners[0].as_str(), key, "milk", Ttl::Of(1_000));
     cluster.deliver();
     for other in &owners[1..] {
-        cluster
-            .cut
-            .insert((other.min(&owners[0]).clone(), other.max(&owners[0]).clone()));
+        cluster.cut(other, &owners[0]);
         for (at, gone) in [(other, &owners[0]), (&owners[0], other)] {
             cluster.step(
                 at,
@@ -380,7 +369,7 @@ fn values(cluster: &mut Cluster, owners: &[NodeId], key: &Key) -> Vec<usize> {
 }
 
 fn heal(cluster: &mut Cluster) {
-    cluster.cut.clear();
+    cluster.mend_links();
     cluster.run(20_000);
     for id in cluster.ids() {
         cluster.step(&id, Event::ExchangeNow);
@@ -398,8 +387,7 @@ fn majority_releases_expired_values_and_their_hints_and_all_goes_when_the_member
     cluster.run(OVERDUE_MS);
     let hint_bytes = |cluster: &Cluster| {
         cluster
-            .machines
-            .values()
+            .machines()
             .map(|machine| machine.activity().hint_bytes)
             .sum::<u64>()
     };
@@ -447,7 +435,7 @@ fn one_clock_releases_nothing_and_a_typed_key_waits_for_all() {
             });
             cluster.run(OVERDUE_MS);
         } else {
-            cluster.ahead_ms.insert(owners[1].clone(), 100 * OVERDUE_MS);
+            cluster.set_ahead(owners[1].clone(), 100 * OVERDUE_MS);
             cluster.run(10_000);
         }
         prove(&mut cluster);

@@ -3,12 +3,19 @@
 use super::cluster::{Cluster, key, node};
 use rejoin_core::bucket::zones::{QuorumScope, Zoning};
 use rejoin_core::bucket::{BucketTable, Properties};
+use rejoin_core::coordinator::request::ReadOptions;
 use rejoin_core::coordinator::request::{PutError, PutReply};
+use rejoin_core::coordinator::scan::ScanRequest;
+use rejoin_core::limits::disk::SICK_AFTER_MS;
+use rejoin_core::limits::reads::DISK_WAIT_MS;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
+use rejoin_core::names::ClientId;
 use rejoin_core::names::{Key, NodeId};
 use rejoin_core::repair::settings::RepairSettings;
 use rejoin_core::repair::zone_lag::ZoneLag;
+use rejoin_core::replica::key_span::ScanSpan;
+use rejoin_core::replica::storage::KeyOrder;
 
 /// The part before the dash is the zone.
 const NODES: [&str; 12] = [
@@ -57,11 +64,11 @@ fn zone(node: &NodeId) -> &str {
 }
 
 fn silence(cluster: &mut Cluster, zones: &str) {
-    cluster.silent = cluster
+    let silent = cluster
         .ids()
         .into_iter()
-        .filter(|id| zones.contains(zone(id)))
-        .collect();
+        .filter(|id| zones.contains(zone(id)));
+    cluster.silence_only(silent);
 }
 
 fn crossings(cluster: &Cluster) -> usize {
@@ -89,8 +96,7 @@ fn reply(cluster: &Cluster) -> Box<PutReply> {
 
 fn lags(cluster: &Cluster, zone: &str) -> Vec<ZoneLag> {
     let lags = cluster
-        .machines
-        .values()
+        .machines()
         .flat_map(|machine| machine.zone_lags(cluster.now().monotonic));
     lags.filter(|lag| lag.zone == zone && lag.lag_ms > 0)
         .collect()
@@ -153,8 +159,7 @@ fn long_cut_leaves_half_of_the_hint_quota_and_lags_until_anti_entropy_has_run() 
     let keys = fill(&mut cluster, 40);
     cluster.run(20_000);
     let pending = cluster
-        .machines
-        .values()
+        .machines()
         .map(|machine| machine.activity().hints_pending);
     assert_eq!(pending.max(), Some(2));
 
@@ -175,7 +180,7 @@ fn zone_gets_the_write_although_its_first_primary_is_down() {
     let mut cluster = cluster(&NODES, LOCAL, settings());
     let mut remote = cluster.primaries(&key("notes", "k0"));
     remote.retain(|id| zone(id) == "b");
-    cluster.machines.remove(&remote[0]);
+    cluster.stop(&remote[0]);
     let keys = fill(&mut cluster, 1);
     assert!(cluster.has(&remote[1], &keys[0]) && cluster.has(&remote[2], &keys[0]));
     cluster.start(remote[0].as_str());
@@ -191,7 +196,9 @@ fn fallback_is_in_the_callers_zone() {
     let key = key("notes", "k");
     let mut local = cluster.primaries(&key);
     local.retain(|id| zone(id) == "a");
-    cluster.machines.retain(|id, _| !local[1..].contains(id));
+    for id in &local[1..] {
+        cluster.stop(id);
+    }
     assert!(cluster.put(local[0].as_str(), &key, "v"));
     assert_eq!(
         (
@@ -330,4 +337,44 @@ fn put_to_spread_replicas_is_coordinated_in_the_callers_zone() {
     let mut cluster = cluster(&NODES, Zoning::default(), settings());
     let keys = fill(&mut cluster, 20);
     assert_eq!(crossings(&cluster), 2 * keys.len());
+}
+
+/// Two of the three replicas in the caller's zone do not read, and the zone has no fallback. The page is due before they would
+/// refuse the scan themselves.
+fn scan_beside_stalled_disks(are_known: bool) -> Option<usize> {
+    let nodes = ["a-1", "a-2", "a-3", "b-1", "b-2", "b-3"];
+    let mut cluster = cluster(&nodes, LOCAL, settings());
+    let keys = fill(&mut cluster, 3);
+    cluster.hang_reads(node("a-2"));
+    cluster.hang_reads(node("a-3"));
+    if are_known {
+        cluster.get("a-1", &keys[0]);
+        cluster.run(2 * SICK_AFTER_MS);
+    }
+    let none = Default::default();
+    let request = ScanRequest {
+        bucket: keys[0].bucket().clone(),
+        span: ScanSpan::new(&none, &none, &none, KeyOrder::Ascending),
+        items_max: 100,
+        options: ReadOptions::default(),
+    };
+    let timeout_ms = DISK_WAIT_MS - 1;
+    let scan = Event::Scan {
+        client: ClientId(0),
+        request: Box::new(request),
+        timeout_ms,
+    };
+    cluster.step(&node("a-1"), scan);
+    cluster.run(timeout_ms);
+    cluster.scanned
+}
+
+#[test]
+fn local_scan_that_waits_only_for_slow_nodes_asks_the_other_zone() {
+    assert_eq!(scan_beside_stalled_disks(true), Some(3));
+}
+
+#[test]
+fn scan_hears_of_disks_that_stall_while_it_waits() {
+    assert_eq!(scan_beside_stalled_disks(false), Some(3));
 }

@@ -209,13 +209,11 @@ impl Town {
     }
 
     fn divide(&mut self, is_beyond: impl Fn(usize) -> bool) {
-        self.cluster.cut.clear();
+        self.cluster.mend_links();
         for (node, id) in self.ids.iter().enumerate() {
             self.side[node] = usize::from(is_beyond(node));
             for other in (0..node).filter(|other| is_beyond(*other) != is_beyond(node)) {
-                self.cluster
-                    .cut
-                    .insert((self.ids[other].clone(), id.clone()));
+                self.cluster.cut(&self.ids[other], id);
             }
         }
     }
@@ -366,7 +364,8 @@ impl Town {
     /// Every version of a key that stands anywhere.
     pub fn standing(&mut self, key: &Key) -> Vec<(Dot, Version)> {
         let mut found = Vec::new();
-        for machine in self.cluster.machines.values_mut() {
+        for id in &self.ids {
+            let machine = self.cluster.machine_mut(id);
             let (record, _) = machine.inspect(key).expect("memory does not fail");
             let versions = record.object.versions();
             found.extend(versions.map(|(dot, version)| (dot, version.clone())));
@@ -377,7 +376,8 @@ impl Town {
     /// What is retained of a key, and where.
     pub fn retained(&mut self, key: &Key) -> Vec<(usize, MergeLogEntry)> {
         let mut found = Vec::new();
-        for (node, machine) in self.cluster.machines.values_mut().enumerate() {
+        for (node, id) in self.ids.iter().enumerate() {
+            let machine = self.cluster.machine_mut(id);
             let (_, retained) = machine.inspect(key).expect("memory does not fail");
             found.extend(retained.into_iter().map(|replaced| (node, replaced)));
         }

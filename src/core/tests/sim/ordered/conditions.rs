@@ -3,7 +3,7 @@
 //! Without faults each value has one successor, and every client gets through. With faults there may be siblings, but no
 //! acknowledged member is lost, and no put that was turned down leaves one.
 
-use super::cluster::{Cluster, Outcome, is_unknown, put};
+use super::cluster::{get_by, key, put, start};
 use super::counter::{ActorChoice, sum_in};
 use rand::RngExt as _;
 use rejoin_core::bucket::Properties;
@@ -11,6 +11,7 @@ use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::condition::WriteCondition;
 use rejoin_core::coordinator::request::{PutError, PutRequest};
 use rejoin_core::names::ClientId;
+use rejoin_sim::service::{Outcome, is_unknown};
 use std::collections::BTreeMap;
 
 const CLIENTS: u64 = 4;
@@ -34,7 +35,7 @@ fn union<'a>(versions: impl Iterator<Item = &'a Version>) -> u128 {
 
 pub fn run(seed: u64, has_conditions: bool) -> Result<(), String> {
     let has_faults = seed.is_multiple_of(2);
-    let mut cluster = Cluster::new(seed, Properties::default(), ActorChoice::Given, has_faults);
+    let mut service = start(seed, Properties::default(), ActorChoice::Given, has_faults);
     let mut sent: BTreeMap<ClientId, Sent> = BTreeMap::new();
     // The member that was acknowledged on top of each set that was read.
     let mut successors: BTreeMap<u128, u128> = BTreeMap::new();
@@ -42,17 +43,17 @@ pub fn run(seed: u64, has_conditions: bool) -> Result<(), String> {
     let mut refused = 0u128;
     let mut puts = 0;
     let mut busy = CLIENTS;
-    (0..CLIENTS).for_each(|client| cluster.wake(ClientId(client), 0));
+    (0..CLIENTS).for_each(|client| service.wake(ClientId(client), 0));
     while busy > 0 {
-        let (client, outcome) = cluster.next_outcome();
+        let (client, outcome) = service.next_outcome();
         match outcome {
             Outcome::Woken if acknowledged.count_ones() >= WINS || puts >= PUTS_MAX => busy -= 1,
-            Outcome::Woken => cluster.get(client),
-            Outcome::Got(None)
+            Outcome::Woken => service.submit(get_by(client)),
+            Outcome::Got(Err(_))
             | Outcome::Unmerged(_)
             | Outcome::Scanned(_)
-            | Outcome::Followed(_) => cluster.wake(client, 30),
-            Outcome::Got(Some(found)) => {
+            | Outcome::Followed(_) => service.wake(client, 30),
+            Outcome::Got(Ok(found)) => {
                 puts += 1;
                 let member = 1u128 << puts;
                 let read = union(found.versions.iter());
@@ -62,7 +63,7 @@ pub fn run(seed: u64, has_conditions: bool) -> Result<(), String> {
                     0 => WriteCondition::IfAbsent,
                     _ => WriteCondition::IfContext,
                 });
-                cluster.write(client, request.clone());
+                service.write(client, request.clone());
                 let put = Sent {
                     request,
                     member,
@@ -92,18 +93,18 @@ pub fn run(seed: u64, has_conditions: bool) -> Result<(), String> {
                     Err(_) if !put.may_be_stored => refused |= put.member,
                     Err(_) => {}
                 }
-                let wants_retry = outcome.is_err() || cluster.rng.random_ratio(1, 3);
+                let wants_retry = outcome.is_err() || service.cluster.rng.random_ratio(1, 3);
                 if put.may_be_stored && wants_retry && put.attempts < 3 {
                     put.attempts += 1;
-                    cluster.write(client, put.request.clone());
+                    service.write(client, put.request.clone());
                 } else {
-                    let after_ms = cluster.rng.random_range(0..20);
-                    cluster.wake(client, after_ms);
+                    let after_ms = service.cluster.rng.random_range(0..20);
+                    service.wake(client, after_ms);
                 }
             }
         }
     }
-    let (object, _) = cluster.stored();
+    let (object, _) = service.stored(&key());
     let stored = union(object.values());
     if acknowledged & !stored != 0 || refused & stored != 0 {
         return Err(format!(

@@ -2,7 +2,6 @@
 //!
 //! Increment number `n` adds one to the `n`-th octal digit, so a sum shows how often each increment was counted.
 
-use super::cluster::Guests;
 use bytes::Bytes;
 use rejoin_core::causality::version::Version;
 use rejoin_core::codec::{Reader, Writer};
@@ -76,13 +75,6 @@ impl Counter {
             value: self.sum().to_be_bytes().to_vec().into(),
             content_type: String::new(),
         }
-    }
-}
-
-impl From<ActorChoice> for Guests {
-    fn from(choice: ActorChoice) -> Self {
-        let mut plugin = CounterType::new(choice);
-        Box::new(move |node, question| plugin.answer(node, question))
     }
 }
 

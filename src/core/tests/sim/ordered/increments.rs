@@ -1,10 +1,11 @@
 //! Clients that increment one counter, retry, delete it and let it expire; and the check of what is left.
 
-use super::cluster::{Cluster, Outcome, counter_bucket, delete, increment, is_unknown};
+use super::cluster::{counter_bucket, delete, get_by, increment, key, start};
 use super::counter::{ActorChoice, Counter, INCREMENTS, count_in, is_refused, sum_in};
 use rand::RngExt as _;
 use rejoin_core::coordinator::request::{PutError, PutReply, PutRequest, Ttl};
 use rejoin_core::names::ClientId;
+use rejoin_sim::service::{Outcome, Service, is_unknown};
 use std::collections::BTreeMap;
 
 const CLIENTS: u64 = 5;
@@ -22,7 +23,7 @@ struct Increment {
 }
 
 struct Run {
-    cluster: Cluster,
+    service: Service,
     /// Each increment counts once at most: the bucket is exact, or one node sees all attempts.
     is_once: bool,
     has_faults: bool,
@@ -40,16 +41,16 @@ struct Run {
 pub fn run(seed: u64, choice: ActorChoice) -> Result<usize, String> {
     let is_exact = seed.is_multiple_of(3);
     let has_faults = !seed.is_multiple_of(7);
-    let mut cluster = Cluster::new(seed, counter_bucket(is_exact), choice, has_faults);
+    let mut service = start(seed, counter_bucket(is_exact), choice, has_faults);
     let changes_members = has_faults && seed.is_multiple_of(2);
     if changes_members {
-        cluster.keep_changing_members();
+        service.keep_changing_members();
     }
     let mut run = Run {
         changes_members,
-        deletes: cluster.rng.random(),
-        expires: cluster.rng.random_ratio(1, 3),
-        cluster,
+        deletes: service.cluster.rng.random(),
+        expires: service.cluster.rng.random_ratio(1, 3),
+        service,
         is_once: is_exact || !has_faults,
         has_faults,
         increments: vec![Increment::default(); INCREMENTS.into()],
@@ -59,17 +60,17 @@ pub fn run(seed: u64, choice: ActorChoice) -> Result<usize, String> {
     (0..CLIENTS).for_each(|client| run.pause(ClientId(client)));
     let mut busy = CLIENTS;
     while busy > 0 {
-        match run.cluster.next_outcome() {
+        match run.service.next_outcome() {
             (_, Outcome::Woken) if run.unsent == 0 => busy -= 1,
             (client, Outcome::Woken) => run.begin(client),
-            (client, Outcome::Got(Some(found))) => {
+            (client, Outcome::Got(Ok(found))) => {
                 let seen = Counter::merged(found.siblings.iter().map(|(_, version)| version));
                 run.excuse(seen.sum());
                 let request = PutRequest {
                     context: found.context,
                     ..delete()
                 };
-                run.cluster.write(client, request);
+                run.service.write(client, request);
             }
             (client, Outcome::Put(outcome)) if run.sending.contains_key(&client) => {
                 run.on_outcome(client, outcome)?
@@ -78,25 +79,25 @@ pub fn run(seed: u64, choice: ActorChoice) -> Result<usize, String> {
         }
     }
     run.check_end()?;
-    Ok(run.cluster.membership.completed)
+    Ok(run.service.changes_completed())
 }
 
 impl Run {
     fn pause(&mut self, client: ClientId) {
         // A transfer that meets a fault is retried after a second, so runs with changes must last several.
         let long_ms = if self.changes_members { 1_500 } else { 120 };
-        let longest_ms = if self.cluster.rng.random() {
+        let longest_ms = if self.service.cluster.rng.random() {
             2
         } else {
             long_ms
         };
-        let after_ms = self.cluster.rng.random_range(0..longest_ms);
-        self.cluster.wake(client, after_ms);
+        let after_ms = self.service.cluster.rng.random_range(0..longest_ms);
+        self.service.wake(client, after_ms);
     }
 
     fn begin(&mut self, client: ClientId) {
-        if self.deletes && self.cluster.rng.random_ratio(1, 6) {
-            return self.cluster.get(client);
+        if self.deletes && self.service.cluster.rng.random_ratio(1, 6) {
+            return self.service.submit(get_by(client));
         }
         self.unsent -= 1;
         self.send(client, self.unsent);
@@ -111,11 +112,11 @@ impl Run {
         if self.expires && number % 10 == 3 {
             request.ttl = Ttl::Of(80);
         }
-        if self.has_faults && self.cluster.rng.random_ratio(1, 8) {
-            let timeout_ms = self.cluster.rng.random_range(1..12);
-            self.cluster.write_within(client, request, timeout_ms);
+        if self.has_faults && self.service.cluster.rng.random_ratio(1, 8) {
+            let timeout_ms = self.service.cluster.rng.random_range(1..12);
+            self.service.write_within(client, request, timeout_ms);
         } else {
-            self.cluster.write(client, request);
+            self.service.write(client, request);
         }
     }
 
@@ -145,7 +146,7 @@ impl Run {
             Err(error) => record.may_count -= u8::from(!is_unknown(error)),
         }
         // A client also retries if the acknowledgement was lost on its way.
-        if may_retry && (outcome.is_err() || self.cluster.rng.random_ratio(1, 8)) {
+        if may_retry && (outcome.is_err() || self.service.cluster.rng.random_ratio(1, 8)) {
             self.send(client, number);
         } else {
             self.pause(client);
@@ -172,8 +173,8 @@ impl Run {
     }
 
     fn check_end(&mut self) -> Result<(), String> {
-        let (object, wall_ms) = self.cluster.stored();
-        let mut expired = std::mem::take(&mut self.cluster.expiring);
+        let (object, wall_ms) = self.service.stored(&key());
+        let mut expired = std::mem::take(&mut self.service.expiring);
         expired.retain(|version| version.is_expired(wall_ms));
         expired.dedup();
         for version in &expired {

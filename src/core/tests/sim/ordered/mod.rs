@@ -6,12 +6,10 @@ mod cluster;
 mod conditions;
 mod counter;
 mod increments;
-pub mod membership;
 mod scripted;
 
-use super::{number, suite};
+use super::suite;
 use counter::ActorChoice;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 const SEEDS_DEFAULT: u64 = 600;
 /// Runs in which a broken variant has to be caught.
@@ -19,11 +17,7 @@ const BROKEN_SEEDS: u64 = 400;
 
 /// Runs fresh seeds, or the one in `REJOIN_SEED`.
 pub fn survey<T>(name: &str, seeds: u64, run: impl Fn(u64) -> Result<T, String>) {
-    let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH);
-    let now = since_1970.expect("after 1970").as_nanos() as u64;
-    let base = number("REJOIN_SEED_BASE").unwrap_or(now);
-    let count = number("REJOIN_SEEDS").unwrap_or(suite::size(seeds));
-    let (base, count) = number("REJOIN_SEED").map_or((base, count), |seed| (seed, 1));
+    let (base, count) = rejoin_sim::seeds::fresh(suite::size(seeds));
     println!("{name}: {count} seeds from {base} on");
     for seed in (0..count).map(|index| base.wrapping_add(index)) {
         if let Err(violation) = run(seed) {

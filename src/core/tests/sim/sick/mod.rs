@@ -3,7 +3,6 @@
 //! Each seed runs one script twice, with the timings of a real node, and compares the two while the faults last.
 
 mod script;
-mod ward;
 
 use crate::ordered::{assert_caught, survey};
 use rejoin_core::coordinator::replica_slot::Standing;
@@ -32,22 +31,6 @@ fn survey_finds_no_sick_node_worse_than_a_dead_one() {
     survey("survey_finds_no_sick_node", SEEDS_DEFAULT, |seed| {
         compare(seed, |_| {})
     });
-}
-
-/// The hints that the source kept refusing made it look as if it were building its tree.
-#[test]
-fn refill_leaves_a_source_whose_reads_fail() {
-    assert_eq!(compare(65_000_111, |_| {}), Ok(()));
-}
-
-#[test]
-fn scan_hears_of_disks_that_stall_while_it_waits() {
-    assert_eq!(compare(65_002_562, |_| {}), Ok(()));
-}
-
-#[test]
-fn local_read_that_waits_only_for_slow_nodes_asks_the_other_zone() {
-    assert_eq!(compare(65_201_437, |_| {}), Ok(()));
 }
 
 #[test]

@@ -2,8 +2,6 @@
 //!
 //! The script draws from a random stream of its own, so it is the same whatever the nodes answer.
 
-use super::ward::{FOR_EVER_MS, State, Ward};
-use crate::consumer::Consumer;
 use bytes::Bytes;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{RngExt as _, SeedableRng as _};
@@ -16,16 +14,23 @@ use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::condition::WriteCondition;
 use rejoin_core::coordinator::request::{GetRequest, PutRequest, ReadOptions, Ttl};
 use rejoin_core::coordinator::scan::ScanRequest;
-use rejoin_core::limits::DEADLINE_DEFAULT_MS;
+use rejoin_core::limits::TOMBSTONE_HORIZON_MS_MIN;
 use rejoin_core::limits::reads::DISK_HUNG_MS;
-use rejoin_core::machine::effect::Effect;
+use rejoin_core::limits::zones::SIGN_OF_LIFE_MS;
+use rejoin_core::limits::{DEADLINE_DEFAULT_MS, MESSAGE_LIFE_MS_MAX};
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::names::{BucketName, ClientId, Key};
+use rejoin_core::repair::settings::RepairSettings;
+use rejoin_core::replica::disk::ReadSettings;
 use rejoin_core::replica::disk_space::DiskSpace;
 use rejoin_core::replica::key_span::ScanSpan;
 use rejoin_core::replica::storage::KeyOrder;
 use rejoin_core::ring::refill::Holding;
+use rejoin_sim::consumer::Consumer;
+use rejoin_sim::service::{Layout, Outcome, Service};
+use rejoin_sim::shell::Shell as _;
+use rejoin_sim::weather::{FOR_EVER_MS, Sickness};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -39,20 +44,27 @@ const EXPIRING: Range<usize> = 15..19;
 const UPKEEP_MS: u64 = 60_000;
 const CLIENT: ClientId = ClientId(1);
 
-const SICK: [State; 12] = [
-    State::Room(DiskSpace::Low),
-    State::Room(DiskSpace::Low),
-    State::Room(DiskSpace::Exhausted),
-    State::Damaged,
-    State::FailingReads,
-    State::ReadsTake(300),
-    State::ReadsTake(6_000),
-    State::ReadsTake(FOR_EVER_MS),
-    State::SyncsTake(1_000),
-    State::SyncsTake(6_000),
-    State::SyncsTake(FOR_EVER_MS),
-    State::NarrowLinks,
+const SICK: [Sickness; 12] = [
+    Sickness::Room(DiskSpace::Low),
+    Sickness::Room(DiskSpace::Low),
+    Sickness::Room(DiskSpace::Exhausted),
+    Sickness::Damaged,
+    Sickness::FailingReads,
+    Sickness::ReadsTake(300),
+    Sickness::ReadsTake(6_000),
+    Sickness::ReadsTake(FOR_EVER_MS),
+    Sickness::SyncsTake(1_000),
+    Sickness::SyncsTake(6_000),
+    Sickness::SyncsTake(FOR_EVER_MS),
+    Sickness::NarrowLinks,
 ];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum State {
+    Well,
+    Dead,
+    Sick(Sickness),
+}
 
 /// Each goal of the script, and why it was missed.
 pub type Outcomes = BTreeMap<String, Result<(), String>>;
@@ -74,7 +86,8 @@ impl Case {
         let mut states = vec![State::Well; zones.len()];
         let common = SICK.choose(&mut rng).filter(|_| rng.random());
         let count = rng.random_range(1..=3).min(zones.len() - 2);
-        states[..count].fill_with(|| *common.or(SICK.choose(&mut rng)).expect("not empty"));
+        states[..count]
+            .fill_with(|| State::Sick(*common.or(SICK.choose(&mut rng)).expect("not empty")));
         states.shuffle(&mut rng);
         Self {
             seed,
@@ -99,7 +112,7 @@ impl Case {
 }
 
 struct Script {
-    ward: Ward,
+    service: Service,
     rng: ChaCha8Rng,
     properties: Properties,
     healthy: Vec<usize>,
@@ -118,9 +131,9 @@ pub fn run(case: &Case, alter: fn(&mut Message)) -> Result<Outcomes, String> {
         script.write(number, Some("old"), |_| {})?;
     }
     script.write_expiring(EXPIRING.start..EXPIRING.start + 2);
-    script.ward.run_for(1_000);
+    script.service.run_for(1_000);
     for (node, state) in case.states.iter().enumerate() {
-        script.ward.afflict(node, *state);
+        script.put_into(node, *state);
     }
     script.let_them_be_noticed();
     script.write_all();
@@ -130,7 +143,7 @@ pub fn run(case: &Case, alter: fn(&mut Message)) -> Result<Outcomes, String> {
     let is_exact = case
         .states
         .iter()
-        .all(|state| matches!(state, State::Well | State::Room(_)));
+        .all(|state| matches!(state, State::Well | State::Sick(Sickness::Room(_))));
     script.read_all(is_exact)?;
     script.follow();
     match script.rng.random_range(0..4) {
@@ -141,7 +154,7 @@ pub fn run(case: &Case, alter: fn(&mut Message)) -> Result<Outcomes, String> {
         _ if case
             .states
             .iter()
-            .filter(|state| **state == State::Damaged)
+            .filter(|state| **state == State::Sick(Sickness::Damaged))
             .count()
             > 2 => {}
         _ => script.recover(is_exact)?,
@@ -157,9 +170,9 @@ fn key(number: usize) -> Key {
     Key::new(bucket(), Bytes::from(format!("k{number}"))).expect("a key")
 }
 
-fn put(request: PutRequest) -> Event {
+fn put(client: ClientId, request: PutRequest) -> Event {
     Event::Put {
-        client: CLIENT,
+        client,
         request: Box::new(request),
         timeout_ms: DEADLINE_DEFAULT_MS,
     }
@@ -189,8 +202,32 @@ impl Script {
         let mut entries = healthy.clone();
         entries.retain(|node| case.zones[*node] == case.zones[healthy[0]]);
         let buckets = BucketTable::from([(bucket(), properties.clone())]);
+        let seed: u64 = rng.random();
+        let layout = Layout {
+            buckets,
+            zones: case.zones.clone(),
+            has_skew: false,
+            gossips: false,
+            announces: true,
+            settings: RepairSettings {
+                hedge_after_ms: seed % 2 * 10,
+                sign_of_life_ms: SIGN_OF_LIFE_MS,
+                anti_entropy_interval_ms: 0,
+                reap_interval_ms: 0,
+                tombstone_horizon_ms: TOMBSTONE_HORIZON_MS_MIN,
+                ..RepairSettings::default()
+            },
+            reads: |random| {
+                Some(ReadSettings {
+                    cache_bytes: [0, 4_000][(random % 2) as usize],
+                    jobs_max: 16,
+                })
+            },
+            alter,
+        };
+        let plugins = Box::new(|_: &str, _: &_| unreachable!("the bucket has no plugin"));
         Self {
-            ward: Ward::new(rng.random(), &case.zones, buckets, alter),
+            service: Service::new(seed, layout, plugins),
             rng,
             properties,
             healthy,
@@ -201,6 +238,24 @@ impl Script {
         }
     }
 
+    fn put_into(&mut self, node: usize, state: State) {
+        match state {
+            State::Well => {}
+            State::Dead => self.service.stop(node),
+            State::Sick(sickness) => self.service.afflict(node, sickness),
+        }
+    }
+
+    fn ask_at(&mut self, node: usize, event: Event) -> Outcome {
+        self.service.submit_at(node, event);
+        self.next_outcome()
+    }
+
+    fn next_outcome(&mut self) -> Outcome {
+        self.service.end_ms = self.service.cluster.now_ms + MESSAGE_LIFE_MS_MAX;
+        self.service.next_outcome().1
+    }
+
     fn entry(&mut self) -> usize {
         *self
             .entries
@@ -209,15 +264,15 @@ impl Script {
     }
 
     /// Some pauses are long enough for an ailment to be forgotten.
-    fn ask(&mut self, event: Event) -> Effect {
+    fn ask(&mut self, event: Event) -> Outcome {
         let longest_ms = if self.rng.random_ratio(1, 25) {
             15_000
         } else {
             50
         };
-        self.ward.run_for(self.rng.random_range(0..longest_ms));
+        self.service.run_for(self.rng.random_range(0..longest_ms));
         let node = self.entry();
-        self.ward.ask(vec![(node, event)]).remove(0)
+        self.ask_at(node, event)
     }
 
     fn request(&self, number: usize, value: Option<&str>) -> PutRequest {
@@ -243,7 +298,7 @@ impl Script {
             .bytes()
             .map(|bytes| Bytes::copy_from_slice(bytes));
         self.expected.remove(&number);
-        let Effect::ReplyPut { outcome, .. } = self.ask(put(request)) else {
+        let Outcome::Put(outcome) = self.ask(put(CLIENT, request)) else {
             unreachable!("it was a put")
         };
         self.contexts
@@ -267,7 +322,7 @@ impl Script {
             drop(self.write(number, Some("x"), |_| {}));
         }
         drop(self.scan());
-        self.ward.run_for(DISK_HUNG_MS);
+        self.service.run_for(DISK_HUNG_MS);
     }
 
     fn write_all(&mut self) {
@@ -293,30 +348,31 @@ impl Script {
 
     /// Ordered writes are promised one coordinator as long as reads end at all, so no fallback takes them from slow primaries.
     fn waits_for_its_primaries(&self, number: usize) -> bool {
-        let placement = &self.ward.membership.placement;
+        let placement = self.service.placement();
         let primaries = placement.primaries(
             placement.partition_of(&key(number)),
             self.properties.replicas(),
         );
-        let nodes = self.ward.nodes.iter().zip(&self.ward.states);
-        let sick =
-            nodes.filter(|(node, state)| primaries.contains(&node.id) && **state != State::Well);
-        let sick = Vec::from_iter(sick.map(|(_, state)| *state));
-        sick.len() == usize::from(self.properties.n) && sick.contains(&State::ReadsTake(6_000))
+        let nodes = self.service.cluster.nodes.iter();
+        let sick = nodes.filter(|node| {
+            primaries.contains(&node.id) && (node.sickness.is_some() || !node.is_up())
+        });
+        let sick = Vec::from_iter(sick.map(|node| node.sickness));
+        sick.len() == usize::from(self.properties.n)
+            && sick.contains(&Some(Sickness::ReadsTake(6_000)))
     }
 
     /// A conditional put against a conditional delete.
     fn race(&mut self) {
         for number in RACED {
-            let writes = [Some("new"), None].map(|value| {
+            for (client, value) in [(ClientId(1), Some("new")), (ClientId(2), None)] {
                 let mut request = self.request(number, value);
                 request.terms.condition = Some(WriteCondition::IfContext);
-                (self.entry(), put(request))
-            });
-            let replies = self.ward.ask(writes.into());
-            let wins = replies
-                .iter()
-                .filter(|reply| matches!(reply, Effect::ReplyPut { outcome: Ok(_), .. }))
+                let node = self.entry();
+                self.service.submit_at(node, put(client, request));
+            }
+            let wins = (0..2)
+                .filter(|_| matches!(self.next_outcome(), Outcome::Put(Ok(_))))
                 .count();
             self.outcomes.insert(
                 format!("race {number}"),
@@ -343,7 +399,7 @@ impl Script {
             request,
             timeout_ms: DEADLINE_DEFAULT_MS,
         };
-        let Effect::ReplyGet { outcome, .. } = self.ask(event) else {
+        let Outcome::Got(outcome) = self.ask(event) else {
             unreachable!("it was a get")
         };
         let reply = outcome.map_err(|error| error.to_string())?;
@@ -367,8 +423,7 @@ impl Script {
                 request,
                 timeout_ms: DEADLINE_DEFAULT_MS,
             };
-            let Effect::ReplyScan { outcome, .. } = self.ward.ask(vec![(node, event)]).remove(0)
-            else {
+            let Outcome::Scanned(outcome) = self.ask_at(node, event) else {
                 unreachable!("it was a scan")
             };
             let page = outcome.map_err(|error| error.to_string())?;
@@ -420,7 +475,7 @@ impl Script {
     fn follow(&mut self) {
         let (node, mut consumer) = (
             self.entry(),
-            Consumer::new(self.ward.membership.placement.partitions().count()),
+            Consumer::new(self.service.placement().partitions().count()),
         );
         let is_caught_up = (0..12).any(|_| {
             let request = consumer.request(&bucket(), 100, false);
@@ -429,10 +484,7 @@ impl Script {
                 request,
                 timeout_ms: DEADLINE_DEFAULT_MS,
             };
-            let Effect::ReplyFeed {
-                outcome: Ok(page), ..
-            } = self.ward.ask(vec![(node, event)]).remove(0)
-            else {
+            let Outcome::Followed(Ok(page)) = self.ask_at(node, event) else {
                 return false;
             };
             let progress = consumer.apply(&page, page.keys().count());
@@ -450,13 +502,15 @@ impl Script {
     }
 
     fn expire(&mut self) {
-        self.ward.ahead_ms = 3_600_000;
+        for node in &mut self.service.cluster.nodes {
+            node.clocks.skew_ms = 3_600_000;
+        }
         for _ in 0..4 {
-            self.ward.tell_all(&Event::ReapNow);
-            self.ward.run_for(UPKEEP_MS / 2);
+            self.service.tell_all(&Event::ReapNow);
+            self.service.run_for(UPKEEP_MS / 2);
         }
         for node in &self.healthy {
-            let machine = self.ward.nodes[*node].machine.as_mut().expect("it runs");
+            let machine = self.service.cluster.nodes[*node].machine_mut();
             for number in EXPIRING {
                 let (record, _) = machine.inspect(&key(number)).expect("readable");
                 if self.contexts.contains_key(&number) {
@@ -480,7 +534,7 @@ impl Script {
                 .enumerate()
                 .filter(|(other, _)| *other != node)
             {
-                self.ward.afflict(
+                self.put_into(
                     other,
                     if *state == State::Well {
                         State::Dead
@@ -491,10 +545,10 @@ impl Script {
             }
             self.entries = vec![node];
         }
-        self.ward.replace_disk(node);
-        self.ward.run_for(UPKEEP_MS);
-        let placement = &self.ward.membership.placement;
-        let id = &self.ward.nodes[node].id;
+        self.service.replace_disk(node);
+        self.service.run_for(UPKEEP_MS);
+        let placement = self.service.placement();
+        let id = &self.service.cluster.nodes[node].id;
         for partition in placement.partitions().all() {
             let is_whole =
                 placement.holding(partition, self.properties.replicas(), id) == Holding::Whole;
@@ -525,12 +579,9 @@ impl Script {
             Vec::from_iter((0..case.zones.len()).filter(|node| case.zones[*node] == case.zones[0]));
         let node = *nodes.choose(&mut self.rng).expect("not empty");
         self.entries.retain(|other| *other != node);
-        self.ward
-            .membership
-            .change(self.ward.nodes[node].id.clone());
-        self.ward.gossip();
-        self.ward.run_for(UPKEEP_MS);
-        let placement = &self.ward.membership.placement;
+        require(self.service.change_members(node), "the node may not leave")?;
+        self.service.run_for(UPKEEP_MS);
+        let placement = self.service.placement();
         for partition in placement.partitions().all() {
             self.outcomes.insert(
                 format!("move of {partition:?}"),
@@ -542,10 +593,11 @@ impl Script {
 
     /// A disk that has room again still lacks its hints. In the end, nothing is lost.
     fn recover(&mut self, is_exact: bool) -> Result<(), String> {
-        (0..self.ward.nodes.len()).for_each(|node| self.ward.cure(node));
+        (0..self.service.cluster.nodes.len()).for_each(|node| self.service.cure(node));
+        self.service.start_all();
         self.check_reads(is_exact, "with room again")?;
-        self.ward.tell_all(&Event::ExchangeNow);
-        self.ward.run_for(UPKEEP_MS);
+        self.service.tell_all(&Event::ExchangeNow);
+        self.service.run_for(UPKEEP_MS);
         for (goal, outcome) in self.reads() {
             require(
                 outcome == Ok(true),

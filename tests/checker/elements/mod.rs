@@ -1,69 +1,55 @@
-//! Judges a history: what was promised to clients, and was not so.
+//! Judges a key that many clients fill with elements, under any policy, and compares its copies.
 //!
-//! Pure. Elements are unique, so each stands for one put. A put of the kept buckets has to be found in the end, unless a
-//! delete has covered it; the buckets of last-write-wins may lose, and what they lose is counted.
+//! Elements are unique, so each stands for one put, which has to be found in the end unless a delete has covered it. Unlike
+//! `rules`, it knows what each context has shown and how many primaries have answered, so it also judges plain values.
 //!
 //! What a read has to show is judged in calm only, and only if the primaries that answered the read and those that
 //! acknowledged the put must overlap: a sloppy quorum promises no more (Dynamo 4.6).
 //!
-//! Invariant: every kind of finding can be found; the tests below make one of each.
+//! Invariant: every kind of finding can be found; `controls` makes one of each.
 
-use super::history::{Action, Line, Outcome, Record};
-use super::operations::{self, Operation};
-use super::schedule::Kind;
+mod controls;
+pub mod counters;
+pub mod operation;
+
+use operation::{Action, Operation, Outcome};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Copies of every key, unless the history says otherwise.
-pub const COPIES: u32 = 3;
-/// Read, union with what was seen, put with the context; every value stands until it was seen.
-pub const SIBLINGS: &str = "siblings";
-/// Resolved by a set that only grows.
-pub const UNION: &str = "union";
-/// Put and deleted by its only client.
-pub const DELETES: &str = "deletes";
-/// Read, add, put with the context: the set workload, on last-write-wins.
-pub const LAST_WRITE: &str = "last-write";
-/// Put without having read, on last-write-wins: the control that has to lose.
-pub const BLIND: &str = "blind";
-/// Counters that several clients increment and sometimes delete.
-pub const COUNTS: &str = "counts";
-/// The same, in an exact bucket: an increment with an unknown outcome is repeated at other nodes.
-pub const EXACT: &str = "exact";
-/// Counters that their only client increments and lets expire.
-pub const EXPIRING: &str = "expiring";
-pub const COUNTERS: [&str; 3] = [COUNTS, EXACT, EXPIRING];
+/// All that is known of one key.
+pub struct KeyHistory<'a> {
+    pub place: Place<'a>,
+    pub promise: Promise,
+    /// How many it should have.
+    pub copies: u32,
+    pub operations: Vec<&'a Operation>,
+    pub ending: Ending<'a>,
+}
 
-/// Written by a flood, on last-write-wins; not judged.
-pub const FLOOD: &str = "flood";
+/// What a bucket does with concurrent writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Promise {
+    /// It keeps them, and its writers read before each put, which bounds the siblings.
+    Siblings,
+    Set,
+    /// An operation that is concurrent with a delete keeps the whole state that it read.
+    Counter,
+    /// It may lose them, and what it loses is counted.
+    LastWrite,
+}
 
 /// A promise that was broken.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Finding {
     /// Acknowledged, and not there.
-    Lost {
-        bucket: String,
-        element: String,
-    },
+    Lost { bucket: String, element: String },
     /// Shown, and nobody ever asked for it.
-    Invented {
-        bucket: String,
-        element: String,
-    },
+    Invented { bucket: String, element: String },
     /// Shown, though its client was told that it was not stored.
-    Denied {
-        bucket: String,
-        element: String,
-    },
+    Denied { bucket: String, element: String },
     /// Deleted, acknowledged, and there.
-    Resurrected {
-        key: String,
-        element: String,
-    },
+    Resurrected { key: String, element: String },
     /// Primaries of a key hold different records.
-    Diverged {
-        bucket: String,
-        key: String,
-    },
+    Diverged { bucket: String, key: String },
     /// More values under a key than writers and unknown outcomes explain.
     Explosion {
         key: String,
@@ -71,23 +57,9 @@ pub enum Finding {
         bound: usize,
     },
     /// A read in calm does not show what was acknowledged before it began.
-    Backwards {
-        key: String,
-        element: String,
-    },
+    Backwards { key: String, element: String },
     /// Acknowledged, and nobody looked in the end.
-    Unread {
-        bucket: String,
-        key: String,
-    },
-    Unsettled {
-        why: String,
-    },
-    /// A node ended by itself, and nothing was wrong with its disk.
-    Crashed {
-        node: usize,
-        window: Option<usize>,
-    },
+    Unread { bucket: String, key: String },
 }
 
 /// Writes of a bucket that may lose.
@@ -108,7 +80,7 @@ impl Share {
 pub struct Verdict {
     pub findings: BTreeSet<Finding>,
     pub shares: BTreeMap<String, Share>,
-    /// Under any key of `siblings`, at any time.
+    /// Under any key of `Promise::Siblings`, at any time.
     pub siblings_most: usize,
     /// Reads in calm that were held against what was acknowledged before.
     pub reads_judged: usize,
@@ -118,103 +90,33 @@ pub struct Verdict {
 
 /// What a run knows of one key in the end.
 #[derive(Default)]
-struct Ending<'a> {
-    seen: Option<BTreeSet<&'a str>>,
-    hashes: BTreeSet<u64>,
-    copies: u32,
+pub struct Ending<'a> {
+    /// None if nobody looked.
+    pub seen: Option<BTreeSet<&'a str>>,
+    pub hashes: BTreeSet<u64>,
+    pub copies: u32,
 }
 
-type Place<'a> = (&'a str, &'a str);
+/// A bucket and a key.
+pub type Place<'a> = (&'a str, &'a str);
 
-pub fn judge(lines: &[Line]) -> Verdict {
-    let operations = operations::of(lines);
-    let mut by_key: BTreeMap<Place, Vec<&Operation>> = BTreeMap::new();
-    for operation in &operations {
-        by_key.entry(operation.place()).or_default().push(operation);
-    }
-    let endings = endings(lines);
-    let n = lines
-        .iter()
-        .find_map(|line| match line.record {
-            Record::Replicas { copies } => Some(copies),
-            _ => None,
-        })
-        .unwrap_or(COPIES);
-    let mut verdict = Verdict::default();
-    judge_nodes(lines, &mut verdict);
-    for (place, operations) in &by_key {
-        judge_shown(*place, operations, endings.get(place), &mut verdict);
-        judge_ending(*place, n, operations, endings.get(place), &mut verdict);
-        if may_lose(place.0) {
-            continue;
+impl Verdict {
+    pub fn add(&mut self, key: &KeyHistory) {
+        judge_shown(key, self);
+        judge_ending(key, self);
+        if key.promise != Promise::LastWrite {
+            judge_calm_reads(key.place.1, key.copies, &key.operations, self);
         }
-        judge_calm_reads(place.1, n, operations, &mut verdict);
-        if place.0 == SIBLINGS {
-            judge_siblings(place.1, operations, &mut verdict);
+        if key.promise == Promise::Siblings {
+            judge_siblings(key.place.1, &key.operations, self);
         }
     }
-    verdict
-}
-
-/// The cluster settles between faults, and only a disk may end a node.
-fn judge_nodes(lines: &[Line], verdict: &mut Verdict) {
-    let mut bad_disks: BTreeSet<(usize, usize)> = BTreeSet::new();
-    for line in lines {
-        match &line.record {
-            Record::Unsettled { why } => {
-                let why = why.clone();
-                verdict.findings.insert(Finding::Unsettled { why });
-            }
-            Record::Strikes {
-                window,
-                kind: Kind::Flip | Kind::ReadOnly | Kind::Damaged | Kind::FailingReads,
-                victims,
-            } => bad_disks.extend(victims.iter().map(|node| (*window, *node))),
-            Record::Died { node, window } => {
-                let (node, window) = (*node, *window);
-                if !window.is_some_and(|window| bad_disks.contains(&(window, node))) {
-                    verdict.findings.insert(Finding::Crashed { node, window });
-                }
-            }
-            _ => {}
-        }
-    }
-}
-
-fn may_lose(bucket: &str) -> bool {
-    bucket == LAST_WRITE || bucket == BLIND
-}
-
-fn endings(lines: &[Line]) -> BTreeMap<Place<'_>, Ending<'_>> {
-    let mut endings: BTreeMap<Place, Ending> = BTreeMap::new();
-    for line in lines {
-        match &line.record {
-            Record::Final {
-                bucket, key, seen, ..
-            } => {
-                let seen = seen.iter().map(String::as_str).collect();
-                endings.entry((bucket, key)).or_default().seen = Some(seen);
-            }
-            Record::Copy {
-                bucket, key, hash, ..
-            } => {
-                let ending = endings.entry((bucket, key)).or_default();
-                ending.hashes.insert(*hash);
-                ending.copies += 1;
-            }
-            _ => {}
-        }
-    }
-    endings
 }
 
 /// Whatever any read shows was asked for, and was not said to be refused.
-fn judge_shown(
-    (bucket, _): Place,
-    operations: &[&Operation],
-    ending: Option<&Ending>,
-    verdict: &mut Verdict,
-) {
+fn judge_shown(history: &KeyHistory, verdict: &mut Verdict) {
+    let (bucket, _) = history.place;
+    let operations = &history.operations;
     let mut attempts: BTreeMap<&str, Outcome> = BTreeMap::new();
     for operation in operations {
         if let Some(element) = operation.added() {
@@ -225,7 +127,7 @@ fn judge_shown(
         .iter()
         .filter_map(|operation| operation.success());
     let shown = reads.flat_map(|end| end.seen.iter().map(String::as_str));
-    let last = ending.and_then(|ending| ending.seen.as_ref());
+    let last = history.ending.seen.as_ref();
     let shown: BTreeSet<&str> = shown.chain(last.into_iter().flatten().copied()).collect();
     for element in shown {
         let (bucket, element_name) = (bucket.to_owned(), element.to_owned());
@@ -245,16 +147,15 @@ fn judge_shown(
 }
 
 /// What was acknowledged is there in the end, what was deleted is not, and all copies are equal.
-fn judge_ending(
-    (bucket, key): Place,
-    n: u32,
-    operations: &[&Operation],
-    ending: Option<&Ending>,
-    verdict: &mut Verdict,
-) {
+fn judge_ending(history: &KeyHistory, verdict: &mut Verdict) {
+    let KeyHistory {
+        operations, ending, ..
+    } = history;
+    let (bucket, key) = history.place;
+    let n = history.copies;
     let acknowledged = operations.iter().filter(|one| one.success().is_some());
     let acknowledged: Vec<&str> = acknowledged.filter_map(|one| one.added()).collect();
-    let Some(seen) = ending.and_then(|ending| ending.seen.as_ref()) else {
+    let Some(seen) = &ending.seen else {
         if !acknowledged.is_empty() {
             verdict.findings.insert(Finding::Unread {
                 bucket: bucket.to_owned(),
@@ -263,7 +164,6 @@ fn judge_ending(
         }
         return;
     };
-    let ending = ending.expect("it was seen");
     verdict.keys_compared += usize::from(ending.copies == n);
     if ending.hashes.len() > 1 || (ending.copies != n && !acknowledged.is_empty()) {
         verdict.findings.insert(Finding::Diverged {
@@ -271,8 +171,7 @@ fn judge_ending(
             key: key.to_owned(),
         });
     }
-    // An operation that is concurrent with a delete keeps the whole state that it read.
-    let deleted = if COUNTERS.contains(&bucket) {
+    let deleted = if history.promise == Promise::Counter {
         BTreeSet::new()
     } else {
         covered(operations, &[Outcome::Ok])
@@ -286,7 +185,7 @@ fn judge_ending(
     }
     let lost = |element: &&&str| !seen.contains(**element) && !perhaps.contains(**element);
     let lost: Vec<&&str> = acknowledged.iter().filter(lost).collect();
-    if may_lose(bucket) {
+    if history.promise == Promise::LastWrite {
         let share = verdict.shares.entry(bucket.to_owned()).or_default();
         share.acknowledged += acknowledged.len();
         share.lost += lost.len();
@@ -371,7 +270,3 @@ fn judge_siblings(key: &str, operations: &[&Operation], verdict: &mut Verdict) {
         }
     }
 }
-
-#[cfg(test)]
-#[path = "controls.rs"]
-mod controls;

@@ -2,13 +2,16 @@
 //!
 //! Tells applied from synced. A crash keeps any prefix of the batches since the last sync. It can refuse
 //! writes, fail a batch in three ways, forget or corrupt one key, and be wiped. Decides nothing by
-//! itself: the nemesis gives the orders.
+//! itself: the scenario gives the orders.
 //!
 //! Invariant: what a sync covered is there after every crash, unless the disk was wiped or told to forget.
 
+use crate::defects;
+use crate::memory::Memory;
 use bytes::Bytes;
+use rejoin_core::replica::layout::journals_range;
 use rejoin_core::replica::storage::{Batch, Item, Mutation, Storage, StorageError, damaged_value};
-use std::cell::RefCell;
+use std::cell::{Cell, Ref, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::rc::Rc;
@@ -53,9 +56,9 @@ pub struct Applied {
 /// What a disk held at some moment.
 pub type Image = BTreeMap<Bytes, Bytes>;
 
-#[derive(Debug)]
 pub struct Disk {
-    applied: BTreeMap<Bytes, Bytes>,
+    /// What reads see.
+    applied: Box<dyn Storage>,
     synced: BTreeMap<Bytes, Bytes>,
     /// Applied and not yet synced, oldest first.
     unsynced: VecDeque<Batch>,
@@ -66,12 +69,17 @@ pub struct Disk {
     /// It takes no writes until something is removed from it, whatever becomes of the process.
     pub is_full: bool,
     pub defect: Defect,
+    pub has_unreadable_journals: bool,
+    pub records_read: Cell<usize>,
+    /// Entries of journals.
+    pub entries_read: Cell<usize>,
 }
 
 impl Disk {
-    pub fn new(defect: Defect) -> Self {
+    /// A good disk on an empty engine.
+    pub fn new(engine: impl Storage) -> Self {
         Self {
-            applied: BTreeMap::new(),
+            applied: Box::new(engine),
             synced: BTreeMap::new(),
             unsynced: VecDeque::new(),
             batches: 0,
@@ -79,7 +87,10 @@ impl Disk {
             log: Vec::new(),
             health: Health::Good,
             is_full: false,
-            defect,
+            defect: Defect::None,
+            has_unreadable_journals: false,
+            records_read: Cell::new(0),
+            entries_read: Cell::new(0),
         }
     }
 
@@ -100,6 +111,7 @@ impl Disk {
         for batch in self.unsynced.drain(..covered) {
             play(&batch, &mut self.synced);
         }
+        self.applied.sync().expect("the engine works");
     }
 
     pub fn unsynced(&self) -> usize {
@@ -111,7 +123,7 @@ impl Disk {
         for batch in self.unsynced.drain(..).take(kept) {
             play(&batch, &mut self.synced);
         }
-        self.applied = self.synced.clone();
+        self.fall_back();
         self.health = Health::Good;
     }
 
@@ -128,27 +140,29 @@ impl Disk {
         let keys: BTreeSet<&Bytes> = self.synced.keys().chain(image.keys()).collect();
         let keys = keys.into_iter().filter(is_other).cloned().collect();
         self.wipe();
-        self.applied = image.clone();
         self.synced = image;
+        self.fall_back();
         keys
     }
 
     /// Is there as if it always had been: no batch of the process.
     pub fn place(&mut self, batch: &Batch) {
-        play(batch, &mut self.applied);
+        self.write(batch.clone());
         play(batch, &mut self.synced);
     }
 
     pub fn wipe(&mut self) {
         self.unsynced.clear();
         self.synced.clear();
-        self.applied.clear();
+        self.fall_back();
         self.corrupt.clear();
     }
 
     /// The item is gone for good, also where it is only on its way to the disk.
     pub fn forget(&mut self, key: &Bytes) {
-        self.applied.remove(key);
+        let mut batch = Batch::default();
+        batch.delete(key.clone());
+        self.write(batch);
         self.synced.remove(key);
         for batch in &mut self.unsynced {
             let is_other = |change: &Mutation| match change {
@@ -162,7 +176,7 @@ impl Disk {
 
     /// The item fails its checksum until it is written again.
     pub fn corrupt(&mut self, key: &Bytes) {
-        if self.applied.contains_key(key) {
+        if self.read(key).is_some() {
             self.corrupt.insert(key.clone());
         }
     }
@@ -174,12 +188,34 @@ impl Disk {
         keys
     }
 
+    fn read(&self, key: &[u8]) -> Option<Bytes> {
+        self.applied.get(key).expect("the engine works")
+    }
+
+    fn write(&mut self, batch: Batch) {
+        self.applied.apply(batch).expect("the engine works");
+    }
+
+    /// Reads see only what was synced.
+    fn fall_back(&mut self) {
+        let everything = Bytes::new()..Bytes::from_static(&[u8::MAX]);
+        let items = self.applied.scan(everything, usize::MAX);
+        let mut batch = Batch::default();
+        for (key, _) in items.expect("the engine works") {
+            batch.delete(key);
+        }
+        for (key, value) in &self.synced {
+            batch.put(key.clone(), value.clone());
+        }
+        self.write(batch);
+    }
+
     fn accept(&mut self, batch: Batch) {
         for change in &batch.changes {
             let (Mutation::Put { key, .. } | Mutation::Delete { key }) = change;
             self.corrupt.remove(key);
         }
-        play(&batch, &mut self.applied);
+        self.write(batch);
     }
 
     fn record(&mut self, batch: &Batch) {
@@ -190,7 +226,7 @@ impl Disk {
         });
         let readable = keys.filter(|key| !self.corrupt.contains(*key));
         let before = readable
-            .filter_map(|key| Some((key.clone(), self.applied.get(key)?.clone())))
+            .filter_map(|key| Some((key.clone(), self.read(key)?)))
             .collect();
         self.log.push(Applied {
             number: self.batches,
@@ -200,10 +236,11 @@ impl Disk {
     }
 
     fn take(&mut self, batch: Batch) -> Result<(), StorageError> {
-        let failed = || Err(StorageError::Failed("simulated".to_owned()));
+        let failed = || Err(StorageError::Failed("input/output error".to_owned()));
         match self.health {
-            _ if self.is_full => return Err(StorageError::ReadOnly("full".to_owned())),
-            Health::ReadOnly => return Err(StorageError::ReadOnly("simulated".to_owned())),
+            health if self.is_full || health == Health::ReadOnly => {
+                return Err(StorageError::ReadOnly("no space is left".to_owned()));
+            }
             Health::FailsAndLoses => return failed(),
             _ => self.record(&batch),
         }
@@ -230,42 +267,75 @@ fn play(batch: &Batch, map: &mut BTreeMap<Bytes, Bytes>) {
     }
 }
 
-/// The handle that a machine holds while the world keeps another.
-#[derive(Debug, Clone)]
-pub struct Handle(pub Rc<RefCell<Disk>>);
+/// The handle that a machine holds while its node keeps another.
+#[derive(Clone)]
+pub struct Handle(Rc<RefCell<Disk>>);
+
+impl Handle {
+    pub fn new(disk: Disk) -> Self {
+        Self(Rc::new(RefCell::new(disk)))
+    }
+
+    pub fn borrow(&self) -> Ref<'_, Disk> {
+        self.0.borrow()
+    }
+
+    pub fn borrow_mut(&self) -> RefMut<'_, Disk> {
+        self.0.borrow_mut()
+    }
+}
+
+impl Default for Handle {
+    fn default() -> Self {
+        Self::new(Disk::new(Memory::default()))
+    }
+}
 
 impl Storage for Handle {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
         let disk = self.0.borrow();
+        disk.records_read
+            .update(|count| count + usize::from(is_record(key)));
         if disk.corrupt.contains(key) {
             return Err(StorageError::Corrupt("simulated".to_owned()));
         }
-        Ok(disk.applied.get(key).cloned())
+        disk.applied.get(key)
     }
 
     fn scan(&self, range: Range<Bytes>, items_max: usize) -> Result<Vec<Item>, StorageError> {
         let disk = self.0.borrow();
-        let items = disk.applied.range(range);
+        let is_journal = journals_range().contains(&range.start);
+        if is_journal && disk.has_unreadable_journals {
+            return Err(StorageError::Corrupt("simulated".to_owned()));
+        }
+        let with_skipped = items_max.saturating_add(disk.corrupt.len());
+        let items = disk.applied.scan(range, with_skipped)?.into_iter();
         let items = items.filter_map(|(key, value)| {
-            let value = if disk.corrupt.contains(key) {
-                damaged_value(key)?
+            let value = if disk.corrupt.contains(&key) {
+                damaged_value(&key)?
             } else {
-                value.clone()
+                value
             };
-            Some((key.clone(), value))
+            Some((key, value))
         });
-        Ok(items.take(items_max).collect())
+        let items = Vec::from_iter(items.take(items_max));
+        let records = items.iter().filter(|(key, _)| is_record(key)).count();
+        disk.records_read.update(|count| count + records);
+        if is_journal {
+            disk.entries_read.update(|count| count + items.len());
+        }
+        Ok(items)
     }
 
     fn apply(&mut self, batch: Batch) -> Result<(), StorageError> {
         let mut disk = self.0.borrow_mut();
         match disk.defect {
-            Defect::KeepsNoIndex if super::defects::is_of_the_index(&batch) => Ok(()),
+            Defect::KeepsNoIndex if defects::is_of_the_index(&batch) => Ok(()),
             Defect::None | Defect::KeepsNoIndex => disk.take(batch),
             Defect::Swallows => Ok(()),
-            Defect::Hoards => disk.take(super::defects::without_deletes(batch)),
-            Defect::DropsSiblings => disk.take(super::defects::without_a_sibling(batch)),
-            Defect::ForgetsExpired => disk.take(super::defects::without_expired(batch)),
+            Defect::Hoards => disk.take(defects::without_deletes(batch)),
+            Defect::DropsSiblings => disk.take(defects::without_a_sibling(batch)),
+            Defect::ForgetsExpired => disk.take(defects::without_expired(batch)),
         }
     }
 
@@ -275,4 +345,29 @@ impl Storage for Handle {
         disk.sync_to(all);
         Ok(())
     }
+}
+
+/// What a read job sees of a disk whose reads fail.
+pub(crate) struct Unreadable;
+
+impl Storage for Unreadable {
+    fn get(&self, _: &[u8]) -> Result<Option<Bytes>, StorageError> {
+        Err(StorageError::Failed("input/output error".to_owned()))
+    }
+
+    fn scan(&self, _: Range<Bytes>, _: usize) -> Result<Vec<Item>, StorageError> {
+        Err(StorageError::Failed("input/output error".to_owned()))
+    }
+
+    fn apply(&mut self, _: Batch) -> Result<(), StorageError> {
+        unreachable!("a read job writes nothing")
+    }
+
+    fn sync(&mut self) -> Result<(), StorageError> {
+        unreachable!("a read job writes nothing")
+    }
+}
+
+fn is_record(key: &[u8]) -> bool {
+    key.first() == Some(&b'o')
 }

@@ -1,101 +1,124 @@
-//! Histories by hand, sound ones and one with each kind of violation: what the checker must and must not find.
+//! Constructed histories, sound ones and one with each kind of violation: what the checker must and must not find.
 
+use super::operation::End;
 use super::*;
 
-/// Writes a history as a run would.
+const UNION: &str = "union";
+const SIBLINGS: &str = "siblings";
+const DELETES: &str = "deletes";
+const LAST_WRITE: &str = "last-write";
+const COUNTS: &str = "counts";
+
+/// Makes a history as a run would.
 #[derive(Default)]
 struct Pen {
-    lines: Vec<Line>,
-    ops: u64,
+    operations: Vec<Operation>,
+    endings: BTreeMap<Place<'static>, (Vec<String>, Vec<u64>)>,
+    now_us: u64,
+    calm: Option<u64>,
 }
 
 impl Pen {
-    fn write(&mut self, record: Record) -> &mut Self {
-        let at_us = self.lines.len() as u64 * 10;
-        self.lines.push(Line { at_us, record });
-        self
+    fn tick(&mut self) -> u64 {
+        self.now_us += 10;
+        self.now_us
     }
 
-    fn begin(&mut self, client: u32, place: Place, action: Action) -> u64 {
-        self.ops += 1;
-        let op = self.ops;
-        self.write(Record::Began {
-            op,
+    fn begin(&mut self, client: u32, place: Place, action: Action) -> &mut Self {
+        let began_us = self.tick();
+        self.operations.push(Operation {
             client,
             node: 0,
             bucket: place.0.to_owned(),
             key: place.1.to_owned(),
             action,
+            began_us,
+            calm: self.calm,
+            end: None,
         });
-        op
+        self
     }
 
-    fn end(&mut self, op: u64, outcome: Outcome, seen: &[&str], siblings: usize) -> &mut Self {
-        self.write(Record::Ended {
-            op,
+    fn end(&mut self, outcome: Outcome, seen: &[&str], siblings: usize) -> &mut Self {
+        let at_us = self.tick();
+        self.operations.last_mut().expect("it began").end = Some(End {
+            at_us,
             outcome,
             seen: owned(seen),
             siblings,
             primaries: 2,
-            why: String::new(),
-        })
-    }
-
-    fn add(&mut self, place: Place, element: &str, outcome: Outcome) -> &mut Self {
-        let op = self.begin(1, place, Action::Add(element.to_owned()));
-        self.end(op, outcome, &[], 0)
-    }
-
-    fn read(&mut self, place: Place, seen: &[&str], siblings: usize) -> &mut Self {
-        let op = self.begin(2, place, Action::Read);
-        self.end(op, Outcome::Ok, seen, siblings)
-    }
-
-    fn delete(&mut self, place: Place, covered: &[&str], outcome: Outcome) -> &mut Self {
-        let op = self.begin(1, place, Action::Delete(owned(covered)));
-        self.end(op, outcome, &[], 0)
-    }
-
-    fn calm(&mut self) -> &mut Self {
-        self.write(Record::Calm { after_ms: 0 })
-    }
-
-    fn strike(&mut self) -> &mut Self {
-        self.write(Record::Strikes {
-            window: 0,
-            kind: Kind::Kill,
-            victims: vec![0],
-        })
-    }
-
-    /// Equal copies, and what they show.
-    fn ends(&mut self, place: Place, seen: &[&str]) -> &mut Self {
-        self.copies(place, [7, 7, 7]).shows(place, seen)
-    }
-
-    fn shows(&mut self, (bucket, key): Place, seen: &[&str]) -> &mut Self {
-        self.write(Record::Final {
-            bucket: bucket.to_owned(),
-            key: key.to_owned(),
-            seen: owned(seen),
-            siblings: 1,
-        })
-    }
-
-    fn copies(&mut self, (bucket, key): Place, hashes: [u64; 3]) -> &mut Self {
-        for (number, hash) in hashes.into_iter().enumerate() {
-            self.write(Record::Copy {
-                bucket: bucket.to_owned(),
-                key: key.to_owned(),
-                node: format!("n{number}"),
-                hash,
-            });
-        }
+        });
         self
     }
 
+    fn add(&mut self, place: Place, element: &str, outcome: Outcome) -> &mut Self {
+        self.begin(1, place, Action::Add(element.to_owned()))
+            .end(outcome, &[], 0)
+    }
+
+    fn read(&mut self, place: Place, seen: &[&str], siblings: usize) -> &mut Self {
+        self.begin(2, place, Action::Read)
+            .end(Outcome::Ok, seen, siblings)
+    }
+
+    fn delete(&mut self, place: Place, covered: &[&str], outcome: Outcome) -> &mut Self {
+        self.begin(1, place, Action::Delete(owned(covered)))
+            .end(outcome, &[], 0)
+    }
+
+    fn calm(&mut self) -> &mut Self {
+        self.calm = Some(self.tick());
+        self
+    }
+
+    fn strike(&mut self) -> &mut Self {
+        self.calm = None;
+        self
+    }
+
+    /// Equal copies, and what they show.
+    fn ends(&mut self, place: Place<'static>, seen: &[&str]) -> &mut Self {
+        self.copies(place, [7, 7, 7]).shows(place, seen)
+    }
+
+    fn shows(&mut self, place: Place<'static>, seen: &[&str]) -> &mut Self {
+        self.endings.entry(place).or_default().0 = owned(seen);
+        self
+    }
+
+    fn copies(&mut self, place: Place<'static>, hashes: [u64; 3]) -> &mut Self {
+        self.endings.entry(place).or_default().1 = hashes.to_vec();
+        self
+    }
+
+    fn verdict(&self) -> Verdict {
+        let mut verdict = Verdict::default();
+        for place in BTreeSet::from_iter(self.operations.iter().map(Operation::place)) {
+            let ending = self.endings.iter().find(|(known, _)| **known == place);
+            let ending = ending.map(|(_, (seen, hashes))| Ending {
+                seen: Some(seen.iter().map(String::as_str).collect()),
+                hashes: hashes.iter().copied().collect(),
+                copies: hashes.len() as u32,
+            });
+            let operations = self.operations.iter().filter(|one| one.place() == place);
+            verdict.add(&KeyHistory {
+                place,
+                promise: match place.0 {
+                    SIBLINGS => Promise::Siblings,
+                    COUNTS => Promise::Counter,
+                    LAST_WRITE => Promise::LastWrite,
+                    _ => Promise::Set,
+                },
+                copies: 3,
+                operations: operations.collect(),
+                ending: ending.unwrap_or_default(),
+            });
+        }
+        verdict
+    }
+
     fn findings(&self) -> Vec<Finding> {
-        judge(&self.lines).findings.into_iter().collect()
+        self.verdict().findings.into_iter().collect()
     }
 }
 
@@ -125,7 +148,7 @@ fn a_sound_history_has_no_findings() {
         .delete(MORTAL, &["x"], Outcome::Ok)
         .ends(MORTAL, &[]);
     assert_eq!(pen.findings(), []);
-    assert_eq!(judge(&pen.lines).keys_compared, 2);
+    assert_eq!(pen.verdict().keys_compared, 2);
 }
 
 #[test]
@@ -143,8 +166,7 @@ fn an_acknowledged_write_that_is_not_there_is_lost() {
 fn a_write_of_which_a_client_was_told_nothing_certain_need_not_be_there() {
     let mut pen = Pen::default();
     pen.add(SET, "a", Outcome::Unknown).ends(SET, &[]);
-    let op = pen.begin(1, SET, Action::Add("b".to_owned()));
-    assert!(op > 0, "it never ends");
+    pen.begin(1, SET, Action::Add("b".to_owned())); // It never ends.
     assert_eq!(pen.findings(), []);
 }
 
@@ -184,6 +206,16 @@ fn what_an_acknowledged_delete_covered_is_resurrected_if_it_is_there() {
         element: "x".to_owned(),
     };
     assert_eq!(pen.findings(), [resurrected]);
+    let mut pen = Pen::default();
+    let counter = (COUNTS, "k");
+    pen.add(counter, "x", Outcome::Ok)
+        .delete(counter, &["x"], Outcome::Ok)
+        .ends(counter, &["x"]);
+    assert_eq!(
+        pen.findings(),
+        [],
+        "a concurrent increment may have kept it"
+    );
 }
 
 #[test]
@@ -241,7 +273,7 @@ fn more_siblings_than_writers_and_unknown_outcomes_are_an_explosion() {
         bound: 2,
     };
     assert_eq!(history(3).findings(), [explosion]);
-    assert_eq!(judge(&history(3).lines).siblings_most, 3);
+    assert_eq!(history(3).verdict().siblings_most, 3);
 }
 
 #[test]
@@ -265,61 +297,29 @@ fn a_read_in_calm_that_misses_what_was_acknowledged_goes_backwards() {
     pen.strike().add(SET, "a", Outcome::Ok);
     pen.calm().read(SET, &[], 0).ends(SET, &["a"]);
     assert_eq!(pen.findings(), [backwards], "settled, and still missed");
-    assert_eq!(judge(&pen.lines).reads_judged, 1);
+    assert_eq!(pen.verdict().reads_judged, 1);
 }
 
 #[test]
-fn a_key_that_nobody_looked_at_and_a_cluster_that_did_not_settle_are_findings() {
+fn a_key_that_nobody_looked_at_is_a_finding() {
     let mut pen = Pen::default();
-    pen.add(SET, "a", Outcome::Ok).write(Record::Unsettled {
-        why: "3 hints".to_owned(),
-    });
+    pen.add(SET, "a", Outcome::Ok);
     let unread = Finding::Unread {
         bucket: UNION.to_owned(),
         key: "k".to_owned(),
     };
-    let unsettled = Finding::Unsettled {
-        why: "3 hints".to_owned(),
-    };
-    assert_eq!(pen.findings(), [unread, unsettled]);
-}
-
-#[test]
-fn a_node_that_ends_by_itself_has_crashed_unless_its_disk_was_bad() {
-    let history = |kind, died| {
-        let mut pen = Pen::default();
-        pen.write(Record::Strikes {
-            window: 4,
-            kind,
-            victims: vec![2],
-        });
-        pen.write(Record::Died {
-            node: died,
-            window: Some(4),
-        });
-        pen
-    };
-    let crashed = |node| Finding::Crashed {
-        node,
-        window: Some(4),
-    };
-    assert_eq!(history(Kind::Flip, 2).findings(), []);
-    assert_eq!(history(Kind::Flip, 3).findings(), [crashed(3)]);
-    assert_eq!(history(Kind::Full, 2).findings(), [crashed(2)]);
-    assert_eq!(history(Kind::Pause, 2).findings(), [crashed(2)]);
+    assert_eq!(pen.findings(), [unread]);
 }
 
 #[test]
 fn what_last_write_wins_loses_is_counted_and_is_no_finding() {
     let mut pen = Pen::default();
-    for bucket in [LAST_WRITE, BLIND] {
-        let place = (bucket, "k");
-        pen.add(place, "a", Outcome::Ok)
-            .add(place, "b", Outcome::Ok);
-        pen.add(place, "c", Outcome::Unknown).ends(place, &["b"]);
-    }
+    let place = (LAST_WRITE, "k");
+    pen.add(place, "a", Outcome::Ok)
+        .add(place, "b", Outcome::Ok);
+    pen.add(place, "c", Outcome::Unknown).ends(place, &["b"]);
     assert_eq!(pen.findings(), []);
-    let share = judge(&pen.lines).shares[BLIND];
+    let share = pen.verdict().shares[LAST_WRITE];
     let expected = Share {
         acknowledged: 2,
         lost: 1,

@@ -1,6 +1,6 @@
 //! What a deliberately broken disk makes of a batch.
 
-use super::node::WALL_MS;
+use crate::clocks::WALL_MS;
 use bytes::Bytes;
 use rejoin_core::causality::context::Context;
 use rejoin_core::replica::candidates::RemovalCandidate;
