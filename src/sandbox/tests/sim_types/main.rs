@@ -24,11 +24,15 @@ mod survey;
 
 use checker::combination::{Combination, Feature, Plugin, Quorums};
 use checker::coverage::Coverage;
+use checker::history::View;
+use checker::request::{Action, Change, Effect, Fact, Request, Slot};
 use checker::rules::{Rule, judge};
 use checker::shrinking::shrink;
 use plugins::Compiled;
+use rejoin_core::replica::disk_space::DiskSpace;
 use rejoin_sim::suite;
-use script::Script;
+use rejoin_sim::weather::Sickness;
+use script::{Script, Step};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -68,8 +72,13 @@ fn survey(seeds: impl Iterator<Item = u64>) -> Coverage {
         seeds.dedup();
         let script = Script::draw(seeds[0]);
         let plugin = plugins::shipped(script.combination.plugin);
-        let script = shrunk(&script, &plugin, *rule);
-        let history = run::play(&script, &plugin);
+        let script = Script {
+            is_traced: true,
+            ..shrunk(&script, &plugin, *rule)
+        };
+        let run = run::played(&script, &plugin);
+        let history = run.history;
+        println!("{}", run.service.cluster.trace.tail());
         println!(
             "\n{rule:?} in {} seeds, such as {:?}",
             seeds.len(),
@@ -124,6 +133,51 @@ fn members_change_beside_sick_nodes_with_and_without_zones_and_gossip() {
             assert_eq!(judge(&run.history), [], "{}", run.history);
         }
     }
+}
+
+/// The fallback has a hint with an expired value, and the primary that has just been cured a later one.
+#[test]
+fn fallback_beside_a_cured_primary_does_not_confirm_that_a_key_is_missing() {
+    let combination = Combination {
+        plugin: Plugin::Resolver,
+        quorums: Quorums::OwnZone,
+        features: [Feature::BucketTtl, Feature::Collections].into(),
+    };
+    let resolver = plugins::shipped(Plugin::Resolver);
+    let start = Script {
+        steps: Vec::new(),
+        gossips: false,
+        ..Script::draw_for(combination, 0)
+    };
+    let mut run = run::played(&start, &resolver);
+    let send = |call, action, node| Step::Send {
+        request: Request {
+            change: Change {
+                removes: None,
+                adds: (action == Action::Put)
+                    .then_some((Effect::Add, Fact(Slot::Member(call as u32), 0))),
+            },
+            ..Request::new(call, action)
+        },
+        node,
+        loses_reply: false,
+        waits: true,
+    };
+    let steps = [
+        Step::Afflict(2, Sickness::Room(DiskSpace::Exhausted)),
+        send(1, Action::Put, 2),
+        Step::Wait(14_121),
+        Step::Afflict(2, Sickness::FailingReads),
+        send(2, Action::Put, 1),
+    ];
+    steps.iter().for_each(|step| run.take(step));
+    run.service.cure(2);
+    run.take(&Step::Wait(700));
+    run.take(&send(3, Action::Get, 3));
+    let early = run.history.attempts[2].reply().expect("a reply");
+    assert_eq!(early.view, Some(View::default()), "{}", run.history);
+    assert!(!early.is_from_primary, "{}", run.history);
+    assert_eq!(judge(&run.history), []);
 }
 
 #[test]

@@ -15,11 +15,13 @@ use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{GetReply, PutError, PutReply, PutRequest, WriteKind};
 use rejoin_core::limits::REAP_INTERVAL_MS_DEFAULT;
+use rejoin_core::limits::disk::RECOVERED_AFTER_MS;
 use rejoin_core::machine::event::Event;
 use rejoin_core::names::{BucketName, ClientId, Key, NodeId};
 use rejoin_sim::network::Outage;
 use rejoin_sim::service::{self, Layout, NODES, Plugins, RUN_MS_MAX, SKEW_MS, Service, TIMEOUT_MS};
 use rejoin_sim::shell::Shell as _;
+use rejoin_sim::trace::Trace;
 use rejoin_sim::weather::Sickness;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -66,6 +68,9 @@ pub fn played(script: &Script, plugin: &Arc<Compiled>) -> Run {
         script.gossips,
     );
     run.clients.plugin = Arc::clone(plugin);
+    if script.is_traced {
+        run.service.cluster.trace = Trace::kept();
+    }
     script.steps.iter().for_each(|step| run.take(step));
     run.drain();
     run
@@ -408,8 +413,11 @@ impl Run {
         self.heal();
         self.service.start_all();
         self.service.set_lossy(false);
+        let nodes = &self.service.cluster.nodes;
+        let was_sick = nodes.iter().any(|node| node.sickness.is_some());
         (0..NODES).for_each(|node| self.service.cure(node));
-        self.wait(TIMEOUT_MS + TRANSIT_MS);
+        // Until its peers forget that a node was sick, a fallback may answer in its place.
+        self.wait(TIMEOUT_MS + TRANSIT_MS + if was_sick { RECOVERED_AFTER_MS } else { 0 });
         let began_ms = self.service.cluster.now_ms;
         while !self.service.is_settled() {
             self.wait(400);

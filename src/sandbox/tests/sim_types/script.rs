@@ -37,6 +37,8 @@ pub struct Script {
     pub faults: BTreeSet<String>,
     /// Whether real membership nodes run.
     pub gossips: bool,
+    /// Whether the run keeps its last messages, for a report.
+    pub is_traced: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -173,6 +175,7 @@ impl Script {
             steps: author.steps,
             faults,
             gossips,
+            is_traced: false,
         }
     }
 }
