@@ -58,6 +58,8 @@ pub enum Feature {
     Export,
     /// Not in `ALL`: a workload that has a consumer adds it.
     Feed,
+    /// Nor is this. An operator unmerges between equal rules, which no client may notice.
+    Unmerge,
 }
 
 /// Of a bucket with `Feature::BucketTtl`.

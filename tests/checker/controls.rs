@@ -100,6 +100,27 @@ fn each_rule_is_broken_by_a_history_made_for_it() {
 }
 
 #[test]
+fn valid_write_may_fail_only_outside_a_calm() {
+    let mut history = right();
+    history.attempts.truncate(4);
+    history.attempts[3].context = Some(2);
+    history.attempts[3].request.action = Action::Delete;
+    history.attempts[3].request.condition = Some(Condition::Unchanged);
+    history.settlings.push(16..18);
+    for (outcome, rule) in [
+        (Outcome::NotStored, Rule::Refused),
+        (Outcome::ConditionFailed, Rule::WrongCondition),
+    ] {
+        history.attempts[3].outcome = outcome;
+        history.calms.clear();
+        assert_eq!(judge(&history), []);
+        history.calms.push(18..u64::MAX);
+        let broken = Vec::from_iter(judge(&history).iter().map(|violation| violation.rule));
+        assert_eq!(broken, [rule]);
+    }
+}
+
+#[test]
 fn final_copy_must_have_even_an_unacknowledged_write_that_a_get_shows() {
     let mut history = right();
     history.attempts.truncate(3);

@@ -56,7 +56,7 @@ impl Coverage {
     /// The pairs that can meet, each after its number of histories; the rarest first.
     pub fn counts(&self) -> Vec<(usize, (String, String))> {
         let features = Feature::ALL.map(|(feature, _)| feature);
-        let features = [&features[..], &[Feature::Feed]].concat();
+        let features = [&features[..], &[Feature::Feed, Feature::Unmerge]].concat();
         let mut pairs = Vec::new();
         for (index, feature) in features.iter().copied().enumerate() {
             let plugins = Plugin::ALL
@@ -124,7 +124,9 @@ fn name(value: impl fmt::Debug) -> String {
 fn uses(attempt: &Attempt, feature: Feature) -> bool {
     let request = &attempt.request;
     match feature {
-        Feature::BucketTtl | Feature::Collections | Feature::Validator => request.is_update(),
+        Feature::BucketTtl | Feature::Collections | Feature::Validator | Feature::Unmerge => {
+            request.is_update()
+        }
         Feature::Exact | Feature::RequestIds => request.has_id,
         Feature::Ttl => request.ttl_ms.is_some(),
         Feature::Conditions => request.condition.is_some(),

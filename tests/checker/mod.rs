@@ -22,5 +22,6 @@ pub mod lifelong;
 mod order;
 pub mod request;
 pub mod rules;
+pub mod saves;
 pub mod shrinking;
 mod values;

@@ -101,6 +101,20 @@ impl<'a> Order<'a> {
                 .any(|settling| is_within(settling, &quiet))
     }
 
+    /// Whether an attempt has ended before any fault began.
+    pub fn is_in_calm(&self, attempt: usize) -> bool {
+        let time = &self[attempt].time;
+        let mut calms = self.history.calms.iter();
+        calms.any(|calm| is_within(time, calm) && time.end < calm.end)
+    }
+
+    /// Whether all owners are up during a read, and have settled since this write.
+    pub fn is_settled_for(&self, read: usize, write: usize) -> bool {
+        let between = self[write].time.end..self[read].time.start;
+        let mut settlings = self.history.settlings.iter();
+        self.is_in_calm(read) && settlings.any(|settling| is_within(settling, &between))
+    }
+
     /// Whether one node has coordinated both, one after the other.
     pub fn is_serial(&self, one: usize, other: usize) -> bool {
         self.history.combination.is_typed() && is_calm(self.history, &self[one], &self[other])

@@ -218,6 +218,11 @@ impl Requests {
         })
     }
 
+    #[allow(dead_code, reason = "on real nodes, the lists of `saves` are unmerged")]
+    pub fn unmerges(&self, rng: &mut impl Rng) -> bool {
+        self.uses(Feature::Unmerge, 60, rng)
+    }
+
     pub fn any(&mut self, rng: &mut impl Rng) -> Request {
         let mut request = self.read(rng);
         let Some(number) = self.unused.pop_if(|_| rng.random_ratio(5, 6)) else {

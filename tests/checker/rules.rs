@@ -1,5 +1,6 @@
 //! The rules that every reply of a history must keep.
 
+use super::combination::Feature;
 use super::expiry::Expiry;
 use super::history::{History, Outcome, Reply, View};
 use super::order::Order;
@@ -24,6 +25,8 @@ pub enum Rule {
     WrongCondition,
     /// At rest, the copy of a feed's consumer is not what a get shows.
     CopyDiffers,
+    /// A valid write was not stored, although the cluster was healthy.
+    Refused,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,6 +55,7 @@ pub fn judge(history: &History) -> Vec<Violation> {
     for attempt in order.all() {
         judge.attempt = attempt;
         judge.check_condition();
+        judge.check_refusal();
         if let Some(reply) = order[attempt].reply() {
             judge.check_reply(reply);
         }
@@ -274,6 +278,18 @@ impl Judge<'_> {
         }
     }
 
+    fn check_refusal(&mut self) {
+        let (order, own) = (self.order, &self.order[self.attempt]);
+        if (own.request.is_update() || own.request.is_delete())
+            && own.outcome == Outcome::NotStored
+            && order.history.is_timely
+            && order.is_in_calm(self.attempt)
+            && !order.history.combination.has(Feature::Validator)
+        {
+            self.report(Rule::Refused, "nothing was wrong");
+        }
+    }
+
     fn check_condition(&mut self) {
         let (order, attempt) = (self.order, self.attempt);
         let own = &order[attempt];
@@ -299,8 +315,15 @@ impl Judge<'_> {
                 self.expiry.must_find(attempt, other)
                     && own.context.is_none_or(|read| !order.may_see(read, other))
             }),
-            // A merge in the background changes the context too.
-            (Condition::Unchanged, false) => false,
+            (Condition::Unchanged, false) => own.context.is_some_and(|read| {
+                let mut writes = order.updates.iter().chain(&order.deletes);
+                order[read].request.action == Action::Get
+                    && order.is_in_calm(attempt)
+                    && !self.expiry.is_in_use()
+                    && writes.all(|write| {
+                        order.is_settled_for(read, *write) || !order.may_see(attempt, *write)
+                    })
+            }),
         };
         if is_wrong {
             self.report(Rule::WrongCondition, format!("it should be {}", !holds));

@@ -8,7 +8,6 @@ use super::written_plugins::{KEEP, LOOP, TRAP, resolver, resolver_with};
 use bytes::Bytes;
 use rejoin_cli::connection::Connection;
 use rejoin_core::limits::FUEL_DEFAULT;
-use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -250,9 +249,8 @@ async fn a_plugin_that_keeps_failing_rests_and_its_author_reads_why() {
 
 #[tokio::test]
 #[ignore = "long"]
-async fn keys_in_conflict_are_listed_and_go_once_their_bucket_merges() {
-    let quick = [("REJOIN_CONVERGE_QUIET", "300ms")];
-    let harness = Harness::with_settings(StorageEngine::Sled, 3, 0, &quick).await;
+async fn keys_in_conflict_are_listed_and_go_with_their_next_put() {
+    let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;
     let plugin = nodes[0].push_file("shopping-cart.wasm").await;
     harness
@@ -285,6 +283,12 @@ async fn keys_in_conflict_are_listed_and_go_once_their_bucket_merges() {
     let paths = ["resolver", "merge_on_put"];
     let merging = nodes[0].update("carts", properties, &paths).await;
     merging.expect("it is changed");
+    harness.all_agree().await;
+    assert_eq!(harness.run(0, "inbox list carts").await, Ok(Vec::new()));
+    for key in &torn {
+        let key = std::str::from_utf8(key).expect("text");
+        nodes[2].put("carts", key, GOOD).await;
+    }
     until("nobody knows of a conflict", async || {
         let mut open = 0;
         for node in &nodes {
@@ -294,11 +298,6 @@ async fn keys_in_conflict_are_listed_and_go_once_their_bucket_merges() {
     })
     .await;
     assert!(conflicts(&asked, "carts").await.is_empty());
-    let mut merges = 0;
-    for node in &nodes {
-        merges += node.counter("background_merges").await;
-    }
-    assert_eq!(merges, 20, "one of each");
     let found = nodes[1].get("carts", "cart-38").await;
     assert_eq!(texts(&found), [r#"{"items":{"bread":1,"milk":1}}"#]);
     assert_eq!(resolved(&found.resolved).0, proto::Resolution::Single);

@@ -71,13 +71,7 @@ async fn miscompile(harness: &mut Harness, plugin: &Bytes, other: &Bytes) {
 }
 
 async fn audited() -> Harness {
-    Harness::with_settings(
-        StorageEngine::Sled,
-        3,
-        0,
-        &[("REJOIN_AUDIT_ONE_IN", "1"), ("REJOIN_CONVERGE_QUIET", "0")],
-    )
-    .await
+    Harness::with_settings(StorageEngine::Sled, 3, 0, &[("REJOIN_AUDIT_ONE_IN", "1")]).await
 }
 
 /// Two blind puts. Returns the number of versions that they leave.

@@ -114,6 +114,7 @@ mod resolving;
 mod resting_links;
 mod restore_batches;
 mod returning;
+mod revivals;
 #[cfg(feature = "rocksdb")]
 mod rocksdb;
 mod rollback;
@@ -140,6 +141,7 @@ mod top;
 mod transport;
 mod typed_answers;
 mod typed_buckets;
+mod unmerging;
 mod unread;
 mod updating;
 mod upgrading;

@@ -301,12 +301,13 @@ async fn counter_goes_on_across_an_activation_a_rollback_and_an_unmerge() {
     };
     let steps = nodes[0].connection.plugins().unmerge(asked).await;
     let mut steps = steps.expect("the unmerge").into_inner();
-    let mut rewritten = 0;
+    // No value changes, but nothing says whether that version has dropped an operation.
+    let mut in_doubt = 0;
     while let Some(step) = steps.message().await.expect("a step") {
-        assert_eq!(step.failed + step.not_retained, 0, "{step:?}");
-        rewritten += step.rewritten_in_part;
+        assert_eq!(step.failed + step.rewritten, 0, "{step:?}");
+        in_doubt += step.not_retained;
     }
-    assert_eq!(rewritten, 1);
+    assert_eq!(in_doubt, 1);
     apply(&nodes[2], operation("likes", ONE, "")).await;
     shows(&nodes, "likes", "6").await;
     harness.end().await;

@@ -20,10 +20,7 @@ fn set(words: &[&str]) -> BTreeSet<String> {
 #[tokio::test]
 #[ignore = "long"]
 async fn every_put_is_parsed_and_updates_merge_to_one_value() {
-    let settings = [
-        ("REJOIN_AUDIT_ONE_IN", "1"),
-        ("REJOIN_CONVERGE_QUIET", "100ms"),
-    ];
+    let settings = [("REJOIN_AUDIT_ONE_IN", "1")];
     let harness = Harness::with_settings(StorageEngine::Sled, 3, 0, &settings).await;
     let nodes = harness.nodes().await;
     harness.edit("bucket create b").await;
@@ -76,10 +73,6 @@ async fn every_put_is_parsed_and_updates_merge_to_one_value() {
     nodes[1].put_after("b", "old", "1.1=a", &old.context).await;
     assert_eq!(texts(&nodes[1].get("b", "old").await), ["1.1=a"]);
 
-    until("the siblings are merged in the background", async || {
-        converged(&nodes, "b", "siblings").await.siblings.len() == 1
-    })
-    .await;
     assert_eq!(
         words(&nodes[0], "b", "siblings").await,
         [set(&["1.1=a", "1.2=d", "2.1=b", "3.1=c"])]

@@ -38,8 +38,7 @@ fn cart(rng: &mut StdRng) -> String {
 #[tokio::test]
 #[ignore = "long"]
 async fn a_preview_says_what_the_put_then_does_and_stores_nothing() {
-    let harness =
-        Harness::with_settings(StorageEngine::Sled, 1, 0, &[("REJOIN_CONVERGE_QUIET", "0")]).await;
+    let harness = Harness::of(1).await;
     let (node, rng) = (harness.node(0).await, &mut StdRng::seed_from_u64(1));
     node.push_file("shopping-cart.wasm").await;
     for bucket in ["true", "false"] {

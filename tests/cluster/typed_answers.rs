@@ -10,11 +10,8 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::UNIX_EPOCH;
 
-/// Nothing repairs or merges behind a test's back.
-const QUIET: [(&str, &str); 2] = [
-    ("REJOIN_CONVERGE_QUIET", "1h"),
-    ("REJOIN_ANTI_ENTROPY_INTERVAL", "1h"),
-];
+/// Nothing repairs behind a test's back.
+const QUIET: [(&str, &str); 1] = [("REJOIN_ANTI_ENTROPY_INTERVAL", "1h")];
 const PATIENT: (&str, &str) = ("rejoin-timeout", "10s");
 
 /// One key, as one node serves it.

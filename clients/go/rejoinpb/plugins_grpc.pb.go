@@ -73,9 +73,10 @@ type PluginsClient interface {
 	// Pauses or resumes a bucket's resolver. While it is paused, gets return siblings and puts add siblings; the validator still
 	// runs.
 	Pause(ctx context.Context, in *PauseRequest, opts ...grpc.CallOption) (*PauseResponse, error)
-	// Undoes the merges on put of a resolver that is no longer bound. For every key with such a version and retained inputs, the
-	// current resolver merges the inputs again, as one new dot that covers the bad one. Works through the partitions and reports
-	// progress after each step. After an interruption, resume with the token or restart: finished keys are skipped.
+	// Undoes the merges on put of a resolver that is no longer bound. The bucket's current policy is applied to their retained inputs,
+	// and the merged value or the siblings replace the wrong version. All primaries of a key must answer. A key whose merges cannot be
+	// repeated exactly is left as it is, and counts as failed. Works through the partitions and reports progress after each
+	// step. After an interruption, resume with the token or restart: finished keys are skipped.
 	Unmerge(ctx context.Context, in *UnmergeRequest, opts ...grpc.CallOption) (Plugins_UnmergeClient, error)
 	// Runs a resolver beside the bound one, on gets and puts that have siblings. Its result is compared, and neither stored nor
 	// shown.
@@ -370,9 +371,10 @@ type PluginsServer interface {
 	// Pauses or resumes a bucket's resolver. While it is paused, gets return siblings and puts add siblings; the validator still
 	// runs.
 	Pause(context.Context, *PauseRequest) (*PauseResponse, error)
-	// Undoes the merges on put of a resolver that is no longer bound. For every key with such a version and retained inputs, the
-	// current resolver merges the inputs again, as one new dot that covers the bad one. Works through the partitions and reports
-	// progress after each step. After an interruption, resume with the token or restart: finished keys are skipped.
+	// Undoes the merges on put of a resolver that is no longer bound. The bucket's current policy is applied to their retained inputs,
+	// and the merged value or the siblings replace the wrong version. All primaries of a key must answer. A key whose merges cannot be
+	// repeated exactly is left as it is, and counts as failed. Works through the partitions and reports progress after each
+	// step. After an interruption, resume with the token or restart: finished keys are skipped.
 	Unmerge(*UnmergeRequest, Plugins_UnmergeServer) error
 	// Runs a resolver beside the bound one, on gets and puts that have siblings. Its result is compared, and neither stored nor
 	// shown.

@@ -32,7 +32,7 @@ pub enum UnmergeDecodeError {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum KeyOutcome {
     Unchanged,
-    Absent,
+    Unlogged,
     Rewritten { is_whole: bool },
     NotRetained,
     Elsewhere,
@@ -43,11 +43,12 @@ impl KeyOutcome {
     pub fn of(outcome: Result<Unmerged, UnmergeError>) -> Self {
         match outcome {
             Ok(Unmerged::Unchanged) => Self::Unchanged,
-            Ok(Unmerged::Absent) => Self::Absent,
-            Ok(Unmerged::Rewritten { is_whole, .. } | Unmerged::WouldRewrite { is_whole }) => {
+            Ok(Unmerged::Unlogged) => Self::Unlogged,
+            Ok(Unmerged::Rewritten { is_whole } | Unmerged::WouldRewrite { is_whole }) => {
                 Self::Rewritten { is_whole }
             }
             Ok(Unmerged::NotRetained) => Self::NotRetained,
+            Ok(Unmerged::Inexact(doubt)) => Self::Failed(format!("left as it is, because {doubt}")),
             Ok(Unmerged::Elsewhere) => Self::Elsewhere,
             Ok(Unmerged::Later { ms }) => Self::Failed(format!("clients come first for {ms} ms")),
             Err(error) => Self::Failed(error.to_string()),
@@ -67,10 +68,11 @@ pub fn encode_request(
         keys: keys.to_vec(),
         digests: digests.map(|d| Bytes::copy_from_slice(&d.0)).collect(),
         epochs: blame.epochs.iter().copied().collect(),
+        // Releases up to 0.4.0 send 0 to 2. They plan from their own replica alone, so they must refuse these.
         effort: match effort {
-            Effort::Look => 0,
-            Effort::Whole => 1,
-            Effort::Best => 2,
+            Effort::Look => 3,
+            Effort::Whole => 4,
+            Effort::Best => 5,
         },
     }
 }
@@ -100,9 +102,9 @@ pub fn decode_request(
         epochs: epochs.into_iter().collect(),
     };
     let effort = match effort {
-        0 => Effort::Look,
-        1 => Effort::Whole,
-        2 => Effort::Best,
+        0 | 3 => Effort::Look,
+        1 | 4 => Effort::Whole,
+        2 | 5 => Effort::Best,
         unknown => return Err(UnmergeDecodeError::Effort(unknown)),
     };
     let of = |bytes: Bytes| {
@@ -116,7 +118,7 @@ pub fn decode_request(
 pub fn encode_outcome(outcome: KeyOutcome) -> proto::UnmergeOutcome {
     let (kind, reason) = match outcome {
         KeyOutcome::Unchanged => (Kind::Unchanged, String::new()),
-        KeyOutcome::Absent => (Kind::Absent, String::new()),
+        KeyOutcome::Unlogged => (Kind::Absent, String::new()),
         KeyOutcome::Rewritten { is_whole: true } => (Kind::Rewritten, String::new()),
         KeyOutcome::Rewritten { is_whole: false } => (Kind::RewrittenInPart, String::new()),
         KeyOutcome::NotRetained => (Kind::NotRetained, String::new()),
@@ -130,7 +132,7 @@ pub fn encode_outcome(outcome: KeyOutcome) -> proto::UnmergeOutcome {
 pub fn decode_outcome(outcome: proto::UnmergeOutcome) -> KeyOutcome {
     match outcome.kind() {
         Kind::Unchanged => KeyOutcome::Unchanged,
-        Kind::Absent => KeyOutcome::Absent,
+        Kind::Absent => KeyOutcome::Unlogged,
         Kind::Rewritten => KeyOutcome::Rewritten { is_whole: true },
         Kind::RewrittenInPart => KeyOutcome::Rewritten { is_whole: false },
         Kind::NotRetained => KeyOutcome::NotRetained,

@@ -58,6 +58,11 @@ pub enum Record {
         began_ms: u64,
         history: crate::checker::guarded::GuardedHistory,
     },
+    /// The history of one key of `combinations::lists`.
+    List {
+        key: String,
+        history: crate::checker::saves::history::ListHistory,
+    },
     Strikes {
         window: usize,
         kind: Kind,

@@ -40,7 +40,7 @@ const LOOKS_AT_A_TIME: usize = 8;
 /// Times that a key is looked at before its copies count as diverged.
 const LOOKS_MAX: usize = 20;
 
-pub const SETTINGS: [(&str, &str); 9] = [
+pub const SETTINGS: [(&str, &str); 8] = [
     ("REJOIN_SHARDS", "1"),
     ("REJOIN_PARTITIONS", "64"),
     ("REJOIN_CACHE_BYTES", "8388608"),
@@ -48,7 +48,6 @@ pub const SETTINGS: [(&str, &str); 9] = [
     ("REJOIN_ANTI_ENTROPY_INTERVAL", "1s"),
     ("REJOIN_REAP_INTERVAL", "2s"),
     ("REJOIN_TOMBSTONE_HORIZON", "30s"),
-    ("REJOIN_CONVERGE_QUIET", "2s"),
     ("REJOIN_HINT_RETRY", "500ms"),
 ];
 
@@ -197,7 +196,7 @@ pub async fn run(faults: &mut Faults, windows: &[Window], clients: Clients, time
     match outcome {
         Ok(()) => {
             look_back(faults).await;
-            combinations::look_back(keys).await;
+            keys.look_back().await;
             follower.check(&faults.doors).await;
         }
         Err(why) => faults.history.write(Record::Unsettled { why }),
@@ -379,7 +378,7 @@ async fn look_back(faults: &mut Faults) {
     }
 }
 
-/// Again while copies differ: the background merges conflicts, and must come to an end with it.
+/// Again while copies differ: repair may still be under way.
 async fn look(faults: &Faults, bucket: &str, key: &str) -> Vec<Record> {
     let mut last = Vec::new();
     for _ in 0..LOOKS_MAX {

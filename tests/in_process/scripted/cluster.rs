@@ -132,7 +132,6 @@ impl ScriptedCluster {
                 anti_entropy_interval_ms: 0,
                 reap_interval_ms: 0,
                 tombstone_horizon_ms: 30_000,
-                converge_quiet_ms: 0,
                 ..RepairSettings::default()
             };
             if command.get("full-of-hints") == Some(id.as_str()) {

@@ -529,7 +529,6 @@ fn start(
             },
             anti_entropy_interval_ms: 0,
             reap_interval_ms: 0,
-            converge_quiet_ms: 0,
             ..RepairSettings::default()
         };
         for event in [Event::Settings(settings), Event::Tick] {

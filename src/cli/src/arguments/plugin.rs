@@ -55,7 +55,8 @@ pub enum Versions {
     },
     /// Undo the merges of a resolver that is no longer bound.
     ///
-    /// Their inputs are merged again with the current resolver.
+    /// The current resolver merges their inputs again; without one, or if it keeps them, they become siblings. All nodes must be up.
+    /// A key whose merges cannot be repeated exactly is named and left as it is, and the command fails.
     #[command(example = "rejoin plugin unmerge lists --from my-list@0.2.0 --dry-run")]
     Unmerge(Unmerge),
     /// Run a shadow resolver alongside the bound resolver, only to compare their results.

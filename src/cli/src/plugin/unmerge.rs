@@ -50,12 +50,17 @@ pub async fn run(unmerge: Unmerge, connection: &Connection, format: Format) -> a
     format.print(&view);
     let token = view.token_hex;
     end.with_context(|| {
-        format!("the unmerge was interrupted; continue with `--resume {token}`, or start again")
+        if token.is_empty() {
+            "the unmerge could not begin".to_owned()
+        } else {
+            format!("the unmerge was interrupted; continue with `--resume {token}`, or start again")
+        }
     })?;
     anyhow::ensure!(
         sum.failed == 0,
-        "{} keys were left as they were",
-        sum.failed
+        "{} could not be unmerged; remove the causes above, and run the unmerge again. For a key that is left as it is, `rejoin explain {} KEY` shows the retained inputs, from which you can put its value yourself",
+        count(sum.failed, "key"),
+        unmerge.bucket
     );
     let incomplete = sum.rewritten_in_part.saturating_add(sum.not_retained);
     if incomplete == 0 {
@@ -78,6 +83,9 @@ fn add(sum: &mut proto::UnmergeProgress, step: proto::UnmergeProgress) {
     sum.unchanged = sum.unchanged.saturating_add(step.unchanged);
     sum.not_retained = sum.not_retained.saturating_add(step.not_retained);
     sum.failed = sum.failed.saturating_add(step.failed);
+    for warning in step.warnings {
+        errln!("warning: {}", one_line(&warning));
+    }
     for reason in step.reasons {
         errln!("{}", one_line(&reason));
     }

@@ -118,6 +118,16 @@ impl Binding {
 }
 
 impl Policy {
+    /// Whether both have the same rule, whatever its limits are.
+    pub fn merges_like(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Resolver(one), Self::Resolver(other)) => {
+                one.digest == other.digest && one.params == other.params
+            }
+            _ => self == other,
+        }
+    }
+
     pub(super) fn encode(&self, writer: &mut Writer) {
         match self {
             Self::Siblings => writer.byte(0),

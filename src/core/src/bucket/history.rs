@@ -171,14 +171,23 @@ impl Properties {
         {
             return Vec::new();
         }
-        let rule = |past: &Past| {
-            past.policy
-                .resolver()
-                .map(|bound| (bound.digest, bound.params.clone()))
-        };
-        let earlier = past.iter().skip_while(|past| is_current(past));
-        let previous = earlier.clone().next().and_then(rule);
-        earlier.take_while(|past| rule(past) == previous).collect()
+        let earlier = past
+            .iter()
+            .skip_while(|past| past.policy.merges_like(&self.policy));
+        let previous = earlier.clone().next();
+        earlier
+            .take_while(|past| previous.is_some_and(|it| past.policy.merges_like(&it.policy)))
+            .collect()
+    }
+
+    /// The epochs in which another policy than the current one merged on put, and which this blame leaves out.
+    pub fn unblamed<'a>(&'a self, blame: &'a Blame) -> impl Iterator<Item = &'a Past> {
+        self.activation.past.iter().filter(|past| {
+            let digest = past.policy.resolver().map(|bound| bound.digest);
+            past.merge_on_put
+                && !past.policy.merges_like(&self.policy)
+                && !blame.covers(digest, Some(past.epoch))
+        })
     }
 
     /// The resolver of an epoch, if it had one and is still in the history.

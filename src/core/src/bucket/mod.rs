@@ -112,6 +112,8 @@ pub struct Properties {
     pub knows_respellings: bool,
     /// A member runs a release in which merge logs do not expire. Derived from the cluster version.
     pub keeps_expired_merges: bool,
+    /// A member cannot read a version's trail. Likewise derived.
+    pub lacks_trails: bool,
 }
 
 impl Default for Properties {
@@ -147,6 +149,7 @@ impl Default for Properties {
             parses_puts: false,
             knows_respellings: false,
             keeps_expired_merges: false,
+            lacks_trails: false,
             validator_sight: ValidatorSight::Stored,
         }
     }
@@ -451,6 +454,7 @@ impl Properties {
             parses_puts: false,
             knows_respellings: false,
             keeps_expired_merges: false,
+            lacks_trails: false,
             validator_sight: ValidatorSight::Stored,
         };
         if tag & TAG_GRANTS != 0 {

@@ -6,26 +6,68 @@
 
 use super::Properties;
 use crate::codec::Writer;
+use crate::limits::VALUE_BYTES_MAX;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The generation of a bucket, and its sibling policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadPolicy {
     pub generation: u64,
-    /// Hash of the policy, of what its resolver is granted, and of whether it is paused.
+    /// Hash of the policy, of the limits of its resolver and its result, and of whether it is paused.
     pub policy: u64,
 }
 
 impl ReadPolicy {
     pub fn of(properties: &Properties) -> Self {
+        // Without `..`, so that whoever adds a property has to decide whether it belongs here.
+        let Properties {
+            policy,
+            value_bytes_max,
+            generation,
+            // `paused` reads it.
+            activation: _,
+            // Fixed for a generation.
+            data_type: _,
+            collection_separator: _,
+            has_caller_ids: _,
+            // They decide which replicas are asked, or what a write stores.
+            n: _,
+            zoning: _,
+            r: _,
+            w: _,
+            pr: _,
+            pw: _,
+            ack: _,
+            dw: _,
+            transition: _,
+            merge_on_put: _,
+            merge_off: _,
+            validator: _,
+            validator_mode: _,
+            validator_sight: _,
+            value_bytes_warn: _,
+            ttl_ms: _,
+            keeps_expiry: _,
+            retention: _,
+            keeps_expired_merges: _,
+            lacks_trails: _,
+            ancestors: _,
+            feed: _,
+            parses_puts: _,
+            knows_respellings: _,
+        } = properties;
         let mut writer = Writer::default();
-        properties.policy.encode(&mut writer);
-        if let Some(resolver) = properties.policy.resolver() {
+        policy.encode(&mut writer);
+        if let Some(resolver) = policy.resolver() {
             resolver.limits.encode(&mut writer);
         }
         writer.byte(u8::from(properties.paused().is_some()));
+        // Left out at its default, so that the cursors of earlier releases stay valid.
+        if policy.resolver().is_some() && *value_bytes_max != VALUE_BYTES_MAX {
+            writer.number(*value_bytes_max as u64);
+        }
         Self {
-            generation: properties.generation,
+            generation: *generation,
             policy: xxh3_64(&writer.finish()),
         }
     }
@@ -62,7 +104,18 @@ mod tests {
             generation: 1,
             ..bound(1)
         };
-        for other in [bound(2), paused, dearer, next, Properties::default()] {
+        let smaller = Properties {
+            value_bytes_max: 100,
+            ..bound(1)
+        };
+        for other in [
+            bound(2),
+            paused,
+            dearer,
+            next,
+            smaller,
+            Properties::default(),
+        ] {
             assert_ne!(ReadPolicy::of(&other), reading, "{other:?}");
         }
     }

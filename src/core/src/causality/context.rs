@@ -8,7 +8,7 @@
 //! Invariant: a context that is too long for its bound covers less, never more; siblings may
 //! remain, none is lost.
 
-use super::dot::Actor;
+use super::dot::{Actor, Dot};
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::{ACTORS_MAX, CONTEXT_BYTES_MAX, NODE_NAME_BYTES_MAX};
 use crate::names::{Key, NodeId};
@@ -90,6 +90,16 @@ impl Context {
     /// How many writes of `actor` are covered.
     pub fn count_of(&self, actor: Actor) -> u64 {
         self.clock.get(&actor).copied().unwrap_or(0)
+    }
+
+    pub fn covers(&self, dot: Dot) -> bool {
+        self.count_of(dot.actor) >= dot.counter
+    }
+
+    /// Covers in addition this dot, and with it the earlier ones of its actor.
+    pub fn cover(&mut self, dot: Dot) {
+        let mine = self.clock.entry(dot.actor).or_insert(0);
+        *mine = dot.counter.max(*mine);
     }
 
     pub fn clock(&self) -> impl Iterator<Item = (Actor, u64)> {

@@ -14,7 +14,7 @@ use crate::limits::writes::MARKS_MAX;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
 /// No writer has it.
-const RESERVED: Incarnation = Incarnation(0);
+pub(super) const RESERVED: Incarnation = Incarnation(0);
 /// Its mark holds the time at which a typed key began, counted down from `BIRTH_ORIGIN_MS`.
 const BIRTH: Actor = Actor {
     incarnation: RESERVED,

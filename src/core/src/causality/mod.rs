@@ -11,6 +11,8 @@ pub mod dot;
 pub mod lifetime;
 pub mod lineage;
 pub mod marks;
+pub mod notes;
 pub mod object;
+mod stand_in;
 pub mod trail;
 pub mod version;

@@ -4,7 +4,8 @@
 //! Two interleaved writers make two siblings, never more. Chooses no winner: `reconcile` asks for one.
 //!
 //! Invariant: `sync` is commutative, associative and idempotent in canonical bytes, and every path that
-//! brings versions together goes through it (law 5).
+//! brings versions together goes through it (law 5). Only whether it drops a `stand_in` can depend on the order, and once one
+//! replica has dropped it, all do.
 
 use super::context::Context;
 use super::dot::{Actor, Dot};
@@ -134,6 +135,18 @@ impl Object {
 
     /// Brings two histories together: no version is lost that the other side does not cover.
     pub fn sync(&mut self, other: Object) {
+        let obsolete = [
+            self.stand_ins_replaced_in(&other),
+            other.stand_ins_replaced_in(self),
+        ];
+        self.join(other);
+        obsolete
+            .iter()
+            .flatten()
+            .for_each(|dots| self.discard(dots));
+    }
+
+    fn join(&mut self, other: Object) {
         if self.descends(&other) {
             return;
         }
@@ -160,7 +173,7 @@ impl Object {
     /// Drops the versions that `context` covers, and remembers that it covers them.
     pub fn discard(&mut self, context: &Context) {
         if !context.is_empty() {
-            self.sync(Self::covering(context));
+            self.join(Self::covering(context));
         }
     }
 
@@ -202,6 +215,12 @@ impl Object {
     /// A context that covers everything known here: the paper's `join`.
     pub fn context(&self) -> Context {
         Context::from_clock(self.entries.iter().map(|(actor, entry)| (*actor, entry.n)))
+    }
+
+    /// The writes that are known to have been replaced.
+    pub(super) fn covered(&self) -> Context {
+        let entries = self.entries.iter();
+        Context::from_clock(entries.map(|(actor, entry)| (*actor, entry.covered())))
     }
 
     /// Whether `actor` is in the clock, with however many writes.

@@ -1,6 +1,6 @@
 //! What a version remembers of the requests behind it: marks, receipts and a checkpoint.
 //!
-//! Not in the paper. Only the coordinators of reads and writes use it; `Object::sync`, resolvers and clients never do.
+//! Not in the paper. Resolvers and clients never see it, and `Object::sync` only looks for the `notes` of a stand-in.
 
 use super::dot::Dot;
 use crate::codec::{DecodeError, Reader, Writer};

@@ -5,7 +5,7 @@
 //! Invariant: what is stored covers exactly what went in, and carries all of it as inputs, so that a wrong
 //! resolver can be undone (law 1).
 
-use crate::bucket::{Binding, Policy};
+use crate::bucket::Binding;
 use crate::causality::ancestry::lineage_of;
 use crate::causality::context::Context;
 use crate::causality::dot::Dot;
@@ -16,7 +16,7 @@ use crate::causality::trail::Trail;
 use crate::causality::version::Version;
 use crate::names::{Digest, Key, NodeId};
 use crate::reconcile::answer::Answer;
-use crate::reconcile::question::{Ask, Question, distinct};
+use crate::reconcile::question::{Ask, Question};
 use crate::reconcile::siblings::Siblings;
 use crate::reconcile::verdict::{Verdict, believe, last_write_wins};
 use crate::replica::record::{Provenance, fingerprint};
@@ -45,14 +45,28 @@ pub struct Merge {
 
 impl Merge {
     /// Merges a client's version with the local versions that its context does not cover.
-    pub fn of(version: Version, context: &Context, local: &Object, uncovered: &Object) -> Self {
+    ///
+    /// With `notes_context`, the log will tell an unmerge which inputs of earlier merges the client has replaced.
+    pub fn of(
+        version: Version,
+        (context, notes_context): (&Context, bool),
+        local: &Object,
+        uncovered: &Object,
+    ) -> Self {
         let mut covered = context.clone();
         covered.join(&local.context());
         let wall_ms = version.written_at_ms;
         let put_trail = version.trail.clone();
         let versions = uncovered.versions();
         let versions = versions.map(|(dot, version)| (version.clone(), Some(dot)));
-        let inputs = versions.chain([(version, None)]).collect();
+        let mut own = Version {
+            trail: None,
+            ..version
+        };
+        if notes_context {
+            own.note_context(context);
+        }
+        let inputs = versions.chain([(own, None)]).collect();
         Self {
             put_trail,
             ..Self::again(inputs, covered, wall_ms).with_marks(uncovered)
@@ -63,9 +77,14 @@ impl Merge {
     ///
     /// The result has no marks, because the inputs may lack operations that a bad merge has lost.
     pub fn again(mut inputs: Vec<(Version, Option<Dot>)>, covered: Context, wall_ms: u64) -> Self {
-        // Of a trail, the merge log needs only the way to earlier states.
+        // Of a trail, the merge log needs only a put's context, and the way to earlier states.
         for (version, _) in &mut inputs {
+            let notes = version
+                .marks()
+                .iter()
+                .filter(|_| version.has_noted_context());
             let trail = Trail {
+                marks: notes.copied().collect(),
                 checkpoint: version.checkpoint(),
                 ..Trail::default()
             };
@@ -87,14 +106,12 @@ impl Merge {
         }
     }
 
-    /// Merges the stored siblings of a key; none if there is only one distinct value.
-    pub fn within(local: &Object, policy: &Policy, wall_ms: u64) -> Option<Self> {
-        if distinct(local, policy, wall_ms).len() < 2 {
-            return None;
-        }
-        let versions = local.versions();
-        let inputs = versions.map(|(dot, version)| (version.clone(), Some(dot)));
-        Some(Self::again(inputs.collect(), local.context(), wall_ms).with_marks(local))
+    /// Repeats earlier merges of these inputs. Each of them was live then, and so takes part.
+    pub fn replay(inputs: Vec<(Version, Option<Dot>)>, wall_ms: u64) -> Self {
+        let mut merge = Self::again(inputs, Context::default(), wall_ms);
+        merge.siblings.append(&mut merge.hidden);
+        merge.siblings.sort();
+        merge
     }
 
     fn with_marks(mut self, inputs: &Object) -> Self {
@@ -122,11 +139,6 @@ impl Merge {
             ..version.clone()
         };
         siblings.map(without_trail).collect()
-    }
-
-    /// Whether any input is still visible.
-    pub fn has_live_input(&self) -> bool {
-        !self.siblings.is_empty()
     }
 
     /// None if fewer than two inputs are live.

@@ -117,11 +117,6 @@ impl PutRequest {
         }
     }
 
-    /// The placeholder request of a background merge. The version is never stored.
-    pub fn background(key: Key, wall_ms: u64) -> Self {
-        Self::new(key, Context::default(), Version::tombstone(wall_ms))
-    }
-
     /// Whether the key's first reachable primary must coordinate it, in turn with the key's other ordered writes.
     pub fn is_ordered(&self) -> bool {
         let terms = &self.terms;
@@ -294,8 +289,8 @@ pub struct GetReply {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PutReply {
     pub dot: Dot,
-    /// Covers what the client had seen, and this write if it is the only version or follows what the client had seen. Never a
-    /// sibling that the client was not shown, nor what a merge took in.
+    /// Covers what the client had seen, and this write if the key has no other value or it follows what the client had seen. Never
+    /// a live sibling that the client was not shown, nor a resolver's merge.
     pub context: Context,
     /// The number of the key's live versions at the coordinator.
     pub siblings: usize,

@@ -113,24 +113,10 @@ pub const PLUGIN_LOG_LINES_MAX: usize = 512;
 pub const PLUGIN_LOGS_MAX: usize = 64;
 /// Pairs of bucket and plugin that have labels of their own in the metrics.
 pub const METRIC_TENANTS_MAX: usize = 64;
-/// Keys in conflict that one shard knows of each kind: untried, postponed, and in buckets that do not merge. A walk finds the rest.
-/// Each is in two ordered indexes, which takes several times the bytes of a short key.
+/// Keys with siblings that one shard counts.
 pub const CONFLICTS_KNOWN_MAX: usize = 16 * 1024;
 /// Memory for the keys in conflict of one shard, and for each other kind of key that it remembers. It bounds long keys.
 pub const KEYS_KNOWN_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// How long a key has to be left alone before its siblings are merged in the background: a client that reads it is
-/// likely to write it.
-pub const CONVERGE_QUIET_MS_DEFAULT: u64 = 10_000;
-/// The longest that an operator may choose.
-pub const CONVERGE_QUIET_MS_MAX: u64 = 7 * 24 * 60 * 60 * 1_000;
-/// Background merges of one shard that are in progress.
-pub const CONVERGE_WINDOW: usize = 8;
-/// How long one of them may take.
-pub const CONVERGE_TIMEOUT_MS: u64 = 5_000;
-/// The delay before a background merge that stored nothing is tried again; doubled with each failure.
-pub const CONVERGE_RETRY_MS: u64 = 5_000;
-/// The longest pause between two tries.
-pub const CONVERGE_RETRY_MS_MAX: u64 = 10 * 60 * 1_000;
 /// Keys of one page of a list of conflicts.
 pub const CONFLICTS_PAGE_MAX: usize = 1_000;
 /// Keys that one dry run of a validator judges.

@@ -296,8 +296,6 @@ pub const HINT_BACKLOG_MIN: u64 = 200;
 pub const ROUND_DELAY_MS: u64 = 2_000;
 /// Exchanges wait for a backlog no longer than this, in which a full store of hints arrives at 1,700 a second.
 pub const HINT_BACKLOG_MS_MAX: u64 = 10 * 60 * 1_000;
-/// What a background merge costs in such items: a guest runs, and all replicas write durably.
-pub const CONVERGE_ITEMS: i64 = 16;
 /// Background work backs off when the 99th percentile of requests waits longer for this node (6.5).
 pub const FOREGROUND_P99_MS_DEFAULT: u64 = 50;
 /// Seconds over which the percentile is taken (6.5).
@@ -545,5 +543,4 @@ const _: () = assert!(GUEST_LOG_LINES_MAX <= GUEST_LOG_LINES_SET_MAX);
 const _: () = assert!(GUEST_FUEL_PER_SECOND_DEFAULT <= GUEST_FUEL_PER_SECOND_MAX);
 const _: () = assert!(VALUE_BYTES_MAX < MEMO_BYTES_MAX);
 const _: () = assert!(MEMO_QUESTION_BYTES_MAX < OBJECT_BYTES_MAX);
-const _: () = assert!(CONVERGE_RETRY_MS <= CONVERGE_RETRY_MS_MAX);
 const _: () = assert!(DRY_RUN_KEYS_DEFAULT <= DRY_RUN_KEYS_MAX);

@@ -34,8 +34,6 @@ pub const MERGE_EXPIRY_SLICE_ITEMS: usize = 64;
 pub const UNMERGE_KEYS_MAX: usize = 64;
 /// Keys of one step that are in flight at a time, on one node.
 pub const UNMERGE_WINDOW: usize = 8;
-/// Errors reported to the operator for keys that could not be unmerged.
-pub const UNMERGE_REASONS_MAX: usize = 16;
 /// The percentage of resolver calls that also go to a shadow, unless the operator chooses otherwise.
 pub const SHADOW_PERCENT_DEFAULT: u8 = 100;
 /// Questions that wait for a shadow's answer on one node; beyond it they are dropped and counted.

@@ -41,9 +41,6 @@ pub struct Activity {
     pub hints_delivered: u64,
     /// Keys in conflict in this node's own copies, as far as they are known.
     pub conflicts_open: u64,
-    /// Merges of cold keys that were stored, and attempts that stored nothing.
-    pub background_merges: u64,
-    pub background_merges_failed: u64,
     /// Keys that were not collected because a node did not attest them.
     pub reaps_refused: u64,
     /// Requests of tombstone proofs that were sent to other nodes.

@@ -11,7 +11,6 @@ use super::replica;
 use crate::limits::SHARD_TURN_BYTES;
 use crate::names::NodeId;
 use crate::replica::disk::waiter::{DiskWaiter, ReadClass};
-use crate::replica::layout::ReplicaRole;
 
 /// What resuming a request counts for beside its records, so that one step resumes at most 256.
 const RESUMED_BYTES: usize = SHARD_TURN_BYTES / 256;
@@ -96,7 +95,6 @@ fn probe(cx: &ShardContext, background: &Background, work: &DeferredWork) {
     match work {
         DeferredWork::Message { from, message } => probe_message(cx, background, from, message),
         DeferredWork::Put(put) => cx.probe_put(&put.write.request.key, &put.role),
-        DeferredWork::Unmerge { request, .. } => cx.probe_put(&request.key, &ReplicaRole::Home),
         DeferredWork::MissedWrite(write) => cx.probe_missed_write(write),
         DeferredWork::ReadRepair(repair) => {
             cx.store

@@ -26,7 +26,6 @@ use crate::causality::object::Object;
 use crate::codec::DecodeError;
 use crate::health::{Ability, Health};
 use crate::names::{BucketName, Key, Millis, NodeId, Now};
-use crate::repair::convergence::Converged;
 use crate::repair::hash_trees::HashTrees;
 use crate::repair::hash_trees::Verification;
 use crate::repair::hints::HintBacklog;
@@ -124,7 +123,7 @@ impl<S: Storage> Machine<S> {
     /// What this shard has derived from its records. It is true only as long as none of them changes.
     pub fn summary(&mut self) -> Bytes {
         self.router.background.catch_up(&mut self.cx);
-        ShardSummary::encode(&self.cx, &self.router.background.merges)
+        ShardSummary::encode(&self.cx, &self.router.background.conflicts)
     }
 
     /// Spares a new shard from reading the records of which this is the summary.
@@ -172,7 +171,7 @@ impl<S: Storage> Machine<S> {
 
     /// The shard's counters.
     pub fn activity(&self) -> Activity {
-        let (handoff, merges) = (&self.router.background.handoff, self.converged());
+        let handoff = &self.router.background.handoff;
         let hints = self.cx.store.hint_index().total();
         let dead = self.cx.dead_keys.total();
         Activity {
@@ -192,9 +191,7 @@ impl<S: Storage> Machine<S> {
             keys_transferred: handoff.transfers().keys_moved(),
             strays_handed_over: handoff.misplaced_handed_over(),
             background_rate: self.cx.rate.rate(),
-            conflicts_open: merges.open,
-            background_merges: merges.merged,
-            background_merges_failed: merges.failed,
+            conflicts_open: self.router.background.conflicts.count(),
             reaps_refused: self.reaping().refused,
             attestations: self.cx.store.attestations_given(),
             hints_pending: hints.count as u64,
@@ -274,14 +271,9 @@ impl<S: Storage> Machine<S> {
         self.router.background.tombstones.status()
     }
 
-    /// The status of background merges.
-    pub fn converged(&self) -> Converged {
-        self.router.background.merges.conflicts().status()
-    }
-
     /// The number of keys in conflict, by bucket.
     pub fn conflicts(&self) -> BTreeMap<BucketName, u64> {
-        self.router.background.merges.conflicts().by_bucket()
+        self.router.background.conflicts.by_bucket()
     }
 
     /// What this shard's own copies hold of each bucket.
@@ -447,7 +439,7 @@ impl Router {
             | Event::Unmerge { .. }
             | Event::Answered { .. } => self.requests.on_event(cx, event),
             Event::Buckets(_) | Event::Placement(_) | Event::View { .. } => {
-                self.background.on_event(cx, &mut self.requests, event);
+                self.background.on_event(cx, event);
                 self.requests.feed_waits().on_view(cx);
             }
             Event::Removed(_)
@@ -455,7 +447,7 @@ impl Router {
             | Event::ReapNow
             | Event::Pause(_)
             | Event::Disk(_)
-            | Event::Room(_) => self.background.on_event(cx, &mut self.requests, event),
+            | Event::Room(_) => self.background.on_event(cx, event),
             Event::Message { from, message } => self.on_message(cx, from, message),
             Event::Peer { node, is_connected } => {
                 self.requests.feed_waits().on_link(cx, &node);
@@ -564,7 +556,7 @@ impl Router {
 
     fn on_tick(&mut self, cx: &mut ShardContext) {
         let now = cx.now.monotonic;
-        self.background.on_tick(cx, &mut self.requests);
+        self.background.on_tick(cx);
         while let Some(id) = cx.in_flight.due(now) {
             self.requests.on_timer(cx, id);
             self.background.hints.on_timer(cx, id);
@@ -668,6 +660,7 @@ fn is_ignored(cx: &ShardContext, from: &NodeId, message: &Message) -> bool {
 mod tests {
     use super::*;
     use crate::bucket::{BucketTable, Properties};
+    use crate::causality::context::Context;
     use crate::causality::object::ENCODINGS;
     use crate::causality::version::Version;
     use crate::coordinator::request::PutRequest;
@@ -754,10 +747,11 @@ mod tests {
 
     /// Runs a blind put to its end. Keys and objects cross between nodes as bytes, as they do on the wire.
     fn put(shards: &mut Shards) {
-        let request = Box::new(PutRequest {
-            version: Version::value("milk", 0),
-            ..PutRequest::background(cart(), 0)
-        });
+        let request = Box::new(PutRequest::new(
+            cart(),
+            Context::default(),
+            Version::value("milk", 0),
+        ));
         let event = Event::Put {
             client: ClientId(1),
             request,

@@ -6,6 +6,7 @@ use super::gossip::Gossip;
 use super::memo::MembershipMemo;
 use super::plan::{ChangePlan, PlanError};
 use crate::bucket::{Binding, BucketTable, Policy, Properties, RESPELLINGS_SINCE};
+use crate::causality::trail::ORDERED_WRITES_SINCE;
 use crate::limits::versions::MERGE_EXPIRY_SINCE;
 use crate::metadata::catalog::groups::{CHANGE_GROUP, PROGRESS_GROUP};
 use crate::metadata::catalog::{Catalog, EditError};
@@ -104,7 +105,9 @@ impl Snapshot {
     pub fn bucket_table(&self) -> BucketTable {
         let mut table = self.catalog.bucket_table();
         let keeps_expired_merges = self.cluster_version() < MERGE_EXPIRY_SINCE;
+        let lacks_trails = self.cluster_version() < ORDERED_WRITES_SINCE;
         for bucket in table.values_mut() {
+            bucket.lacks_trails = lacks_trails;
             self.apply_plugin_facts(bucket);
             bucket.keeps_expired_merges = keeps_expired_merges;
         }

@@ -7,7 +7,7 @@ use super::review::ReviewedWrite;
 use super::siblings::Siblings;
 use super::update::Update;
 use crate::bucket::allowance::input_bytes;
-use crate::bucket::{Allowance, Binding, GuestLimits, Policy, Scaling, check_binding};
+use crate::bucket::{Allowance, Binding, GuestLimits, Scaling, check_binding};
 use crate::causality::object::Object;
 use crate::causality::version::Version;
 use crate::codec::{DecodeError, Reader, Writer};
@@ -201,16 +201,5 @@ pub fn canonical(mut siblings: Vec<Version>) -> Vec<Version> {
     }
     siblings.sort();
     siblings.dedup_by(|a, b| a == b && a.merged_by.is_some());
-    siblings
-}
-
-/// The candidates for a policy; if the policy only picks one, equal values count once.
-///
-/// Where one is left nothing is to be merged, so that two owners that merge at once end with two equal dots and stop.
-pub fn distinct(object: &Object, policy: &Policy, wall_ms: u64) -> Vec<Version> {
-    let mut siblings = canonical_siblings(object, wall_ms);
-    if *policy == Policy::LastWriteWins {
-        siblings.dedup();
-    }
     siblings
 }

@@ -7,9 +7,7 @@
 
 pub mod admission;
 pub mod backfill;
-mod conflict_walk;
 pub mod contacts;
-pub mod convergence;
 pub mod detector;
 pub mod difference;
 pub mod exchange;

@@ -6,9 +6,9 @@
 
 use super::schedule::ShardShare;
 use crate::limits::{
-    ANTI_ENTROPY_INTERVAL_MS_DEFAULT, CONVERGE_QUIET_MS_DEFAULT, FALLBACK_AFTER_MS,
-    FOREGROUND_P99_MS_DEFAULT, HINT_BYTES_MAX, HINT_RETRY_MS, HINT_WINDOW, HINTS_MAX, PROBE_MS,
-    REAP_INTERVAL_MS_DEFAULT, SUSPECT_MS, TOMBSTONE_HORIZON_MS_DEFAULT,
+    ANTI_ENTROPY_INTERVAL_MS_DEFAULT, FALLBACK_AFTER_MS, FOREGROUND_P99_MS_DEFAULT, HINT_BYTES_MAX,
+    HINT_RETRY_MS, HINT_WINDOW, HINTS_MAX, PROBE_MS, REAP_INTERVAL_MS_DEFAULT, SUSPECT_MS,
+    TOMBSTONE_HORIZON_MS_DEFAULT,
 };
 
 /// Times and bounds of one shard.
@@ -46,8 +46,6 @@ pub struct RepairSettings {
     pub reap_interval_ms: u64,
     /// How long all nodes must hold only the tombstone before it is removed.
     pub tombstone_horizon_ms: u64,
-    /// How long a key in conflict has to be left alone before it is merged in the background; 0: never.
-    pub converge_quiet_ms: u64,
 }
 
 impl Default for RepairSettings {
@@ -69,7 +67,6 @@ impl Default for RepairSettings {
             refill_rate_min: 0,
             reap_interval_ms: REAP_INTERVAL_MS_DEFAULT,
             tombstone_horizon_ms: TOMBSTONE_HORIZON_MS_DEFAULT,
-            converge_quiet_ms: CONVERGE_QUIET_MS_DEFAULT,
         }
     }
 }

@@ -5,7 +5,7 @@
 use super::candidates::is_worn;
 use super::layout::ReplicaRole;
 use super::pending_write::{Coordinated, MergeInputs, PendingWrite};
-use super::record::{Arrival, MergeLogEntry, Record};
+use super::record::{Arrival, Record};
 use super::refusal::CoordinateError;
 use super::storage::{Storage, StorageError};
 use super::store::ReplicaStore;
@@ -73,16 +73,20 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         write: PendingWrite,
     ) -> Result<Coordinated, CoordinateError> {
         let PendingWrite {
-            context,
+            mut context,
             mut version,
             merge,
             requests,
             reserved,
             parts,
+            mut originals,
+            further,
             keeps_expired,
         } = write;
+        let is_unmerge = !originals.is_empty();
+        let has_merges = merge.is_some() || further.iter().any(|it| it.merge.is_some());
         self.guard().check_open(place, partition, key)?;
-        let counted = self.count(place, (partition, key), &record.object, merge.is_some())?;
+        let counted = self.count(place, (partition, key), &record.object, has_merges)?;
         let before = if is_worn(&record.object) {
             record.object.clone()
         } else {
@@ -94,6 +98,10 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             record.object.sync(known);
         }
         self.forget_overtaken_header(&mut record, |actor| context.count_of(actor));
+        // A merge has taken in what it replaces, so a stand-in that has arrived meanwhile stays beside it.
+        if !is_unmerge && version.merged_by.is_none() {
+            context = record.object.replaced_by(&context);
+        }
         let size_before = record.object.size_bytes();
         let receipts = covered_receipts(&record.object, &context);
         record.object.discard(&context);
@@ -101,7 +109,9 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         if !keeps_expired {
             self.forget_own_expired(&mut record.object);
         }
-        let own = record.header.filter(|actor| self.actors.owns(*actor));
+        let own = record
+            .header
+            .filter(|actor| self.actors.owns(*actor) && !is_unmerge);
         let actor = match (reserved, own.filter(|actor| record.object.has_room(*actor))) {
             (Some(dot), own)
                 if self.actors.owns(dot.actor) && (dot.counter == 1 || own == Some(dot.actor)) =>
@@ -131,6 +141,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         trail.advance(dot, 1 + parts.len() as u64);
         trail.set_receipts(dot, &requests, receipts, version.written_at_ms);
         version.trail = trail.shared();
+        version.note_originals(actor, &originals);
         record.header = Some(actor);
         let part = |part| Version {
             content: Content::Value(part),
@@ -139,6 +150,16 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         let parts = Vec::from_iter(parts.into_iter().map(part));
         for version in std::iter::once(version).chain(parts) {
             record.object.event(actor, version);
+        }
+        let mut replaced = Vec::from_iter(merge.map(|merge| merge.into_entry(dot)));
+        let mut actor = actor;
+        for mut next in further {
+            if next.originals != originals {
+                (actor, originals) = (self.unnamed_actor(&record.object), next.originals);
+            }
+            next.version.note_originals(actor, &originals);
+            let dot = record.object.event(actor, next.version);
+            replaced.extend(next.merge.map(|merge| merge.into_entry(dot)));
         }
         debug_assert!(
             record.object.version(dot).is_some(),
@@ -156,15 +177,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         record.object.cache_encoding();
         self.attestations
             .on_changed(partition, key, &before, &record.object);
-        let replaced = merge.map(|merge| MergeLogEntry {
-            dot,
-            merged_by: merge.merged_by,
-            merged_at_ms: merge.merged_at_ms,
-            inputs: merge.inputs,
-            provenance: merge.provenance,
-        });
-        let fresh: Vec<MergeLogEntry> = replaced.clone().into_iter().collect();
-        let merges = (fresh, Arrival::Sent);
+        let merges = (replaced.clone(), Arrival::Sent);
         self.store(place, partition, key, &record, merges, counted.as_ref())
             .map_err(|error| match error {
                 StorageError::Failed(why) | StorageError::Full(why) => {

@@ -13,8 +13,8 @@ use bytes::Bytes;
 pub struct Coordinated {
     pub dot: Dot,
     pub object: Object,
-    /// The merge log entry, for the other replicas.
-    pub replaced: Option<MergeLogEntry>,
+    /// The merge log entries, for the other replicas.
+    pub replaced: Vec<MergeLogEntry>,
 }
 
 /// A version that is ready for its dot.
@@ -30,8 +30,20 @@ pub struct PendingWrite {
     pub reserved: Option<Dot>,
     /// The other parts of a state that is too large for one value. They become siblings under the next dots.
     pub parts: Vec<Bytes>,
+    /// Set by an unmerge: what the version stands in for.
+    pub originals: Vec<Dot>,
+    /// The further versions of an unmerge. Those with the same originals are next to each other.
+    pub further: Vec<StandIn>,
     /// Expired siblings may still belong to the key, as in a bucket with a type.
     pub keeps_expired: bool,
+}
+
+/// A version that an unmerge stores (`causality::stand_in`).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StandIn {
+    pub version: Version,
+    pub merge: Option<MergeInputs>,
+    pub originals: Vec<Dot>,
 }
 
 impl PendingWrite {
@@ -43,6 +55,8 @@ impl PendingWrite {
             requests: Vec::new(),
             reserved: None,
             parts: Vec::new(),
+            originals: Vec::new(),
+            further: Vec::new(),
             keeps_expired: false,
         }
     }
@@ -55,4 +69,16 @@ pub struct MergeInputs {
     pub merged_at_ms: u64,
     pub inputs: Vec<Version>,
     pub provenance: Option<Provenance>,
+}
+
+impl MergeInputs {
+    pub(super) fn into_entry(self, dot: Dot) -> MergeLogEntry {
+        MergeLogEntry {
+            dot,
+            merged_by: self.merged_by,
+            merged_at_ms: self.merged_at_ms,
+            inputs: self.inputs,
+            provenance: self.provenance,
+        }
+    }
 }

@@ -135,7 +135,10 @@ impl MergeLogEntry {
             .iter()
             .take(count)
             .filter(|input| !input.is_tombstone())
-            .cloned()
+            .map(|input| Version {
+                trail: None,
+                ..input.clone()
+            })
             .collect()
     }
 

@@ -16,7 +16,7 @@ use super::fingerprint::{TreeUpdate, fingerprint};
 use super::hint_index::HintIndex;
 use super::layout::ReplicaRole;
 use super::merge_ages::MergeAges;
-pub use super::pending_write::{Coordinated, MergeInputs, PendingWrite};
+pub use super::pending_write::{Coordinated, MergeInputs, PendingWrite, StandIn};
 use super::record::{Arrival, MergeLogEntry, Presence, Record};
 pub use super::refusal::{CoordinateError, WriteError};
 use super::retirements::Retirements;

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use rejoin_core::bucket::{Binding, BucketTable, Policy, Properties};
+use rejoin_core::causality::context::Context;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{PutRequest, ReadOptions};
 use rejoin_core::coordinator::scan::{ScanRequest, ScannedPage};
@@ -61,7 +62,6 @@ impl OneNode {
             placement: Arc::new(placement),
             buckets: Some(Arc::new(BucketTable::from([(bucket.clone(), properties)]))),
             settings: RepairSettings {
-                converge_quiet_ms: 0,
                 ..RepairSettings::default()
             },
             reads: None,
@@ -73,10 +73,11 @@ impl OneNode {
                 0,
                 Event::Put {
                     client: ClientId(0),
-                    request: Box::new(PutRequest {
-                        version: Version::value(value, 0),
-                        ..PutRequest::background(key, 0)
-                    }),
+                    request: Box::new(PutRequest::new(
+                        key,
+                        Context::default(),
+                        Version::value(value, 0),
+                    )),
                     timeout_ms: TIMEOUT_MS,
                 },
             );

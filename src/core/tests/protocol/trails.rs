@@ -69,8 +69,7 @@ fn version_with_a_trail_has_its_golden_bytes() {
 /// Stored receipts have to match the retries that a later release coordinates.
 #[test]
 fn request_tag_keeps_its_hashes() {
-    let mut request = PutRequest::background(key(), 0);
-    request.version = Version::value("milk", 0);
+    let mut request = PutRequest::new(key(), Context::default(), Version::value("milk", 0));
     request.terms.request_id = "id".into();
     let tag = request.tag().unwrap();
     assert_eq!((tag.id, tag.content), (0xbf7b_2731_27f5_98b2, 0x9260_56db));

@@ -6,6 +6,7 @@
 //! Invariant: the past of a write holds the past of everything in it.
 
 use super::marks::Marks;
+use super::requests::named;
 use rejoin_core::bucket::Ack;
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::dot::{Actor, Dot};
@@ -59,8 +60,6 @@ pub enum Check {
     Restless,
     /// A node that was told that its disk has no room wrote on it.
     Overfull,
-    /// A conflict that stays although its bucket merges on put.
-    Conflicted,
     /// A disk is taken to have gone backwards although it has not, or its node never serves again.
     Rollback,
     /// A page of a scan is out of order or out of range, or skips a key that has a value.
@@ -151,8 +150,6 @@ pub struct Stored<'a> {
     pub replaced: Option<&'a MergeLogEntry>,
     /// The put that the node was carrying out, if it was one.
     pub attempt: Option<usize>,
-    /// A merge in the background.
-    pub is_unasked: bool,
 }
 
 /// What the client of a put was told, and who keeps the key.
@@ -313,11 +310,10 @@ impl History {
     }
 
     fn register(&mut self, stored: &Stored<'_>, dot: Dot, version: &Version) {
-        let attempt = stored.attempt.filter(|_| !stored.is_unasked);
-        if attempt.is_none() && !stored.is_unasked {
+        let Some(attempt) = stored.attempt else {
             let what = format!("{dot} was stored without a put");
             return self.accuse(Check::Coordinated, what);
-        }
+        };
         let past = self.past_of_new(stored, attempt);
         self.check_merge(stored, version);
         let history = &mut self.keys[stored.key];
@@ -336,9 +332,6 @@ impl History {
         history.places.insert(dot, place);
         let version = version.clone();
         history.writes.push(Written { dot, version, past });
-        let Some(attempt) = attempt else {
-            return; // No client is told of it.
-        };
         let dots = &mut self.attempts[attempt].dots;
         dots.push(place);
         if dots.len() > 1 {
@@ -348,9 +341,9 @@ impl History {
     }
 
     /// What the client had seen, and what a merge or a sweeping delete took in.
-    fn past_of_new(&self, stored: &Stored<'_>, attempt: Option<usize>) -> Marks {
-        let attempt = attempt.map(|attempt| &self.attempts[attempt]);
-        let mut past = attempt.map(|put| put.seen.clone()).unwrap_or_default();
+    fn past_of_new(&self, stored: &Stored<'_>, attempt: usize) -> Marks {
+        let put = &self.attempts[attempt];
+        let mut past = put.seen.clone();
         let mut take = |place: usize| {
             past.insert(place);
             past.join(&self.keys[stored.key].writes[place].past);
@@ -361,7 +354,7 @@ impl History {
                 .into_iter()
                 .for_each(&mut take)
         });
-        if attempt.is_some_and(|put| put.sweeps) {
+        if put.sweeps {
             let swept = dropped(stored).filter_map(|(dot, _)| self.place(stored.key, dot));
             swept.for_each(take);
         }
@@ -502,7 +495,11 @@ impl History {
             );
             self.accuse(Check::Dishonest, what);
         }
-        self.see_own(key, place, sweeps, &mut seen);
+        self.see_dead(key, place, context, &mut seen);
+        // Last-write-wins has kept nothing of the others, if it has stored this very value.
+        let own = &self.keys[key].writes[place].version;
+        let has_won = own.merged_by.is_none() && named(own) == Some(attempt);
+        self.see_own(key, place, sweeps || has_won, &mut seen);
         self.check_covered(key, context, &seen);
         seen
     }
@@ -535,6 +532,20 @@ impl History {
         puts.filter_map(|put| put.dots.first())
             .for_each(|place| marks.insert(*place));
         marks
+    }
+
+    /// A put's context may cover deletes and expired values, and what those had replaced. No reader is shown any of them, so no
+    /// client can have seen them, and none is lost with them.
+    fn see_dead(&self, key: usize, own: usize, context: &Context, seen: &mut Marks) {
+        let history = &self.keys[key];
+        let now_ms = history.writes[own].version.written_at_ms;
+        for (place, written) in history.writes.iter().enumerate() {
+            let is_covered = count(context, written.dot.actor) >= written.dot.counter;
+            if is_covered && !written.version.is_live(now_ms) {
+                seen.insert(place);
+                seen.join(&written.past);
+            }
+        }
     }
 
     /// A client knows its own value, unless it was merged with what the client has not seen.

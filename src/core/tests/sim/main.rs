@@ -18,12 +18,12 @@ mod checkpoints;
 mod clean_stops;
 mod clients;
 mod clocks;
-mod converging;
 mod following;
 mod guests;
 mod history;
 mod marks;
 mod members;
+mod merging;
 mod mutant;
 mod nemesis;
 mod ordered;
@@ -244,21 +244,16 @@ fn after_the_heal_anti_entropy_alone_makes_replicas_equal_and_then_writes_nothin
 }
 
 #[test]
-fn merges_of_several_owners_breed_no_merges_and_leave_no_conflict() {
-    let mut merges = 0;
-    // Puts merge most conflicts themselves.
-    for seed in survey(3 * MUTANT_SEEDS) {
-        let report = run::run_unread(converging::lawful(seed), Trace::hashed());
-        report.assert_lawful(seed);
-        merges += report.background_merges;
+fn merges_of_several_owners_breed_no_write_that_no_client_made() {
+    for seed in survey(MUTANT_SEEDS) {
+        run::run_unread(merging::lawful(seed), Trace::hashed()).assert_lawful(seed);
     }
-    assert!(merges > MUTANT_SEEDS, "{merges} merges prove little");
 }
 
 #[test]
 fn what_merges_replaced_is_kept_alike_by_all_replicas_though_clocks_are_a_day_ahead() {
     for seed in survey(suite::size(MUTANT_SEEDS)) {
-        let mut plan = converging::lawful(seed);
+        let mut plan = merging::lawful(seed);
         clocks::put_ahead(&mut plan);
         let report = run::run_unread(plan, Trace::hashed());
         report.assert_lawful(seed);
@@ -269,7 +264,7 @@ fn what_merges_replaced_is_kept_alike_by_all_replicas_though_clocks_are_a_day_ah
 fn merges_that_are_not_compared_are_caught() {
     let mutant = Mutant::ComparesObjectsAlone;
     let mut reports = (0..MUTANT_SEEDS).flat_map(|seed| {
-        run::run_unread_with(converging::lawful(seed), mutant, Trace::hashed()).violations
+        run::run_unread_with(merging::lawful(seed), mutant, Trace::hashed()).violations
     });
     let is_seen = |violation: &Violation| violation.what.contains("merges are kept apart");
     assert!(reports.any(|violation| is_seen(&violation)));
@@ -288,16 +283,6 @@ fn no_value_is_gone_before_its_time_though_clocks_are_a_day_ahead() {
 fn values_that_one_clock_forgets_are_caught() {
     let adapt = |plan: &mut Plan| *plan = clocks::lasting(plan.seed);
     assert_caught(Mutant::ForgetsByOneClock, adapt, &[Check::Lost]);
-}
-
-#[test]
-fn conflicts_that_nobody_merges_are_caught() {
-    let mut reports = (0..MUTANT_SEEDS).flat_map(|seed| {
-        let mut plan = converging::lawful(seed);
-        plan.converge_quiet_ms = 3_600_000; // In an hour, that is never.
-        run::run_unread(plan, Trace::hashed()).violations
-    });
-    assert!(reports.any(|violation| violation.check == Check::Conflicted));
 }
 
 #[test]

@@ -154,7 +154,6 @@ fn run(plan: Plan, mutant: Mutant) -> (Report, usize) {
         world.history.accuse(Check::Lost, what);
     }
     let report = Report {
-        background_merges: world.background_merges(),
         violations: world.history.violations,
         trace: world.cluster.trace,
     };
@@ -203,7 +202,6 @@ fn run_beside_a_cut(plan: Plan, mutant: Mutant) -> Report {
     world.cluster.network.heal();
     world.look_for_the_deleted(beyond);
     Report {
-        background_merges: world.background_merges(),
         violations: world.history.violations,
         trace: world.cluster.trace,
     }

@@ -295,7 +295,6 @@ fn plan(seed: u64) -> Plan {
     });
     plan.anti_entropy_interval_ms = 5_000;
     plan.reaping_ms = (2_000, 9_000);
-    plan.converge_quiet_ms = 0;
     for bucket in plan.buckets.values_mut() {
         bucket.merge_on_put = false; // The merge log would keep the records.
         bucket.validator = None;
@@ -395,7 +394,6 @@ impl World {
             .violations
             .retain(|violation| checks.contains(&violation.check));
         Report {
-            background_merges: 0,
             violations: self.history.violations,
             trace: self.cluster.trace,
         }

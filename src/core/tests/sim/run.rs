@@ -32,7 +32,6 @@ const READ_TIMEOUT_MS: u64 = 5_000;
 pub struct Report {
     pub violations: Vec<Violation>,
     pub trace: Trace,
-    pub background_merges: u64,
 }
 
 impl Report {
@@ -54,7 +53,6 @@ pub fn run_plan(plan: Plan, mutant: Mutant, trace: Trace) -> Report {
     }
     world.finish();
     Report {
-        background_merges: world.background_merges(),
         violations: world.history.violations,
         trace: world.cluster.trace,
     }
@@ -87,18 +85,11 @@ pub fn run_unread_with(plan: Plan, mutant: Mutant, trace: Trace) -> Report {
     }
     let is_lawful =
         |key| world.setup.is_lawful(key) && world.setup.plan.properties(key).merge_on_put;
-    // A merge is a put, and members may have left until there are fewer than W.
-    let is_writable =
-        |key| world.setup.replicas(key).len() >= usize::from(world.setup.plan.properties(key).w);
-    let mut keys = 0..world.setup.plan.keys.len();
-    if world.setup.plan.converge_quiet_ms > 0 && keys.all(|key| is_lawful(key) && is_writable(key))
-    {
-        world.check_converged();
+    if (0..world.setup.plan.keys.len()).all(is_lawful) {
         world.check_merges();
     }
     world.judge();
     Report {
-        background_merges: world.background_merges(),
         violations: world.history.violations,
         trace: world.cluster.trace,
     }
@@ -129,7 +120,6 @@ impl World {
     /// Everything that is under way comes to its end, and nothing else happens.
     pub fn settle(&mut self) {
         self.run_to(self.cluster.now_ms + SETTLE_MS);
-        // A background merge that comes to nothing is tried again now and then; each try ends soon, and its hints are taken soon.
         let end_ms = self.cluster.now_ms + SETTLE_MS;
         while self.cluster.now_ms < end_ms && !(self.is_idle() && self.hints().is_empty()) {
             self.run_to(self.cluster.now_ms + 100);

@@ -487,7 +487,6 @@ fn no_slip_loses_a_write_or_denies_a_key() {
             world.cluster.trace.tail()
         );
         return Report {
-            background_merges: 0,
             violations: world.history.violations,
             trace: world.cluster.trace,
         }

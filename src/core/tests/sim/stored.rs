@@ -12,13 +12,11 @@ use rejoin_core::replica::storage::{Mutation, Storage as _};
 use rejoin_sim::disk::Applied;
 
 impl World {
-    /// `has_merged`: in this step a node has merged siblings although nobody asked it to.
     pub fn on_applied(
         &mut self,
         node: usize,
         (applied, later): (&Applied, &[Applied]),
         attempt: Option<usize>,
-        has_merged: bool,
     ) {
         self.on_removed(node, applied);
         let mut object = None;
@@ -74,13 +72,11 @@ impl World {
         let merged = merged
             .filter_map(named)
             .find(|put| self.history.is_unstored(*put));
-        let is_unasked = has_merged && replaced.is_some() && merged.is_none() && attempt.is_none();
         let plain = match replaced {
             Some(_) => None,
             None => self.newest_named(key, &after.object),
         };
         self.history.on_stored(&Stored {
-            is_unasked,
             node,
             key,
             before: &before,

@@ -128,7 +128,6 @@ struct Stepping {
     /// The put that its event belongs to.
     attempt: Option<usize>,
     is_for_client: bool,
-    merges: u64,
 }
 
 /// What is known of the cluster before anything happens.
@@ -286,15 +285,6 @@ impl World {
             self.step(newcomer, event);
         }
     }
-
-    /// One whose write failed counts too: it may be there all the same.
-    fn merges_at(&self, node: usize) -> u64 {
-        let converged = self.cluster.nodes[node]
-            .machine
-            .as_ref()
-            .map(|it| it.converged());
-        converged.map_or(0, |it| it.merged + it.failed)
-    }
 }
 
 impl Scenario for World {
@@ -368,7 +358,6 @@ impl Scenario for World {
         self.stepping = Stepping {
             attempt,
             is_for_client: event.client_work().is_some(),
-            merges: self.merges_at(node),
         };
     }
 
@@ -382,9 +371,8 @@ impl Scenario for World {
             let what = format!("n{node} wrote {} batches without room", written.len());
             self.history.accuse(Check::Overfull, what);
         }
-        let has_merged = self.merges_at(node) > self.stepping.merges;
         for (count, applied) in (1..).zip(written) {
-            self.on_applied(node, (applied, &written[count..]), attempt, has_merged);
+            self.on_applied(node, (applied, &written[count..]), attempt);
         }
         for effect in effects.iter() {
             if let (Effect::Ask { request_id, .. }, Some(attempt)) = (effect, attempt) {

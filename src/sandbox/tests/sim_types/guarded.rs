@@ -39,7 +39,11 @@ struct Setting {
 enum Move {
     Round(Vec<Write>),
     Fault(Step),
-    Rebind { is_paused: bool },
+    Rebind {
+        is_paused: bool,
+    },
+    /// Sets the bucket's limit of a value, which also bounds the result of a merge.
+    Limit(usize),
 }
 
 fn draw(seed: u64) -> (Setting, Vec<Move>) {
@@ -138,6 +142,7 @@ fn play(run: &mut Run, setting: &Setting, moves: &[Move]) -> GuardedHistory {
                 bucket.activation.epoch += 1;
                 bucket.activation.is_paused = *is_paused && bucket.policy.resolver().is_some();
             }),
+            Move::Limit(bytes) => run.edit(|bucket| bucket.value_bytes_max = *bytes),
             Move::Round(writes) => rounds.push(Round {
                 is_settled: std::mem::take(&mut is_settled),
                 ..round(run, writes, &mut gets)
@@ -281,7 +286,10 @@ fn forced_delete_waits_for_as_many_primaries_as_its_bucket() {
 #[test]
 fn copy_of_a_feed_equals_a_get_in_every_kind_of_bucket_in_fresh_seeds() {
     let with_feed = |seed: u64| {
-        let (mut setting, moves) = draw(seed);
+        let (mut setting, mut moves) = draw(seed);
+        if !setting.store.is_typed() && seed.is_multiple_of(3) {
+            moves.extend([Move::Limit(5), Move::Fault(Step::Settle)]);
+        }
         let features = &mut setting.combination.features;
         features.insert(Feature::Feed);
         features.extend((seed % 4 < 2).then_some(Feature::Collections));

@@ -19,6 +19,7 @@ mod lifelong;
 mod plugins;
 mod recipes;
 mod run;
+mod saves;
 mod script;
 mod survey;
 

@@ -2,6 +2,7 @@
 
 use crate::checker::combination::{Combination, Feature, Plugin, Quorums};
 use crate::checker::guarded::SCRIPT;
+use crate::checker::saves::setting::ListRule;
 use rejoin_core::bucket::feed::FeedLimits;
 use rejoin_core::bucket::zones::QuorumScope;
 use rejoin_core::bucket::{Binding, DataType, Policy, Properties};
@@ -17,15 +18,15 @@ use std::path::Path;
 use std::sync::{Arc, LazyLock, OnceLock};
 use xxhash_rust::xxh3::xxh3_64;
 
-pub static GUARDS: LazyLock<Guards> = LazyLock::new(Guards::pack);
+pub static GUARDS: LazyLock<Packed> = LazyLock::new(|| Packed::new("guards.js", SCRIPT));
 
 pub struct Compiled {
     resolver: LocalResolver,
     pub binding: Binding,
 }
 
-/// The checker's script, packed and compiled as on a node.
-pub struct Guards {
+/// A script of the checker, packed and compiled as on a node.
+pub struct Packed {
     library: Arc<Library>,
     pub binding: Binding,
 }
@@ -34,6 +35,12 @@ pub fn shipped(plugin: Plugin) -> Arc<Compiled> {
     static COMPILED: [OnceLock<Arc<Compiled>>; Plugin::ALL.len()] = [const { OnceLock::new() }; _];
     let read = || Compiled::read(&format!("plugins/bin/{}.wasm", plugin.name()));
     Arc::clone(COMPILED[plugin as usize].get_or_init(read))
+}
+
+pub fn list_script(rule: ListRule) -> &'static Packed {
+    static PACKED: [OnceLock<Packed>; ListRule::ALL.len()] = [const { OnceLock::new() }; _];
+    let (name, source) = rule.script();
+    PACKED[rule as usize].get_or_init(|| Packed::new(name, source))
 }
 
 impl Compiled {
@@ -114,34 +121,39 @@ impl Compiled {
     }
 }
 
-impl Guards {
-    pub fn answer(&self, question: &Question) -> Answer {
-        let answer = self.library.answer(question).answer;
-        assert!(
-            matches!(answer, Answer::Judged { .. }),
-            "{question:?} gives {answer:?}"
-        );
-        answer
-    }
-
-    fn pack() -> Self {
-        let test = std::env::current_exe().expect("a path");
-        let compiler = std::env::var_os("REJOIN_BINARY")
-            .map_or_else(|| test.with_file_name("../rejoin"), Into::into);
-        let compiler = compiler
-            .canonicalize()
-            .expect("the binary compiles scripts: run `cargo build`, or set REJOIN_BINARY");
-        let mut settings = LibrarySettings::new(compiler, 1, PLUGIN_BYTES_MAX);
-        settings.native_cache = rejoin_system::files::native_cache();
+impl Packed {
+    fn new(name: &str, source: &str) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
-        let library = Arc::new(Library::open(folder.path(), settings).expect("a library"));
+        let library = Arc::new(Library::open(folder.path(), settings()).expect("a library"));
         let runtime = tokio::runtime::Runtime::new().expect("a runtime");
         let packer = runtime.block_on(library.packer()).expect("the engine");
-        let script = Script::new("guards.js", SCRIPT.as_bytes()).expect("a script");
-        let bytes = script.pack(&packer, FIRST_VERSION).expect("a validator");
+        let script = Script::new(name, source.as_bytes()).expect("a script");
+        let bytes = script.pack(&packer, FIRST_VERSION).expect(name);
         let mut binding = Binding::new(digest_of(&bytes));
         binding.limits.wall_ms = GUEST_WALL_MS_MAX;
         runtime.block_on(library.admit(bytes)).expect("a plugin");
         Self { library, binding }
     }
+
+    /// The only failure that a run may cause is a result beyond the binding's limit.
+    pub fn answer(&self, question: &Question) -> Answer {
+        let answer = self.library.answer(question).answer;
+        assert!(
+            !matches!(&answer, Answer::Failed(failure) if !failure.is_too_large()),
+            "{question:?} gives {answer:?}"
+        );
+        answer
+    }
+}
+
+fn settings() -> LibrarySettings {
+    let test = std::env::current_exe().expect("a path");
+    let compiler = std::env::var_os("REJOIN_BINARY")
+        .map_or_else(|| test.with_file_name("../rejoin"), Into::into);
+    let compiler = compiler
+        .canonicalize()
+        .expect("the binary compiles scripts: run `cargo build`, or set REJOIN_BINARY");
+    let mut settings = LibrarySettings::new(compiler, 1, PLUGIN_BYTES_MAX);
+    settings.native_cache = rejoin_system::files::native_cache();
+    settings
 }

@@ -9,15 +9,17 @@ use crate::consumer::{Consumer, Progress};
 use crate::plugins::{Compiled, shipped};
 use crate::script::{Script, Step};
 use rand::RngExt as _;
+use rejoin_core::bucket::activation::Blame;
 use rejoin_core::bucket::{BucketTable, Properties};
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{GetReply, PutError, PutReply, PutRequest, WriteKind};
+use rejoin_core::coordinator::unmerge::{Effort, UnmergeRequest};
 use rejoin_core::limits::REAP_INTERVAL_MS_DEFAULT;
 use rejoin_core::limits::disk::RECOVERED_AFTER_MS;
 use rejoin_core::machine::event::Event;
-use rejoin_core::names::{BucketName, ClientId, Key, NodeId};
+use rejoin_core::names::{BucketName, ClientId, Digest, Key, NodeId};
 use rejoin_sim::network::Outage;
 use rejoin_sim::service::{self, Layout, NODES, Plugins, RUN_MS_MAX, SKEW_MS, Service, TIMEOUT_MS};
 use rejoin_sim::shell::Shell as _;
@@ -45,7 +47,7 @@ pub struct Run {
     open: BTreeMap<usize, bool>,
     /// Of the latest view.
     context: Option<(usize, Context)>,
-    /// The clients of the backlog count down from here.
+    /// The clients that nobody waits for count down from here.
     last_writer: u64,
     /// One disk of a run at most does, so that a write with two acknowledgements survives.
     has_lost_data: bool,
@@ -153,8 +155,8 @@ impl Run {
     /// Waits for the reply, like `get`. Neither is recorded, and no other request may be open.
     pub fn write(&mut self, request: PutRequest) -> Result<Box<PutReply>, PutError> {
         self.service.write(ClientId(0), request);
-        match self.service.next_outcome() {
-            (_, service::Outcome::Put(reply)) => reply,
+        match self.own_outcome() {
+            service::Outcome::Put(reply) => reply,
             _ => panic!("not the outcome of a write"),
         }
     }
@@ -166,8 +168,8 @@ impl Run {
             Context::default(),
         );
         self.service.submit(event);
-        match self.service.next_outcome() {
-            (_, service::Outcome::Got(reply)) => reply.ok(),
+        match self.own_outcome() {
+            service::Outcome::Got(reply) => reply.ok(),
             _ => panic!("not the outcome of a get"),
         }
     }
@@ -176,12 +178,37 @@ impl Run {
     pub fn follow(&mut self) -> bool {
         loop {
             self.service.submit(self.consumer.event(ClientId(0)));
-            let (_, outcome) = self.service.next_outcome();
+            let outcome = self.own_outcome();
             let progress = self.consumer.on_page(outcome, &self.clients);
             if progress != Progress::Behind {
                 return progress == Progress::CaughtUp;
             }
         }
+    }
+
+    /// Asks a primary to undo the merges of these plugins, unless it is down. Nobody waits for the reply.
+    pub fn unmerge(&mut self, primary: usize, blamed: &[Digest]) {
+        let primaries = self.primaries();
+        let mut nodes = self.service.cluster.nodes.iter();
+        let node = nodes.position(|node| node.id == primaries[primary % primaries.len()]);
+        let Some(node) = node.filter(|node| self.service.serves(*node)) else {
+            return;
+        };
+        self.last_writer -= 1;
+        let request = UnmergeRequest {
+            key: self.clients.key.clone(),
+            blame: Blame {
+                digests: blamed.iter().copied().collect(),
+                ..Blame::default()
+            },
+            effort: Effort::Best,
+        };
+        let event = Event::Unmerge {
+            client: ClientId(self.last_writer),
+            request: Box::new(request),
+            timeout_ms: TIMEOUT_MS,
+        };
+        self.service.submit_at(node, event);
     }
 
     /// All copies of the key, synced, and the latest wall-clock time.
@@ -299,7 +326,19 @@ impl Run {
                 self.service.cure(node);
                 self.service.afflict(node, sickness);
             }
+            Step::Unmerge(primary) => {
+                let resolver = self.bucket.policy.resolver().expect("a plugin");
+                self.unmerge(primary, &[resolver.digest]);
+            }
             Step::Settle => self.settle(),
+        }
+    }
+
+    fn own_outcome(&mut self) -> service::Outcome {
+        loop {
+            if let (ClientId(0), outcome) = self.service.next_outcome() {
+                return outcome;
+            }
         }
     }
 

@@ -69,6 +69,9 @@ pub enum Step {
     ChangeMembers,
     /// The node stays sick until the next `Settle`. Only one disk in a run is damaged or wiped.
     Afflict(usize, Sickness),
+    /// An operator asks the primary with this number, counted round, to undo the merges of the bound plugin. It is both the blamed
+    /// plugin and the right one, so no value may change. The script does not wait.
+    Unmerge(usize),
     /// Ends all other faults, and waits until the replicas agree.
     Settle,
 }
@@ -111,6 +114,9 @@ impl Script {
         combination
             .features
             .extend(rng.random_ratio(2, 5).then_some(Feature::Feed));
+        combination
+            .features
+            .extend(rng.random_ratio(1, 3).then_some(Feature::Unmerge));
         Self::draw_for(combination, seed)
     }
 
@@ -260,6 +266,7 @@ impl Author {
     fn burst(&mut self, requests_max: usize) {
         let (node, waits) = (self.node(), self.rng.random_ratio(2, 3));
         self.follow();
+        self.unmerge();
         self.retry_at(node, waits);
         let requests_max = if self.is_terse {
             requests_max / 3
@@ -316,6 +323,13 @@ impl Author {
         if let Some(request) = self.requests.follow(&mut self.rng) {
             let node = self.node();
             self.send((request, 0), node, false, false);
+        }
+    }
+
+    fn unmerge(&mut self) {
+        if self.requests.unmerges(&mut self.rng) {
+            let primary = self.node();
+            self.steps.push(Step::Unmerge(primary));
         }
     }
 

@@ -40,7 +40,8 @@ pub fn search<Setting: Debug, Step: Debug + Clone, Fault: Debug + Ord>(
             seeds.len(),
             &seeds[..seeds.len().min(8)]
         );
-        println!("{setting:?}\n{steps:?}\n{:?}", check(&setting, &steps));
+        let evidence = check(&setting, &steps).err().map(|(_, evidence)| evidence);
+        println!("{setting:?}\n{steps:?}\n{}", evidence.unwrap_or_default());
     }
     assert!(
         failed.is_empty(),

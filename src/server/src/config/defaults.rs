@@ -8,10 +8,9 @@ use rejoin_core::limits::feeds::FEED_REQUESTS_DEFAULT;
 use rejoin_core::limits::resolving::AUDIT_ONE_IN;
 use rejoin_core::limits::transport::CLIENT_CONNECTIONS_DEFAULT;
 use rejoin_core::limits::{
-    ANTI_ENTROPY_INTERVAL_MS_DEFAULT, CONVERGE_QUIET_MS_DEFAULT, FALLBACK_AFTER_MS,
-    FOREGROUND_P99_MS_DEFAULT, HINT_BYTES_MAX, HINT_RETRY_MS, HINTS_MAX, PARTITIONS_DEFAULT,
-    PLUGIN_BYTES_DEFAULT, PROBE_MS, REAP_INTERVAL_MS_DEFAULT, SUSPECT_MS,
-    TOMBSTONE_HORIZON_MS_DEFAULT,
+    ANTI_ENTROPY_INTERVAL_MS_DEFAULT, FALLBACK_AFTER_MS, FOREGROUND_P99_MS_DEFAULT, HINT_BYTES_MAX,
+    HINT_RETRY_MS, HINTS_MAX, PARTITIONS_DEFAULT, PLUGIN_BYTES_DEFAULT, PROBE_MS,
+    REAP_INTERVAL_MS_DEFAULT, SUSPECT_MS, TOMBSTONE_HORIZON_MS_DEFAULT,
 };
 use rejoin_core::metadata::facts::PROTOCOL_MAX;
 use std::net::SocketAddr;
@@ -111,7 +110,7 @@ pub fn tombstone_horizon() -> Duration {
 }
 
 pub fn converge_quiet() -> Duration {
-    Duration::from_millis(CONVERGE_QUIET_MS_DEFAULT)
+    Duration::from_secs(10)
 }
 
 pub fn audit_one_in() -> u64 {

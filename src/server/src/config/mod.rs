@@ -32,11 +32,10 @@ use rejoin_core::limits::feeds::FEED_REQUESTS_MAX;
 use rejoin_core::limits::transport::CLIENT_CONNECTIONS_SET_MAX;
 use rejoin_core::limits::zones::SIGN_OF_LIFE_MS;
 use rejoin_core::limits::{
-    ANTI_ENTROPY_INTERVAL_MS_MAX, CLOCK_OFFSET_MS_MAX, CONVERGE_QUIET_MS_MAX, DEADLINE_MAX_MS,
-    FALLBACK_AFTER_MS_MIN, FIRST_CONTACT_MS, HINT_BYTES_SET_MAX, HINT_RETRY_MS_MAX,
-    HINT_RETRY_MS_MIN, HINTS_SET_MAX, PLUGIN_BYTES_MAX, PROBE_MS_MIN, REAP_INTERVAL_MS_MAX,
-    SUSPECT_MS_MAX, SUSPECT_MS_MIN, TOKEN_BYTES_MAX, TOMBSTONE_HORIZON_MS_MAX,
-    TOMBSTONE_HORIZON_MS_MIN, WEIGHT_MAX,
+    ANTI_ENTROPY_INTERVAL_MS_MAX, CLOCK_OFFSET_MS_MAX, DEADLINE_MAX_MS, FALLBACK_AFTER_MS_MIN,
+    FIRST_CONTACT_MS, HINT_BYTES_SET_MAX, HINT_RETRY_MS_MAX, HINT_RETRY_MS_MIN, HINTS_SET_MAX,
+    PLUGIN_BYTES_MAX, PROBE_MS_MIN, REAP_INTERVAL_MS_MAX, SUSPECT_MS_MAX, SUSPECT_MS_MIN,
+    TOKEN_BYTES_MAX, TOMBSTONE_HORIZON_MS_MAX, TOMBSTONE_HORIZON_MS_MIN, WEIGHT_MAX,
 };
 use rejoin_core::metadata::facts::{PROTOCOL_MAX, PROTOCOL_MIN};
 use rejoin_core::names::{JoinToken, NodeId};
@@ -214,7 +213,7 @@ pub struct Config {
     /// How long every node must know only the tombstone of a key before it is removed.
     #[serde(default = "defaults::tombstone_horizon", with = "duration")]
     pub tombstone_horizon: Duration,
-    /// How long a key in conflict has to be left alone before it is merged in the background; 0: never.
+    /// Has no effect. It is accepted so that the files of earlier releases stay valid.
     #[serde(default = "defaults::converge_quiet", with = "duration")]
     pub converge_quiet: Duration,
     /// Replace a running process with the same node name, which the operator knows to be the wrong one.
@@ -527,11 +526,6 @@ impl Config {
             time("reap_interval", self.reap_interval, reaps)
                 .or_zero("to remove tombstones only on command"),
             time("tombstone_horizon", self.tombstone_horizon, horizons),
-            time(
-                "converge_quiet",
-                self.converge_quiet,
-                0..=CONVERGE_QUIET_MS_MAX,
-            ),
             time("foreground_p99", self.foreground_p99, 1..=DEADLINE_MAX_MS),
             time("suspect", self.suspect, SUSPECT_MS_MIN..=SUSPECT_MS_MAX),
             time("probe", self.probe, PROBE_MS_MIN..=SUSPECT_MS_MAX),
@@ -603,7 +597,6 @@ impl Config {
             refill_rate_min: self.refill_rate_min.into(),
             reap_interval_ms: milliseconds(self.reap_interval),
             tombstone_horizon_ms: milliseconds(self.tombstone_horizon),
-            converge_quiet_ms: milliseconds(self.converge_quiet),
             ..RepairSettings::default()
         }
     }

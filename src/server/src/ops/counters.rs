@@ -26,10 +26,8 @@ static SUMS: [(&Metric, Count); 41] = [
     (&metric::SIBLINGS_WARNINGS, |shard| {
         shard.copies.siblings_warnings
     }),
-    (&metric::BACKGROUND_MERGES, |shard| shard.background_merges),
-    (&metric::BACKGROUND_MERGES_FAILED, |shard| {
-        shard.background_merges_failed
-    }),
+    (&metric::BACKGROUND_MERGES, |_| 0),
+    (&metric::BACKGROUND_MERGES_FAILED, |_| 0),
     (&metric::MERGES_RETAINED, |shard| {
         shard.copies.merges_retained
     }),

@@ -467,6 +467,7 @@ mod tests {
     use crate::runtime::inbox::Input;
     use crate::runtime::shard_router::ShardHandle;
     use futures_util::FutureExt as _;
+    use rejoin_core::causality::context::Context;
     use rejoin_core::causality::dot::{Actor, Incarnation};
     use rejoin_core::causality::object::Object;
     use rejoin_core::causality::version::Version;
@@ -598,7 +599,11 @@ mod tests {
         let key = Key::new(BucketName::new("b").expect("a good name"), "k".into());
         let put = Message::Forward {
             request_id: RequestId { life: 1, count: 1 },
-            request: Box::new(PutRequest::background(key.expect("a good key"), 0)),
+            request: Box::new(PutRequest::new(
+                key.expect("a good key"),
+                Context::default(),
+                Version::tombstone(0),
+            )),
             timeout_ms: 100,
             is_fallback: false,
         };

@@ -134,7 +134,6 @@ impl Layout {
                 hint_retry_ms: 150,
                 anti_entropy_interval_ms: 0,
                 reap_interval_ms: 0,
-                converge_quiet_ms: rng.random_range(0..2) * 30,
                 ..RepairSettings::default()
             },
             reads: read_settings,

@@ -168,7 +168,7 @@ fn bucket(store: Store) -> String {
     format!("guarded-{store:?}").to_lowercase()
 }
 
-fn is_not_stored(status: &Status) -> bool {
+pub fn is_not_stored(status: &Status) -> bool {
     let info = status.get_details_error_info();
     info.is_some_and(|info| {
         info.metadata

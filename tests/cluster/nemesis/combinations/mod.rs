@@ -2,6 +2,7 @@
 
 mod calls;
 mod guarded;
+mod lists;
 mod message;
 mod undrawn;
 pub mod verdict;
@@ -18,6 +19,7 @@ use crate::checker::request::{Action, FINAL_CALL, Request, Requests};
 use crate::harness::{bound, most_time, until};
 use calls::KeyClient;
 use futures_util::future::join_all;
+use lists::ListKey;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{RngExt as _, SeedableRng as _};
@@ -26,7 +28,7 @@ use rejoin_wire::proto::v1 as proto;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::task::JoinSet;
+use tokio::task::{JoinHandle, JoinSet};
 
 const CLIENTS_PER_TEAM: u64 = 3;
 const BURSTS_PER_KEY: usize = 12;
@@ -37,7 +39,16 @@ const SKEW_MS: u64 = 25;
 /// For binary documents, to which a node binds no validator of JSON.
 const ANY_OUTCOME: &str = r#"export const validates = "outcomes"; export function validate() {}"#;
 
-pub struct Combinations(JoinSet<Vec<(KeyClient, History)>>);
+pub struct Combinations {
+    clients: JoinSet<Vec<(KeyClient, History)>>,
+    lists: JoinHandle<Vec<ListKey>>,
+}
+
+/// What the clients have used.
+pub struct Keys {
+    combined: Vec<(KeyClient, History)>,
+    lists: Vec<ListKey>,
+}
 
 impl Combinations {
     /// Creates a bucket for each plugin and team.
@@ -65,6 +76,7 @@ impl Combinations {
         if is_guarded {
             guarded::create_buckets(&faults.harness).await;
         }
+        let settings = lists::create_buckets(&faults.harness, &mut rng).await;
         faults.harness.all_agree().await;
         for node in faults.harness.nodes().await {
             until("the node has the plugins", async || {
@@ -81,6 +93,12 @@ impl Combinations {
             )
         };
         let mut clients: JoinSet<_> = (0..teams * CLIENTS_PER_TEAM).map(client).collect();
+        let lists = lists::work(
+            Arc::clone(crowd),
+            settings,
+            StdRng::seed_from_u64(rng.random()),
+        );
+        let lists = tokio::spawn(lists);
         if is_guarded {
             let guarded = guarded::work(Arc::clone(crowd), rng);
             clients.spawn(async move {
@@ -88,16 +106,34 @@ impl Combinations {
                 Vec::new()
             });
         }
-        Self(clients)
+        Self { clients, lists }
     }
 
-    pub async fn join(self) -> Vec<(KeyClient, History)> {
-        self.0.join_all().await.into_iter().flatten().collect()
+    pub async fn join(self) -> Keys {
+        Keys {
+            combined: self
+                .clients
+                .join_all()
+                .await
+                .into_iter()
+                .flatten()
+                .collect(),
+            lists: self.lists.await.expect("the editors end well"),
+        }
     }
 }
 
-/// Reads each key once more, and records its history.
-pub async fn look_back(keys: Vec<(KeyClient, History)>) {
+impl Keys {
+    /// Reads each key once more, and records its history.
+    pub async fn look_back(self) {
+        look_back(self.combined).await;
+        for key in self.lists {
+            key.look_back().await;
+        }
+    }
+}
+
+async fn look_back(keys: Vec<(KeyClient, History)>) {
     for (key, mut history) in keys {
         if history.combination.has(Feature::Feed) {
             until("the consumer catches up", async || {

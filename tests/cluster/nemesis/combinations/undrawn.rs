@@ -5,10 +5,11 @@
 //! Invariant: each bucket property, method of `Kv` and field of its requests is either drawn or listed, and never both.
 
 use super::message::{Message, changes};
-use super::{guarded, properties, quorums};
+use super::{guarded, lists, properties, quorums};
 use crate::checker::combination::{Combination, Plugin};
 use crate::checker::guarded_write::{Store, Write};
 use crate::checker::request::Requests;
+use crate::checker::saves::setting::{ListRule, Setting};
 use crate::nemesis::zones::zoned;
 use bytes::Bytes;
 use prost::Message as _;
@@ -84,12 +85,12 @@ impl Api {
             let combination = Combination::draw(plugin, quorums(like), &mut rng);
             let store = Store::ALL[index % Store::ALL.len()];
             let combined = properties(&combination, like);
-            // No history depends on these limits, so their absence must not count as a second value.
-            let guarded = proto::Properties {
-                resolver_limits: crate::harness::most_time(),
-                ..guarded::properties(store)
-            };
-            for bucket in [combined, guarded] {
+            let list = Setting::draw(ListRule::ALL[index % ListRule::ALL.len()], &mut rng);
+            for bucket in [
+                combined,
+                guarded::properties(store),
+                lists::properties(&list),
+            ] {
                 values.extend(fields(self.message("Properties"), &bucket.encode_to_vec()));
             }
             let name = index.to_string();

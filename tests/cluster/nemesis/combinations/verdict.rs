@@ -57,7 +57,35 @@ pub fn wrong_keys(lines: &[Line]) -> usize {
         coverage.feeds < 5 || (coverage.copies_judged > 0 && coverage.copies_compared > 0),
         "no copy of a feed was judged"
     );
-    wrong + breached_keys(lines, &windows)
+    wrong + breached_keys(lines, &windows) + wrong_lists(lines, &windows)
+}
+
+fn wrong_lists(lines: &[Line], windows: &[Window]) -> usize {
+    let mut kinds = windows.iter().flat_map(|window| &window.kinds);
+    let has_wrong_clock = kinds.any(|kind| *kind == Kind::Clock);
+    let (mut keys, mut judged, mut wrong) = (0, 0, 0);
+    for line in lines {
+        let Record::List { key, history } = &line.record else {
+            continue;
+        };
+        let mut history = history.clone();
+        if has_wrong_clock {
+            history.skew_ms = WRONG_CLOCK_MS;
+        }
+        keys += 1;
+        match history.judge() {
+            Ok(saves) => judged += saves,
+            Err(finding) => {
+                wrong += 1;
+                if wrong <= PRINTED_MAX {
+                    println!("{key}: {finding:?} in {:#?}", history.entries);
+                }
+            }
+        }
+    }
+    println!("{judged} acknowledged saves of {keys} lists judged");
+    assert!(keys == 0 || judged + wrong > 0, "no list was saved");
+    wrong
 }
 
 /// Judges each guarded key up to the first fault that takes copies, changes its primaries or sets a clock.

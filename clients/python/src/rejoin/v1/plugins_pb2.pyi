@@ -1118,27 +1118,32 @@ class UnmergeProgress(_message.Message):
     PARTITIONS_DONE_FIELD_NUMBER: _builtins.int
     PARTITIONS_TOTAL_FIELD_NUMBER: _builtins.int
     INCOMPLETE_KEYS_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     rewritten: _builtins.int
-    """Keys whose inputs are stored under a new dot now (or would be, in a dry run)."""
+    """Keys whose wrong versions have been replaced (or would be, in a dry run)."""
     rewritten_in_part: _builtins.int
     """Of those, keys in which some of the inputs are bad merges themselves whose own inputs are not retained."""
     unchanged: _builtins.int
-    """Keys without a bad merge."""
+    """Keys without a bad merge, or to which the current policy gives the same value."""
     not_retained: _builtins.int
     """Keys left unchanged because the inputs of their merge are not retained."""
     failed: _builtins.int
-    """Keys left unchanged because of an error."""
+    """Keys left unchanged because of an error, or because their merges cannot be repeated exactly."""
     token: _builtins.bytes
     """The token to resume from here."""
     partitions_done: _builtins.int
     partitions_total: _builtins.int
     @_builtins.property
     def reasons(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Some of these errors, each with its key."""
+        """For each of those, the key and the reason."""
 
     @_builtins.property
     def incomplete_keys(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
-        """Some of the keys that are counted in `rewritten_in_part` and `not_retained`. They may still lack data."""
+        """The keys that are counted in `rewritten_in_part` and `not_retained`. They may still lack data."""
+
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """In the first step: the earlier bindings that have merged on put too, and whose merges this run leaves as they are."""
 
     def __init__(
         self,
@@ -1153,10 +1158,11 @@ class UnmergeProgress(_message.Message):
         partitions_done: _builtins.int = ...,
         partitions_total: _builtins.int = ...,
         incomplete_keys: _abc.Iterable[_builtins.bytes] | None = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["failed", b"failed", "incomplete_keys", b"incomplete_keys", "not_retained", b"not_retained", "partitions_done", b"partitions_done", "partitions_total", b"partitions_total", "reasons", b"reasons", "rewritten", b"rewritten", "rewritten_in_part", b"rewritten_in_part", "token", b"token", "unchanged", b"unchanged"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["failed", b"failed", "incomplete_keys", b"incomplete_keys", "not_retained", b"not_retained", "partitions_done", b"partitions_done", "partitions_total", b"partitions_total", "reasons", b"reasons", "rewritten", b"rewritten", "rewritten_in_part", b"rewritten_in_part", "token", b"token", "unchanged", b"unchanged", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

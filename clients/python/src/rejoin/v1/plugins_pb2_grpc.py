@@ -186,9 +186,10 @@ class PluginsServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def Unmerge(self, request, context):
-        """Undoes the merges on put of a resolver that is no longer bound. For every key with such a version and retained inputs, the
-        current resolver merges the inputs again, as one new dot that covers the bad one. Works through the partitions and reports
-        progress after each step. After an interruption, resume with the token or restart: finished keys are skipped.
+        """Undoes the merges on put of a resolver that is no longer bound. The bucket's current policy is applied to their retained inputs,
+        and the merged value or the siblings replace the wrong version. All primaries of a key must answer. A key whose merges cannot be
+        repeated exactly is left as it is, and counts as failed. Works through the partitions and reports progress after each
+        step. After an interruption, resume with the token or restart: finished keys are skipped.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

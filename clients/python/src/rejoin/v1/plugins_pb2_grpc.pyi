@@ -67,9 +67,10 @@ class PluginsStub:
     runs.
     """
     Unmerge: _grpc.UnaryStreamMultiCallable[_plugins_pb2.UnmergeRequest, _plugins_pb2.UnmergeProgress]
-    """Undoes the merges on put of a resolver that is no longer bound. For every key with such a version and retained inputs, the
-    current resolver merges the inputs again, as one new dot that covers the bad one. Works through the partitions and reports
-    progress after each step. After an interruption, resume with the token or restart: finished keys are skipped.
+    """Undoes the merges on put of a resolver that is no longer bound. The bucket's current policy is applied to their retained inputs,
+    and the merged value or the siblings replace the wrong version. All primaries of a key must answer. A key whose merges cannot be
+    repeated exactly is left as it is, and counts as failed. Works through the partitions and reports progress after each
+    step. After an interruption, resume with the token or restart: finished keys are skipped.
     """
     Shadow: _grpc.UnaryUnaryMultiCallable[_plugins_pb2.ShadowRequest, _plugins_pb2.ShadowResponse]
     """Runs a resolver beside the bound one, on gets and puts that have siblings. Its result is compared, and neither stored nor
@@ -117,9 +118,10 @@ class PluginsAsyncStub(PluginsStub):
     runs.
     """
     Unmerge: _aio.UnaryStreamMultiCallable[_plugins_pb2.UnmergeRequest, _plugins_pb2.UnmergeProgress]  # type: ignore[assignment]
-    """Undoes the merges on put of a resolver that is no longer bound. For every key with such a version and retained inputs, the
-    current resolver merges the inputs again, as one new dot that covers the bad one. Works through the partitions and reports
-    progress after each step. After an interruption, resume with the token or restart: finished keys are skipped.
+    """Undoes the merges on put of a resolver that is no longer bound. The bucket's current policy is applied to their retained inputs,
+    and the merged value or the siblings replace the wrong version. All primaries of a key must answer. A key whose merges cannot be
+    repeated exactly is left as it is, and counts as failed. Works through the partitions and reports progress after each
+    step. After an interruption, resume with the token or restart: finished keys are skipped.
     """
     Shadow: _aio.UnaryUnaryMultiCallable[_plugins_pb2.ShadowRequest, _plugins_pb2.ShadowResponse]  # type: ignore[assignment]
     """Runs a resolver beside the bound one, on gets and puts that have siblings. Its result is compared, and neither stored nor
@@ -242,9 +244,10 @@ class PluginsServicer(metaclass=_abc_1.ABCMeta):
         request: _plugins_pb2.UnmergeRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_plugins_pb2.UnmergeProgress], _abc.AsyncIterator[_plugins_pb2.UnmergeProgress]]:
-        """Undoes the merges on put of a resolver that is no longer bound. For every key with such a version and retained inputs, the
-        current resolver merges the inputs again, as one new dot that covers the bad one. Works through the partitions and reports
-        progress after each step. After an interruption, resume with the token or restart: finished keys are skipped.
+        """Undoes the merges on put of a resolver that is no longer bound. The bucket's current policy is applied to their retained inputs,
+        and the merged value or the siblings replace the wrong version. All primaries of a key must answer. A key whose merges cannot be
+        repeated exactly is left as it is, and counts as failed. Works through the partitions and reports progress after each
+        step. After an interruption, resume with the token or restart: finished keys are skipped.
         """
 
     @_abc_1.abstractmethod

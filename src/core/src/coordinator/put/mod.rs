@@ -1,8 +1,8 @@
 //! One write at the node that makes its dot: decide what to store, store it, replicate it.
 //!
 //! Dynamo 4.5, 4.6 (the coordinator writes locally, sends to the others, succeeds after W). A `Preparation` decides what a put or
-//! a delete stores, and an `OperationBatch` what operations store; a `Replication` counts the acknowledgements. The local write
-//! is the router's.
+//! a delete stores, an `OperationBatch` what operations store, and an `Unmerging` what replaces a wrong merge. A `Replication`
+//! counts the acknowledgements. The local write is the router's.
 //!
 //! Invariant: before `PutStep::Store` nothing was stored and every error says so; after it every error is `Unknown` (law 8).
 
@@ -17,9 +17,9 @@ pub mod receipts;
 pub mod replication;
 mod review;
 pub mod step;
+mod unmerging;
 mod validation;
 
-use super::merge::Merge;
 use super::request::{GetError, PutError, PutRequest, WriteKind};
 use super::unmerge::Unmerged;
 use crate::causality::dot::Dot;
@@ -32,7 +32,8 @@ use operations::OperationBatch;
 use preparation::Preparation;
 use receipts::RecentReceipts;
 use replication::Replication;
-use step::{ClientWrite, LocalCopy, PutConclusion, PutOrigin, PutRoute, PutStep};
+use step::{ClientWrite, LocalCopy, PutConclusion, PutOrigin, PutRoute, PutStep, ReadPurpose};
+use unmerging::Unmerging;
 
 /// A write in flight.
 #[derive(Debug)]
@@ -54,6 +55,7 @@ pub struct PutCoordinator {
 enum Work {
     Value(Preparation),
     Operations(OperationBatch),
+    Unmerge(Unmerging),
 }
 
 impl PutCoordinator {
@@ -65,6 +67,9 @@ impl PutCoordinator {
         let guards_outcome = route.properties.guards_outcomes();
         let needs_previous = route.properties.needs_previous();
         let work = match write.request.terms.kind {
+            _ if matches!(write.origin, PutOrigin::Unmerge { .. }) => {
+                Work::Unmerge(Unmerging::new(write, route.properties, me))
+            }
             WriteKind::Version => {
                 Work::Value(Preparation::new(write, route.properties, me, wall_ms))
             }
@@ -91,6 +96,7 @@ impl PutCoordinator {
         match &self.work {
             Work::Value(value) => &value.write().request,
             Work::Operations(batch) => batch.template(),
+            Work::Unmerge(unmerge) => &unmerge.write().request,
         }
     }
 
@@ -99,6 +105,7 @@ impl PutCoordinator {
         match &self.work {
             Work::Value(value) => value.write().deadline,
             Work::Operations(batch) => batch.deadline(),
+            Work::Unmerge(unmerge) => unmerge.write().deadline,
         }
     }
 
@@ -110,32 +117,28 @@ impl PutCoordinator {
         &mut self.replication
     }
 
-    /// Whether this is a background merge, for which no client waits.
-    pub fn is_background(&self) -> bool {
-        matches!(&self.work, Work::Value(value) if value.is_background())
+    pub fn is_unmerge(&self) -> bool {
+        matches!(self.work, Work::Unmerge(_))
     }
 
-    /// The client of an unmerge that is only tried, and what it is told instead of a store.
-    pub fn trial(&self) -> Option<(ClientId, Unmerged)> {
-        let Work::Value(value) = &self.work else {
-            return None;
-        };
-        match value.write().origin {
-            PutOrigin::Unmerge {
-                client,
-                is_whole,
-                is_trial: true,
-            } => Some((client, Unmerged::WouldRewrite { is_whole })),
+    /// The client of an unmerge, and what it is told unless the write fails.
+    pub fn unmerged(&self) -> Option<(ClientId, Unmerged)> {
+        match &self.work {
+            Work::Unmerge(unmerge) => unmerge.outcome(),
             _ => None,
         }
     }
 
-    /// Whether it brings a client's value, rather than a delete or a merge of stored versions.
+    /// Whether this is an unmerge, and the key has been written since it was planned.
+    pub fn is_outdated(&self, local: &Object) -> bool {
+        matches!(&self.work, Work::Unmerge(unmerge) if unmerge.is_outdated(local))
+    }
+
+    /// Whether it brings a client's value, rather than a delete or an unmerge.
     pub fn is_new_value(&self) -> bool {
         match &self.work {
-            Work::Value(value) => {
-                value.write().origin.is_client() && !self.request().version.is_tombstone()
-            }
+            Work::Value(_) => !self.request().version.is_tombstone(),
+            Work::Unmerge(_) => false,
             Work::Operations(_) => true,
         }
     }
@@ -145,22 +148,14 @@ impl PutCoordinator {
         if let Err(error) = self.replication.check_possible() {
             return PutStep::Fail(error);
         }
-        if self.needs_previous && !self.is_background() && self.request().terms.caller.is_none() {
+        if self.needs_previous && !self.is_unmerge() && self.request().terms.caller.is_none() {
             let why = "the node that was asked does not know the bucket's validator yet";
             return PutStep::Fail(PutError::NotStored(why.to_owned()));
         }
         match &mut self.work {
             Work::Value(value) => value.begin(),
             Work::Operations(batch) => batch.begin(),
-        }
-    }
-
-    /// The first step of a put that undoes bad merges, with the merge that `unmerge` has planned.
-    pub fn begin_unmerge(&mut self, merge: Merge) -> PutStep {
-        match (self.replication.check_possible(), &mut self.work) {
-            (Err(error), _) => PutStep::Fail(error),
-            (Ok(()), Work::Value(value)) => value.begin_unmerge(merge),
-            (Ok(()), Work::Operations(_)) => unreachable!("an unmerge is no operation"),
+            Work::Unmerge(_) => PutStep::ReadReplicas(ReadPurpose::Unmerge),
         }
     }
 
@@ -192,7 +187,7 @@ impl PutCoordinator {
     /// The operations that have failed while the rest of their batch goes on.
     pub fn take_failures(&mut self) -> Vec<(PutOrigin, PutError)> {
         match &mut self.work {
-            Work::Value(_) => Vec::new(),
+            Work::Value(_) | Work::Unmerge(_) => Vec::new(),
             Work::Operations(batch) => batch.take_failures(),
         }
     }
@@ -201,7 +196,7 @@ impl PutCoordinator {
     pub fn needs_turn(&self) -> bool {
         match &self.work {
             Work::Value(value) => value.needs_turn(),
-            Work::Operations(_) => true,
+            Work::Operations(_) | Work::Unmerge(_) => true,
         }
     }
 
@@ -211,6 +206,7 @@ impl PutCoordinator {
     /// conditional write, the losers wait until a get would show them the winner.
     pub fn holds_turn(&self) -> bool {
         match &self.work {
+            Work::Unmerge(unmerge) => unmerge.is_working(),
             Work::Value(value) if value.is_merging() => true,
             Work::Value(_) => {
                 self.request().terms.condition.is_some() && self.replication.is_in_first_round()
@@ -227,6 +223,7 @@ impl PutCoordinator {
         match &self.work {
             Work::Value(value) => value.is_reading_local(),
             Work::Operations(batch) => batch.is_reading_local(),
+            Work::Unmerge(unmerge) => unmerge.is_reading_local(),
         }
     }
 
@@ -235,6 +232,7 @@ impl PutCoordinator {
         match &mut self.work {
             Work::Value(value) => value.on_line(now),
             Work::Operations(batch) => batch.on_line(),
+            Work::Unmerge(unmerge) => unmerge.on_line(),
         }
     }
 
@@ -242,6 +240,7 @@ impl PutCoordinator {
         match &self.work {
             Work::Value(value) => value.is_in_line(),
             Work::Operations(batch) => batch.is_in_line(),
+            Work::Unmerge(unmerge) => unmerge.is_in_line(),
         }
     }
 
@@ -254,6 +253,7 @@ impl PutCoordinator {
         Ok(match &mut self.work {
             Work::Value(value) => value.on_local(local),
             Work::Operations(batch) => batch.on_local(local, reserve()?),
+            Work::Unmerge(unmerge) => unmerge.on_local(local),
         })
     }
 
@@ -267,13 +267,14 @@ impl PutCoordinator {
 
     /// The replicas were read, and the local copy has what they hold.
     pub fn on_replicas(&mut self, found: &Object) -> PutStep {
-        // Otherwise the validator would take the key for a new one (invariant 17).
-        if self.needs_previous && self.is_unconfirmed {
+        // Otherwise a validator would take the key for a new one, and an unmerge would call it unchanged (invariant 17).
+        if (self.needs_previous || self.is_unmerge()) && self.is_unconfirmed {
             return PutStep::Fail(GetError::NoWholeReplica.into());
         }
         match &mut self.work {
             Work::Value(value) => value.on_replicas(found, !self.is_unconfirmed),
             Work::Operations(batch) => batch.on_replicas(),
+            Work::Unmerge(unmerge) => unmerge.on_replicas(),
         }
     }
 
@@ -290,6 +291,7 @@ impl PutCoordinator {
         match &self.work {
             Work::Value(value) => value.sender(),
             Work::Operations(batch) => Some(batch.sender()),
+            Work::Unmerge(_) => None,
         }
     }
 
@@ -305,6 +307,7 @@ impl PutCoordinator {
         match &mut self.work {
             Work::Value(value) => value.on_asked(now, question),
             Work::Operations(batch) => batch.on_asked(now),
+            Work::Unmerge(unmerge) => unmerge.write().deadline,
         }
     }
 
@@ -313,6 +316,7 @@ impl PutCoordinator {
         match &mut self.work {
             Work::Value(value) => value.on_answer(answer),
             Work::Operations(batch) => batch.on_answer(answer, now),
+            Work::Unmerge(unmerge) => unmerge.on_answer(answer),
         }
     }
 
@@ -320,7 +324,8 @@ impl PutCoordinator {
     pub fn wakes_at(&self) -> Millis {
         let replicas = self.replication.wakes_at(self.deadline());
         match (&self.work, replicas) {
-            (Work::Value(_), Some(at)) => at,
+            (Work::Value(_) | Work::Unmerge(_), Some(at)) => at,
+            (Work::Unmerge(_), None) => self.deadline(),
             (Work::Value(value), None) => value.wakes_at(),
             (Work::Operations(batch), _) => {
                 let times = replicas.into_iter().chain(batch.wakes_at());
@@ -335,6 +340,7 @@ impl PutCoordinator {
         match (&mut self.work, self.replication.wakes_at(deadline)) {
             (Work::Value(value), None) => value.on_timer(),
             (Work::Operations(batch), None) => batch.on_timer(now),
+            (Work::Unmerge(_), None) => PutStep::Fail(PutError::too_late()),
             (Work::Operations(batch), Some(at)) if now < at => {
                 batch.expire(now, || self.replication.out_of_time());
                 PutStep::Wait
@@ -343,7 +349,7 @@ impl PutCoordinator {
         }
     }
 
-    /// The outcome for each origin that still waits: this error, or else success.
+    /// The outcome for each origin that still waits: this error, or else success. That of an unmerge comes from `unmerged`.
     pub fn conclude(&mut self, error: Option<PutError>) -> Vec<PutConclusion> {
         debug_assert!(
             self.replication.stored().is_none()
@@ -353,6 +359,7 @@ impl PutCoordinator {
         let stored = match (error, self.replication.stored()) {
             (None, Some(stored)) => Ok(stored),
             (Some(error), _) => Err(error),
+            (None, None) if self.is_unmerge() => return Vec::new(),
             (None, None) => unreachable!("only a stored write is acknowledged"),
         };
         let acks = self.replication.acknowledgements();
@@ -362,6 +369,10 @@ impl PutCoordinator {
                 vec![(value.write().origin.clone(), reply)]
             }
             Work::Operations(batch) => batch.conclude(stored, acks),
+            Work::Unmerge(unmerge) => {
+                let origin = &unmerge.write().origin;
+                Vec::from_iter(stored.err().map(|error| (origin.clone(), Err(error))))
+            }
         }
     }
 
@@ -370,6 +381,7 @@ impl PutCoordinator {
         match self.work {
             Work::Value(value) => vec![value.into_write()],
             Work::Operations(batch) => batch.into_writes(),
+            Work::Unmerge(unmerge) => vec![unmerge.write().clone()],
         }
     }
 }

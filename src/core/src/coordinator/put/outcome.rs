@@ -30,7 +30,7 @@ pub fn check_single(
     wall_ms: u64,
 ) -> Result<(), PutError> {
     let mut left = local.clone();
-    left.discard(&write.context);
+    left.discard(&local.replaced_by(&write.context));
     let left = left.live(wall_ms).count();
     if left == 0 || (write.version.is_tombstone() && left == local.live(wall_ms).count()) {
         return Ok(());

@@ -89,6 +89,7 @@ impl PutPreview {
             PutStep::Ask(question) => Ok(PreviewStep::Ask(question)),
             PutStep::ReadReplicas(_) | PutStep::ReadLocal => {
                 let step = self.put.on_local(LocalCopy {
+                    retained: &[],
                     object: &self.object,
                     recent: &RecentReceipts::default(),
                     now: Now {
@@ -124,7 +125,7 @@ impl PutPreview {
 
     fn uncovered(&self, context: &Context) -> usize {
         let mut object = self.object.clone();
-        object.discard(context);
+        object.discard(&object.replaced_by(context));
         object.live(self.wall_ms).count()
     }
 }

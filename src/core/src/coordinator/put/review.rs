@@ -323,6 +323,7 @@ mod tests {
         let mut put = Preparation::new(write, properties, NodeId::new("n").unwrap(), 2);
         put.begin();
         let first = put.on_local(LocalCopy {
+            retained: &[],
             object: &object,
             recent: &RecentReceipts::default(),
             now: Now {

@@ -4,14 +4,17 @@
 
 use super::receipts::RecentReceipts;
 use crate::bucket::Properties;
+use crate::bucket::activation::Blame;
 use crate::causality::dot::Dot;
 use crate::causality::object::Object;
 use crate::coordinator::quorum_tracker::QuorumTracker;
 use crate::coordinator::request::{PutError, PutReply, PutRequest};
 use crate::coordinator::scope::ScopeKind;
-use crate::names::{ClientId, Key, Millis, NodeId, Now, RequestId};
+use crate::coordinator::unmerge::Effort;
+use crate::names::{ClientId, Millis, NodeId, Now, RequestId};
 use crate::reconcile::question::Question;
 use crate::replica::layout::ReplicaRole;
+use crate::replica::record::MergeLogEntry;
 use crate::replica::store::PendingWrite;
 
 /// What the router has to do next.
@@ -28,7 +31,7 @@ pub enum PutStep {
     Store(Box<PendingWrite>),
     /// The request was stored before, under this dot: replicate the local copy as it is.
     Resend(Dot),
-    /// Enough replicas have it: call `conclude`.
+    /// Enough replicas have it, or an unmerge has nothing to store: call `conclude`.
     Answer,
     Fail(PutError),
     /// The put waits for no more replies.
@@ -45,6 +48,8 @@ pub enum ReadPurpose {
     Latest,
     /// The same, but only if the local copy has a value to merge with.
     Merge,
+    /// It must not miss a write that any primary has.
+    Unmerge,
 }
 
 /// A request, with the recipient of its outcome.
@@ -59,6 +64,8 @@ pub struct ClientWrite {
 #[derive(Debug, Clone, Copy)]
 pub struct LocalCopy<'a> {
     pub object: &'a Object,
+    /// The merge log, which is read only for an unmerge.
+    pub retained: &'a [MergeLogEntry],
     pub recent: &'a RecentReceipts,
     pub now: Now,
 }
@@ -91,23 +98,13 @@ pub enum PutOrigin {
         from: NodeId,
         request_id: RequestId,
     },
-    /// A background merge of the key's siblings by this node.
-    Background(Key),
-    /// The undoing of bad merges: it is stored merged, or not at all.
+    /// An operator undoes the merges of a bad resolver.
     Unmerge {
         client: ClientId,
-        is_whole: bool,
-        /// A dry run, which only asks the plugins.
-        is_trial: bool,
+        blame: Box<Blame>,
+        effort: Effort,
     },
 }
 
 /// How a write ended, for its origin.
 pub type PutConclusion = (PutOrigin, Result<Box<PutReply>, PutError>);
-
-impl PutOrigin {
-    /// Whether a client sent the write; otherwise it only merges stored versions.
-    pub(super) fn is_client(&self) -> bool {
-        matches!(self, Self::Client(_) | Self::Forwarded { .. })
-    }
-}

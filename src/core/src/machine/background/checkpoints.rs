@@ -4,8 +4,8 @@
 //!
 //! Invariant: one turn writes at most one checkpoint, and none that is stored already.
 
+use super::conflicts::KnownConflicts;
 use super::merge_log_gc::MergeLogGc;
-use super::merges::BackgroundMerges;
 use super::partition_summary::PartitionSummary;
 use crate::limits::WALK_RETRY_MS;
 use crate::limits::checkpoints::CHECKPOINT_POLL_MS;
@@ -71,7 +71,7 @@ impl Checkpoints {
     }
 
     /// The first call restores what was found.
-    pub fn on_buckets(&mut self, cx: &mut ShardContext, merges: &mut BackgroundMerges) {
+    pub fn on_buckets(&mut self, cx: &mut ShardContext, known: &mut KnownConflicts) {
         if self.startup != Startup::AwaitsBuckets {
             return;
         }
@@ -81,7 +81,7 @@ impl Checkpoints {
             if let Some(deltas) = found.deltas()
                 && let Ok(summary) = PartitionSummary::decode(found.content)
             {
-                restored += usize::from(summary.restore(cx, merges, partition, deltas));
+                restored += usize::from(summary.restore(cx, known, partition, deltas));
             }
         }
         self.startup = Startup::Scanning(cx.view.partitions().count().saturating_sub(restored));
@@ -111,11 +111,11 @@ impl Checkpoints {
         Some(at.max(self.not_before))
     }
 
-    /// The trees and `merges` must have seen every write. It takes no permit, because it has to keep pace with the writes.
+    /// The trees and `known` must have seen every write. It takes no permit, because it has to keep pace with the writes.
     pub fn turn(
         &mut self,
         cx: &mut ShardContext,
-        merges: &mut BackgroundMerges,
+        known: &mut KnownConflicts,
         merge_logs: &MergeLogGc,
     ) {
         let now = cx.now.monotonic;
@@ -123,7 +123,7 @@ impl Checkpoints {
             return;
         }
         if now >= self.next_poll {
-            self.poll(cx, merges);
+            self.poll(cx, known);
         }
         let overdue = cx
             .store
@@ -134,7 +134,7 @@ impl Checkpoints {
             return;
         };
         let trims = self.due.get(&partition) == Some(&true);
-        let content = PartitionSummary::encode(cx, merges, merge_logs, partition);
+        let content = PartitionSummary::encode(cx, known, merge_logs, partition);
         if cx
             .store
             .disk_mut()
@@ -158,7 +158,7 @@ impl Checkpoints {
     }
 
     /// Queues the checkpoints that are behind, and starts the scans that they wait for.
-    fn poll(&mut self, cx: &mut ShardContext, merges: &mut BackgroundMerges) {
+    fn poll(&mut self, cx: &mut ShardContext, known: &mut KnownConflicts) {
         let now = cx.now.monotonic;
         self.next_poll = now.after(CHECKPOINT_POLL_MS);
         let is_review = now >= self.next_review;
@@ -168,7 +168,7 @@ impl Checkpoints {
         for partition in Vec::from_iter(cx.view.partitions()) {
             self.want_trees(cx, partition);
             if cx.store.usage().is_doubted(partition) {
-                merges.walk_again(partition);
+                known.walk_again(partition);
             }
             let coverage = coverage(cx, partition);
             let is_valid = cx

@@ -8,6 +8,7 @@ mod attesting;
 mod batches;
 mod bucket_gc;
 pub mod checkpoints;
+mod conflicts;
 mod exchanges;
 mod handoff;
 mod hint_shedding;
@@ -15,7 +16,6 @@ mod hints;
 mod journal_gc;
 mod mending;
 mod merge_log_gc;
-mod merges;
 mod partition_summary;
 mod refill;
 pub mod summary;
@@ -42,6 +42,7 @@ use crate::ring::partition::PartitionId;
 use crate::ring::placement::Placement;
 use bucket_gc::BucketGc;
 use checkpoints::Checkpoints;
+use conflicts::KnownConflicts;
 use exchanges::{EndedExchange, ExchangeProgress, ExchangePurpose, Exchanges};
 use handoff::Handoff;
 use hint_shedding::HintShedding;
@@ -49,7 +50,6 @@ use hints::HintDelivery;
 use journal_gc::JournalGc;
 use mending::Mending;
 use merge_log_gc::MergeLogGc;
-use merges::BackgroundMerges;
 use refill::Refills;
 use std::sync::Arc;
 use summary::ShardSummary;
@@ -66,7 +66,7 @@ pub struct Background {
     pub exchanges: Exchanges,
     pub handoff: Handoff,
     pub refills: Refills,
-    pub merges: BackgroundMerges,
+    pub conflicts: KnownConflicts,
     pub tombstones: TombstoneGc,
     transitions: QuorumTransitions,
     pub buckets: BucketGc,
@@ -89,7 +89,7 @@ impl Background {
             exchanges: Exchanges::default(),
             handoff: Handoff::default(),
             refills: Refills::default(),
-            merges: BackgroundMerges::default(),
+            conflicts: KnownConflicts::default(),
             tombstones: TombstoneGc::new(seed),
             transitions: QuorumTransitions::default(),
             buckets: BucketGc::default(),
@@ -107,11 +107,10 @@ impl Background {
         self.rounds
             .set_interval(now, settings.anti_entropy_interval_ms);
         self.tombstones.on_settings(settings, now);
-        self.merges.on_settings(settings);
     }
 
     /// Takes a change of the cluster or an operator's command, and does a turn. Ignores other events.
-    pub fn on_event(&mut self, cx: &mut ShardContext, requests: &mut ClientRequests, event: Event) {
+    pub fn on_event(&mut self, cx: &mut ShardContext, event: Event) {
         let now = cx.now.monotonic;
         match event {
             Event::Buckets(buckets) => self.on_view(cx, None, Some(buckets)),
@@ -134,7 +133,7 @@ impl Background {
             Event::Room(space) => cx.store.set_room(space),
             _ => return,
         }
-        self.turn(cx, requests);
+        self.turn(cx);
     }
 
     /// Takes a `Repair` or a `Repaired`, and does a turn. Ignores other messages.
@@ -206,7 +205,7 @@ impl Background {
                 .on_answer(cx, &from, request_id, *answer, holding),
             _ => return,
         }
-        self.turn(cx, requests);
+        self.turn(cx);
     }
 
     /// Tries the reads that a message will cause here.
@@ -240,12 +239,12 @@ impl Background {
         self.next_turn = Some(now);
     }
 
-    pub fn on_tick(&mut self, cx: &mut ShardContext, requests: &mut ClientRequests) {
+    pub fn on_tick(&mut self, cx: &mut ShardContext) {
         if self
             .turn_due_at(cx)
             .is_some_and(|at| at <= cx.now.monotonic)
         {
-            self.turn(cx, requests);
+            self.turn(cx);
         }
     }
 
@@ -272,7 +271,7 @@ impl Background {
                     self.handoff.on_misplaced(partition);
                     self.next_turn = Some(now);
                 }
-                notice => self.merges.on_notice(cx, notice),
+                Notice::RecordChanged { key, values } => self.conflicts.on_changed(&key, values),
             }
         }
     }
@@ -290,7 +289,9 @@ impl Background {
         }
         if let Some(buckets) = buckets {
             self.catch_up(cx);
-            self.merges.on_buckets(cx, &buckets);
+            if !cx.view.knows_buckets() {
+                self.conflicts.walk(cx);
+            }
             for (partition, bucket) in cx.hash_trees.on_buckets(cx.view.buckets(), &buckets) {
                 cx.store.begin_recount(partition, bucket);
             }
@@ -300,9 +301,9 @@ impl Background {
             }
             let summary = self.summary.take();
             if let Some(checkpoints) = &mut self.checkpoints {
-                checkpoints.on_buckets(cx, &mut self.merges);
+                checkpoints.on_buckets(cx, &mut self.conflicts);
             } else if let Some(summary) = summary {
-                summary.apply(cx, &mut self.merges);
+                summary.apply(cx, &mut self.conflicts);
             }
         }
         self.handoff
@@ -317,7 +318,7 @@ impl Background {
             self.next_turn,
             self.rounds.wakes_at(),
             self.tombstones.next_scan(),
-            self.merges.next_deadline(),
+            self.conflicts.next_deadline(),
             self.shedding.next_deadline(cx),
             self.journals.next_deadline(cx),
             self.merge_logs.next_deadline(cx),
@@ -330,7 +331,7 @@ impl Background {
     }
 
     /// Gives each component a bounded piece of work, and sets the time of the next turn.
-    fn turn(&mut self, cx: &mut ShardContext, requests: &mut ClientRequests) {
+    fn turn(&mut self, cx: &mut ShardContext) {
         if cx.view.has_departed() {
             return;
         }
@@ -346,7 +347,7 @@ impl Background {
             return;
         }
         if let Some(checkpoints) = &mut self.checkpoints {
-            checkpoints.turn(cx, &mut self.merges, &self.merge_logs);
+            checkpoints.turn(cx, &mut self.conflicts, &self.merge_logs);
         }
         let swept = self.handoff.sweep(cx, &mut self.exchanges);
         self.take_notices(cx);
@@ -359,7 +360,7 @@ impl Background {
             self.buckets.turn(cx, &self.hints),
             self.journals.turn(cx),
             self.merge_logs.turn(cx),
-            self.merge(cx, requests),
+            self.conflicts.turn(cx),
             self.exchange(cx),
             self.handoff
                 .report_progress(cx, &mut self.exchanges, &mut self.rounds),
@@ -388,17 +389,6 @@ impl Background {
             drain_retry,
         ];
         self.next_turn = times.into_iter().flatten().min();
-    }
-
-    fn merge(&mut self, cx: &mut ShardContext, requests: &mut ClientRequests) -> TurnOutcome {
-        let scanned = self.merges.scan(cx);
-        while scanned == TurnOutcome::Idle
-            && let Some(key) = self.merges.next_key(cx)
-        {
-            requests.start_merge(cx, key);
-            self.take_notices(cx);
-        }
-        scanned
     }
 
     /// Starts the exchanges that are due, and advances all. Progress means that one has ended.

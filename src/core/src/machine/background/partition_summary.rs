@@ -2,8 +2,8 @@
 //!
 //! Invariant: trees are restored only if each bucket in them has the settings under which it was counted.
 
+use super::conflicts::KnownConflicts;
 use super::merge_log_gc::MergeLogGc;
-use super::merges::BackgroundMerges;
 use super::summary::{FORMAT, write_settings};
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::machine::context::ShardContext;
@@ -29,10 +29,10 @@ pub struct PartitionSummary {
 }
 
 impl PartitionSummary {
-    /// None until the partition has been counted. The trees and `merges` must have seen every write.
+    /// None until the partition has been counted. The trees and `known` must have seen every write.
     pub fn encode(
         cx: &ShardContext,
-        merges: &BackgroundMerges,
+        known: &KnownConflicts,
         merge_logs: &MergeLogGc,
         partition: PartitionId,
     ) -> Option<Bytes> {
@@ -51,11 +51,10 @@ impl PartitionSummary {
             writer.bucket(bucket);
             writer.number(oldest_ms);
         });
-        let has_conflicts = merges.is_complete_for(partition);
+        let has_conflicts = known.is_complete_for(partition);
         writer.byte(has_conflicts.into());
         if has_conflicts {
-            let keys = merges
-                .conflicts()
+            let keys = known
                 .keys()
                 .filter(|key| cx.view.partition_of(key) == partition);
             writer.list(BTreeSet::from_iter(keys).into_iter(), Writer::key);
@@ -88,7 +87,7 @@ impl PartitionSummary {
     pub fn restore(
         mut self,
         cx: &mut ShardContext,
-        merges: &mut BackgroundMerges,
+        known: &mut KnownConflicts,
         partition: PartitionId,
         mut deltas: Vec<Delta>,
     ) -> bool {
@@ -125,7 +124,7 @@ impl PartitionSummary {
                 conflicts.remove(&delta.key);
             }
         }
-        merges.restore_partition(cx, partition, &conflicts);
+        known.restore_partition(partition, &conflicts);
         has_trees
     }
 

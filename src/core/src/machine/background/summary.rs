@@ -4,7 +4,7 @@
 //!
 //! Invariant: a summary is used only before the first write, with the same partitions and the same settings of the buckets.
 
-use super::merges::BackgroundMerges;
+use super::conflicts::KnownConflicts;
 use crate::bucket::Properties;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::machine::context::ShardContext;
@@ -28,7 +28,7 @@ pub struct ShardSummary {
 }
 
 impl ShardSummary {
-    pub fn encode(cx: &ShardContext, merges: &BackgroundMerges) -> Bytes {
+    pub fn encode(cx: &ShardContext, known: &KnownConflicts) -> Bytes {
         let mut writer = Writer::with_capacity(0);
         writer.byte(FORMAT);
         writer.hash(hash_settings(&cx.view));
@@ -36,16 +36,13 @@ impl ShardSummary {
         cx.hash_trees.write(&mut writer);
         // A damaged record is counted twice once it is repaired.
         let is_walked = cx.view.knows_buckets()
-            && merges.is_complete()
+            && known.is_complete()
             && cx.store.counters().checksum_errors == 0;
         writer.byte(is_walked.into());
         if is_walked {
             let usage = cx.store.usage().estimate(cx.view.partitions().count());
             write_table(&mut writer, &usage);
-            writer.list(
-                Vec::from_iter(merges.conflicts().keys()).into_iter(),
-                Writer::key,
-            );
+            writer.list(Vec::from_iter(known.keys()).into_iter(), Writer::key);
         }
         writer.finish()
     }
@@ -69,7 +66,7 @@ impl ShardSummary {
     }
 
     /// Call it when the shard first learns of the buckets. Does nothing if the summary does not fit.
-    pub fn apply(self, cx: &mut ShardContext, merges: &mut BackgroundMerges) {
+    pub fn apply(self, cx: &mut ShardContext, known: &mut KnownConflicts) {
         if cx.store.counters().storage_writes > 0 || self.settings != hash_settings(&cx.view) {
             return;
         }
@@ -80,7 +77,7 @@ impl ShardSummary {
             usage.retain(|bucket, _| !cx.store.removed().contains(bucket));
             conflicts.retain(|key| !cx.store.removed().contains(key.bucket()));
             cx.store.usage_mut().restore(usage, cx.view.partitions());
-            merges.restore(cx, conflicts);
+            known.restore(&conflicts);
         }
     }
 }

@@ -4,11 +4,10 @@
 
 use crate::causality::object::Object;
 use crate::coordinator::put::step::ClientWrite;
-use crate::coordinator::unmerge::UnmergeRequest;
 use crate::limits::IN_FLIGHT_MAX;
 use crate::limits::reads::DISK_QUEUE_BYTES_MAX;
 use crate::machine::message::Message;
-use crate::names::{ClientId, Key, Millis, NodeId, RequestId};
+use crate::names::{Key, Millis, NodeId, RequestId};
 use crate::repair::inquiry::retained_bytes;
 use crate::replica::layout::ReplicaRole;
 use crate::replica::record::MergeLogEntry;
@@ -17,16 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// What is done once the disk has answered.
 #[derive(Debug)]
 pub enum DeferredWork {
-    Message {
-        from: NodeId,
-        message: Message,
-    },
+    Message { from: NodeId, message: Message },
     Put(Box<DeferredPut>),
-    Unmerge {
-        client: ClientId,
-        request: Box<UnmergeRequest>,
-        deadline: Millis,
-    },
     MissedWrite(MissedWrite),
     ReadRepair(ReadRepair),
 }
@@ -62,7 +53,6 @@ impl DeferredWork {
         match self {
             Self::Message { message, .. } => message.key(),
             Self::Put(put) => Some(&put.write.request.key),
-            Self::Unmerge { request, .. } => Some(&request.key),
             Self::MissedWrite(MissedWrite { key, .. })
             | Self::ReadRepair(ReadRepair { key, .. }) => Some(key),
         }
@@ -72,7 +62,6 @@ impl DeferredWork {
         match self {
             Self::Message { message, .. } => message.size_bytes(),
             Self::Put(put) => put.write.request.version.size_bytes(),
-            Self::Unmerge { .. } => 0,
             Self::MissedWrite(write) => write.object.size_bytes() + retained_bytes(&write.replaced),
             Self::ReadRepair(repair) => repair.object.size_bytes(),
         }

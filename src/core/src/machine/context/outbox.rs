@@ -19,10 +19,6 @@ pub enum Notice {
     RecordChanged { key: Key, values: usize },
     /// A record was written that this node does not keep. An exchange that began under earlier owners can deliver one.
     Misplaced(PartitionId),
-    /// A background merge was stored.
-    Merged,
-    /// The background merge of this key failed.
-    MergeFailed(Key),
 }
 
 /// The output of the current step. Empty between steps.

@@ -1,6 +1,6 @@
 //! Plans the read by which a write learns what its coordinator has missed (`docs/design.md#consulting-the-replicas`).
 //!
-//! Invariant: only a condition or a validator needs more answers than its write needs acknowledgements (law 2).
+//! Invariant: only a condition, a validator or an unmerge needs more answers than its write needs acknowledgements (law 2).
 
 use super::put_plan::PutPlan;
 use crate::bucket::zones::QuorumScope;
@@ -18,9 +18,10 @@ use crate::names::{Millis, NodeId, RequestId};
 #[derive(Debug)]
 pub struct Consultation {
     pub write: RequestId,
+    purpose: ReadPurpose,
     pub request: GetRequest,
     pub until: Millis,
-    /// With so many answers the write goes on although the read has failed. None for a condition or a validator.
+    /// With so many answers the write goes on although the read has failed. None if it needs them all.
     pub enough: Option<Needed>,
     pub next: Option<Box<Self>>,
     /// The read has ended without an answer from a whole replica.
@@ -51,6 +52,7 @@ impl Consultation {
         };
         let mut own = Self {
             write,
+            purpose,
             request: get.clone(),
             until: put.deadline(),
             enough: None,
@@ -60,18 +62,20 @@ impl Consultation {
         let patient = judge_by(cx.now.monotonic, put.deadline());
         let brief = patient.min(cx.now.monotonic.after(LATEST_READ_MS));
         let primaries = &scope.list.primaries;
-        if purpose == ReadPurpose::Previous {
-            let needed = scope.read_quorum(cx.view.properties(&request.key)?, None, None);
+        let properties = cx.view.properties(&request.key)?;
+        let replicas = (primaries.len() as u8).min(
+            if properties.zoning.is_per_zone && scope.remote.is_empty() {
+                u8::MAX
+            } else {
+                properties.n
+            },
+        );
+        if purpose == ReadPurpose::Unmerge {
+            (own.request.options.r, own.request.options.pr) = (Some(replicas), Some(replicas));
+        } else if purpose == ReadPurpose::Previous {
+            let needed = scope.read_quorum(properties, None, None);
             own.request.options.pr = Some(needed.answers.max(needed.primaries));
         } else if purpose != ReadPurpose::Condition {
-            let properties = cx.view.properties(&request.key)?;
-            let replicas = (primaries.len() as u8).min(
-                if properties.zoning.is_per_zone && scope.remote.is_empty() {
-                    u8::MAX
-                } else {
-                    properties.n
-                },
-            );
             let majority = replicas / 2 + 1;
             let needed = put.replication().needed();
             let enough = Needed::new(
@@ -99,6 +103,7 @@ impl Consultation {
         );
         Some(Self {
             write,
+            purpose,
             request: GetRequest {
                 options: ReadOptions {
                     r: Some(everywhere),
@@ -135,7 +140,12 @@ impl Consultation {
             {
                 Ok(found.clone())
             }
-            (None, GetError::TooFewPrimaries { answered, needed, .. }) if self.request.options.pr.is_some() => {
+            (None, error) if self.purpose == ReadPurpose::Unmerge && !matches!(error, GetError::NoSuchBucket(_)) => {
+                Err(Rejection::TooFewPrimaries.error(format!(
+                    "nothing was stored: an unmerge needs the key from all of its primaries, and {primaries} answered; run it again when all nodes are up"
+                )))
+            }
+            (None, GetError::TooFewPrimaries { answered, needed, .. }) if self.purpose == ReadPurpose::Previous => {
                 Err(Rejection::TooFewPrimaries.error(format!(
                     "nothing was stored: the bucket's validator needs the key's value from {needed} primaries, and {answered} answered; retry"
                 )))

@@ -127,7 +127,7 @@ impl ClientRequests {
                 client,
                 request,
                 timeout_ms,
-            } => unmerge::start(cx, &mut self.puts, client, request, timeout_ms),
+            } => unmerge::start(cx, &mut self.puts, client, *request, timeout_ms),
             Event::Answered { request_id, answer } => {
                 cx.activity.guest_failures += u64::from(matches!(answer, Answer::Failed(_)));
                 match cx.in_flight.kind(request_id) {
@@ -200,11 +200,6 @@ impl ClientRequests {
     pub fn resume(&mut self, cx: &mut ShardContext, work: DeferredWork) {
         match work {
             DeferredWork::Put(put) => self.puts.resume(cx, *put),
-            DeferredWork::Unmerge {
-                client,
-                request,
-                deadline,
-            } => unmerge::resume(cx, &mut self.puts, client, *request, deadline),
             DeferredWork::MissedWrite(write) => cx.store_missed_write(write),
             DeferredWork::ReadRepair(repair) => get::repair(cx, repair),
             DeferredWork::Message { .. } => {}
@@ -215,10 +210,6 @@ impl ClientRequests {
     pub fn on_disk_timeout(&mut self, cx: &mut ShardContext, work: DeferredWork, is_shed: bool) {
         match work {
             DeferredWork::Put(put) => self.puts.on_disk_timeout(cx, *put, is_shed),
-            DeferredWork::Unmerge { client, .. } => cx.outbox.push(Effect::ReplyUnmerge {
-                client,
-                outcome: Err(PutError::too_late()),
-            }),
             DeferredWork::MissedWrite(write) => cx.drop_missed_write(&write.home),
             DeferredWork::ReadRepair(_) | DeferredWork::Message { .. } => {}
         }
@@ -365,11 +356,6 @@ impl ClientRequests {
 
     pub fn on_sign_of_life(&mut self, cx: &mut ShardContext, node: &NodeId) {
         self.puts.on_sign_of_life(cx, node);
-    }
-
-    /// Merges the siblings of a key although no client has asked for it.
-    pub fn start_merge(&mut self, cx: &mut ShardContext, key: Key) {
-        self.puts.start_merge(cx, key);
     }
 
     /// The keys of open puts, with what they are sending. Until a put has ended, it may store a version or a hint.

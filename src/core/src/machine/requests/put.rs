@@ -22,14 +22,12 @@ use crate::coordinator::put::PutCoordinator;
 use crate::coordinator::put::receipts::RecentReceipts;
 use crate::coordinator::put::step::{ClientWrite, PutOrigin, PutRoute, PutStep};
 use crate::coordinator::request::{PutError, PutReply, PutRequest};
-use crate::coordinator::unmerge::Unmerged;
 use crate::coordinator::warning::Warning;
 use crate::limits::writes::KEY_QUEUE_MAX;
-use crate::limits::{CONVERGE_TIMEOUT_MS, PUT_STRAGGLERS_MS, SHARD_TURN_BYTES};
+use crate::limits::{PUT_STRAGGLERS_MS, SHARD_TURN_BYTES};
 use crate::machine::context::ShardContext;
 use crate::machine::context::disk_queue::DeferredPut;
 use crate::machine::context::in_flight::{InFlightKind, QueuedRequest};
-use crate::machine::context::outbox::Notice;
 use crate::machine::effect::Effect;
 use crate::machine::message::{Message, ReplicaFailure};
 use crate::names::{ClientId, Key, Millis, NodeId, RequestId};
@@ -100,17 +98,9 @@ impl Puts {
         }
     }
 
-    /// Starts the background merge of a key of which this node is a primary.
-    pub fn start_merge(&mut self, cx: &mut ShardContext, key: Key) {
-        let mut request = PutRequest::background(key.clone(), cx.now.wall_ms);
-        request.options.zones.write_zones = Some(0); // A zone that misses the merge keeps its inputs.
-        let origin = PutOrigin::Background(key);
-        let write = ClientWrite {
-            origin,
-            request,
-            deadline: cx.deadline(CONVERGE_TIMEOUT_MS),
-        };
-        self.take(cx, write, true);
+    /// Starts an unmerge of a key of which this node is a primary.
+    pub fn start_unmerge(&mut self, cx: &mut ShardContext, write: ClientWrite) {
+        self.take(cx, write, false);
     }
 
     /// Takes a `Forward` or a `ForwardReply`; ignores other messages.
@@ -279,12 +269,7 @@ impl Puts {
     }
 
     /// Opens a put. The caller gives it its first input.
-    pub fn open(
-        &mut self,
-        cx: &mut ShardContext,
-        write: ClientWrite,
-        route: PutRoute,
-    ) -> RequestId {
+    fn open(&mut self, cx: &mut ShardContext, write: ClientWrite, route: PutRoute) -> RequestId {
         let put = PutCoordinator::start(write, cx.view.me().clone(), route, cx.now.wall_ms);
         let id = cx.in_flight.open(InFlightKind::Put, put.deadline());
         self.open.insert(id, Box::new(put));
@@ -565,12 +550,7 @@ impl Puts {
         };
         for home in put.replication().missing() {
             if home != *cx.view.me() {
-                cx.keep_missed_write(
-                    home,
-                    &put.request().key,
-                    &stored.object,
-                    stored.replaced.as_slice(),
-                );
+                cx.keep_missed_write(home, &put.request().key, &stored.object, &stored.replaced);
             }
         }
     }
@@ -615,6 +595,10 @@ fn answer(
     put: &mut PutCoordinator,
     error: Option<PutError>,
 ) -> PutStep {
+    if let Some((client, outcome)) = put.unmerged().filter(|_| error.is_none()) {
+        let outcome = Ok(outcome);
+        cx.outbox.push(Effect::ReplyUnmerge { client, outcome });
+    }
     for (origin, mut outcome) in put.conclude(error) {
         if let Ok(reply) = &mut outcome {
             reply
@@ -645,19 +629,8 @@ fn reply(cx: &mut ShardContext, origin: PutOrigin, outcome: PutOutcome) {
                 outcome,
             },
         ),
-        PutOrigin::Background(key) => {
-            cx.update_trees();
-            if outcome.is_err() {
-                cx.outbox.notify(Notice::MergeFailed(key));
-            }
-        }
-        PutOrigin::Unmerge {
-            client, is_whole, ..
-        } => {
-            let outcome = outcome.map(|reply| Unmerged::Rewritten {
-                dot: reply.dot,
-                is_whole,
-            });
+        PutOrigin::Unmerge { client, .. } => {
+            let outcome = outcome.map(|_| unreachable!("`answer` reports its success"));
             cx.outbox.push(Effect::ReplyUnmerge { client, outcome });
         }
     }

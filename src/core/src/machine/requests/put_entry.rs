@@ -53,9 +53,6 @@ pub fn route_here(
     write: &ClientWrite,
     is_last_resort: bool,
 ) -> Result<PutRoute, PutError> {
-    if let PutOrigin::Background(_) = write.origin {
-        return PutPlan::new(cx, &write.request)?.checked_route(&write.origin);
-    }
     let plan = PutPlan::admit(cx, &write.request)?;
     if matches!(write.origin, PutOrigin::Forwarded { .. }) && !cx.in_flight.has_memory() {
         // Not queued: another primary may have memory now.
@@ -83,7 +80,7 @@ pub fn await_disk(
 ) -> Option<ClientWrite> {
     let (key, now) = (&write.request.key, cx.now.monotonic);
     let class = match write.origin {
-        PutOrigin::Background(_) => ReadClass::Key,
+        PutOrigin::Unmerge { .. } => ReadClass::Key,
         _ => ReadClass::Client,
     };
     let Some(line) = cx.line_for(Some(key), class, |cx| cx.probe_put(key, role)) else {

@@ -16,8 +16,6 @@ use crate::coordinator::replica_slot::ReplicaRequest;
 use crate::coordinator::request::PutError;
 use crate::limits::TRANSITION_HOLD_MS;
 use crate::machine::context::ShardContext;
-use crate::machine::context::outbox::Notice;
-use crate::machine::effect::Effect;
 use crate::machine::message::{Message, ReplicaWrite};
 use crate::names::{NodeId, RequestId};
 use crate::replica::layout::ReplicaRole;
@@ -52,8 +50,14 @@ pub fn read_local(
     let bytes = object.size_bytes();
     heavy_keys.on_read(&key, id, bytes, cx.now.monotonic);
     cx.in_flight.on_read(bytes);
+    let retained = if put.is_unmerge() {
+        cx.store.retained(partition, &key)?
+    } else {
+        Vec::new()
+    };
     let local = LocalCopy {
         object: &object,
+        retained: &retained,
         recent,
         now: cx.now,
     };
@@ -76,13 +80,6 @@ pub fn store(
     recent: &mut RecentReceipts,
     relays: &mut Relays,
 ) -> Result<PutStep, StorageError> {
-    if let Some((client, outcome)) = put.trial() {
-        cx.outbox.push(Effect::ReplyUnmerge {
-            client,
-            outcome: Ok(outcome),
-        });
-        return Ok(PutStep::Close);
-    }
     if let Some(error) = obstacle(cx, put)? {
         return Ok(PutStep::Fail(error));
     }
@@ -90,10 +87,8 @@ pub fn store(
     let role = put.replication().role();
     let partition = cx.view.partition_of(key);
     let record = record.map_or_else(|| cx.store.record_at(role, partition, key), Ok)?;
-    // A background merge must never become a sibling of what a client wrote meanwhile (law 6).
-    if put.is_background() && record.object.context() != write.context {
-        let why = "the key was written meanwhile".to_owned();
-        return Ok(PutStep::Fail(PutError::NotStored(why)));
+    if put.is_outdated(&record.object) {
+        return Ok(PutStep::ReadLocal);
     }
     if let Err(error) = put.check_judged(&record.object, &write) {
         return Ok(PutStep::Fail(error));
@@ -104,9 +99,6 @@ pub fn store(
             recent.remember(&requests, stored.dot);
             put.keep_answers(recent, stored.dot);
             cx.outbox.note_stored(role);
-            if put.is_background() {
-                cx.outbox.notify(Notice::Merged);
-            }
             replicate(cx, id, put, stored, relays);
             Ok(PutStep::Wait)
         }
@@ -140,7 +132,7 @@ pub fn resend(
     let stored = Coordinated {
         dot,
         object,
-        replaced: retained.into_iter().find(|merge| merge.dot == dot),
+        replaced: Vec::from_iter(retained.into_iter().find(|merge| merge.dot == dot)),
     };
     replicate(cx, id, put, stored, relays);
     Ok(PutStep::Wait)
@@ -239,7 +231,7 @@ fn send_to_zones(
     let write = ReplicaWrite {
         key: put.request().key.clone(),
         object: stored.object.clone(),
-        replaced: stored.replaced.as_slice().to_vec(),
+        replaced: stored.replaced.clone(),
         ack: put.replication().ack_of(first),
         is_new: put.is_new_value(),
     };
@@ -276,7 +268,7 @@ fn send_writes(
             request_id,
             key: put.request().key.clone(),
             object: stored.object.clone(),
-            replaced: stored.replaced.as_slice().to_vec(),
+            replaced: stored.replaced.clone(),
             ack: put.replication().ack_of(&to),
             hint_for,
             placement_version: cx.view.placement().precedence_in([partition]),

@@ -23,7 +23,6 @@ pub enum DiskWaiter {
     Journals,
     MergeLogs,
     Conflicts,
-    Merge,
     Mending,
 }
 

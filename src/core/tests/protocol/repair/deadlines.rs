@@ -1,6 +1,7 @@
 //! A put is neither started, forwarded nor stored after its deadline (invariant 12).
 
 use super::cluster::{Cluster, key, node};
+use rejoin_core::causality::context::Context;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{PutError, PutRequest};
 use rejoin_core::machine::event::Event;
@@ -10,10 +11,11 @@ use rejoin_core::names::{ClientId, Key, NodeId, RequestId};
 const NODES: [&str; 4] = ["a", "b", "c", "d"];
 
 fn request(key: &Key) -> Box<PutRequest> {
-    Box::new(PutRequest {
-        version: Version::value("late", 0),
-        ..PutRequest::background(key.clone(), 0)
-    })
+    Box::new(PutRequest::new(
+        key.clone(),
+        Context::default(),
+        Version::value("late", 0),
+    ))
 }
 
 fn outsider(cluster: &Cluster, key: &Key) -> NodeId {

@@ -20,11 +20,7 @@ fn the_context_of_a_get_that_found_nothing_deletes_nothing_at_any_coordinator() 
 
     let primary = cluster.primaries(&key).remove(0);
     let mut values_after_delete = |via: &str, context: Context| {
-        let request = Box::new(PutRequest {
-            context,
-            version: Version::tombstone(0),
-            ..PutRequest::background(key.clone(), 0)
-        });
+        let request = Box::new(PutRequest::new(key.clone(), context, Version::tombstone(0)));
         let event = Event::Put {
             client: ClientId(1_000),
             request,

@@ -1,6 +1,7 @@
 //! A put that has to be forwarded, while the primary that would get it is frozen.
 
 use super::cluster::{Cluster, key};
+use rejoin_core::causality::context::Context;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{PutError, PutRequest};
 use rejoin_core::limits::SUSPECT_MS;
@@ -58,8 +59,11 @@ fn put_is_stored_as_a_hint_when_all_primaries_are_frozen() {
 fn ordered_write_waits_until_the_first_primary_counts_as_down() {
     let (mut cluster, key, primaries, via) = scene();
     cluster.silence(primaries[0].clone());
-    let mut request = Box::new(PutRequest::background(key, 0));
-    request.version = Version::value("v", 0);
+    let mut request = Box::new(PutRequest::new(
+        key,
+        Context::default(),
+        Version::value("v", 0),
+    ));
     request.terms.request_id = "once".into();
     cluster.step(
         &via,

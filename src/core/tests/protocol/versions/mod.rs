@@ -13,6 +13,7 @@ use rejoin_core::bucket::Properties;
 use rejoin_core::bucket::activation::{PAUSED, Retention};
 use rejoin_core::causality::context::Context;
 use rejoin_core::coordinator::request::{PutError, Resolved};
+use rejoin_core::coordinator::unmerge::doubt::Doubt;
 use rejoin_core::coordinator::unmerge::{Effort, Unmerged};
 use rejoin_core::replica::record::fingerprint;
 use std::collections::{BTreeMap, BTreeSet};
@@ -213,7 +214,7 @@ fn a_thousand_keys_that_a_bad_version_merged_are_what_the_good_one_would_have_ma
     assert_eq!(looked, Ok(Unmerged::WouldRewrite { is_whole: true }));
     for at in 0..KEYS {
         let outcome = town.unmerge(&key(at), &blame, Effort::Whole);
-        let is_whole = matches!(outcome, Ok(Unmerged::Rewritten { is_whole: true, .. }));
+        let is_whole = matches!(outcome, Ok(Unmerged::Rewritten { is_whole: true }));
         assert!(is_whole, "key {at}: {outcome:?}");
         let again = town.unmerge(&key(at), &blame, Effort::Whole);
         assert_eq!(
@@ -229,13 +230,8 @@ fn a_thousand_keys_that_a_bad_version_merged_are_what_the_good_one_would_have_ma
             assert!(town::shows(&found, &wanted), "key {at}: {found:?}");
         }
         let standing: BTreeMap<_, _> = town.standing(&key(at)).into_iter().collect();
-        assert_eq!(
-            standing.len(),
-            1,
-            "key {at}: one new dot covers the bad ones"
-        );
-        let (_, version) = standing.first_key_value().expect("one");
-        assert_eq!(version.merged_by, Some(FIRST.digest()));
+        let mut resolvers = standing.values().map(|version| version.merged_by);
+        assert!(resolvers.all(|by| by == Some(FIRST.digest())), "key {at}");
     }
 }
 
@@ -264,33 +260,77 @@ fn what_is_no_longer_retained_stays_as_it_is_and_is_said() {
     );
     assert_eq!(town.standing(&key(0)), before);
     let best = town.unmerge(&key(0), &blame, Effort::Best);
-    assert!(
-        matches!(
-            best,
-            Ok(Unmerged::Rewritten {
-                is_whole: false,
-                ..
-            })
-        ),
-        "{best:?}"
-    );
+    assert_eq!(best, Ok(Unmerged::Rewritten { is_whole: false }));
 }
 
 #[test]
-fn without_a_resolver_that_makes_one_of_them_what_stands_stays() {
-    for (now, says) in [
-        (Properties::default(), "no resolver"),
-        (bound(town::KEEPER, true), "I cannot choose"),
-        (bound(town::TRAPPING, true), "R001"),
-    ] {
-        let mut town = deploy(POOR, 1);
+fn inputs_become_siblings_if_the_policy_keeps_them() {
+    for now in [Properties::default(), bound(town::KEEPER, true)] {
+        let mut town = Town::of(3, &bound(POOR, true));
+        for (node, word) in ["apple", "bread", "cheese"].into_iter().enumerate() {
+            let stored = town.put(node, &key(0), word, Context::default());
+            stored.expect("all are there");
+        }
         let next = now.after(town.properties(0));
+        town.edit(0, next);
+        let blame = town.properties(0).blame(None, None);
+        let outcome = town.unmerge(&key(0), &blame, Effort::Whole);
+        assert_eq!(outcome, Ok(Unmerged::Rewritten { is_whole: true }));
+        let found = town.get(1, &key(0)).expect("all are there").versions;
+        let found = Vec::from_iter(found.iter().filter_map(|version| version.bytes()));
+        assert_eq!(found, ["apple", "bread", "cheese"]);
+        let again = town.unmerge(&key(0), &blame, Effort::Whole);
+        assert_eq!(again, Ok(Unmerged::Unchanged));
+    }
+}
+
+#[test]
+fn key_stays_as_it_is_if_the_resolver_fails_or_a_primary_is_away() {
+    for (now, is_parted, says) in [(town::TRAPPING, false, "R001"), (FIRST, true, "primaries")] {
+        let mut town = deploy(POOR, 1);
+        let next = bound(now, true).after(town.properties(0));
         town.edit(0, next);
         let before = town.standing(&key(0));
         let blame = town.properties(0).blame(None, None);
+        if is_parted {
+            town.part_alone(2);
+        }
         let outcome = town.unmerge(&key(0), &blame, Effort::Best);
         let error = outcome.expect_err("nothing to put there").to_string();
         assert!(error.contains(says), "{error}");
+        assert_eq!(town.standing(&key(0)), before);
+    }
+}
+
+/// A client reads the first value. Then a second one is merged with it, and the client writes.
+#[test]
+fn input_that_a_client_has_replaced_or_deleted_is_not_merged_again() {
+    let cases = [
+        (Some("cheese"), false),
+        (Some("cheese"), true),
+        (None, false),
+    ];
+    for (word, is_paused) in cases {
+        let mut town = Town::of(3, &bound(POOR, true));
+        let first = town.put(0, &key(0), "apple", Context::default());
+        let seen = first.expect("all are there").context;
+        let second = town.put(0, &key(0), "bread", Context::default());
+        second.expect("all are there");
+        let mut meanwhile = town.properties(0).clone();
+        meanwhile.activation.is_paused = is_paused;
+        town.edit(0, meanwhile);
+        let third = match word {
+            Some(word) => town.put(0, &key(0), word, seen),
+            None => town.delete(0, &key(0), seen),
+        };
+        third.expect("all are there");
+        let mut good = bound(FIRST, true).after(town.properties(0));
+        good.activation.is_paused = false;
+        town.edit(0, good);
+        let before = town.standing(&key(0));
+        let blame = town.properties(0).blame(None, None);
+        let outcome = town.unmerge(&key(0), &blame, Effort::Best);
+        assert_eq!(outcome, Ok(Unmerged::Inexact(Doubt::Replaced)));
         assert_eq!(town.standing(&key(0)), before);
     }
 }

@@ -137,7 +137,6 @@ impl Town {
         let settings = RepairSettings {
             anti_entropy_interval_ms: 0,
             reap_interval_ms: 0,
-            converge_quiet_ms: 0, // Every merge here is one of a put.
             ..RepairSettings::default()
         };
         let names: Vec<String> = (0..nodes).map(|node| format!("n{node}")).collect();
@@ -278,7 +277,13 @@ impl Town {
         value: &str,
         context: Context,
     ) -> Result<PutReply, PutError> {
-        self.put_as(node, key, value, context, None)
+        self.write(
+            node,
+            key,
+            Version::value(value.to_owned(), 0),
+            context,
+            None,
+        )
     }
 
     pub fn put_with_w(
@@ -288,14 +293,24 @@ impl Town {
         value: &str,
         w: u8,
     ) -> Result<PutReply, PutError> {
-        self.put_as(node, key, value, Context::default(), Some(w))
+        let version = Version::value(value.to_owned(), 0);
+        self.write(node, key, version, Context::default(), Some(w))
     }
 
-    fn put_as(
+    pub fn delete(
         &mut self,
         node: usize,
         key: &Key,
-        value: &str,
+        context: Context,
+    ) -> Result<PutReply, PutError> {
+        self.write(node, key, Version::tombstone(0), context, None)
+    }
+
+    fn write(
+        &mut self,
+        node: usize,
+        key: &Key,
+        version: Version,
         context: Context,
         w: Option<u8>,
     ) -> Result<PutReply, PutError> {
@@ -305,7 +320,7 @@ impl Town {
                 w,
                 ..WriteOptions::default()
             },
-            ..PutRequest::new(key.clone(), context, Version::value(value.to_owned(), 0))
+            ..PutRequest::new(key.clone(), context, version)
         };
         let event = Event::Put {
             client,
@@ -323,7 +338,7 @@ impl Town {
         blame: &Blame,
         effort: Effort,
     ) -> Result<Unmerged, UnmergeError> {
-        let mut best = Ok(Unmerged::Absent);
+        let mut best = Ok(Unmerged::Unlogged);
         for node in 0..self.ids.len() {
             let outcome = loop {
                 match self.unmerge_at(node, key, blame, effort) {
@@ -332,7 +347,7 @@ impl Town {
                 }
             };
             match outcome {
-                Ok(Unmerged::Elsewhere | Unmerged::Absent) => {}
+                Ok(Unmerged::Elsewhere | Unmerged::Unlogged) => {}
                 Ok(Unmerged::NotRetained) => best = outcome,
                 decided => return decided,
             }

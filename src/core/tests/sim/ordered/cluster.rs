@@ -3,6 +3,7 @@
 use super::counter::{ActorChoice, CounterType};
 use bytes::Bytes;
 use rejoin_core::bucket::{Binding, BucketTable, DataType, Policy, Properties};
+use rejoin_core::causality::context::Context;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{
     GetRequest, PutRequest, ReadOptions, WriteKind, WriteTerms,
@@ -56,7 +57,7 @@ pub fn counter_bucket(is_exact: bool) -> Properties {
 }
 
 pub fn delete() -> PutRequest {
-    PutRequest::background(key(), 0)
+    PutRequest::new(key(), Context::default(), Version::tombstone(0))
 }
 
 pub fn put(value: Vec<u8>, request_id: Vec<u8>) -> PutRequest {

@@ -244,16 +244,7 @@ fn unmerge_restores_what_a_bad_version_dropped_from_a_hot_key_but_not_what_was_d
     );
     wait(&mut service, 50);
     let outcome = unmerge_forgetful(&mut service);
-    assert!(
-        matches!(
-            outcome,
-            Unmerged::Rewritten {
-                is_whole: false,
-                ..
-            }
-        ),
-        "{outcome:?}"
-    );
+    assert_eq!(outcome, Unmerged::Rewritten { is_whole: false });
     wait(&mut service, 50);
     assert_eq!(view(&mut service, increment(6)).0, 0o1_111_100);
     wait(&mut service, 50);

@@ -276,8 +276,8 @@ impl Script {
     }
 
     fn request(&self, number: usize, value: Option<&str>) -> PutRequest {
-        let mut request = PutRequest::background(key(number), 0);
-        request.context = self.contexts.get(&number).cloned().unwrap_or_default();
+        let context = self.contexts.get(&number).cloned().unwrap_or_default();
+        let mut request = PutRequest::new(key(number), context, Version::tombstone(0));
         if let Some(value) = value {
             let repeats = if number.is_multiple_of(4) { 2_000 } else { 1 };
             request.version = Version::value(value.repeat(repeats), 0);

@@ -1,6 +1,6 @@
 //! The part of `rejoin.v1.Plugins` that undoes the merges of a bad resolver, partition by partition.
 //!
-//! Lists keys from the primaries of each partition, and asks one primary to unmerge each key. If the client disconnects, work in
+//! Lists keys from all primaries of each partition, and asks one primary to unmerge each key. If the client disconnects, work in
 //! flight finishes and no more is started; a later run skips what is already done.
 //!
 //! Invariant: primaries are asked to restore a key one at a time, and the next only if the previous one left it unchanged.
@@ -12,12 +12,11 @@ use crate::node::lookup::{known_bucket, properties_of};
 use crate::reason::Reason;
 use crate::status;
 use bytes::{BufMut as _, Bytes, BytesMut};
-use rejoin_core::bucket::Policy;
-use rejoin_core::bucket::activation::Blame;
+use rejoin_core::bucket::activation::{Blame, Past};
 use rejoin_core::coordinator::unmerge::Effort;
 use rejoin_core::escape::escape;
 use rejoin_core::limits::KEY_BYTES_MAX;
-use rejoin_core::limits::versions::{UNMERGE_KEYS_MAX, UNMERGE_REASONS_MAX};
+use rejoin_core::limits::versions::UNMERGE_KEYS_MAX;
 use rejoin_core::names::{BucketName, NodeId};
 use rejoin_core::ring::partition::PartitionId;
 use rejoin_wire::proto::v1 as proto;
@@ -25,9 +24,9 @@ use rejoin_wire::unmerge::KeyOutcome;
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
 use std::sync::Arc;
-use step::key_range;
+use step::{StepError, key_range};
 use tokio_stream::Stream;
-use tonic::Status;
+use tonic::{Code, Status};
 
 /// The progress stream for the operator.
 pub type Steps = Pin<Box<dyn Stream<Item = Result<proto::UnmergeProgress, Status>> + Send>>;
@@ -41,6 +40,10 @@ struct PartitionWalk {
     partition: u16,
     /// The last completed key.
     after: Bytes,
+    /// Until they have been sent.
+    warnings: Vec<String>,
+    /// The primaries that are known to run this release or a later one.
+    checked: BTreeSet<NodeId>,
 }
 
 /// Opens the walk, at its start or where a token left it.
@@ -59,21 +62,17 @@ pub fn unmerge(node: &Arc<Node>, request: proto::UnmergeRequest) -> Result<Steps
             "this plugin is still bound; run `rejoin plugin rollback` before you undo its merges";
         return Err(status::not_now(Reason::StillBound, error));
     }
-    if properties.policy == Policy::Siblings && !request.dry_run {
-        let error = format!(
-            "{name} has no resolver to merge the inputs again; activate a correct one first"
-        );
-        return Err(status::not_now(Reason::NoResolver, error));
-    }
     let blame = properties.blame(request.from_epoch, by);
     if blame.digests.is_empty() {
         let error = format!(
-            "{name} has no earlier resolver whose merges could be undone, or its last rollback kept the resolver; specify an epoch or a plugin from `rejoin plugin history {name}`"
+            "{name} has no earlier resolver whose merges could be undone, or its last rollback kept the resolver; specify an epoch or a plugin from `rejoin plugin history {name}`. What last-write-wins has dropped cannot be unmerged, but `rejoin explain {name} KEY` shows it"
         );
         return Err(status::not_now(Reason::NobodyToBlame, error));
     }
     let (partition, after) = decode_token(request.token)?;
     let walk = PartitionWalk {
+        warnings: Vec::from_iter(properties.unblamed(&blame).map(|past| left_out(node, past))),
+        checked: BTreeSet::new(),
         node: Arc::clone(node),
         bucket: name,
         blame,
@@ -86,6 +85,21 @@ pub fn unmerge(node: &Arc<Node>, request: proto::UnmergeRequest) -> Result<Steps
         Some((told, walk))
     });
     Ok(Box::pin(steps))
+}
+
+fn left_out(node: &Node, past: &Past) -> String {
+    let epoch = past.epoch;
+    let Some(binding) = past.policy.resolver() else {
+        return format!("in epoch {epoch}, last-write-wins merged on put; that cannot be undone");
+    };
+    let catalog = node.membership.catalog();
+    let plugin = catalog.plugin(binding.digest).map_or_else(
+        || binding.digest.to_string(),
+        |facts| format!("{}@{}", facts.name, facts.version),
+    );
+    format!(
+        "the merges that {plugin} made in epoch {epoch} are not undone; if they were wrong too, run the unmerge from that epoch"
+    )
 }
 
 impl PartitionWalk {
@@ -106,13 +120,14 @@ impl PartitionWalk {
 
     async fn try_step(&mut self) -> Result<proto::UnmergeProgress, Status> {
         let primaries = self.primaries()?;
+        self.check_releases(&primaries).await?;
         let (keys, is_last) = self.keys(&primaries).await?;
-        let mut told = proto::UnmergeProgress::default();
-        for keys in keys.chunks(UNMERGE_KEYS_MAX) {
-            let outcomes = self.put_back(&primaries, keys).await;
-            for (key, outcome) in outcomes {
-                count(&mut told, &key, outcome);
-            }
+        let mut told = proto::UnmergeProgress {
+            warnings: std::mem::take(&mut self.warnings),
+            ..proto::UnmergeProgress::default()
+        };
+        for (key, outcome) in self.put_back(&primaries, &keys).await {
+            count(&mut told, &key, outcome);
         }
         match (is_last, keys.last()) {
             (false, Some(last)) => self.after = last.clone(),
@@ -121,7 +136,7 @@ impl PartitionWalk {
         Ok(told)
     }
 
-    /// The reachable primaries of the partition, in the order of the preference list.
+    /// The primaries of the partition, in the order of the preference list. Any of them may have a key that the others lack.
     fn primaries(&self) -> Result<Vec<NodeId>, Status> {
         let snapshot = self.node.snapshot();
         let properties = properties_of(&self.node, &self.bucket)?;
@@ -136,17 +151,41 @@ impl PartitionWalk {
             .map(|(node, _)| node)
             .collect();
         let is_there = |node: &NodeId| node == self.node.id() || connected.contains(node);
-        let primaries: Vec<NodeId> = list.primaries.into_iter().filter(is_there).collect();
-        match primaries.is_empty() {
-            true => Err(status::not_now(
+        match list.primaries.iter().find(|node| !is_there(node)) {
+            Some(absent) => Err(status::not_now(
                 Reason::NoPrimary,
                 format!(
-                    "no primary of partition {} can be reached; resume the unmerge later",
-                    self.partition
+                    "{absent} cannot be reached from {}, and an unmerge needs all primaries of a key; go on when it is back, or has been removed",
+                    self.node.id()
                 ),
             )),
-            false => Ok(primaries),
+            None => Ok(list.primaries),
         }
+    }
+
+    /// An earlier release would plan from its own replica alone, and would let a stand-in survive the delete of its original. It refuses
+    /// even a step without keys.
+    async fn check_releases(&mut self, primaries: &[NodeId]) -> Result<(), Status> {
+        for primary in primaries {
+            if !self.checked.insert(primary.clone()) {
+                continue;
+            }
+            let (node, effort) = (&self.node, Effort::Look);
+            match step::unmerge_at(node, primary, &self.bucket, &[], &self.blame, effort).await {
+                Ok(_) => {}
+                Err(StepError::Refused(status)) if status.code() == Code::InvalidArgument => {
+                    let error = format!(
+                        "{primary} runs a release before 0.5.0, with which an unmerge could bring deleted data back; finish the upgrade first"
+                    );
+                    return Err(status::not_now(Reason::ClusterVersion, error));
+                }
+                Err(error) => {
+                    let error = format!("{primary}: {error}");
+                    return Err(status::not_now(Reason::NoPrimary, error));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// The next keys that any of them holds, and whether they are the last.
@@ -170,7 +209,8 @@ impl PartitionWalk {
             found.extend(listed.keys.into_iter().map(|listed| listed.key));
         }
         found.retain(|key| end.as_ref().is_none_or(|end| key <= end));
-        Ok((found.into_iter().collect(), end.is_none()))
+        let is_last = end.is_none() && found.len() <= UNMERGE_KEYS_MAX;
+        Ok((found.into_iter().take(UNMERGE_KEYS_MAX).collect(), is_last))
     }
 
     /// Asks one primary after the other: first for a complete unmerge from the merge log, then for a best-effort one.
@@ -185,7 +225,7 @@ impl PartitionWalk {
         let mut outcomes: BTreeMap<Bytes, KeyOutcome> = BTreeMap::new();
         for (effort, primary) in turns {
             let mut left = keys.to_vec();
-            left.retain(|key| outcomes.get(key).is_none_or(is_open));
+            left.retain(|key| outcomes.get(key).is_none_or(|known| is_open(known, effort)));
             if left.is_empty() {
                 break;
             }
@@ -210,24 +250,23 @@ impl PartitionWalk {
     }
 }
 
-/// Whether another primary may know more. Not after a failure: the write may be there.
-fn is_open(outcome: &KeyOutcome) -> bool {
-    matches!(
-        outcome,
-        KeyOutcome::NotRetained
-            | KeyOutcome::Absent
-            | KeyOutcome::Elsewhere
-            | KeyOutcome::Rewritten { is_whole: false }
-    )
+/// Whether the next primary may do better with this effort. Not after a failure: the write may be there.
+fn is_open(outcome: &KeyOutcome, effort: Effort) -> bool {
+    match outcome {
+        KeyOutcome::NotRetained | KeyOutcome::Elsewhere => true,
+        KeyOutcome::Unlogged => effort != Effort::Best,
+        KeyOutcome::Rewritten { is_whole } => !is_whole && effort == Effort::Look,
+        KeyOutcome::Unchanged | KeyOutcome::Failed(_) => false,
+    }
 }
 
 /// Combines the outcomes that two primaries reported for a key.
 fn better(known: Option<KeyOutcome>, now: KeyOutcome) -> KeyOutcome {
     let rank = |outcome: &KeyOutcome| match outcome {
         KeyOutcome::Elsewhere => 0,
-        KeyOutcome::Absent => 1,
-        KeyOutcome::Unchanged => 2,
-        KeyOutcome::NotRetained => 3,
+        KeyOutcome::Unlogged => 1,
+        KeyOutcome::NotRetained => 2,
+        KeyOutcome::Unchanged => 3,
         KeyOutcome::Rewritten { is_whole: false } => 4,
         KeyOutcome::Failed(_) => 5,
         KeyOutcome::Rewritten { is_whole: true } => 6,
@@ -243,7 +282,7 @@ fn count(told: &mut proto::UnmergeProgress, key: &Bytes, outcome: KeyOutcome) {
         outcome,
         KeyOutcome::Rewritten { is_whole: false } | KeyOutcome::NotRetained
     );
-    if is_incomplete && told.incomplete_keys.len() < UNMERGE_REASONS_MAX {
+    if is_incomplete {
         told.incomplete_keys.push(key.clone());
     }
     match outcome {
@@ -251,14 +290,15 @@ fn count(told: &mut proto::UnmergeProgress, key: &Bytes, outcome: KeyOutcome) {
             told.rewritten += 1;
             told.rewritten_in_part += u64::from(!is_whole);
         }
-        KeyOutcome::Unchanged | KeyOutcome::Absent | KeyOutcome::Elsewhere => told.unchanged += 1,
+        KeyOutcome::Unchanged | KeyOutcome::Unlogged => told.unchanged += 1,
+        KeyOutcome::Elsewhere => {
+            let reason = "none of its primaries could take it; run the unmerge again when no members are changing";
+            count(told, key, KeyOutcome::Failed(reason.to_owned()));
+        }
         KeyOutcome::NotRetained => told.not_retained += 1,
         KeyOutcome::Failed(reason) => {
             told.failed += 1;
-            if told.reasons.len() < UNMERGE_REASONS_MAX {
-                let reason = format!("{}: {reason}", escape(key));
-                told.reasons.push(reason);
-            }
+            told.reasons.push(format!("{}: {reason}", escape(key)));
         }
     }
 }
@@ -304,8 +344,9 @@ mod tests {
 
     #[test]
     fn another_primary_is_asked_only_where_the_first_left_the_key_as_it_was() {
-        assert!(is_open(&KeyOutcome::NotRetained) && is_open(&KeyOutcome::Absent));
-        assert!(!is_open(&KeyOutcome::Rewritten { is_whole: true }));
+        let is_open = |outcome: &KeyOutcome| is_open(outcome, Effort::Whole);
+        assert!(is_open(&KeyOutcome::NotRetained) && is_open(&KeyOutcome::Unlogged));
+        assert!(!is_open(&KeyOutcome::Rewritten { is_whole: false }));
         assert!(!is_open(&KeyOutcome::Failed("it may be stored".to_owned())));
     }
 }

@@ -45,8 +45,8 @@ pub enum StepError {
     Unreachable,
     #[error("it did not answer in time; resume later")]
     Late,
-    #[error("it refused: {0}")]
-    Refused(String),
+    #[error("it refused: {}", .0.message())]
+    Refused(Box<Status>),
     #[error("its response does not match the request; upgrade the older of the two nodes")]
     Misfit,
     #[error(transparent)]
@@ -143,7 +143,7 @@ async fn in_time<T>(
 ) -> Result<T, StepError> {
     match tokio::time::timeout(STEP_TIMEOUT, reply).await {
         Ok(Ok(reply)) => Ok(reply.into_inner()),
-        Ok(Err(status)) => Err(StepError::Refused(status.message().to_owned())),
+        Ok(Err(status)) => Err(StepError::Refused(Box::new(status))),
         Err(_) => Err(StepError::Late),
     }
 }

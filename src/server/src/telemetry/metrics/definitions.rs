@@ -199,11 +199,11 @@ metrics! {
     }
     "Conflicts" {
         CONFLICTS_OPEN = Gauge "conflicts_open":
-            "Keys with more than one live version in this node's own copies, as far as they are known";
-            alert "it grows for hours: see `rejoin bucket conflicts`";
+            "Keys with more than one live version in this node's own copies, as far as they are known. A resolver merges them for each get, but they count until their next put";
+            alert "it grows for hours: `rejoin inbox list` shows the keys that need a decision";
         BUCKET_CONFLICTS_OPEN = Gauge "bucket_conflicts_open" by "bucket":
             "Keys with more than one live version in this node's own copies of one bucket; only buckets that have some";
-            alert "it grows for hours: the bucket has no resolver, or one that keeps siblings";
+            alert "it grows for hours: the bucket has no resolver or one that keeps siblings, or its keys are not written again";
         SIBLINGS_MAX = Gauge "siblings_max":
             "The most siblings that a write has left under one key since the node was started";
             alert "above 16: a client writes without the context of its reads";
@@ -211,11 +211,11 @@ metrics! {
             "Writes that left more than 16 siblings under their key";
             alert "it grows: a client writes without the context of its reads";
         BACKGROUND_MERGES = Counter "background_merges":
-            "Conflicts in idle keys that this node has merged and stored";
+            "Always 0, because nodes store no merges by themselves";
             alert "(informational)";
         BACKGROUND_MERGES_FAILED = Counter "background_merges_failed":
-            "Background merges that failed and will be retried";
-            alert "it grows and `rejoin_background_merges_total` does not: the plugin fails";
+            "Always 0, for the same reason";
+            alert "(informational)";
         MERGES_RETAINED = Counter "merges_retained":
             "Versions that a merge has replaced and that are kept for `rejoin plugin unmerge`";
             alert "(informational)";
@@ -234,7 +234,7 @@ metrics! {
             "Keys whose live siblings this node has checked against the merge laws";
             alert "(informational)";
         GUEST_CALLS = Counter "guest_calls":
-            "Plugin calls made by this node's requests and background merges";
+            "Plugin calls made by this node's requests";
             alert "(informational)";
         GUEST_FAILURES = Counter "guest_failures":
             "Plugin calls that failed";

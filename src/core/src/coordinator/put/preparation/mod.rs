@@ -1,7 +1,6 @@
 //! Decides what a put or a delete stores: checks the value, its condition and its request id, and merges if asked to.
 //!
-//! Dynamo 4.4. Also prepares the two writes that only merge stored versions: a background merge (6.5), and an unmerge. Those
-//! store a merged value or nothing. Knows nothing of replicas.
+//! Dynamo 4.4. Knows nothing of replicas.
 //!
 //! Invariant: a resolver that fails costs the merge, never a client's write (law 1): a guest has a share of the client's time, so
 //! that what is left is enough to store and replicate without it.
@@ -11,7 +10,7 @@ mod typed;
 
 use super::outcome::{check_raw_state, check_single};
 use super::review::Review;
-use super::step::{ClientWrite, LocalCopy, PutOrigin, PutStep, ReadPurpose};
+use super::step::{ClientWrite, LocalCopy, PutStep, ReadPurpose};
 use super::validation::{
     check_fit, check_parsed, check_state, enforce, incompatibility, incompatible, overfull,
     type_failure, validate, weigh,
@@ -45,7 +44,7 @@ pub struct Preparation {
     names_expiry: bool,
     /// A whole replica has shown it the key.
     knows_key: bool,
-    /// The key as a client's write has last read it, until the write is stored.
+    /// The key as the write has last read it, until the write is stored.
     base: Option<Object>,
     /// When a guest was asked or the put was queued, and until when it waits.
     wait: (Millis, Millis),
@@ -122,10 +121,6 @@ impl Preparation {
         self.write
     }
 
-    pub fn is_background(&self) -> bool {
-        matches!(self.write.origin, PutOrigin::Background(_))
-    }
-
     pub fn is_reading_local(&self) -> bool {
         self.phase == Phase::ReadingLocal
     }
@@ -152,7 +147,7 @@ impl Preparation {
         let is_kept = matches!(self.phase, Phase::Merging(_))
             && self.properties.data_type.is_none()
             && !self.properties.guards_outcomes();
-        (self.write.origin.is_client() && !is_kept).then(|| self.write.request.sender())
+        (!is_kept).then(|| self.write.request.sender())
     }
 
     /// Whether the put is ordered, or may call a resolver on the stored versions.
@@ -169,22 +164,21 @@ impl Preparation {
 
     /// The delete of a typed key waits for the write in progress, which would otherwise store the deleted state again.
     fn is_ordered(&self) -> bool {
-        let is_delete = self.version().is_tombstone() && self.write.origin.is_client();
         self.write.request.is_ordered()
             || self.is_reviewed()
             || self.may_overfill()
-            || (is_delete && self.properties.data_type.is_some())
+            || (self.version().is_tombstone() && self.properties.data_type.is_some())
     }
 
     /// Whether the validator judges the write only once the key has been read.
     fn is_reviewed(&self) -> bool {
         let needs_view = self.properties.sees_views() && !self.version().is_tombstone();
-        self.write.origin.is_client() && (needs_view || self.properties.sees_writes())
+        needs_view || self.properties.sees_writes()
     }
 
     /// Whether it does so after the merge.
     fn is_judged_last(&self) -> bool {
-        self.write.origin.is_client() && self.properties.sees_outcomes()
+        self.properties.sees_outcomes()
     }
 
     pub fn begin(&mut self) -> PutStep {
@@ -198,27 +192,6 @@ impl Preparation {
             self.ask_about_value(Ask::Parse, Phase::Parsing)
         } else {
             self.check_state()
-        }
-    }
-
-    /// Applies the bucket's current policy to the inputs of bad merges.
-    pub fn begin_unmerge(&mut self, merge: Merge) -> PutStep {
-        let merge = merge.at(&self.me, self.properties.activation.epoch);
-        if let Some(store) = merge.alone() {
-            return self.check_merged(store, 0);
-        }
-        if let Some(reason) = self.properties.paused() {
-            return self.keep_siblings(reason);
-        }
-        match &self.properties.policy {
-            Policy::Siblings => self.keep_siblings(
-                "the bucket has no resolver to put the inputs through; activate one first",
-            ),
-            Policy::LastWriteWins => match merge.by_write_time(self.version().written_at_ms) {
-                Some(store) => self.check_merged(store, 0),
-                None => self.keep_siblings("nothing of it is live"),
-            },
-            Policy::Resolver(_) => self.resolve(merge),
         }
     }
 
@@ -247,9 +220,6 @@ impl Preparation {
     /// With the local object in hand: store as it is, or merge first.
     pub fn on_local(&mut self, local: LocalCopy<'_>) -> PutStep {
         let object = local.object;
-        if self.is_background() {
-            return self.converge(object);
-        }
         let request = &self.write.request;
         // Before the condition, which the request's own first attempt would fail.
         match local.recent.find(request.tag(), object) {
@@ -321,7 +291,7 @@ impl Preparation {
         self.write.request.version.lineage =
             lineage_of(&self.context, object, self.properties.ancestors);
         let mut uncovered = object.clone();
-        uncovered.discard(&self.context);
+        uncovered.discard(&object.replaced_by(&self.context));
         // With the last write as the winner, there is always one outcome.
         let is_picked =
             self.properties.guards_outcomes() && self.properties.policy == Policy::LastWriteWins;
@@ -459,6 +429,11 @@ impl Preparation {
         &self.write.request.version
     }
 
+    /// Whether an unmerge may want to know what this write has replaced. The states of a type say that themselves.
+    fn notes_context(&self) -> bool {
+        self.properties.data_type.is_none() && !self.properties.lacks_trails
+    }
+
     fn base(&self) -> &Object {
         self.base.as_ref().expect("the key has been read")
     }
@@ -513,7 +488,6 @@ impl Preparation {
     /// queue store meanwhile is in the local copy.
     fn read(&mut self) -> PutStep {
         let terms = &self.write.request.terms;
-        // A merge in the background has such a request too.
         let is_blind = self.version().is_tombstone() && self.context.is_absent();
         let purpose = if self.is_reviewed() && self.properties.needs_previous() {
             ReadPurpose::Previous
@@ -540,15 +514,6 @@ impl Preparation {
         PutStep::ReadLocal
     }
 
-    /// Merges the siblings that this node holds.
-    fn converge(&mut self, local: &Object) -> PutStep {
-        let policy = &self.properties.policy;
-        match Merge::within(local, policy, self.version().written_at_ms) {
-            Some(merge) if *policy != Policy::Siblings => self.apply_policy(merge, local),
-            _ => self.keep_siblings("there is nothing to merge"),
-        }
-    }
-
     fn merge(&mut self, local: &Object, uncovered: &Object) -> PutStep {
         if let Some(reason) = self.properties.paused() {
             return self.keep_siblings(reason);
@@ -556,14 +521,14 @@ impl Preparation {
         if self.is_review_late {
             return self.keep_siblings("the validation took too long");
         }
-        let merge = Merge::of(self.own_version(), &self.context, local, uncovered);
-        self.apply_policy(merge, local)
-    }
-
-    fn apply_policy(&mut self, merge: Merge, local: &Object) -> PutStep {
-        let merge = merge
-            .with_ancestors(local, self.properties.ancestors)
-            .at(&self.me, self.properties.activation.epoch);
+        let merge = Merge::of(
+            self.own_version(),
+            (&self.context, self.notes_context()),
+            local,
+            uncovered,
+        )
+        .with_ancestors(local, self.properties.ancestors)
+        .at(&self.me, self.properties.activation.epoch);
         if self.properties.policy != Policy::LastWriteWins {
             return self.resolve(merge);
         }
@@ -579,11 +544,7 @@ impl Preparation {
         };
         let Some(question) = merge.question(self.write.request.key.clone(), binding.clone()) else {
             // The client's value expired on its way here. It replaces what its context covers, and the rest keeps its dot.
-            return if self.write.origin.is_client() {
-                self.store_plain(None)
-            } else {
-                self.keep_siblings("there is nothing to merge")
-            };
+            return self.store_plain(None);
         };
         self.phase = Phase::Merging(merge);
         PutStep::Ask(Box::new(question))
@@ -594,7 +555,6 @@ impl Preparation {
             return self.keep_siblings("the bucket has no resolver");
         };
         if self.properties.data_type.is_some()
-            && self.write.origin.is_client()
             && let Some(why) = incompatibility(&answer, self.properties.has_documents())
         {
             let key = self.write.request.key.clone();
@@ -651,9 +611,6 @@ impl Preparation {
     /// A client's write is kept beside the siblings that it could not be merged with.
     fn keep_siblings(&mut self, reason: impl Into<String>) -> PutStep {
         let reason = reason.into();
-        if !self.write.origin.is_client() {
-            return self.fail(PutError::NotStored(reason)); // The stored versions stay.
-        }
         self.resolved = Resolved::Siblings { reason };
         self.store_plain(None)
     }
@@ -661,7 +618,17 @@ impl Preparation {
     /// Stores the client's version, with its own context unless another is given.
     fn store_plain(&mut self, context: Option<Context>) -> PutStep {
         let context = context.unwrap_or_else(|| self.context.clone());
-        let store = PendingWrite::new(context, self.own_version());
+        let mut version = self.own_version();
+        // It may have replaced an input of a merge that stays beside it.
+        let is_beside_merge = self
+            .base
+            .iter()
+            .flat_map(Object::versions)
+            .any(|(dot, it)| it.merged_by.is_some() && !context.covers(dot));
+        if is_beside_merge && self.notes_context() {
+            version.note_context(&context);
+        }
+        let store = PendingWrite::new(context, version);
         if !self.is_judged_last() {
             return self.fit(store);
         }

@@ -1,8 +1,9 @@
 //! What the client of a stored put or delete is told.
 //!
-//! Invariant: its context covers nothing that the client has not seen or written.
+//! Invariant: its context covers no live value that the client has not seen or written.
 
 use super::{Phase, Preparation};
+use crate::bucket::Policy;
 use crate::causality::context::Context;
 use crate::causality::version::Version;
 use crate::coordinator::put::replication::Acknowledgements;
@@ -36,7 +37,7 @@ impl Preparation {
             Resolved::Merged { .. } => object.version(*dot).cloned(),
             Resolved::Single | Resolved::Siblings { .. } => None,
         };
-        let mut context = self.seen(stored);
+        let mut context = self.seen(stored, siblings);
         context.fastest = Some(self.me.clone());
         context.saw_no_value = false;
         // Only a get clears it: covering this write does not cover the one that was omitted before.
@@ -64,22 +65,33 @@ impl Preparation {
     ///
     /// Excludes the remaining siblings and the inputs of a merge: a client that builds its next value on its last one, without
     /// looking at the reply, would drop them with the next put.
-    fn seen(&self, stored: &Coordinated) -> Context {
+    fn seen(&self, stored: &Coordinated, live: usize) -> Context {
         let Coordinated { dot, object, .. } = stored;
         let mut context = self.context.clone();
         // A replayed write may have been merged or replaced since.
         let own = object.version(*dot);
-        if stored.replaced.is_some() || own.is_some_and(|own| own.merged_by.is_some()) {
+        let is_merged =
+            !stored.replaced.is_empty() || own.is_some_and(|own| own.merged_by.is_some());
+        if is_merged && !own.is_some_and(|own| self.has_won_by_time(own)) {
             return context;
         }
-        if own.is_some() && object.versions().count() == 1 {
+        // A clock can cover this write only together with its actor's earlier ones. A delete or an expired value has nothing to lose.
+        if own.is_some_and(|own| live <= usize::from(own.is_live(self.version().written_at_ms))) {
             return object.context();
+        }
+        if is_merged {
+            return context;
         }
         let has_replaced_all =
             self.write.request.terms.condition.is_some() && self.properties.data_type.is_none();
         if has_replaced_all || context.count_of(dot.actor).checked_add(1) == Some(dot.counter) {
-            context.join(&Context::from_clock([(dot.actor, dot.counter)].into_iter()));
+            context.cover(*dot);
         }
         context
+    }
+
+    /// Whether last-write-wins has stored the client's own value, and so nothing of the others.
+    fn has_won_by_time(&self, stored: &Version) -> bool {
+        self.properties.policy == Policy::LastWriteWins && stored.content == self.version().content
     }
 }

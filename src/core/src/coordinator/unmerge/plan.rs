@@ -1,134 +1,141 @@
-//! Undoes a bad resolver's merge of one key: the current resolver merges the original inputs again (Dynamo 4.4).
+//! Finds the versions of a key that come from bad merges, and follows each back to its inputs.
 //!
-//! Decides what is put back. The put that stores it is a put like any other: one new dot that covers the bad one.
+//! Asks no guest. A version that owes nothing to a bad merge is not touched, and keeps its dot.
 //!
-//! Invariant: the new version covers exactly the local versions, and includes each of them or its merge inputs, so nothing is
-//! lost that the bad resolver had not lost (law 1); where its inputs are not retained, a version stays.
+//! Invariant: the inputs of a version hold all that it holds, so nothing is lost that the bad resolver had not lost (invariant 1).
+//! Where the inputs of a merge are not retained, its result counts as an input.
 
-use super::merge::Merge;
-use super::request::PutError;
+use super::doubt::{Doubt, Writes};
 use crate::bucket::Properties;
 use crate::bucket::activation::Blame;
 use crate::causality::dot::Dot;
-use crate::causality::lifetime::Lifetime;
 use crate::causality::object::Object;
 use crate::causality::trail::StateCheckpoint;
 use crate::causality::version::Version;
-use crate::names::Key;
 use crate::replica::record::MergeLogEntry;
 use std::collections::BTreeSet;
 
-/// A key in which bad merges are to be undone.
+/// What there is to undo in a key.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct UnmergePlan {
+    pub suspects: Vec<Suspect>,
+    /// No bad merge is known or feared whose inputs are missing.
+    pub is_whole: bool,
+    /// A version is a recent merge that this log does not have.
+    pub has_unlogged: bool,
+    /// It holds whatever the policy makes of the inputs.
+    pub doubt: Option<Doubt>,
+}
+
+/// A version that a bad merge has gone into.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct UnmergeRequest {
-    pub key: Key,
-    pub blame: Blame,
-    pub effort: Effort,
+pub struct Suspect {
+    pub dot: Dot,
+    pub version: Version,
+    /// Each was live when it was merged.
+    pub inputs: Vec<(Version, Option<Dot>)>,
+    /// It holds if the inputs give another value.
+    pub doubt: Option<Doubt>,
+    /// It holds if they are to become siblings.
+    pub doubt_of_siblings: Option<Doubt>,
 }
 
-/// How far an unmerge goes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Effort {
-    /// Says what would be done.
-    Look,
-    /// Puts back only what is retained here down to the last input: another replica may have more.
-    Whole,
-    /// Restores the retained inputs, and keeps bad versions whose inputs are missing.
-    Best,
-}
-
-/// The result for one key.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Unmerged {
-    /// No local version comes from a bad merge, or all that went into one has expired.
-    Unchanged,
-    /// This node has nothing of the key.
-    Absent,
-    /// Its inputs are stored under a new dot; some of them may be bad merges themselves, whose inputs are not retained.
-    Rewritten { dot: Dot, is_whole: bool },
-    /// `Look`: that is what would be done.
-    WouldRewrite { is_whole: bool },
-    /// A local version comes from a bad merge whose inputs are not all retained, or later merges may have displaced one.
-    NotRetained,
-    /// This node does not keep the key.
-    Elsewhere,
-    /// Clients come first; ask again after this many milliseconds.
-    Later { ms: u64 },
-}
-
-/// Why bad merges of a key were not undone; the key is unchanged, except after `PutError::Unknown`.
-pub type UnmergeError = PutError;
-
-/// What there is to put back.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum UnmergePlan {
-    Unchanged,
-    Absent,
-    NotRetained,
-    Rewrite { merge: Box<Merge>, is_whole: bool },
-}
-
-/// Walks from the current versions back to their inputs, through nested merges. A good merge may have taken in a bad one.
+/// Walks from one version back to its inputs, through nested merges. A good merge may have taken in a bad one.
 struct Walk<'a> {
     retained: &'a [MergeLogEntry],
     blame: &'a Blame,
-    is_typed: bool,
     /// Set if every entry is later than the bad merges. A merged input that was written since then and has no entry was
     /// displaced by later ones, and may hide a bad merge.
     displaced_since_ms: Option<u64>,
     seen: BTreeSet<Dot>,
     inputs: Vec<(Version, Option<Dot>)>,
+    /// The merges whose inputs take their place.
     undone: usize,
     missing: usize,
+    /// A bad merge was not live when a later one took it in, although one of its inputs would have been.
+    has_ended_early: bool,
 }
 
 impl UnmergePlan {
-    /// For an object and what is retained beside it, at this wall-clock time.
-    pub fn of(
+    /// For an object and what is retained beside it, at this wall-clock time. The versions of a typed key must have their shared
+    /// expiry.
+    pub fn new(
         object: &Object,
         retained: &[MergeLogEntry],
         blame: &Blame,
         wall_ms: u64,
         bucket: &Properties,
     ) -> Self {
-        if object.is_empty() {
-            return Self::Absent;
-        }
         let is_later = |merge: &MergeLogEntry| {
             let epoch = merge.provenance.as_ref().map(|noted| noted.epoch);
             !blame.covers(merge.merged_by, epoch) && epoch > blame.epochs.last().copied()
         };
-        let mut walk = Walk {
-            retained,
-            blame,
-            is_typed: bucket.data_type.is_some(),
-            displaced_since_ms: retained
-                .iter()
-                .all(is_later)
-                .then(|| wall_ms.saturating_sub(bucket.retention.age_ms)),
-            seen: BTreeSet::new(),
-            inputs: Vec::new(),
-            undone: 0,
-            missing: 0,
+        let retained_since_ms = wall_ms.saturating_sub(bucket.retention.age_ms);
+        // The states of a type say themselves what was removed.
+        let writes = bucket
+            .data_type
+            .is_none()
+            .then(|| Writes::new(object, retained));
+        let mut plan = Self {
+            is_whole: true,
+            ..Self::default()
         };
-        for (dot, version) in bucket.with_expiry(object).versions() {
+        for (dot, version) in object.versions() {
+            let mut walk = Walk {
+                retained,
+                blame,
+                displaced_since_ms: retained.iter().all(is_later).then_some(retained_since_ms),
+                seen: BTreeSet::new(),
+                inputs: Vec::new(),
+                undone: 0,
+                missing: 0,
+                has_ended_early: false,
+            };
             walk.visit(Some(dot), version);
+            plan.is_whole &= walk.missing == 0;
+            plan.has_unlogged |= version.merged_by.is_some()
+                && version.checkpoint().is_none()
+                && version.written_at_ms >= retained_since_ms
+                && walk.entry(Some(dot)).is_none();
+            if writes.is_none() {
+                // A typed key has one expiry, which later writes may have changed.
+                for (input, _) in &mut walk.inputs {
+                    input.expires_at_ms = version.expires_at_ms;
+                }
+            } else if walk.has_ended_early {
+                plan.doubt = Some(Doubt::Ended);
+            }
+            // Once all inputs have expired, the version is absent whichever resolver merged them.
+            if walk.undone == 0 || !walk.inputs.iter().any(|(it, _)| it.is_live(wall_ms)) {
+                continue;
+            }
+            // Each of the merges had a common ancestor of its own.
+            if walk.undone > 1 && walk.inputs.iter().any(|(it, _)| it.lineage.is_some()) {
+                plan.doubt = Some(Doubt::Ancestors);
+            }
+            plan.suspects.push(Suspect {
+                dot,
+                version: version.clone(),
+                inputs: walk.inputs,
+                doubt: writes.as_ref().and_then(|it| it.doubt(&walk.seen)),
+                doubt_of_siblings: writes.as_ref().and_then(Writes::doubt_of_siblings),
+            });
         }
-        let merge = Merge::again(walk.inputs, object.context(), wall_ms);
-        let is_whole = walk.missing == 0;
-        // Once all inputs have expired, the key is absent whichever resolver merged them.
-        if walk.undone > 0 && merge.has_live_input() {
-            let merge = Box::new(merge);
-            Self::Rewrite { merge, is_whole }
-        } else if is_whole {
-            Self::Unchanged
-        } else {
-            Self::NotRetained
-        }
+        plan
     }
 }
 
-impl Walk<'_> {
+impl<'a> Walk<'a> {
+    fn entry(&self, dot: Option<Dot>) -> Option<&'a MergeLogEntry> {
+        self.retained.iter().find(|merge| Some(merge.dot) == dot)
+    }
+
+    fn is_bad(&self, dot: Option<Dot>, version: &Version) -> bool {
+        let noted = self.entry(dot).and_then(|merge| merge.provenance.as_ref());
+        self.blame
+            .covers(version.merged_by, noted.map(|noted| noted.epoch))
+    }
+
     /// A version that two merges took in goes in once; one without a dot is in one merge only.
     fn visit(&mut self, dot: Option<Dot>, version: &Version) {
         if dot.is_some_and(|dot| !self.seen.insert(dot)) {
@@ -137,15 +144,12 @@ impl Walk<'_> {
         if let Some((dot, checkpoint)) = dot.zip(version.checkpoint()) {
             return self.visit_operations(dot, version, checkpoint);
         }
-        let merge = dot.and_then(|dot| self.retained.iter().find(|merge| merge.dot == dot));
-        let noted = merge.and_then(|merge| merge.provenance.as_ref());
-        let epoch = noted.map(|noted| noted.epoch);
-        let is_bad = self.blame.covers(version.merged_by, epoch);
-        match merge {
+        let is_bad = self.is_bad(dot, version);
+        match self.entry(dot) {
             Some(merge) if is_bad => {
                 self.undone += 1;
-                for (dot, input) in self.inputs_of(merge, version) {
-                    self.visit(dot, &input);
+                for (dot, input) in self.live_inputs(merge) {
+                    self.visit(dot, input);
                 }
             }
             Some(merge) => self.visit_good(version, merge),
@@ -157,10 +161,10 @@ impl Walk<'_> {
     }
 
     /// A good merge stays, unless something in it can be undone.
-    fn visit_good(&mut self, version: &Version, merge: &MergeLogEntry) {
+    fn visit_good(&mut self, version: &Version, merge: &'a MergeLogEntry) {
         let kept = self.inputs.len();
         let undone_before = self.undone;
-        for &(dot, ref input) in &self.inputs_of(merge, version) {
+        for (dot, input) in self.live_inputs(merge) {
             // An unmerge keeps a state that operations computed, so a second one would find it again here.
             if input.checkpoint().is_some() {
                 self.inputs.push((input.clone(), dot));
@@ -172,6 +176,8 @@ impl Walk<'_> {
         if self.undone == undone_before {
             self.inputs.truncate(kept);
             self.inputs.push((version.clone(), Some(merge.dot)));
+        } else {
+            self.undone += 1;
         }
     }
 
@@ -180,7 +186,7 @@ impl Walk<'_> {
             && self
                 .displaced_since_ms
                 .is_some_and(|since| input.written_at_ms >= since)
-            && self.retained.iter().all(|merge| Some(merge.dot) != dot)
+            && self.entry(dot).is_none()
     }
 
     /// A state that operations computed is the only record of them, so it stays. If a bad plugin made it or one of its earlier
@@ -190,13 +196,12 @@ impl Walk<'_> {
         self.inputs.push((version.clone(), Some(dot)));
         let kept = self.inputs.len();
         let found_before = self.undone + self.missing;
-        let is_entry = |merge: &&MergeLogEntry| Some(merge.dot) == checkpoint.entry;
-        let Some(entry) = self.retained.iter().find(is_entry) else {
+        let Some(entry) = self.entry(checkpoint.entry) else {
             self.missing += usize::from(is_bad);
             return;
         };
-        for (dot, input) in self.inputs_of(entry, version) {
-            self.visit(dot, &input);
+        for (dot, input) in self.live_inputs(entry) {
+            self.visit(dot, input);
         }
         if !is_bad && self.undone + self.missing == found_before {
             return self.inputs.truncate(kept);
@@ -205,29 +210,19 @@ impl Walk<'_> {
         self.missing += 1;
     }
 
-    /// The inputs of a merge. Those that were live then last as long as its result, whose expiry later writes may have changed.
-    /// Without a type, a bad resolver may have shortened that expiry by picking one input, so the latest of all counts.
-    fn inputs_of(&self, merge: &MergeLogEntry, result: &Version) -> Vec<(Option<Dot>, Version)> {
+    /// The inputs that took part in a merge. The others had been deleted or had expired, and stay so.
+    fn live_inputs(&mut self, merge: &'a MergeLogEntry) -> Vec<(Option<Dot>, &'a Version)> {
+        let shown = merge.provenance.as_ref().map_or(0, |noted| noted.shown);
         let was_live = |input: &Version| input.is_live(merge.merged_at_ms);
-        let result = Some(result).filter(|result| !result.is_tombstone());
-        let counted = merge
-            .inputs
-            .iter()
-            .filter(|input| was_live(input) && (!self.is_typed || result.is_none()));
-        let life = Lifetime::of(counted.chain(result));
-        let inputs = merge.named_inputs().map(|(dot, input)| {
-            let expires_at_ms = life
-                .filter(|_| was_live(input))
-                .map_or(input.expires_at_ms, |life| life.expires_at_ms);
-            (
-                dot,
-                Version {
-                    expires_at_ms,
-                    ..input.clone()
-                },
-            )
-        });
-        inputs.collect()
+        let mut live = Vec::new();
+        for (index, (dot, input)) in merge.named_inputs().enumerate() {
+            if index < shown || was_live(input) {
+                live.push((dot, input));
+            } else if let Some(ended) = self.entry(dot).filter(|_| self.is_bad(dot, input)) {
+                self.has_ended_early |= ended.inputs.iter().any(was_live);
+            }
+        }
+        live
     }
 }
 
@@ -288,23 +283,15 @@ mod tests {
     }
 
     fn inputs(plan: UnmergePlan) -> (Vec<String>, bool) {
-        let UnmergePlan::Rewrite { merge, is_whole } = plan else {
-            panic!("{plan:?}");
-        };
-        let binding = crate::bucket::Binding::new(BAD);
-        let key = Key::new(
-            crate::names::BucketName::new("b").expect("a good name"),
-            "k".into(),
-        );
-        let question = merge.question(key.expect("a good key"), binding);
-        let crate::reconcile::question::Ask::Resolve(shown) =
-            question.expect("several are live").ask
-        else {
-            panic!("it resolves");
-        };
+        let inputs = plan.suspects.iter().flat_map(|suspect| &suspect.inputs);
         let text = |v: &Version| String::from_utf8_lossy(v.bytes().expect("a value")).into_owned();
-        (shown.iter().map(text).collect(), is_whole)
+        let mut texts = Vec::from_iter(inputs.map(|(input, _)| text(input)));
+        texts.sort();
+        (texts, plan.is_whole)
     }
+
+    const UNCHANGED: (Vec<String>, bool) = (Vec::new(), true);
+    const NOT_RETAINED: (Vec<String>, bool) = (Vec::new(), false);
 
     #[test]
     fn a_merge_of_a_merge_is_undone_down_to_what_clients_wrote() {
@@ -328,12 +315,12 @@ mod tests {
                 ],
             ),
         ];
-        let whole = inputs(UnmergePlan::of(&object, &retained, &blame(), 1, &bucket()));
+        let whole = inputs(UnmergePlan::new(&object, &retained, &blame(), 1, &bucket()));
         assert_eq!(
             whole,
             (vec!["eggs".into(), "jam".into(), "milk".into()], true)
         );
-        let part = inputs(UnmergePlan::of(
+        let part = inputs(UnmergePlan::new(
             &object,
             &retained[..1],
             &blame(),
@@ -342,8 +329,8 @@ mod tests {
         ));
         assert_eq!(part, (vec!["bad".into(), "eggs".into()], false));
         assert_eq!(
-            UnmergePlan::of(&object, &[], &blame(), 1, &bucket()),
-            UnmergePlan::NotRetained
+            inputs(UnmergePlan::new(&object, &[], &blame(), 1, &bucket())),
+            NOT_RETAINED
         );
     }
 
@@ -369,14 +356,14 @@ mod tests {
             merge(first, 5, vec![put("a"), put("b")]),
         ];
         let plan = |entries: usize, wall_ms| {
-            UnmergePlan::of(&object, &retained[..entries], &blame(), wall_ms, &bucket())
+            UnmergePlan::new(&object, &retained[..entries], &blame(), wall_ms, &bucket())
         };
         let (back, is_whole) = inputs(plan(3, 1));
         assert_eq!((back.concat().as_str(), is_whole), ("abcd", true));
-        assert_eq!(plan(2, 1), UnmergePlan::NotRetained);
-        assert_eq!(plan(1, 1), UnmergePlan::NotRetained);
+        assert_eq!(inputs(plan(2, 1)), NOT_RETAINED);
+        assert_eq!(inputs(plan(1, 1)), NOT_RETAINED);
         // The missing entry has only grown old.
-        assert_eq!(plan(1, 2 * AGE_MS), UnmergePlan::Unchanged);
+        assert_eq!(inputs(plan(1, 2 * AGE_MS)), UNCHANGED);
     }
 
     #[test]
@@ -388,8 +375,15 @@ mod tests {
         };
         let left = object.event(actor(1), bad("left"));
         let right = object.event(actor(2), bad("right"));
+        object.discard(&object.context());
+        let both = object.event(actor(1), bad("both"));
         let one = || Version::value("one", 1);
         let retained = [
+            merge(
+                both,
+                5,
+                vec![(Some(left), bad("left")), (Some(right), bad("right"))],
+            ),
             merge(
                 left,
                 5,
@@ -401,7 +395,7 @@ mod tests {
                 vec![(Some(shared), Version::value("shared", 1)), (None, one())],
             ),
         ];
-        let back = inputs(UnmergePlan::of(&object, &retained, &blame(), 1, &bucket()));
+        let back = inputs(UnmergePlan::new(&object, &retained, &blame(), 1, &bucket()));
         assert_eq!(back.0, ["one", "one", "shared"]);
     }
 
@@ -416,7 +410,7 @@ mod tests {
         let first = object.event(actor(1), until(20, bad("b")));
         object.discard(&object.context());
         let second = object.event(actor(1), until(900, bad("c")));
-        let retained = [
+        let mut retained = [
             merge(
                 second,
                 5,
@@ -424,7 +418,8 @@ mod tests {
             ),
             merge(first, 5, vec![put("a", 10), put("b", 20), put("gone", 1)]),
         ];
-        let back = inputs(UnmergePlan::of(
+        retained[1].provenance.as_mut().expect("it is noted").shown = 2;
+        let back = inputs(UnmergePlan::new(
             &object,
             &retained,
             &blame(),
@@ -444,9 +439,9 @@ mod tests {
         let mut object = Object::default();
         let dot = object.event(actor(1), until_20(bad("b")));
         let retained = [merge(dot, 5, vec![put("a"), put("b")])];
-        let plan = |wall_ms| UnmergePlan::of(&object, &retained, &blame(), wall_ms, &bucket());
+        let plan = |wall_ms| UnmergePlan::new(&object, &retained, &blame(), wall_ms, &bucket());
         assert_eq!(inputs(plan(19)).0, ["a", "b"]);
-        assert_eq!(plan(20), UnmergePlan::Unchanged);
+        assert_eq!(inputs(plan(20)), UNCHANGED);
     }
 
     #[test]
@@ -455,18 +450,24 @@ mod tests {
         let dot = object.event(actor(1), bad("by other params"));
         let retained = [merge(dot, 4, vec![(None, Version::value("milk", 1))])];
         assert_eq!(
-            UnmergePlan::of(&object, &retained, &blame(), 1, &bucket()),
-            UnmergePlan::Unchanged
+            inputs(UnmergePlan::new(&object, &retained, &blame(), 1, &bucket())),
+            UNCHANGED
         );
         let mut written = Object::default();
         written.event(actor(1), Version::value("milk", 1));
         assert_eq!(
-            UnmergePlan::of(&written, &[], &blame(), 1, &bucket()),
-            UnmergePlan::Unchanged
+            inputs(UnmergePlan::new(&written, &[], &blame(), 1, &bucket())),
+            UNCHANGED
         );
         assert_eq!(
-            UnmergePlan::of(&Object::default(), &[], &blame(), 1, &bucket()),
-            UnmergePlan::Absent
+            inputs(UnmergePlan::new(
+                &Object::default(),
+                &[],
+                &blame(),
+                1,
+                &bucket()
+            )),
+            UNCHANGED
         );
     }
 }
