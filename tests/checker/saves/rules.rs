@@ -78,8 +78,8 @@ impl<'a> Past<'a> {
         if let Some(item) = self.owed(read.time.end).difference(&read.list.items).next() {
             return Err((Anomaly::Lost, format!("it lacks item {item}")));
         }
-        let earlier = (0..self.entries.len()).filter_map(|at| self.still_true(at, read.time.end));
-        match earlier.last() {
+        let mut latest_first = (0..self.entries.len()).rev();
+        match latest_first.find_map(|at| self.still_true(at, read.time.end)) {
             Some(earlier) if earlier.list != read.list => {
                 Err((Anomaly::Changed, format!("it was {:?}", earlier.list)))
             }
