@@ -49,8 +49,8 @@ impl ListRule {
     /// The name and the source of its script.
     pub fn script(self) -> (&'static str, &'static str) {
         match self {
-            Self::Union => ("union.js", include_str!("union.js")),
-            Self::Edited => ("edited.js", include_str!("edited.js")),
+            Self::Union => ("list-union.js", include_str!("union.js")),
+            Self::Edited => ("list-edited.js", include_str!("edited.js")),
         }
     }
 }
