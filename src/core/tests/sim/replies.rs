@@ -153,11 +153,16 @@ impl World {
         let is_right = match &reply.resolved {
             Resolved::Single => live.len() < 2 && reply.versions.iter().collect::<Vec<_>>() == live,
             Resolved::Siblings { .. } => {
-                let mut sorted = live.clone();
+                // Siblings are shown as a resolver gets them, without the store's own notes.
+                let shown = |version: &&Version| Version {
+                    trail: None,
+                    ..(*version).clone()
+                };
+                let mut sorted: Vec<Version> = live.iter().map(shown).collect();
                 sorted.sort();
                 // What two nodes have merged to the same is shown once.
                 sorted.dedup_by(|a, b| a == b && a.merged_by.is_some());
-                live.len() > 1 && reply.versions.iter().collect::<Vec<_>>() == sorted
+                live.len() > 1 && reply.versions == sorted
             }
             Resolved::Merged { .. } if lawful => {
                 let wanted = guests::union(live.iter().copied());
