@@ -162,7 +162,8 @@ fn sixty_four_blind_writers_of_one_key_leave_as_many_values_as_coordinators() {
     let mut cluster = Cluster::with(&["a", "b", "c"], 8, settings());
     cluster.guest = Some(union);
     cluster.rule(buckets(merging));
-    let (writers, rounds) = (64, 20);
+    let writers = 64;
+    let rounds = 20;
     let names = ["a", "b", "c"];
     for round in 0..rounds {
         for writer in 0..writers {

@@ -170,7 +170,8 @@ impl PartitionWalk {
             if !self.checked.insert(primary.clone()) {
                 continue;
             }
-            let (node, effort) = (&self.node, Effort::Look);
+            let node = &self.node;
+            let effort = Effort::Look;
             match step::unmerge_at(node, primary, &self.bucket, &[], &self.blame, effort).await {
                 Ok(_) => {}
                 Err(StepError::Refused(status)) if status.code() == Code::InvalidArgument => {
