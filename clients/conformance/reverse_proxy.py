@@ -1,4 +1,4 @@
-"""HAProxy or nginx in front of nodes, with the configuration that docs/clients.md shows.
+"""HAProxy or nginx in front of nodes, with the configuration that docs/proxies.md shows.
 
 Invariant: it listens on loopback only, and no process or file outlives `close`.
 """
@@ -90,7 +90,7 @@ class ReverseProxy(abc.ABC):
     def _start(self) -> None: ...
 
     def _documented(self, node_ports: Sequence[int], has_backups: bool) -> str:
-        section, _ = (ROOT / "docs/clients.md").read_text().split("### HTTP and the console")
+        section, _ = (ROOT / "docs/proxies.md").read_text().split("## HTTP and the console")
         config: str
         (config,) = re.findall(rf"```{self.name}\n(.*?)```", section, re.DOTALL)
 

@@ -1,4 +1,4 @@
-"""Checks that every guarantee in docs/guarantees.md links to a test that exists.
+"""Checks that every guarantee in docs/reference/guarantees.md links to a test that exists.
 
 A link has the test function's name as its text, and its file as its target.
 """
@@ -8,9 +8,9 @@ from collections.abc import Iterator
 
 from pages import REPOSITORY
 
-PAGE = "docs/guarantees.md"
+PAGE = "docs/reference/guarantees.md"
 TABLE = re.compile(r"^\| Guarantee \| Test \|\n\|[-|]+\n((?:\|.*\n)+)", re.MULTILINE)
-LINK = re.compile(r"\[`(\w+)`\]\(\.\./([^)]+)\)")
+LINK = re.compile(r"\[`(\w+)`\]\(\.\./\.\./([^)]+)\)")
 
 
 def has_test(path: str, name: str) -> bool:
