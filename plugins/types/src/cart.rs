@@ -73,7 +73,9 @@ impl DataType for Cart {
         let entries = fields::decode(KIND, state)?.entries;
         for entry in &entries {
             let is_quantity = match &entry.value {
-                Value::Plain(text) => fields::integer(text).is_some_and(|quantity| quantity > 0),
+                Value::Plain(text) => {
+                    fields::integer::<i64>(text).is_some_and(|quantity| quantity > 0)
+                }
                 Value::Count(_) | Value::Stub => true,
                 Value::Element => false,
             };

@@ -42,6 +42,7 @@ impl<const IS_TIMED: bool> DataType for FieldMap<IS_TIMED> {
         r#"{"update":{"address":{"set":{"city":"Oslo"}}}}"#,
         r#"{"increment":{"visits":-4}}"#,
         r#"{"remove":["address","tags","visits"]}"#,
+        r#"{"set":{"tags":["c","b"]}}"#,
         r#"{"discard":{"tags":["b"]}}"#,
         r#"{"set":{"name":"Bob"}}"#,
         r#"{"set":{"visits":100}}"#,
@@ -129,8 +130,7 @@ fn update(edit: &mut Edit, map: &Path, parts: [Option<Json>; 7]) -> Result<(), R
     edit.remove_fields(map, remove)?;
     for (name, members) in operation::members("discard", discard)? {
         let field = map.field(&name)?;
-        edit.expect_set(&field, &name)?;
-        edit.remove_members(&field, &operation::elements(&name, Some(members))?)?;
+        edit.discard_from_field(&field, &name, operation::elements(&name, Some(members))?)?;
     }
     for (name, value) in set {
         edit.set(&map.field(&name)?, &value)?;
@@ -144,13 +144,13 @@ fn update(edit: &mut Edit, map: &Path, parts: [Option<Json>; 7]) -> Result<(), R
     }
     for (name, members) in add {
         let field = map.field(&name)?;
-        edit.expect_set(&field, &name)?;
-        edit.add_members(&field, &operation::elements(&name, Some(members))?)?;
+        edit.add_to_field(&field, &name, &operation::elements(&name, Some(members))?)?;
     }
     for (name, inner) in nested {
         let field = map.field(&name)?;
-        edit.expect_map(&field, &name)?;
-        update(edit, &field, operation::parts(inner, PARTS)?)?;
+        edit.update_field(&field, &name, |edit| {
+            update(edit, &field, operation::parts(inner, PARTS)?)
+        })?;
     }
     Ok(())
 }

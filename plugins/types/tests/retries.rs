@@ -92,6 +92,15 @@ fn retries_in_another_order_do_not_remove_each_other() {
 }
 
 #[test]
+fn late_retry_of_an_array_does_not_undo_a_discard() {
+    let operations = [r#"{"set":{"t":[1,2]}}"#, r#"{"discard":{"t":[1]}}"#];
+    assert_eq!(
+        healed::<LwwMap>(&operations, [&[0, 1], &[0]], [1, 2]),
+        r#"{"t":[2]}"#
+    );
+}
+
+#[test]
 fn a_replaced_value_leaves_none_of_its_text() {
     let state = side::<Map>(
         &[r#"{"set":{"a":"secret"}}"#, r#"{"set":{"a":1}}"#],

@@ -199,7 +199,7 @@ fn map_nests_and_does_not_mix_concurrent_objects() {
     );
     for wrong in [
         r#"{"increment":{"tags":1}}"#,
-        r#"{"add":{"old":[1]}}"#,
+        r#"{"add":{"visits":[1]}}"#,
         r#"{"update":{"visits":{"remove":[]}}}"#,
     ] {
         assert_eq!(
@@ -214,6 +214,78 @@ fn map_nests_and_does_not_mix_concurrent_objects() {
     );
     let deep = format!(r#"{{"set":{}1{}}}"#, r#"{"a":"#.repeat(33), "}".repeat(33));
     assert_eq!(refusal::<Map>(&[], &deep).code(), "too-large");
+}
+
+#[test]
+fn array_that_was_set_takes_concurrent_adds_and_discards() {
+    let set = r#"{"set":{"t":[2,1,2]}}"#;
+    assert_eq!(shown::<Map>(&[set]), r#"{"t":[2,1,2]}"#);
+    for (left, right, expected) in [
+        (
+            r#"{"add":{"t":[3]}}"#,
+            r#"{"add":{"t":[0]}}"#,
+            r#"{"t":[0,1,2,3]}"#,
+        ),
+        (
+            r#"{"add":{"t":[3]}}"#,
+            r#"{"discard":{"t":[2.0]}}"#,
+            r#"{"t":[1,3]}"#,
+        ),
+        (
+            r#"{"add":{"t":[2]}}"#,
+            r#"{"discard":{"t":[2,1]}}"#,
+            r#"{"t":[2]}"#,
+        ),
+        (
+            r#"{"add":{"t":[3]}}"#,
+            r#"{"remove":["t"]}"#,
+            r#"{"t":[3]}"#,
+        ),
+        (
+            r#"{"add":{"t":[3]}}"#,
+            r#"{"set":{"t":[4]}}"#,
+            r#"{"t":[3,4]}"#,
+        ),
+        (
+            r#"{"discard":{"t":[1]}}"#,
+            r#"{"set":{"t":[4,1]}}"#,
+            r#"{"t":[4,1]}"#,
+        ),
+        (r#"{"discard":{"t":[1]}}"#, r#"{"discard":{"t":[2]}}"#, "{}"),
+    ] {
+        assert_eq!(concurrent::<Map>(&[set], left, right), expected);
+        assert_eq!(concurrent::<Map>(&[set], right, left), expected);
+        let [left, right] = [left, right].map(|inner| format!(r#"{{"update":{{"o":{inner}}}}}"#));
+        assert_eq!(
+            concurrent::<Map>(&[r#"{"set":{"o":{"t":[2,1,2]}}}"#], &left, &right),
+            format!(r#"{{"o":{expected}}}"#)
+        );
+    }
+}
+
+#[test]
+fn array_of_the_first_format_merges_with_its_later_changes() {
+    let old = Some(b"\xffm\x01\x01\x01a\x02\x03\x02t\0\x01\x02\x05[2,1]".to_vec());
+    assert_eq!(apply::<Map>(&None, r#"{"set":{"t":[2,1]}}"#, "a", 2), old);
+    let new = apply::<Map>(&old, r#"{"discard":{"t":[2]}}"#, "a", 3);
+    assert_eq!(
+        new.as_deref().unwrap(),
+        b"\xffm\x02\x01\x01a\x03\0\x03\x02t\0\x03\x21\x02\x05[2,1]\x01\x02"
+    );
+    assert_eq!(view::<Map>(&join::<Map>(&old, &new)), r#"{"t":[1]}"#);
+}
+
+#[test]
+fn emptied_object_stays_only_if_it_was_set() {
+    let clear = r#"{"update":{"o":{"clear":true}}}"#;
+    assert_eq!(
+        shown::<Map>(&[r#"{"set":{"o":{"x":1}}}"#, clear]),
+        r#"{"o":{}}"#
+    );
+    assert_eq!(
+        shown::<Map>(&[r#"{"update":{"o":{"set":{"x":1}}}}"#, clear]),
+        "{}"
+    );
 }
 
 #[test]

@@ -34,6 +34,14 @@ fn every_committed_plugin_is_in_the_binary_under_its_digest() {
     assert_eq!(components.count(), SHIPPED.len());
 }
 
+#[test]
+fn only_earlier_maps_hide_state() {
+    let hides = |bytes: &[u8]| ShippedPlugin::hides_state(digest_of(bytes));
+    assert!(hides(include_bytes!("../../golden-plugins/map.wasm")));
+    assert!(!hides(include_bytes!("../../golden-plugins/set.wasm")));
+    assert!(!SHIPPED.iter().any(|plugin| hides(plugin.bytes)));
+}
+
 #[tokio::test]
 #[ignore = "long"]
 async fn recorded_grades_are_those_of_the_law_check() {

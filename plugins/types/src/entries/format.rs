@@ -20,6 +20,8 @@ const TAG_MASK: u64 = 3;
 const ALL_REMOVED: u64 = 4;
 const TIMED: u64 = 8;
 const REPLACED: u64 = 16;
+/// The entry ends with the bits of `Entry::kept`. Versions before 1.3 refuse this flag, and so never show the array without its changes.
+const KEPT: u64 = 32;
 /// Room for what a typical operation adds, so that a large state is not copied to grow.
 const SPARE_BYTES: usize = 256;
 
@@ -167,6 +169,7 @@ impl<'a> Entries<'a> {
         };
         tag | (TIMED * u64::from(entry.set_at_ms > 0))
             | (REPLACED * u64::from(entry.was_replaced()))
+            | (KEPT * u64::from(entry.kept.is_some()))
     }
 
     /// All but its key.
@@ -193,6 +196,9 @@ impl<'a> Entries<'a> {
         if let Some(replaced) = &entry.replaced {
             encoder.number(replaced.times);
             encoder.number(self.number_of(replaced.by));
+        }
+        if let Some(kept) = &entry.kept {
+            encoder.bytes(kept);
         }
     }
 
@@ -293,6 +299,9 @@ impl<'a> Entries<'a> {
                 entry.status = Status::Hidden;
             }
         }
+        if tag & KEPT != 0 {
+            entry.kept = Some(decoder.bytes()?.into());
+        }
         (!is_second || self.tag_of(&entry) == tag).then_some(entry)
     }
 }
@@ -334,6 +343,9 @@ fn skim_value(decoder: &mut Decoder, tag: u64) -> Option<bool> {
     }
     for _ in 0..u8::from(tag & TIMED != 0) + 2 * u8::from(tag & REPLACED != 0) {
         decoder.number()?;
+    }
+    if tag & KEPT != 0 {
+        decoder.bytes()?;
     }
     Some(is_removed)
 }

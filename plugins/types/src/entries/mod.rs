@@ -35,6 +35,8 @@ pub struct Entry<'a> {
     pub value: Value<'a>,
     /// When a value of an `lww-map` was set; otherwise 0.
     pub set_at_ms: u64,
+    /// For an array that is used as a set: one bit for each element, which is cleared when the element is discarded.
+    pub kept: Option<Box<[u8]>>,
     replaced: Option<Box<Replaced<'a>>>,
     /// Not stored.
     pub status: Status,
@@ -166,6 +168,7 @@ impl<'a> Entry<'a> {
             dot,
             value,
             set_at_ms: 0,
+            kept: None,
             replaced: None,
             status: Status::Visible,
         }
@@ -183,6 +186,15 @@ impl<'a> Entry<'a> {
             Ordering::Greater => self.value,
         };
         self.set_at_ms = self.set_at_ms.max(same.set_at_ms);
+        self.kept = match (self.kept, same.kept) {
+            (Some(one), Some(other)) => Some(
+                one.iter()
+                    .zip(&other)
+                    .map(|(one, other)| one & other)
+                    .collect(),
+            ),
+            (one, other) => one.or(other),
+        };
         self.replaced = self.replaced.max(same.replaced);
         self
     }

@@ -5,7 +5,9 @@
 //! Invariant: which entries an operation makes does not depend on other actors' entries. So a retry on another replica makes
 //! the same ones, and the two results merge to one application.
 
-use super::{Holding, OBJECT, Path, Scope, hide_outdated, holding, member_key};
+use super::{
+    FIELD, Holding, MEMBER, OBJECT, Path, Scope, array, hide_outdated, holding, member_key,
+};
 use crate::codec::{Format, incremented};
 use crate::entries::{Count, Entries, Entry, Excerpt, Status, Tally, Value};
 use crate::operation::{self, quoted};
@@ -153,20 +155,100 @@ impl<'a> Edit<'a> {
         Ok(())
     }
 
-    /// Refuses unless the field `name` is a set or absent.
-    pub fn expect_set(&self, path: &Path, name: &str) -> Result<(), Refusal> {
+    /// Adds members to the set or the array in the field `name`.
+    pub fn add_to_field(
+        &mut self,
+        path: &Path,
+        name: &str,
+        members: &[Json],
+    ) -> Result<(), Refusal> {
+        self.expect_set(path, name)?;
+        if !members.is_empty() {
+            self.change_arrays(path, array::mark_as_set)?;
+        }
+        self.add_members(path, members)
+    }
+
+    /// Removes members from the set or the array in the field `name`.
+    pub fn discard_from_field(
+        &mut self,
+        path: &Path,
+        name: &str,
+        mut members: Vec<Json>,
+    ) -> Result<(), Refusal> {
+        self.expect_set(path, name)?;
+        if members.is_empty() {
+            return Ok(());
+        }
+        self.remove_members(path, &members)?;
+        self.remove_other_kinds(path, FIELD);
+        members.sort_unstable();
+        self.change_arrays(path, |entry| array::discard(entry, &members))?;
+        // A retry elsewhere may see other concurrent values, which an emptied array has to keep hidden.
+        let own = self.exactly(&path.key);
+        if !self.by.is_repeatable()
+            && !self.state.entries[own.clone()]
+                .iter()
+                .any(Entry::is_visible)
+        {
+            self.remove_range(own);
+        }
+        Ok(())
+    }
+
+    /// Makes changes inside the map in the field `name`.
+    pub fn update_field(
+        &mut self,
+        path: &Path,
+        name: &str,
+        changes: impl FnOnce(&mut Self) -> Result<(), Refusal>,
+    ) -> Result<(), Refusal> {
+        if !matches!(self.holding(path), Holding::Nothing | Holding::Map) {
+            return Err(wrong_type(name, "an object"));
+        }
+        changes(self)?;
+        if self.needs_latest {
+            self.remove_other_kinds(path, MEMBER);
+        }
+        Ok(())
+    }
+
+    /// Refuses unless the field `name` is a set, an array or absent.
+    fn expect_set(&self, path: &Path, name: &str) -> Result<(), Refusal> {
         match self.holding(path) {
-            Holding::Nothing | Holding::Set => Ok(()),
-            _ => Err(wrong_type(name, "a set that `add` made")),
+            Holding::Nothing | Holding::Set | Holding::Plain([b'[', ..]) => Ok(()),
+            _ => Err(wrong_type(name, "a set or an array")),
         }
     }
 
-    /// Refuses unless the field `name` is a map or absent.
-    pub fn expect_map(&self, path: &Path, name: &str) -> Result<(), Refusal> {
-        match self.holding(path) {
-            Holding::Nothing | Holding::Map => Ok(()),
-            _ => Err(wrong_type(name, "an object")),
+    /// Changes every array at a path, including those that lost to a concurrent one.
+    fn change_arrays(
+        &mut self,
+        path: &Path,
+        change: impl Fn(&mut Entry) -> Result<(), Refusal>,
+    ) -> Result<(), Refusal> {
+        for index in self.exactly(&path.key) {
+            let entry = &mut self.state.entries[index];
+            if entry.status != Status::Removed && array::is_array(entry) {
+                change(entry)?;
+                self.state.format = Format::Second;
+                if array::is_emptied(entry) {
+                    entry.status = Status::Hidden;
+                }
+            }
         }
+        Ok(())
+    }
+
+    /// Removes a field's counts, and its members or fields as `separator` says. Concurrent operations can leave them behind the
+    /// set or map that the field shows, and they would appear once that is empty.
+    fn remove_other_kinds(&mut self, path: &Path, separator: u8) {
+        for index in self.exactly(&path.key) {
+            if let Value::Count(_) = self.state.entries[index].value {
+                self.remove_range(index..index + 1);
+            }
+        }
+        self.remove_range(self.inside(path, separator));
     }
 
     fn add_value(&mut self, path: &Path, value: &Json) -> Result<(), Refusal> {
@@ -256,6 +338,11 @@ impl<'a> Edit<'a> {
                     .iter()
                     .take_while(|entry| *entry.key == *key)
                     .count()
+    }
+
+    /// The members or the fields at a path, as `separator` says.
+    fn inside(&self, path: &Path, separator: u8) -> Range<usize> {
+        self.range(&[&path.key[..], &[separator]].concat())
     }
 
     /// The entries whose keys begin with this path.

@@ -5,6 +5,7 @@
 //!
 //! Invariant: what a field holds depends only on its entries, never on the order in which they arrived.
 
+mod array;
 mod edit;
 mod scope;
 mod view;
@@ -81,7 +82,7 @@ impl Path {
     }
 }
 
-/// Reads a state, and hides what is stored but no longer counts: removed increments, and values that lost to a concurrent one.
+/// Reads a state, and hides what is stored but no longer counts: removed increments, emptied arrays, and values that lost to a concurrent one.
 pub fn decode(kind: u8, state: &[u8]) -> Result<Entries<'_>, Refusal> {
     let mut state = Entries::decode(kind, state)?;
     hide_outdated(&mut state.entries);
@@ -131,6 +132,10 @@ fn hide_outdated(entries: &mut [Entry]) {
             },
             _ => {}
         }
+        // Only after it has competed, so that emptying an array does not bring back a value that lost to it.
+        if array::is_emptied(&entries[index]) {
+            entries[index].status = Status::Hidden;
+        }
     }
 }
 
@@ -167,6 +172,7 @@ fn hide(entries: &mut [Entry]) {
 /// What the entries of one field, whose path has `length` bytes, amount to.
 ///
 /// Concurrent operations can leave several kinds in a field. Then a value that was set wins, then a map, a set, and a number.
+/// A value that was set includes the changes that suit it: an integer its increments, an array its members, an object its fields.
 fn holding<'a>(entries: &'a [Entry], length: usize) -> Holding<'a> {
     let mut plain = None;
     let mut sum = 0;
@@ -178,11 +184,20 @@ fn holding<'a>(entries: &'a [Entry], length: usize) -> Holding<'a> {
             Value::Element | Value::Stub => {}
         }
     }
+    let is_part_of_set = |entry: &Entry| {
+        entry.is_visible()
+            && entry
+                .key
+                .get(length)
+                .map_or(entry.kept.is_some(), |next| *next == MEMBER)
+    };
     match plain {
         Some(OBJECT) => Holding::Map,
-        Some(text) => integer(text).map_or(Holding::Plain(text), |base| {
-            Holding::Integer(i128::from(base) + sum)
-        }),
+        Some([b'[', ..]) if entries.iter().any(is_part_of_set) => Holding::Set,
+        // Concurrent increments can leave 64 bits, and the same number must behave alike if it was set.
+        Some(text) => integer::<i128>(text)
+            .and_then(|base| base.checked_add(sum))
+            .map_or(Holding::Plain(text), Holding::Integer),
         None => match entries.iter().rfind(|entry| entry.is_visible()) {
             None => Holding::Nothing,
             Some(last) => match last.key.get(length) {
@@ -194,8 +209,8 @@ fn holding<'a>(entries: &'a [Entry], length: usize) -> Holding<'a> {
     }
 }
 
-/// The integer of 64 bits that a plain value is, if it is one.
-pub fn integer(text: &[u8]) -> Option<i64> {
+/// The integer that a plain value is, if it is one that fits.
+pub fn integer<T: std::str::FromStr>(text: &[u8]) -> Option<T> {
     std::str::from_utf8(text).ok()?.parse().ok()
 }
 

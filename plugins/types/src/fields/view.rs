@@ -2,7 +2,7 @@
 //!
 //! Invariant: hidden entries leave no trace in the text, and neither does a field that has no others.
 
-use super::{Holding, MEMBER, SIMPLE_DIGITS_MAX, first_name, holding, is_simple};
+use super::{Holding, MEMBER, SIMPLE_DIGITS_MAX, array, first_name, holding, is_simple};
 use crate::codec::write_integer;
 use crate::entries::Entry;
 use crate::{Refusal, operation};
@@ -48,6 +48,15 @@ pub fn write_set(entries: &[Entry], length: usize, text: &mut Vec<u8>) -> Result
     let visible = entries.iter().filter(|entry| entry.is_visible());
     let mut members =
         Vec::from_iter(visible.filter_map(|entry| entry.key[length..].strip_prefix(&[MEMBER])));
+    let mut elements = Vec::new();
+    let own = entries.iter().take_while(|entry| entry.key.len() == length);
+    for entry in own.filter(|entry| entry.is_visible() && array::is_array(entry)) {
+        elements.extend(array::remaining(entry)?.map(|(_, element)| element.to_bytes()));
+    }
+    if !elements.is_empty() {
+        members.extend(elements.iter().map(Vec::as_slice));
+        members.sort();
+    }
     members.dedup();
     if members.iter().all(|member| is_simple(member)) {
         write_simple(&mut members, text);

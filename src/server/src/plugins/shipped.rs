@@ -58,13 +58,13 @@ macro_rules! shipped {
 /// All of them. `rejoin plugin test FILE` prints the figures.
 #[rustfmt::skip]
 pub static SHIPPED: [ShippedPlugin; 20] = [
-    shipped!("counter", Some("counter"), Some((8_155, 13_000, 202_000))),
-    shipped!("set", Some("set"), Some((7_406, 25_000, 283_000))),
-    shipped!("map", Some("map"), Some((6_629, 28_000, 369_000))),
-    shipped!("lww-map", Some("lww-map"), Some((6_731, 30_000, 292_000))),
-    shipped!("cart", Some("cart"), Some((8_106, 21_000, 156_000))),
-    shipped!("max-type", Some("max"), Some((10_229, 12_000, 66_000))),
-    shipped!("min", Some("min"), Some((10_464, 11_000, 66_000))),
+    shipped!("counter", Some("counter"), Some((8_301, 13_000, 220_000))),
+    shipped!("set", Some("set"), Some((7_028, 24_000, 199_000))),
+    shipped!("map", Some("map"), Some((6_363, 31_000, 349_000))),
+    shipped!("lww-map", Some("lww-map"), Some((6_732, 31_000, 237_000))),
+    shipped!("cart", Some("cart"), Some((7_508, 20_000, 188_000))),
+    shipped!("max-type", Some("max"), Some((10_306, 12_000, 66_000))),
+    shipped!("min", Some("min"), Some((10_542, 11_000, 79_000))),
     shipped!("yjs", Some("yjs"), Some((57, 96_999, 598_577))),
     shipped!("automerge", Some("automerge"), Some((35, 823_792, 8_062_542))),
     shipped!("loro", Some("loro"), Some((55, 572_340, 3_629_250))),
@@ -90,6 +90,15 @@ impl ShippedPlugin {
     pub fn by_any_version(digest: Digest) -> Option<&'static Self> {
         let build = ShippedBuild::by_digest(digest)?;
         SHIPPED.iter().find(|plugin| plugin.name == build.name)
+    }
+
+    /// Whether this is a version of a built-in type in which two states with the same view accept different operations.
+    /// A validator sees only views, so it could pass a write that blocks later ones.
+    pub fn hides_state(digest: Digest) -> bool {
+        ShippedBuild::by_digest(digest).is_some_and(|build| {
+            matches!(build.name, "map" | "lww-map")
+                && matches!(build.version, "1.0.0" | "1.0.1" | "1.1.0" | "1.2.0")
+        })
     }
 
     /// The type that a name or `name@version` means.
