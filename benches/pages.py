@@ -11,7 +11,7 @@ from statistics import median
 from local_cluster import number
 
 ROOT = Path(__file__).resolve().parent.parent
-PAGES = [ROOT / "README.md", ROOT / "docs/performance.md", ROOT / "docs/documents.md"]
+PAGES = [ROOT / "README.md", ROOT / "docs/performance.md"]
 BLOCK = re.compile(r"<!-- figures: (\S+) -->\n(.*?)<!-- /figures -->", re.DOTALL)
 # A smaller ratio to the previous release is within the noise.
 REGRESSION = 1.1

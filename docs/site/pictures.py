@@ -187,8 +187,8 @@ def handoff():
 
 
 def scale() -> Picture:
-    """Plots three columns of the table of gossip in scale.md, each below the bound that its test checks."""
-    table = re.findall(r"^\|(?: [\d,.]+ \|)+$", (REPOSITORY / "docs/scale.md").read_text(), re.MULTILINE)
+    """Plots three columns of the table of gossip in performance.md, each below the bound that its test checks."""
+    table = re.findall(r"^\|(?: [\d,.]+ \|){9}$", (REPOSITORY / "docs/performance.md").read_text(), re.MULTILINE)
     rows = [[float(cell.replace(",", "")) for cell in line.strip("|").split("|")] for line in table]
     picture = Picture("The cost of gossip against the number of members", 270)
     panels = [("Peak messages/s, one down", 4, 20), ("Seconds to reach all", 5, 15), ("kB per member for a join", 8, 100)]
