@@ -223,7 +223,7 @@ test("the_validator_template_sees_outcomes_and_allows_deletes", async (t) => {
   const page = await open(t, "plugins?bucket=notes");
   await press(page, "Validator template");
   const source = page.getByLabel("Source");
-  await eventually(async () => assert.match(await source.inputValue(), /export const validates = "outcomes"/));
+  await eventually(async () => assert.match(await source.inputValue(), /export const validates = "stored"/));
   const stricter = (await source.inputValue()).replace("10000", "10");
   await source.fill(stricter);
   await tryScript(page);

@@ -2,49 +2,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Engine } from "./engine.mjs";
+import { push } from "./push.mjs";
 
 const IMPORT = 'import { record, steps, union, each, max, byId, newest, same, edited } from "rejoin";\n';
-const DRIVER = `
-import * as plugin from "./runtime/plugin.js";
-export const install = plugin.install;
-export function ask(request) {
-  const [name, ...given] = JSON.parse(request, (_, value) => (value?.text === undefined ? value : new TextEncoder().encode(value.text).buffer));
-  return JSON.stringify(plugin[name]("key", ...given, new ArrayBuffer(0)));
-}`;
-
-function push(source, searches = 0) {
-  const request = { name: "rule", version: "1.0.0", file: "rule.js", source };
-  const analysis = new Engine().load("analysis/analysis.js");
-  const found = {};
-  for (const step of ["analyze", "complete", ...Array(searches).fill("search")]) {
-    if (!found.isDone) Object.assign(found, JSON.parse(analysis.call(step, JSON.stringify(request))));
-    if (found.problem) throw new Error(found.problem);
-  }
-  const extras = (name) => JSON.parse(found.plan).extras.flatMap(([other, value]) => (other === name ? [value] : []));
-  const json = (value) => ({ text: JSON.stringify(value) });
-  let packed;
-  function ask(...question) {
-    if (!packed) {
-      packed = new Engine().load("driver.js", DRIVER);
-      packed.call("install", JSON.stringify({ ...request, plan: found.plan }));
-    }
-    const [tag, first, second] = JSON.parse(packed.call("ask", JSON.stringify(question)));
-    if (tag) throw new Error(second || first);
-    return first && JSON.parse(first);
-  }
-  return {
-    extras,
-    isDone: found.isDone,
-    warnings: extras("warning").join("\n"),
-    merge: (siblings, ancestor) => ask("resolve", siblings.map(json), ancestor ? { ancestor: json(ancestor) } : {}),
-    put: (next, previous = {}) => ask("validate", json(next), { action: { text: "put" }, previous: json(previous) }),
-    judge: (value, given) => ask("validate", { text: value }, Object.fromEntries(Object.entries(given).map(([name, text]) => [name, { text }]))),
-    apply: (state, operation) => ask("apply", json(state), json(operation), "actor", 1, 1),
-    view: (state) => ask("view", json(state)),
-  };
-}
-
 const ruled = (rule, rest = "") => `${IMPORT}export const merge = ${rule};\n${rest}`;
 
 test("rule that keeps siblings names the path and the remedy", () => {
@@ -148,7 +108,7 @@ test("validator's level follows what it uses, not the words in it", () => {
     ["views", "next, write", 'if (next.write !== write?.key) throw "write";'],
     ["views", "next, call", "check(next, call);", "function check(next, { key }) { if (next.id !== key) throw 1; }"],
     ["writes", "next, write, old = write.previous", "if (old) throw 1;"],
-    ["writes", "next, write", "const { caller } = write; if (!caller) throw 1;"],
+    ["writes", "next, write", "const { caller } = write; if (caller === '') throw 1;"],
     ["writes", "next, write", "console.log(write, JSON.stringify(write), { ...write }.caller);"],
     ["writes", "next, c", "if (c.previous?.all?.some((c) => c.locked)) throw 1;"],
     ["writes", "next", "if (arguments[1].previous) throw 1;"],
@@ -169,8 +129,8 @@ test("validator's slip is refused at the push, or named in a warning", () => {
     [/never "DELETE"/, "next, { action }", 'if (action === "DELETE") throw 1;'],
     [/never "update"/, "next, write", 'switch (write.action) { case "update": throw 1; }'],
     [/as a number/, "next, last", "if (next < last) throw 1;"],
-    [/only with `export const validates = "outcomes"`/, "next, { previous }", "if (previous) throw 1;", VIEWS],
-    [/must be "outcomes", "views" or "writes"/, "next", "", 'export const validates = "write";'],
+    [/only with `export const validates = "stored"`/, "next, { previous }", "if (previous) throw 1;", VIEWS],
+    [/must be "stored", "outcomes", "views" or "writes"/, "next", "", 'export const validates = "write";'],
   ]) {
     assert.throws(() => push(validator(...parts)), reason, parts.join(" | "));
   }
@@ -230,7 +190,7 @@ test("only a validator of outcomes gets the expiry, content type and metadata", 
 });
 
 test("level of outcomes is never inferred, and reading its parts without it names it", () => {
-  const named = /only with `export const validates = "outcomes"`/;
+  const named = /only with `export const validates = "stored"`/;
   const parts = Object.keys(OUTCOME);
   const { extras, warnings } = push(validator(`next, { ${parts} }`, `console.log(${parts}, metadata.by, previousMetadata.by);`, OUTCOMES));
   assert.deepEqual([...extras("validates"), warnings], ["outcomes", ""]);
@@ -282,7 +242,7 @@ test("case gives the parts of an outcome, and documents", () => {
     document: true,
     expect: { ok: true },
   });
-  assert.throws(() => push(validator("", "", `${WRITES} export const cases = [{ next: 1, now: 1, ok: true }];`)), /has `now`.*"outcomes"/);
+  assert.throws(() => push(validator("", "", `${WRITES} export const cases = [{ next: 1, now: 1, ok: true }];`)), /has `now`.*"stored"/);
 });
 
 test("endless loop is reported with its line, wherever in a round it is interrupted", () => {

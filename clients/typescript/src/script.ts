@@ -31,7 +31,7 @@ export interface ValidateCall<Value, Operation = unknown, Params = AnyParams> ex
   operation?: Operation;
 }
 
-/** What a validator sees if its script has `export const validates = "outcomes"`. Times are milliseconds since 1970. */
+/** What a validator sees if its script has `export const validates = "stored"`. Times are milliseconds since 1970. */
 export interface OutcomeCall<Value, Operation = unknown, Params = AnyParams> extends ValidateCall<
   Value,
   Operation,
@@ -63,7 +63,7 @@ export type Merge<Value, Params = AnyParams> = (a: Value, b: Value, call: MergeC
 export type Validate<Value, Params = AnyParams> = (next: Value, call: ScriptCall<Params>) => undefined;
 
 /**
- * The export `validate` beside `export const validates = "outcomes"`. `next` is what a get will show, and is undefined
+ * The export `validate` beside `export const validates = "stored"`. `next` is what a get will show, and is undefined
  * for a delete. For a Yjs, Automerge or Loro document, `Value` is `Uint8Array`.
  */
 export type ValidateOutcome<Value, Operation = unknown, Params = AnyParams> = (

@@ -1,14 +1,16 @@
 // Examines a script before it is packed, and makes the plan that runtime/plugin.js follows.
 //
-// A node calls `analyze`, which runs the script on its author's values, then `complete`, and then `search` until its fuel for that is
-// spent. Each answers with JSON that has either `problem`, which refuses the script, or the parts of a Finding that have changed.
+// A node calls `analyze`, which runs the script on its author's values, then `complete` and `explore`, and then `search` until its fuel
+// for that is spent. Each answers with JSON that has either `problem`, which refuses the script, or the parts of a Finding that have changed.
 
+import { quietly } from "../runtime/absent.js";
 import { prepare } from "../runtime/environment.js";
 import { native } from "../runtime/native.js";
 import { exactNumber } from "../runtime/numbers.js";
 import { Script } from "../runtime/script.js";
 import { ancestorUse } from "./ancestor.js";
-import { fixturesOf, mergingValues } from "./cases.js";
+import { casesOf, fixturesOf, mergingValues } from "./cases.js";
+import { Exploration } from "./exploration.js";
 import { checkedFunctions, EXAMPLES_MAX, ignoredNames, texts } from "./exports.js";
 import { Place } from "./generator.js";
 import { examineGlobals } from "./globals.js";
@@ -16,11 +18,12 @@ import { declaredShape, inferredShape } from "./inference.js";
 import { Site } from "./rule-shape.js";
 import { RulePlace } from "./rule-values.js";
 import { Search } from "./search.js";
-import { chooseSight } from "./sight.js";
+import { chooseSight, outcomeGaps } from "./sight.js";
 import { forbiddenImport, lineOf, vocabularyOf } from "./source.js";
 import { suggestedRule } from "./suggestion.js";
-import { reads, tokenize } from "./tokens.js";
+import { tokenize } from "./tokens.js";
 import { CALL, explainLimits, mergedExamples, reachedStates, upgraded } from "./trials.js";
+import { appliesUpgrade } from "./upgrade.js";
 
 /** @typedef {import("../runtime/plugin.js").Plan} Plan */
 /** @typedef {{ plan?: string, functions?: string[], isDone?: boolean }} Finding */
@@ -48,6 +51,11 @@ export function analyze(request) {
 /** @returns {string} */
 export function complete() {
   return answer(() => analysis.complete());
+}
+
+/** @returns {string} */
+export function explore() {
+  return answer(() => analysis.explore());
 }
 
 /** @returns {string} */
@@ -86,6 +94,7 @@ class Analysis {
       upgrades: false,
       inherited: globals.inherited,
       sight: { level: "views", isDeclared: false, optional: [] },
+      examples: [],
     };
     const script = native.bounded(() => new Script(file, source, domain));
     const { module } = script;
@@ -110,15 +119,14 @@ class Analysis {
   typicalValues() {
     const { script, examples, plan, tokens } = this;
     const { merge, apply, upgrade } = script.module;
-    // A script that calls a function of this name has a use of its own for it.
-    const calls = tokens.filter((_, index) => reads(tokens, index, "upgrade", "(") && !reads(tokens, index - 1, "function"));
-    const isCalled = calls.length > String(upgrade).split(/(?<!function\s+)\bupgrade\(/).length - 1;
-    plan.domain.upgrades = typeof upgrade === "function" && Boolean(merge) && !isCalled;
+    plan.domain.upgrades = appliesUpgrade(script.module, tokens);
     if (upgrade !== undefined && !plan.domain.upgrades) {
-      this.warnings.push("`upgrade` is not applied to stored values: it must be a function beside `merge` that the script does not call itself");
+      this.warnings.push('`upgrade` is not applied to stored values: it must be a function beside `validates = "stored"`, or beside a `merge` that does not call it');
     }
     const current = upgraded(script, examples);
-    if (plan.domain.upgrades && current.every((value) => examples.includes(value))) {
+    const nexts = plan.domain.upgrades ? casesOf(script.module, "validate").flatMap(({ next, ok }) => (ok && next ? native.write(next) : [])) : [];
+    const isInCases = script.module.validates === "stored" && !apply && upgraded(script, nexts).some((value) => !nexts.includes(value));
+    if (plan.domain.upgrades && !isInCases && current.every((value) => examples.includes(value))) {
       this.warnings.push("`upgrade` changes none of the examples, so it is untested; add a value of the old format to `examples`");
     }
     const states = apply ? reachedStates(script, plan.operations) : [];
@@ -153,10 +161,61 @@ class Analysis {
     // The views and operations of a data type would need such a trial too.
     if (module.merge && !module.apply && !domain.isDeclared) searcher.admitLargeIntegers();
     if (module.validate) this.warnings.push(...chooseSight(script, this.tokens, module.apply ? [] : examples));
+    if (site && !module.apply && domain.sight.level === "stored") {
+      domain.examples = upgraded(script, examples);
+      const paths = domain.isDeclared ? "" : site.untypedPaths().slice(0, 3).join(", ");
+      if (paths) this.warnings.push(`the first writer chooses the kind of ${paths}, such as number or string, and other kinds are then refused; add \`examples\` that show it`);
+    }
     this.describe();
+    if (this.tokens.some(({ text }) => text === "params")) plan.paramTrials = this.paramTrials();
     // The search is for the user's own code. The node's law check covers the module's rules.
     const hasOwnCode = !site || site.has("own") || domain.upgrades;
     return { plan: JSON.stringify(plan), isDone: !module.merge || !hasOwnCode };
+  }
+
+  /** @returns {Record<string, any>[]} The author's values, as cases of `validate`. */
+  writes() {
+    const { module } = this.script;
+    if (!module.validate) return [];
+    const plain = module.apply ? this.plan.operations.map((text) => ({ next: {}, operation: parse(text) })) : this.examples.map((text) => ({ next: parse(text) }));
+    return [...casesOf(module, "validate"), ...plain];
+  }
+
+  /** @returns {import("../runtime/params.js").ParamTrials} */
+  paramTrials() {
+    const { module } = this.script;
+    const samples = module.merge ? this.plan.samples.slice(0, 3).map((sample) => sample.slice(1)) : [];
+    return {
+      paths: [],
+      writes: this.writes().map(native.write),
+      merges: [...casesOf(module, "merge").map(({ siblings = [] }) => siblings.map(native.write)), ...samples],
+      operations: [...this.plan.operations, ...casesOf(module, "apply").flatMap(({ operations = [] }) => operations.map(native.write))],
+    };
+  }
+
+  /** @returns {Finding} */
+  explore() {
+    const { script, plan } = this;
+    const { module, domain } = script;
+    const warnings = [];
+    if (module.validate) {
+      const exploration = new Exploration(script, this.vocabulary);
+      const writes = this.writes().map((write) => ({ ...write }));
+      const upgradeAll = () => {
+        for (const write of writes) {
+          for (const part of ["next", "previous"]) quietly(() => Object.assign(write, { [part]: parse(script.upgraded(native.write(write[part]), CALL)) }));
+        }
+      };
+      if (domain.upgrades && domain.sight.level === "stored" && !module.apply) quietly(() => native.bounded(upgradeAll));
+      exploration.run(writes.map(native.write));
+      if (plan.paramTrials) plan.paramTrials.paths = [...exploration.params.values()];
+      warnings.push(...exploration.warnings.values(), ...outcomeGaps(script, exploration.readsPrevious));
+    }
+    for (const name of script.asynchronous) {
+      warnings.push(`\`${name}\` cannot wait for an \`async\` helper: its result always counts as true, and an \`await\` fails the call; remove \`async\``);
+    }
+    for (const warning of warnings) plan.extras.push(["warning", /** @type {any} */ (warning).toWellFormed()]);
+    return { plan: JSON.stringify(plan) };
   }
 
   describe() {
@@ -165,6 +224,7 @@ class Analysis {
     const { fixtures, warnings } = fixturesOf(module, domain.sight.level);
     extras.push(["script", `${file}:${lineOf(this.tokens, module.merge ? "merge" : "validate")}`]);
     if (module.validate) extras.push(["validates", domain.sight.level]);
+    extras.push(["script-upgrade", domain.upgrades ? "yes" : "no"]);
     if (module.serial === false) extras.push(["not-serial", ""]);
     if (this.isThreeWay) extras.push(["three-way", ""]);
     extras.push(["script-sizes", JSON.stringify(this.vocabulary.numbers.filter((size) => Number.isInteger(size) && size < SIZE_MAX))]);

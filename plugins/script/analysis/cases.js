@@ -1,7 +1,7 @@
 // Turns the export `cases` into fixtures, which the node runs against the packed plugin.
 
 import { native } from "../runtime/native.js";
-import { DECLARATION, OUTCOME_PARTS, WRITE_PARTS } from "../runtime/write.js";
+import { DECLARATION, OUTCOME_PARTS, seesOutcomes, textIfJson, WRITE_PARTS } from "../runtime/write.js";
 import { isObject } from "./inference.js";
 
 /** @typedef {import("../runtime/write.js").Level} Level */
@@ -52,6 +52,16 @@ export function mergingValues({ cases }) {
 }
 
 /**
+ * The cases of one function, without those about binary documents.
+ * @param {Record<string, any>} module
+ * @param {string} role
+ * @returns {Record<string, any>[]}
+ */
+export function casesOf({ cases }, role) {
+  return Array.isArray(cases) ? cases.slice(0, CASES_MAX).filter((given) => formOf(given)?.role === role && textIfJson(given)) : [];
+}
+
+/**
  * @param {unknown} given
  * @returns {(typeof FORMS)[number] | undefined}
  */
@@ -76,7 +86,7 @@ function fixture(given, module, level) {
   if (unknown) throw `has the unknown field \`${unknown}\`; a case of \`${role}\` has ${known.join(", ")}`;
   if (!module[role]) throw `is a case of \`${role}\`, which the script does not export`;
   if (!result || another) throw `needs either \`${results.join("` or `")}\``;
-  const written = level === "outcomes" && role === "validate" ? jsonOrBytes : native.write;
+  const written = seesOutcomes(level) && role === "validate" ? jsonOrBytes : native.write;
   /** @type {Record<string, unknown>} */
   const made = { expect: expectation(result, given[result]) };
   for (const name of names) {
@@ -89,13 +99,13 @@ function fixture(given, module, level) {
     made[name] = value.map((item) => (name === "siblings" ? { value: native.write(item) } : native.write(item)));
   }
   if (role !== "validate") return made;
-  const hidden = { views: [...WRITE_PARTS, ...OUTCOME_PARTS], writes: OUTCOME_PARTS, outcomes: undefined }[level];
+  const hidden = { views: [...WRITE_PARTS, ...OUTCOME_PARTS], writes: OUTCOME_PARTS, outcomes: undefined, stored: undefined }[level];
   const part = names.find((name) => hidden?.includes(name));
   if (part) throw `has \`${part}\`, which \`validate\` sees only with ${DECLARATION}`;
   const incoming = { value: given.action === "delete" ? "" : written(given.next) };
   const action = given.action ?? (given.operation === undefined ? "put" : "apply");
   const caller = action === "merge" || action === "check" ? undefined : "";
-  return { ...(level !== "views" && { action, caller }), incoming, ...made, ...(level === "outcomes" && outcomeFields(given, incoming)) };
+  return { ...(level !== "views" && { action, caller }), incoming, ...made, ...(seesOutcomes(level) && outcomeFields(given, incoming)) };
 }
 
 /**

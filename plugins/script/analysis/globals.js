@@ -46,8 +46,8 @@ const MISSING = new Map(
 /** @type {[string, RegExp, string][]} A name, the code from the token before it, and what is wrong with that. */
 const PITFALLS = [
   ["Date", /^new Date [^(]/, impurity("new Date")],
-  ["Promise", /^[^.]+ Promise [.(]/, `the callbacks of a Promise are never called: ${SYNCHRONOUS}`],
-  ["queueMicrotask", /^[^.]+ queueMicrotask \(/, `queueMicrotask does nothing: ${SYNCHRONOUS}`],
+  ["Promise", /^[^.]+ Promise [.(]/, `a callback of a Promise fails the call: ${SYNCHRONOUS}`],
+  ["queueMicrotask", /^[^.]+ queueMicrotask \(/, `queueMicrotask fails the call: ${SYNCHRONOUS}`],
   ["RegExp", /^\S+ RegExp \. (\$|input|last|left|right)/, "RegExp.$1 and its like are not supported in scripts; use the result of `exec` or `match`"],
   ["__proto__", /^\. __proto__ /, "__proto__ is an ordinary key in scripts; for the prototype, use Object.getPrototypeOf"],
   ["sort", /^\. sort \( \( \w+ , \w+ \) = > [\w. ]+[<>][\w.= ]+\)/, "this comparator returns a boolean, with which Node.js does not sort; return a number"],

@@ -44,6 +44,12 @@ export class Site {
     return this.rule.kind === kind || Boolean(this.inner?.has(kind)) || this.fields.some(([, field]) => field.has(kind));
   }
 
+  /** @returns {string[]} The paths at which a rule compares values, and no example shows of which kind they are. */
+  untypedPaths() {
+    if (this.rule.kind === "extreme" || this.rule.kind === "newest") return this.seen.length ? [] : [this.path || "the value"];
+    return [this.inner, ...this.fields.map(([, field]) => field)].flatMap((site) => site?.untypedPaths() ?? []);
+  }
+
   /** @returns {Site[]} Those that have a function of the user's. */
   ownSites() {
     return this.rule.own ? [this] : [this.inner, ...this.fields.map(([, field]) => field)].flatMap((site) => site?.ownSites() ?? []);

@@ -3,17 +3,14 @@
 // The text of the function gives only the first guess. runtime/write.js refuses every write for which that guess was too narrow.
 
 import { native } from "../runtime/native.js";
-import { CALL_PARTS, DECLARATION, missingPart, OUTCOME_PARTS, PROBED, SIGNATURE, Slip, WRITE_PARTS } from "../runtime/write.js";
+import { CALL_PARTS, DECLARATION, missingPart, OUTCOME_PARTS, PROBED, SIGNATURE, Slip, seesOutcomes, trialCall, WRITE_PARTS } from "../runtime/write.js";
 import { OLDER_VALUE, Parameters } from "./parameters.js";
 import { lineOf } from "./source.js";
 import { closing, reads } from "./tokens.js";
-import { CALL } from "./trials.js";
 
 /** @typedef {import("../runtime/script.js").Script} Script */
 
 const ACTIONS = ["put", "delete", "apply", "merge", "check"];
-/** The parts of a write that has no expiry, content type or metadata. */
-const PLAIN_OUTCOME = { ...Object.fromEntries(OUTCOME_PARTS.map((name) => [name, undefined])), now: 0, metadata: {}, previousMetadata: {} };
 
 /**
  * Sets the sight of the script's domain. Throws if the validator cannot work.
@@ -27,7 +24,7 @@ export function chooseSight(script, tokens, examples) {
   const declared = declaredLevel(script.module);
   const parameters = new Parameters(script.module.validate);
   const write = parameters.use(1);
-  const known = [...CALL_PARTS, ...WRITE_PARTS, ...PROBED, ...(declared === "outcomes" ? OUTCOME_PARTS : [])];
+  const known = [...CALL_PARTS, ...WRITE_PARTS, ...PROBED, ...(seesOutcomes(declared) ? OUTCOME_PARTS : [])];
   const asked = [...write.needed, ...write.optional].find((name) => WRITE_PARTS.includes(name));
   const warnings = checkedPositions(parameters, place);
   const unknown = [...write.needed, ...write.optional].filter((name) => !known.includes(name));
@@ -60,12 +57,28 @@ export function chooseSight(script, tokens, examples) {
 }
 
 /**
+ * The ways around a validator of outcomes that the level "stored" closes.
+ * @param {Script} script
+ * @param {boolean} readsPrevious
+ * @returns {string[]} Warnings.
+ */
+export function outcomeGaps({ module, domain }, readsPrevious) {
+  const gaps = [
+    domain.upgrades && !module.apply && "a value of an old format can pass, and become a forbidden one through `upgrade`",
+    module.merge && !module.apply && "a value that `merge` cannot merge can pass, and block other clients' puts",
+    module.apply && "an operation can change the state without changing the view",
+    readsPrevious && "a value that looks like `previous` can differ from it in a long number or in white space",
+  ].filter(Boolean);
+  return domain.sight.level === "outcomes" && gaps.length ? [`write ${DECLARATION}, because at the level "outcomes" ${gaps.join("; ")}`] : [];
+}
+
+/**
  * @param {Record<string, any>} module
  * @returns {import("../runtime/write.js").Level | undefined}
  */
 function declaredLevel({ validates }) {
   if (validates === undefined || typeof validates === "function") return undefined;
-  if (!["outcomes", "views", "writes"].includes(validates)) throw `\`validates\` must be "outcomes", "views" or "writes"`;
+  if (!["stored", "outcomes", "views", "writes"].includes(validates)) throw `\`validates\` must be "stored", "outcomes", "views" or "writes"`;
   return validates;
 }
 
@@ -141,9 +154,8 @@ function checkedActions({ tokens, starts }, place) {
  * @returns {unknown}
  */
 function errorOf(script, next, action, previous) {
-  const outcome = script.domain.sight.level === "outcomes" && PLAIN_OUTCOME;
   try {
-    native.bounded(() => script.validate(next, { ...CALL, ...outcome, action, caller: "", previous: JSON.parse(previous), operation: undefined }));
+    native.bounded(() => script.validate(next, trialCall({ action, previous: JSON.parse(previous) }, script.domain.sight.level)));
     return undefined;
   } catch (error) {
     if (error instanceof Slip) throw error;

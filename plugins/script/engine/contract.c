@@ -127,7 +127,7 @@ CONTRACT("plugin/validator", "validate", validate)(const uint8_t *key, uint32_t 
                                                    uint32_t value_extra_count, const Extra *extras, uint32_t extra_count,
                                                    const uint8_t *params, uint32_t params_length) {
     return variant(CALL("validate", text(key, key_length), buffer(value, value_length), by_name(extras, extra_count),
-                        buffer(params, params_length)));
+                        buffer(params, params_length), buffer(key, key_length)));
 }
 
 CONTRACT("updater/updater", "apply", apply)(const uint8_t *key, uint32_t key_length, uint32_t has_state, const uint8_t *state,

@@ -4,6 +4,7 @@
  */
 #include "engine.h"
 
+#include "cutils.h"
 #include "json.h"
 #include "shape.h"
 
@@ -14,11 +15,14 @@
 #define STACK_BYTES (224 * 1024)
 /* Collecting cycles writes to every object, which copies the whole snapshot. Few calls allocate this much. */
 #define COLLECT_AFTER_BYTES (16 * 1024 * 1024)
-/* What `bounded` allows. The engine polls after every 10,000 jumps and calls. */
+/* What `bounded` allows by default. The engine polls after every 10,000 jumps and calls. */
 #define BOUNDED_POLLS 50
 #define BOUNDED_BYTES (32 * 1024 * 1024)
+/* A job may queue the next one for ever. */
+#define JOBS_MAX 1000
 
 enum { LEVEL_ERROR = 3 };
+enum { SYNCHRONOUS, MADE_PROMISE, LEFT_JOBS };
 
 typedef struct Block {
     struct Block *next;
@@ -32,6 +36,11 @@ static Block *call_blocks;
 static int polls_left = -1;
 /* An error that was made where the script was interrupted. */
 static JSValue interruption;
+/* Since the last `finish`. `rejection` is the reason of the first promise that was rejected without a handler. */
+static bool has_made_promise;
+static int unhandled_count;
+static JSValue rejection;
+static uint32_t undefined_operand_count;
 
 __attribute__((import_module("cm32p2|rejoin:plugin/log@1"), import_name("emit")))
 void emit(uint32_t level, const uint8_t *text, uint32_t length);
@@ -177,7 +186,7 @@ static int is_interrupted(JSContext *context, void *opaque) {
 }
 
 static JSValue native_bounded(JSContext *context, JSValueConst self, int count, JSValueConst *arguments) {
-    polls_left = BOUNDED_POLLS;
+    polls_left = count > 1 ? JS_VALUE_GET_INT(arguments[1]) : BOUNDED_POLLS;
     JS_SetMemoryLimit(JS_GetRuntime(js), BOUNDED_BYTES);
     JSValue result = JS_Call(js, arguments[0], JS_UNDEFINED, 0, NULL);
     JS_SetMemoryLimit(JS_GetRuntime(js), 0);
@@ -195,11 +204,62 @@ static JSValue native_bounded(JSContext *context, JSValueConst self, int count, 
     return JS_Throw(js, error);
 }
 
+static void note_promise(JSContext *context, JSPromiseHookType type, JSValueConst promise, JSValueConst parent, void *opaque) {
+    has_made_promise = true;
+}
+
+static void note_rejection(JSContext *context, JSValueConst promise, JSValueConst reason, bool is_handled, void *opaque) {
+    if (is_handled) {
+        unhandled_count -= unhandled_count > 0;
+    } else if (unhandled_count++ == 0) {
+        JS_FreeValue(js, rejection);
+        rejection = JS_DupValue(js, reason);
+    }
+}
+
+static JSValue native_finish(JSContext *context, JSValueConst self, int count, JSValueConst *arguments) {
+    JSRuntime *runtime = JS_GetRuntime(js);
+    int found = JS_IsJobPending(runtime) ? LEFT_JOBS : has_made_promise ? MADE_PROMISE : SYNCHRONOUS;
+    int status = found == LEFT_JOBS;
+    for (int jobs = 0; status > 0 && jobs < JOBS_MAX; jobs++) {
+        status = JS_ExecutePendingJob(runtime, &context);
+    }
+    bool is_rejected = unhandled_count > 0;
+    has_made_promise = false;
+    unhandled_count = 0;
+    if (status < 0) {
+        return JS_EXCEPTION;
+    }
+    return is_rejected ? JS_Throw(js, JS_DupValue(js, rejection)) : JS_NewInt32(js, found);
+}
+
+/* QuickJS calls it; see ../rebuild. */
+void note_operands(JSValue *operands) { undefined_operand_count += JS_IsUndefined(operands[0]) + JS_IsUndefined(operands[1]); }
+
+static JSValue native_undefined_operands(JSContext *context, JSValueConst self, int count, JSValueConst *arguments) {
+    return JS_NewUint32(js, undefined_operand_count);
+}
+
+/* The engine replaces invalid bytes, but it decodes the three bytes of a surrogate, which UTF-8 forbids. */
+static JSValue native_is_utf8(JSContext *context, JSValueConst self, int count, JSValueConst *arguments) {
+    size_t length, characters;
+    const uint8_t *bytes = JS_GetArrayBuffer(js, &length, arguments[0]);
+    if (!bytes) {
+        return JS_EXCEPTION;
+    }
+    bool is_valid = !(utf8_scan((const char *)bytes, length, &characters) & UTF8_HAS_ERRORS);
+    for (size_t at = 0; is_valid && characters < length && at + 1 < length; at++) {
+        is_valid = bytes[at] != 0xed || bytes[at + 1] < 0xa0;
+    }
+    return JS_NewBool(js, is_valid);
+}
+
 static const JSCFunctionListEntry NATIVE[] = {
     JS_CFUNC_DEF("parse", 2, native_parse),       JS_CFUNC_DEF("write", 1, native_write),
     JS_CFUNC_DEF("text", 1, native_text),         JS_CFUNC_DEF("log", 2, native_log),
     JS_CFUNC_DEF("evaluate", 2, native_evaluate), JS_CFUNC_DEF("bounded", 1, native_bounded),
-    JS_CFUNC_DEF("fits", 3, native_fits),
+    JS_CFUNC_DEF("fits", 3, native_fits),         JS_CFUNC_DEF("finish", 0, native_finish),
+    JS_CFUNC_DEF("isUtf8", 1, native_is_utf8),    JS_CFUNC_DEF("undefinedOperands", 0, native_undefined_operands),
 };
 
 /* ---- Packing. A packed script has none of these exports ---- */
@@ -209,6 +269,8 @@ EXPORT("start") void start(void) {
     JSRuntime *runtime = JS_NewRuntime2(&memory, NULL);
     JS_SetMaxStackSize(runtime, STACK_BYTES);
     JS_SetInterruptHandler(runtime, is_interrupted, NULL);
+    JS_SetPromiseHook(runtime, note_promise, NULL);
+    JS_SetHostPromiseRejectionTracker(runtime, note_rejection, NULL);
     js = JS_NewContextRaw(runtime);
     JS_AddIntrinsicBaseObjects(js);
     JS_AddIntrinsicDate(js);
@@ -224,7 +286,7 @@ EXPORT("start") void start(void) {
     JS_SetPropertyFunctionList(js, native, NATIVE, sizeof NATIVE / sizeof *NATIVE);
     JS_SetPropertyStr(js, global, "native", native);
     JS_FreeValue(js, global);
-    runtime_exports = call_result = JS_UNDEFINED;
+    runtime_exports = call_result = rejection = JS_UNDEFINED;
 }
 
 /* Evaluates a module of the runtime. It can import those before it. */

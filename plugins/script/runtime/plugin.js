@@ -2,10 +2,13 @@
 //
 // Invariant: whatever a script throws keeps the siblings or refuses the write.
 
+import { undefinedParam, watchAbsent } from "./absent.js";
 import { prepare } from "./environment.js";
-import { native } from "./native.js";
+import { LOG_WARN, native } from "./native.js";
 import { nearestNumber } from "./numbers.js";
+import { absentParams } from "./params.js";
 import { Script, UnfitValue } from "./script.js";
+import { seesOutcomes } from "./write.js";
 
 /** @typedef {[number, string, string]} Answer */
 
@@ -16,6 +19,7 @@ import { Script, UnfitValue } from "./script.js";
  * @property {string[][]} samples Each is a key, followed by its siblings.
  * @property {string[]} operations
  * @property {[string, string][]} extras Of `describe`.
+ * @property {import("./params.js").ParamTrials} [paramTrials] Only if the script mentions params.
  */
 
 const OK = 0;
@@ -56,7 +60,8 @@ export function operations() {
 /** @type {(params: ArrayBuffer) => Answer} */
 export function checkParams(params) {
   try {
-    call("", params);
+    const given = call("", params).params;
+    if (plan.paramTrials) for (const warning of absentParams(script, plan.paramTrials, given)) native.log(LOG_WARN, warning);
     return [OK, "", ""];
   } catch (error) {
     return [REFUSED, script.explain(error), ""];
@@ -66,31 +71,34 @@ export function checkParams(params) {
 /** @type {(key: string, siblings: ArrayBuffer[], extras: Record<string, ArrayBuffer | undefined>, params: ArrayBuffer) => Answer} */
 export function resolve(key, siblings, extras, params) {
   try {
+    if (extras.upgrade && siblings.length === 1) return [OK, script.upgraded(siblings[0] ?? "", call(key, params)), ""];
     return [OK, script.merge(siblings, call(key, params), extras.ancestor), ""];
   } catch (error) {
     // A misspelt name is no decision to keep the siblings, and the law check has to see it.
-    if (error instanceof ReferenceError) throw script.explain(error);
+    if (error instanceof ReferenceError && !extras.upgrade) throw script.explain(error);
     return [KEEP_SIBLINGS, script.explain(error), ""];
   }
 }
 
-/** @type {(key: string, value: ArrayBuffer, extras: Record<string, ArrayBuffer | undefined>, params: ArrayBuffer) => Answer} */
-export function validate(key, value, extras, params) {
+/**
+ * @type {(key: string, value: ArrayBuffer, extras: Record<string, ArrayBuffer | undefined>, params: ArrayBuffer,
+ *   keyBytes: ArrayBuffer) => Answer}
+ */
+export function validate(key, value, extras, params, keyBytes) {
   return refusing("", () => {
-    const action = extras.action && native.text(extras.action);
-    const seesOutcomes = plan.domain.sight.level === "outcomes";
-    const isDocument = seesOutcomes && extras.document !== undefined;
-    const read = (/** @type {ArrayBuffer} */ bytes) => (isDocument ? new Uint8Array(bytes) : jsonOrText(bytes));
-    const next = isDocument ? new Uint8Array(value) : value;
-    script.validate(action === "delete" ? undefined : next, {
-      ...call(key, params),
-      action,
-      caller: extras.caller && native.text(extras.caller),
-      previous: extras.previous && read(extras.previous),
-      operation: extras.operation && read(extras.operation),
-      ...(seesOutcomes && outcomeParts(extras)),
+    const isStored = plan.domain.sight.level === "stored";
+    if (isStored) checkEncoding(keyBytes, extras.document ? undefined : value);
+    const operands = native.undefinedOperands();
+    validateWrite(call(key, params), value, extras);
+    if (!isStored || !plan.paramTrials || native.undefinedOperands() === operands) return "";
+    const name = undefinedParam((onRead) => {
+      const watched = call(key, params);
+      watchAbsent(watched.params, ["params"], onRead);
+      validateWrite(watched, value, extras);
     });
-    return "";
+    if (!name) return "";
+    const message = `${script.file} compares or calculates with \`${name}\`, which the params do not have; set it, or give it a default with \`??\``;
+    throw { code: "missing-param", message };
   });
 }
 
@@ -105,6 +113,37 @@ export function apply(key, state, operation, actor, counter, now, params) {
 /** @type {(key: string, state: ArrayBuffer, params: ArrayBuffer) => Answer} */
 export function view(key, state, params) {
   return refusing("application/json", () => script.view(state, call(key, params)));
+}
+
+/** @type {(given: import("./script.js").Call, value: ArrayBuffer, extras: Record<string, ArrayBuffer | undefined>) => void} */
+function validateWrite(given, value, extras) {
+  const action = extras.action && native.text(extras.action);
+  const hasOutcome = seesOutcomes(plan.domain.sight.level);
+  const isDocument = hasOutcome && extras.document !== undefined;
+  const read = (/** @type {ArrayBuffer} */ bytes) => (isDocument ? new Uint8Array(bytes) : jsonOrText(bytes));
+  const next = isDocument ? new Uint8Array(value) : value;
+  const previous = extras.previous && read(extras.previous);
+  const isText = typeof previous === "string" && extras.previous && previous === native.text(extras.previous);
+  const write = {
+    ...given,
+    action,
+    caller: extras.caller && native.text(extras.caller),
+    previous,
+    operation: extras.operation && read(extras.operation),
+    ...(hasOutcome && outcomeParts(extras)),
+  };
+  script.validate(action === "delete" ? undefined : next, write, !isText);
+}
+
+/**
+ * Refuses bytes that the script could not tell from other bytes.
+ * @type {(key: ArrayBuffer, value: ArrayBuffer | undefined) => void}
+ */
+function checkEncoding(key, value) {
+  if (!native.isUtf8(key)) throw new UnfitValue(`${script.file} cannot read the key: it is not UTF-8`);
+  if (!value) return;
+  if (!native.isUtf8(value)) throw new UnfitValue(`${script.file} cannot read the value: it is not UTF-8`);
+  if (native.text(value.slice(0, 3)) === "\ufeff") throw new UnfitValue("the value begins with a byte order mark; send the JSON without it");
 }
 
 /**

@@ -2,11 +2,13 @@
 
 import "../rules/index.js";
 import { definitions, Unmergeable } from "../rules/rules.js";
+import { quietly } from "./absent.js";
+import { incomparable } from "./comparable.js";
 import { clashOf } from "./environment.js";
-import { native } from "./native.js";
+import { LEFT_JOBS, LOG_WARN, native } from "./native.js";
 import { exactNumber, nearestNumber, siblingNumbers } from "./numbers.js";
 import { misfit } from "./shape.js";
-import { withGuard } from "./write.js";
+import { changedArgument, textIfJson, withGuard } from "./write.js";
 
 /** @typedef {import("./shape.js").Shape} Shape */
 /** @typedef {string | ArrayBuffer} Json */
@@ -21,7 +23,11 @@ import { withGuard } from "./write.js";
  * @property {boolean} upgrades Whether stored values pass through the export `upgrade`.
  * @property {import("./globals/inherited.js").Inherited} inherited
  * @property {import("./write.js").Sight} sight
+ * @property {string[]} examples In the current format, for a script that both merges by rules and validates what is stored.
  */
+
+/** Below the level "stored", only values up to this size are watched for changes, so that large ones need no more fuel. */
+const WATCHED_BYTES_MAX = 4096;
 
 /** A value that the script was not called with, or a result that was not used. */
 export class UnfitValue extends Error {}
@@ -37,9 +43,34 @@ export class Script {
     native.evaluate("rejoin", 'export * from "rules/index.js";');
     this.file = file;
     this.module = native.evaluate(file, source);
+    native.finish();
     this.domain = domain;
+    /** @type {Set<string>} The exports that have made a promise. */
+    this.asynchronous = new Set();
     /** How `merge` is built, if it is a rule of the module "rejoin". */
     this.rule = definitions.get(this.module.merge);
+  }
+
+  /**
+   * Calls an export. An error in an `async` helper counts as its own, and work that it leaves for later fails the call.
+   * @param {string} name
+   * @param {unknown[]} given
+   * @returns {unknown}
+   */
+  invoke(name, ...given) {
+    let result;
+    try {
+      result = this.module[name](...given);
+    } catch (error) {
+      quietly(native.finish);
+      throw error;
+    }
+    const left = native.finish();
+    if (left) this.asynchronous.add(name);
+    if (left === LEFT_JOBS) {
+      throw new UnfitValue(`\`${name}\` in ${this.file} returned before its asynchronous work was done; remove \`async\`, \`await\` and promises`);
+    }
+    return result;
   }
 
   /**
@@ -58,7 +89,7 @@ export class Script {
       const sibling = this.value(siblings[index] ?? "", "a sibling", call, numbersOf(index));
       // It is read for each call, because a script may change it.
       const given = ancestor === undefined ? call : { ...call, ancestor: this.ancestor(ancestor, call) };
-      const result = this.module.merge(merged, sibling, given);
+      const result = this.invoke("merge", merged, sibling, given);
       text = written(result, "merge");
       // The next merge gets what another node would read. After the last one, reading it again serves only to report a misfit.
       if (index + 1 < siblings.length || misfit(result, this.domain.values)) merged = this.value(text, "the result of `merge`", call);
@@ -75,7 +106,7 @@ export class Script {
   apply(state, operation, call) {
     const before = state === undefined ? undefined : this.value(state, "the state", call);
     const asked = this.read(operation, "the operation", this.domain.operations, "`operations`");
-    const text = written(this.module.apply(before, asked, call), "apply");
+    const text = written(this.invoke("apply", before, asked, call), "apply");
     this.normalized(this.value(text, "the result of `apply`", call), "the result of `apply`", call);
     return text;
   }
@@ -87,21 +118,76 @@ export class Script {
    */
   view(state, call) {
     const value = this.normalized(this.value(state, "the state", call), "the state", call);
-    return written(this.module.view ? this.module.view(value, call) : value, "view");
+    return written(this.module.view ? this.invoke("view", value, call) : value, "view");
   }
 
   /**
    * @param {Json | Uint8Array | undefined} next A Uint8Array is a binary document.
    * @param {Call & { previous?: unknown, operation?: unknown, caller?: string, action?: string }} call
+   * @param {boolean} isPreviousJson
+   * @returns {void}
    */
-  validate(next, call) {
-    const { isDeclared, values, sight } = this.domain;
+  validate(next, call, isPreviousJson = true) {
+    const { isDeclared, values, sight, upgrades } = this.domain;
     const shape = isDeclared && !this.module.apply ? values : { any: true };
     const isDocument = next instanceof Uint8Array;
     if (isDocument && !shape.any) throw new UnfitValue(`a binary document does not fit \`shape\` in ${this.file}`);
-    // Nothing is written back, so a rounded number changes nothing.
-    const value = next === undefined || isDocument ? next : this.read(next, "the value", shape, "`shape`", nearestNumber);
-    const verdict = withGuard(value, call, sight, (write) => this.module.validate(value, write));
+    if (isDocument || call.previous instanceof Uint8Array) return this.judge(next, call);
+    const isStored = sight.level === "stored";
+    let text = next;
+    if (isStored && upgrades && !this.module.apply) {
+      if (text !== undefined) text = this.upgraded(text, call);
+      // A value that cannot be upgraded is shown as it is, so that it can be replaced.
+      quietly(() => {
+        if (call.previous !== undefined && isPreviousJson) call.previous = native.parse(this.upgraded(native.write(call.previous), call), nearestNumber);
+      });
+    }
+    // A view is not stored, and a number in it from before the validator must not block the key's operations.
+    const onNumber = isStored && call.action !== "apply" ? exactNumber : nearestNumber;
+    const value = text === undefined ? text : this.read(text, "the value", shape, "`shape`", onNumber);
+    if (isStored && text !== undefined) this.checkComparable(value, call.previous);
+    const isWatched = isStored || (text instanceof ArrayBuffer && text.byteLength <= WATCHED_BYTES_MAX);
+    const before = isWatched ? textIfJson(value) : undefined;
+    this.judge(value, call);
+    const change = changedArgument("next", before, value);
+    if (change && isStored) throw new UnfitValue(`${change} (${this.file})`);
+    if (change) native.log(LOG_WARN, change);
+  }
+
+  /**
+   * A value's text in the current format. Every merge upgrades it again, which must change nothing.
+   * @param {Json} text
+   * @param {Call} call
+   * @returns {string}
+   */
+  upgraded(text, { key, params }) {
+    const step = (/** @type {Json} */ given) => {
+      const value = this.read(given, "the value", { any: true }, "");
+      return written(this.domain.upgrades ? this.invoke("upgrade", value, { key, params }) : value, "upgrade");
+    };
+    const current = step(text);
+    if (step(current) !== current) throw new UnfitValue(`\`upgrade\` in ${this.file} changes this value again after upgrading it`);
+    return current;
+  }
+
+  /**
+   * @param {unknown} value
+   * @param {unknown} previous
+   */
+  checkComparable(value, previous) {
+    if (!this.rule || this.module.apply) return;
+    const examples = this.domain.examples.map((text) => native.parse(text, nearestNumber));
+    const problem = incomparable(this.rule, value, examples, previous === undefined ? [] : [previous]);
+    if (problem) throw new UnfitValue(`the rules in ${this.file} could not merge the value with others: ${problem}`);
+  }
+
+  /**
+   * Calls `validate` with values that have been read already.
+   * @param {unknown} value
+   * @param {Call} call
+   */
+  judge(value, call) {
+    const verdict = withGuard(value, call, this.domain.sight, (write) => this.invoke("validate", value, write));
     if (verdict !== undefined && verdict !== true) {
       throw new UnfitValue(`\`validate\` in ${this.file} returned ${String(verdict)}; it accepts by returning nothing`);
     }
@@ -140,7 +226,7 @@ export class Script {
    */
   normalized(value, what, { key, params }) {
     try {
-      return this.rule ? this.module.merge(value, value, { key, params }) : value;
+      return this.rule ? this.invoke("merge", value, value, { key, params }) : value;
     } catch (error) {
       if (!(error instanceof Unmergeable)) throw error;
       throw new UnfitValue(`${what} does not fit the rules in ${this.file}: ${error.path || "it"} ${error.problem}`);
@@ -159,7 +245,7 @@ export class Script {
     const { values, isDeclared, upgrades } = this.domain;
     const origin = isDeclared ? "`shape`" : "`examples`";
     if (!upgrades) return this.read(text, what, values, origin, onNumber);
-    const current = this.module.upgrade(this.read(text, what, { any: true }, ""), { key: call.key, params: call.params });
+    const current = this.invoke("upgrade", this.read(text, what, { any: true }, ""), { key: call.key, params: call.params });
     return this.read(written(current, "upgrade"), `${what}, after \`upgrade\`,`, values, origin, onNumber);
   }
 

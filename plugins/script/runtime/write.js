@@ -2,7 +2,9 @@
 //
 // Invariant: a validator that asks for something that it does not get refuses the write, even if it catches the error.
 
-/** @typedef {"views" | "writes" | "outcomes"} Level */
+import { native } from "./native.js";
+
+/** @typedef {"views" | "writes" | "outcomes" | "stored"} Level */
 
 /**
  * @typedef {object} Sight
@@ -15,7 +17,7 @@ export const CALL_PARTS = ["key", "params"];
 export const WRITE_PARTS = ["previous", "caller", "action", "operation"];
 /** Below the level "outcomes" these are unknown names, so a validator that has a default for one gets that default. */
 export const OUTCOME_PARTS = ["now", "expiresAt", "contentType", "metadata", "previousExpiresAt", "previousContentType", "previousMetadata"];
-export const DECLARATION = '`export const validates = "outcomes"`';
+export const DECLARATION = '`export const validates = "stored"`';
 export const SIGNATURE = "validate(next, { previous, caller, action, operation, key, params })";
 /** What the language, or code that prints an object, asks of any object. */
 export const PROBED = ["toJSON", "then", ...Object.getOwnPropertyNames(Object.prototype)];
@@ -23,13 +25,50 @@ export const PROBED = ["toJSON", "then", ...Object.getOwnPropertyNames(Object.pr
 /** A validator's misuse of its arguments. */
 export class Slip extends Error {}
 
+/** @type {(level: Level | undefined) => boolean} */
+export function seesOutcomes(level) {
+  return level === "outcomes" || level === "stored";
+}
+
+/**
+ * The second argument for a write that is given in the form of a case.
+ * @param {Record<string, any>} given
+ * @param {Level} level
+ * @returns {{ key: string, params: unknown, action: string, previous: unknown, operation: unknown, caller: string }}
+ */
+export function trialCall(given, level) {
+  const { key = "key", params = {}, previous, operation, action = operation === undefined ? "put" : "apply" } = given;
+  const caller = action === "merge" || action === "check" ? undefined : (given.caller ?? "");
+  const { now = 0, expiresAt, contentType, metadata = {}, previousExpiresAt, previousContentType, previousMetadata = {} } = given;
+  const outcome = { now, expiresAt, contentType, metadata, previousExpiresAt, previousContentType, previousMetadata };
+  return { key, params, action, caller, previous, operation, ...(seesOutcomes(level) && outcome) };
+}
+
+/** @type {(value: unknown) => string | undefined} */
+export function textIfJson(value) {
+  try {
+    return value === undefined ? undefined : native.write(value);
+  } catch {
+    return undefined;
+  }
+}
+
+/**
+ * What to tell the author if `validate` has changed an argument, whose text was `before`.
+ * @type {(name: string, before: string | undefined, value: unknown) => string | undefined}
+ */
+export function changedArgument(name, before, value) {
+  if (before === undefined || textIfJson(value) === before) return undefined;
+  return `\`validate\` changes \`${name}\`, but such a change is never stored; throw to refuse the write, or work on \`structuredClone(${name})\``;
+}
+
 /**
  * @param {string} name
  * @param {Level | undefined} level
  * @returns {string}
  */
 export function missingPart(name, level) {
-  const others = level === "outcomes" ? `, and also gets ${OUTCOME_PARTS.join(", ")}` : "";
+  const others = seesOutcomes(level) ? `, and also gets ${OUTCOME_PARTS.join(", ")}` : "";
   return WRITE_PARTS.includes(name) || OUTCOME_PARTS.includes(name)
     ? `\`validate\` reads \`${name}\`, which it gets only with ${DECLARATION}`
     : `\`validate\` reads \`${name}\`, which its second argument does not have; it is called as ${SIGNATURE}${others}`;
@@ -62,7 +101,7 @@ export function withGuard(next, write, { level, isDeclared, optional }, validate
     has: (target, name) => checked(name) in target,
     getOwnPropertyDescriptor: (target, name) => Reflect.getOwnPropertyDescriptor(target, checked(name)),
   });
-  if (level === "outcomes") {
+  if (seesOutcomes(level)) {
     for (const value of [next, write.previous, write.operation]) if (value instanceof Uint8Array) forbidFields(value, trip);
   }
   const verdict = validate(guarded);

@@ -443,8 +443,21 @@ impl Library {
     /// Like [`Self::check_params`], and returns what the plugin has logged as warnings.
     pub fn review_params(&self, digest: Digest, params: &[u8]) -> Result<Vec<String>, ParamsError> {
         let loaded = self.ready(digest)?;
-        self.turns
-            .share(|| self.caller(&loaded.plugin).check_params(params))
+        let reviewed = self
+            .turns
+            .share(|| self.caller(&loaded.plugin).check_params(params));
+        let is_script = || {
+            self.admitted(digest)
+                .is_ok_and(|admitted| admitted.description.script.is_some())
+        };
+        match reviewed {
+            // A script runs its cases here, and may need more for them than one call gets.
+            Err(ParamsError::Failed(failure)) if failure.is_deterministic() && is_script() => {
+                let warning = "the script's cases are too expensive to run with these params; check yourself that no param is missing";
+                Ok(vec![warning.to_owned()])
+            }
+            reviewed => reviewed,
+        }
     }
 
     fn caller<'a>(&'a self, plugin: &'a Plugin) -> Caller<'a> {

@@ -153,6 +153,14 @@ impl Script {
         let functions = Finding::parse(&analysed?)?.functions;
         let first = Finding::parse(&engine.call("complete", "", load_fuel)?)?;
         let mut plan = first.plan.unwrap_or_default();
+        if let Ok(answer) = engine.call("explore", "", LOAD_FUEL) {
+            plan = Finding::parse(&answer)?.plan.unwrap_or(plan);
+        } else if !first.is_done {
+            // A trap on a generated write is no verdict, but the search needs an intact engine.
+            engine = ScriptEngine::start(&packer.0, modules::ANALYSIS)?;
+            engine.call("analyze", &request.to_string(), load_fuel)?;
+            engine.call("complete", "", load_fuel)?;
+        }
         let mut fuel = if first.is_done { 0 } else { SEARCH_FUEL };
         // A trap ends the search, and is no verdict: the case may have been far larger than real values.
         while fuel > 0

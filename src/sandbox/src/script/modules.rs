@@ -35,9 +35,11 @@ pub(super) static RUNTIME: &[RuntimeModule] = modules![
     "runtime/environment.js",
     "runtime/shape.js",
     "runtime/write.js",
+    "runtime/absent.js",
+    "runtime/comparable.js",
     "runtime/script.js",
 ];
-pub(super) static PLUGIN: &[RuntimeModule] = modules!["runtime/plugin.js"];
+pub(super) static PLUGIN: &[RuntimeModule] = modules!["runtime/params.js", "runtime/plugin.js"];
 pub(super) static ANALYSIS: &[RuntimeModule] = modules![
     "analysis/tokens.js",
     "analysis/parameters.js",
@@ -55,6 +57,8 @@ pub(super) static ANALYSIS: &[RuntimeModule] = modules![
     "analysis/search.js",
     "analysis/sight.js",
     "analysis/suggestion.js",
+    "analysis/exploration.js",
+    "analysis/upgrade.js",
     "analysis/analysis.js",
 ];
 

@@ -29,7 +29,7 @@ const MERGE_HEAD = `import {
 
 const VALIDATE = `// The validator also sees deletes, the previous value, the caller and the expiry.
 // In return, a write needs R of its key's primaries, and must not leave siblings.
-export const validates = "outcomes";
+export const validates = "stored";
 
 // Throw an error to refuse a write. next is what readers would see.
 export function validate(next, { action, previous, caller }) {

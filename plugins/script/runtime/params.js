@@ -1,0 +1,74 @@
+// Tells the operator who binds a script which of the params that it reads the bucket lacks.
+
+import { quietly, watchAbsent } from "./absent.js";
+import { native } from "./native.js";
+import { nearestNumber } from "./numbers.js";
+import { trialCall } from "./write.js";
+
+/**
+ * What the analysis leaves for the check of a bucket's params.
+ * @typedef {object} ParamTrials
+ * @property {string[][]} paths The params that `validate` read on generated writes.
+ * @property {string[]} writes The author's own, in the form of cases.
+ * @property {string[][]} merges
+ * @property {string[]} operations
+ */
+
+/** These two keep the trials within the fuel of one call. Polls do not count the reading and writing of JSON. */
+const POLLS_MAX = 4;
+const WRITES_LENGTH_MAX = 6 * 1024;
+
+/**
+ * Each warning begins with the function, by which a node tells the role that it concerns.
+ * @param {import("./script.js").Script} script
+ * @param {ParamTrials} trials
+ * @param {unknown} params
+ * @returns {string[]}
+ */
+export function absentParams(script, { paths, writes, merges, operations }, params) {
+  /** @type {Set<string>} */
+  const warnings = new Set();
+  let reader = "validate";
+  const report = (/** @type {string[]} */ path) => {
+    const name = ["params", ...path].join(".");
+    warnings.add(`\`${reader}\` reads \`${name}\`, which the bucket's params do not have; set it, unless ${script.file} has a default for it`);
+  };
+  for (const path of paths) {
+    /** @type {any} */
+    let value = params;
+    for (const [depth, name] of path.entries()) {
+      value = value?.[name];
+      if (value !== undefined) continue;
+      report(path.slice(0, depth + 1));
+      break;
+    }
+  }
+  const call = { key: "key", params };
+  const attempt = (/** @type {string} */ name, /** @type {() => unknown} */ work) => {
+    reader = name;
+    quietly(work);
+  };
+  const tryAll = () => {
+    watchAbsent(params, [], report);
+    for (const siblings of merges) attempt("merge", () => script.merge(siblings, call));
+    /** @type {string | undefined} */
+    let state;
+    for (const [index, operation] of operations.entries()) {
+      attempt("apply", () => {
+        state = script.apply(state, operation, { ...call, actor: "actor", counter: index + 1, now: 0 });
+        reader = "view";
+        script.view(state, call);
+      });
+    }
+    let length = 0;
+    for (const text of writes) {
+      if (length + text.length > WRITES_LENGTH_MAX) continue;
+      length += text.length;
+      const write = Object(native.parse(text, nearestNumber));
+      const next = write.next === undefined ? undefined : native.write(write.next);
+      attempt("validate", () => script.validate(next, trialCall({ ...write, params }, script.domain.sight.level)));
+    }
+  };
+  quietly(() => native.bounded(tryAll, POLLS_MAX));
+  return [...warnings];
+}

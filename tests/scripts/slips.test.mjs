@@ -1,0 +1,147 @@
+// The level "stored", and the mistakes by which a script would accept everything.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { push } from "./push.mjs";
+
+const RULES = 'import { record, union, each, max, byId, newest } from "rejoin";';
+const UPGRADE = `export const examples = [{ role: "member" }];
+  export const upgrade = ({ role, ...rest }) => (role ? { ...rest, roles: [role.trim()] } : rest);`;
+const PUT = { action: "put" };
+const script = (body, rest = "", level = "stored") =>
+  push(`${RULES} export const validates = "${level}"; ${rest}
+  export function validate(next, { previous, action, caller, params }) { if (action === "delete") return; ${body} }`);
+const names = (warnings) => warnings.map((line) => /`params\.(.*?)`/.exec(line)[1]).sort();
+
+test("stored judges both values in the current format, and shows an unusable previous one as it is", () => {
+  const body = "throw JSON.stringify([next, previous]);";
+  const { put, judge, upgrade, extras } = script(body, UPGRADE);
+  assert.throws(() => put({ role: "a" }, { role: "b" }), { message: '[{"roles":["a"]},{"roles":["b"]}]' });
+  assert.throws(() => put({}, { role: 1 }), { message: '[{},{"role":1}]' });
+  assert.throws(() => judge("{}", { ...PUT, previous: "text" }), { message: '[{},"text"]' });
+  assert.throws(() => put({ role: 1 }), /TypeError/);
+  assert.deepEqual([extras("script-upgrade"), upgrade('{"role":"a","b":[2,1]}')], [["yes"], { roles: ["a"], b: [2, 1] }]);
+  assert.throws(() => upgrade("{"), /not JSON/);
+  const older = script(body, UPGRADE, "outcomes");
+  assert.throws(() => older.put({ role: "a" }), { message: '[{"role":"a"},{}]' });
+  assert.deepEqual(older.extras("script-upgrade"), ["no"]);
+  assert.throws(() => script("", "export const upgrade = (v) => v.old ?? v;").put({ old: { old: { owner: 1 } } }), /changes this value again/);
+});
+
+test("calling upgrade for validate leaves it on for merges", () => {
+  for (const [body, helper] of [["upgrade(next);", ""], ["roles(next);", "const roles = (v) => upgrade(v).roles;"]]) {
+    const { merge } = script(body, `${UPGRADE} ${helper} export const merge = record({ roles: union });`, "writes");
+    assert.deepEqual(merge([{ role: "a" }, { role: "b" }]), { roles: ["a", "b"] });
+  }
+});
+
+test("stored reads a write exactly or refuses it", () => {
+  const { judge } = script("throw JSON.stringify(next);");
+  for (const hex of ["22ff22", "22c0af22", "22eda0bdedb88022"]) assert.throws(() => judge(Buffer.from(hex, "hex"), PUT), /not UTF-8/);
+  assert.throws(() => judge("1", PUT, {}, Buffer.from([255])), /the key/);
+  assert.throws(() => judge("\ufeff1", PUT), /byte order mark/);
+  for (const text of ["1000.00000000000005", "1e999", "9".repeat(500)]) assert.throws(() => judge(text, PUT), /would round/);
+  for (const text of ['{"__proto__":{"a":1}}', '"\\ud800"', '"한😀\\u0000"']) assert.throws(() => judge(text, PUT), { message: text });
+  assert.equal(judge("", { action: "delete" }), "");
+});
+
+test("stored refuses a value that merges only with its own kind", () => {
+  const rule = 'export const merge = record({ n: max, seen: each(max), all: byId("id", newest("at")) });';
+  const usual = { n: 1, seen: { a: 1 }, all: [{ id: 1, at: 1 }] };
+  const bare = script("", rule);
+  const shown = script("", `${rule} export const examples = [${JSON.stringify(usual)}];`);
+  assert.match(bare.warnings, /chooses the kind of .n/);
+  assert.equal(shown.warnings, "");
+  for (const odd of [{ n: "1" }, { seen: { a: true } }, { all: [{ id: 1, at: "2026-01-01" }] }]) {
+    assert.throws(() => bare.put(odd, usual), /could not merge/);
+    assert.throws(() => shown.put(odd), /could not merge/);
+    assert.equal(shown.put(usual, odd), "");
+  }
+  for (const odd of [{ n: [] }, { seen: 1 }, { all: [{ at: 1 }] }, { all: [{ id: 1 }] }, 5]) assert.throws(() => bare.merge([odd, odd]), /takes|without|lacks/);
+});
+
+test("binding names each param that is read but absent", () => {
+  for (const [body, params, absent, rest] of [
+    ["console.warn(1); if (next.total > params.limit) throw 1;", { limt: 1 }, ["limit"]],
+    ["if (next.total > params.limit) throw 1;", { limit: 0 }, []],
+    ["const { low, range: { high } } = params; if (next.n < low || next.n > high) throw 1;", { range: {} }, ["low", "range.high"]],
+    [`if (typeof next.id !== "string") throw Error("id"); if (next.kind !== "order") return; if (!Array.isArray(next.items)) throw Error("items");
+      for (const item of next.items) if (item.gift && item.count > params.most) throw 1;`, {}, ["most"]],
+    ["if (previous && next.version === previous.version + 1 && next.n > params.step) throw 1;", {}, ["step"]],
+    ['if (!params.kinds.includes(next.kind)) throw Error("kind"); if (next.n > params.most) throw 1;', { kinds: ["x"] }, ["most"]],
+    ['if (next.unit === "kg" && next.n > params.most[next.unit]) throw 1;', { most: {} }, []],
+    ["if (next.n > params[next.unit]) throw 1;", {}, ["kg"], 'export const cases = [{ next: { unit: "kg" }, params: { kg: 1 }, ok: true }];'],
+    ["", {}, ["keep"], "export const examples = [[1], [2]]; export const merge = (a, b, call) => union(a, b).slice(0, call.params.keep);"],
+    ["", {}, ["cap"], "export const merge = max, operations = [1], apply = (_, n, { params }) => (n > params.cap ? 0 : n);"],
+  ]) {
+    assert.deepEqual(names(script(body, rest).bind(params)), absent, body || rest);
+  }
+});
+
+test("stored refuses a write that was compared with an absent param, and defaults work", () => {
+  for (const limit of ["params.limit", "params.limit * 100", "params.limit + 1", "params.limit?.high"]) {
+    assert.throws(() => script(`if (next.n > (params.other ?? 9) || next.n > ${limit}) throw 1;`).put({ n: 5 }), /`params.limit`/);
+  }
+  for (const check of [
+    "if (next.n > (params.limit ?? 10)) throw 1;",
+    "if (next.n > (Number(params.limit) || 10)) throw 1;",
+    "const { limit = 10 } = params; if (next.n > limit) throw 1;",
+    "const most = params.limit; if (most !== undefined && next.n > most) throw 1;",
+    "if (params.lenient) return;",
+  ]) {
+    assert.equal(script(`${check} if (next.optional > 3) throw 1;`).put({ n: 5 }), "", check);
+  }
+  assert.equal(script("if (next.n > params.limit) throw 1;", "", "outcomes").put({ n: 5 }), "");
+});
+
+test("unhandled rejection or pending job fails the call of every export", () => {
+  const helper = 'async function check(n) { if (n === 7) throw Error("seven"); if (n === 8) await n; }';
+  const { put, warnings } = script("check(next);", helper, "writes");
+  assert.match(warnings, /cannot wait for an `async` helper/);
+  const type = push(`${helper} export const operations = [1, 2], apply = (_, n) => (check(n), n), view = (n) => (check(n), n);
+    export const merge = (a, b) => (check(a), Math.max(a, b));`);
+  const { upgrade } = script("", `${helper} export const upgrade = (n) => (check(n), n);`);
+  for (const call of [put, type.view, (n) => type.apply(1, n), (n) => type.merge([n, 1]), (n) => upgrade(String(n))]) {
+    assert.throws(() => call(7), /seven \(rule.js:1\)/);
+    assert.throws(() => call(8), /before its asynchronous work/);
+    call(1);
+  }
+  assert.throws(() => script("", `${helper} check(7);`), /seven/);
+});
+
+test("change of an argument is reported, and at stored a change of next is refused", () => {
+  for (const body of ['next.role = "member";', 'if (next.role === "admin") delete next.role;', 'next.tags?.push("x");']) {
+    const value = { role: "admin", tags: [] };
+    const older = script(body, "", "writes");
+    assert.match(older.warnings, /changes `next`/, body);
+    assert.equal(older.put(value), "");
+    assert.match(older.logged().join(), /changes `next`/);
+    assert.throws(() => script(body).put(value), /changes `next`/);
+  }
+  assert.match(script("if (previous) previous.n = 1;").warnings, /changes `previous`/);
+  assert.equal(script("structuredClone(next).n = 1;").warnings, "");
+});
+
+test("push warns if valid data would fail a merge or a check", () => {
+  for (const body of [
+    'if (!previous && next.status !== "placed") throw 1;',
+    'if (!["placed", "paid"].includes(next.status)) throw Error("status"); if (!previous && next.status !== "placed") throw Error("new");',
+    'if (typeof next.n !== "number") throw Error("n"); if (next.n > 9) throw Error("large"); if (!previous && next.is === "paid") throw Error("new");',
+    "if (!previous && next.balance > 0) throw 1;",
+    "if (next.version !== (previous?.version ?? 0) + 1) throw 1;",
+    "if (next.owner !== caller) throw 1;",
+    'if (caller !== "billing") throw 1;',
+  ]) {
+    assert.match(script(body).warnings, /valid data will block merges.*bucket validate/, body);
+    assert.equal(script(`if (action === "merge" || action === "check") return; ${body}`).warnings, "", body);
+  }
+  assert.match(script("if (next.n < previous.n) throw 1;").warnings, /new keys will be refused/);
+  assert.equal(script('if (caller === "admin") return; if (typeof next.n !== "number") throw 1;').warnings, "");
+});
+
+test("push of a validator of outcomes names stored where a gap applies", () => {
+  const warnings = (body, rest) => script(body, rest, "outcomes").warnings;
+  assert.match(warnings("if (previous && next.n !== previous.n) throw 1;"), /"stored".*looks like `previous`/);
+  assert.match(warnings("", `${UPGRADE} export const merge = record({ roles: union });`), /"stored".*`upgrade`.*cannot merge/);
+  assert.equal(warnings("if (previous || next.n > 1) throw 1;"), "");
+});
