@@ -294,6 +294,17 @@ async fn plugins_buckets_and_the_cluster_speak_json() {
         (&json!(true), &json!(["carts"]))
     );
     check_cluster(&shell).await;
+    assert_eq!(described["validator_level"], json!(null));
+    let validator = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/plugins/bin/cart-validator.wasm"
+    );
+    shell.line(&["plugin", "push", validator]).await;
+    shell
+        .line(&["bucket", "set", "carts", "--validator", "cart-validator"])
+        .await;
+    let described = shell.line(&["bucket", "describe", "carts"]).await;
+    assert_eq!(described["validator_level"], "bytes");
     harness.end().await;
 }
 

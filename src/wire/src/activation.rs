@@ -22,6 +22,7 @@ pub fn encode_bucket(name: &BucketName, properties: &Properties) -> proto::Bucke
         incident: None,
         usage: None,
         upgrades: Vec::new(),
+        validator_level: String::new(),
     }
 }
 
@@ -59,6 +60,11 @@ pub fn encode_bucket_at(
     proto::Bucket {
         transition,
         incident,
+        validator_level: if properties.validator.is_some() {
+            catalog.validator_sight(properties).name().to_owned()
+        } else {
+            String::new()
+        },
         ..encode_bucket(name, &catalog.restricted(properties))
     }
 }

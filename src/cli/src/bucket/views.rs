@@ -19,6 +19,7 @@ views! {
         bucket: String,
         #[serde(flatten)]
         properties: PropertiesView = PropertiesView::of(Some(bucket), names),
+        validator_level: Option<String> = non_empty(&bucket.validator_level),
         transition: Option<TransitionView> = bucket.transition.as_ref().map(TransitionView::new),
         incident: Option<IncidentView> = bucket.incident.as_ref().map(IncidentView::new),
         usage: Option<UsageView> = bucket.usage.as_ref().map(UsageView::new),
@@ -192,6 +193,13 @@ impl Display for BucketView {
         let settings = self.properties.settings().into_iter();
         let settings = settings.filter_map(|(option, value)| Some((option, value?)));
         fields(f, &settings.collect::<Vec<_>>())?;
+        if let Some(level) = &self.validator_level {
+            let limit = match level.as_str() {
+                "bytes" | "views" => " (sees no caller, previous value or deletes)",
+                _ => "",
+            };
+            writeln!(f, "validator level: {}{limit}", one_line(level))?;
+        }
         if let Some(usage) = &self.usage {
             writeln!(f, "usage: {usage}")?;
         }

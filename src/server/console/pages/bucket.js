@@ -117,6 +117,7 @@ function pluginsCard(described) {
           ? [pluginLink(validator.plugin), properties.validator_mode === "VALIDATOR_MODE_WARN" && " (only warns)"]
           : "none",
       ],
+      described.validator_level ? ["Validator level", code(described.validator_level)] : undefined,
       ["Epoch", activation?.epoch],
     ]),
     row(

@@ -568,7 +568,12 @@ class Bucket(_message.Message):
     INCIDENT_FIELD_NUMBER: _builtins.int
     USAGE_FIELD_NUMBER: _builtins.int
     UPGRADES_FIELD_NUMBER: _builtins.int
+    VALIDATOR_LEVEL_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
+    validator_level: _builtins.str
+    """The validator's level, which decides what it is shown: `stored`, `outcomes`, `writes`, `views`, or `bytes` if it declares
+    none. Empty without a validator, and from nodes up to 0.4.0.
+    """
     @_builtins.property
     def properties(self) -> Global___Properties:
         """Every field is set."""
@@ -603,10 +608,11 @@ class Bucket(_message.Message):
         incident: Global___ResolverIncident | None = ...,
         usage: Global___BucketUsage | None = ...,
         upgrades: _abc.Iterable[Global___PluginUpgrade] | None = ...,
+        validator_level: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["activation", b"activation", "incident", b"incident", "properties", b"properties", "transition", b"transition", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["activation", b"activation", "bucket", b"bucket", "incident", b"incident", "properties", b"properties", "transition", b"transition", "upgrades", b"upgrades", "usage", b"usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["activation", b"activation", "bucket", b"bucket", "incident", b"incident", "properties", b"properties", "transition", b"transition", "upgrades", b"upgrades", "usage", b"usage", "validator_level", b"validator_level"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
