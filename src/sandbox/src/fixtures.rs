@@ -3,16 +3,17 @@
 //! One JSON object each: `key`, `params`, and `siblings`, `incoming` or `operations`; `expect` says what comes of it. Judges
 //! answers only; no law is tried here.
 //!
-//! Invariant: a fixture that says nothing of what it expects is an error, not a success.
+//! Invariant: a fixture that says nothing of what it expects is an error, not a success. Nor does one pass
+//! with parts of a write that a node would not show the validator.
 
 use crate::call_log::CallLog;
 use crate::laws::outcome::{first_difference, shown};
 use crate::laws::written::{JsonBytes, WrittenSibling};
 use crate::library::{Admitted, Library};
 use bytes::Bytes;
-use rejoin_core::bucket::Binding;
+use rejoin_core::bucket::{Binding, ValidatorSight};
 use rejoin_core::causality::ancestry::assume_ancestor;
-use rejoin_core::causality::version::Version;
+use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::escape::printable_bytes;
 use rejoin_core::names::{BucketName, Key};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution};
@@ -32,6 +33,9 @@ pub struct PreparedFixture {
     pub(crate) name: String,
     pub(crate) question: Question,
     listed: Vec<Version>,
+    /// The parts of a write that it supplies, each with the lowest level that sees it.
+    parts: Vec<(&'static str, ValidatorSight)>,
+    has_ancestor: bool,
     expect: Expect,
 }
 
@@ -61,6 +65,8 @@ impl PreparedFixture {
         let fixture: Fixture = serde_json::from_str(json).map_err(malformed)?;
         let (question, listed) = question(&fixture, plugin)?;
         Ok(Self {
+            parts: fixture.parts(),
+            has_ancestor: fixture.ancestor.is_some(),
             name: fixture.name.unwrap_or_else(|| name.to_owned()),
             question,
             listed,
@@ -74,15 +80,64 @@ impl PreparedFixture {
         library: &Library,
         admitted: &Admitted,
     ) -> Result<FixtureResult, MalformedFixture> {
+        if let Some(why) = self.difference_from_node(admitted) {
+            return Ok(FixtureResult::not_run(self.name.clone(), why));
+        }
         let mut log = CallLog::default();
         let answer = library.answer_logged(&self.question, |lines| log.add(lines));
         let is_json = admitted.description.script.is_some();
+        let mut failure = compare(&self.expect, &self.question, &self.listed, &answer, is_json)?;
+        if let Some(failure) = &mut failure
+            && self.has_ancestor
+            && !admitted.description.is_three_way
+            && !is_json
+        {
+            failure.push_str("; the resolver was not given the `ancestor`, because its description lacks the extra `three-way`");
+        }
         Ok(FixtureResult {
             name: self.name.clone(),
             fuel: answer.fuel(),
-            failure: compare(&self.expect, &self.question, &self.listed, &answer, is_json)?,
+            failure,
             log: log.into_lines(),
             host_failure: host_failure(&answer).cloned(),
+        })
+    }
+
+    /// Why no node would make this call of a validator.
+    fn difference_from_node(&self, admitted: &Admitted) -> Option<String> {
+        let Ask::Review(write) = &self.question.ask else {
+            return None;
+        };
+        if !admitted.roles.validator {
+            return None;
+        }
+        let level = admitted.description.sight;
+        let is_script = admitted.description.script.is_some();
+        let unseen: Vec<_> = self
+            .parts
+            .iter()
+            .filter(|(_, lowest)| level < *lowest)
+            .map(|(part, _)| *part)
+            .collect();
+        if !unseen.is_empty() {
+            let remedy = if is_script {
+                "write `export const validates = \"stored\"`"
+            } else {
+                "give its description the extra `validates` with the value `stored`"
+            };
+            return Some(format!(
+                "a node never shows {} to this validator, whose level is `{}`; {remedy}",
+                unseen.join(" or "),
+                level.name()
+            ));
+        }
+        // A script's failed case would refuse a push that 0.4.0 accepts.
+        let has_caller = write.caller.as_ref().is_some_and(|name| !name.is_empty());
+        (has_caller && !is_from_client(write.action) && !is_script).then(|| {
+            format!(
+                "on a node, the action `{}` has no `caller`; remove it from the fixture",
+                write.action.name()
+            )
         })
     }
 }
@@ -159,6 +214,43 @@ struct Fixture {
     /// Applied in order by one actor, to the merged `siblings` if there are any.
     operations: Option<Vec<Document>>,
     expect: Expect,
+}
+
+impl Fixture {
+    fn is_delete(&self) -> bool {
+        self.action.as_deref() == Some(WriteAction::Delete.name())
+    }
+
+    fn parts(&self) -> Vec<(&'static str, ValidatorSight)> {
+        use ValidatorSight::{Outcomes, Writes};
+        let parts = [
+            (self.is_delete(), "a delete", Writes),
+            (self.caller.is_some(), "`caller`", Writes),
+            (self.previous.is_some(), "`previous`", Writes),
+            (self.operation.is_some(), "`operation`", Writes),
+            (self.expires_at_ms.is_some(), "`expires_at_ms`", Outcomes),
+            (
+                self.previous_expires_at_ms.is_some(),
+                "`previous_expires_at_ms`",
+                Outcomes,
+            ),
+            (
+                self.previous_content_type.is_some(),
+                "`previous_content_type`",
+                Outcomes,
+            ),
+            (
+                self.previous_metadata.is_some(),
+                "`previous_metadata`",
+                Outcomes,
+            ),
+            (self.is_document, "`document`", Outcomes),
+        ];
+        parts
+            .into_iter()
+            .filter_map(|(is_given, part, lowest)| is_given.then_some((part, lowest)))
+            .collect()
+    }
 }
 
 /// A value, an operation or a view: a string is its text and `{"base64": ".."}` its bytes; any other JSON stands for itself.
@@ -278,6 +370,9 @@ fn question(
                 .ok_or_else(|| malformed("a resolver needs at least two siblings"))?;
             (Ask::Resolve(siblings), listed)
         }
+        (None, None, None) if fixture.is_delete() => {
+            (validation(fixture, Version::value("", 0))?, Vec::new())
+        }
         (None, Some(incoming), None) => (validation(fixture, version(incoming)?)?, Vec::new()),
         _ => {
             return Err(malformed(
@@ -289,7 +384,7 @@ fn question(
     Ok((Question { key, binding, ask }, listed))
 }
 
-fn validation(fixture: &Fixture, next: Version) -> Result<Ask, MalformedFixture> {
+fn validation(fixture: &Fixture, mut next: Version) -> Result<Ask, MalformedFixture> {
     let previous = previous_version(fixture)?;
     let Some(action) = &fixture.action else {
         let has_parts = fixture.caller.is_some()
@@ -308,9 +403,15 @@ fn validation(fixture: &Fixture, next: Version) -> Result<Ask, MalformedFixture>
         .into_iter()
         .find(|known| known.name() == action);
     let names = WriteAction::ALL.map(WriteAction::name).join(", ");
+    let action = found.ok_or_else(|| malformed(format!("`action` must be one of {names}")))?;
+    // As on a node, a delete has no value, and a client without a name is an empty caller.
+    if action == WriteAction::Delete {
+        next.content = Content::Value(Bytes::new());
+    }
+    let anonymous = is_from_client(action).then_some("");
     Ok(Ask::Review(Box::new(ReviewedWrite {
-        action: found.ok_or_else(|| malformed(format!("`action` must be one of {names}")))?,
-        caller: fixture.caller.as_deref().map(Into::into),
+        action,
+        caller: fixture.caller.as_deref().or(anonymous).map(Into::into),
         operation: fixture
             .operation
             .as_ref()
@@ -323,6 +424,10 @@ fn validation(fixture: &Fixture, next: Version) -> Result<Ask, MalformedFixture>
         },
         is_document: fixture.is_document,
     })))
+}
+
+fn is_from_client(action: WriteAction) -> bool {
+    !matches!(action, WriteAction::Merge | WriteAction::Check)
 }
 
 fn previous_version(fixture: &Fixture) -> Result<Option<Version>, MalformedFixture> {

@@ -71,13 +71,19 @@ async fn compiled_validator_gets_the_extras_of_its_level() {
         let admitted = temp.library.admitted(digest).unwrap();
         let binding = asking(digest, Ask::View(Default::default())).binding;
         let failure = |index: usize| {
-            let fixture = json!({
+            let mut fixture = json!({
                 "action": "apply", "caller": "bert", "operation": "like", "document": true,
                 "incoming": {"value": "x".repeat(index), "written_at_ms": 10, "content_type": "text/new", "metadata": {"by": "bert"}},
                 "expires_at_ms": 11,
                 "previous": "post", "previous_expires_at_ms": 12, "previous_content_type": "text/old", "previous_metadata": {"by": "anna"},
                 "expect": {"ok": true},
             });
+            if level == "writes" {
+                let fields = fixture.as_object_mut().unwrap();
+                fields.retain(|name, _| {
+                    !name.starts_with("previous_") && name != "expires_at_ms" && name != "document"
+                });
+            }
             let fixture = PreparedFixture::parse(&fixture.to_string(), level, &binding).unwrap();
             fixture.run(&temp.library, &admitted).unwrap().failure
         };
@@ -87,6 +93,48 @@ async fn compiled_validator_gets_the_extras_of_its_level() {
             .map(|extra| format!("expected acceptance, got a refusal, {extra}"))
             .collect();
         assert_eq!(given, expected, "{level}");
+    }
+}
+
+#[tokio::test]
+async fn fixture_fails_if_no_node_would_make_its_call() {
+    let temp = TempLibrary::open();
+    let accept = "(call $answer (i32.const 0) (i32.const 0) (i32.const 0))";
+    let levels = ["bytes", "views", "writes", "outcomes", "stored"];
+    for (rank, level) in levels.into_iter().enumerate() {
+        let plugin = match level {
+            "bytes" => Text::validator(accept).component(),
+            _ => compiled(level, accept),
+        };
+        let digest = temp.admit(plugin).await;
+        let admitted = temp.library.admitted(digest).unwrap();
+        let binding = asking(digest, Ask::View(Default::default())).binding;
+        for (mut fixture, named, lowest_rank) in [
+            (json!({"action": "put"}), "", 0),
+            (json!({"action": "delete"}), "a delete", 2),
+            (json!({"action": "put", "caller": "anna"}), "`caller`", 2),
+            (json!({"action": "put", "previous": 1}), "`previous`", 2),
+            (
+                json!({"action": "put", "expires_at_ms": 1}),
+                "`expires_at_ms`",
+                3,
+            ),
+            (
+                json!({"action": "merge", "caller": "anna"}),
+                "`caller`",
+                levels.len(),
+            ),
+        ] {
+            fixture["incoming"] = json!({"value": 2});
+            fixture["expect"] = json!({"ok": true});
+            let prepared = PreparedFixture::parse(&fixture.to_string(), level, &binding).unwrap();
+            let failure = prepared.run(&temp.library, &admitted).unwrap().failure;
+            assert_eq!(
+                failure.as_ref().map(|why| why.contains(named)),
+                (rank < lowest_rank).then_some(true),
+                "{level}, {fixture}: {failure:?}"
+            );
+        }
     }
 }
 
