@@ -6,11 +6,13 @@ const NAMES = {
   rejoin_describe: "cm32p2|rejoin:plugin/about@1|describe",
   rejoin_check_params: "cm32p2|rejoin:plugin/about@1|check-params",
   rejoin_resolve: "cm32p2|rejoin:plugin/resolver@1|resolve",
+  rejoin_validate: "cm32p2|rejoin:plugin/validator@1|validate",
 };
 
 export default class {
   afterCompile(module) {
     for (const [name, nameInContract] of Object.entries(NAMES)) {
+      if (!module.getExport(name)) continue;
       const { value } = this.binaryen.getExportInfo(module.getExport(name));
       module.removeExport(name);
       module.addFunctionExport(value, nameInContract);

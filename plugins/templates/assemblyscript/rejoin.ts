@@ -1,7 +1,7 @@
 // The records of the plugin contract, version 1, as AssemblyScript sees them.
 //
 // Reads what the host placed in memory by the canonical ABI: a list or string is a pointer and a length, a
-// record its fields in order. Holds no policy, and no exports: see exports.ts.
+// record its fields in order. Holds no policy; exports.ts chooses what is exported.
 //
 // Invariant: a call lives in an instance of its own, so memory is handed out and never taken back.
 
@@ -29,6 +29,10 @@ export class Bytes {
   static compare(a: Bytes, b: Bytes): i32 {
     const order = memory.compare(a.at, b.at, min(a.length, b.length));
     return order != 0 ? order : a.length < b.length ? -1 : a.length > b.length ? 1 : 0;
+  }
+
+  toString(): string {
+    return String.UTF8.decodeUnsafe(this.at, this.length);
   }
 
   byte(place: u32): u8 {
@@ -113,7 +117,7 @@ export class Siblings {
   }
 }
 
-/** The metadata entries of one sibling, sorted by name. */
+/** The metadata entries of one sibling, sorted by name. A list of extras has the same layout. */
 @unmanaged
 export class Metadata {
   constructor(
@@ -194,5 +198,44 @@ export class Description {
     public version: string,
     public laws: u8,
     public samples: Sample[],
+    /** Pairs of name and value. */
+    public extras: string[][] = [],
   ) {}
+}
+
+/** The host places arguments with it. */
+export function rejoin_realloc(old: usize, oldSize: u32, alignment: u32, newSize: u32): usize {
+  if (newSize <= oldSize) return old;
+  // Blocks are aligned to 16, which is more than any record asks for.
+  const moved = heap.alloc(newSize);
+  memory.copy(moved, old, oldSize);
+  return moved;
+}
+
+export function rejoin_initialize(): void {}
+
+export function placeDescription(description: Description): usize {
+  const at = zeroed(36);
+  Bytes.of(description.name).put(at);
+  Bytes.of(description.version).put(at + 8);
+  store<u8>(at, description.laws, 16);
+  const samples = description.samples;
+  const list = zeroed(24 * samples.length);
+  for (let i = 0; i < samples.length; i++) {
+    samples[i].key.put(list + 24 * i);
+    Siblings.of(samples[i].siblings).put(list + 24 * i + 8);
+    samples[i].params.put(list + 24 * i + 16);
+  }
+  new Bytes(list, samples.length).put(at + 20);
+  putMetadata(description.extras, at + 28);
+  return at;
+}
+
+export function placeParamsError(message: string): usize {
+  const at = zeroed(12);
+  if (message.length > 0) {
+    store<u8>(at, 1);
+    Bytes.of(message).put(at + 4);
+  }
+  return at;
 }

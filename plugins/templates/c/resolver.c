@@ -1,7 +1,9 @@
 /* The resolver `line-union`: the union of the lines of all siblings, sorted, each once.
+ * If the bucket retains ancestors, a line that one sibling has removed stays removed.
  *
- * Invariant: the answer depends on the bytes of the siblings alone, never on their order.
+ * Invariant: the answer depends on the values alone, never on the order of the siblings.
  */
+#include "rejoin_bytes.h"
 #include "rejoin_resolver.h"
 
 #define SIBLING(text) \
@@ -14,12 +16,16 @@ static const rejoin_sample SAMPLES[] = {
     {.key = REJOIN_TEXT("list"), .siblings = {SHARED, 2}},
     {.key = REJOIN_TEXT("list"), .siblings = {EMPTY, 3}}};
 
+/* Asks for the ancestor. Remove it if your rule does not use one. */
+static const rejoin_pair EXTRAS[] = {{.name = REJOIN_TEXT("three-way")}};
+
 static const rejoin_description *describe(void) {
     static const rejoin_description DESCRIPTION = {
         .name = REJOIN_TEXT("line-union"),
         .version = REJOIN_TEXT("0.1.0"),
         .laws = REJOIN_COMMUTATIVE | REJOIN_ASSOCIATIVE | REJOIN_IDEMPOTENT,
-        .samples = {SAMPLES, 2}};
+        .samples = {SAMPLES, 2},
+        .extras = {EXTRAS, 1}};
     return &DESCRIPTION;
 }
 
@@ -29,82 +35,50 @@ static rejoin_params_verdict check_params(rejoin_bytes params) {
         .error = REJOIN_TEXT("line-union takes no params; bind the bucket with empty params")};
 }
 
-/* Calls `take` for each line of each sibling. An empty line is no line. */
-typedef void (*line_taker)(rejoin_bytes line);
-
-static void each_line(rejoin_siblings siblings, line_taker take) {
-    for (uint32_t i = 0; i < siblings.length; i++) {
-        rejoin_bytes value = siblings.items[i].value;
-        for (uint32_t start = 0, end = 0; start < value.length; start = end + 1) {
-            for (end = start; end < value.length && value.bytes[end] != '\n'; end++) {
-            }
-            if (end > start) {
-                take((rejoin_bytes){value.bytes + start, end - start});
-            }
+/* An empty line is no line, so an empty value is an empty list. */
+static rejoin_list lines_of(rejoin_bytes value) {
+    rejoin_list lines = {0};
+    for (uint32_t start = 0, end = 0; start < value.length; start = end + 1) {
+        for (end = start; end < value.length && value.bytes[end] != '\n'; end++) {
+        }
+        if (end > start) {
+            rejoin_push(&lines, (rejoin_bytes){value.bytes + start, end - start});
         }
     }
-}
-
-static rejoin_bytes *lines;
-static uint32_t count;
-
-static void count_line(rejoin_bytes line) { (void)line, count++; }
-static void keep_line(rejoin_bytes line) { lines[count++] = line; }
-
-static void sift_down(uint32_t root, uint32_t end) {
-    for (uint32_t child; (child = 2 * root + 1) < end; root = child) {
-        if (child + 1 < end && rejoin_compare_bytes(lines[child], lines[child + 1]) < 0) {
-            child++;
-        }
-        if (rejoin_compare_bytes(lines[root], lines[child]) >= 0) {
-            return;
-        }
-        rejoin_bytes swapped = lines[root];
-        lines[root] = lines[child], lines[child] = swapped;
-    }
-}
-
-/* Heapsort: no recursion, no memory of its own, and no input that is much slower than others. */
-static void sort_lines(void) {
-    for (uint32_t root = count / 2; root-- > 0;) {
-        sift_down(root, count);
-    }
-    for (uint32_t end = count; end-- > 1;) {
-        rejoin_bytes greatest = lines[0];
-        lines[0] = lines[end], lines[end] = greatest;
-        sift_down(0, end);
-    }
-}
-
-static rejoin_resolution join_lines(void) {
-    uint32_t size = 0;
-    for (uint32_t i = 0; i < count; i++) {
-        size += lines[i].length + 1;
-    }
-    uint8_t *merged = rejoin_allocate(1, size), *end = merged;
-    for (uint32_t i = 0; i < count; i++) {
-        if (i > 0 && rejoin_compare_bytes(lines[i - 1], lines[i]) == 0) {
-            continue;
-        }
-        if (end > merged) {
-            *end++ = '\n';
-        }
-        for (uint32_t at = 0; at < lines[i].length; at++) {
-            *end++ = lines[i].bytes[at];
-        }
-    }
-    return (rejoin_resolution){
-        .tag = REJOIN_MERGED, .payload.bytes = {merged, (uint32_t)(end - merged)}};
+    return lines;
 }
 
 static rejoin_resolution resolve(rejoin_bytes key, rejoin_siblings siblings, rejoin_pairs extras,
                                  rejoin_bytes params) {
-    (void)key, (void)extras, (void)params;
-    count = 0;
-    each_line(siblings, count_line);
-    lines = (rejoin_bytes *)rejoin_allocate(4, count * sizeof *lines);
-    count = 0;
-    each_line(siblings, keep_line);
-    sort_lines();
-    return join_lines();
+    (void)key, (void)params;
+    const rejoin_bytes *ancestor = rejoin_find(extras, "ancestor");
+    rejoin_list old = lines_of(ancestor ? *ancestor : rejoin_text("")), all = {0}, removed = {0};
+    for (uint32_t i = 0; i < siblings.length; i++) {
+        rejoin_list own = lines_of(siblings.items[i].value);
+        for (uint32_t j = 0; j < own.length; j++) {
+            rejoin_push(&all, own.items[j]);
+        }
+        if (old.length > 0) {
+            rejoin_sort(own);
+        }
+        for (uint32_t j = 0; j < old.length; j++) {
+            if (!rejoin_contains(own, old.items[j])) {
+                rejoin_push(&removed, old.items[j]);
+            }
+        }
+    }
+    rejoin_sort(all);
+    rejoin_sort(removed);
+    rejoin_buffer merged = {0};
+    for (uint32_t i = 0; i < all.length; i++) {
+        rejoin_bytes line = all.items[i];
+        if ((i > 0 && rejoin_equal(all.items[i - 1], line)) || rejoin_contains(removed, line)) {
+            continue;
+        }
+        if (merged.length > 0) {
+            rejoin_extend(&merged, rejoin_text("\n"));
+        }
+        rejoin_extend(&merged, line);
+    }
+    return (rejoin_resolution){.tag = REJOIN_MERGED, .payload.bytes = {merged.bytes, merged.length}};
 }

@@ -60,7 +60,7 @@ func operations(params []byte) []string {
 	return []string{`{"vote":"tea"}`, `{"vote":"coffee"}`}
 }
 
-func resolve(key []byte, siblings []Sibling, params []byte) Resolution {
+func resolve(key []byte, siblings []Sibling, ancestor, params []byte) Resolution {
 	merged := State{}
 	for _, sibling := range siblings {
 		state, refusal := decode(sibling.Value)

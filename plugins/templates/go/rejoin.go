@@ -1,8 +1,8 @@
-// The plugin contract, version 1, as Go sees it: records, memory and the exports of a resolver.
+// The plugin contract, version 1, as Go sees it: records, memory and the exports that every plugin has.
 //
 // Lays out the records of wit/plugin.wit by the canonical ABI: a list or string is a pointer and a length, a
-// record its fields in order. Holds no policy: resolver.go defines `description`, `checkParams` and
-// `resolve`. wasi.wat answers what Go's runtime asks of an operating system.
+// record its fields in order. Holds no policy: {{source}} defines `description` and `checkParams`.
+// wasi.wat answers what Go's runtime asks of an operating system.
 //
 // Invariant: an instance lives for one request, so what is handed out is kept until the end.
 
@@ -28,26 +28,11 @@ type Description struct {
 	Version string
 	Laws    byte
 	Samples [][]string
+	// ThreeWay asks for the common ancestor of a resolver's siblings.
+	ThreeWay bool
+	// Validates is a validator's level, which decides what it is shown.
+	Validates string
 }
-
-// Sibling is one of the values that stand beside each other under a key.
-type Sibling struct {
-	Value       []byte
-	ContentType string
-	WrittenAtMs uint64
-}
-
-// Resolution is one case of the variant: Merged, Deleted, Pick or KeepSiblings.
-type Resolution struct {
-	tag   byte
-	bytes []byte
-	place uint32
-}
-
-func Merged(value []byte) Resolution        { return Resolution{tag: 0, bytes: value} }
-func Deleted() Resolution                   { return Resolution{tag: 1} }
-func Pick(place uint32) Resolution          { return Resolution{tag: 2, place: place} }
-func KeepSiblings(reason string) Resolution { return Resolution{tag: 3, bytes: []byte(reason)} }
 
 // Keeps the collector from what only the host points to.
 var handedOut [][]byte
@@ -83,6 +68,30 @@ const siblingBytes = 40
 func getBytes(record []byte) []byte {
 	at := uintptr(binary.LittleEndian.Uint32(record))
 	return memory(unsafe.Pointer(at), binary.LittleEndian.Uint32(record[4:]))
+}
+
+const extraBytes = 16
+
+// getExtras reads a list of extras. An empty value is not nil, so nil means that the extra is absent.
+func getExtras(list unsafe.Pointer, length uint32) map[string][]byte {
+	extras := map[string][]byte{}
+	for rest := memory(list, length*extraBytes); len(rest) > 0; rest = rest[extraBytes:] {
+		value := getBytes(rest[8:])
+		if value == nil {
+			value = []byte{}
+		}
+		extras[string(getBytes(rest))] = value
+	}
+	return extras
+}
+
+func putExtras(at []byte, extras [][2]string) {
+	list := allocate(uint32(extraBytes * len(extras)))
+	for i, extra := range extras {
+		putBytes(list[extraBytes*i:], []byte(extra[0]))
+		putBytes(list[extraBytes*i+8:], []byte(extra[1]))
+	}
+	putList(at, list, len(extras))
 }
 
 func pointer(bytes []byte) unsafe.Pointer { return unsafe.Pointer(unsafe.SliceData(bytes)) }
@@ -121,6 +130,14 @@ func rejoinDescribe() unsafe.Pointer {
 		putList(sample[8:], siblings, len(values))
 	}
 	putList(answer[20:], samples, len(description.Samples))
+	var extras [][2]string
+	if description.ThreeWay {
+		extras = append(extras, [2]string{"three-way", ""})
+	}
+	if description.Validates != "" {
+		extras = append(extras, [2]string{"validates", description.Validates})
+	}
+	putExtras(answer[28:], extras)
 	return pointer(answer)
 }
 
@@ -130,34 +147,6 @@ func rejoinCheckParams(params unsafe.Pointer, length uint32) unsafe.Pointer {
 	if message := checkParams(memory(params, length)); message != "" {
 		answer[0] = 1
 		putBytes(answer[4:], []byte(message))
-	}
-	return pointer(answer)
-}
-
-//go:wasmexport rejoin:plugin/resolver@1.0.0#resolve
-func rejoinResolve(
-	key unsafe.Pointer, keyLength uint32,
-	siblings unsafe.Pointer, siblingsLength uint32,
-	extras unsafe.Pointer, extrasLength uint32,
-	params unsafe.Pointer, paramsLength uint32,
-) unsafe.Pointer {
-	given := memory(siblings, siblingsLength*siblingBytes)
-	taken := make([]Sibling, siblingsLength)
-	for i := range taken {
-		record := given[siblingBytes*i:]
-		taken[i] = Sibling{
-			Value:       getBytes(record),
-			ContentType: string(getBytes(record[8:])),
-			WrittenAtMs: binary.LittleEndian.Uint64(record[24:]),
-		}
-	}
-	said := resolve(memory(key, keyLength), taken, memory(params, paramsLength))
-	answer := allocate(12)
-	answer[0] = said.tag
-	if said.tag == 2 {
-		put32(answer[4:], said.place)
-	} else {
-		putBytes(answer[4:], said.bytes)
 	}
 	return pointer(answer)
 }

@@ -1,6 +1,7 @@
 // The resolver `line-union`: the union of the lines of all siblings, sorted, each once.
+// If the bucket retains ancestors, a line that one sibling has removed stays removed.
 //
-// Invariant: the answer depends on the bytes of the siblings alone, never on their order. There is no clock
+// Invariant: the answer depends on the values alone, never on the order of the siblings. There is no clock
 // and no randomness here, and a map must not be ranged over before its keys are sorted.
 
 package main
@@ -16,6 +17,8 @@ var description = Description{
 	Laws:    Commutative | Associative | Idempotent,
 	// Calls that the server tries the laws on, in canonical order: by value.
 	Samples: [][]string{{"apple\npear", "pear\nplum"}, {"", "apple", "quince"}},
+	// Asks for the ancestor. Remove it if your rule does not use one.
+	ThreeWay: true,
 }
 
 // checkParams answers with a message if the params are not good.
@@ -26,17 +29,28 @@ func checkParams(params []byte) string {
 	return "line-union takes no params; bind the bucket with empty params"
 }
 
-func resolve(key []byte, siblings []Sibling, params []byte) Resolution {
-	var lines [][]byte
+// resolve merges the siblings. The ancestor is nil if there is none.
+func resolve(key []byte, siblings []Sibling, ancestor, params []byte) Resolution {
+	old := lines(ancestor)
+	var all [][]byte
+	removed := map[string]bool{}
 	for _, sibling := range siblings {
-		for line := range bytes.SplitSeq(sibling.Value, []byte("\n")) {
-			// An empty line is no line, so an empty value is an empty list.
-			if len(line) > 0 {
-				lines = append(lines, line)
+		own := lines(sibling.Value)
+		all = append(all, own...)
+		slices.SortFunc(own, bytes.Compare)
+		for _, line := range old {
+			if _, isKept := slices.BinarySearchFunc(own, line, bytes.Compare); !isKept {
+				removed[string(line)] = true
 			}
 		}
 	}
-	slices.SortFunc(lines, bytes.Compare)
-	lines = slices.CompactFunc(lines, bytes.Equal)
-	return Merged(bytes.Join(lines, []byte("\n")))
+	slices.SortFunc(all, bytes.Compare)
+	all = slices.CompactFunc(all, bytes.Equal)
+	all = slices.DeleteFunc(all, func(line []byte) bool { return removed[string(line)] })
+	return Merged(bytes.Join(all, []byte("\n")))
+}
+
+// An empty line is no line, so an empty value is an empty list.
+func lines(value []byte) [][]byte {
+	return slices.DeleteFunc(bytes.Split(value, []byte("\n")), func(line []byte) bool { return len(line) == 0 })
 }

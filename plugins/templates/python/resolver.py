@@ -1,6 +1,7 @@
 """The resolver `line-union`: the union of the lines of all siblings, sorted, each once.
+If the bucket retains ancestors, a line that one sibling has removed stays removed.
 
-Invariant: the answer depends on the bytes of the siblings alone, never on their order. There is no clock
+Invariant: the answer depends on the values alone, never on the order of the siblings. There is no clock
 and no randomness here, and `set` must not be iterated before it is sorted.
 """
 
@@ -15,9 +16,15 @@ class Resolver(exports.Resolver):
     def resolve(
         self, key: bytes, siblings: list[Sibling], extras: list[Extra], params: bytes
     ) -> Resolution:
-        # An empty line is no line, so an empty value is an empty list.
-        lines = {line for sibling in siblings for line in sibling.value.split(b"\n") if line}
-        return Resolution_Merged(b"\n".join(sorted(lines)))
+        ancestor = next((extra.value for extra in extras if extra.name == "ancestor"), b"")
+        lists = [lines(sibling.value) for sibling in siblings]
+        removed = lines(ancestor) - set.intersection(*lists)
+        return Resolution_Merged(b"\n".join(sorted(set.union(*lists) - removed)))
+
+
+def lines(value: bytes) -> set[bytes]:
+    """An empty line is no line, so an empty value is an empty list."""
+    return set(value.split(b"\n")) - {b""}
 
 
 class About(exports.About):
@@ -28,7 +35,8 @@ class About(exports.About):
             laws=Laws.COMMUTATIVE | Laws.ASSOCIATIVE | Laws.IDEMPOTENT,
             # Calls that the server tries the laws on, in canonical order: by value.
             samples=[sample(b"apple\npear", b"pear\nplum"), sample(b"", b"apple", b"quince")],
-            extras=[],
+            # Asks for the ancestor. Remove it if your rule does not use one.
+            extras=[Extra("three-way", b"")],
         )
 
     def check_params(self, params: bytes) -> None:

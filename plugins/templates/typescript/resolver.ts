@@ -1,6 +1,7 @@
 // The resolver `line-union`: the union of the lines of all siblings, sorted, each once.
+// If the bucket retains ancestors, a line that one sibling has removed stays removed.
 //
-// Invariant: the answer depends on the bytes of the siblings alone, never on their order. There is no
+// Invariant: the answer depends on the values alone, never on the order of the siblings. There is no
 // clock and no randomness here: `Date.now()` is 0, and `Math.random()` follows a fixed sequence.
 
 import type { About, Resolver, Sample } from "./rejoin";
@@ -32,8 +33,15 @@ const bytes = (string: string): Uint8Array => new TextEncoder().encode(string);
 const text = (value: Uint8Array): string => new TextDecoder("utf-8", { fatal: true }).decode(value);
 
 export const resolver: Resolver = {
-  resolve(_key, siblings, _extras, _params) {
+  resolve(_key, siblings, extras, _params) {
     const all = new Set(siblings.flatMap((sibling) => lines(sibling.value)));
+    const ancestor = extras.find((extra) => extra.name === "ancestor");
+    if (ancestor) {
+      const kept = siblings.map((sibling) => new Set(lines(sibling.value)));
+      for (const line of lines(ancestor.value)) {
+        if (!kept.every((own) => own.has(line))) all.delete(line);
+      }
+    }
     // Without a comparison function `sort` goes by code units, which are our bytes.
     return { tag: "merged", val: rawBytes([...all].sort().join("\n")) };
   },
@@ -59,7 +67,8 @@ export const about: About = {
       laws: { commutative: true, associative: true, idempotent: true },
       // Calls that the server tries the laws on, in canonical order: by value.
       samples: [sample("apple\npear", "pear\nplum"), sample("", "apple", "quince")],
-      extras: [],
+      // Asks for the ancestor. Remove it if your rule does not use one.
+      extras: [{ name: "three-way", value: bytes("") }],
     };
   },
 

@@ -2,12 +2,12 @@
 //!
 //! Lays out the records of wit/plugin.wit by the canonical ABI: a list or string is a pointer and a
 //! length, a record its fields in order, which is what `extern struct` does on wasm32. Holds no policy:
-//! resolver.zig defines `describe`, `checkParams` and `resolve`.
+//! {{source}} defines `description`, `checkParams` and, in a resolver, `resolve`.
 //!
 //! Invariant: a call lives in an instance of its own, so memory is handed out and never taken back.
 
 const std = @import("std");
-const plugin = @import("resolver.zig");
+const plugin = @import("{{source}}");
 
 pub fn List(comptime Item: type) type {
     return extern struct {
@@ -27,6 +27,14 @@ pub fn List(comptime Item: type) type {
 pub const Bytes = List(u8);
 /// `tuple<string, string>` of the metadata and the record `extra`: both are two byte strings.
 pub const Pair = extern struct { name: Bytes, value: Bytes };
+
+/// The value of the pair with this name.
+pub fn find(pairs: []const Pair, name: []const u8) ?[]const u8 {
+    for (pairs) |pair| {
+        if (std.mem.eql(u8, pair.name.slice(), name)) return pair.value.slice();
+    }
+    return null;
+}
 
 pub const Sibling = extern struct {
     value: Bytes,
@@ -93,6 +101,8 @@ export fn cm32p2_initialize() void {}
 
 /// The host places arguments with it.
 export fn cm32p2_realloc(old: [*]u8, old_size: u32, alignment: u32, new_size: u32) [*]u8 {
+    // Never address 0, which would turn an empty value into a null one.
+    if (new_size == 0) return @ptrFromInt(alignment);
     if (new_size <= old_size) return old;
     const place = allocator.rawAlloc(new_size, .fromByteUnits(alignment), 0) orelse @trap();
     @memcpy(place[0..old_size], old[0..old_size]);
@@ -115,7 +125,11 @@ export fn @"cm32p2|rejoin:plugin/about@1|check-params"(params: [*]const u8, leng
 
 var resolution: Resolution = undefined;
 
-export fn @"cm32p2|rejoin:plugin/resolver@1|resolve"(
+comptime {
+    if (@hasDecl(plugin, "resolve")) @export(&resolve, .{ .name = "cm32p2|rejoin:plugin/resolver@1|resolve" });
+}
+
+fn resolve(
     key: [*]const u8,
     key_length: u32,
     siblings: [*]const Sibling,
@@ -124,8 +138,8 @@ export fn @"cm32p2|rejoin:plugin/resolver@1|resolve"(
     extras_length: u32,
     params: [*]const u8,
     params_length: u32,
-) *const Resolution {
-    _ = extras[0..extras_length];
-    resolution = plugin.resolve(key[0..key_length], siblings[0..siblings_length], params[0..params_length]);
+) callconv(.c) *const Resolution {
+    const ancestor = find(extras[0..extras_length], "ancestor");
+    resolution = plugin.resolve(key[0..key_length], siblings[0..siblings_length], ancestor, params[0..params_length]);
     return &resolution;
 }

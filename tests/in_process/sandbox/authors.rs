@@ -7,6 +7,7 @@
 
 use bytes::Bytes;
 use rejoin_core::bucket::Binding;
+use rejoin_core::causality::ancestry::assume_ancestor;
 use rejoin_core::causality::version::Version;
 use rejoin_core::names::{BucketName, Digest, Key};
 use rejoin_core::reconcile::answer::{Answer, Resolution};
@@ -161,7 +162,7 @@ fn a_new_project_carries_its_name_the_contract_and_fixtures_in_every_language() 
             fs::read_dir(workdir.path(&name).join("fixtures"))
                 .expect("it is there")
                 .count(),
-            3
+            4
         );
     }
 }
@@ -213,6 +214,62 @@ fn new_library_project_has_the_library_contract_or_is_refused_for_its_language()
     let error = workdir.error(&["plugin", "new", "c", "--lang", "c", "--library"]);
     assert!(error.contains("use rust or js"), "{error}");
     assert!(!workdir.path("c").exists());
+}
+
+#[test]
+fn new_validator_declares_its_level_and_has_every_shared_fixture() {
+    let workdir = Workdir::new();
+    let shared = Path::new(env!("CARGO_MANIFEST_DIR")).join("plugins/templates/shared-validator");
+    let count = |folder: &Path| fs::read_dir(folder.join("fixtures")).unwrap().count();
+    for lang in LANGUAGES.into_iter().filter(|lang| *lang != "wat") {
+        let made = workdir.done(&["plugin", "new", lang, "--lang", lang, "--validator"]);
+        let files = made["files"].as_array().expect("a list").iter();
+        let text: String = files
+            .map(|file| workdir.text(&format!("{lang}/{}", file.as_str().expect("a path"))))
+            .collect();
+        for word in ["line-union", "vote-count", "owner-only", "{{source}}"] {
+            assert!(!text.contains(word), "{lang} still has {word}");
+        }
+        assert!(text.contains("world = \"validator-plugin\""), "{lang}");
+        assert!(text.contains("\"stored\""), "{lang}");
+        assert_eq!(count(&workdir.path(lang)), count(&shared), "{lang}");
+    }
+}
+
+#[test]
+fn new_validator_is_refused_in_wat_and_beside_another_kind() {
+    let workdir = Workdir::new();
+    let error = workdir.error(&["plugin", "new", "x", "--lang", "wat", "--validator"]);
+    assert!(error.contains("no template for a validator"), "{error}");
+    for other in ["--type", "--library"] {
+        let output = workdir.rejoin(&["plugin", "new", "x", "--lang", "js", "--validator", other]);
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(error.contains("cannot be used with"), "{error}");
+    }
+    assert!(!workdir.path("x").exists());
+}
+
+#[test]
+fn build_names_an_export_that_the_world_promises_and_the_plugin_lacks() {
+    let workdir = Workdir::new();
+    workdir.project("list");
+    let manifest = workdir.text("list/rejoin-plugin.toml");
+    for (world, export, is_built) in [
+        ("validator-plugin", "validator", false),
+        ("full-plugin", "validator", false),
+        ("type-plugin", "updater", false),
+        ("library-plugin", "editor", true),
+    ] {
+        workdir.write(
+            "list/rejoin-plugin.toml",
+            manifest.replace("resolver-plugin", world),
+        );
+        let output = workdir.rejoin(&["plugin", "build", "list"]);
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(said.contains(&format!("not export `{export}`")), "{said}");
+        assert_eq!(output.status.success(), is_built, "{world}");
+        assert_eq!(workdir.path("list/build/list.wasm").exists(), is_built);
+    }
 }
 
 /// `.ci/languages` installs what the page prints, so it tests the versions that the templates pin.
@@ -467,14 +524,13 @@ impl Node {
         let bucket = BucketName::new("bucket").expect("a good name");
         let key = fixture["key"].as_str().expect("a key").to_owned();
         let siblings = fixture["siblings"].as_array().expect("a list").iter();
+        let mut siblings: Vec<_> = siblings.map(version).collect();
+        let ancestor = fixture.get("ancestor").map(|value| bytes(value).into());
+        assume_ancestor(&mut siblings, ancestor.as_ref());
         let question = Question {
             key: Key::new(bucket, Bytes::from(key)).expect("a good key"),
             binding: Binding::new(digest),
-            ask: Ask::Resolve(
-                canonical(siblings.map(version).collect())
-                    .try_into()
-                    .expect("several siblings"),
-            ),
+            ask: Ask::Resolve(canonical(siblings).try_into().expect("several siblings")),
         };
         match self.library.answer(&question).answer {
             Answer::Resolved { resolution, .. } => resolution,
@@ -533,7 +589,7 @@ fn committed(lang: &str) -> Vec<u8> {
 async fn the_template_is_the_same_resolver_in_every_language() {
     let node = Node::open();
     let fixtures = fixtures();
-    assert_eq!(fixtures.len(), 3);
+    assert_eq!(fixtures.len(), 4);
     for lang in COMMITTED {
         let component = committed(lang);
         let names = Names::read(&component).expect("a component");

@@ -1,6 +1,7 @@
 //! The resolver `line-union`: the union of the lines of all siblings, sorted, each once.
+//! If the bucket retains ancestors, a line that one sibling has removed stays removed.
 //!
-//! Invariant: the answer depends on the bytes of the siblings alone, never on their order.
+//! Invariant: the answer depends on the values alone, never on the order of the siblings.
 
 // Native linkers refuse the names that the contract exports, so off Wasm only the tests exist.
 #![cfg(any(test, target_family = "wasm"))]
@@ -13,18 +14,31 @@ wit_bindgen::generate!({ path: "wit", world: "resolver-plugin" });
 
 struct Plugin;
 
-/// The rule itself. An empty line is no line, so an empty value is an empty list.
-fn merge<'a>(values: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
-    let lines: BTreeSet<&[u8]> = values
-        .flat_map(|value| value.split(|byte| *byte == b'\n'))
+/// The rule itself.
+fn merge<'a>(values: impl Iterator<Item = &'a [u8]>, ancestor: Option<&[u8]>) -> Vec<u8> {
+    let lists: Vec<_> = values.map(lines).collect();
+    let mut merged: BTreeSet<&[u8]> = lists.iter().flatten().copied().collect();
+    for line in lines(ancestor.unwrap_or_default()) {
+        if !lists.iter().all(|list| list.contains(line)) {
+            merged.remove(line);
+        }
+    }
+    Vec::from_iter(merged).join(&b'\n')
+}
+
+/// An empty line is no line, so an empty value is an empty list.
+fn lines(value: &[u8]) -> BTreeSet<&[u8]> {
+    value
+        .split(|byte| *byte == b'\n')
         .filter(|line| !line.is_empty())
-        .collect();
-    lines.into_iter().collect::<Vec<_>>().join(&b'\n')
+        .collect()
 }
 
 impl resolver::Guest for Plugin {
-    fn resolve(_: Vec<u8>, siblings: Vec<Sibling>, _: Vec<Extra>, _: Vec<u8>) -> Resolution {
-        Resolution::Merged(merge(siblings.iter().map(|sibling| &sibling.value[..])))
+    fn resolve(_: Vec<u8>, siblings: Vec<Sibling>, extras: Vec<Extra>, _: Vec<u8>) -> Resolution {
+        let values = siblings.iter().map(|sibling| &sibling.value[..]);
+        let ancestor = extras.iter().find(|extra| extra.name == "ancestor");
+        Resolution::Merged(merge(values, ancestor.map(|extra| &extra.value[..])))
     }
 }
 
@@ -38,7 +52,11 @@ impl about::Guest for Plugin {
                 sample(&["apple\npear", "pear\nplum"]),
                 sample(&["", "apple", "quince"]),
             ],
-            extras: Vec::new(),
+            // Asks for the ancestor. Remove it if your rule does not use one.
+            extras: vec![Extra {
+                name: "three-way".into(),
+                value: Vec::new(),
+            }],
         }
     }
 
@@ -73,7 +91,7 @@ mod tests {
     use super::*;
 
     fn merged(values: &[&str]) -> String {
-        let merged = merge(values.iter().map(|value| value.as_bytes()));
+        let merged = merge(values.iter().map(|value| value.as_bytes()), None);
         String::from_utf8(merged).unwrap()
     }
 

@@ -19,6 +19,9 @@ pub struct NewPlugin {
     /// Write a resolver that is ready to wrap a library, with the exports `equality` and `editor` (rust and js).
     #[arg(long, conflicts_with = "is_type")]
     pub library: bool,
+    /// Write a validator, which accepts or refuses each write, instead of a resolver (every language but wat).
+    #[arg(long, conflicts_with_all = ["is_type", "library"])]
+    pub validator: bool,
     /// Where to create the folder [default: the current folder].
     #[arg(long, value_name = "FOLDER")]
     pub into: Option<PathBuf>,

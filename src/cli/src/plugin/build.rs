@@ -8,13 +8,15 @@
 use super::list::role_names;
 use super::manifest::Manifest;
 use super::offline::{OfflineLibrary, read, script_name};
+use super::template::world_exports;
 use super::{freshness, recipe};
 use crate::arguments::author::BuildPlugin;
 use crate::output::Format;
 use crate::progress::ProgressLine;
 use crate::readable::{duration, size};
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
+use rejoin_core::bucket::ValidatorSight;
 use rejoin_core::limits::{PLUGIN_BYTES_DEFAULT, PLUGIN_BYTES_MAX};
 use rejoin_sandbox::inspection::{Names, StructureLimits, inspect};
 use rejoin_sandbox::library::Admitted;
@@ -69,6 +71,7 @@ async fn make(build: &BuildPlugin, format: Format) -> anyhow::Result<BuildView> 
     let component = check_with_progress(&module, format).await?;
     if let Some(manifest) = &manifest {
         compare(manifest, &component.admitted)?;
+        check_world(&manifest.world, &component.names)?;
     }
     let out = build.out.clone().unwrap_or(default);
     write(&out, &component.bytes)?;
@@ -158,12 +161,44 @@ fn compare(manifest: &Manifest, admitted: &Admitted) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// A node takes a plugin's roles from its exports, so only the build can notice that one is missing.
+fn check_world(world: &str, names: &Names) -> anyhow::Result<()> {
+    for interface in world_exports(world) {
+        let infix = format!("/{interface}@");
+        if names
+            .exports
+            .iter()
+            .any(|name| name.starts_with("rejoin:") && name.contains(&infix))
+        {
+            continue;
+        }
+        let problem = format!(
+            "rejoin-plugin.toml names the world {world}, but the plugin does not export `{interface}`"
+        );
+        match *interface {
+            "validator" => bail!(
+                "{problem}; start from `rejoin plugin new NAME --lang LANG --validator`, or correct `world`"
+            ),
+            "updater" => bail!(
+                "{problem}; start from `rejoin plugin new NAME --lang LANG --type`, or correct `world`"
+            ),
+            // Such a plugin can work as intended: a validator under the default world, or a library without an editor.
+            _ => errln!("warning: {problem}; add it, or correct `world`"),
+        }
+    }
+    Ok(())
+}
+
 views! {
     struct BuildView from (component: &Component, admitted: &Admitted, out: &Path) {
         file: String = out.display().to_string(),
         name: String = admitted.description.name.clone(),
         version: String = admitted.description.version.clone(),
         roles: Vec<&'static str> = role_names(admitted.roles),
+        #[serde(skip_serializing_if = "Option::is_none")]
+        validator_level: Option<&'static str> = admitted.roles.validator.then(|| admitted.description.sight.name()),
+        #[serde(skip)]
+        sees_writes: bool = admitted.description.sight >= ValidatorSight::Writes,
         laws_claimed: Vec<String> = admitted.description.laws.names(),
         size_bytes: usize = component.bytes.len(),
         sha256: String = admitted.digest.to_string(),
@@ -181,6 +216,14 @@ impl Display for BuildView {
         let (roles, claims) = (self.roles.join("+"), join_or(&self.laws_claimed, "no laws"));
         writeln!(f, "{}", self.file)?;
         writeln!(f, "  plugin   {name}@{version}, {roles}; claims {claims}")?;
+        if let Some(level) = self.validator_level {
+            let limit = if self.sees_writes {
+                ""
+            } else {
+                " (sees no caller, previous value or deletes)"
+            };
+            writeln!(f, "  level    {level}{limit}")?;
+        }
         writeln!(f, "  size     {}", size(self.size_bytes as u64))?;
         writeln!(f, "  sha256   {}", self.sha256)?;
         writeln!(f, "  imports  {}", join_or(&self.imports, "none"))?;

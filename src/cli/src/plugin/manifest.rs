@@ -5,7 +5,7 @@
 //! Invariant: a manifest that is read has a good name and a known language.
 
 use super::new::check_name;
-use super::template::{LIBRARY_WORLD, RESOLVER_WORLD, TYPE_WORLD};
+use super::template::{FULL_WORLD, LIBRARY_WORLD, RESOLVER_WORLD, TYPE_WORLD, VALIDATOR_WORLD};
 use crate::arguments::author::Language;
 use anyhow::{Context as _, bail, ensure};
 use serde::Deserialize;
@@ -62,8 +62,8 @@ impl Manifest {
         check_name(&self.name)?;
         let worlds = [
             RESOLVER_WORLD,
-            "validator-plugin",
-            "full-plugin",
+            VALIDATOR_WORLD,
+            FULL_WORLD,
             TYPE_WORLD,
             LIBRARY_WORLD,
         ];

@@ -4,7 +4,7 @@
 //!
 //! Invariant: nothing that is there is written to; a refused name or folder leaves nothing behind.
 
-use super::template::{DATA_TYPE, LIBRARY, ProjectKind, RESOLVER, Template};
+use super::template::{DATA_TYPE, LIBRARY, ProjectKind, RESOLVER, Template, VALIDATOR};
 use crate::arguments::author::NewPlugin;
 use crate::output::{Format, each};
 use anyhow::{Context as _, bail, ensure};
@@ -19,6 +19,8 @@ pub fn run(new: &NewPlugin, format: Format) -> anyhow::Result<()> {
         &DATA_TYPE
     } else if new.library {
         &LIBRARY
+    } else if new.validator {
+        &VALIDATOR
     } else {
         &RESOLVER
     };
@@ -56,7 +58,7 @@ views! {
         lang: &'static str = new.lang.word(),
         files: Vec<&'static str> = files,
         #[serde(skip)]
-        source: String = folder.join(template.source).display().to_string(),
+        source: String = folder.join(template.source(kind)).display().to_string(),
         #[serde(skip)]
         language: &'static str,
         #[serde(skip)]

@@ -6,7 +6,9 @@
 //! Invariant: what is written lies in the folder `build`, in cargo's target folder, or is a missing file of the contract.
 
 use super::manifest::Manifest;
-use super::template::{JAVASCRIPT_ENTRY, JAVASCRIPT_SUPPORT, RUSTC_WRAPPER, further_wit};
+use super::template::{
+    JAVASCRIPT_ENTRY, JAVASCRIPT_SUPPORT, RUSTC_WRAPPER, further_wit, world_exports,
+};
 use super::tool::{
     ASC, COMPONENTIZE_PY, GO, JCO, RUSTC, TSC, ToolCommand, WASM_CARGO, WASM_MERGE, WAT, ZIG,
 };
@@ -31,13 +33,28 @@ pub fn follow(folder: &Path, manifest: &Manifest) -> anyhow::Result<PathBuf> {
         Language::C => c(folder, manifest, &core)?,
         Language::Zig => zig(folder, manifest, &core)?,
         Language::Assemblyscript => assemblyscript(folder, manifest, &core)?,
-        Language::JavaScript => javascript(folder, manifest, "resolver.js")?,
+        Language::JavaScript => javascript(
+            folder,
+            manifest,
+            &format!("{}.js", main_module(folder, "js")),
+        )?,
         Language::TypeScript => typescript(folder, manifest)?,
         Language::Python => python(folder, manifest)?,
         Language::Wat => wat(folder, manifest, &core)?,
         Language::Go => go(folder, manifest, &core)?,
     };
     Ok(folder.join(built))
+}
+
+/// The name of the source file where the build starts, without its extension. The files decide and not the world,
+/// because a project that began as a resolver may have become a validator.
+fn main_module(folder: &Path, extension: &str) -> &'static str {
+    let exists = |name: &str| folder.join(name).with_extension(extension).exists();
+    if exists("validator") && !exists("resolver") {
+        "validator"
+    } else {
+        "resolver"
+    }
 }
 
 /// A project that began as a resolver lacks the contract of a data type or a wrapped library.
@@ -123,8 +140,9 @@ fn check_rust_target(folder: &Path) -> anyhow::Result<()> {
 
 /// The stack lies below the data, so that running over its end traps instead of overwriting.
 const LINK: &str = "wasm-ld --no-entry --strip-all --stack-first -z stack-size=65536 --export-memory=cm32p2_memory build/resolver.o";
-const C: &str = "cc -target wasm32-freestanding -std=c11 -Os -nostdlib -ffreestanding -Wall -Wextra -c -o build/resolver.o resolver.c";
-const ZIG_OBJECT: &str = "build-obj resolver.zig -target wasm32-freestanding -O ReleaseSmall -fstrip -femit-bin=build/resolver.o";
+const C: &str = "cc -target wasm32-freestanding -std=c11 -Os -nostdlib -ffreestanding -Wall -Wextra -c -o build/resolver.o";
+/// Hash maps and `std.json` need the compiler's routines for 128-bit numbers.
+const ZIG_OBJECT: &str = "build-obj -target wasm32-freestanding -O ReleaseSmall -fstrip -fcompiler-rt -femit-bin=build/resolver.o";
 /// The stub runtime never frees, which is right for an instance that lives for one call.
 const ASSEMBLYSCRIPT: &str =
     "exports.ts -O3 --runtime stub --use abort= --noAssert --transform ./names.js";
@@ -145,14 +163,16 @@ fn words<'a>(fixed: &'a str, more: &[&'a str]) -> Vec<&'a str> {
 
 fn c(folder: &Path, manifest: &Manifest, core: &str) -> anyhow::Result<String> {
     let zig = ZIG.find(folder, &manifest.tools)?;
-    zig.run(folder, &words(C, &[]))?;
+    let source = format!("{}.c", main_module(folder, "c"));
+    zig.run(folder, &words(C, &[&source]))?;
     zig.run(folder, &words(LINK, &["-o", core]))?;
     Ok(core.to_owned())
 }
 
 fn zig(folder: &Path, manifest: &Manifest, core: &str) -> anyhow::Result<String> {
     let zig = ZIG.find(folder, &manifest.tools)?;
-    zig.run(folder, &words(ZIG_OBJECT, &[]))?;
+    let source = format!("{}.zig", main_module(folder, "zig"));
+    zig.run(folder, &words(ZIG_OBJECT, &[&source]))?;
     zig.run(folder, &words(LINK, &["--export-dynamic", "-o", core]))?;
     Ok(core.to_owned())
 }
@@ -179,7 +199,13 @@ fn javascript(folder: &Path, manifest: &Manifest, source: &str) -> anyhow::Resul
             write_file(folder, path, text)?;
         }
         options.extend(words(BUNDLE, &[]));
-        let entry = JAVASCRIPT_ENTRY.replace("{{source}}", &format!("../{source}"));
+        let entry = JAVASCRIPT_ENTRY
+            .replace("{{source}}", &format!("../{source}"))
+            .replace("{{world}}", &manifest.world)
+            .replace(
+                "{{exports}}",
+                &serde_json::to_string(world_exports(&manifest.world))?,
+            );
         write_file(folder, "build/entry.js", &entry)?
     };
     jco.run(folder, &[&["componentize", &entry], &options[..]].concat())?;
@@ -196,7 +222,8 @@ fn write_file(folder: &Path, path: &str, text: &str) -> anyhow::Result<String> {
 fn typescript(folder: &Path, manifest: &Manifest) -> anyhow::Result<String> {
     TSC.find(folder, &manifest.tools)?
         .run(folder, &["-p", "."])?;
-    javascript(folder, manifest, "build/resolver.js")
+    let source = format!("build/{}.js", main_module(folder, "ts"));
+    javascript(folder, manifest, &source)
 }
 
 /// Stands in for the author's module. A plugin has no files, so importing anything at run time traps, and Python imports a codec
@@ -205,15 +232,16 @@ const PYTHON_ENTRY: &str = "\
 from encodings import ascii, latin_1, unicode_escape, utf_8_sig
 from encodings import utf_16, utf_16_be, utf_16_le, utf_32, utf_32_be, utf_32_le
 
-import resolver
+import {{module}}
 
 
 def __getattr__(name):
-    return getattr(resolver, name)
+    return getattr({{module}}, name)
 ";
 
 fn python(folder: &Path, manifest: &Manifest) -> anyhow::Result<String> {
-    write_file(folder, "build/rejoin_entry.py", PYTHON_ENTRY)?;
+    let entry = PYTHON_ENTRY.replace("{{module}}", main_module(folder, "py"));
+    write_file(folder, "build/rejoin_entry.py", &entry)?;
     let component = format!("build/{}.py.wasm", manifest.name);
     let fixed = "componentize --stub-wasi -p . -p build rejoin_entry -o";
     let arguments = [

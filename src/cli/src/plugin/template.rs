@@ -1,5 +1,5 @@
-//! The projects that `rejoin plugin new` writes: the resolver `line-union` in each language. Some also have the data
-//! type `vote-count`, and a resolver that is ready to wrap a library.
+//! The projects that `rejoin plugin new` writes: the resolver `line-union` in each language, and the validator
+//! `owner-only` in all but one. Some also have the data type `vote-count`, and a resolver that is ready to wrap a library.
 //!
 //! The files are in `plugins/templates`, the contract in `wit`, the C headers in `plugins/abi`; the binary
 //! carries them. Writes nothing.
@@ -11,6 +11,10 @@ use crate::arguments::author::Language;
 
 /// The world of a resolver, which is the default.
 pub const RESOLVER_WORLD: &str = "resolver-plugin";
+/// The world of a validator.
+pub const VALIDATOR_WORLD: &str = "validator-plugin";
+/// The world of a plugin with both roles.
+pub const FULL_WORLD: &str = "full-plugin";
 /// The world of a data type.
 pub const TYPE_WORLD: &str = "type-plugin";
 /// The world of a resolver with the exports `equality` and `editor`.
@@ -23,8 +27,8 @@ pub type TemplateFile = (&'static str, &'static str);
 pub struct Template {
     /// How the language is called in prose.
     pub language: &'static str,
-    /// Where the rule is.
-    pub source: &'static str,
+    /// Where a resolver's rule is.
+    source: &'static str,
     /// What has to be installed.
     tools: &'static [Tool],
     files: &'static [TemplateFile],
@@ -32,6 +36,8 @@ pub struct Template {
     type_files: &'static [TemplateFile],
     /// The same for a resolver that wraps a library.
     library_files: &'static [TemplateFile],
+    /// What a validator has instead of `files`, beginning with its rule. Empty if there is no such template.
+    validator_files: &'static [TemplateFile],
 }
 
 /// What a project defines.
@@ -53,8 +59,21 @@ pub struct ProjectKind {
 /// A file of the repository, through the links in `embedded`, which `cargo package` follows. It would leave out a folder
 /// with a `Cargo.toml`, so the templates call theirs `Cargo.toml.in`.
 macro_rules! text {
-    ($path:literal) => {
+    ($path:expr) => {
         include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/embedded/", $path))
+    };
+}
+
+/// The README and the fixtures of a kind of project, from its folder in `plugins/templates`.
+macro_rules! readme_and_fixtures {
+    ($folder:literal, $($name:literal),+) => {
+        &[
+            ("README.md", text!(concat!("plugins/templates/", $folder, "/README.md"))),
+            $((
+                concat!("fixtures/", $name, ".json"),
+                text!(concat!("plugins/templates/", $folder, "/fixtures/", $name, ".json")),
+            )),+
+        ]
     };
 }
 
@@ -108,6 +127,17 @@ const LIBRARY_WIT: &[TemplateFile] = &[
     ("wit/deps/library.wit", text!("wit/library-v1/plugin.wit")),
 ];
 
+/// The interfaces that a world exports beside `about`.
+pub fn world_exports(world: &str) -> &'static [&'static str] {
+    match world {
+        VALIDATOR_WORLD => &["validator"],
+        FULL_WORLD => &["resolver", "validator"],
+        TYPE_WORLD => &["resolver", "updater"],
+        LIBRARY_WORLD => &["resolver", "equality", "editor"],
+        _ => &["resolver"],
+    }
+}
+
 /// What a world needs beside wit/plugin.wit.
 pub fn further_wit(world: &str) -> &'static [TemplateFile] {
     match world {
@@ -124,21 +154,42 @@ pub const RESOLVER: ProjectKind = ProjectKind {
     languages: "any language",
     name: "line-union",
     world: RESOLVER_WORLD,
-    files: &[
-        ("README.md", text!("plugins/templates/shared/README.md")),
-        (
-            "fixtures/two-lists.json",
-            text!("plugins/templates/shared/fixtures/two-lists.json"),
-        ),
-        (
-            "fixtures/empty-list.json",
-            text!("plugins/templates/shared/fixtures/empty-list.json"),
-        ),
-        (
-            "fixtures/any-bytes.json",
-            text!("plugins/templates/shared/fixtures/any-bytes.json"),
-        ),
-    ],
+    files: readme_and_fixtures!(
+        "shared",
+        "any-bytes",
+        "empty-list",
+        "removed-line",
+        "two-lists"
+    ),
+};
+
+pub const VALIDATOR: ProjectKind = ProjectKind {
+    what: "a validator",
+    example: "only a value's owner may change it",
+    option: "--validator",
+    languages: "rust, c, zig, assemblyscript, js, ts, python or go",
+    name: "owner-only",
+    world: VALIDATOR_WORLD,
+    files: readme_and_fixtures!(
+        "shared-validator",
+        "check",
+        "document",
+        "empty-previous",
+        "example-all-parts",
+        "example-content-type",
+        "example-expiry",
+        "example-metadata",
+        "example-operation",
+        "example-params",
+        "merge",
+        "no-caller",
+        "not-json",
+        "owner-creates",
+        "owner-deletes",
+        "stranger-deletes",
+        "stranger-forges",
+        "stranger-overwrites"
+    ),
 };
 
 pub const DATA_TYPE: ProjectKind = ProjectKind {
@@ -148,24 +199,12 @@ pub const DATA_TYPE: ProjectKind = ProjectKind {
     languages: "rust, js, ts, python or go",
     name: "vote-count",
     world: TYPE_WORLD,
-    files: &[
-        (
-            "README.md",
-            text!("plugins/templates/shared-type/README.md"),
-        ),
-        (
-            "fixtures/three-votes.json",
-            text!("plugins/templates/shared-type/fixtures/three-votes.json"),
-        ),
-        (
-            "fixtures/any-text.json",
-            text!("plugins/templates/shared-type/fixtures/any-text.json"),
-        ),
-        (
-            "fixtures/unknown-operation.json",
-            text!("plugins/templates/shared-type/fixtures/unknown-operation.json"),
-        ),
-    ],
+    files: readme_and_fixtures!(
+        "shared-type",
+        "any-text",
+        "three-votes",
+        "unknown-operation"
+    ),
 };
 
 pub const LIBRARY: ProjectKind = ProjectKind {
@@ -213,6 +252,24 @@ const RUST: Template = Template {
             text!("plugins/templates/rust-library/src/rejoin.rs"),
         ),
     ],
+    validator_files: &[
+        (
+            "src/lib.rs",
+            text!("plugins/templates/rust-validator/src/lib.rs"),
+        ),
+        (
+            "src/rejoin.rs",
+            text!("plugins/templates/rust-validator/src/rejoin.rs"),
+        ),
+        (
+            "Cargo.toml",
+            text!("plugins/templates/rust-type/Cargo.toml.in"),
+        ),
+        (
+            "Cargo.lock",
+            text!("plugins/templates/rust-type/Cargo.lock"),
+        ),
+    ],
 };
 
 const C: Template = Template {
@@ -223,9 +280,27 @@ const C: Template = Template {
         ("resolver.c", text!("plugins/templates/c/resolver.c")),
         ("rejoin_plugin.h", text!("plugins/abi/rejoin_plugin.h")),
         ("rejoin_resolver.h", text!("plugins/abi/rejoin_resolver.h")),
+        (
+            "rejoin_bytes.h",
+            text!("plugins/templates/c/rejoin_bytes.h"),
+        ),
+        ("rejoin_json.h", text!("plugins/templates/c/rejoin_json.h")),
     ],
     type_files: &[],
     library_files: &[],
+    validator_files: &[
+        ("validator.c", text!("plugins/templates/c/validator.c")),
+        (
+            "rejoin_validator.h",
+            text!("plugins/templates/c/rejoin_validator.h"),
+        ),
+        ("rejoin_json.h", text!("plugins/templates/c/rejoin_json.h")),
+        (
+            "rejoin_bytes.h",
+            text!("plugins/templates/c/rejoin_bytes.h"),
+        ),
+        ("rejoin_plugin.h", text!("plugins/abi/rejoin_plugin.h")),
+    ],
 };
 
 const ZIG: Template = Template {
@@ -238,6 +313,17 @@ const ZIG: Template = Template {
     ],
     type_files: &[],
     library_files: &[],
+    validator_files: &[
+        (
+            "validator.zig",
+            text!("plugins/templates/zig/validator.zig"),
+        ),
+        (
+            "rejoin_validator.zig",
+            text!("plugins/templates/zig/rejoin_validator.zig"),
+        ),
+        ("rejoin.zig", text!("plugins/templates/zig/rejoin.zig")),
+    ],
 };
 
 const ASSEMBLYSCRIPT: Template = Template {
@@ -261,9 +347,33 @@ const ASSEMBLYSCRIPT: Template = Template {
             "names.js",
             text!("plugins/templates/assemblyscript/names.js"),
         ),
+        ("json.ts", text!("plugins/templates/assemblyscript/json.ts")),
     ],
     type_files: &[],
     library_files: &[],
+    validator_files: &[
+        (
+            "validator.ts",
+            text!("plugins/templates/assemblyscript/validator.ts"),
+        ),
+        (
+            "write.ts",
+            text!("plugins/templates/assemblyscript/write.ts"),
+        ),
+        ("json.ts", text!("plugins/templates/assemblyscript/json.ts")),
+        (
+            "rejoin.ts",
+            text!("plugins/templates/assemblyscript/rejoin.ts"),
+        ),
+        (
+            "exports.ts",
+            text!("plugins/templates/assemblyscript/validator-exports.ts"),
+        ),
+        (
+            "names.js",
+            text!("plugins/templates/assemblyscript/names.js"),
+        ),
+    ],
 };
 
 const JAVASCRIPT: Template = Template {
@@ -291,6 +401,17 @@ const JAVASCRIPT: Template = Template {
             text!("plugins/templates/javascript-library/rejoin.js"),
         ),
     ],
+    validator_files: &[
+        (
+            "validator.js",
+            text!("plugins/templates/javascript/validator.js"),
+        ),
+        (
+            "rejoin-validator.js",
+            text!("plugins/templates/javascript/rejoin-validator.js"),
+        ),
+        PACKAGE_JSON,
+    ],
 };
 
 const TYPESCRIPT: Template = Template {
@@ -317,6 +438,21 @@ const TYPESCRIPT: Template = Template {
         text!("plugins/templates/typescript/data-type.ts"),
     )],
     library_files: &[],
+    validator_files: &[
+        (
+            "validator.ts",
+            text!("plugins/templates/typescript/validator.ts"),
+        ),
+        (
+            "rejoin-validator.js",
+            text!("plugins/templates/javascript/rejoin-validator.js"),
+        ),
+        (
+            "tsconfig.json",
+            text!("plugins/templates/typescript/tsconfig.json"),
+        ),
+        PACKAGE_JSON,
+    ],
 };
 
 const PYTHON: Template = Template {
@@ -329,6 +465,16 @@ const PYTHON: Template = Template {
         text!("plugins/templates/python/data_type.py"),
     )],
     library_files: &[],
+    validator_files: &[
+        (
+            "validator.py",
+            text!("plugins/templates/python/validator.py"),
+        ),
+        (
+            "rejoin_validator.py",
+            text!("plugins/templates/python/rejoin_validator.py"),
+        ),
+    ],
 };
 
 const WAT: Template = Template {
@@ -338,6 +484,7 @@ const WAT: Template = Template {
     files: &[("resolver.wat", text!("plugins/templates/wat/resolver.wat"))],
     type_files: &[],
     library_files: &[],
+    validator_files: &[],
 };
 
 const GO: Template = Template {
@@ -349,12 +496,26 @@ const GO: Template = Template {
         ("rejoin.go", text!("plugins/templates/go/rejoin.go")),
         ("go.mod", text!("plugins/templates/go/go.mod")),
         ("wasi.wat", text!("plugins/templates/go/wasi.wat")),
+        (
+            "rejoin_resolver.go",
+            text!("plugins/templates/go/rejoin_resolver.go"),
+        ),
     ],
     type_files: &[
         ("resolver.go", text!("plugins/templates/go/data_type.go")),
         ("updater.go", text!("plugins/templates/go/updater.go")),
     ],
     library_files: &[],
+    validator_files: &[
+        ("validator.go", text!("plugins/templates/go/validator.go")),
+        (
+            "rejoin_validator.go",
+            text!("plugins/templates/go/rejoin_validator.go"),
+        ),
+        ("rejoin.go", text!("plugins/templates/go/rejoin.go")),
+        ("go.mod", text!("plugins/templates/go/go.mod")),
+        ("wasi.wat", text!("plugins/templates/go/wasi.wat")),
+    ],
 };
 
 impl Template {
@@ -370,6 +531,14 @@ impl Template {
             Language::Python => &PYTHON,
             Language::Wat => &WAT,
             Language::Go => &GO,
+        }
+    }
+
+    /// Where the rule is.
+    pub fn source(&self, kind: &ProjectKind) -> &'static str {
+        match self.validator_files.first() {
+            Some((path, _)) if kind.world == VALIDATOR_WORLD => path,
+            _ => self.source,
         }
     }
 
@@ -395,27 +564,27 @@ impl Template {
         lang: Language,
         name: &str,
     ) -> Option<Vec<(&'static str, String)>> {
-        let mut files = [kind.files, SHARED, self.files].concat();
-        if kind.world != RESOLVER_WORLD {
-            let own = if kind.world == TYPE_WORLD {
-                self.type_files
-            } else {
-                self.library_files
-            };
-            if own.is_empty() {
-                return None;
-            }
-            files.retain(|(path, _)| own.iter().all(|(other, _)| other != path));
-            files.extend(further_wit(kind.world).iter().chain(own));
+        let (base, own) = match kind.world {
+            TYPE_WORLD => (self.files, self.type_files),
+            LIBRARY_WORLD => (self.files, self.library_files),
+            VALIDATOR_WORLD => (&[][..], self.validator_files),
+            _ => (&[][..], self.files),
+        };
+        if own.is_empty() {
+            return None;
         }
+        let mut files = [kind.files, SHARED, base].concat();
+        files.retain(|(path, _)| own.iter().all(|(other, _)| other != path));
+        files.extend(further_wit(kind.world).iter().chain(own));
         let fill = |text: &str| {
             text.replace("{{lang}}", lang.word())
                 .replace("{{language}}", self.language)
-                .replace("{{source}}", self.source)
+                .replace("{{source}}", self.source(kind))
                 .replace("{{needs}}", &self.needs())
                 .replace("{{tools}}\n", &self.pins())
                 .replace("{{world}}", kind.world)
                 .replace(RESOLVER.name, kind.name)
+                .replace(DATA_TYPE.name, kind.name)
                 .replace(kind.name, name)
         };
         Some(

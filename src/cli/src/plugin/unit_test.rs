@@ -9,6 +9,7 @@ use crate::arguments::author::Language;
 use rejoin_core::causality::version::Version;
 use rejoin_sandbox::laws::equation::{Equation, Term};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::path::Path;
 
 /// A test that fails while the two sides of an equation differ.
 #[derive(serde::Serialize)]
@@ -22,8 +23,8 @@ pub struct UnitTest {
 }
 
 /// The test for an equation. There is none for WebAssembly text, which has no test runner.
-pub fn render(language: Language, equation: &Equation) -> Option<UnitTest> {
-    let syntax = match language {
+pub fn render(language: Language, project: &Path, equation: &Equation) -> Option<UnitTest> {
+    let mut syntax = match language {
         Language::Rust => RUST,
         Language::C => C,
         Language::Zig => ZIG,
@@ -34,6 +35,10 @@ pub fn render(language: Language, equation: &Equation) -> Option<UnitTest> {
         Language::Go => GO,
         Language::Wat => return None,
     };
+    if lacks_ancestor_argument(language, project) {
+        syntax.ancestor = "";
+        syntax.no_ancestor = "";
+    }
     Some(UnitTest {
         file: syntax.file,
         command: syntax.command,
@@ -41,7 +46,18 @@ pub fn render(language: Language, equation: &Equation) -> Option<UnitTest> {
     })
 }
 
-/// How a test is written in one language. `ancestor` is empty if its resolvers get no extras.
+/// A project keeps the glue that it was created with, which up to 0.4.0 passed no ancestor in three languages.
+fn lacks_ancestor_argument(language: Language, project: &Path) -> bool {
+    let glue = match language {
+        Language::Go => "rejoin.go",
+        Language::Zig => "rejoin.zig",
+        Language::Assemblyscript => "exports.ts",
+        _ => return false,
+    };
+    std::fs::read_to_string(project.join(glue)).is_ok_and(|text| !text.contains("ancestor"))
+}
+
+/// How a test is written in one language.
 struct Syntax {
     file: &'static str,
     command: &'static str,
@@ -50,6 +66,7 @@ struct Syntax {
     /// One entry of the metadata.
     entry: &'static str,
     ancestor: &'static str,
+    no_ancestor: &'static str,
     merge: &'static str,
     escapes: Escapes,
 }
@@ -61,6 +78,7 @@ const RUST: Syntax = Syntax {
     sibling: "        sibling(b$value$, $type$, $time$, &[$metadata$]),",
     entry: "($name$, $value$)",
     ancestor: r#"Extra { name: "ancestor".into(), value: b$value$.to_vec() }"#,
+    no_ancestor: "",
     merge: "merge(&[$terms$])",
     escapes: Escapes::Braces,
 };
@@ -72,6 +90,7 @@ const C: Syntax = Syntax {
     sibling: "        {REJOIN_TEXT($value$), REJOIN_TEXT($type$), LAW_PAIRS($metadata$), $time$u, {0}},",
     entry: "{REJOIN_TEXT($name$), REJOIN_TEXT($value$)}",
     ancestor: r#"{REJOIN_TEXT("ancestor"), REJOIN_TEXT($value$)}"#,
+    no_ancestor: "",
     merge: "LAW_MERGE($terms$)",
     escapes: Escapes::Octal,
 };
@@ -82,7 +101,8 @@ const ZIG: Syntax = Syntax {
     test: include_str!("unit_test/zig.txt"),
     sibling: "        law.sibling($value$, $type$, $time$, &.{$metadata$}),",
     entry: ".{ .name = .of($name$), .value = .of($value$) }",
-    ancestor: "",
+    ancestor: "$value$, ",
+    no_ancestor: "null, ",
     merge: "try law.merge(&.{ $terms$ })",
     escapes: Escapes::Hex,
 };
@@ -92,7 +112,8 @@ const ASSEMBLYSCRIPT: Syntax = Syntax {
     command: "asc laws.test.ts --runtime stub --exportStart start --bindings esm -o build/laws.wasm && node build/laws.js",
     test: include_str!("unit_test/assemblyscript.txt"),
     sibling: "      { value: bytes($value$), contentType: $type$, writtenAtMs: $time$, metadata: [$metadata$] },",
-    ancestor: "",
+    ancestor: "bytes($value$), ",
+    no_ancestor: "null, ",
     ..JAVASCRIPT
 };
 
@@ -106,6 +127,7 @@ const JAVASCRIPT: Syntax = Syntax {
     sibling: "      sibling(bytes($value$), $type$, $time$, [$metadata$]),",
     entry: "[$name$, $value$]",
     ancestor: r#"{ name: "ancestor", value: bytes($value$) }"#,
+    no_ancestor: "",
     merge: "merge([$terms$])",
     escapes: Escapes::Braces,
 };
@@ -127,6 +149,7 @@ const PYTHON: Syntax = Syntax {
     sibling: "            Sibling(b$value$, $type$, [$metadata$], $time$, []),",
     entry: "($name$, $value$)",
     ancestor: r#"Extra("ancestor", b$value$)"#,
+    no_ancestor: "",
     merge: "self.merge([$terms$])",
     escapes: Escapes::EightDigits,
 };
@@ -137,7 +160,8 @@ const GO: Syntax = Syntax {
     test: include_str!("unit_test/go.txt"),
     sibling: "\t\t{$value$, $type$, $time$, entries{$metadata$}},",
     entry: "$name$: $value$",
-    ancestor: "",
+    ancestor: "[]byte($value$), ",
+    no_ancestor: "nil, ",
     merge: "merge($terms$)",
     escapes: Escapes::Hex,
 };
@@ -150,7 +174,10 @@ impl Syntax {
         let mut values = vec![
             ("key", self.escapes.bytes(&equation.key)),
             ("params", self.escapes.bytes(&equation.params)),
-            ("extras", extras.unwrap_or_default()),
+            (
+                "extras",
+                extras.unwrap_or_else(|| self.no_ancestor.to_owned()),
+            ),
             ("siblings", siblings.collect::<Vec<_>>().join("\n")),
             ("left", self.term(&equation.left)),
             ("right", self.term(&equation.right)),
@@ -289,6 +316,31 @@ mod tests {
             assert!(code.is_ascii() && code.contains("\"$left$\""), "{code}");
             assert!(code.contains("18446744073709551615"), "{code}");
         }
-        assert!(render(Language::Wat, &equation).is_none());
+        assert!(render(Language::Wat, Path::new("."), &equation).is_none());
+    }
+
+    #[test]
+    fn ancestor_is_passed_only_if_the_glue_of_the_project_passes_it() {
+        let equation = Equation {
+            law: "idempotent",
+            key: "key".into(),
+            params: "params".into(),
+            ancestor: None,
+            siblings: vec![Version::value("a", 0)],
+            left: Term::Sibling(0),
+            right: Term::Sibling(0),
+        };
+        let project = tempfile::tempdir().unwrap();
+        for (glue, call) in [
+            ("resolve(key, siblings, params)", r#"list, "params")"#),
+            (
+                "resolve(key, siblings, ancestor, params)",
+                r#"list, null, "params")"#,
+            ),
+        ] {
+            std::fs::write(project.path().join("rejoin.zig"), glue).unwrap();
+            let test = render(Language::Zig, project.path(), &equation).unwrap();
+            assert!(test.code.contains(call), "{}", test.code);
+        }
     }
 }

@@ -1,0 +1,1 @@
+../javascript/rejoin-validator.js
