@@ -24,4 +24,6 @@ pub mod request;
 pub mod rules;
 pub mod saves;
 pub mod shrinking;
+#[allow(dead_code, reason = "the nemesis has a single caller")]
+pub mod strangers;
 mod values;

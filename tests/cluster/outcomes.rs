@@ -1,11 +1,10 @@
 //! Validators that judge what a write does (`docs/validators.md`).
 
-use super::access::callers::{Kind, SecuredNode};
-use super::harness::{Harness, putting, rejoin_binary};
-use super::http_client::{Http, Reply};
+use super::access::callers::Kind;
+use super::forum::{Forum, WALL, assert_refused};
+use super::harness::{Harness, putting};
 use super::scripts::{PATIENT, push};
 use super::typed_answers::Key;
-use bytes::Bytes;
 use futures_util::future::join_all;
 use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
@@ -24,84 +23,10 @@ export function validate(next, { previous, caller, action, expiresAt, now, conte
 }"#;
 const FIRST: &str = r#"export const examples = [["a"], ["b"]];
 export const merge = (a, b) => (JSON.stringify(a) < JSON.stringify(b) ? a : b);"#;
-const WALL: &str = "--validator-limit wall=2s";
-
-/// A node on which the admin plays Anna, and the writer Bert.
-struct Forum(SecuredNode);
-
-impl Forum {
-    async fn open(bucket: &str) -> Self {
-        let secured = SecuredNode::open(&[]).await;
-        let folder = tempfile::tempdir().unwrap();
-        std::fs::write(folder.path().join("posts.js"), POSTS).unwrap();
-        for line in [
-            "plugin push posts.js".to_owned(),
-            format!("bucket create mine --n 1 --validator posts {WALL} {bucket}"),
-        ] {
-            let mut command = tokio::process::Command::new(rejoin_binary());
-            command
-                .args(line.split_whitespace())
-                .args(["--server", &secured.url()]);
-            command
-                .env("REJOIN_TOKEN", secured.token(Kind::Admin))
-                .current_dir(&folder);
-            let output = command.output().await.unwrap();
-            assert!(output.status.success(), "{output:?}");
-        }
-        Self(secured)
-    }
-
-    async fn send(
-        &self,
-        kind: Kind,
-        method: &str,
-        query: &str,
-        headers: &[(&str, &str)],
-        body: impl Into<Bytes>,
-    ) -> Reply {
-        let token = self.0.header(kind).unwrap();
-        let headers = [
-            headers,
-            &[("authorization", &token), ("rejoin-timeout", "10s")],
-        ]
-        .concat();
-        Http::at(self.0.url())
-            .send(
-                &format!("{method} /v1/buckets/mine/keys/k?{query}"),
-                &headers,
-                body,
-            )
-            .await
-    }
-
-    async fn get(&self, query: &str) -> Reply {
-        self.send(Kind::Reader, "GET", query, &[], "").await
-    }
-
-    async fn replace(&self, kind: Kind, query: &str, value: impl Into<Bytes>) -> Reply {
-        let read = self.get("").await;
-        self.send(
-            kind,
-            "PUT",
-            query,
-            &[("rejoin-context", read.header("rejoin-context"))],
-            value,
-        )
-        .await
-    }
-}
-
-#[track_caller]
-fn assert_refused(reply: &Reply, why: &str) {
-    assert!(
-        reply.status >= 400 && String::from_utf8_lossy(&reply.body).contains(why),
-        "{reply:?}"
-    );
-}
 
 #[tokio::test]
 async fn like_can_neither_end_a_post_nor_bring_a_state_of_its_own() {
-    let forum = Forum::open(&format!("--type lww-map {PATIENT}")).await;
+    let forum = Forum::open(POSTS, &format!("--type lww-map {PATIENT}")).await;
     let like = async |kind, query| {
         forum
             .send(kind, "PATCH", query, &[], r#"{"increment":{"likes":1}}"#)
@@ -143,7 +68,7 @@ async fn like_can_neither_end_a_post_nor_bring_a_state_of_its_own() {
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn document_has_one_owner_and_bad_input_costs_only_its_sender() {
-    let forum = Forum::open("").await;
+    let forum = Forum::open(POSTS, "").await;
     let [annas, berts] = [r#"{"owner":"admin"}"#, r#"{"owner":"writer"}"#];
     assert_eq!(
         forum.send(Kind::Admin, "PUT", "", &[], annas).await.status,
@@ -266,7 +191,7 @@ async fn three_seats_stay_three_whichever_node_is_asked() {
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn large_post_does_not_pay_for_a_value_that_would_lock_its_owner_out() {
-    let forum = Forum::open("").await;
+    let forum = Forum::open(POSTS, "").await;
     let post = format!(r#"{{"owner":"admin","text":"{}"}}"#, "x".repeat(20_000));
     assert_eq!(
         forum.send(Kind::Admin, "PUT", "", &[], post).await.status,
@@ -299,4 +224,43 @@ async fn level_waits_for_the_cluster_version() {
         .unwrap_err();
     assert!(error.contains("a validator of outcomes"), "{error}");
     harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn first_expiry_that_a_caller_names_must_pass_as_a_delete_of_the_new_value() {
+    const ORDERS: &str = r#"export const validates = "outcomes";
+export function validate(next, { action, previous }) {
+  if (action === "delete" && !previous?.draft) throw new Error("orders are never deleted");
+}"#;
+    for (bucket, method, wrap) in [
+        (String::new(), "PUT", ["", ""]),
+        (
+            format!("--type lww-map {PATIENT}"),
+            "PATCH",
+            [r#"{"set":"#, "}"],
+        ),
+    ] {
+        let forum = Forum::open(ORDERS, &format!("--ttl 1h {bucket}")).await;
+        let write = async |query, headers: &[(&str, &str)], draft: bool| {
+            forum
+                .send(
+                    Kind::Admin,
+                    method,
+                    query,
+                    headers,
+                    wrap.join(&json!({ "draft": draft }).to_string()),
+                )
+                .await
+        };
+        let replace = [("if-match", "*")];
+        assert_refused(&write("ttl=10m", &[], false).await, "never deleted");
+        assert_eq!(write("ttl=30m", &[], true).await.status, 200);
+        assert_refused(&write("ttl=10m", &replace, false).await, "never deleted");
+        assert_eq!(write("ttl=40m", &replace, false).await.status, 200);
+        for query in ["", "ttl=1h", "ttl=2h"] {
+            forum.run("delete mine k --force").await.unwrap();
+            assert_eq!(write(query, &[], false).await.status, 200);
+        }
+    }
 }

@@ -39,7 +39,7 @@ test("stored reads a write exactly or refuses it", () => {
   const { judge } = script("throw JSON.stringify(next);");
   for (const hex of ["22ff22", "22c0af22", "22eda0bdedb88022"]) assert.throws(() => judge(Buffer.from(hex, "hex"), PUT), /not UTF-8/);
   assert.throws(() => judge("1", PUT, {}, Buffer.from([255])), /the key/);
-  assert.throws(() => judge("\ufeff1", PUT), /byte order mark/);
+  assert.throws(() => judge("\ufeff1", PUT), { message: "1" });
   for (const text of ["1000.00000000000005", "1e999", "9".repeat(500)]) assert.throws(() => judge(text, PUT), /would round/);
   for (const text of ['{"__proto__":{"a":1}}', '"\\ud800"', '"한😀\\u0000"']) assert.throws(() => judge(text, PUT), { message: text });
   assert.equal(judge("", { action: "delete" }), "");

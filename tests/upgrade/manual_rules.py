@@ -125,7 +125,8 @@ def check_orders(node: Node) -> None:
     require_refused(node, "put orders 17 --replace --ttl 1m", shipped, "orders are never deleted")
     require_refused(node, "delete orders", "17", "orders are never deleted")
     require_equal("orders/17", texts(node, "orders", "17"), [shipped])
-    node.lines("put orders 18 --ttl 1m", shipped)
+    # 0.4.0 accepts this put, although its guarantees say that such an order cannot vanish.
+    require_refused(node, "put orders 18 --ttl 1m", shipped, "orders are never deleted")
     node.lines("delete orders 17 --force")
 
 

@@ -143,7 +143,6 @@ function checkEncoding(key, value) {
   if (!native.isUtf8(key)) throw new UnfitValue(`${script.file} cannot read the key: it is not UTF-8`);
   if (!value) return;
   if (!native.isUtf8(value)) throw new UnfitValue(`${script.file} cannot read the value: it is not UTF-8`);
-  if (native.text(value.slice(0, 3)) === "\ufeff") throw new UnfitValue("the value begins with a byte order mark; send the JSON without it");
 }
 
 /**

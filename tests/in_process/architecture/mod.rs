@@ -22,6 +22,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "bytes",
             "hex",
             "md-5",
+            "rejoin-json",
             "smol_str",
             "thiserror",
             "xxhash-rust",

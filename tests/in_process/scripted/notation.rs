@@ -79,6 +79,7 @@ impl Names {
                 operations.len(),
                 self.versions(siblings)
             ),
+            Ask::Upgrade { .. } => "the resolver to upgrade a value".to_owned(),
             Ask::Fit(_) => "the resolver whether a value fits".to_owned(),
             Ask::Parse(_) => "the resolver to parse a value".to_owned(),
             Ask::Review(write) => format!("the validator about a {}", write.action.name()),

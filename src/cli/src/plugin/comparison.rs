@@ -476,9 +476,12 @@ fn changed_inputs(old: &Contender, new: &Contender) -> Vec<String> {
     let mut changes = Vec::new();
     if old.validator.is_some() && before.sight != after.sight {
         let [before, after] = [before.sight, after.sight].map(|sight| match sight {
-            ValidatorSight::Stored => "stored values",
+            ValidatorSight::Bytes => "stored values",
             ValidatorSight::Views => "new values",
             ValidatorSight::Writes => "whole writes (which include deletes, and need R primaries)",
+            ValidatorSight::Stored => {
+                "all that is stored (which includes deletes, and needs R primaries)"
+            }
             ValidatorSight::Outcomes => "outcomes (which include deletes, and need R primaries)",
         });
         changes.push(format!("`validate` sees {after} instead of {before}"));

@@ -106,6 +106,8 @@ pub struct Properties {
     pub feed: Option<FeedLimits>,
     /// The resolver has to parse each value that a client puts. Derived from the plugin's row on each node, and never stored.
     pub parses_puts: bool,
+    /// Likewise derived. The state of a built-in type hides nothing from its view that could harm a later operation.
+    pub has_built_in_resolver: bool,
     /// Likewise derived, from the validator's row.
     pub validator_sight: ValidatorSight,
     /// An exact bucket recognises a retry whose JSON is spelt differently. Derived from the cluster version.
@@ -147,10 +149,11 @@ impl Default for Properties {
             has_caller_ids: false,
             feed: None,
             parses_puts: false,
+            has_built_in_resolver: false,
             knows_respellings: false,
             keeps_expired_merges: false,
             lacks_trails: false,
-            validator_sight: ValidatorSight::Stored,
+            validator_sight: ValidatorSight::Bytes,
         }
     }
 }
@@ -295,7 +298,7 @@ impl Properties {
     pub fn sees_views(&self) -> bool {
         self.validator.is_some()
             && self.data_type.is_some()
-            && self.validator_sight != ValidatorSight::Stored
+            && self.validator_sight != ValidatorSight::Bytes
     }
 
     /// Whether the validator is shown whole writes.
@@ -305,12 +308,34 @@ impl Properties {
 
     /// Whether the validator is shown what a write does.
     pub fn sees_outcomes(&self) -> bool {
-        self.validator.is_some() && self.validator_sight == ValidatorSight::Outcomes
+        self.validator.is_some() && self.validator_sight >= ValidatorSight::Outcomes
     }
 
     /// Whether it also refuses writes.
     pub fn guards_outcomes(&self) -> bool {
         self.sees_outcomes() && self.validator_mode == ValidatorMode::Enforce
+    }
+
+    /// Whether nothing may be stored that the validator has not judged.
+    pub fn guards_stored(&self) -> bool {
+        self.guards_outcomes() && self.validator_sight == ValidatorSight::Stored
+    }
+
+    /// The resolver that brings values into the current format for the validator. A type does that for its views.
+    pub fn upgrader(&self) -> Option<&Binding> {
+        let is_needed = self.validator.is_some()
+            && self.validator_sight == ValidatorSight::Stored
+            && self.data_type.is_none();
+        self.policy.resolver().filter(|_| is_needed)
+    }
+
+    /// PW, raised where the R primaries that a validator hears must include one that has each acknowledged write.
+    pub fn primaries_to_write(&self) -> u8 {
+        if self.guards_stored() {
+            self.pw.max(self.w.min(self.n.saturating_sub(self.r) + 1))
+        } else {
+            self.pw
+        }
     }
 
     /// Whether its type is one whose clients put their updates.
@@ -452,10 +477,11 @@ impl Properties {
             has_caller_ids: false,
             feed: None,
             parses_puts: false,
+            has_built_in_resolver: false,
             knows_respellings: false,
             keeps_expired_merges: false,
             lacks_trails: false,
-            validator_sight: ValidatorSight::Stored,
+            validator_sight: ValidatorSight::Bytes,
         };
         if tag & TAG_GRANTS != 0 {
             properties.grant(Granted::decode(reader)?);

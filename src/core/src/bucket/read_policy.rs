@@ -54,6 +54,7 @@ impl ReadPolicy {
             ancestors: _,
             feed: _,
             parses_puts: _,
+            has_built_in_resolver: _,
             knows_respellings: _,
         } = properties;
         let mut writer = Writer::default();

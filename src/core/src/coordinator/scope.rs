@@ -154,7 +154,7 @@ impl ReplicaScope {
     pub fn write_quorum(&self, properties: &Properties, w: Option<u8>, pw: Option<u8>) -> Needed {
         let mut needed = Needed::new(
             w.unwrap_or(self.raised(properties.w)),
-            pw.unwrap_or(self.raised(properties.pw)),
+            pw.unwrap_or(self.raised(properties.primaries_to_write())),
         );
         if let Some(open) = properties.open_transition()
             && needed.primaries > 0

@@ -128,6 +128,7 @@ impl Snapshot {
         bucket.validator_sight = self.catalog.validator_sight(bucket);
         bucket.knows_respellings = bucket.is_exact() && self.cluster_version() >= RESPELLINGS_SINCE;
         if let Policy::Resolver(resolver) = &mut bucket.policy {
+            bucket.has_built_in_resolver = self.catalog.is_shipped(resolver.digest);
             self.scale(resolver);
         }
         if let Some(validator) = &mut bucket.validator {

@@ -17,7 +17,7 @@ pub struct Speaks {
 /// The first version whose catalogs say how long each of their rows is.
 pub const PROTOCOL_MIN: u32 = 3;
 /// The version of this release.
-pub const PROTOCOL_MAX: u32 = 9;
+pub const PROTOCOL_MAX: u32 = 10;
 
 /// From this version on nodes read versions that have a lineage, audit merges and hold claims.
 pub const LINEAGE_SINCE: u32 = 5;

@@ -27,6 +27,8 @@ const FORMAT_GUARDED: u8 = 3;
 const FORMAT_CALLER_IDS: u8 = 4;
 /// The same for release 0.3.0, while a bucket keeps its keys' expiry on a put, or has a validator of outcomes.
 const FORMAT_KEEP_EXPIRY: u8 = 5;
+/// The same for release 0.4.0, while a bucket has a validator of the level `stored`.
+const FORMAT_STORED: u8 = 6;
 
 /// What is to be done under a key: a value to put there, or none to delete it.
 pub type StoredItem = (Bytes, Option<Bytes>);
@@ -56,7 +58,7 @@ impl CatalogJournal {
         let guard = whole
             .first()
             .copied()
-            .filter(|byte| (FORMAT_GUARDED..=FORMAT_KEEP_EXPIRY).contains(byte));
+            .filter(|byte| (FORMAT_GUARDED..=FORMAT_STORED).contains(byte));
         let mut journal = Self {
             whole_bytes: whole.len(),
             guard,
@@ -127,10 +129,13 @@ impl CatalogJournal {
 fn guard_for(catalog: &Catalog) -> Option<u8> {
     let guards = catalog.buckets().filter_map(|(_, properties)| {
         let sight = catalog.validator_sight(properties);
+        if sight == ValidatorSight::Stored {
+            return Some(FORMAT_STORED);
+        }
         if properties.keeps_expiry || sight == ValidatorSight::Outcomes {
             return Some(FORMAT_KEEP_EXPIRY);
         }
-        let sees_more = sight != ValidatorSight::Stored;
+        let sees_more = sight != ValidatorSight::Bytes;
         if properties.has_caller_ids || properties.feed.is_some() || sees_more {
             return Some(FORMAT_CALLER_IDS);
         }

@@ -103,7 +103,7 @@ pub struct PluginFacts {
     pub fuel: u64,
     /// It exports `editor`, so its grade holds only for values that its `parse` accepts.
     pub is_editor: bool,
-    /// What it sees as a validator. `Stored` for every plugin until the cluster has reached `SIGHT_SINCE`.
+    /// What it sees as a validator. `Bytes` for every plugin until the cluster has reached `SIGHT_SINCE`.
     pub sight: ValidatorSight,
 }
 
@@ -426,13 +426,13 @@ impl Fact {
                 writer.number(*generation);
             }
             Self::Plugin(facts) => {
-                facts.encode_kind(writer, *b"peVX");
+                facts.encode_kind(writer, *b"peVXS");
                 facts.encode(writer);
                 facts.encode_more(writer);
             }
             Self::RemovedPlugin(removed) => {
                 // An earlier release keeps it as it is, and has no such plugin.
-                removed.facts.encode_kind(writer, *b"xzWY");
+                removed.facts.encode_kind(writer, *b"xzWYT");
                 writer.number(removed.number);
                 removed.facts.encode(writer);
                 removed.facts.encode_more(writer);
@@ -536,11 +536,11 @@ impl Fact {
             b'r' => Ok(Self::Removed {
                 generation: reader.number()?,
             }),
-            kind @ (b'p' | b'e' | b'V' | b'X') => {
+            kind @ (b'p' | b'e' | b'V' | b'X' | b'S') => {
                 let needs = PluginFacts::decode_needs(kind, reader)?;
                 Ok(Self::Plugin(PluginFacts::decode(reader, needs)?))
             }
-            kind @ (b'x' | b'z' | b'W' | b'Y') => {
+            kind @ (b'x' | b'z' | b'W' | b'Y' | b'T') => {
                 let needs = PluginFacts::decode_needs(kind, reader)?;
                 Ok(Self::RemovedPlugin(RemovedPlugin {
                     number: reader.number()?,
@@ -579,28 +579,32 @@ impl Fact {
 impl PluginFacts {
     /// An earlier release would store writes without parsing them, or without showing them to the validator. So such plugins have
     /// kinds of rows in which it sees no plugin.
-    fn encode_kind(&self, writer: &mut Writer, [plain, editor, sighted, outcomes]: [u8; 4]) {
-        if self.sight == ValidatorSight::Stored {
-            writer.byte(if self.is_editor { editor } else { plain });
-        } else {
-            let kind = if self.sight == ValidatorSight::Outcomes {
-                outcomes
-            } else {
-                sighted
-            };
-            writer.raw(&[kind, self.sight as u8, u8::from(self.is_editor)]);
-        }
+    fn encode_kind(
+        &self,
+        writer: &mut Writer,
+        [plain, editor, sighted, outcomes, stored]: [u8; 5],
+    ) {
+        let kind = match self.sight {
+            ValidatorSight::Bytes => {
+                return writer.byte(if self.is_editor { editor } else { plain });
+            }
+            ValidatorSight::Views | ValidatorSight::Writes => sighted,
+            ValidatorSight::Outcomes => outcomes,
+            ValidatorSight::Stored => stored,
+        };
+        writer.raw(&[kind, self.sight as u8, u8::from(self.is_editor)]);
     }
 
     /// The rest of what `encode_kind` wrote. Returns `sight` and `is_editor`.
     fn decode_needs(kind: u8, reader: &mut Reader) -> Result<(ValidatorSight, bool), DecodeError> {
-        if !matches!(kind, b'V' | b'W' | b'X' | b'Y') {
-            return Ok((ValidatorSight::Stored, matches!(kind, b'e' | b'z')));
+        if !matches!(kind, b'V' | b'W' | b'X' | b'Y' | b'S' | b'T') {
+            return Ok((ValidatorSight::Bytes, matches!(kind, b'e' | b'z')));
         }
         match (kind, reader.byte()?, reader.byte()?) {
             (b'V' | b'W', 1, editor @ (0 | 1)) => Ok((ValidatorSight::Views, editor == 1)),
             (b'V' | b'W', 2, editor @ (0 | 1)) => Ok((ValidatorSight::Writes, editor == 1)),
             (b'X' | b'Y', 3, editor @ (0 | 1)) => Ok((ValidatorSight::Outcomes, editor == 1)),
+            (b'S' | b'T', 4, editor @ (0 | 1)) => Ok((ValidatorSight::Stored, editor == 1)),
             _ => Err(DecodeError::Malformed("what a validator sees")),
         }
     }
@@ -744,6 +748,7 @@ mod tests {
     fn stored_form_of_a_validator_that_sees_writes_stays_as_it_is() {
         for (sight, golden) in [
             (ValidatorSight::Writes, b"V\x02\0\x01v\x011\x07\x03\0"),
+            (ValidatorSight::Stored, b"S\x04\0\x01v\x011\x07\x03\0"),
             (ValidatorSight::Outcomes, b"X\x03\0\x01v\x011\x07\x03\0"),
         ] {
             let fact = Fact::Plugin(PluginFacts {

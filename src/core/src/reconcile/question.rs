@@ -47,6 +47,9 @@ pub enum Ask {
     Resolve(Siblings),
     /// Whether a script could merge this value with another. Answered like `Validate`.
     Fit(Bytes),
+    /// A value in the resolver's current format, with its own bytes if it has that format already. Answered like `View`. With
+    /// `must_merge`, a value is refused unless the resolver can merge it with itself.
+    Upgrade { value: Version, must_merge: bool },
     /// A value that a client writes, or that a resolver merged.
     Validate(Version),
     /// The same for a validator that sees whole writes. Answered like `Validate`.
@@ -89,6 +92,7 @@ impl Question {
             Ask::Apply { operations, .. } => operations.len() + 2,
             Ask::Resolve(_)
             | Ask::Fit(_)
+            | Ask::Upgrade { .. }
             | Ask::Validate(_)
             | Ask::Review(_)
             | Ask::View(_)
@@ -107,6 +111,7 @@ impl Question {
         match &self.ask {
             Ask::Resolve(siblings) => input_bytes(siblings),
             Ask::Validate(version) => version.size_bytes(),
+            Ask::Upgrade { value, .. } => 2 * value.size_bytes(),
             Ask::Review(write) => write.size_bytes(),
             Ask::Apply {
                 siblings,

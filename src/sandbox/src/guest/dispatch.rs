@@ -1,11 +1,11 @@
 //! Chooses the export that answers a question of the core.
 
-use super::Caller;
 use super::library_calls::LibraryCaller;
 use super::report::CallReport;
 use super::updater::TypeCaller;
 use super::wit_types::ExtraGiven;
 use super::write_extras::write_extras;
+use super::{Caller, exactness};
 use bytes::Bytes;
 use rejoin_core::bucket::ValidatorSight;
 use rejoin_core::causality::version::Version;
@@ -19,11 +19,13 @@ impl Caller<'_> {
         let answered = match &question.ask {
             Ask::Resolve(siblings) => self.resolve(question, siblings),
             Ask::Fit(value) => self.fit(question, value),
-            Ask::Validate(incoming) if self.plugin.sight >= ValidatorSight::Writes => self.review(
+            Ask::Upgrade { value, must_merge } => {
+                Ok(self.current_format(question, value, *must_merge))
+            }
+            Ask::Validate(incoming) => self.review(
                 question,
                 &ReviewedWrite::new(WriteAction::Check, incoming.clone()),
             ),
-            Ask::Validate(incoming) => self.validate(question, incoming, &[]),
             Ask::Review(write) => self.review(question, write),
             Ask::Parse(value) => LibraryCaller::new(self, question).parse(value),
             Ask::Apply {
@@ -65,7 +67,27 @@ impl Caller<'_> {
         question: &Question,
         write: &ReviewedWrite,
     ) -> Result<CallReport, &'static str> {
-        let extras = write_extras(write, self.plugin.sight);
+        let mut write = write.clone();
+        if self.plugin.sight == ValidatorSight::Stored {
+            let mut report = CallReport::not_started();
+            if let Some(judgement) = exactness::refusal(&write) {
+                report.answer = Answer::Judged { judgement, fuel: 0 };
+                return Ok(report);
+            }
+            // A fixture has no bucket whose resolver would do this. A script does it itself.
+            let upgrades = self.plugin.upgrade.is_some() && self.plugin.updater.is_none();
+            let next = (write.action != WriteAction::Delete).then_some(&mut write.next);
+            for value in next
+                .into_iter()
+                .chain(&mut write.previous)
+                .filter(|_| upgrades)
+            {
+                if let Ok(Ok(current)) = self.upgraded(question, value, &mut report) {
+                    *value = current;
+                }
+            }
+        }
+        let extras = write_extras(&write, self.plugin.sight);
         let extras = Vec::from_iter(extras.iter().map(ExtraGiven::new));
         self.validate(question, &write.next, &extras)
     }

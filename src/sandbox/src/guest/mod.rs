@@ -8,8 +8,10 @@
 
 mod backstop;
 pub mod call_types;
+mod current_format;
 mod declared_limits;
 mod dispatch;
+mod exactness;
 mod failure;
 mod host;
 pub mod library_calls;
@@ -104,6 +106,7 @@ pub(super) fn introduce(
     plugin.is_three_way = description.is_three_way;
     plugin.is_delta_whole = description.is_delta_whole;
     plugin.limits = description.limits;
+    plugin.is_upgrading_script = description.script_upgrades == Some(true);
     plugin.sight = description.sight;
     Ok((plugin, description))
 }

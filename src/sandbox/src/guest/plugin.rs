@@ -66,6 +66,11 @@ pub struct Admitted {
 }
 
 impl Admitted {
+    /// Whether it is known to convert old formats.
+    pub fn upgrades(&self) -> bool {
+        self.is_upcaster || self.description.script_upgrades == Some(true)
+    }
+
     /// Whether a release before `LIBRARIES_SINCE` would give it another grade.
     pub fn is_graded_as_library(&self) -> bool {
         let has_limits = self.description.limits != DeclaredLimits::default();
@@ -101,6 +106,8 @@ pub(crate) struct Plugin {
     pub(crate) is_delta_whole: bool,
     /// From its description.
     pub(crate) sight: ValidatorSight,
+    /// From its description.
+    pub(super) is_upgrading_script: bool,
 }
 
 impl Plugin {
@@ -183,7 +190,8 @@ impl Plugin {
             limits: DeclaredLimits::default(),
             is_three_way: false,
             is_delta_whole: false,
-            sight: ValidatorSight::Stored,
+            sight: ValidatorSight::Bytes,
+            is_upgrading_script: false,
         })
     }
 

@@ -108,6 +108,8 @@ pub struct Description {
     pub script_rule: Option<String>,
     /// From a script's extra `script-sizes`: the numbers in its source that may limit a size. Scripts of 0.3.0 lack it.
     pub script_sizes: Option<Vec<usize>>,
+    /// From a script's extra `script-upgrade`: whether values pass through its `upgrade`. Scripts of 0.4.0 lack it.
+    pub script_upgrades: Option<bool>,
     /// From a script's extras `fixture`: its cases, each as the JSON of a fixture.
     pub fixtures: Vec<String>,
     /// From a script's extras `warning`.
@@ -164,13 +166,14 @@ impl From<DescriptionTaken> for Description {
         };
         let limits = extra("limits").map(DeclaredLimits::parse);
         let sight = match extra("validates") {
-            None => Ok(ValidatorSight::Stored),
+            None => Ok(ValidatorSight::Bytes),
             Some(b"views") => Ok(ValidatorSight::Views),
             Some(b"writes") => Ok(ValidatorSight::Writes),
             Some(b"outcomes") => Ok(ValidatorSight::Outcomes),
-            Some(_) => {
-                Err("its extra `validates` is not `outcomes`, `writes` or `views`".to_owned())
-            }
+            Some(b"stored") => Ok(ValidatorSight::Stored),
+            Some(_) => Err(
+                "its extra `validates` is not `stored`, `outcomes`, `writes` or `views`".to_owned(),
+            ),
         };
         let script_texts = |name: &'static str| {
             let all = if extra("script").is_some() {
@@ -187,6 +190,9 @@ impl From<DescriptionTaken> for Description {
             script_rule: script_texts("script-rule").next().map(|rule| shown(&rule)),
             script_sizes: script_texts("script-sizes")
                 .find_map(|sizes| serde_json::from_str(&sizes).ok()),
+            script_upgrades: script_texts("script-upgrade")
+                .next()
+                .map(|text| text == "yes"),
             fixtures: script_texts("fixture").collect(),
             warnings: script_texts("warning")
                 .take(WARNINGS_MAX)

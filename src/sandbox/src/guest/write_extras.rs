@@ -18,6 +18,9 @@ pub(super) fn write_extras(
     write: &ReviewedWrite,
     sight: ValidatorSight,
 ) -> Vec<(&'static str, Bytes)> {
+    if sight < ValidatorSight::Writes {
+        return Vec::new();
+    }
     let mut extras = vec![
         ("caller", write.caller.as_ref().map(text)),
         ("operation", write.operation.clone()),
@@ -27,7 +30,7 @@ pub(super) fn write_extras(
         ),
         ("action", Some(write.action.name().into())),
     ];
-    if sight == ValidatorSight::Outcomes {
+    if sight >= ValidatorSight::Outcomes {
         extras.push(("now-ms", Some(text(write.next.written_at_ms))));
         extras.push(("document", write.is_document.then(Bytes::new)));
         extras.extend(OF_NEXT.into_iter().zip(attributes(&write.next)));

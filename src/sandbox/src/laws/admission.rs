@@ -206,9 +206,9 @@ pub fn examine_upload_with(
 /// The check has a type's states, which a validator of views never gets. A validator of outcomes exists to refuse some merges.
 pub fn must_accept_merges(sight: ValidatorSight, is_typed: bool) -> bool {
     match sight {
-        ValidatorSight::Stored => true,
+        ValidatorSight::Bytes => true,
         ValidatorSight::Views | ValidatorSight::Writes => !is_typed,
-        ValidatorSight::Outcomes => false,
+        ValidatorSight::Outcomes | ValidatorSight::Stored => false,
     }
 }
 

@@ -201,7 +201,7 @@ impl<'a> Check<'a> {
             unchecked: None,
             keeps_growing: false,
             declared_fuel: None,
-            sight: ValidatorSight::Stored,
+            sight: ValidatorSight::Bytes,
             script_warnings: Vec::new(),
         };
         Self {

@@ -32,7 +32,8 @@ impl Name {
             | Ask::Validate(_)
             | Ask::Review(_)
             | Ask::Parse(_)
-            | Ask::Fit(_) => {
+            | Ask::Fit(_)
+            | Ask::Upgrade { .. } => {
                 return None;
             }
         };

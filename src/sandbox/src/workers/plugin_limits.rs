@@ -118,7 +118,8 @@ impl Tenants {
             | Ask::Review(_)
             | Ask::View(_)
             | Ask::Query { .. }
-            | Ask::Parse(_) => false,
+            | Ask::Parse(_)
+            | Ask::Upgrade { .. } => false,
         };
         let has_own_fuel = sender.is_none_or(|sender| known.waste.admit(sender, rate, now_ms));
         if !(known.budget.admit(rate, now_ms) && has_own_fuel) && is_limited {
@@ -245,7 +246,12 @@ fn charge(question: &Question, report: &CallReport) -> u64 {
 fn kind_of(question: &Question, sender: Option<&Sender>) -> usize {
     let kind = match question.ask {
         Ask::Resolve(_) | Ask::Fit(_) => 0,
-        Ask::Validate(_) | Ask::Review(_) | Ask::Apply { .. } | Ask::View(_) | Ask::Parse(_) => 1,
+        Ask::Validate(_)
+        | Ask::Review(_)
+        | Ask::Apply { .. }
+        | Ask::View(_)
+        | Ask::Parse(_)
+        | Ask::Upgrade { .. } => 1,
         Ask::Query { .. } => 2,
     };
     kind + 3 * usize::from(sender.is_some())

@@ -21,6 +21,7 @@ mod recipes;
 mod run;
 mod saves;
 mod script;
+mod strangers;
 mod survey;
 
 use checker::combination::{Combination, Feature, Plugin, Quorums};

@@ -92,6 +92,7 @@ impl Compiled {
             policy: Policy::Resolver(self.binding.clone()),
             merge_on_put: true,
             knows_respellings: true,
+            has_built_in_resolver: true,
             data_type: combination.is_typed().then_some(data_type),
             ttl_ms: combination.bucket_ttl_ms(),
             feed: combination.has(Feature::Feed).then_some(FeedLimits {
@@ -122,7 +123,7 @@ impl Compiled {
 }
 
 impl Packed {
-    fn new(name: &str, source: &str) -> Self {
+    pub fn new(name: &str, source: &str) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         let library = Arc::new(Library::open(folder.path(), settings()).expect("a library"));
         let runtime = tokio::runtime::Runtime::new().expect("a runtime");

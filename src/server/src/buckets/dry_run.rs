@@ -13,7 +13,7 @@ use crate::reason::{Outcome, Reason};
 use crate::status;
 use bytes::Bytes;
 use rejoin_core::bucket::{Binding, ValidatorSight};
-use rejoin_core::causality::version::Version;
+use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::coordinator::request::Resolved;
 use rejoin_core::limits::DRY_RUN_SHOWN_MAX;
 use rejoin_core::names::Key;
@@ -119,10 +119,8 @@ async fn judge(
     let versions = found.siblings.into_iter().map(|(_, version)| version);
     let mut versions: Vec<Version> = versions.filter(|version| !version.is_tombstone()).collect();
     let admitted = host.plugins.library().admitted(binding.digest);
-    let sight = admitted.map_or(ValidatorSight::Stored, |admitted| {
-        admitted.description.sight
-    });
-    if sight != ValidatorSight::Stored
+    let sight = admitted.map_or(ValidatorSight::Bytes, |admitted| admitted.description.sight);
+    if sight != ValidatorSight::Bytes
         && let Some(viewer) = Viewer::new(node, key.bucket())
     {
         versions = found.versions;
@@ -138,14 +136,20 @@ async fn judge(
                 message: status.message().to_owned(),
             }));
         }
-    } else if sight == ValidatorSight::Outcomes {
+    } else if sight >= ValidatorSight::Outcomes {
         versions = found.versions;
         versions.retain(|version| !version.is_tombstone());
     } else if matches!(found.resolved, Resolved::Merged { .. }) {
         versions.extend(found.versions); // What gets show can break a rule that each sibling keeps.
     }
-    for version in versions {
-        let ask = if sight == ValidatorSight::Outcomes {
+    for mut version in versions {
+        if sight == ValidatorSight::Stored
+            && let Err((code, message)) = upgrade(host, &key, &mut version, turn).await
+        {
+            let key = key.bytes().clone();
+            return Ok(Word::Bad(proto::DryRunFinding { key, code, message }));
+        }
+        let ask = if sight >= ValidatorSight::Outcomes {
             Ask::Review(Box::new(ReviewedWrite {
                 is_document: is_document(host, &key),
                 ..ReviewedWrite::new(WriteAction::Check, version)
@@ -168,6 +172,37 @@ fn is_document(host: &PluginHost, key: &Key) -> bool {
         .is_some_and(|bucket| bucket.data_type.is_some() && catalog.parses_puts(bucket))
 }
 
+/// Brings a value into the current format of the bucket's resolver, as a put would. Fails like `refusal`.
+async fn upgrade(
+    host: &PluginHost,
+    key: &Key,
+    value: &mut Version,
+    turn: &DryRunLock,
+) -> Result<(), (String, String)> {
+    let snapshot = host.node.snapshot();
+    let bucket = snapshot
+        .catalog
+        .bucket(key.bucket())
+        .filter(|bucket| bucket.data_type.is_none());
+    let Some(mut resolver) = bucket.and_then(|bucket| bucket.policy.resolver()).cloned() else {
+        return Ok(());
+    };
+    snapshot.scale(&mut resolver);
+    let ask = Ask::Upgrade {
+        value: value.clone(),
+        must_merge: true,
+    };
+    match answer(host, &resolver, key, ask, turn).await {
+        Ok(Answer::Viewed { view, .. }) => {
+            let current = view.map_err(|refusal| (refusal.code, refusal.message))?;
+            value.content = Content::Value(current.value);
+            Ok(())
+        }
+        Ok(_) => Err((String::new(), "the resolver did not upgrade it".to_owned())),
+        Err(failure) => Err((String::new(), failure)),
+    }
+}
+
 /// The code and message of a value's refusal; no code means that the validator gave no usable answer.
 async fn refusal(
     host: &PluginHost,
@@ -176,6 +211,23 @@ async fn refusal(
     ask: Ask,
     turn: &DryRunLock,
 ) -> Option<(String, String)> {
+    match answer(host, binding, key, ask, turn).await {
+        Ok(Answer::Judged { judgement, .. }) => match judgement {
+            Judgement::Accepted => None,
+            Judgement::Refused { code, message } => Some((named(&code), shown(&message))),
+        },
+        Ok(_) => Some((String::new(), "it did not validate".to_owned())),
+        Err(failure) => Some((String::new(), failure)),
+    }
+}
+
+async fn answer(
+    host: &PluginHost,
+    binding: &Binding,
+    key: &Key,
+    ask: Ask,
+    turn: &DryRunLock,
+) -> Result<Answer, String> {
     let library = Arc::clone(host.plugins.library());
     let question = Question {
         key: key.clone(),
@@ -187,15 +239,9 @@ async fn refusal(
         let _turn = turn;
         library.answer(&question).answer
     });
-    let asked = asked.await;
-    match asked {
-        Ok(Answer::Judged { judgement, .. }) => match judgement {
-            Judgement::Accepted => None,
-            Judgement::Refused { code, message } => Some((named(&code), shown(&message))),
-        },
-        Ok(Answer::Failed(failure)) => Some((String::new(), failure.to_string())),
-        Ok(_) => Some((String::new(), "it did not validate".to_owned())),
-        Err(error) => Some((String::new(), error.to_string())),
+    match asked.await.map_err(|error| error.to_string())? {
+        Answer::Failed(failure) => Err(failure.to_string()),
+        answer => Ok(answer),
     }
 }
 

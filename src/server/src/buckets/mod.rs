@@ -19,6 +19,7 @@ use crate::plugins::params::compact_if_oversized;
 use crate::plugins::upgrades;
 use crate::reason::Reason;
 use crate::status;
+use rejoin_core::bucket::history::BindingRole;
 use rejoin_core::bucket::{Binding, MergeOff, Policy, Properties};
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::names::BucketName;
@@ -116,9 +117,15 @@ impl Buckets for BucketsService {
         }
         let catalog = self.node.membership.catalog();
         grant_updated(&catalog, &before, (&given, &paths), &mut wanted);
-        let mut warnings = self.check_change(&before, &wanted).await?;
+        let mut warnings = Vec::new();
+        let mut touches_merging = update.touches_merging;
+        if let Some(role) = role_of_params(&paths) {
+            warnings.extend(checks.share_params(role, &before, &mut wanted).await?);
+            touches_merging |= wanted.policy != before.policy;
+        }
+        warnings.extend(self.check_change(&before, &wanted).await?);
         checks.check_same_type(&name, &before, &wanted).await?;
-        let laws = if update.touches_merging {
+        let laws = if touches_merging {
             let merging = if update.inherits_merging {
                 checks.inherited_request(&before)
             } else {
@@ -131,7 +138,7 @@ impl Buckets for BucketsService {
                 .await?
         };
         let after = wanted.after(&before);
-        if paths.iter().any(|path| concerns_rules(path)) || update.touches_merging {
+        if paths.iter().any(|path| concerns_rules(path)) || touches_merging {
             warnings.extend(checks.warnings(&name, Some(&before), &after, &laws));
         } else {
             warnings.extend(checks.setting_warnings(&name, &before, &after));
@@ -386,6 +393,20 @@ fn concerns_rules(path: &str) -> bool {
         path.split('.').next(),
         Some("resolver" | "validator" | "ancestors")
     )
+}
+
+/// The role whose params an update sets, unless it sets those of both.
+fn role_of_params(paths: &[String]) -> Option<BindingRole> {
+    let sets = |role| {
+        paths
+            .iter()
+            .any(|path| path.strip_suffix(".params").unwrap_or(path) == role)
+    };
+    match (sets("resolver"), sets("validator")) {
+        (true, false) => Some(BindingRole::Resolver),
+        (false, true) => Some(BindingRole::Validator),
+        _ => None,
+    }
 }
 
 fn compact_params(asked: &mut proto::Properties) {

@@ -38,7 +38,27 @@ pub async fn activate(
         request.set_role(role_of_script(node, digest, &before));
     }
     let mut wanted = bound(node, &request, digest, &before)?;
-    let mut warnings = checks.check(&wanted).await?;
+    let mut warnings = Vec::new();
+    if request.params.is_some() {
+        let role = if request.role() == proto::PluginRole::Validator {
+            BindingRole::Validator
+        } else {
+            BindingRole::Resolver
+        };
+        warnings.extend(checks.share_params(role, &before, &mut wanted).await?);
+    } else if request.role() == proto::PluginRole::Both
+        && checks.is_validating_script(digest).await?
+        && let (Policy::Resolver(resolver), Some(validator)) =
+            (&mut wanted.policy, &mut wanted.validator)
+    {
+        // A script that gains a role takes its params along.
+        if before.validator.is_none() {
+            validator.params = resolver.params.clone();
+        } else if before.policy.resolver().is_none() {
+            resolver.params = validator.params.clone();
+        }
+    }
+    warnings.extend(checks.check(&wanted).await?);
     checks.check_same_type(&name, &before, &wanted).await?;
     let merging = match request.merge_on_put {
         None => checks.inherited_request(&before),
@@ -157,6 +177,7 @@ pub async fn rollback(
         Some(role) => before.role_rolled_back(role, request.to_epoch),
     };
     let back = back.map_err(|error| status::not_now(Reason::NoWayBack, error))?;
+    host.checks().check_guarded(&back).await?;
     if !request.force
         && role != Some(BindingRole::Validator)
         && before.data_type.is_some()

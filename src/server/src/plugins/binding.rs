@@ -53,6 +53,7 @@ impl BindingChecks<'_> {
             warnings.extend(self.check_binding("validator", binding).await?);
         }
         self.check_validator(properties)?;
+        self.check_guarded(properties).await?;
         Ok(warnings)
     }
 
@@ -186,7 +187,7 @@ impl BindingChecks<'_> {
             }
             // It was uploaded before all nodes could read such a row.
             let sight = self.plugins.usable_sight(&admitted);
-            if sight != facts.sight && sight != ValidatorSight::Stored {
+            if sight != facts.sight && sight != ValidatorSight::Bytes {
                 let facts = PluginFacts {
                     sight,
                     ..facts.clone()
@@ -213,7 +214,8 @@ impl BindingChecks<'_> {
         let asked = law_checks
             .in_turn(move |library| library.review_params(binding.digest, &binding.params));
         match asked.await {
-            Ok(Ok(warnings)) => {
+            Ok(Ok(mut warnings)) => {
+                warnings.retain(|warning| super::role_params::concerns_role(warning, role));
                 // Not every reply has a field for them.
                 for warning in &warnings {
                     tracing::warn!(role, ?warning, "a plugin has a warning about its params");

@@ -104,10 +104,15 @@ impl BindingChecks<'_> {
             let sight = catalog.validator_sight(after);
             let loss = match catalog.validator_sight(before) {
                 level if level <= sight => None,
-                ValidatorSight::Outcomes if sight == ValidatorSight::Writes => {
+                ValidatorSight::Stored if sight == ValidatorSight::Outcomes => {
+                    Some("all that a write stores")
+                }
+                ValidatorSight::Stored | ValidatorSight::Outcomes
+                    if sight == ValidatorSight::Writes =>
+                {
                     Some("the outcome of a write, or its expiry")
                 }
-                ValidatorSight::Outcomes | ValidatorSight::Writes => {
+                ValidatorSight::Stored | ValidatorSight::Outcomes | ValidatorSight::Writes => {
                     Some("deletes, callers or previous values")
                 }
                 _ => after.data_type.is_some().then_some("views"),
@@ -126,6 +131,16 @@ impl BindingChecks<'_> {
         {
             let plugin = self.label(resolver.digest);
             warnings.push(format!("this change resumes the paused resolver {plugin}; `rejoin plugin pause {bucket}` pauses it again"));
+        }
+        if let Some((resolver, validator)) = after.policy.resolver().zip(after.validator.as_ref())
+            && catalog.validator_sight(after) == ValidatorSight::Stored
+            && before.policy.resolver() != Some(resolver)
+            && self
+                .loaded(resolver.digest)
+                .is_some_and(|plugin| plugin.upgrades())
+        {
+            let plugin = self.label(validator.digest);
+            warnings.push(format!("the stored values were not judged as this resolver upgrades them; check them with `rejoin bucket validate {bucket} --plugin {plugin}`"));
         }
         if let (Some(shadow), None) = (&before.activation.shadow, after.policy.resolver()) {
             let plugin = self.label(shadow.binding.digest);
@@ -161,10 +176,18 @@ impl BindingChecks<'_> {
             )];
         }
         let mut warnings = Vec::new();
-        if self.node.membership.catalog().validator_sight(after) != ValidatorSight::Outcomes {
+        let sight = self.node.membership.catalog().validator_sight(after);
+        if sight < ValidatorSight::Outcomes {
             return warnings;
         }
-        if after.policy.resolver().is_some() && (after.activation.is_paused || !after.merge_on_put)
+        warnings.extend(
+            self.gap_warning(after, sight)
+                .map(|gap| format!("{plugin} {gap}")),
+        );
+        if sight == ValidatorSight::Stored && after.activation.is_paused {
+            warnings.push(format!("{plugin} has the level `stored`, which needs the resolver, so writes are refused while it is paused"));
+        } else if after.policy.resolver().is_some()
+            && (after.activation.is_paused || !after.merge_on_put)
         {
             let cause = if after.activation.is_paused {
                 "the resolver is paused"
@@ -318,11 +341,7 @@ impl BindingChecks<'_> {
     }
 
     fn description(&self, digest: Digest) -> Option<Description> {
-        let library = self.plugins.library();
-        let admitted = library
-            .is_loaded(digest)
-            .then(|| library.admitted(digest))?;
-        Some(admitted.ok()?.description)
+        Some(self.loaded(digest)?.description)
     }
 
     fn label(&self, digest: Digest) -> String {

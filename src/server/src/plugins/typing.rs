@@ -114,6 +114,7 @@ impl BindingChecks<'_> {
         if before.data_type != wanted.data_type {
             return Err(status::of_properties(PropertiesDecodeError::TypeIsFixed));
         }
+        self.check_guarded(wanted).await?;
         if before.validator != wanted.validator {
             self.check_validator(wanted)?;
         }
@@ -162,10 +163,8 @@ impl BindingChecks<'_> {
             return Ok(());
         };
         let admitted = self.plugins.library().admitted(validator.digest);
-        let sight = admitted.map_or(ValidatorSight::Stored, |admitted| {
-            admitted.description.sight
-        });
-        let sees_views = sight != ValidatorSight::Stored;
+        let sight = admitted.map_or(ValidatorSight::Bytes, |admitted| admitted.description.sight);
+        let sees_views = sight != ValidatorSight::Bytes;
         if sees_views {
             let snapshot = self.node.snapshot();
             let ready = snapshot.require("a validator of views", sight.since());
@@ -174,12 +173,12 @@ impl BindingChecks<'_> {
         let shipped = |binding: &Binding| ShippedPlugin::by_any_version(binding.digest);
         let has_shipped_type = properties.policy.resolver().and_then(shipped).is_some();
         let reads_only_json = shipped(validator).is_some()
-            || (self.plugins.is_script(validator.digest) && sight != ValidatorSight::Outcomes);
+            || (self.plugins.is_script(validator.digest) && sight < ValidatorSight::Outcomes);
         if !has_shipped_type || !reads_only_json || self.is_restored {
             return Ok(());
         }
         let why = if DOCUMENT_TYPES.contains(&data_type.name.as_str()) {
-            "its documents are binary; use a script with `export const validates = \"outcomes\"`, which gets them as bytes"
+            "its documents are binary; use a script with `export const validates = \"stored\"`, which gets them as bytes"
         } else if !sees_views && properties.validator_mode == ValidatorMode::Enforce {
             "it would see the stored state, which is binary; use the current `json-schema` or a script, which see views"
         } else {

@@ -16,6 +16,7 @@ pub mod preview;
 pub mod receipts;
 pub mod replication;
 mod review;
+mod side_effect;
 pub mod step;
 mod unmerging;
 mod validation;

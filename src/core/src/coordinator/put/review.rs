@@ -5,6 +5,7 @@
 //!
 //! Invariant: a write is accepted only if it was accepted beside each previous value.
 
+use super::side_effect::{SideEffect, SideEffects};
 use crate::bucket::{Binding, Policy, Properties, ValidatorSight};
 use crate::causality::version::{Content, Version};
 use crate::coordinator::request::{PutRequest, WriteKind};
@@ -16,8 +17,6 @@ use crate::reconcile::siblings::Siblings;
 use crate::reconcile::verdict::{Verdict, believe, last_write_wins, merged_version};
 use bytes::Bytes;
 
-const SHORTENS_LIFE: &str = "the write's time to live, or else the bucket's, makes the key expire sooner (name a longer one, or 0 for none), which counts as a delete: ";
-
 /// The questions about one write.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Review {
@@ -28,6 +27,10 @@ pub struct Review {
     /// Those that have not been judged yet.
     previous: Vec<Version>,
     stage: Stage,
+    side_effects: SideEffects,
+    /// Those on the current previous value that have not been judged yet.
+    deletes: Vec<SideEffect>,
+    upgrader: Option<Binding>,
     /// The most that one verdict has taken.
     fuel: u64,
     /// What the resolver still has to be asked; the last comes first.
@@ -39,8 +42,7 @@ pub struct Review {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Write,
-    /// A delete, because the write ends the life of the previous value sooner.
-    Shortening,
+    Delete(SideEffect),
     /// The new value beside itself. Fuel grows with the input, so a large previous value can pay for a new one that would exhaust
     /// every later call.
     Echo,
@@ -70,6 +72,7 @@ impl Review {
             // A put to a typed key is merged into its state.
             WriteKind::Version => (WriteAction::Put, [live, &[next.clone()]].concat()),
         };
+        let side_effects = SideEffects::new(request, &next, live, properties);
         if action == WriteAction::Delete {
             next.content = Content::Value(Bytes::new());
         }
@@ -80,6 +83,7 @@ impl Review {
             ..ReviewedWrite::new(action, next)
         };
         let mut review = Self::new(&request.key, write, states, properties)?;
+        review.side_effects = side_effects;
         if properties.sees_writes() {
             review.show_previous(live, properties);
         }
@@ -98,22 +102,19 @@ impl Review {
             return Box::new(question.clone());
         }
         let ask = match self.sight {
-            ValidatorSight::Stored | ValidatorSight::Views => {
-                Ask::Validate(self.write.next.clone())
-            }
-            ValidatorSight::Writes | ValidatorSight::Outcomes => {
+            ValidatorSight::Bytes | ValidatorSight::Views => Ask::Validate(self.write.next.clone()),
+            ValidatorSight::Writes | ValidatorSight::Outcomes | ValidatorSight::Stored => {
                 let mut write = Box::new(self.write.clone());
-                write.previous = self
-                    .previous
-                    .last()
-                    .filter(|it| !it.is_tombstone())
-                    .cloned();
+                write.previous = self.previous().cloned();
                 if self.stage == Stage::Echo {
                     write.action = WriteAction::Put;
                     write.operation = None;
                     write.previous = Some(write.next.clone());
                     write.next.metadata.clear(); // It would buy fuel too.
-                } else if self.stage == Stage::Shortening {
+                } else if let Stage::Delete(effect) = self.stage {
+                    if effect == SideEffect::NamedExpiry {
+                        write.previous = Some(write.next.clone());
+                    }
                     write.action = WriteAction::Delete;
                     write.operation = None;
                     write.next = Version::value(Bytes::new(), write.next.written_at_ms);
@@ -136,14 +137,34 @@ impl Review {
         match (question.ask, answer) {
             // A short deadline must not decide what counts as the previous value.
             (_, Answer::Failed(failure))
-                if self.sight == ValidatorSight::Outcomes && !failure.is_deterministic() =>
+                if self.sight >= ValidatorSight::Outcomes && !failure.is_deterministic() =>
             {
                 return Some(Answer::Failed(failure));
+            }
+            (Ask::Resolve(siblings), answer) if side == Side::Next => {
+                let verdict = believe(answer, &question.binding, &siblings, self.value_bytes_max);
+                if matches!(verdict, Verdict::One { .. }) {
+                    return self.on_verdict(Answer::Judged {
+                        judgement: Judgement::Accepted,
+                        fuel: 0,
+                    });
+                }
             }
             (Ask::Resolve(siblings), answer) => {
                 let verdict = believe(answer, &question.binding, &siblings, self.value_bytes_max);
                 if let Verdict::One { version, .. } = verdict {
                     self.previous = vec![version];
+                }
+                self.upgrade_previous();
+            }
+            // A value that cannot be upgraded is shown as it is, so that it can be replaced.
+            (Ask::Upgrade { .. }, answer) => {
+                if let Answer::Viewed {
+                    view: Ok(current), ..
+                } = answer
+                    && let Some(previous) = self.previous.last_mut()
+                {
+                    previous.content = Content::Value(current.value);
                 }
             }
             (
@@ -185,8 +206,8 @@ impl Review {
                 };
             }
             (Stage::Echo, _) => judgement = Judgement::Accepted,
-            (Stage::Shortening, Judgement::Refused { message, .. }) => {
-                message.insert_str(0, SHORTENS_LIFE)
+            (Stage::Delete(effect), Judgement::Refused { message, .. }) => {
+                message.insert_str(0, effect.explanation())
             }
             (_, Judgement::Accepted) if self.advance(fuel) => return None,
             _ => {}
@@ -197,28 +218,65 @@ impl Review {
     /// Goes on after an acceptance. Returns whether there is another question.
     fn advance(&mut self, fuel: u64) -> bool {
         self.fuel = self.fuel.max(fuel);
-        if self.stage == Stage::Write && self.shortens_life() {
-            self.stage = Stage::Shortening;
-            return true;
+        if self.stage == Stage::Write {
+            self.deletes = self.side_effects.between(self.previous(), &self.write.next);
+        }
+        if let Some(effect) = self.deletes.pop() {
+            self.stage = Stage::Delete(effect);
+            return effect != SideEffect::OtherKind || self.try_merge() || self.advance(0);
         }
         self.stage = Stage::Write;
         self.previous.pop();
         if !self.previous.is_empty() {
+            self.upgrade_previous();
             return true;
         }
         // Reading the value twice costs at most twice as much, so a cheap write needs no echo.
         self.stage = Stage::Echo;
-        self.sight == ValidatorSight::Outcomes
+        self.sight >= ValidatorSight::Outcomes
             && matches!(self.write.action, WriteAction::Put | WriteAction::Apply)
             && self.fuel > self.question().allowance().fuel / 3
     }
 
-    fn shortens_life(&self) -> bool {
-        let end_ms = |version: &Version| version.expires_at_ms.unwrap_or(u64::MAX);
-        self.sight == ValidatorSight::Outcomes
-            && self.previous.last().is_some_and(|previous| {
-                !previous.is_tombstone() && end_ms(&self.write.next) < end_ms(previous)
+    fn previous(&self) -> Option<&Version> {
+        self.previous.last().filter(|it| !it.is_tombstone())
+    }
+
+    /// Asks whether the new value would merge with a put of the previous one. Returns false without a resolver.
+    fn try_merge(&mut self) -> bool {
+        let both = self.previous().into_iter().chain([&self.write.next]);
+        let siblings = Siblings::new(canonical(
+            both.map(|value| Version {
+                lineage: None,
+                ..value.clone()
             })
+            .collect(),
+        ));
+        let Some((binding, siblings)) = self.upgrader.clone().zip(siblings) else {
+            return false;
+        };
+        let question = Question {
+            key: self.key.clone(),
+            binding,
+            ask: Ask::Resolve(siblings),
+        };
+        self.pending.push((Side::Next, question));
+        true
+    }
+
+    /// Has the previous value that is judged next brought into the current format.
+    fn upgrade_previous(&mut self) {
+        if let Some((binding, value)) = self.upgrader.clone().zip(self.previous().cloned()) {
+            let question = Question {
+                key: self.key.clone(),
+                binding,
+                ask: Ask::Upgrade {
+                    value,
+                    must_merge: false,
+                },
+            };
+            self.pending.push((Side::Previous, question));
+        }
     }
 
     fn new(
@@ -237,6 +295,12 @@ impl Review {
             },
             previous: Vec::new(),
             stage: Stage::Write,
+            side_effects: SideEffects::default(),
+            deletes: Vec::new(),
+            upgrader: properties
+                .upgrader()
+                .filter(|_| properties.paused().is_none())
+                .cloned(),
             fuel: 0,
             pending: Vec::new(),
             value_bytes_max: properties.value_bytes_max,
@@ -260,6 +324,8 @@ impl Review {
             && let Some(siblings) = Siblings::new(live.to_vec())
         {
             self.ask_resolver(Side::Previous, Ask::Resolve(siblings), properties);
+        } else {
+            self.upgrade_previous();
         }
     }
 

@@ -59,7 +59,7 @@ mod tests {
             }),
             fuel: FUEL_DEFAULT,
             is_editor: false,
-            sight: ValidatorSight::Stored,
+            sight: ValidatorSight::Bytes,
         };
         let by = NodeId::new("a").unwrap();
         catalog

@@ -66,7 +66,12 @@ fn union(question: &Question) -> Answer {
             judgement: Judgement::Accepted,
             fuel: 1,
         },
-        Ask::Apply { .. } | Ask::View(_) | Ask::Query { .. } | Ask::Parse(_) | Ask::Fit(_) => {
+        Ask::Apply { .. }
+        | Ask::View(_)
+        | Ask::Query { .. }
+        | Ask::Parse(_)
+        | Ask::Fit(_)
+        | Ask::Upgrade { .. } => {
             panic!("the bucket has no type")
         }
     }

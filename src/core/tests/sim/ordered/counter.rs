@@ -126,7 +126,12 @@ impl CounterType {
                 view: Ok(Counter::merged([&Version::value(state.clone(), 0)]).view()),
                 fuel: 1,
             },
-            Ask::Validate(_) | Ask::Review(_) | Ask::Parse(_) | Ask::Fit(_) | Ask::Query { .. } => {
+            Ask::Validate(_)
+            | Ask::Review(_)
+            | Ask::Parse(_)
+            | Ask::Fit(_)
+            | Ask::Upgrade { .. }
+            | Ask::Query { .. } => {
                 panic!("the bucket has no validator, editor or queries")
             }
         }

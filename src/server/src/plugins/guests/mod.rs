@@ -96,7 +96,7 @@ impl Guests {
 /// In which role a guest is asked.
 fn role(question: &Question) -> &'static str {
     match question.ask {
-        Ask::Resolve(_) | Ask::Fit(_) => "resolver",
+        Ask::Resolve(_) | Ask::Fit(_) | Ask::Upgrade { .. } => "resolver",
         Ask::Validate(_) | Ask::Review(_) => "validator",
         Ask::Parse(_) => "editor",
         Ask::Apply { .. } | Ask::View(_) | Ask::Query { .. } => "updater",

@@ -324,9 +324,10 @@ impl Plugins {
         }
         let sight = admitted.description.sight;
         let what = match sight {
-            ValidatorSight::Stored | ValidatorSight::Views => return Ok(()),
+            ValidatorSight::Bytes | ValidatorSight::Views => return Ok(()),
             ValidatorSight::Writes => "a validator that sees whole writes",
             ValidatorSight::Outcomes => "a validator of outcomes",
+            ValidatorSight::Stored => "a validator of the level `stored`",
         };
         self.membership.snapshot().require(what, sight.since())?;
         Ok(())
@@ -338,7 +339,7 @@ impl Plugins {
         if sight == ValidatorSight::Views
             && self.membership.snapshot().cluster_version() < sight.since()
         {
-            ValidatorSight::Stored
+            ValidatorSight::Bytes
         } else {
             sight
         }

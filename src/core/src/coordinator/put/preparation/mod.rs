@@ -5,6 +5,7 @@
 //! Invariant: a resolver that fails costs the merge, never a client's write (law 1): a guest has a share of the client's time, so
 //! that what is left is enough to store and replicate without it.
 
+mod format;
 mod reply;
 mod typed;
 
@@ -20,7 +21,7 @@ use crate::causality::ancestry::lineage_of;
 use crate::causality::context::Context;
 use crate::causality::lifetime::with_expiries;
 use crate::causality::object::Object;
-use crate::causality::version::Version;
+use crate::causality::version::{Content, Version};
 use crate::coordinator::condition::WriteCondition;
 use crate::coordinator::guest_deadline::{judge_by, out_of_time, resolve_by};
 use crate::coordinator::merge::Merge;
@@ -54,6 +55,8 @@ pub struct Preparation {
     warning: Option<Warning>,
     /// A question of the review may still be answered, and that answer must not be taken for the merge.
     is_review_late: bool,
+    /// The client's value in the current format, if the validator needs that and it differs.
+    upgraded: Option<Bytes>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -62,6 +65,7 @@ enum Phase {
     Parsing,
     /// The bucket's type is asked whether the value is a state.
     CheckingState,
+    Upgrading,
     Validating,
     ReadingReplicas,
     ReadingLocal,
@@ -110,6 +114,7 @@ impl Preparation {
             resolved: Resolved::Single,
             warning: None,
             is_review_late: false,
+            upgraded: None,
         }
     }
 
@@ -333,6 +338,7 @@ impl Preparation {
                 Ok(()) => self.validate(),
                 Err(error) => self.fail(error),
             },
+            Phase::Upgrading => self.on_upgraded(answer),
             Phase::Validating => match self.weigh(answer) {
                 Ok(()) => self.read(),
                 Err(error) => self.fail(error),
@@ -401,6 +407,7 @@ impl Preparation {
         let guest = match self.phase {
             Phase::Parsing
             | Phase::CheckingState
+            | Phase::Upgrading
             | Phase::Merging(_)
             | Phase::MergingStored(_)
             | Phase::Fitting(_) => self.properties.policy.resolver(),
@@ -442,7 +449,7 @@ impl Preparation {
         if self.properties.data_type.is_some() {
             self.ask_about_value(Ask::View, Phase::CheckingState)
         } else {
-            self.validate()
+            self.upgrade()
         }
     }
 
@@ -550,7 +557,8 @@ impl Preparation {
         PutStep::Ask(Box::new(question))
     }
 
-    fn on_merged(&mut self, merge: Merge, answer: Answer) -> PutStep {
+    fn on_merged(&mut self, merge: Merge, mut answer: Answer) -> PutStep {
+        self.keep_spelling(&mut answer);
         let Some(binding) = self.properties.policy.resolver() else {
             return self.keep_siblings("the bucket has no resolver");
         };
@@ -636,7 +644,14 @@ impl Preparation {
         match check_single(&store, &self.resolved, self.base(), wall_ms)
             .map_err(|error| self.enforce(error))
         {
-            Ok(()) => self.judge(store),
+            Ok(()) => match self.upgraded.clone() {
+                Some(value)
+                    if self.properties.guards_stored() && self.version().is_live(wall_ms) =>
+                {
+                    self.store_upgraded(value)
+                }
+                _ => self.judge(store),
+            },
             Err(Ok(())) => self.fit(store),
             Err(Err(error)) => self.fail(error),
         }
@@ -660,10 +675,13 @@ impl Preparation {
         }
         let written_at_ms = self.version().written_at_ms;
         let live = canonical_siblings(self.base(), written_at_ms);
-        let next = Version {
+        let mut next = Version {
             written_at_ms,
             ..store.version.clone()
         };
+        if let Some(value) = self.upgraded.take().filter(|_| store.merge.is_none()) {
+            next.content = Content::Value(value);
+        }
         let review = Review::of_client(&self.write.request, next, &live, &self.properties);
         self.ask_judge(review.expect("the bucket has a validator"), Box::new(store))
     }

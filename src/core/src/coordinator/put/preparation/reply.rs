@@ -72,7 +72,8 @@ impl Preparation {
         let own = object.version(*dot);
         let is_merged =
             !stored.replaced.is_empty() || own.is_some_and(|own| own.merged_by.is_some());
-        if is_merged && !own.is_some_and(|own| self.has_won_by_time(own)) {
+        let is_only_upgraded = matches!(&stored.replaced[..], [entry] if entry.inputs.len() == 1);
+        if is_merged && !is_only_upgraded && !own.is_some_and(|own| self.has_won_by_time(own)) {
             return context;
         }
         // A clock can cover this write only together with its actor's earlier ones. A delete or an expired value has nothing to lose.

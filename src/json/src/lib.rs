@@ -1,0 +1,242 @@
+//! JSON that keeps the text of its numbers and strings, and the order of its fields.
+//!
+//! `serde_json` decides what is well-formed. Its own tree would round numbers and hide repeated names, and the features that change
+//! that would change every other use of it in the binary.
+//!
+//! Invariant: two values are equal exactly if they differ only in white space, escapes, the order of fields or the notation of numbers.
+
+mod decimal;
+mod kinds;
+mod parser;
+
+use decimal::Decimal;
+use kinds::Kinds;
+use std::borrow::Cow;
+
+/// Walking a value recurses once for each level.
+pub const DEPTH_MAX: usize = 128;
+
+/// A value that borrows from its text.
+#[derive(Debug, Clone)]
+pub enum Json<'a> {
+    /// A string with its quotes, a number, `true`, `false` or `null`, as it was written.
+    Scalar(&'a str),
+    Array(Vec<Json<'a>>),
+    /// No name occurs twice.
+    Object(Vec<(Cow<'a, str>, Json<'a>)>),
+}
+
+/// Why a text has no single meaning.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum JsonError {
+    #[error("is not JSON: {0}")]
+    Malformed(String),
+    #[error("is nested more than {DEPTH_MAX} levels deep")]
+    TooDeep,
+    #[error("has the field {0:?} twice in one object")]
+    RepeatedName(String),
+    #[error("has an escape for half of a surrogate pair, which is no character")]
+    LoneSurrogate,
+}
+
+impl<'a> Json<'a> {
+    /// A byte order mark is ignored.
+    pub fn parse(bytes: &'a [u8]) -> Result<Self, JsonError> {
+        parser::parse(bytes)
+    }
+
+    /// Appends the value without white space.
+    pub fn write(&self, out: &mut String) {
+        match self {
+            Self::Scalar(text) => out.push_str(text),
+            Self::Array(items) => write_list(out, ['[', ']'], items, Self::write),
+            Self::Object(fields) => write_list(out, ['{', '}'], fields, |(name, value), out| {
+                write_string(name, out);
+                out.push(':');
+                value.write(out);
+            }),
+        }
+    }
+
+    pub fn compact(&self) -> String {
+        let mut out = String::new();
+        self.write(&mut out);
+        out
+    }
+
+    /// One text for all values that are equal to this one.
+    pub fn canonical(&self) -> String {
+        let mut out = String::new();
+        self.write_canonical(&mut out);
+        out
+    }
+
+    /// The first number with a fraction or an exponent that would have another value after a trip through a double.
+    pub fn rounded_number(&self) -> Option<&'a str> {
+        match self {
+            Self::Scalar(text) => (is_number(text) && decimal::is_rounded(text)).then_some(text),
+            Self::Array(items) => items.iter().find_map(Self::rounded_number),
+            Self::Object(fields) => fields.iter().find_map(|(_, value)| value.rounded_number()),
+        }
+    }
+
+    /// Whether some field, or the items of some array, has a kind of value that it lacks in `before`, such as a string for a number.
+    pub fn changes_kind_of(&self, before: &Self) -> bool {
+        Kinds::new(self).exceeds(&Kinds::new(before))
+    }
+
+    fn write_canonical(&self, out: &mut String) {
+        match self {
+            Self::Scalar(text) if is_number(text) => match Decimal::parse(text) {
+                Some(number) => out.push_str(&number.to_string()),
+                None => out.push_str(text),
+            },
+            Self::Scalar(text) if text.contains('\\') => {
+                write_string(&parser::unquote(text).unwrap_or_default(), out);
+            }
+            Self::Scalar(text) => out.push_str(text),
+            Self::Array(items) => write_list(out, ['[', ']'], items, Self::write_canonical),
+            Self::Object(fields) => {
+                let mut sorted = Vec::from_iter(fields);
+                sorted.sort_unstable_by_key(|(name, _)| name);
+                write_list(out, ['{', '}'], sorted, |(name, value), out| {
+                    write_string(name, out);
+                    out.push(':');
+                    value.write_canonical(out);
+                });
+            }
+        }
+    }
+
+    fn is_identical(&self, other: &Json) -> bool {
+        match (self, other) {
+            (Self::Scalar(a), Json::Scalar(b)) => a == b,
+            (Self::Array(a), Json::Array(b)) => {
+                a.len() == b.len() && a.iter().zip(b).all(|(a, b)| a.is_identical(b))
+            }
+            (Self::Object(a), Json::Object(b)) => {
+                a.len() == b.len()
+                    && a.iter()
+                        .zip(b)
+                        .all(|(a, b)| a.0 == b.0 && a.1.is_identical(&b.1))
+            }
+            _ => false,
+        }
+    }
+}
+
+impl PartialEq for Json<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        self.is_identical(other) || self.canonical() == other.canonical()
+    }
+}
+
+/// Whether two texts have the same bytes, or are equal as JSON.
+pub fn read_alike(one: &[u8], other: &[u8]) -> bool {
+    one == other || Json::parse(one).is_ok_and(|one| Json::parse(other) == Ok(one))
+}
+
+/// Appends a string with its quotes.
+pub fn write_string(text: &str, out: &mut String) {
+    if text
+        .bytes()
+        .any(|byte| matches!(byte, b'"' | b'\\' | 0..b' '))
+    {
+        out.push_str(&serde_json::Value::from(text).to_string());
+    } else {
+        out.extend(["\"", text, "\""]);
+    }
+}
+
+fn write_list<T>(
+    out: &mut String,
+    [open, close]: [char; 2],
+    items: impl IntoIterator<Item = T>,
+    write: impl Fn(T, &mut String),
+) {
+    out.push(open);
+    for (index, item) in items.into_iter().enumerate() {
+        if index > 0 {
+            out.push(',');
+        }
+        write(item, out);
+    }
+    out.push(close);
+}
+
+fn is_number(scalar: &str) -> bool {
+    scalar.starts_with(|first: char| first == '-' || first.is_ascii_digit())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn json(text: &str) -> Json<'_> {
+        Json::parse(text.as_bytes()).unwrap()
+    }
+
+    #[test]
+    fn numbers_strings_and_order_survive() {
+        let text = "\u{feff} {\"z\\\"\" : [ 1.10 , 9007199254740993,{ },[ ] ],\r\n \"a\": \" \\u00e9\\\\\" } ";
+        assert_eq!(
+            json(text).compact(),
+            r#"{"z\"":[1.10,9007199254740993,{},[]],"a":" \u00e9\\"}"#
+        );
+    }
+
+    #[test]
+    fn only_the_spelling_is_ignored() {
+        assert_eq!(
+            json(r#"{"b":[50,-0.0,0.015],"\u0061":"\/"}"#),
+            json(r#"{"a":"/","b":[5.0E+1,0,15e-3]}"#)
+        );
+        for (one, other) in [
+            ("9007199254740993", "9007199254740992"),
+            ("1", "-1"),
+            ("10", "1"),
+            ("1", "\"1\""),
+            ("[1,2]", "[2,1]"),
+            ("{}", "[]"),
+        ] {
+            assert_ne!(json(one), json(other));
+        }
+    }
+
+    #[test]
+    fn numbers_that_a_double_would_change_are_found() {
+        assert_eq!(
+            json("[0.1, 1.50, 1e21, -0.0, 9007199254740993, true]").rounded_number(),
+            None
+        );
+        for number in [
+            "1000.00000000000005",
+            "1e400",
+            "1e-400",
+            "9007199254740993.0",
+            "1e99999999999999999999",
+        ] {
+            assert_eq!(
+                json(&format!("{{\"a\":[{number}]}}")).rounded_number(),
+                Some(number)
+            );
+        }
+    }
+
+    #[test]
+    fn text_with_several_readings_is_refused() {
+        let error = |text: &str| Json::parse(text.as_bytes()).unwrap_err();
+        assert_eq!(
+            error(r#"[{"a":1,"b":2,"\u0061":3}]"#),
+            JsonError::RepeatedName("a".to_owned())
+        );
+        assert_eq!(error(r#"["\ud800"]"#), JsonError::LoneSurrogate);
+        assert_eq!(
+            error(&("[".repeat(100_000) + &"]".repeat(100_000))),
+            JsonError::TooDeep
+        );
+        for text in ["", "1 2", "{\"a\":", "[1,]", "NaN"] {
+            assert!(matches!(error(text), JsonError::Malformed(_)), "{text}");
+        }
+    }
+}

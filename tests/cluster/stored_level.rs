@@ -1,0 +1,218 @@
+//! Validators of the level `stored`: what is stored is what was judged (`docs/validators.md`).
+
+use super::access::callers::Kind;
+use super::forum::{Forum, assert_refused};
+use super::harness::Harness;
+use super::scripts::PATIENT;
+use crate::checker::strangers::SCRIPT as POSTS;
+use rejoin_server::config::StorageEngine;
+use serde_json::json;
+
+const POST: &str = r#"{"owner": "admin", "total": 1000, "roles": ["member"], "likes": []}"#;
+const NO_DELETES: &str = r#"export const validates = "stored";
+export function validate(next, { action }) {
+  if (action === "delete") throw new Error("nobody deletes");
+  if (next.roles?.includes("owner")) throw new Error("nobody is an owner");
+}"#;
+
+#[tokio::test]
+async fn stranger_stores_nothing_that_the_validator_has_not_seen() {
+    let forum = Forum::open(POSTS, &format!("--resolver posts {PATIENT}")).await;
+    assert_eq!(
+        forum.send(Kind::Admin, "PUT", "", &[], POST).await.status,
+        200
+    );
+    for (old, new, why) in [
+        ("1000", "999.99999999999995", "round"),
+        ("1000", "1e3", "in other bytes"),
+        (
+            "[]",
+            &format!("[1]{}", " ".repeat(900_000)),
+            "less white space",
+        ),
+        ("{", r#"{"role": "owner", "#, "strangers may only like"),
+        ("[]", "7", "unmergeable"),
+    ] {
+        let reply = forum
+            .replace(Kind::Writer, "", POST.replacen(old, new, 1))
+            .await;
+        assert_refused(&reply, why);
+    }
+    assert_eq!(
+        forum.send(Kind::Writer, "PUT", "", &[], POST).await.status,
+        200
+    );
+    assert_eq!(forum.get("").await.body, POST);
+
+    let old_format =
+        r#"{"owner": "admin", "total": 1000, "role": "member", "roles": ["owner"], "likes": [1]}"#;
+    let liked = forum.replace(Kind::Writer, "", old_format).await;
+    assert_eq!(
+        forum.get("").await.json(),
+        json!({"owner": "admin", "total": 1000, "roles": ["member"], "likes": [1]})
+    );
+    let context = [("rejoin-context", liked.header("rejoin-context"))];
+    forum.send(Kind::Writer, "PUT", "", &context, POST).await;
+    assert_eq!(forum.get("").await.body, POST);
+
+    assert!(
+        forum
+            .run("plugin pause mine")
+            .await
+            .unwrap()
+            .contains("writes are refused")
+    );
+    assert_refused(&forum.replace(Kind::Admin, "", POST).await, "paused");
+    forum.run("delete mine k --force").await.unwrap();
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn validator_sees_the_format_of_a_resolver_in_another_plugin() {
+    let forum = Forum::open(NO_DELETES, "").await;
+    assert_refused(
+        &forum
+            .send(
+                Kind::Writer,
+                "PUT",
+                "",
+                &[],
+                r#"{"roles":["owner"],"roles":[]}"#,
+            )
+            .await,
+        "twice",
+    );
+    assert_eq!(
+        forum
+            .send(Kind::Writer, "PUT", "", &[], r#"{"role":"owner"}"#)
+            .await
+            .status,
+        200
+    );
+    forum.push("roles.js", POSTS).await;
+    let said = forum
+        .run(&format!("bucket set mine --resolver roles {PATIENT}"))
+        .await
+        .unwrap();
+    let (_, advice) = said.split_once("check them with `rejoin ").expect(&said);
+    let report = forum.run(advice.split('`').next().unwrap()).await;
+    assert!(
+        format!("{report:?}").contains("nobody is an owner"),
+        "{report:?}"
+    );
+    assert_refused(
+        &forum
+            .replace(Kind::Writer, "", r#"{"role":"owner","total":1}"#)
+            .await,
+        "nobody is an owner",
+    );
+    assert_eq!(
+        forum
+            .replace(Kind::Writer, "", r#"{"role":"member"}"#)
+            .await
+            .status,
+        200
+    );
+    assert_eq!(forum.get("").await.json(), json!({"roles": ["member"]}));
+
+    for (value, refusal) in [
+        (r#"{"total":1,"likes":[1]}"#, None),
+        (r#"{"total":1,"likes":["one"]}"#, None),
+        (r#"{"total":"1"}"#, Some("another kind of value")),
+        ("\u{feff}{\"total\":2}", Some("adds a byte order mark")),
+    ] {
+        let reply = forum.replace(Kind::Writer, "", value).await;
+        match refusal {
+            Some(why) => assert_refused(&reply, why),
+            None => assert_eq!(reply.status, 200, "{reply:?}"),
+        }
+    }
+    assert_eq!(
+        forum.replace(Kind::Admin, "", "\u{feff}{}").await.status,
+        200
+    );
+
+    for (line, pair) in [
+        (
+            "bucket create a --n 1 --type counter --exact --validator posts",
+            "`exact`",
+        ),
+        (
+            "bucket create a --n 3 --r 1 --w 1 --validator posts",
+            "R + W",
+        ),
+        ("bucket create a --n 1 --validator roles", "`upgrade`"),
+    ] {
+        let error = forum.run(line).await.unwrap_err();
+        assert!(
+            error.contains("`stored` cannot be combined") && error.contains(pair),
+            "{error}"
+        );
+    }
+    forum
+        .push("older.js", &NO_DELETES.replace("stored", "outcomes"))
+        .await;
+    let said = forum
+        .run("bucket set mine --validator older")
+        .await
+        .unwrap();
+    assert!(said.contains("later upgrades to a forbidden one"), "{said}");
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn operation_that_changes_only_hidden_state_counts_as_a_delete() {
+    const BANS: &str = r#"
+import { record, union } from "rejoin";
+export const merge = record({ names: union, bans: union });
+export const operations = [{ add: "a" }, { ban: "b" }];
+export const apply = (state, { add, ban }) => ({ names: add ? [add] : [], bans: ban ? [ban] : [] });
+export const view = ({ names = [], bans = [] }) => names.filter((name) => !bans.includes(name));
+"#;
+    let forum = Forum::open(NO_DELETES, "").await;
+    forum.push("bans.js", BANS).await;
+    forum.run(&format!("bucket create own --n 1 --type bans {PATIENT} --validator posts --validator-limit wall=2s")).await.unwrap();
+    for _ in 0..2 {
+        forum.run(r#"apply own k {"add":"a"}"#).await.unwrap();
+    }
+    let error = forum.run(r#"apply own k {"ban":"b"}"#).await.unwrap_err();
+    assert!(error.contains("but not its view"), "{error}");
+
+    forum.run(&format!("bucket create map --n 1 --type lww-map {PATIENT} --validator posts --validator-limit wall=2s")).await.unwrap();
+    for operation in [
+        r#"{"add":{"likes":[1]}}"#,
+        r#"{"set":{"likes":[1]}}"#,
+        r#"{"add":{"likes":[2]}}"#,
+    ] {
+        forum
+            .run(&format!("apply map k {operation}"))
+            .await
+            .unwrap();
+    }
+    assert!(forum.run("get map k").await.unwrap().contains("[1,2]"));
+
+    // Each member of a set stores its whole path, which an array stores once.
+    let field = json!({ "n".repeat(1_000): Vec::from_iter(0..100) });
+    let apply = async |verb: &str| {
+        forum
+            .run(&format!("apply map k {}", json!({ verb: field })))
+            .await
+    };
+    apply("set").await.unwrap();
+    assert!(apply("add").await.unwrap_err().contains("but not its view"));
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn level_waits_for_the_cluster_version() {
+    let harness =
+        Harness::with_settings(StorageEngine::Sled, 1, 0, &[("REJOIN_PROTOCOL_MAX", "9")]).await;
+    let file = harness.folder().join("orders.js");
+    std::fs::write(&file, NO_DELETES).unwrap();
+    let error = harness
+        .run(0, &format!("plugin push {}", file.display()))
+        .await
+        .unwrap_err();
+    assert!(error.contains("the level `stored`"), "{error}");
+    harness.end().await;
+}
