@@ -30,6 +30,8 @@ import { appliesUpgrade } from "./upgrade.js";
 
 /** No history of the law check passes a larger limit. */
 const SIZE_MAX = 2048;
+/** No bucket takes a larger layout. It is replaced with a malformed one, so that the description stays small enough for other buckets. */
+const LAYOUT_LENGTH_MAX = 64 * 1024;
 
 /** @type {Analysis} */
 let analysis;
@@ -229,6 +231,10 @@ class Analysis {
     if (this.isThreeWay) extras.push(["three-way", ""]);
     extras.push(["script-sizes", JSON.stringify(this.vocabulary.numbers.filter((size) => Number.isInteger(size) && size < SIZE_MAX))]);
     if (module.merge) extras.push(["script-rule", this.suggestion()]);
+    if (module.merge && !module.apply) {
+      const layout = JSON.stringify(this.site?.layout() ?? "auto");
+      extras.push(["fields", layout.length <= LAYOUT_LENGTH_MAX ? layout : '"a rule with too many fields"']);
+    }
     for (const fixture of fixtures) extras.push(["fixture", fixture]);
     for (const warning of new Set([...this.warnings, ...warnings])) extras.push(["warning", warning]);
   }

@@ -50,6 +50,15 @@ export class Site {
     return [this.inner, ...this.fields.map(([, field]) => field)].flatMap((site) => site?.untypedPaths() ?? []);
   }
 
+  /** @returns {unknown} The extra `fields` (docs/plugin-contract.md). */
+  layout() {
+    const { rule, inner } = this;
+    if (!inner) return rule.layout ?? "single";
+    if (rule.kind === "byId") return { by: rule.field, items: inner.layout() };
+    if (rule.layout === "each") return { each: inner.layout() };
+    return { fields: Object.fromEntries(this.fields.map(([name, field]) => [name, field.layout()])), others: inner.layout() };
+  }
+
   /** @returns {Site[]} Those that have a function of the user's. */
   ownSites() {
     return this.rule.own ? [this] : [this.inner, ...this.fields.map(([, field]) => field)].flatMap((site) => site?.ownSites() ?? []);
@@ -80,11 +89,11 @@ export class Site {
   stateShape(vocabulary, id) {
     const { rule, inner, seen, path } = this;
     if (rule.kind === "same" || rule.kind === "edited") {
-      const cause = rule.kind === "same" ? "no rule, or `same`" : "`edited`";
+      const cause = rule.layout === "latest" ? "`latest`" : rule.kind === "same" ? "no rule, or `same`" : "`edited`";
       throw `a data type must merge all its states, but ${path || "the state"} has ${cause}; give it a rule such as \`max\`, \`union\` or \`newest\``;
     }
     if (rule.kind === "own") this.requireExample();
-    if (rule.kind === "steps") return { any: true };
+    if (rule.kind === "steps" || rule.kind === "time") return { any: true };
     const nullable = path ? { null: true } : {};
     if (!inner) return { ...inferredShape(seen, vocabulary), ...nullable };
     if (rule.kind === "byId") return { items: inner.stateShape(vocabulary, rule.field), ...nullable };

@@ -71,6 +71,8 @@ export class RulePlace {
       case "same":
       case "edited":
         return generator.pool(this.site, () => generator.pick(family(SCALARS)));
+      case "time":
+        return generator.pick(family(TIMES));
       case "newest":
         return seen.length ? generator.pick(seen) : { value: generator.pick(NAMES), [rule.field ?? ""]: generator.pick(family(TIMES)) };
       case "union":

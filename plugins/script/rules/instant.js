@@ -8,6 +8,8 @@ const WORDED = /^(?:\w{3},? )?(?:\d\d? [A-Z][a-z]{2}|[A-Z][a-z]{2} \d\d?) \d{4} 
 /** The calendar repeats after 400 years. Adding them keeps `Date.UTC` from reading the year 1 as 1901. */
 const CYCLE_YEARS = 400;
 const CYCLE_MS = 146_097 * 86_400_000;
+/** As seconds this is in the year 5138, and as milliseconds in 1973. */
+const SECONDS_MAX = 1e11;
 
 /**
  * @param {string} text
@@ -31,4 +33,28 @@ export function instant(text) {
   if (!isDay || hour > 23 || minute > 59 || second > 60 || zoneHours > 23 || zoneMinutes > 59) return undefined;
   const offset = (parts[8] === "-" ? -1 : 1) * (zoneHours * 60 + zoneMinutes);
   return [Date.UTC(year, month, day, hour, minute - offset, second) - CYCLE_MS, parts[7] ? Number(`.${parts[7]}`) : 0];
+}
+
+/**
+ * The same for a timestamp or a Unix time, which may be a string of digits.
+ * @param {unknown} value
+ * @returns {[number, number] | undefined}
+ */
+export function anyInstant(value) {
+  if (typeof value === "string" && !/^\d{1,20}(\.\d{1,9})?$/.test(value)) return instant(value);
+  if (typeof value !== "string" && typeof value !== "number" && typeof value !== "bigint") return undefined;
+  const number = Number(value);
+  const ticks = ticksPerSecond(number);
+  if (!ticks) return undefined;
+  const whole = /^\d+$/.test(String(value)) ? BigInt(value) : BigInt(Math.floor(number));
+  return [Number(whole / BigInt(ticks)) * 1000, (Number(whole % BigInt(ticks)) + (number % 1)) / ticks];
+}
+
+/**
+ * The unit of a Unix time, from seconds to nanoseconds, as its size shows it.
+ * @param {number} time
+ * @returns {number | undefined}
+ */
+export function ticksPerSecond(time) {
+  return time < 0 ? undefined : [1, 1e3, 1e6, 1e9].find((ticks) => time < SECONDS_MAX * ticks);
 }

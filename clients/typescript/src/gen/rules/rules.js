@@ -6,7 +6,7 @@
 // their order or grouping.
 
 import { canonical } from "../../canonical.js";
-import { instant } from "./instant.js";
+import { anyInstant, instant } from "./instant.js";
 
 /**
  * What a rule gets beside the two values. An inner rule gets its own part of the ancestor.
@@ -26,9 +26,10 @@ import { instant } from "./instant.js";
 /**
  * How a rule is built. The analysis of a push reads it too.
  * @typedef {object} Definition
- * @property {"extreme" | "steps" | "union" | "newest" | "same" | "edited" | "record" | "byId" | "own"} kind
+ * @property {"extreme" | "time" | "steps" | "union" | "newest" | "same" | "edited" | "record" | "byId" | "own"} kind
  * @property {(a: any, b: any, ancestor: any, call: MergeCall) => any} join Only that of `edited` gets null and undefined.
  * @property {boolean} [keepsScalars] Whether `join` accepts any scalar that is given twice, and returns it.
+ * @property {"auto" | "latest" | "set" | "each"} [layout] For a bucket that merges edits, where most rules make a single value.
  * @property {Function} [own]
  * @property {unknown[]} [steps]
  * @property {string} [field] The time of `newest`, or the id of `byId`.
@@ -59,9 +60,16 @@ export const max = extreme("max", 1);
 /** The lesser of two numbers, strings or booleans. */
 export const min = extreme("min", -1);
 
+/** The later of two times, whatever their precision and zone. */
+export const maxTime = extremeTime("maxTime", 1);
+
+/** The earlier of two times, whatever their precision and zone. */
+export const minTime = extremeTime("minTime", -1);
+
 /** Each element of two arrays once, sorted. */
 export const union = rule({
   kind: "union",
+  layout: "set",
   join(a, b) {
     expect("array", a, b, "union");
     return sorted(a === b ? a : a.concat(b));
@@ -71,13 +79,16 @@ export const union = rule({
 /** The value, if both are equal. Otherwise the siblings stay. */
 export const same = equality(() => "`same` keeps both");
 
+/** The value of the later save, in a bucket that merges edits. The node picks it, so as a function this is like `same`. */
+export const latest = equality(() => "`latest` cannot tell which was saved later; only a bucket with `--edits` can, and not inside a function of your own", "latest");
+
 /** The side that changed the value since the ancestor. Two different changes keep the siblings. */
-export const edited = rule({ kind: "edited", join: joinEdited });
+export const edited = rule({ kind: "edited", layout: "auto", join: joinEdited });
 
 const unnamed = equality((value) => {
-  const fitting = Array.isArray(value) ? "`union` or `byId`" : isObject(value) ? "`record`, `newest` or `edited`" : "`max` or `edited`";
-  return `it has no rule; give it one in \`record\`, such as ${fitting}`;
-});
+  const fitting = Array.isArray(value) ? "`union` or `byId`" : isObject(value) ? "`record` or `newest`" : "`max`";
+  return `it has no rule; give it one in \`record\`, such as ${fitting}, or \`latest\` in a bucket with \`--edits\``;
+}, "auto");
 
 /**
  * The later of these steps.
@@ -134,7 +145,7 @@ export function record(fields, others = unnamed) {
  * @returns {Rule}
  */
 export function each(inner) {
-  return rule(recordOf(new Map(), definitionOf(inner, "the argument of `each`")));
+  return rule({ ...recordOf(new Map(), definitionOf(inner, "the argument of `each`")), layout: "each" });
 }
 
 /**
@@ -146,7 +157,7 @@ export function each(inner) {
 export function byId(field, item) {
   if (typeof field !== "string") throw new TypeError('`byId` takes the name of a field and a rule, as in byId("id", newest("at"))');
   const given = definitionOf(item, "the second argument of `byId`");
-  if (["extreme", "steps", "union", "byId"].includes(given.kind)) {
+  if (["extreme", "time", "steps", "union", "byId"].includes(given.kind)) {
     throw new TypeError('the rule of `byId` merges whole objects, as in byId("id", record({ count: max }))');
   }
   // The id need not fit the rule of the other fields.
@@ -237,9 +248,24 @@ function extreme(name, sign) {
   });
 }
 
-/** @type {(advice: (value: unknown) => string) => Rule} */
-function equality(advice) {
-  return rule({ kind: "same", keepsScalars: true, join: (a, b) => (isEqual(a, b) ? a : refuse(`is ${both(a, b)}, and ${advice(a)}`)) });
+/** @type {(name: string, sign: number) => Rule} */
+function extremeTime(name, sign) {
+  const read = (/** @type {unknown} */ value) =>
+    anyInstant(value) ?? refuse(`is ${brief(value)}, and \`${name}\` takes a Unix time or one such as "2026-01-15T10:00:00Z"`);
+  return rule({
+    kind: "time",
+    join(a, b) {
+      const first = read(a);
+      if (a === b) return a;
+      const second = read(b);
+      return sign * (order(first[0], second[0]) || order(first[1], second[1]) || order(canonical(a), canonical(b))) > 0 ? a : b;
+    },
+  });
+}
+
+/** @type {(advice: (value: unknown) => string, layout?: Definition["layout"]) => Rule} */
+function equality(advice, layout) {
+  return rule({ kind: "same", layout, keepsScalars: true, join: (a, b) => (isEqual(a, b) ? a : refuse(`is ${both(a, b)}, and ${advice(a)}`)) });
 }
 
 /** @type {Definition["join"]} */
