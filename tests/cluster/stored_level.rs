@@ -43,6 +43,12 @@ async fn stranger_stores_nothing_that_the_validator_has_not_seen() {
         200
     );
     assert_eq!(forum.get("").await.body, POST);
+    let id = [("idempotency-key", "guessed")];
+    forum.send(Kind::Writer, "PUT", "", &id, POST).await;
+    let same_id = forum
+        .send(Kind::Admin, "PUT", "", &id, POST.replace("1000", "1"))
+        .await;
+    assert_eq!(same_id.status, 200, "{same_id:?}");
 
     let old_format =
         r#"{"owner": "admin", "total": 1000, "role": "member", "roles": ["owner"], "likes": [1]}"#;
@@ -178,7 +184,7 @@ export const view = ({ names = [], bans = [] }) => names.filter((name) => !bans.
     let error = forum.run(r#"apply own k {"ban":"b"}"#).await.unwrap_err();
     assert!(error.contains("but not its view"), "{error}");
 
-    forum.run(&format!("bucket create map --n 1 --type lww-map {PATIENT} --validator posts --validator-limit wall=2s")).await.unwrap();
+    forum.run(&format!("bucket create map --n 1 --type lww-map --value-bytes-max 120000 {PATIENT} --validator posts --validator-limit wall=2s")).await.unwrap();
     for operation in [
         r#"{"add":{"likes":[1]}}"#,
         r#"{"set":{"likes":[1]}}"#,
@@ -199,7 +205,7 @@ export const view = ({ names = [], bans = [] }) => names.filter((name) => !bans.
             .await
     };
     apply("set").await.unwrap();
-    assert!(apply("add").await.unwrap_err().contains("but not its view"));
+    assert!(apply("add").await.unwrap_err().contains("nearly full"));
 }
 
 #[tokio::test]

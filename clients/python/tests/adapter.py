@@ -28,6 +28,7 @@ CLASSES = {
 clients: dict[str, rejoin.Client] = {}
 sessions: dict[str, dict[str, rejoin.Session]] = {}
 watches: dict[str, rejoin.Watch] = {}
+documents: dict[str, rejoin.Document] = {}
 printing = threading.Lock()
 
 
@@ -71,6 +72,15 @@ def reply_of(result: rejoin.Read | rejoin.Written | rejoin.Applied | Exception) 
     return {"error": "other", "message": repr(result)}
 
 
+def document_reply(document: rejoin.Document) -> Json:
+    return {"view": document.value, "siblings": len(document.siblings), "warned": bool(document.warnings)}
+
+
+def plus_one_in(field: str, document: bytes | None) -> str:
+    counts = json.loads(document or b"{}")
+    return json.dumps(counts | {field: counts.get(field, 0) + 1})
+
+
 def union(sets: list[bytes]) -> bytes:
     return b",".join(sorted({member for members in sets for member in members.split(b",") if member}))
 
@@ -87,7 +97,7 @@ def serve(request: Json) -> Json:
             return {}
         case "create_bucket":
             client = clients[request["client"]]
-            properties = "n resolver type exact collection_separator replicas_per_zone quorum write_zones"
+            properties = "n resolver type edits exact collection_separator replicas_per_zone quorum write_zones"
             client.create_bucket(request["bucket"], **given(request, properties))
             return {}
         case "typed":
@@ -96,6 +106,13 @@ def serve(request: Json) -> Json:
         case "push_plugin":
             plugin = clients[request["client"]].push_plugin(Path(request["file"]).read_bytes())
             return {"digest": plugin.digest, "name": plugin.name}
+        case "edit":
+            document = documents[request["document"]]
+            document.value |= request.get("set", {})
+            for name in request.get("remove", []):
+                del document.value[name]
+            getattr(document, request["method"])()
+            return document_reply(document)
         case "next":
             event = next(watches[request["watch"]])
             if isinstance(event, rejoin.Resync):
@@ -113,9 +130,14 @@ def serve_in_bucket(bucket: rejoin.Bucket, request: Json) -> Json:
         case "apply":
             request_id = raw(request.get("request_id", ""))
             applied = bucket.apply(
-                key, request["operation"], request_id=request_id, **given(request, "omit_value quorum write_zones")
+                key, request["operation"], context=context_of(request), request_id=request_id, **given(request, "omit_value quorum write_zones")
             )
             return reply_of(applied)
+        case "open":
+            documents[request["document"]] = bucket.open(key)
+            return document_reply(documents[request["document"]])
+        case "count_field":
+            return reply_of(bucket.update(key, lambda document: plus_one_in(request["field"], document)))
         case "count":
             return {"unconditional": bucket.update(key, lambda count: str(int(count or 0) + 1)).is_unconditional}
         case "scan":

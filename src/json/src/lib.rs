@@ -108,7 +108,8 @@ impl<'a> Json<'a> {
         }
     }
 
-    fn is_identical(&self, other: &Json) -> bool {
+    /// Whether they differ in white space at most. It is quicker than `==` where they differ.
+    pub fn is_identical(&self, other: &Json) -> bool {
         match (self, other) {
             (Self::Scalar(a), Json::Scalar(b)) => a == b,
             (Self::Array(a), Json::Array(b)) => {

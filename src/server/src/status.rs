@@ -201,6 +201,8 @@ fn of_rejection(kind: Rejection) -> (Code, Reason) {
         Rejection::InvalidState => (Code::InvalidArgument, Reason::InvalidState),
         Rejection::RequestIdReused => (Code::InvalidArgument, Reason::RequestIdReused),
         Rejection::Conflict => (Code::Aborted, Reason::WriteConflict),
+        Rejection::BaseRequired => (Code::Aborted, Reason::BaseRequired),
+        Rejection::DocumentGone => (Code::Aborted, Reason::DocumentGone),
         Rejection::KeyFull => (Code::ResourceExhausted, Reason::KeyFull),
         Rejection::TypeFailed => (Code::FailedPrecondition, Reason::TypeFailed),
         Rejection::TypeUnavailable => (Code::Unavailable, Reason::NotStored),

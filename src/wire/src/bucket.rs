@@ -114,6 +114,7 @@ pub fn decode(properties: proto::Properties) -> Result<Properties, PropertiesDec
             .filter(|bytes| *bytes > 0)
             .map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX)),
         ttl_ms: properties.ttl_ms.filter(|ms| *ms > 0),
+        edits: properties.edits().then(Default::default),
         keeps_expiry: properties.keep_expiry(),
         generation: defaults.generation,
         collection_separator: Separator::optional(&properties.collection_separator)?,
@@ -202,6 +203,7 @@ pub fn encode(properties: &Properties) -> proto::Properties {
         value_bytes_max: Some(properties.value_bytes_max as u64),
         value_bytes_warn: Some(properties.value_bytes_warn.unwrap_or(0) as u64),
         ttl_ms: Some(properties.ttl_ms.unwrap_or(0)),
+        edits: properties.edits.as_ref().map(|_| true),
         keep_expiry: properties
             .data_type
             .as_ref()

@@ -15,6 +15,7 @@ use rejoin_core::coordinator::request::{
 };
 use rejoin_core::coordinator::warning::Warning;
 use rejoin_core::limits::VALUE_BYTES_MAX;
+use rejoin_core::limits::edits::SAVE_BASE_BYTES_MAX;
 use rejoin_core::limits::writes::REQUEST_ID_BYTES_MAX;
 use rejoin_core::names::{BucketName, Key, NameError};
 use rejoin_core::owned_bytes::OwnedBytes;
@@ -86,6 +87,29 @@ pub fn decode_put(request: proto::PutRequest) -> Decoded<PutRequest> {
             ..WriteTerms::default()
         },
     })
+}
+
+/// A save, whose operation has been taken apart. Its context counts without a condition.
+pub fn decode_save(request: proto::ApplyRequest, from: Bytes, to: Bytes) -> Decoded<PutRequest> {
+    let context = request.context.clone();
+    let mut save = decode_apply(proto::ApplyRequest {
+        operation: to,
+        ..request
+    })?;
+    save.context = Context::decode(context, &save.key)?;
+    save.terms.base = decode_base(from)?;
+    Ok(save)
+}
+
+pub(crate) fn decode_base(from: Bytes) -> Decoded<Bytes> {
+    if from.len() > SAVE_BASE_BYTES_MAX {
+        return Err(VersionError::Value {
+            found: from.len(),
+            limit: SAVE_BASE_BYTES_MAX,
+        }
+        .into());
+    }
+    Ok(OwnedBytes::from(from).into())
 }
 
 /// An operation travels through the core as a put whose value is the operation.
@@ -216,12 +240,13 @@ pub fn encode_put(key: &Key, reply: PutReply) -> proto::PutResponse {
 /// The reply to an operation on `key`.
 pub fn encode_apply(key: &Key, mut reply: PutReply) -> proto::ApplyResponse {
     let view = reply.view.take().map(encode_value);
-    if view.is_none() {
+    if view.is_none() && reply.siblings == 0 {
         reply.context.note_no_value();
     }
     let changed = reply.changed.filter(|_| view.is_some());
     let put = encode_put(key, reply);
     proto::ApplyResponse {
+        siblings: if put.siblings > 1 { put.siblings } else { 0 },
         changed,
         view_is_later: view.is_some() && changed.is_none(),
         view,

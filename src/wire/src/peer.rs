@@ -407,6 +407,7 @@ fn encode_forward(request: &PutRequest, timeout_ms: u64) -> proto::Forward {
         caller: request.terms.caller.as_deref().map(str::to_owned),
         is_admin: request.terms.is_admin,
         is_forced: request.terms.is_forced,
+        base: request.terms.base.clone(),
         sender: request.terms.sender.as_deref().map(str::to_owned),
         require_first_primary,
         is_local: zones.quorum.map(|scope| scope == QuorumScope::Local),
@@ -450,6 +451,7 @@ fn decode_forward(request_id: RequestId, forward: proto::Forward) -> Decoded<Mes
             caller: forward.caller.map(Into::into),
             is_admin: forward.is_admin,
             is_forced: forward.is_forced,
+            base: crate::key_value::decode_base(forward.base)?,
             sender: forward.sender.map(Into::into),
             kind: if forward.is_operation {
                 WriteKind::Operation

@@ -8,7 +8,7 @@ use rejoin_core::coordinator::warning::Warning;
 use rejoin_core::reconcile::answer::shown;
 
 /// Kinds of warnings that there are.
-const KINDS: usize = 6;
+const KINDS: usize = 7;
 
 pub fn encode(warning: &Warning) -> proto::Warning {
     let kind = match warning.clone() {
@@ -20,6 +20,7 @@ pub fn encode(warning: &Warning) -> proto::Warning {
             Kind::Refused(proto::ValidatorRefusal { code, message })
         }
         Warning::MixedOffer { is_string } => Kind::MixedOffer(is_string),
+        Warning::Voided { paths } => Kind::Voided(paths),
         Warning::Unconfirmed => Kind::Unconfirmed(true),
         Warning::Unjudged { reason } => Kind::Unjudged(reason),
     };
@@ -39,6 +40,9 @@ pub fn decode(warnings: Vec<proto::Warning>) -> Vec<Warning> {
                 message: shown(&message),
             },
             Kind::MixedOffer(is_string) => Warning::MixedOffer { is_string },
+            Kind::Voided(paths) => Warning::Voided {
+                paths: shown(&paths),
+            },
             Kind::Unconfirmed(_) => Warning::Unconfirmed,
             Kind::Unjudged(reason) => Warning::Unjudged {
                 reason: shown(&reason),

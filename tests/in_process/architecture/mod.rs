@@ -22,6 +22,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "bytes",
             "hex",
             "md-5",
+            "rejoin-edits",
             "rejoin-json",
             "smol_str",
             "thiserror",

@@ -17,7 +17,7 @@ from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack
 from rejoin import aio
 from rejoin._options import UpdateOptions
 from rejoin._types import Handle
-from rejoin._values import Change, Resync, Written
+from rejoin._values import Change, Quorum, Resync, Written
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -174,6 +174,35 @@ class Watch(_Wrapper[aio.Watch]):
         return event
 
 
+class Document(_Wrapper[aio.Document]):
+    """As `rejoin.aio.Document`. Use it from one thread at a time."""
+
+    save = _blocking(aio.Document.save)
+    settle = _blocking(aio.Document.settle)
+    reload = _blocking(aio.Document.reload)
+    delete = _blocking(aio.Document.delete)
+
+    @property
+    def value(self) -> dict[str, Any]:
+        return self._inner.value
+
+    @value.setter
+    def value(self, value: dict[str, Any]) -> None:
+        self._inner.value = value
+
+    @property
+    def exists(self) -> bool:
+        return self._inner.exists
+
+    @property
+    def siblings(self) -> tuple[dict[str, Any], ...]:
+        return self._inner.siblings
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        return self._inner.warnings
+
+
 class Bucket(_Wrapper[aio.Bucket]):
     """The requests of one bucket. Keys and values are bytes; a `str` stands for its UTF-8."""
 
@@ -190,6 +219,10 @@ class Bucket(_Wrapper[aio.Bucket]):
     @property
     def name(self) -> str:
         return self._inner.name
+
+    def open(self, key: str | bytes, *, quorum: Quorum | None = None, timeout: float | None = None) -> Document:
+        """As `rejoin.aio.Bucket.open`."""
+        return Document(_wait(self._inner.open(key, quorum=quorum, timeout=timeout)))
 
     def update(
         self,

@@ -19,6 +19,7 @@ from rejoin import _batch, _changes, _pipeline
 from rejoin._cluster import ATTEMPTS_MAX, Cluster, Send, backoff
 from rejoin._contexts import Contexts
 from rejoin._descriptions import Descriptions
+from rejoin._document import Document
 from rejoin._errors import (
     Effect,
     Failure,
@@ -40,6 +41,7 @@ from rejoin._options import (
     request_fields,
 )
 from rejoin._routing import Route
+from rejoin._saves import Base
 from rejoin._values import (
     CONDITIONS,
     Applied,
@@ -65,6 +67,8 @@ UPDATE_PAUSE_S = 0.004
 UPDATE_PAUSE_S_MAX = 0.1
 # The nodes' default.
 SCAN_PAGE_SIZE = 100
+# The saves of a batch that are in flight together; few enough that none spends its time waiting in line.
+BATCH_SAVES_MAX = 32
 
 _T = TypeVar("_T")
 _Request = TypeVar("_Request", kv_pb2.GetRequest, kv_pb2.PutRequest, kv_pb2.ApplyRequest)
@@ -112,8 +116,21 @@ class Bucket:
         reply = await self._call(Effect.READ, send, request.key, self._deadline(timeout))
         if reply.is_view:
             self._descriptions.on_view(self.name)
-        self._on_reply(request.key, reply)
+        self._on_reply(request.key, reply, (value.value for value in reply.values))
         return reply
+
+    async def open(self, key: str | bytes, *, quorum: Quorum | None = None, timeout: float | None = None) -> Document:
+        """Gets a document to change and save. A bucket without `edits` is refused with `BUCKET_HAS_NO_EDITS`."""
+        # A document has a context of its own, which a session's puts must not use.
+        bucket = Bucket(self._cluster, self._descriptions, self.name, None)
+        deadline = self._deadline(timeout)
+        if not (await self._descriptions.get(self.name, deadline)).merges_edits:
+            await self._descriptions.fetch(self.name, deadline)
+        read = await bucket.get(key, quorum=quorum, timeout=deadline - time.monotonic())
+        if read.is_view or not self._descriptions.may_merge_edits(self.name):
+            message = f"the bucket {self.name} does not merge edits; use `update`, or a bucket created with `edits`"
+            raise RefusedError(message, "BUCKET_HAS_NO_EDITS")
+        return Document(bucket, as_bytes(key), read)
 
     async def put(self, key: str | bytes, value: str | bytes, **options: Unpack[PutOptions]) -> Written:
         """Stores a value. It replaces the versions that `context` covers, and is a sibling of all others.
@@ -131,19 +148,61 @@ class Bucket:
 
         A `request_id` of up to 128 bytes lets you send the put again after an unknown outcome: a node that remembers
         the id stores nothing, and the result has `is_replayed`.
+
+        In a bucket that merges edits, a session saves what has changed since its last get or put of the key.
         """
         request = self._put_request(key, value, request_fields(options, PutOptions))
         deadline = self._deadline(options.get("timeout"))
         if self._is_session and await self._descriptions.is_typed(self.name, deadline):
             raise self._typed_refusal()
+        if self._is_session:
+            return await self._put_in_session(request, options.get("context") is not None, deadline)
         return await self._put(request, deadline)
+
+    async def _put_in_session(self, request: kv_pb2.PutRequest, has_own_context: bool, deadline: float) -> Written:
+        base = self._contexts.base(self.name, request.key)
+        may_be_forgotten = self._contexts.has_forgotten and not (base or has_own_context or request.condition)
+        if not (may_be_forgotten and (await self._descriptions.get(self.name, deadline)).merges_edits):
+            return await self._put_or_save(request, base.save_for(request) if base else None, deadline)
+        # Adding every field to an existing document would bring back what others have removed.
+        request.condition, request.context = kv_pb2.CONDITION_IF_ABSENT, b""
+        try:
+            return await self._put(request, deadline)
+        except RefusedError as error:
+            if error.reason != "CONDITION_FAILED":
+                raise
+            raise RefusedError("the session does not remember this document; get it again", "BASE_REQUIRED") from None
+
+    async def _put_or_save(self, put: kv_pb2.PutRequest, save: kv_pb2.ApplyRequest | None, deadline: float) -> Written:
+        """Sends the one that suits the bucket, and the other if a refusal shows that its description was wrong."""
+        if save is not None and (await self._descriptions.get(self.name, deadline)).merges_edits:
+            try:
+                return await self._save(save, put.value, deadline)
+            except RefusedError as error:
+                if error.reason != "@NOTYPE@":
+                    raise
+                self._descriptions.forget(self.name)
+        try:
+            return await self._put(put, deadline)
+        except RefusedError as error:
+            if error.reason not in ("BASE_REQUIRED", "OPERATION_REFUSED"):
+                raise
+            self._descriptions.forget(self.name)
+            if save is None:
+                raise
+        return await self._save(save, put.value, deadline)
+
+    async def _save(self, request: kv_pb2.ApplyRequest, to: bytes, deadline: float) -> Written:
+        reply = await self._apply(request, deadline)
+        self._on_reply(request.key, reply, [to])
+        return Written._of_save(reply)
 
     async def _put(self, request: kv_pb2.PutRequest, deadline: float) -> Written:
         async def send(node: Node, timeout: float) -> kv_pb2.PutResponse:
             return await node.call(_pipeline.PUT, request, timeout)
 
         reply = await self._call(Effect.WRITE, send, request.key, deadline)
-        self._on_reply(request.key, reply)
+        self._on_reply(request.key, reply, [request.value])
         _check_zones(request.write_zones, reply.zones)
         return Written._of(reply)
 
@@ -184,13 +243,14 @@ class Bucket:
     ) -> kv_pb2.ApplyRequest:
         fields = fields | {"request_id": as_bytes(fields.get("request_id") or os.urandom(16))}
         if fields.get("condition") != kv_pb2.CONDITION_IF_CONTEXT:
-            fields["context"] = b""
+            fields.setdefault("context", b"")
         return kv_pb2.ApplyRequest(operation=as_document(operation), **self._addressed(key, fields))
 
     def _on_applied(self, request: kv_pb2.ApplyRequest, reply: kv_pb2.ApplyResponse) -> Applied:
-        self._cluster.on_ring_hash(reply.ring_hash)
         if reply.context and not request.omit_value:
-            self._contexts.put(self.name, request.key, reply.context)
+            self._on_reply(request.key, reply, [reply.view.value] if reply.HasField("view") else None)
+        else:
+            self._cluster.on_ring_hash(reply.ring_hash)
         return Applied._of(reply)
 
     async def _apply(self, request: kv_pb2.ApplyRequest, deadline: float) -> kv_pb2.ApplyResponse:
@@ -261,13 +321,14 @@ class Bucket:
                 current = read.value
             new: str | bytes = await _result_of("change", change(current))
             request = self._put_request(key, new, fields | {"context": read.context})
+            request.condition = CONDITIONS[None if is_last else "if-context"]
+            save = Base(read.context, [value.data for value in read.values]).save_for(request)
             request.MergeFrom(kept_attributes(reply.values))
             if "ttl_ms" in fields:
                 request.ttl_ms = fields["ttl_ms"]
                 request.ClearField("expires_at_ms")
-            request.condition = CONDITIONS[None if is_last else "if-context"]
             try:
-                written = await self._put(request, self._deadline(timeout))
+                written = await self._put_or_save(request, save, self._deadline(timeout))
                 break
             except RefusedError as error:
                 is_conflict = error.reason in ("CONDITION_FAILED", "WRITE_CONFLICT")
@@ -405,7 +466,7 @@ class Bucket:
         """Many gets over one stream: a result or an error for each key, in order. `timeout` is per 256 keys."""
 
         def answer(request: kv_pb2.GetRequest, reply: kv_pb2.GetResponse) -> Read:
-            self._on_reply(request.key, reply)
+            self._on_reply(request.key, reply, (value.value for value in reply.values))
             return Read._of(reply)
 
         requests = [kv_pb2.GetRequest(bucket=self.name, key=as_bytes(key), quorum=as_quorum(quorum)) for key in keys]
@@ -419,15 +480,31 @@ class Bucket:
         """
 
         def answer(request: kv_pb2.PutRequest, reply: kv_pb2.PutResponse) -> Written | Failure:
-            self._on_reply(request.key, reply)
+            self._on_reply(request.key, reply, [request.value])
             return zones_failure(request.write_zones, reply.zones) or Written._of(reply)
 
         shared = request_fields(options, WriteOptions)
         timeout = options.get("timeout")
+        items = list(items)
         requests = [self._put_request(item.key, item.value, shared | item_fields(item)) for item in items]
         if self._is_session and await self._descriptions.is_typed(self.name, self._deadline(timeout)):
             return [self._typed_refusal() for _ in requests]
+        if self._is_session and (await self._descriptions.get(self.name, self._deadline(timeout))).merges_edits:
+            return await self._save_each(items, requests, timeout)
         return await self._run_batch(Effect.WRITE, lambda node: node.kv.BatchPut, requests, answer, timeout)
+
+    async def _save_each(self, items: list[Item], requests: list[kv_pb2.PutRequest], timeout: float | None) -> list[Written | RejoinError]:
+        async def save(item: Item, request: kv_pb2.PutRequest) -> Written | RejoinError:
+            try:
+                return await self._put_in_session(request, item.context is not None, self._deadline(timeout))
+            except RejoinError as error:
+                return error
+
+        results: list[Written | RejoinError] = []
+        saves = map(save, items, requests)
+        while part := list(itertools.islice(saves, BATCH_SAVES_MAX)):
+            results += await asyncio.gather(*part)
+        return results
 
     async def batch_apply(
         self, operations: Iterable[Operation], **options: Unpack[WriteOptions]
@@ -500,9 +577,10 @@ class Bucket:
         fields = fields | {"request_id": as_bytes(fields.get("request_id", b""))}
         return kv_pb2.PutRequest(value=as_bytes(value), **self._addressed(key, fields))
 
-    def _on_reply(self, key: bytes, reply: kv_pb2.GetResponse | kv_pb2.PutResponse | kv_pb2.DeleteResponse) -> None:
+    def _on_reply(self, key: bytes, reply: kv_pb2.GetResponse | kv_pb2.PutResponse | kv_pb2.DeleteResponse | kv_pb2.ApplyResponse, documents: Iterable[bytes] | None = None) -> None:
         self._cluster.on_ring_hash(reply.ring_hash)
-        self._contexts.put(self.name, key, reply.context)
+        is_kept = self._is_session and self._descriptions.may_merge_edits(self.name)
+        self._contexts.put(self.name, key, reply.context, list(documents) if is_kept and documents else None)
 
 
 def _check_zones(wanted: int, zones: Sequence[str]) -> None:

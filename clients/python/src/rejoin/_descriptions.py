@@ -30,6 +30,7 @@ class Description:
     is_typed: bool = False
     is_exact: bool = False
     is_per_zone: bool = False
+    merges_edits: bool | None = None
 
     def placed_as(self, key: bytes) -> bytes:
         """The part of a key by which the ring places it."""
@@ -56,7 +57,7 @@ class Descriptions:
         try:
             found = (await self._cluster.call(Effect.READ, send, (deadline - time.monotonic()) / 4)).bucket.properties
             description = Description(
-                found.collection_separator.encode(), bool(found.type), found.exact, found.replicas_per_zone > 0
+                found.collection_separator.encode(), bool(found.type), found.exact, found.replicas_per_zone > 0, found.edits
             )
         except UnavailableError:
             old, _ = self._known.get(bucket, (Description(), 0.0))
@@ -78,6 +79,12 @@ class Descriptions:
     async def is_typed(self, bucket: str, deadline: float) -> bool:
         """Asks again before it says yes: the remembered description may be that of an earlier bucket of this name."""
         return (await self.get(bucket, deadline)).is_typed and (await self.fetch(bucket, deadline)).is_typed
+
+    def may_merge_edits(self, bucket: str) -> bool:
+        return bucket not in self._known or self._known[bucket][0].merges_edits is not False
+
+    def forget(self, bucket: str) -> None:
+        self._known.pop(bucket, None)
 
     def on_view(self, bucket: str) -> None:
         """Records that a get returned a view. A description without a type is then one of an earlier bucket."""

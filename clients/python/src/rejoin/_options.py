@@ -54,7 +54,7 @@ class ApplyOptions(UpdateOptions, total=False):
     condition: Condition | None
     """As for a put. All nodes must run 0.3.0 or later."""
     context: bytes | None
-    """For `condition="if-context"`, and otherwise ignored. In a session, the default is the key's latest."""
+    """That of a save's `from`, or for `condition="if-context"`, where a session's default is the key's latest."""
 
 
 # Any other option is the request's field of the same name.

@@ -171,6 +171,8 @@ class Applied:
     is_view_later: bool = field(default=False, compare=False)
     """Whether the view may include later operations: a replay's first answer is forgotten, or a node predates 0.3.0."""
     warnings: tuple[str, ...] = field(default=(), compare=False)
+    siblings: int = field(default=0, compare=False)
+    """After a save that leaves a field undecided: how many siblings a get returns. Otherwise 0."""
 
     @classmethod
     def _of(cls, reply: kv_pb2.ApplyResponse) -> Applied:
@@ -179,7 +181,7 @@ class Applied:
         # Nodes before 0.3.0 set neither field.
         is_view_later = reply.view_is_later or (view is not None and changed is None)
         return cls(
-            view, reply.context, reply.replayed, tuple(reply.zones), changed, is_view_later, tuple(reply.warnings)
+            view, reply.context, reply.replayed, tuple(reply.zones), changed, is_view_later, tuple(reply.warnings), reply.siblings
         )
 
 
@@ -230,6 +232,10 @@ class Written:
             zones=tuple(reply.zones),
             is_replayed=reply.replayed,
         )
+
+    @classmethod
+    def _of_save(cls, reply: kv_pb2.ApplyResponse) -> Written:
+        return cls(reply.context, reply.siblings or 1, reply.dot, warnings=tuple(reply.warnings), zones=tuple(reply.zones), is_replayed=reply.replayed)
 
     @classmethod
     def _of_delete(cls, reply: kv_pb2.DeleteResponse) -> Written:

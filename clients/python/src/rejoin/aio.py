@@ -23,6 +23,7 @@ from rejoin._cluster import Cluster
 from rejoin._connection import Security, Tls
 from rejoin._contexts import CONTEXTS_MAX, Contexts
 from rejoin._descriptions import Descriptions
+from rejoin._document import Document
 from rejoin._errors import Effect, RefusedError, UnavailableError
 from rejoin._existing import differences
 from rejoin._listing import Listing
@@ -32,7 +33,7 @@ from rejoin._values import ACKS, Ack, Plugin, Quorum, as_document, as_quorum, as
 from rejoin._watch import Watch
 from rejoin.v1 import buckets_pb2, plugins_pb2
 
-__all__ = ["Bucket", "Cart", "Client", "Counter", "Extreme", "Listing", "Map", "Session", "Set", "Watch", "connect"]
+__all__ = ["Bucket", "Cart", "Client", "Counter", "Document", "Extreme", "Listing", "Map", "Session", "Set", "Watch", "connect"]
 
 _UPLOAD_CHUNK_BYTES = 256 * 1024
 # Nodes compile and check a plugin when it is uploaded or first bound, which takes far longer than a request.
@@ -144,6 +145,7 @@ class Client:
         name: str,
         *,
         type: Plugin | str | None = None,
+        edits: bool | None = None,
         exact: bool | None = None,
         request_ids: Literal["shared", "per-caller"] | None = None,
         collection_separator: str = "",
@@ -186,6 +188,7 @@ class Client:
         request = buckets_pb2.CreateBucketRequest(bucket=name, properties=properties)
         named = buckets_pb2.Properties(
             type=_reference(type),
+            edits=edits,
             exact=exact,
             request_ids=request_ids or "",
             collection_separator=collection_separator,

@@ -39,6 +39,9 @@ pub struct CreateBucket {
     /// Cannot be changed later.
     #[arg(long, requires = "data_type")]
     pub exact: bool,
+    /// Store JSON documents, and merge concurrent saves field by field, so that every edit holds. Cannot be changed later.
+    #[arg(long)]
+    pub edits: bool,
     /// Store keys together if they are equal up to this text, so that a scan of them is fast. Cannot be changed later.
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     pub collection_separator: Option<String>,

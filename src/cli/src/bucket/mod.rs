@@ -74,6 +74,7 @@ async fn create(
         bucket,
         data_type,
         exact,
+        edits,
         collection_separator,
         request_ids,
         properties,
@@ -83,6 +84,7 @@ async fn create(
     // Checking a plugin, or installing a shipped one, takes longer than other requests.
     let has_plugin = has_resolver || properties.validator.is_some();
     let asked = proto::Properties {
+        edits: edits.then_some(true),
         exact: exact.then_some(true),
         collection_separator: collection_separator.unwrap_or_default(),
         request_ids: request_ids.unwrap_or_default(),

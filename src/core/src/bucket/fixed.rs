@@ -14,8 +14,10 @@ use crate::causality::lifetime::with_shared_expiry;
 use crate::causality::object::Object;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::collection::{COLLECTIONS_SINCE, Separator};
+use crate::limits::edits::LAYOUT_BYTES_MAX;
 use crate::limits::{PLUGIN_NAME_BYTES_MAX, SEPARATOR_BYTES_MAX};
 use crate::names::BucketName;
+use rejoin_edits::Layout;
 use std::borrow::Cow;
 
 /// The cluster version from which a bucket may have a type.
@@ -27,6 +29,9 @@ pub const CALLER_IDS_SINCE: u32 = 8;
 /// The cluster version from which a bucket may keep the expiry of its typed keys on a put.
 pub const KEEP_EXPIRY_SINCE: u32 = 9;
 
+/// The cluster version from which a bucket may merge edits.
+pub const EDITS_SINCE: u32 = 10;
+
 const TYPED: u8 = 1;
 const EXACT: u8 = 2;
 const COLLECTIONS: u8 = 4;
@@ -34,7 +39,8 @@ const ZONED: u8 = 8;
 const CALLER_IDS: u8 = 16;
 const FEED: u8 = 32;
 const KEEP_EXPIRY: u8 = 64;
-const KNOWN: u8 = TYPED | EXACT | COLLECTIONS | ZONED | CALLER_IDS | FEED | KEEP_EXPIRY;
+/// The last flag. A later property needs a new kind of row.
+const EDITS: u8 = 128;
 
 impl Properties {
     /// Whether the bucket has a type with exact operations.
@@ -46,10 +52,16 @@ impl Properties {
 
     /// An object with the expiries that hold in this bucket. Readers and writers judge it, but must not store it.
     pub fn with_expiry<'a>(&self, object: &'a Object) -> Cow<'a, Object> {
-        match self.data_type {
-            Some(_) => with_shared_expiry(object),
-            None => Cow::Borrowed(object),
+        if self.has_one_state() {
+            with_shared_expiry(object)
+        } else {
+            Cow::Borrowed(object)
         }
+    }
+
+    /// Whether the versions of a key are parts of one state, which each write reads and stores again.
+    pub fn has_one_state(&self) -> bool {
+        self.data_type.is_some() || self.edits.is_some()
     }
 
     /// The name under which the bucket's keys are placed, stored and sent.
@@ -68,6 +80,9 @@ impl Properties {
 
     /// The lowest peer protocol version whose nodes understand the fixed properties; 0 without any.
     pub fn protocol_needed(&self) -> u32 {
+        if self.edits.is_some() {
+            return EDITS_SINCE;
+        }
         if self.keeps_expiry {
             return KEEP_EXPIRY_SINCE;
         }
@@ -98,14 +113,14 @@ impl Properties {
         if let Some(feed) = self.feed {
             feed.encode(writer);
         }
+        if let Some(layout) = &self.edits {
+            writer.bytes(layout.to_string().as_bytes());
+        }
     }
 
-    /// Fails with `Unknown` for a property of a later release.
+    /// Fails with `Unknown` for a layout of a later release.
     pub fn decode_fixed(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
         let flags = reader.byte()?;
-        if flags & !KNOWN != 0 {
-            return Err(DecodeError::Unknown("bucket property"));
-        }
         if flags & TYPED != 0 {
             self.data_type = Some(DataType {
                 name: reader.text("a bucket's type", PLUGIN_NAME_BYTES_MAX)?,
@@ -122,6 +137,10 @@ impl Properties {
         if flags & FEED != 0 {
             self.feed = Some(FeedLimits::decode(reader)?);
         }
+        if flags & EDITS != 0 {
+            let layout = Layout::parse(&reader.bytes("a layout", LAYOUT_BYTES_MAX)?);
+            self.edits = Some(layout.map_err(|_| DecodeError::Unknown("layout"))?.into());
+        }
         self.has_caller_ids = flags & CALLER_IDS != 0;
         self.keeps_expiry = flags & KEEP_EXPIRY != 0;
         if flags == 0 || flags != self.fixed_flags() || self.check().is_err() {
@@ -132,6 +151,10 @@ impl Properties {
 
     pub(super) fn check_type(&self) -> Result<(), PropertiesError> {
         match &self.data_type {
+            Some(_) if self.edits.is_some() => Err(PropertiesError::NotWithEdits("a `type`")),
+            None if self.edits.is_some() && self.ancestors > 0 => {
+                Err(PropertiesError::NotWithEdits("`ancestors`"))
+            }
             Some(data_type) if self.policy.resolver().is_none() => {
                 Err(PropertiesError::TypeWithoutPlugin(data_type.name.clone()))
             }
@@ -149,5 +172,6 @@ impl Properties {
             | bit(self.has_caller_ids, CALLER_IDS)
             | bit(self.feed.is_some(), FEED)
             | bit(self.keeps_expiry, KEEP_EXPIRY)
+            | bit(self.edits.is_some(), EDITS)
     }
 }

@@ -12,7 +12,9 @@ use crate::limits::{FUEL_MAX, N_MAX, PARAMS_BYTES_MAX, TTL_MS_MAX, VALUE_BYTES_M
 use crate::names::{BucketName, Digest};
 use guests::Granted;
 pub use guests::{GuestLimitError, GuestLimits, ValidatorMode};
+use rejoin_edits::Layout;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 pub mod activation;
 pub mod allowance;
@@ -98,6 +100,8 @@ pub struct Properties {
     pub transition: Option<Box<Transition>>,
     /// The data type of its values; none: they are opaque. Fixed when the bucket is created.
     pub data_type: Option<DataType>,
+    /// If the bucket merges edits, which is fixed when it is created: the layout that its resolver declares.
+    pub edits: Option<Arc<Layout>>,
     /// Keys are placed by their part before it; none: by all their bytes. Fixed when the bucket is created.
     pub collection_separator: Option<Separator>,
     /// Each caller has request ids of its own. Fixed when the bucket is created.
@@ -145,6 +149,7 @@ impl Default for Properties {
             transition: None,
             ancestors: 0,
             data_type: None,
+            edits: None,
             collection_separator: None,
             has_caller_ids: false,
             feed: None,
@@ -208,6 +213,8 @@ pub enum PropertiesError {
         "`keep_expiry` is set, but the bucket has no type, and each of its values has an expiry of its own; leave `keep_expiry` out"
     )]
     KeepExpiryWithoutType,
+    #[error("a bucket that merges edits cannot have {0}; leave that or `edits` out")]
+    NotWithEdits(&'static str),
     #[error(transparent)]
     Retention(#[from] RetentionError),
     #[error(transparent)]
@@ -473,6 +480,7 @@ impl Properties {
             transition: None,
             ancestors: 0,
             data_type: None,
+            edits: None,
             collection_separator: None,
             has_caller_ids: false,
             feed: None,

@@ -26,6 +26,8 @@ impl ReadPolicy {
             generation,
             // `paused` reads it.
             activation: _,
+            // It follows from the resolver.
+            edits: _,
             // Fixed for a generation.
             data_type: _,
             collection_separator: _,

@@ -13,12 +13,14 @@ use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::{ACTORS_MAX, CONTEXT_BYTES_MAX, NODE_NAME_BYTES_MAX};
 use crate::names::{Key, NodeId};
 use bytes::Bytes;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::Xxh3;
 
 const FORMAT: u8 = 1;
 /// The same layout, for a context that omits its holder's last write.
 const FORMAT_OMITTING: u8 = 2;
+/// The first layout, followed by single dots.
+const FORMAT_OWN_SAVES: u8 = 3;
 /// Stands for the node name in a context whose holder saw no value. A new format would be unreadable to released clients and nodes,
 /// whereas they ignore a name that is not in their ring.
 const NO_VALUE_NAME: &str = "0-no-value";
@@ -60,6 +62,9 @@ pub struct Context {
     /// All that it covers had been deleted or had expired when it was made. The clock alone does not tell a lease that its holder
     /// saw alive from one that had already run out. Never set in an empty context.
     pub saw_no_value: bool,
+    /// In a bucket that merges edits: its holder's own saves, which the clock cannot cover without their neighbours. They replace no
+    /// version, so the methods here ignore them.
+    pub own_saves: BTreeSet<Dot>,
 }
 
 impl Context {
@@ -69,6 +74,7 @@ impl Context {
             fastest: None,
             omits_own_write: false,
             saw_no_value: false,
+            own_saves: BTreeSet::new(),
         }
     }
 
@@ -122,11 +128,13 @@ impl Context {
         });
     }
 
-    /// The bytes for a client of `key`, at most `CONTEXT_BYTES_MAX`.
+    /// The bytes for a client of `key`, at most `CONTEXT_BYTES_MAX` without its own saves.
     pub fn encode(&self, key: &Key) -> Bytes {
         let kept = self.clock.len().min(CONTEXT_ACTORS_MAX);
         let mut writer = Writer::with_capacity(FRAME_BYTES_MAX + kept * ENTRY_BYTES_MAX);
-        writer.byte(if self.omits_own_write {
+        writer.byte(if !self.own_saves.is_empty() {
+            FORMAT_OWN_SAVES
+        } else if self.omits_own_write {
             FORMAT_OMITTING
         } else {
             FORMAT
@@ -142,6 +150,7 @@ impl Context {
             actor.encode(&mut writer);
             writer.number(n);
         }
+        encode_saves(&self.own_saves, &mut writer);
         writer.fixed(checksum(writer.as_slice(), key));
         writer.finish()
     }
@@ -166,14 +175,21 @@ impl Context {
 
     fn decode_body(body: Bytes) -> Result<Self, DecodeError> {
         let omits_own_write = body.first() == Some(&FORMAT_OMITTING);
+        let has_own_saves = body.first() == Some(&FORMAT_OWN_SAVES);
         let mut reader = Reader::new(body);
-        reader.format(if omits_own_write {
+        reader.format(if has_own_saves {
+            FORMAT_OWN_SAVES
+        } else if omits_own_write {
             FORMAT_OMITTING
         } else {
             FORMAT
         })?;
         let name = reader.text("a node name", NODE_NAME_BYTES_MAX)?;
         let clock = decode_clock(&mut reader, ACTORS_MAX)?;
+        let mut own_saves = BTreeSet::new();
+        while has_own_saves && (own_saves.is_empty() || reader.remaining() > 0) {
+            own_saves.insert(decode_save(&mut reader, own_saves.last().copied())?);
+        }
         reader.finish()?;
         let saw_no_value = name == NO_VALUE_NAME && !clock.is_empty();
         Ok(Self {
@@ -181,6 +197,7 @@ impl Context {
             fastest: decode_name(&name)?.filter(|_| !saw_no_value),
             omits_own_write,
             saw_no_value,
+            own_saves,
         })
     }
 }
@@ -205,6 +222,34 @@ pub(super) fn decode_clock(
         clock.insert(actor, n);
     }
     Ok(clock)
+}
+
+/// Each is its distance from the one before, or else 0 and a dot of the next actor.
+fn encode_saves(saves: &BTreeSet<Dot>, writer: &mut Writer) {
+    let mut last: Option<Dot> = None;
+    for save in saves {
+        match last.replace(*save).filter(|last| last.actor == save.actor) {
+            Some(last) => writer.number(save.counter - last.counter),
+            None => {
+                writer.number(0);
+                save.encode(writer);
+            }
+        }
+    }
+}
+
+fn decode_save(reader: &mut Reader, last: Option<Dot>) -> Result<Dot, DecodeError> {
+    let save = match reader.number()? {
+        0 => Some(Dot::decode(reader)?)
+            .filter(|save| last.is_none_or(|last| last.actor < save.actor)),
+        distance => last.and_then(|last| {
+            Some(Dot {
+                counter: last.counter.checked_add(distance)?,
+                ..last
+            })
+        }),
+    };
+    save.ok_or(DecodeError::Malformed("the order of saves"))
 }
 
 fn decode_name(name: &str) -> Result<Option<NodeId>, DecodeError> {

@@ -7,12 +7,14 @@
 
 pub mod ancestry;
 pub mod context;
+pub mod document;
 pub mod dot;
 pub mod lifetime;
 pub mod lineage;
 pub mod marks;
 pub mod notes;
 pub mod object;
+pub mod stamps;
 mod stand_in;
 pub mod trail;
 pub mod version;

@@ -13,7 +13,7 @@ use super::version::Version;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::{ACTORS_MAX, SIBLINGS_MAX};
 use bytes::Bytes;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_128;
@@ -243,12 +243,21 @@ impl Object {
         self.entries.len()
     }
 
-    /// The actors without a version, with their counts.
+    /// The actors that the stamps of a document name.
+    pub fn stamped_actors(&self) -> BTreeSet<Actor> {
+        let stamps = self
+            .versions()
+            .filter_map(|(_, version)| version.stamps.as_ref());
+        stamps.flat_map(|stamps| stamps.actors()).collect()
+    }
+
+    /// The actors without a version or a stamp, with their counts.
     pub fn idle_actors(&self) -> impl Iterator<Item = (Actor, u64)> {
+        let stamped = self.stamped_actors();
         let idle = self
             .entries
             .iter()
-            .filter(|(_, entry)| entry.versions.is_empty());
+            .filter(move |(actor, entry)| entry.versions.is_empty() && !stamped.contains(actor));
         idle.map(|(actor, entry)| (*actor, entry.n))
     }
 
@@ -256,16 +265,21 @@ impl Object {
     pub fn changed_actors(&self, before: &Object) -> impl Iterator<Item = Actor> {
         let counts = |entry: &Entry| (entry.n, entry.covered());
         let entries = self.entries.iter();
+        let restamped = &self.stamped_actors() ^ &before.stamped_actors();
         entries.filter_map(move |(actor, entry)| {
-            (before.entry(*actor).map(counts) != Some(counts(entry))).then_some(*actor)
+            (restamped.contains(actor) || before.entry(*actor).map(counts) != Some(counts(entry)))
+                .then_some(*actor)
         })
     }
 
     /// Forgets the actors without a version that `proven` covers. Only with proof that none of those versions is left anywhere: one
     /// that came back would look like a new write.
     pub fn retire(&mut self, proven: &Context) {
+        let stamped = self.stamped_actors();
         self.entries_mut().retain(|(actor, entry)| {
-            !entry.versions.is_empty() || entry.n > proven.count_of(*actor)
+            stamped.contains(actor)
+                || !entry.versions.is_empty()
+                || entry.n > proven.count_of(*actor)
         });
     }
 

@@ -10,8 +10,10 @@
 
 use super::dot::Dot;
 use super::lineage::Lineage;
+use super::stamps::Stamps;
 use super::trail::{Receipt, StateCheckpoint, Trail};
 use crate::codec::{DecodeError, Reader, Writer};
+use crate::limits::edits::STAMPS_BYTES_MAX;
 use crate::limits::{
     CONTENT_TYPE_BYTES_MAX, METADATA_BYTES_MAX, METADATA_ENTRIES_MAX, VALUE_BYTES_MAX,
     VERSION_OVERHEAD_BYTES,
@@ -44,6 +46,8 @@ pub struct Version {
     pub lineage: Option<Arc<Lineage>>,
     /// Set by the coordinator, for keys that have had operations or request ids.
     pub trail: Option<Arc<Trail>>,
+    /// Set by the coordinator, in buckets that merge edits.
+    pub stamps: Option<Arc<Stamps>>,
 }
 
 /// Why a client's version was refused.
@@ -64,6 +68,7 @@ const TAG_MERGED: u8 = 2;
 const TAG_EXPIRES: u8 = 4;
 const TAG_LINEAGE: u8 = 8;
 const TAG_TRAIL: u8 = 16;
+const TAG_STAMPS: u8 = 32;
 
 impl Version {
     /// A value without type or metadata.
@@ -77,6 +82,7 @@ impl Version {
             expires_at_ms: None,
             lineage: None,
             trail: None,
+            stamps: None,
         }
     }
 
@@ -142,7 +148,11 @@ impl Version {
         let lineage = self.lineage.as_deref().map_or(0, Lineage::size_bytes);
         let trail = self.trail.as_deref().map_or(0, Trail::size_bytes);
         let described = self.content_type.len() + self.metadata_bytes();
-        bytes + lineage + trail + described + VERSION_OVERHEAD_BYTES
+        let stamps = self
+            .stamps
+            .as_ref()
+            .map_or(0, |stamps| stamps.bytes().len());
+        bytes + lineage + trail + stamps + described + VERSION_OVERHEAD_BYTES
     }
 
     fn metadata_bytes(&self) -> usize {
@@ -195,7 +205,8 @@ impl Version {
             0
         };
         let trail = if self.trail.is_some() { TAG_TRAIL } else { 0 };
-        writer.byte(tombstone | merged | expires | lineage | trail);
+        let stamps = if self.stamps.is_some() { TAG_STAMPS } else { 0 };
+        writer.byte(tombstone | merged | expires | lineage | trail | stamps);
         writer.number(self.written_at_ms);
         if let Some(at) = self.expires_at_ms {
             writer.number(at);
@@ -218,11 +229,16 @@ impl Version {
         if let Some(trail) = &self.trail {
             trail.encode(writer);
         }
+        if let Some(stamps) = &self.stamps {
+            writer.bytes(stamps.bytes());
+        }
     }
 
     pub fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
         let tag = reader.byte()?;
-        if tag & !(TAG_TOMBSTONE | TAG_MERGED | TAG_EXPIRES | TAG_LINEAGE | TAG_TRAIL) != 0 {
+        if tag & !(TAG_TOMBSTONE | TAG_MERGED | TAG_EXPIRES | TAG_LINEAGE | TAG_TRAIL | TAG_STAMPS)
+            != 0
+        {
             return Err(DecodeError::Malformed("a version's tag"));
         }
         let written_at_ms = reader.number()?;
@@ -254,6 +270,15 @@ impl Version {
             trail: match tag & TAG_TRAIL {
                 0 => None,
                 _ => Some(Arc::new(Trail::decode(reader)?)),
+            },
+            stamps: match tag & TAG_STAMPS {
+                0 => None,
+                _ => {
+                    let stamps = Stamps::new(reader.bytes("stamps", STAMPS_BYTES_MAX)?);
+                    Some(Arc::new(stamps.map_err(|_| {
+                        DecodeError::Malformed("a document's stamps")
+                    })?))
+                }
             },
         })
     }

@@ -283,8 +283,12 @@ impl GetCoordinator {
         let Some(binding) = self.properties.policy.resolver() else {
             return GetStep::Wait;
         };
-        let limit = self.properties.value_bytes_max;
-        self.answer(ShownValues::answered(answer, binding, siblings, limit))
+        self.answer(ShownValues::answered(
+            answer,
+            binding,
+            siblings,
+            &self.properties,
+        ))
     }
 
     /// The resolver was asked; returns its deadline.

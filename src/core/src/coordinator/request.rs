@@ -82,6 +82,8 @@ pub struct WriteTerms {
     pub condition: Option<WriteCondition>,
     /// Makes a repetition harmless. Empty: none.
     pub request_id: Bytes,
+    /// The `from` of a save, whose `to` is the request's value: a document, or an array of siblings. Empty: none.
+    pub base: Bytes,
     /// Nobody will see the view of this operation.
     pub omits_view: bool,
     /// Who writes. Set only for a bucket whose validator sees whole writes.
@@ -100,7 +102,7 @@ pub enum WriteKind {
     /// Stores it: a value, or a tombstone.
     #[default]
     Version,
-    /// Passes its bytes to the bucket's type, and stores the resulting state.
+    /// Passes its bytes to the bucket's type, and stores the resulting state. In a bucket that merges edits, it is a save.
     Operation,
 }
 
@@ -423,6 +425,10 @@ pub enum Rejection {
     InvalidState,
     RequestIdReused,
     KeyFull,
+    /// The bucket merges edits, and cannot tell what this write has changed.
+    BaseRequired,
+    /// A save started from a document that has been deleted, or has expired.
+    DocumentGone,
     /// The validator judges outcomes, and the write would not have just one.
     Conflict,
     /// The plugin of the bucket's type fails on this input, or may not be run.

@@ -7,11 +7,13 @@
 use super::guest_deadline::out_of_time;
 use super::request::Resolved;
 use crate::bucket::{Binding, Policy, Properties};
+use crate::causality::document;
 use crate::causality::object::Object;
 use crate::causality::version::Version;
 use crate::names::Millis;
 use crate::reconcile::answer::Answer;
-use crate::reconcile::question::canonical_siblings;
+use crate::reconcile::field_verdict::believe_fields;
+use crate::reconcile::question::{canonical, canonical_siblings};
 use crate::reconcile::siblings::Siblings;
 use crate::reconcile::verdict::{Verdict, believe, last_write_wins};
 
@@ -36,10 +38,26 @@ impl<'a> PolicyStep<'a> {
     pub fn new(object: &Object, properties: &'a Properties, wall_ms: u64) -> Self {
         let show = |versions, resolved| Self::Show(ShownValues { versions, resolved });
         let object = &*properties.with_expiry(object);
+        if let Some(layout) = &properties.edits {
+            return match document::variants(object, layout, wall_ms) {
+                Ok(variants) if variants.len() < 2 => show(variants, Resolved::Single),
+                Ok(variants) => Self::among(canonical(variants), properties, wall_ms),
+                Err(damaged) => show(
+                    canonical_siblings(object, wall_ms),
+                    Resolved::Siblings {
+                        reason: damaged.to_string(),
+                    },
+                ),
+            };
+        }
         if !object.has_siblings(wall_ms) {
             return show(object.live(wall_ms).cloned().collect(), Resolved::Single);
         }
-        let siblings = canonical_siblings(object, wall_ms);
+        Self::among(canonical_siblings(object, wall_ms), properties, wall_ms)
+    }
+
+    fn among(siblings: Vec<Version>, properties: &'a Properties, wall_ms: u64) -> Self {
+        let show = |versions, resolved| Self::Show(ShownValues { versions, resolved });
         if let Some(reason) = properties.paused() {
             return show(siblings, Resolved::Siblings { reason });
         }
@@ -71,9 +89,13 @@ impl ShownValues {
         answer: Answer,
         binding: &Binding,
         siblings: &[Version],
-        value_bytes_max: usize,
+        properties: &Properties,
     ) -> Self {
-        match believe(answer, binding, siblings, value_bytes_max) {
+        let verdict = match &properties.edits {
+            Some(layout) => believe_fields(answer, binding, siblings, layout),
+            None => believe(answer, binding, siblings, properties.value_bytes_max),
+        };
+        match verdict {
             Verdict::One { version, fuel } => Self {
                 versions: Vec::from_iter((!version.is_tombstone()).then_some(version)),
                 resolved: Resolved::Merged {

@@ -23,6 +23,8 @@ pub enum Warning {
     Unconfirmed,
     /// A number was offered to a key that had a string, or the reverse.
     MixedOffer { is_string: bool },
+    /// A save has changed something at these paths that another has removed.
+    Voided { paths: String },
 }
 
 impl Warning {
@@ -76,6 +78,7 @@ Self::Unconfirmed => f.write_str("no owner with the whole partition answered, so
                     "the offer is a {offer}, but the key had a {key}, and every string is greater than every number; offer one kind only, and delete the key if it has the wrong one"
                 )
             }
+            Self::Voided { paths } => write!(f, "the changes to {paths} have no effect, because another save has removed what they change"),
             Self::Unjudged { reason } => {
                 write!(f, "{reason}; it is stored, since the bucket only warns")
             }

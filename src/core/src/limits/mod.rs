@@ -9,6 +9,7 @@ pub mod access;
 pub mod checkpoints;
 pub mod damage;
 pub mod disk;
+pub mod edits;
 pub mod feeds;
 pub mod gossip;
 mod guest;

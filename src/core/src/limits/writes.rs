@@ -36,7 +36,7 @@ pub const CHECKPOINT_SPACING_MS_MIN: u64 = 1_000;
 pub const EXACT_VALUE_PARTS: usize = 2;
 /// Dots that a failed condition names; a key can have many more siblings.
 pub const CONDITION_DOTS_MAX: usize = 8;
-/// Under a validator of the level `stored`, JSON may have this many times the bytes that it needs, plus `PADDING_SLACK_BYTES`. Deeply
-/// indented lists of numbers come close.
-pub const PADDING_FACTOR_MAX: usize = 8;
+/// Under a validator of the level `stored`, how much longer JSON may be than a pretty-printer would make it.
 pub const PADDING_SLACK_BYTES: usize = 4 * 1024;
+/// There, one part in so many of the room that a typed key's view leaves is kept for callers who may delete the key.
+pub const GUARDED_ROOM_PARTS: usize = 4;

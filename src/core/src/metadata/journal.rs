@@ -27,7 +27,7 @@ const FORMAT_GUARDED: u8 = 3;
 const FORMAT_CALLER_IDS: u8 = 4;
 /// The same for release 0.3.0, while a bucket keeps its keys' expiry on a put, or has a validator of outcomes.
 const FORMAT_KEEP_EXPIRY: u8 = 5;
-/// The same for release 0.4.0, while a bucket has a validator of the level `stored`.
+/// The same for release 0.4.0, while a bucket merges edits, or has a validator of the level `stored`.
 const FORMAT_STORED: u8 = 6;
 
 /// What is to be done under a key: a value to put there, or none to delete it.
@@ -129,7 +129,7 @@ impl CatalogJournal {
 fn guard_for(catalog: &Catalog) -> Option<u8> {
     let guards = catalog.buckets().filter_map(|(_, properties)| {
         let sight = catalog.validator_sight(properties);
-        if sight == ValidatorSight::Stored {
+        if sight == ValidatorSight::Stored || properties.edits.is_some() {
             return Some(FORMAT_STORED);
         }
         if properties.keeps_expiry || sight == ValidatorSight::Outcomes {

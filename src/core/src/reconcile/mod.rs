@@ -7,6 +7,7 @@
 
 pub mod answer;
 mod failure;
+pub mod field_verdict;
 pub mod question;
 pub mod review;
 pub mod siblings;

@@ -148,6 +148,7 @@ fn inherit(content: Content, siblings: &[Version]) -> Version {
         expires_at_ms,
         lineage: None,
         trail: None,
+        stamps: None,
     }
 }
 

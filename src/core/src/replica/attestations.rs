@@ -249,9 +249,12 @@ impl Attestations {
             let (row, word, bit) = watch.cell(key);
             watch.busy.entry(row).or_default()[word] |= bit;
             match sent {
-                Some(sent) if is_worn(sent) => {
-                    watch.note_active(key, sent.versions().map(|(dot, _)| dot.actor))
-                }
+                Some(sent) if is_worn(sent) => watch.note_active(
+                    key,
+                    sent.versions()
+                        .map(|(dot, _)| dot.actor)
+                        .chain(sent.stamped_actors()),
+                ),
                 Some(_) => watch.strike(key),
                 None => {}
             }

@@ -14,6 +14,7 @@ use crate::causality::dot::{Actor, Dot};
 use crate::causality::object::Object;
 use crate::causality::trail::Receipt;
 use crate::causality::version::{Content, Version};
+use crate::limits::edits::DOCUMENT_RECEIPTS_MAX;
 use crate::limits::{ACTORS_MAX, CLOCK_SKEW_MS_MAX, OBJECT_BYTES_MAX};
 use crate::names::Key;
 use crate::ring::partition::PartitionId;
@@ -140,6 +141,9 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         let mut trail = version.trail.map(Arc::unwrap_or_clone).unwrap_or_default();
         trail.advance(dot, 1 + parts.len() as u64);
         trail.set_receipts(dot, &requests, receipts, version.written_at_ms);
+        if version.stamps.is_some() {
+            trail.receipts.truncate(DOCUMENT_RECEIPTS_MAX);
+        }
         version.trail = trail.shared();
         version.note_originals(actor, &originals);
         record.header = Some(actor);

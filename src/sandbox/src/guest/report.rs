@@ -13,6 +13,7 @@ use rejoin_core::causality::version::Version;
 use rejoin_core::limits::DESCRIPTION_SAMPLES_MAX;
 use rejoin_core::names::Digest;
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, shown};
+use rejoin_edits::{Layout, LayoutError};
 
 /// Every reply that binds a script repeats its warnings.
 const WARNINGS_MAX: usize = 16;
@@ -100,7 +101,9 @@ pub struct Description {
     pub limits: DeclaredLimits,
     /// As a validator, from the extra `validates`.
     pub sight: ValidatorSight,
-    /// What is wrong with one of those two extras. It refuses only a new upload (invariant 10).
+    /// From the extra `fields`, for buckets that merge edits. Only those mind if it is malformed.
+    pub layout: Option<Result<Layout, LayoutError>>,
+    /// What is wrong with `limits` or `validates`. It refuses only a new upload (invariant 10).
     pub extras_error: Option<String>,
     /// For a packed script, from the extra `script`: the file and line of its main function.
     pub script: Option<String>,
@@ -193,6 +196,7 @@ impl From<DescriptionTaken> for Description {
             script_upgrades: script_texts("script-upgrade")
                 .next()
                 .map(|text| text == "yes"),
+            layout: extra("fields").map(Layout::parse),
             fixtures: script_texts("fixture").collect(),
             warnings: script_texts("warning")
                 .take(WARNINGS_MAX)

@@ -124,6 +124,7 @@ impl Buckets for BucketsService {
             touches_merging |= wanted.policy != before.policy;
         }
         warnings.extend(self.check_change(&before, &wanted).await?);
+        checks.adopt_layout(Some(&before), &mut wanted).await?;
         checks.check_same_type(&name, &before, &wanted).await?;
         let laws = if touches_merging {
             let merging = if update.inherits_merging {
@@ -279,6 +280,7 @@ impl BucketsService {
         }
         grant_new(&self.node.membership.catalog(), &asked, &mut properties);
         warnings.extend(checks.check(&properties).await?);
+        checks.adopt_layout(None, &mut properties).await?;
         let laws = if is_restored_unchecked && properties.data_type.is_some() {
             LawVerdict::NotChecked
         } else {
@@ -313,6 +315,10 @@ impl BucketsService {
                     after.feed = after.feed.or(before.feed);
                     after.keeps_expiry = keep_expiry.unwrap_or(before.keeps_expiry);
                     check_fixed(&before, &after)?;
+                    self.host
+                        .checks()
+                        .adopt_layout(Some(&before), &mut after)
+                        .await?;
                     protection::check_refills(&self.node.snapshot().placement, &before, &after)?;
                     self.host
                         .checks()
@@ -422,6 +428,8 @@ fn check_fixed(before: &Properties, wanted: &Properties) -> Result<(), Status> {
         "the collection separator"
     } else if wanted.has_caller_ids != before.has_caller_ids {
         "request_ids"
+    } else if wanted.edits.is_some() != before.edits.is_some() {
+        "`edits`"
     } else {
         return Ok(());
     };

@@ -22,7 +22,7 @@ impl FitCheck {
         let bucket = catalog.bucket(request.key.bucket())?;
         let resolver = bucket.policy.resolver()?;
         let value = request.version.bytes()?;
-        if bucket.data_type.is_some()
+        if bucket.has_one_state()
             || bucket.activation.is_paused
             || value.len() > FIT_CHECK_BYTES_MAX
             || !host.plugins.is_script(resolver.digest)

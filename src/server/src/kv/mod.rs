@@ -10,6 +10,7 @@ pub mod listing;
 pub(crate) mod pipeline;
 pub(crate) mod preview;
 mod rpc;
+mod save;
 mod scan;
 mod unary;
 pub(crate) mod view;

@@ -4,8 +4,8 @@
 //!
 //! `omit_value` is applied here, by the node that was asked, so it holds whichever node coordinates, and of whichever release.
 
-use super::condition;
 use super::fit::FitCheck;
+use super::{condition, save};
 use crate::admission::deadline::Deadline;
 use crate::admission::permission::Permission;
 use crate::node::{Node, lookup};
@@ -13,7 +13,7 @@ use crate::plugins::host::PluginHost;
 use crate::plugins::upgrades;
 use crate::reason::Reason;
 use crate::status;
-use rejoin_core::bucket::{Ack, OUTCOMES_SINCE, ValidatorSight};
+use rejoin_core::bucket::{Ack, OUTCOMES_SINCE, Properties, ValidatorSight};
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::trail::ORDERED_WRITES_SINCE;
 use rejoin_core::coordinator::condition::CONDITIONAL_OPERATIONS_SINCE;
@@ -58,7 +58,12 @@ pub async fn apply(
     permission: &Permission,
 ) -> Result<proto::ApplyResponse, Status> {
     let omit_value = request.omit_value;
-    let mut request = wire::decode_apply(request).map_err(status::of_request)?;
+    let is_save = merges_edits(node, &request.bucket)?;
+    let mut request = if is_save {
+        save::decode(request)?
+    } else {
+        wire::decode_apply(request).map_err(status::of_request)?
+    };
     scope_request_id(node, &mut request, permission.caller_name())?;
     let key = request.key.clone();
     if request.terms.condition.is_some() {
@@ -70,12 +75,12 @@ pub async fn apply(
         )?;
     }
     let mut reply = store(node, request, deadline, permission).await?;
-    if omit_value {
+    if omit_value && !is_save {
         omit_view(&mut reply);
     }
     Ok(proto::ApplyResponse {
         // Also for the replay on a key that has been deleted since, which has no view.
-        view_is_later: !omit_value && reply.changed.is_none(),
+        view_is_later: !omit_value && reply.changed.is_none() && (!is_save || reply.view.is_some()),
         ring_hash: node.ring_hash(),
         ..wire::encode_apply(&key, reply)
     })
@@ -115,6 +120,18 @@ pub async fn delete(
     })
 }
 
+/// Fails for an unknown bucket, or else one that is created just now would store the whole operation as a document.
+fn merges_edits(node: &Node, bucket: &str) -> Result<bool, Status> {
+    let name = lookup::bucket_name(bucket)?;
+    let found = node
+        .membership
+        .peek()
+        .catalog
+        .bucket(&name)
+        .map(|bucket| bucket.edits.is_some());
+    found.ok_or_else(|| lookup::unknown(node, &name))
+}
+
 fn survivors_warning(node: &Node, key: &Key) -> &'static str {
     let snapshot = node.membership.peek();
     match snapshot.catalog.bucket(key.bucket()) {
@@ -135,12 +152,14 @@ fn scope_request_id(node: &Node, request: &mut PutRequest, caller: &str) -> Resu
     if id.is_empty() {
         return Ok(());
     }
-    let has_caller_ids = node
-        .membership
-        .peek()
-        .catalog
+    let catalog = node.membership.catalog();
+    // A receipt that a stranger has left under the same id would have the owner's write acknowledged and dropped.
+    let is_guarded = |bucket: &Properties| {
+        catalog.validator_sight(bucket) == ValidatorSight::Stored && !bucket.is_exact()
+    };
+    let has_caller_ids = catalog
         .bucket(bucket)
-        .map(|bucket| bucket.has_caller_ids);
+        .map(|bucket| bucket.has_caller_ids || is_guarded(bucket));
     if has_caller_ids.ok_or_else(|| lookup::unknown(node, bucket))? {
         let named = [&(caller.len() as u64).to_be_bytes(), caller.as_bytes(), id].concat();
         *id = digest_of(&named).0.to_vec().into();

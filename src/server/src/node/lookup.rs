@@ -9,7 +9,9 @@ use super::Node;
 use crate::reason::{Outcome, Reason};
 use crate::status;
 use rejoin_core::bucket::feed::FEEDS_SINCE;
-use rejoin_core::bucket::fixed::{CALLER_IDS_SINCE, DATA_TYPES_SINCE, KEEP_EXPIRY_SINCE};
+use rejoin_core::bucket::fixed::{
+    CALLER_IDS_SINCE, DATA_TYPES_SINCE, EDITS_SINCE, KEEP_EXPIRY_SINCE,
+};
 use rejoin_core::bucket::zones::{QuorumScope, ZONES_SINCE, Zoning};
 use rejoin_core::bucket::{Ack, Properties};
 use rejoin_core::collection::COLLECTIONS_SINCE;
@@ -255,6 +257,11 @@ pub fn check_version(node: &Node, properties: &Properties) -> Result<(), Status>
     if properties.feed.is_some() {
         node.snapshot()
             .require("a change feed", FEEDS_SINCE)
+            .map_err(status::of_too_early)?;
+    }
+    if properties.edits.is_some() {
+        node.snapshot()
+            .require("a bucket that merges edits", EDITS_SINCE)
             .map_err(status::of_too_early)?;
     }
     if properties.keeps_expiry {

@@ -59,6 +59,7 @@ pub async fn activate(
         }
     }
     warnings.extend(checks.check(&wanted).await?);
+    checks.adopt_layout(Some(&before), &mut wanted).await?;
     checks.check_same_type(&name, &before, &wanted).await?;
     let merging = match request.merge_on_put {
         None => checks.inherited_request(&before),
@@ -176,7 +177,10 @@ pub async fn rollback(
         None => before.rolled_back(request.to_epoch),
         Some(role) => before.role_rolled_back(role, request.to_epoch),
     };
-    let back = back.map_err(|error| status::not_now(Reason::NoWayBack, error))?;
+    let mut back = back.map_err(|error| status::not_now(Reason::NoWayBack, error))?;
+    if back.edits.is_some() {
+        host.checks().adopt_layout(None, &mut back).await?;
+    }
     host.checks().check_guarded(&back).await?;
     if !request.force
         && role != Some(BindingRole::Validator)

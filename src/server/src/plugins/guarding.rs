@@ -45,6 +45,9 @@ impl BindingChecks<'_> {
         let resolver = properties.policy.resolver()?.digest;
         let is_typed = properties.data_type.is_some();
         let is_own_type = is_typed && ShippedPlugin::by_any_version(resolver).is_none();
+        if sight == ValidatorSight::Stored && properties.ancestors > 0 {
+            return Some("cannot see that each accepted put pushes out an ancestor, without which another caller's removal is undone; use a bucket with `--edits` instead of `--ancestors`".to_owned());
+        }
         if sight == ValidatorSight::Stored {
             return is_own_type.then(|| "sees the type's view, not its state; if one operation can change both the view and something that the view hides, check `operation` too".to_owned());
         }

@@ -13,6 +13,7 @@ mod guarding;
 pub mod guests;
 pub mod host;
 pub mod law_check;
+mod layout;
 pub mod merging;
 pub(crate) mod monitor;
 pub(crate) mod params;

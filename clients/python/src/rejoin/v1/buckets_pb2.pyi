@@ -141,6 +141,7 @@ class Properties(_message.Message):
     CHANGES_MS_FIELD_NUMBER: _builtins.int
     CHANGES_BYTES_FIELD_NUMBER: _builtins.int
     KEEP_EXPIRY_FIELD_NUMBER: _builtins.int
+    EDITS_FIELD_NUMBER: _builtins.int
     n: _builtins.int
     """Replicas of each key; default 3."""
     r: _builtins.int
@@ -219,6 +220,10 @@ class Properties(_message.Message):
     """With a type: a put that names no time to live leaves the expiry of an existing key as it is, instead of extending it to
     `ttl_ms`. Default false. Needs all nodes on 0.4.0 or later.
     """
+    edits: _builtins.bool
+    """The values are JSON objects, and concurrent saves merge field by field. Fixed when the bucket is created. Needs all nodes on
+    0.5.0 or later. See docs/edits.md.
+    """
     @_builtins.property
     def resolver(self) -> Global___Binding: ...
     @_builtins.property
@@ -265,10 +270,11 @@ class Properties(_message.Message):
         changes_ms: _builtins.int | None = ...,
         changes_bytes: _builtins.int | None = ...,
         keep_expiry: _builtins.bool | None = ...,
+        edits: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_ancestors", b"_ancestors", "_changes_bytes", b"_changes_bytes", "_changes_ms", b"_changes_ms", "_dw", b"_dw", "_exact", b"_exact", "_keep_expiry", b"_keep_expiry", "_merge_on_put", b"_merge_on_put", "_n", b"_n", "_pr", b"_pr", "_pw", b"_pw", "_r", b"_r", "_replicas_per_zone", b"_replicas_per_zone", "_retain_bytes", b"_retain_bytes", "_retain_merges", b"_retain_merges", "_retain_ms", b"_retain_ms", "_ttl_ms", b"_ttl_ms", "_value_bytes_max", b"_value_bytes_max", "_value_bytes_warn", b"_value_bytes_warn", "_w", b"_w", "_write_zones", b"_write_zones", "ancestors", b"ancestors", "changes_bytes", b"changes_bytes", "changes_ms", b"changes_ms", "dw", b"dw", "exact", b"exact", "keep_expiry", b"keep_expiry", "merge_on_put", b"merge_on_put", "n", b"n", "pr", b"pr", "pw", b"pw", "r", b"r", "replicas_per_zone", b"replicas_per_zone", "resolver", b"resolver", "resolver_limits", b"resolver_limits", "retain_bytes", b"retain_bytes", "retain_merges", b"retain_merges", "retain_ms", b"retain_ms", "ttl_ms", b"ttl_ms", "validator", b"validator", "validator_limits", b"validator_limits", "value_bytes_max", b"value_bytes_max", "value_bytes_warn", b"value_bytes_warn", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_ancestors", b"_ancestors", "_changes_bytes", b"_changes_bytes", "_changes_ms", b"_changes_ms", "_dw", b"_dw", "_edits", b"_edits", "_exact", b"_exact", "_keep_expiry", b"_keep_expiry", "_merge_on_put", b"_merge_on_put", "_n", b"_n", "_pr", b"_pr", "_pw", b"_pw", "_r", b"_r", "_replicas_per_zone", b"_replicas_per_zone", "_retain_bytes", b"_retain_bytes", "_retain_merges", b"_retain_merges", "_retain_ms", b"_retain_ms", "_ttl_ms", b"_ttl_ms", "_value_bytes_max", b"_value_bytes_max", "_value_bytes_warn", b"_value_bytes_warn", "_w", b"_w", "_write_zones", b"_write_zones", "ancestors", b"ancestors", "changes_bytes", b"changes_bytes", "changes_ms", b"changes_ms", "dw", b"dw", "edits", b"edits", "exact", b"exact", "keep_expiry", b"keep_expiry", "merge_on_put", b"merge_on_put", "n", b"n", "pr", b"pr", "pw", b"pw", "r", b"r", "replicas_per_zone", b"replicas_per_zone", "resolver", b"resolver", "resolver_limits", b"resolver_limits", "retain_bytes", b"retain_bytes", "retain_merges", b"retain_merges", "retain_ms", b"retain_ms", "ttl_ms", b"ttl_ms", "validator", b"validator", "validator_limits", b"validator_limits", "value_bytes_max", b"value_bytes_max", "value_bytes_warn", b"value_bytes_warn", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ancestors", b"_ancestors", "_changes_bytes", b"_changes_bytes", "_changes_ms", b"_changes_ms", "_dw", b"_dw", "_exact", b"_exact", "_keep_expiry", b"_keep_expiry", "_merge_on_put", b"_merge_on_put", "_n", b"_n", "_pr", b"_pr", "_pw", b"_pw", "_r", b"_r", "_replicas_per_zone", b"_replicas_per_zone", "_retain_bytes", b"_retain_bytes", "_retain_merges", b"_retain_merges", "_retain_ms", b"_retain_ms", "_ttl_ms", b"_ttl_ms", "_value_bytes_max", b"_value_bytes_max", "_value_bytes_warn", b"_value_bytes_warn", "_w", b"_w", "_write_zones", b"_write_zones", "ack", b"ack", "ancestors", b"ancestors", "changes_bytes", b"changes_bytes", "changes_ms", b"changes_ms", "collection_separator", b"collection_separator", "dw", b"dw", "exact", b"exact", "keep_expiry", b"keep_expiry", "merge_on_put", b"merge_on_put", "n", b"n", "policy", b"policy", "pr", b"pr", "pw", b"pw", "quorum", b"quorum", "r", b"r", "replicas_per_zone", b"replicas_per_zone", "request_ids", b"request_ids", "resolver", b"resolver", "resolver_limits", b"resolver_limits", "retain_bytes", b"retain_bytes", "retain_merges", b"retain_merges", "retain_ms", b"retain_ms", "ttl_ms", b"ttl_ms", "type", b"type", "validator", b"validator", "validator_limits", b"validator_limits", "validator_mode", b"validator_mode", "value_bytes_max", b"value_bytes_max", "value_bytes_warn", b"value_bytes_warn", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ancestors", b"_ancestors", "_changes_bytes", b"_changes_bytes", "_changes_ms", b"_changes_ms", "_dw", b"_dw", "_edits", b"_edits", "_exact", b"_exact", "_keep_expiry", b"_keep_expiry", "_merge_on_put", b"_merge_on_put", "_n", b"_n", "_pr", b"_pr", "_pw", b"_pw", "_r", b"_r", "_replicas_per_zone", b"_replicas_per_zone", "_retain_bytes", b"_retain_bytes", "_retain_merges", b"_retain_merges", "_retain_ms", b"_retain_ms", "_ttl_ms", b"_ttl_ms", "_value_bytes_max", b"_value_bytes_max", "_value_bytes_warn", b"_value_bytes_warn", "_w", b"_w", "_write_zones", b"_write_zones", "ack", b"ack", "ancestors", b"ancestors", "changes_bytes", b"changes_bytes", "changes_ms", b"changes_ms", "collection_separator", b"collection_separator", "dw", b"dw", "edits", b"edits", "exact", b"exact", "keep_expiry", b"keep_expiry", "merge_on_put", b"merge_on_put", "n", b"n", "policy", b"policy", "pr", b"pr", "pw", b"pw", "quorum", b"quorum", "r", b"r", "replicas_per_zone", b"replicas_per_zone", "request_ids", b"request_ids", "resolver", b"resolver", "resolver_limits", b"resolver_limits", "retain_bytes", b"retain_bytes", "retain_merges", b"retain_merges", "retain_ms", b"retain_ms", "ttl_ms", b"ttl_ms", "type", b"type", "validator", b"validator", "validator_limits", b"validator_limits", "validator_mode", b"validator_mode", "value_bytes_max", b"value_bytes_max", "value_bytes_warn", b"value_bytes_warn", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__ancestors: _TypeAlias = _typing.Literal["ancestors"]  # noqa: Y015
     _WhichOneofArgType__ancestors: _TypeAlias = _typing.Literal["_ancestors", b"_ancestors"]  # noqa: Y015
@@ -278,6 +284,8 @@ class Properties(_message.Message):
     _WhichOneofArgType__changes_ms: _TypeAlias = _typing.Literal["_changes_ms", b"_changes_ms"]  # noqa: Y015
     _WhichOneofReturnType__dw: _TypeAlias = _typing.Literal["dw"]  # noqa: Y015
     _WhichOneofArgType__dw: _TypeAlias = _typing.Literal["_dw", b"_dw"]  # noqa: Y015
+    _WhichOneofReturnType__edits: _TypeAlias = _typing.Literal["edits"]  # noqa: Y015
+    _WhichOneofArgType__edits: _TypeAlias = _typing.Literal["_edits", b"_edits"]  # noqa: Y015
     _WhichOneofReturnType__exact: _TypeAlias = _typing.Literal["exact"]  # noqa: Y015
     _WhichOneofArgType__exact: _TypeAlias = _typing.Literal["_exact", b"_exact"]  # noqa: Y015
     _WhichOneofReturnType__keep_expiry: _TypeAlias = _typing.Literal["keep_expiry"]  # noqa: Y015
@@ -318,6 +326,8 @@ class Properties(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__changes_ms) -> _WhichOneofReturnType__changes_ms | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__dw) -> _WhichOneofReturnType__dw | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__edits) -> _WhichOneofReturnType__edits | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__exact) -> _WhichOneofReturnType__exact | None: ...
     @_typing.overload

@@ -728,11 +728,14 @@ class ApplyResponse(_message.Message):
     WARNINGS_FIELD_NUMBER: _builtins.int
     CHANGED_FIELD_NUMBER: _builtins.int
     VIEW_IS_LATER_FIELD_NUMBER: _builtins.int
+    SIBLINGS_FIELD_NUMBER: _builtins.int
     RING_HASH_FIELD_NUMBER: _builtins.int
     DURABLE_ANSWERED_FIELD_NUMBER: _builtins.int
     ZONES_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
-    """For a delete or a condition. It never covers more than the view shows, and without a view nothing."""
+    """For a delete or a condition. It never covers more than the view shows, and without a view nothing. After a save
+    without a view, it is the context of `to`, from which the writer can save again.
+    """
     replayed: _builtins.bool
     """As in PutResponse."""
     replicas_answered: _builtins.int
@@ -745,6 +748,8 @@ class ApplyResponse(_message.Message):
     """The view may include later operations: this is a replay whose first answer is no longer known, or the coordinator is older
     than 0.3.0.
     """
+    siblings: _builtins.int
+    """After a save that leaves a field undecided: how many siblings a get returns. There is no view then. Otherwise 0."""
     ring_hash: _builtins.int
     """As in GetResponse."""
     durable_answered: _builtins.int
@@ -771,13 +776,14 @@ class ApplyResponse(_message.Message):
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         changed: _builtins.bool | None = ...,
         view_is_later: _builtins.bool = ...,
+        siblings: _builtins.int = ...,
         ring_hash: _builtins.int = ...,
         durable_answered: _builtins.int = ...,
         zones: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_changed", b"_changed", "changed", b"changed", "view", b"view"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_changed", b"_changed", "changed", b"changed", "context", b"context", "coordinator", b"coordinator", "dot", b"dot", "durable_answered", b"durable_answered", "primaries_answered", b"primaries_answered", "replayed", b"replayed", "replicas_answered", b"replicas_answered", "ring_hash", b"ring_hash", "view", b"view", "view_is_later", b"view_is_later", "warnings", b"warnings", "zones", b"zones"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_changed", b"_changed", "changed", b"changed", "context", b"context", "coordinator", b"coordinator", "dot", b"dot", "durable_answered", b"durable_answered", "primaries_answered", b"primaries_answered", "replayed", b"replayed", "replicas_answered", b"replicas_answered", "ring_hash", b"ring_hash", "siblings", b"siblings", "view", b"view", "view_is_later", b"view_is_later", "warnings", b"warnings", "zones", b"zones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__changed: _TypeAlias = _typing.Literal["changed"]  # noqa: Y015
     _WhichOneofArgType__changed: _TypeAlias = _typing.Literal["_changed", b"_changed"]  # noqa: Y015

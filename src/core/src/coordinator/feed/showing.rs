@@ -140,8 +140,7 @@ impl PageShowing {
                 }
                 self.retries_left = 0;
             }
-            let limit = self.properties.value_bytes_max;
-            let shown = ShownValues::answered(answer, binding, &siblings, limit);
+            let shown = ShownValues::answered(answer, binding, &siblings, &self.properties);
             values.push(value(shown, error));
         }
         ShowingStep::End

@@ -1,7 +1,8 @@
 //! One write at the node that makes its dot: decide what to store, store it, replicate it.
 //!
 //! Dynamo 4.5, 4.6 (the coordinator writes locally, sends to the others, succeeds after W). A `Preparation` decides what a put or
-//! a delete stores, an `OperationBatch` what operations store, and an `Unmerging` what replaces a wrong merge. A `Replication`
+//! a delete stores, an `OperationBatch` what operations store, a `Saving` what is stored where edits merge, and an
+//! `Unmerging` what replaces a wrong merge. A `Replication`
 //! counts the acknowledgements. The local write is the router's.
 //!
 //! Invariant: before `PutStep::Store` nothing was stored and every error says so; after it every error is `Unknown` (law 8).
@@ -16,6 +17,7 @@ pub mod preview;
 pub mod receipts;
 pub mod replication;
 mod review;
+mod saving;
 mod side_effect;
 pub mod step;
 mod unmerging;
@@ -33,6 +35,7 @@ use operations::OperationBatch;
 use preparation::Preparation;
 use receipts::RecentReceipts;
 use replication::Replication;
+use saving::Saving;
 use step::{ClientWrite, LocalCopy, PutConclusion, PutOrigin, PutRoute, PutStep, ReadPurpose};
 use unmerging::Unmerging;
 
@@ -43,6 +46,8 @@ pub struct PutCoordinator {
     replication: Replication,
     /// It had to read the key, and no whole replica answered.
     pub is_unconfirmed: bool,
+    /// Its last read was of all primaries, and they answered.
+    pub has_heard_all: bool,
     /// Its validator must be shown the caller and the previous value.
     needs_previous: bool,
     guards_outcome: bool,
@@ -56,6 +61,7 @@ pub struct PutCoordinator {
 enum Work {
     Value(Preparation),
     Operations(OperationBatch),
+    Save(Saving),
     Unmerge(Unmerging),
 }
 
@@ -71,6 +77,9 @@ impl PutCoordinator {
             _ if matches!(write.origin, PutOrigin::Unmerge { .. }) => {
                 Work::Unmerge(Unmerging::new(write, route.properties, me))
             }
+            _ if route.properties.edits.is_some() => {
+                Work::Save(Saving::new(write, route.properties, me))
+            }
             WriteKind::Version => {
                 Work::Value(Preparation::new(write, route.properties, me, wall_ms))
             }
@@ -81,6 +90,7 @@ impl PutCoordinator {
         Self {
             work,
             is_unconfirmed: false,
+            has_heard_all: false,
             needs_previous,
             guards_outcome,
             replication: Replication::new(
@@ -96,6 +106,7 @@ impl PutCoordinator {
     pub fn request(&self) -> &PutRequest {
         match &self.work {
             Work::Value(value) => &value.write().request,
+            Work::Save(save) => &save.write().request,
             Work::Operations(batch) => batch.template(),
             Work::Unmerge(unmerge) => &unmerge.write().request,
         }
@@ -105,6 +116,7 @@ impl PutCoordinator {
     pub fn deadline(&self) -> Millis {
         match &self.work {
             Work::Value(value) => value.write().deadline,
+            Work::Save(save) => save.write().deadline,
             Work::Operations(batch) => batch.deadline(),
             Work::Unmerge(unmerge) => unmerge.write().deadline,
         }
@@ -138,7 +150,7 @@ impl PutCoordinator {
     /// Whether it brings a client's value, rather than a delete or an unmerge.
     pub fn is_new_value(&self) -> bool {
         match &self.work {
-            Work::Value(_) => !self.request().version.is_tombstone(),
+            Work::Value(_) | Work::Save(_) => !self.request().version.is_tombstone(),
             Work::Unmerge(_) => false,
             Work::Operations(_) => true,
         }
@@ -155,6 +167,7 @@ impl PutCoordinator {
         }
         match &mut self.work {
             Work::Value(value) => value.begin(),
+            Work::Save(save) => save.begin(),
             Work::Operations(batch) => batch.begin(),
             Work::Unmerge(_) => PutStep::ReadReplicas(ReadPurpose::Unmerge),
         }
@@ -180,6 +193,7 @@ impl PutCoordinator {
             work: Work::Operations(batch.take_overflow()?),
             replication: self.replication.clone(),
             is_unconfirmed: self.is_unconfirmed,
+            has_heard_all: false,
             needs_previous: self.needs_previous,
             guards_outcome: self.guards_outcome,
         })
@@ -188,7 +202,7 @@ impl PutCoordinator {
     /// The operations that have failed while the rest of their batch goes on.
     pub fn take_failures(&mut self) -> Vec<(PutOrigin, PutError)> {
         match &mut self.work {
-            Work::Value(_) | Work::Unmerge(_) => Vec::new(),
+            Work::Value(_) | Work::Save(_) | Work::Unmerge(_) => Vec::new(),
             Work::Operations(batch) => batch.take_failures(),
         }
     }
@@ -197,7 +211,7 @@ impl PutCoordinator {
     pub fn needs_turn(&self) -> bool {
         match &self.work {
             Work::Value(value) => value.needs_turn(),
-            Work::Operations(_) | Work::Unmerge(_) => true,
+            Work::Operations(_) | Work::Save(_) | Work::Unmerge(_) => true,
         }
     }
 
@@ -209,7 +223,8 @@ impl PutCoordinator {
         match &self.work {
             Work::Unmerge(unmerge) => unmerge.is_working(),
             Work::Value(value) if value.is_merging() => true,
-            Work::Value(_) => {
+            Work::Save(save) if save.is_working() => true,
+            Work::Value(_) | Work::Save(_) => {
                 self.request().terms.condition.is_some() && self.replication.is_in_first_round()
             }
             Work::Operations(batch) => {
@@ -223,6 +238,7 @@ impl PutCoordinator {
     pub fn is_reading_local(&self) -> bool {
         match &self.work {
             Work::Value(value) => value.is_reading_local(),
+            Work::Save(save) => save.is_reading_local(),
             Work::Operations(batch) => batch.is_reading_local(),
             Work::Unmerge(unmerge) => unmerge.is_reading_local(),
         }
@@ -232,6 +248,7 @@ impl PutCoordinator {
     pub fn on_line(&mut self, now: Millis) {
         match &mut self.work {
             Work::Value(value) => value.on_line(now),
+            Work::Save(save) => save.on_line(),
             Work::Operations(batch) => batch.on_line(),
             Work::Unmerge(unmerge) => unmerge.on_line(),
         }
@@ -240,12 +257,13 @@ impl PutCoordinator {
     pub fn is_in_line(&self) -> bool {
         match &self.work {
             Work::Value(value) => value.is_in_line(),
+            Work::Save(save) => save.is_in_line(),
             Work::Operations(batch) => batch.is_in_line(),
             Work::Unmerge(unmerge) => unmerge.is_in_line(),
         }
     }
 
-    /// Goes on with the local copy in hand. Only operations call `reserve`, for the dot that they will be stored under.
+    /// Goes on with the local copy in hand. Only operations and saves call `reserve`, for the dot that they will be stored under.
     pub fn on_local<E>(
         &mut self,
         local: LocalCopy<'_>,
@@ -253,6 +271,7 @@ impl PutCoordinator {
     ) -> Result<PutStep, E> {
         Ok(match &mut self.work {
             Work::Value(value) => value.on_local(local),
+            Work::Save(save) => save.on_local(local, reserve()?),
             Work::Operations(batch) => batch.on_local(local, reserve()?),
             Work::Unmerge(unmerge) => unmerge.on_local(local),
         })
@@ -274,6 +293,7 @@ impl PutCoordinator {
         }
         match &mut self.work {
             Work::Value(value) => value.on_replicas(found, !self.is_unconfirmed),
+            Work::Save(save) => save.on_replicas(self.has_heard_all),
             Work::Operations(batch) => batch.on_replicas(),
             Work::Unmerge(unmerge) => unmerge.on_replicas(),
         }
@@ -291,6 +311,7 @@ impl PutCoordinator {
     pub fn sender(&self) -> Option<Sender> {
         match &self.work {
             Work::Value(value) => value.sender(),
+            Work::Save(save) => Some(save.write().request.sender()),
             Work::Operations(batch) => Some(batch.sender()),
             Work::Unmerge(_) => None,
         }
@@ -307,6 +328,7 @@ impl PutCoordinator {
     pub fn on_asked(&mut self, now: Millis, question: &Question) -> Millis {
         match &mut self.work {
             Work::Value(value) => value.on_asked(now, question),
+            Work::Save(save) => save.on_asked(now, question),
             Work::Operations(batch) => batch.on_asked(now),
             Work::Unmerge(unmerge) => unmerge.write().deadline,
         }
@@ -316,6 +338,7 @@ impl PutCoordinator {
     pub fn on_answer(&mut self, answer: Answer, now: Millis) -> PutStep {
         match &mut self.work {
             Work::Value(value) => value.on_answer(answer),
+            Work::Save(save) => save.on_answer(answer),
             Work::Operations(batch) => batch.on_answer(answer, now),
             Work::Unmerge(unmerge) => unmerge.on_answer(answer),
         }
@@ -325,9 +348,10 @@ impl PutCoordinator {
     pub fn wakes_at(&self) -> Millis {
         let replicas = self.replication.wakes_at(self.deadline());
         match (&self.work, replicas) {
-            (Work::Value(_) | Work::Unmerge(_), Some(at)) => at,
+            (Work::Value(_) | Work::Save(_) | Work::Unmerge(_), Some(at)) => at,
             (Work::Unmerge(_), None) => self.deadline(),
             (Work::Value(value), None) => value.wakes_at(),
+            (Work::Save(save), None) => save.wakes_at(),
             (Work::Operations(batch), _) => {
                 let times = replicas.into_iter().chain(batch.wakes_at());
                 times.min().unwrap_or(self.deadline())
@@ -340,6 +364,7 @@ impl PutCoordinator {
         let deadline = self.deadline();
         match (&mut self.work, self.replication.wakes_at(deadline)) {
             (Work::Value(value), None) => value.on_timer(),
+            (Work::Save(save), None) => save.on_timer(),
             (Work::Operations(batch), None) => batch.on_timer(now),
             (Work::Unmerge(_), None) => PutStep::Fail(PutError::too_late()),
             (Work::Operations(batch), Some(at)) if now < at => {
@@ -369,6 +394,10 @@ impl PutCoordinator {
                 let reply = stored.map(|stored| Box::new(value.reply(stored, acks)));
                 vec![(value.write().origin.clone(), reply)]
             }
+            Work::Save(save) => {
+                let reply = stored.map(|stored| Box::new(save.reply(stored, acks)));
+                vec![(save.write().origin.clone(), reply)]
+            }
             Work::Operations(batch) => batch.conclude(stored, acks),
             Work::Unmerge(unmerge) => {
                 let origin = &unmerge.write().origin;
@@ -381,6 +410,7 @@ impl PutCoordinator {
     pub fn into_writes(self) -> Vec<ClientWrite> {
         match self.work {
             Work::Value(value) => vec![value.into_write()],
+            Work::Save(save) => vec![save.write().clone()],
             Work::Operations(batch) => batch.into_writes(),
             Work::Unmerge(unmerge) => vec![unmerge.write().clone()],
         }

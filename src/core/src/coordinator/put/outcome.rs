@@ -6,6 +6,7 @@ use crate::bucket::Properties;
 use crate::causality::context::Context;
 use crate::causality::object::Object;
 use crate::coordinator::request::{PutError, PutRequest, Rejection, Resolved};
+use crate::reconcile::answer::shown;
 use crate::replica::store::PendingWrite;
 
 /// A state holds more than its view shows, such as removals of what others have yet to add.
@@ -55,7 +56,27 @@ pub fn check_unchanged(local: &Object, judged: &Context) -> Result<(), PutError>
     Err(conflict("the key changed while the validator ran"))
 }
 
-fn conflict(why: &str) -> PutError {
+/// For a validator of the level `stored`.
+pub fn check_unpaused(properties: &Properties) -> Result<(), PutError> {
+    match properties.paused() {
+        None => Ok(()),
+        Some(reason) => Err(PutError::Unvalidated(format!(
+            "at the level `stored` it needs the bucket's resolver, but {reason}"
+        ))),
+    }
+}
+
+pub fn unmergeable(why: &str) -> PutError {
+    PutError::Refused {
+        code: "unmergeable".to_owned(),
+        message: format!(
+            "the bucket's resolver could not merge later writes with this value: {}",
+            shown(why).replacen("a sibling", "it", 1)
+        ),
+    }
+}
+
+pub fn conflict(why: &str) -> PutError {
     Rejection::Conflict.error(format!(
         "{why}; get the key, and write with the new context"
     ))

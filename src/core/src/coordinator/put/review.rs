@@ -90,6 +90,31 @@ impl Review {
         Some(review)
     }
 
+    /// A write to a bucket that merges edits, given what a get shows before and after. None without a validator.
+    pub fn of_document(
+        request: &PutRequest,
+        next: &Version,
+        previous: &[Version],
+        properties: &Properties,
+    ) -> Option<Self> {
+        properties.validator.as_ref()?;
+        let mut write = if next.is_tombstone() {
+            ReviewedWrite::new(
+                WriteAction::Delete,
+                Version::value(Bytes::new(), next.written_at_ms),
+            )
+        } else {
+            ReviewedWrite::new(WriteAction::Put, next.clone())
+        };
+        write.caller = request.terms.caller.clone();
+        let mut review = *Self::new(&request.key, write, Vec::new(), properties)?;
+        review.side_effects = SideEffects::new(request, next, previous, properties);
+        if properties.sees_writes() {
+            review.previous = previous.to_vec();
+        }
+        Some(review)
+    }
+
     /// The result of a merge. None without a validator.
     pub fn of_merge(key: &Key, merged: &Version, properties: &Properties) -> Option<Box<Self>> {
         let write = ReviewedWrite::new(WriteAction::Merge, merged.clone());

@@ -5,7 +5,7 @@
 use crate::bucket::{Properties, ValidatorSight};
 use crate::causality::version::Version;
 use crate::coordinator::request::{PutRequest, WriteKind};
-use crate::limits::writes::{PADDING_FACTOR_MAX, PADDING_SLACK_BYTES};
+use crate::limits::writes::GUARDED_ROOM_PARTS;
 use bytes::Bytes;
 use rejoin_json::{Json, JsonError};
 
@@ -27,6 +27,8 @@ pub enum SideEffect {
     OtherKind,
     /// Another state with the same view.
     HiddenState,
+    /// The state takes the last of the room that its view seems to leave.
+    Filling,
 }
 
 /// Finds the side effects of one write. The default finds none.
@@ -36,8 +38,11 @@ pub struct SideEffects {
     /// If the caller has named an expiry: when a new key would have expired otherwise.
     usual_end_ms: Option<u64>,
     guards_bytes: bool,
-    /// The state has changed in a way that is harmful if the view is unchanged, and shorter than this.
-    hiding_view_bytes: usize,
+    /// All that a built-in type can hide is bookkeeping, which does harm only by filling the key.
+    guards_state: bool,
+    /// 0 unless an operation makes the state larger.
+    grown_state_bytes: usize,
+    value_bytes_max: usize,
 }
 
 impl SideEffects {
@@ -53,6 +58,10 @@ impl SideEffects {
         }
         let guards_change = properties.validator_sight == ValidatorSight::Stored
             && live.iter().all(|value| value.content != next.content);
+        let changes_state = guards_change
+            && properties.data_type.is_some()
+            && request.terms.kind == WriteKind::Operation;
+        let bytes = |state: &Version| state.bytes().map_or(0, Bytes::len);
         let usual_end_ms = next
             .written_at_ms
             .saturating_add(properties.ttl_ms.unwrap_or(u64::MAX));
@@ -61,14 +70,14 @@ impl SideEffects {
             usual_end_ms: request
                 .names_expiry(properties.ttl_ms)
                 .then_some(usual_end_ms),
-            guards_bytes: guards_change
-                && properties.data_type.is_none()
-                && !request.terms.is_admin,
-            hiding_view_bytes: if guards_change && request.terms.kind == WriteKind::Operation {
-                hiding_view_bytes(next, live, properties)
+            guards_bytes: guards_change && !properties.has_one_state() && !request.terms.is_admin,
+            guards_state: changes_state && !properties.has_built_in_resolver,
+            grown_state_bytes: if changes_state && bytes(next) > live.iter().map(bytes).sum() {
+                bytes(next)
             } else {
                 0
             },
+            value_bytes_max: properties.value_bytes_max,
         }
     }
 
@@ -88,8 +97,13 @@ impl SideEffects {
         let (before, after) = previous.bytes().zip(next.bytes())?;
         if self.guards_expiry && end_ms(next) < end_ms(previous) {
             Some(SideEffect::Shortening)
-        } else if after.len() < self.hiding_view_bytes && rejoin_json::read_alike(before, after) {
+        } else if self.guards_state && rejoin_json::read_alike(before, after) {
             Some(SideEffect::HiddenState)
+        } else if self.grown_state_bytes
+            > self.value_bytes_max
+                - self.value_bytes_max.saturating_sub(after.len()) / GUARDED_ROOM_PARTS
+        {
+            Some(SideEffect::Filling)
         } else if self.guards_bytes {
             unseen_change(before, after)
         } else {
@@ -120,22 +134,13 @@ impl SideEffect {
             Self::OtherKind => {
                 "a field gets another kind of value, with which the resolver could not merge other clients' puts, so this counts as a delete: "
             }
+            Self::Filling => {
+                "the key's state is nearly full, which the validator cannot see from its view, so growing it counts as a delete: "
+            }
             Self::HiddenState => {
                 "the operation changes the key's state but not its view, which the validator cannot judge, so it counts as a delete: "
             }
         }
-    }
-}
-
-/// All that a built-in type can hide is bookkeeping, which does harm only by filling the key.
-fn hiding_view_bytes(next: &Version, live: &[Version], properties: &Properties) -> usize {
-    let bytes = |state: &Version| state.bytes().map_or(0, Bytes::len);
-    if !properties.has_built_in_resolver {
-        usize::MAX
-    } else if bytes(next) > live.iter().map(bytes).sum() {
-        bytes(next).saturating_sub(PADDING_SLACK_BYTES) / PADDING_FACTOR_MAX
-    } else {
-        0
     }
 }
 

@@ -50,6 +50,8 @@ pub enum ReadPurpose {
     Merge,
     /// It must not miss a write that any primary has.
     Unmerge,
+    /// A save waits for writes that this node lacks, and wants to know whether any primary has them. It can go on without.
+    Missing,
 }
 
 /// A request, with the recipient of its outcome.

@@ -268,8 +268,12 @@ impl ScanCoordinator {
             _ => binding.fuel,
         };
         self.cost.fuel = self.cost.fuel.saturating_add(fuel);
-        let limit = self.properties.value_bytes_max;
-        self.examine(ShownValues::answered(answer, binding, siblings, limit));
+        self.examine(ShownValues::answered(
+            answer,
+            binding,
+            siblings,
+            &self.properties,
+        ));
     }
 
     /// When `on_timer` is due.

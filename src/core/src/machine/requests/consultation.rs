@@ -26,6 +26,7 @@ pub struct Consultation {
     pub next: Option<Box<Self>>,
     /// The read has ended without an answer from a whole replica.
     pub is_unconfirmed: bool,
+    has_failed: bool,
 }
 
 impl Consultation {
@@ -58,6 +59,7 @@ impl Consultation {
             enough: None,
             next: None,
             is_unconfirmed: false,
+            has_failed: false,
         };
         let patient = judge_by(cx.now.monotonic, put.deadline());
         let brief = patient.min(cx.now.monotonic.after(LATEST_READ_MS));
@@ -70,6 +72,23 @@ impl Consultation {
                 properties.n
             },
         );
+        if purpose == ReadPurpose::Missing {
+            let all = || primaries.iter().chain(scope.remote.iter().flatten());
+            let count = if scope.remote.is_empty() {
+                replicas
+            } else {
+                all().count() as u8
+            };
+            own.request.options = ReadOptions {
+                r: Some(count),
+                pr: Some(count),
+                quorum: Some(QuorumScope::Global),
+                ..ReadOptions::default()
+            };
+            own.until = brief;
+            own.enough = Some(Needed::new(0, 0));
+            return (count_up(cx, all(), count) == count).then_some(own);
+        }
         if purpose == ReadPurpose::Unmerge {
             (own.request.options.r, own.request.options.pr) = (Some(replicas), Some(replicas));
         } else if purpose == ReadPurpose::Previous {
@@ -117,7 +136,12 @@ impl Consultation {
             enough: Some(Needed::new(0, 0)),
             next: Some(Box::new(own)),
             is_unconfirmed: false,
+            has_failed: false,
         })
+    }
+
+    pub fn has_heard_all(&self) -> bool {
+        self.purpose == ReadPurpose::Missing && !self.has_failed && !self.is_unconfirmed
     }
 
     /// Whether the write would go on alone. Its read then waits for a broken connection to a peer that is not down: that is
@@ -128,10 +152,11 @@ impl Consultation {
 
     /// What the write makes of a failed read, in which so many replicas and primaries have answered with `found`.
     pub fn on_failure(
-        &self,
+        &mut self,
         error: GetError,
         (found, replicas, primaries): (&Object, usize, usize),
     ) -> Result<Object, PutError> {
+        self.has_failed = true;
         match (self.enough, error) {
             (Some(enough), _)
                 if enough.answers <= 1

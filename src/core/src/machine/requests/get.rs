@@ -59,7 +59,7 @@ impl Gets {
     }
 
     /// Reads replicas for a write. It ends in one result of `take_finished_read`, and asks no guest.
-    pub fn start_for_write(&mut self, cx: &mut ShardContext, write: Consultation) {
+    pub fn start_for_write(&mut self, cx: &mut ShardContext, mut write: Consultation) {
         let (request, deadline) = (write.request.clone(), write.until);
         self.started += 1;
         match admit(cx, None, request, deadline, self.started) {
@@ -319,6 +319,7 @@ fn admit(
     if client.is_none() {
         properties.policy = Policy::Siblings;
         properties.data_type = None;
+        properties.edits = None;
     }
     let mut get = GetCoordinator::start(
         client.unwrap_or(ClientId(0)),

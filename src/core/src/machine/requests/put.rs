@@ -221,6 +221,7 @@ impl Puts {
             Some(next) => self.wanted_reads.push_back(*next),
             None => self.step(cx, id, |put| {
                 put.is_unconfirmed = read.is_unconfirmed;
+                put.has_heard_all = read.has_heard_all();
                 put.on_replicas(&found)
             }),
         }
@@ -360,7 +361,7 @@ impl Puts {
     ) -> Result<PutRoute, PutError> {
         let route = route_here(cx, write, is_last_resort)?;
         if !is_last_resort {
-            let is_ordered = write.request.is_ordered() || route.properties.data_type.is_some();
+            let is_ordered = write.request.is_ordered() || route.properties.has_one_state();
             self.yielded.check(cx, write, is_ordered, || {
                 let mut open = self.open.values();
                 open.any(|put| {

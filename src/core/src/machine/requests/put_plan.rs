@@ -68,10 +68,10 @@ impl<'a> PutPlan<'a> {
         if let Some(found) = request.options.zones.write_zones {
             check_write_zones(found, plan.zones_with(|_| true)).map_err(PropertiesError::from)?;
         }
-        if request.terms.kind == WriteKind::Operation && properties.data_type.is_none() {
+        if request.terms.kind == WriteKind::Operation && !properties.has_one_state() {
             let name = request.key.bucket().plain();
             return Err(Rejection::BucketNotTyped.error(format!(
-                "the bucket {name} has no type, so it takes no operations; put a value, or create a bucket with `--type`"
+                "the bucket {name} has no type, so it takes no operations; put a value, or create a bucket with `--type` or `--edits`"
             )));
         }
         request.version.check(properties.value_bytes_max)?;
@@ -85,7 +85,7 @@ impl<'a> PutPlan<'a> {
     /// Whether the key's first reachable primary is to coordinate. That is so for all writes of a typed bucket: an operation
     /// that had not yet heard of an acknowledged delete would bring the old state back.
     pub fn is_ordered(&self) -> bool {
-        self.request.is_ordered() || self.properties.data_type.is_some()
+        self.request.is_ordered() || self.properties.has_one_state()
     }
 
     /// The primaries that are asked to coordinate before this node does, in that order.

@@ -6,9 +6,10 @@ use super::{Phase, Preparation};
 use crate::causality::object::Object;
 use crate::causality::version::Version;
 use crate::coordinator::merge::Merge;
+use crate::coordinator::put::outcome::{check_unpaused, unmergeable};
 use crate::coordinator::put::step::PutStep;
 use crate::coordinator::request::PutError;
-use crate::reconcile::answer::{Answer, Resolution, shown};
+use crate::reconcile::answer::{Answer, Resolution};
 use crate::reconcile::question::{Ask, Question};
 use bytes::Bytes;
 
@@ -17,10 +18,8 @@ impl Preparation {
         let Some(binding) = self.properties.upgrader().cloned() else {
             return self.validate();
         };
-        if let Some(reason) = self.properties.paused() {
-            return self.refuse_or_warn(PutError::Unvalidated(format!(
-                "at the level `stored` it needs the bucket's resolver, but {reason}"
-            )));
+        if let Err(error) = check_unpaused(&self.properties) {
+            return self.refuse_or_warn(error);
         }
         if self.version().is_tombstone() {
             return self.validate();
@@ -114,15 +113,5 @@ impl Preparation {
             Ok(()) => self.validate(),
             Err(error) => self.fail(error),
         }
-    }
-}
-
-fn unmergeable(why: &str) -> PutError {
-    PutError::Refused {
-        code: "unmergeable".to_owned(),
-        message: format!(
-            "the bucket's resolver could not merge later writes with this value: {}",
-            shown(why).replacen("a sibling", "it", 1)
-        ),
     }
 }

@@ -106,7 +106,7 @@ pub fn releaser(cx: &ShardContext, candidate: &RemovalCandidate) -> Option<NodeI
         && cx
             .view
             .properties(&candidate.key)
-            .is_some_and(|bucket| bucket.data_type.is_none());
+            .is_some_and(|bucket| !bucket.has_one_state());
     let list = is_overdue.then(|| owners(cx, candidate))??;
     cx.first_fit(&list.primaries).cloned()
 }

@@ -1,0 +1,86 @@
+//! The one document that the versions of a key join to, in a bucket that merges edits.
+//!
+//! Invariant: the same versions give the same bytes on every node, and reading them stores nothing (invariant 6).
+
+use super::dot::Dot;
+use super::object::Object;
+use super::version::{Content, Version};
+use crate::limits::edits::VARIANTS_BYTES_MAX;
+use rejoin_edits::{Damaged, Document, Layout};
+use std::cmp::Reverse;
+
+/// The versions that take part, the latest first. The object must have its shared expiry.
+pub fn inputs(object: &Object, wall_ms: u64) -> Vec<(Dot, &Version)> {
+    let mut inputs = Vec::from_iter(
+        object
+            .versions()
+            .filter(|(_, version)| !version.is_expired(wall_ms)),
+    );
+    inputs.sort_by_key(|(dot, version)| Reverse((version.written_at_ms, *dot)));
+    inputs
+}
+
+pub fn joined(object: &Object, wall_ms: u64) -> Result<Document<'_>, Damaged> {
+    let mut documents = inputs(object, wall_ms)
+        .into_iter()
+        .map(|(_, version)| load(version));
+    let mut joined = documents.next().transpose()?.unwrap_or_default();
+    for document in documents {
+        joined.join(document?);
+    }
+    Ok(joined)
+}
+
+pub fn load(version: &Version) -> Result<Document<'_>, Damaged> {
+    Document::load(
+        version.bytes().map(|bytes| &bytes[..]),
+        version.stamps.as_ref().ok_or(Damaged)?.bytes(),
+    )
+}
+
+/// What the key shows, without stamps: nothing, one document, or several that differ only where fields have concurrent values.
+/// The first has the latest of those.
+pub fn variants(object: &Object, layout: &Layout, wall_ms: u64) -> Result<Vec<Version>, Damaged> {
+    let inputs = inputs(object, wall_ms);
+    let Some((_, latest)) = inputs.iter().find(|(_, version)| !version.is_tombstone()) else {
+        return Ok(Vec::new());
+    };
+    let plain = Version {
+        stamps: None,
+        trail: None,
+        ..(*latest).clone()
+    };
+    if inputs.len() == 1
+        && latest
+            .stamps
+            .as_ref()
+            .is_some_and(|stamps| stamps.summary().is_plain)
+    {
+        return Ok(vec![plain]);
+    }
+    let mut document = joined(object, wall_ms)?;
+    let Some(view) = document.view(layout) else {
+        return Ok(Vec::new());
+    };
+    let mut variants = Vec::new();
+    let mut bytes = 0;
+    for index in 0..view.variants() {
+        let (json, at_ms) = view.variant(index);
+        let text = json.compact();
+        bytes += text.len();
+        // No save gets this far, but the sides of a partition together can. Only the oldest values are left out then.
+        if bytes > 4 * VARIANTS_BYTES_MAX && index > 1 {
+            break;
+        }
+        variants.push(Version {
+            content: Content::Value(text.into()),
+            written_at_ms: if index == 0 {
+                plain.written_at_ms
+            } else {
+                at_ms
+            },
+            ..plain.clone()
+        });
+    }
+    Ok(variants)
+}

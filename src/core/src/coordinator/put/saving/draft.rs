@@ -1,0 +1,355 @@
+//! Computes the version that one save, put or delete would store.
+//!
+//! Invariant: the version holds the effect of all that it covers, and covers nothing by the client's context.
+
+use crate::bucket::Properties;
+use crate::causality::context::Context;
+use crate::causality::document;
+use crate::causality::dot::Dot;
+use crate::causality::lifetime::Lifetime;
+use crate::causality::object::Object;
+use crate::causality::stamps::Stamps;
+use crate::causality::trail::Trail;
+use crate::causality::version::{Content, Version};
+use crate::coordinator::condition::WriteCondition;
+use crate::coordinator::request::{PutError, PutRequest, Rejection, WriteKind};
+use crate::coordinator::warning::Warning;
+use crate::limits::VALUE_BYTES_MAX;
+use crate::limits::edits::{
+    DEFERRALS_MAX, DOCUMENT_ACTORS_MAX, FIELD_RIVALS_MAX, GUARDED_FIELD_RIVALS_MAX,
+    HOPELESS_DEFERRAL_MS, HOPELESS_DEFERRALS_MAX, STAMPS_BYTES_FULL, STAMPS_BYTES_MAX,
+    STAMPS_WORK_MAX, VARIANTS_BYTES_MAX, VOIDED_PATHS_MAX,
+};
+use rejoin_edits::{Document, Edit, Layout, Save, Saved, Seen, Stored};
+use rejoin_json::Json;
+use std::sync::Arc;
+
+/// A version that the validator has yet to see.
+#[derive(Debug)]
+pub struct Draft {
+    pub version: Version,
+    /// The context of the writer's own document.
+    pub own_context: Context,
+    /// The merged document may lack what the writer has seen, so the writer is not shown it.
+    pub is_behind: bool,
+    /// It lacks something of its inputs that no writer has replaced, so the merge log has to keep them (invariant 1).
+    pub is_lossy: bool,
+    pub warning: Option<Warning>,
+}
+
+/// What a draft is made from.
+pub struct Drafting<'a> {
+    pub request: &'a PutRequest,
+    pub properties: &'a Properties,
+    pub layout: &'a Layout,
+    pub object: &'a Object,
+    /// What a get of the object shows.
+    pub previous: &'a [Version],
+    pub dot: Dot,
+    pub wall_ms: u64,
+    /// None: not all primaries have been asked.
+    pub has_heard_all: Option<bool>,
+}
+
+impl<'a> Drafting<'a> {
+    /// None if all primaries are to be asked first.
+    pub fn draft(&self) -> Result<Option<Draft>, PutError> {
+        let to = self
+            .request
+            .version
+            .bytes()
+            .map(|bytes| parse("the document", bytes))
+            .transpose()?;
+        let mut document = self.joined()?;
+        let (from, seen) = self.start(document.clock())?;
+        let is_missing = !document.clock().includes(&seen);
+        let hopeless = self.hopeless(&document);
+        let has_heard_all = match self.has_heard_all {
+            None if is_missing || !hopeless.is_empty() => return Ok(None),
+            heard => heard == Some(true),
+        };
+        let is_behind = is_missing && !has_heard_all;
+        let is_unknown = !from.is_empty() && !document.is_known_to(&seen);
+        self.check_start(is_behind, is_unknown)?;
+
+        let dot = self.dot.into();
+        let save = Save {
+            dot,
+            at_ms: self.wall_ms,
+            seen: &seen,
+        };
+        let saved = document
+            .save(
+                save,
+                Edit {
+                    from: &from,
+                    to: to.as_ref(),
+                },
+                self.layout,
+            )
+            .map_err(refused)?;
+        let mut abandoned = if has_heard_all { hopeless } else { Vec::new() };
+        abandoned.extend((is_missing && self.properties.needs_previous()).then_some(dot));
+        if !abandoned.is_empty() {
+            document.abandon(&abandoned);
+        }
+        let stored = document.store(self.layout, VALUE_BYTES_MAX);
+        if is_behind
+            && saved.crowd > 0
+            && document.deferred().len() > DEFERRALS_MAX.min(STAMPS_WORK_MAX / stored.stamps.len())
+        {
+            return Err(full(
+                "too many of its saves wait for writes that this node cannot reach; get it again, and save from that",
+            ));
+        }
+        self.check_room(&stored, &saved)?;
+        Ok(Some(Draft {
+            version: self.version(stored)?,
+            own_context: document.seen_after(seen, dot).into(),
+            is_behind,
+            is_lossy: saved.has_dropped_unseen
+                || !abandoned.is_empty()
+                || document::inputs(self.object, self.wall_ms).len() > 1,
+            warning: voided(&saved.voided).filter(|_| !is_behind),
+        }))
+    }
+
+    /// Leaves a draft only the values of the document that the validator is shown.
+    pub fn keep_only(&self, draft: &mut Draft, winner: &Version) -> Result<(), PutError> {
+        let Some(winner) = winner.bytes() else {
+            return Ok(());
+        };
+        draft.is_lossy |= draft
+            .version
+            .stamps
+            .as_ref()
+            .is_some_and(|stamps| !stamps.summary().is_plain);
+        let mut document = document::load(&draft.version).map_err(refused)?;
+        document.keep_only(
+            &parse("the merged document", winner)?,
+            self.dot.into(),
+            self.wall_ms,
+        );
+        draft.version = self.version(document.store(self.layout, VALUE_BYTES_MAX))?;
+        Ok(())
+    }
+
+    /// The context of the writer's own document, for a request that was stored before under `dot`.
+    pub fn replayed_context(&self, dot: Dot) -> Context {
+        let is_put = self.request.terms.kind == WriteKind::Version;
+        let mut seen = if is_put || !self.request.terms.base.is_empty() {
+            Seen::from(&self.request.context)
+        } else {
+            Seen::default()
+        };
+        seen.insert(dot.into());
+        seen.into()
+    }
+
+    fn joined(&self) -> Result<Document<'a>, PutError> {
+        let mut document = match document::joined(self.object, self.wall_ms) {
+            Ok(document) => document,
+            Err(_) if self.request.version.is_tombstone() => Document::default(),
+            Err(damaged) => {
+                return Err(refused(format!(
+                    "{damaged}; delete the key, and save it anew"
+                )));
+            }
+        };
+        document.set_clock(Seen::from(&self.object.context()).clock);
+        Ok(document)
+    }
+
+    /// The documents that the writer started from, and what it had seen.
+    fn start(&self, clock: &Seen) -> Result<(Vec<Json<'a>>, Seen), PutError> {
+        let PutRequest {
+            context,
+            terms,
+            version,
+            ..
+        } = self.request;
+        let seen = Seen::from(context);
+        let saw_nothing = context.saw_no_value || seen == Seen::default();
+        let takes_all = terms.condition == Some(WriteCondition::IfPresent);
+        if version.is_tombstone() {
+            return Ok((
+                Vec::new(),
+                if takes_all || context.is_absent() {
+                    clock.clone()
+                } else {
+                    seen
+                },
+            ));
+        }
+        if terms.kind == WriteKind::Version && (takes_all || !saw_nothing) {
+            let is_unchanged =
+                seen.includes(clock) && clock.includes(&seen) && !self.previous.is_empty();
+            if !takes_all && !is_unchanged {
+                return Err(Rejection::BaseRequired.error(r#"nothing was stored: the key has changed since this context, and a put does not say what you changed; send the operation {"from": OLD, "to": NEW} with the context of OLD"#));
+            }
+            let shown = self.previous.iter().filter_map(Version::bytes);
+            return Ok((
+                shown
+                    .map(|bytes| parse("the stored document", bytes))
+                    .collect::<Result<_, _>>()?,
+                clock.clone(),
+            ));
+        }
+        let from = match (!terms.base.is_empty())
+            .then(|| parse("`from`", &terms.base))
+            .transpose()?
+        {
+            Some(Json::Array(siblings)) => siblings,
+            Some(Json::Object(fields)) if fields.is_empty() && saw_nothing => Vec::new(),
+            from => Vec::from_iter(from),
+        };
+        match from.len() {
+            0 if self.previous.is_empty() => Ok((from, clock.clone())),
+            0 => Ok((from, Seen::default())),
+            _ if context.is_absent() => Err(refused(
+                "a save with `from` needs the context that came with that document",
+            )),
+            count if count > 4 * FIELD_RIVALS_MAX => {
+                Err(refused("`from` has more siblings than a document can have"))
+            }
+            _ => Ok((from, seen)),
+        }
+    }
+
+    fn check_start(&self, is_behind: bool, is_unknown: bool) -> Result<(), PutError> {
+        // A renewal may be among the missing writes, and this version would count as deleting it.
+        let has_expired = is_unknown
+            && self
+                .object
+                .values()
+                .any(|value| value.is_expired(self.wall_ms));
+        if is_behind && (has_expired || self.properties.needs_previous()) {
+            let why = "the context covers writes that this node lacks, and not all primaries of the key answered";
+            return Err(PutError::NotStored(why.to_owned()));
+        }
+        if is_unknown && !is_behind {
+            return Err(Rejection::DocumentGone.error("nothing was stored: the document that this save started from was deleted, has expired, or was replaced by an import; get the key again, or save without `from` to create it anew"));
+        }
+        Ok(())
+    }
+
+    /// The deferrals to abandon if no primary has what they wait for.
+    fn hopeless(&self, document: &Document) -> Vec<rejoin_edits::Dot> {
+        let latest_first = document.deferred().into_iter().rev().enumerate();
+        latest_first
+            .filter(|(rank, (at_ms, _))| {
+                *rank >= HOPELESS_DEFERRALS_MAX
+                    || self.wall_ms.saturating_sub(*at_ms) > HOPELESS_DEFERRAL_MS
+            })
+            .map(|(_, (_, dot))| dot)
+            .collect()
+    }
+
+    fn check_room(&self, stored: &Stored, saved: &Saved) -> Result<(), PutError> {
+        let rivals_max = if self.properties.guards_stored() {
+            GUARDED_FIELD_RIVALS_MAX
+        } else {
+            FIELD_RIVALS_MAX
+        };
+        let limit = self.properties.value_bytes_max;
+        let bytes = stored.document_bytes;
+        if saved.crowd == 0 {
+            Ok(())
+        } else if bytes > limit {
+            Err(full(&format!(
+                "the merged document would have {bytes} bytes, and the limit is {limit}; remove something"
+            )))
+        } else if saved.crowd > rivals_max
+            || saved.crowd * stored.stamps.len() > STAMPS_WORK_MAX
+            || stored.variants * bytes > VARIANTS_BYTES_MAX
+            || stored.stamps.len() > STAMPS_BYTES_FULL
+        {
+            Err(full(
+                "too many writers have added or set the same field without seeing each other; get the document, and save your change with `from`",
+            ))
+        } else if self.object.actors() > DOCUMENT_ACTORS_MAX {
+            Err(full(
+                "too many node processes have written it; copy it to another key",
+            ))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn version(&self, stored: Stored) -> Result<Version, PutError> {
+        if stored.stamps.len() > STAMPS_BYTES_MAX {
+            return Err(full(
+                "its stamps are too large; remove more at once, or delete it",
+            ));
+        }
+        let stamps = Some(Arc::new(
+            Stamps::new(stored.stamps.into()).map_err(refused)?,
+        ));
+        let Some(value) = stored.value else {
+            return Ok(Version {
+                stamps,
+                ..Version::tombstone(self.wall_ms)
+            });
+        };
+        let own = &self.request.version;
+        let is_put = self.request.terms.kind == WriteKind::Version && !own.is_tombstone();
+        let labels = self.previous.first().filter(|_| !is_put).unwrap_or(own);
+        let life = self.lifetime();
+        Ok(Version {
+            content: Content::Value(value.into()),
+            content_type: if labels.content_type.is_empty() {
+                "application/json"
+            } else {
+                &labels.content_type
+            }
+            .to_owned(),
+            metadata: labels.metadata.clone(),
+            expires_at_ms: life.expires_at_ms,
+            trail: Trail::since(life.since_ms).shared(),
+            stamps,
+            ..Version::tombstone(self.wall_ms)
+        })
+    }
+
+    /// Each save renews the bucket's time to live, and never shortens an expiry.
+    fn lifetime(&self) -> Lifetime {
+        let renewed = self
+            .properties
+            .ttl_ms
+            .map(|ttl_ms| self.wall_ms.saturating_add(ttl_ms));
+        match Lifetime::of(self.object.live(self.wall_ms)) {
+            Some(life) if self.request.version.is_tombstone() => life,
+            Some(life) => Lifetime {
+                expires_at_ms: renewed.and(renewed.max(life.expires_at_ms)),
+                ..life
+            },
+            None => Lifetime {
+                since_ms: self.wall_ms,
+                expires_at_ms: renewed,
+            },
+        }
+    }
+}
+
+pub fn refused(why: impl std::fmt::Display) -> PutError {
+    Rejection::OperationRefused.error(format!(
+        "nothing was stored: the bucket merges edits, and {why}"
+    ))
+}
+
+fn full(why: &str) -> PutError {
+    Rejection::KeyFull.error(format!("nothing was stored: the key is full: {why}"))
+}
+
+fn parse<'a>(what: &str, bytes: &'a [u8]) -> Result<Json<'a>, PutError> {
+    Json::parse(bytes).map_err(|error| refused(format!("{what} {error}")))
+}
+
+fn voided(all: &[String]) -> Option<Warning> {
+    let (named, others) = all.split_at(all.len().min(VOIDED_PATHS_MAX));
+    let paths = match others.len() {
+        0 => named.join(", "),
+        more => format!("{} and {more} more", named.join(", ")),
+    };
+    (!all.is_empty()).then_some(Warning::Voided { paths })
+}

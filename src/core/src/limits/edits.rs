@@ -1,0 +1,33 @@
+//! The bounds of buckets that merge edits.
+//!
+//! Part of `limits`; changes nothing by itself.
+
+use super::VALUE_BYTES_MAX;
+
+/// A resolver's layout is part of its bucket's row. This is room for several hundred declared fields.
+pub const LAYOUT_BYTES_MAX: usize = 16 * 1024;
+/// The `from` of a save: a document that a partition has overfilled, or a few siblings.
+pub const SAVE_BASE_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
+/// How far a save that writes values may grow the stamps of a document, with their concurrent values.
+pub const STAMPS_BYTES_FULL: usize = 2 * VALUE_BYTES_MAX;
+/// What can be stored and read. The rest is for removals from what several sides of a partition have filled.
+pub const STAMPS_BYTES_MAX: usize = 16 * VALUE_BYTES_MAX;
+/// Concurrent additions or values of one field. One edit by a writer who is up to date replaces all the values.
+pub const FIELD_RIVALS_MAX: usize = 256;
+/// The same under a validator of the level `stored`, which cannot see that a field is added again.
+pub const GUARDED_FIELD_RIVALS_MAX: usize = 16;
+/// A save or a join costs the bytes of the stamps, times the rivals of a field or the deferred saves.
+pub const STAMPS_WORK_MAX: usize = 8 * VALUE_BYTES_MAX;
+/// All the variants of a document that a resolver is given.
+pub const VARIANTS_BYTES_MAX: usize = 8 * VALUE_BYTES_MAX;
+/// A context has to name all of a document's actors, and has room for some more than these.
+pub const DOCUMENT_ACTORS_MAX: usize = 480;
+/// Deferred saves of one document. Only a writer who has changed sides in a partition adds any, until it reads again.
+pub const DEFERRALS_MAX: usize = 256;
+/// How many of them stay, and for how long, when all primaries lack what they wait for. A fallback may still have it.
+pub const HOPELESS_DEFERRALS_MAX: usize = 32;
+pub const HOPELESS_DEFERRAL_MS: u64 = 24 * 60 * 60 * 1_000;
+/// Receipts in a document's version. More would outweigh a small document.
+pub const DOCUMENT_RECEIPTS_MAX: usize = 8;
+/// The voided changes that a warning names.
+pub const VOIDED_PATHS_MAX: usize = 4;

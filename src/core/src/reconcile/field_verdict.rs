@@ -1,0 +1,44 @@
+//! What a resolver's answer means in a bucket that merges edits.
+//!
+//! Invariant: it decides the conflicting fields and nothing else, so it cannot delete the document either.
+
+use super::answer::Answer;
+use super::verdict::{Verdict, believe, merged_version};
+use crate::bucket::Binding;
+use crate::causality::version::Version;
+use crate::limits::VALUE_BYTES_MAX;
+use rejoin_edits::{Layout, decide};
+use rejoin_json::Json;
+
+/// Like `believe`, for the variants of one document.
+pub fn believe_fields(
+    answer: Answer,
+    binding: &Binding,
+    variants: &[Version],
+    layout: &Layout,
+) -> Verdict {
+    let (answer, fuel) = match believe(answer, binding, variants, VALUE_BYTES_MAX) {
+        Verdict::One { version, fuel } => (version, fuel),
+        siblings => return siblings,
+    };
+    let parsed = Vec::from_iter(variants.iter().filter_map(json));
+    match json(&answer).map(|answer| decide(&parsed, &answer, layout)) {
+        Some(Ok(document)) => Verdict::One {
+            version: Version {
+                merged_by: Some(binding.digest),
+                ..merged_version(document.compact().into(), variants)
+            },
+            fuel,
+        },
+        Some(Err(path)) => Verdict::Siblings {
+            reason: format!("the resolver's result has no value for {path:.200}"),
+        },
+        None => Verdict::Siblings {
+            reason: "the resolver's result is not a JSON document".to_owned(),
+        },
+    }
+}
+
+fn json(version: &Version) -> Option<Json<'_>> {
+    Json::parse(version.bytes()?).ok()
+}

@@ -1,0 +1,105 @@
+//! Finds the fields in which the variants of a document differ, and takes a resolver's choice for them.
+//!
+//! Invariant: nothing else of a resolver's answer is used, so no resolver can undo an edit of another field.
+
+use crate::layout::Layout;
+use rejoin_json::Json;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// One field with concurrent values.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Conflict {
+    /// Such as `/items/"milk"/qty`, where an item is named by its id.
+    pub path: String,
+    /// As JSON, in the order of the variants.
+    pub values: Vec<String>,
+    /// None if the answer lacks the field.
+    pub chosen: Option<String>,
+}
+
+pub fn conflicts<'a>(
+    variants: &[Json<'a>],
+    answer: Option<&Json<'a>>,
+    layout: &Layout,
+) -> Vec<Conflict> {
+    let mut found = Vec::new();
+    choose(&Vec::from_iter(variants), answer, layout, "", &mut found);
+    found
+}
+
+/// The document with the answer's value in each conflicting field, or else the path of one that the answer lacks.
+pub fn decide<'a>(
+    variants: &[Json<'a>],
+    answer: &Json<'a>,
+    layout: &Layout,
+) -> Result<Json<'a>, String> {
+    let mut found = Vec::new();
+    choose(
+        &Vec::from_iter(variants),
+        Some(answer),
+        layout,
+        "",
+        &mut found,
+    )
+    .filter(|document| matches!(document, Json::Object(_)))
+    .ok_or_else(|| {
+        found
+            .into_iter()
+            .find(|conflict| conflict.chosen.is_none())
+            .map_or_else(|| "/".to_owned(), |conflict| conflict.path)
+    })
+}
+
+fn choose<'a>(
+    variants: &[&Json<'a>],
+    answer: Option<&Json<'a>>,
+    layout: &Layout,
+    path: &str,
+    found: &mut Vec<Conflict>,
+) -> Option<Json<'a>> {
+    let (first, others) = variants.split_first()?;
+    if others.iter().all(|other| other.is_identical(first)) {
+        return Some((*first).clone());
+    }
+    if let Some(split) = layout.split()
+        && let Some(all) = variants
+            .iter()
+            .map(|variant| split.members(variant))
+            .collect::<Option<Vec<_>>>()
+        && all.iter().all(|members| {
+            members
+                .iter()
+                .map(|(name, _)| name)
+                .eq(all[0].iter().map(|(name, _)| name))
+        })
+    {
+        let answers = BTreeMap::from_iter(
+            answer
+                .and_then(|answer| split.members(answer))
+                .unwrap_or_default(),
+        );
+        let parts = Vec::from_iter(all[0].iter().enumerate().filter_map(|(index, (name, _))| {
+            let variants = Vec::from_iter(all.iter().map(|members| members[index].1));
+            let part = choose(
+                &variants,
+                answers.get(name).copied(),
+                layout.child(name),
+                &format!("{path}/{name:.100}"),
+                found,
+            )?;
+            Some((name.clone(), part))
+        }));
+        return (parts.len() == all[0].len()).then(|| split.assemble(parts));
+    }
+    let mut known = BTreeSet::new();
+    found.push(Conflict {
+        path: if path.is_empty() { "/" } else { path }.to_owned(),
+        values: variants
+            .iter()
+            .map(|variant| variant.compact())
+            .filter(|text| known.insert(text.clone()))
+            .collect(),
+        chosen: answer.map(Json::compact),
+    });
+    answer.cloned()
+}

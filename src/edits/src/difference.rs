@@ -1,0 +1,287 @@
+//! Compares the two documents of a save, and notes each difference as an intent with the save's new stamps.
+//!
+//! `deferral` carries the intents out.
+//!
+//! Invariant: where the two documents are equal, nothing is noted.
+
+use crate::layout::{Layout, Members, Split};
+use crate::node::{Addition, Intent, Node, Stamp, Value, insert};
+use crate::seen::{Dot, Seen};
+use rejoin_json::Json;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// What a writer did.
+#[derive(Debug, Clone, Copy)]
+pub struct Edit<'e, 'a> {
+    /// What it started from: nothing, a document, or the siblings that it settles.
+    pub from: &'e [Json<'a>],
+    /// None deletes the document.
+    pub to: Option<&'e Json<'a>>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum EditError {
+    #[error("a document must be a JSON object")]
+    NotAnObject,
+    #[error(
+        "each item of {path:.200} must be an object with a field `{id}`, and no two may have the same"
+    )]
+    Ids { path: String, id: String },
+}
+
+pub struct Difference<'s> {
+    pub dot: Dot,
+    pub at_ms: u64,
+    pub seen: &'s Seen,
+    /// The writer has seen exactly the saves that the document has.
+    pub is_current: bool,
+}
+
+/// Where a value stands in its container.
+#[derive(Clone, Copy)]
+struct Position<'l> {
+    layout: &'l Layout,
+    is_member: bool,
+    /// Not so the document, or an item, which would come back without its id.
+    is_collection: bool,
+}
+
+impl Difference<'_> {
+    pub fn note<'a>(
+        &self,
+        root: &mut Node<'a>,
+        edit: Edit<'_, 'a>,
+        layout: &Layout,
+    ) -> Result<(), EditError> {
+        if !edit
+            .from
+            .iter()
+            .chain(edit.to)
+            .all(|document| matches!(document, Json::Object(_)))
+        {
+            return Err(EditError::NotAnObject);
+        }
+        let position = Position {
+            layout,
+            is_member: false,
+            is_collection: false,
+        };
+        self.compare(root, &Vec::from_iter(edit.from), edit.to, position)
+            .map(drop)
+    }
+
+    /// Returns whether the node has got an addition.
+    fn compare<'a>(
+        &self,
+        node: &mut Node<'a>,
+        from: &[&Json<'a>],
+        to: Option<&Json<'a>>,
+        position: Position,
+    ) -> Result<bool, EditError> {
+        let Some(to) = to.filter(|_| !from.is_empty()) else {
+            node.intents
+                .insert(self.dot, to.map_or(Intent::Remove, |_| Intent::Add));
+            if let Some(to) = to {
+                self.add(
+                    node,
+                    Addition::Written,
+                    Value::Whole(checked(to, position.layout)?),
+                    position,
+                );
+            }
+            return Ok(to.is_some());
+        };
+        if from.iter().all(|old| old.is_identical(to)) {
+            return Ok(false);
+        }
+        if let Some(split) = position.layout.split()
+            && let Some(new) = split.members(to)
+        {
+            let old = Vec::from_iter(from.iter().filter_map(|old| split.members(old)));
+            if !old.is_empty() && self.can_enter(node, &split) {
+                let is_implied =
+                    self.compare_members(node, &old, &new, position)? && position.is_collection;
+                if is_implied {
+                    self.add(
+                        node,
+                        Addition::Implied,
+                        Value::Parts(split.clone()),
+                        position,
+                    );
+                }
+                if old.len() < from.len()
+                    || node
+                        .children
+                        .iter()
+                        .any(|child| child.intents.contains_key(&self.dot))
+                {
+                    node.intents.insert(self.dot, Intent::Enter(split));
+                }
+                return Ok(is_implied);
+            }
+        }
+        if from.iter().all(|old| *old == to) {
+            return Ok(false);
+        }
+        let value = Value::Whole(checked(to, position.layout)?);
+        node.intents.insert(self.dot, Intent::Replace);
+        // A collection that takes the place of null has new members like any other.
+        let is_implied = position.is_collection
+            && position
+                .layout
+                .split()
+                .and_then(|split| split.members(to))
+                .is_some_and(|members| !members.is_empty());
+        if is_implied {
+            self.add(node, Addition::Implied, value.clone(), position);
+        }
+        insert(&mut node.values, self.stamp(value));
+        Ok(is_implied)
+    }
+
+    /// Not if the resolver has made the container up, or an earlier layout has split it in another way. A writer who is up to date
+    /// can replace it without undoing anything.
+    fn can_enter(&self, node: &mut Node, split: &Split) -> bool {
+        node.open(split, |dot| self.seen.covers(dot));
+        !self.is_current
+            || node
+                .values
+                .iter()
+                .any(|value| value.content.split() == Some(split))
+    }
+
+    fn compare_members<'a>(
+        &self,
+        node: &mut Node<'a>,
+        old: &[Members<'_, 'a>],
+        new: &Members<'_, 'a>,
+        position: Position,
+    ) -> Result<bool, EditError> {
+        let place = |node: &mut Node<'a>, members: &Members<'_, 'a>| {
+            node.place(&Vec::from_iter(members.iter().map(|(name, _)| name)))
+        };
+        for members in old {
+            place(node, members);
+        }
+        let mut indices = place(node, new);
+        if position.layout.split() != Some(Split::Fields)
+            && !indices.is_sorted()
+            && (self.is_current
+                || has_moved(&old[0], new)
+                || indices.iter().any(|index| is_trace(&node.children[*index])))
+        {
+            node.reorder(&mut indices);
+        }
+        let mut tos = vec![None; node.children.len()];
+        for (index, (_, value)) in indices.into_iter().zip(new) {
+            tos[index] = Some(*value);
+        }
+        let mut froms = Vec::new();
+        for members in old {
+            froms.extend(
+                place(node, members)
+                    .into_iter()
+                    .zip(members.iter().map(|(_, value)| *value)),
+            );
+        }
+        froms.sort_by_key(|(index, _)| *index);
+        let mut froms = froms.into_iter().peekable();
+        let mut from = Vec::new();
+        let mut has_added = false;
+        for (index, (child, to)) in node.children.iter_mut().zip(tos).enumerate() {
+            from.clear();
+            while let Some((_, value)) = froms.next_if(|(owner, _)| *owner == index) {
+                from.push(value);
+            }
+            if from.is_empty() && to.is_none() {
+                continue;
+            }
+            let layout = position.layout.child(&child.name);
+            let inner = Position {
+                layout,
+                is_member: position.is_collection,
+                is_collection: layout.is_collection()
+                    && !matches!(position.layout, Layout::Keyed(..)),
+            };
+            has_added |= self
+                .compare(child, &from, to, inner)
+                .map_err(|error| error.within(&child.name))?;
+        }
+        Ok(has_added)
+    }
+
+    fn add<'a>(
+        &self,
+        node: &mut Node<'a>,
+        addition: Addition,
+        value: Value<'a>,
+        position: Position,
+    ) {
+        let stamp = self.stamp(addition);
+        insert(&mut node.values, stamp.carrying(value));
+        insert(
+            &mut node.additions,
+            if position.is_member {
+                stamp.carrying(addition)
+            } else {
+                stamp
+            },
+        );
+    }
+
+    /// One that will rest on what the writer has seen.
+    fn stamp<T>(&self, content: T) -> Stamp<T> {
+        Stamp {
+            dot: self.dot,
+            at_ms: self.at_ms,
+            rests_on: Rc::default(),
+            is_waiting: true,
+            ceded: None,
+            content,
+        }
+    }
+}
+
+impl EditError {
+    fn within(mut self, name: &str) -> Self {
+        if let Self::Ids { path, .. } = &mut self {
+            *path = format!("/{name}{path}");
+        }
+        self
+    }
+}
+
+/// A new value, with each member of a set once. Fails if a list in it could not be merged.
+fn checked<'a>(value: &Json<'a>, layout: &Layout) -> Result<Json<'a>, EditError> {
+    let Some(split) = layout.split() else {
+        return Ok(value.clone());
+    };
+    match (split.members(value), &split, value) {
+        (Some(members), ..) => {
+            let members = members.into_iter().map(|(name, member)| {
+                let member =
+                    checked(member, layout.child(&name)).map_err(|error| error.within(&name))?;
+                Ok((name, member))
+            });
+            Ok(split.assemble(members.collect::<Result<Vec<_>, _>>()?))
+        }
+        (None, Split::Keyed(id), Json::Array(_)) => Err(EditError::Ids {
+            path: String::new(),
+            id: id.to_string(),
+        }),
+        _ => Ok(value.clone()),
+    }
+}
+
+/// A member that only a deferred save remembers. If it is added back, its old position must not count.
+fn is_trace(member: &Node) -> bool {
+    member.additions.is_empty() && !member.intents.is_empty()
+}
+
+fn has_moved(old: &Members, new: &Members) -> bool {
+    let before = BTreeMap::from_iter(old.iter().map(|(name, _)| &name[..]).zip(0..));
+    !new.iter()
+        .filter_map(|(name, _)| before.get(&name[..]))
+        .is_sorted()
+}

@@ -1,0 +1,285 @@
+//! A document with its stamps, as one replica has it.
+//!
+//! Invariant: it holds the effect of every save in its clock, so a stamp of such a save that it lacks was replaced or removed.
+
+use crate::deferral::{Deferral, carry_out};
+use crate::difference::{Difference, Edit, EditError};
+use crate::encoding::{self, Damaged, Stored};
+use crate::layout::Layout;
+use crate::node::{Addition, GROUND, Node, Stamp, Value, dots, find, has, insert, supports};
+use crate::seen::{Actor, Dot, Seen};
+use crate::view::View;
+use rejoin_json::Json;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The default has had no save.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Document<'a> {
+    clock: Seen,
+    deferred: BTreeMap<Dot, Deferral>,
+    root: Node<'a>,
+}
+
+/// Who saves, and when.
+#[derive(Debug, Clone, Copy)]
+pub struct Save<'s> {
+    pub dot: Dot,
+    pub at_ms: u64,
+    /// The context of the document that the writer started from.
+    pub seen: &'s Seen,
+}
+
+/// What a save came to.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Saved {
+    /// The paths of its changes that are not shown, because what they change was removed or has not arrived.
+    pub voided: Vec<String>,
+    /// A value is gone that no writer has chosen to replace: one of its own, or one inside what it has removed.
+    pub has_dropped_unseen: bool,
+    /// The most concurrent additions or values in a field that it has written; 0 if it only removes.
+    pub crowd: usize,
+}
+
+impl<'a> Document<'a> {
+    /// Reads what `store` has made.
+    pub fn load(value: Option<&'a [u8]>, stamps: &'a [u8]) -> Result<Self, Damaged> {
+        let (clock, deferred, root) = encoding::decode(value, stamps)?;
+        Ok(Self {
+            clock,
+            deferred,
+            root,
+        })
+    }
+
+    /// The plain JSON with each field's latest value, and the stamps. A document that is too long goes into the stamps.
+    pub fn store(&mut self, layout: &Layout, value_bytes_max: usize) -> Stored {
+        self.root.open_concurrent(layout);
+        let view = View::new(&self.root, &[GROUND], layout);
+        encoding::encode(
+            &self.clock,
+            &self.deferred,
+            &self.root,
+            view.as_ref(),
+            value_bytes_max,
+        )
+    }
+
+    /// None if the document does not exist.
+    pub fn view(&mut self, layout: &Layout) -> Option<View<'_, 'a>> {
+        self.root.open_concurrent(layout);
+        View::new(&self.root, &[GROUND], layout)
+    }
+
+    /// The context of its view.
+    pub fn clock(&self) -> &Seen {
+        &self.clock
+    }
+
+    /// Forgets retired actors, and counts as removed what the further saves have written. The clock must cover all stamps.
+    pub fn set_clock(&mut self, clock: BTreeMap<Actor, u64>) {
+        self.clock.clock = clock;
+    }
+
+    /// Whether this is still the document that a writer has read, and not a deleted one or its successor.
+    pub fn is_known_to(&self, seen: &Seen) -> bool {
+        self.root
+            .additions
+            .iter()
+            .any(|addition| seen.covers(addition.dot))
+    }
+
+    /// Where the two differ in the order of a list, that of `self` prevails.
+    pub fn join(&mut self, other: Self) {
+        self.root.join(other.root, [&self.clock, &other.clock]);
+        self.deferred.extend(other.deferred);
+        for (actor, counter) in other.clock.clock {
+            self.clock.advance(Dot { actor, counter });
+        }
+        carry_out(&mut self.root, &self.clock, &self.deferred, ..);
+        self.prune();
+    }
+
+    /// After an error, the document must not be used.
+    pub fn save(
+        &mut self,
+        save: Save,
+        edit: Edit<'_, 'a>,
+        layout: &Layout,
+    ) -> Result<Saved, EditError> {
+        let Save { dot, at_ms, seen } = save;
+        let is_current = seen.includes(&self.clock) && self.clock.includes(seen);
+        Difference {
+            dot,
+            at_ms,
+            seen,
+            is_current,
+        }
+        .note(&mut self.root, edit, layout)?;
+        self.clock.advance(dot);
+        let mut saved = Saved::default();
+        if self.root.intents.contains_key(&dot) {
+            self.deferred.insert(
+                dot,
+                Deferral {
+                    at_ms,
+                    seen: seen.clone(),
+                },
+            );
+            carry_out(&mut self.root, &self.clock, &self.deferred, dot..=dot);
+            report(&self.root, dot, "", &mut saved);
+        }
+        saved.has_dropped_unseen = self
+            .prune()
+            .into_iter()
+            .any(|dropped| !seen.covers(dropped));
+        self.root.drop_spent_additions();
+        Ok(saved)
+    }
+
+    /// The context from which a writer can go on with the document that it has saved under `dot`, without seeing the merged one.
+    pub fn seen_after(&self, mut seen: Seen, dot: Dot) -> Seen {
+        seen.insert(dot);
+        if seen.dots.len() > 1 {
+            let named = encoding::saves(&BTreeMap::new(), &self.root);
+            seen.dots
+                .retain(|own| *own == dot || named.contains_key(own) || !self.clock.covers(*own));
+        }
+        seen
+    }
+
+    /// When each of the deferred saves was made, the oldest first.
+    pub fn deferred(&self) -> Vec<(u64, Dot)> {
+        let mut saves = Vec::from_iter(
+            self.deferred
+                .iter()
+                .map(|(dot, deferral)| (deferral.at_ms, *dot)),
+        );
+        saves.sort_unstable();
+        saves
+    }
+
+    /// Stops waiting for what these saves have seen. What they have done so far stays.
+    pub fn abandon(&mut self, saves: &[Dot]) {
+        self.deferred.retain(|dot, _| !saves.contains(dot));
+        self.prune();
+    }
+
+    /// Leaves each field only the value that it has in `winner`, as a part of the save that was just made under `dot`.
+    pub fn keep_only(&mut self, winner: &Json<'a>, dot: Dot, at_ms: u64) {
+        keep_only(&mut self.root, winner, dot, at_ms);
+        self.prune();
+        self.root.drop_spent_additions();
+    }
+
+    fn prune(&mut self) -> BTreeSet<Dot> {
+        self.deferred
+            .retain(|_, deferral| !self.clock.includes(&deferral.seen));
+        let mut dropped = BTreeSet::new();
+        self.root.prune(&[GROUND], &self.deferred, &mut dropped);
+        dropped
+    }
+}
+
+fn report(node: &Node, dot: Dot, path: &str, saved: &mut Saved) {
+    let addition = find(&node.additions, dot);
+    if let Some(value) = find(&node.values, dot) {
+        let rivals = if addition.is_some_and(|addition| addition.content == Addition::Written) {
+            node.additions
+                .iter()
+                .filter(|other| other.content == Addition::Written)
+                .count()
+        } else if node.is_implied(value) {
+            0
+        } else {
+            node.values
+                .iter()
+                .filter(|other| !node.is_implied(other))
+                .count()
+        };
+        saved.crowd = saved.crowd.max(rivals);
+        if value.rests_on.is_empty()
+            || addition.is_some_and(|addition| addition.rests_on.is_empty())
+        {
+            saved.voided.push(path.to_owned());
+        }
+    }
+    for child in node
+        .children
+        .iter()
+        .filter(|child| child.intents.contains_key(&dot))
+    {
+        report(
+            child,
+            dot,
+            &format!("{path:.200}/{:.100}", child.name),
+            saved,
+        );
+    }
+}
+
+fn keep_only<'a>(node: &mut Node<'a>, winner: &Json<'a>, dot: Dot, at_ms: u64) {
+    let mut splits = Vec::from_iter(node.values.iter().filter_map(|value| value.content.split()));
+    splits.dedup();
+    let parts = splits
+        .into_iter()
+        .find_map(|split| Some((split, split.members(winner)?)));
+    if let Some((split, members)) = parts {
+        let needless = node.prefer(&split.clone(), &dots(&node.values));
+        node.values.retain(|value| !has(&needless, value.dot));
+        let members = BTreeMap::from_iter(members);
+        for child in &mut node.children {
+            if let Some(member) = members.get(&child.name) {
+                keep_only(child, member, dot, at_ms);
+            }
+        }
+    } else if node.values.len() > 1 {
+        keep_value(node, Value::Whole(winner.clone()), dot, at_ms);
+    }
+}
+
+/// Never rests a stored value on more than before: another replica may have replaced it, which would leave an addition without a value.
+fn keep_value<'a>(node: &mut Node<'a>, content: Value<'a>, dot: Dot, at_ms: u64) {
+    let (winners, losers): (Vec<_>, Vec<_>) = node
+        .values
+        .iter()
+        .partition(|value| value.content == content);
+    let is_stored = winners.iter().any(|value| !value.is_spare());
+    let rests_on = if is_stored
+        && losers
+            .iter()
+            .all(|loser| loser.dot == dot || loser.is_spare())
+    {
+        let Some(own) = losers.into_iter().find(|loser| loser.dot == dot) else {
+            return;
+        };
+        let served = supports(winners.into_iter().filter(|value| !value.is_spare()));
+        let bare = Vec::from_iter(
+            own.rests_on
+                .iter()
+                .copied()
+                .filter(|below| !has(&served, *below) && !node.is_implied(own)),
+        );
+        node.values.retain(|value| value.dot != dot);
+        bare
+    } else {
+        // Two replicas that each kept another of the stored values would end up with neither, so that choice needs a new stamp.
+        let all = supports(
+            node.values
+                .iter()
+                .filter(|value| !(is_stored && node.is_implied(value))),
+        );
+        node.values.clear();
+        all
+    };
+    insert(
+        &mut node.values,
+        Stamp {
+            dot,
+            at_ms,
+            rests_on: rests_on.into(),
+            is_waiting: false,
+            ceded: None,
+            content,
+        },
+    );
+}

@@ -1,0 +1,234 @@
+//! Encodes a document that has been pruned.
+
+use super::{
+    ADD, AS_SHOWN, AS_TEXT, FIELDS, FORMAT, HAS_CHILDREN, HAS_CONFLICT, HAS_INTENTS,
+    INHERITS_ADDITION, INHERITS_VALUE, IS_PLAIN, IS_SHOWN, IS_SPARE, IS_WAITING, KEYED, ON_ALL,
+    ON_LISTED, ON_LISTED_WITH_FLAGS, ON_OWN_SAVE, REMOVE, REPLACE, SET, Stored, saves,
+    shown_members,
+};
+use crate::deferral::Deferral;
+use crate::layout::Split;
+use crate::node::{Addition, GROUND, Intent, Node, Stamp, Value, dots};
+use crate::seen::{Actor, Dot, Seen};
+use crate::view::View;
+use rejoin_json::Json;
+use std::collections::BTreeMap;
+
+struct Writer {
+    bytes: Vec<u8>,
+    /// A dot is written as its index here.
+    saves: Vec<Dot>,
+}
+
+pub fn encode(
+    clock: &Seen,
+    deferred: &BTreeMap<Dot, Deferral>,
+    root: &Node,
+    view: Option<&View>,
+    value_bytes_max: usize,
+) -> Stored {
+    let mut shown = view.map(|view| view.variant(0).0);
+    let mut value = shown.as_ref().map(Json::compact);
+    let document_bytes = value.as_ref().map_or(0, String::len);
+    let fits = document_bytes <= value_bytes_max;
+    if !fits {
+        shown = None;
+        value = Some("{}".to_owned());
+    }
+    let variants = view.map_or(0, View::variants);
+    let is_plain = fits && view.is_none_or(|view| !view.has_rivals);
+    let saves = saves(deferred, root);
+    let mut writer = Writer {
+        bytes: vec![
+            FORMAT,
+            flag(is_plain, IS_PLAIN) | flag(variants > 1, HAS_CONFLICT),
+        ],
+        saves: [GROUND].into_iter().chain(saves.keys().copied()).collect(),
+    };
+    writer.saves(clock, &saves);
+    writer.list(deferred.iter(), |writer, (dot, deferral)| {
+        writer.dot(dot);
+        writer.list(deferral.seen.clock.iter(), |writer, (actor, count)| {
+            writer.counted(*actor, *count)
+        });
+        writer.list(deferral.seen.dots.iter(), |writer, dot| {
+            writer.counted(dot.actor, dot.counter)
+        });
+    });
+    writer.node(root, &[GROUND], shown.as_ref());
+    Stored {
+        value,
+        stamps: writer.bytes,
+        document_bytes,
+        variants,
+    }
+}
+
+impl Writer {
+    /// The clock with the number of each actor's saves, and then those saves, each as its distance from the one before.
+    fn saves(&mut self, clock: &Seen, saves: &BTreeMap<Dot, u64>) {
+        let mut named = BTreeMap::from_iter(clock.clock.keys().map(|actor| (*actor, 0)));
+        saves
+            .keys()
+            .for_each(|dot| *named.entry(dot.actor).or_default() += 1);
+        self.list(named.into_iter(), |writer, (actor, saves)| {
+            writer.counted(actor, clock.count_of(actor));
+            writer.number(saves);
+        });
+        let mut last = GROUND;
+        let mut last_ms = 0;
+        for (dot, at_ms) in saves {
+            self.number(
+                dot.counter
+                    - if dot.actor == last.actor {
+                        last.counter
+                    } else {
+                        0
+                    },
+            );
+            let later_ms = at_ms.wrapping_sub(last_ms).cast_signed();
+            self.number(((later_ms << 1) ^ (later_ms >> 63)).cast_unsigned());
+            last = *dot;
+            last_ms = *at_ms;
+        }
+    }
+
+    fn node(&mut self, node: &Node, containers: &[Dot], shown: Option<&Json>) {
+        let additions = dots(&node.additions);
+        let is_shown = |value: &&Stamp<Value>| matches!((&value.content, shown), (Value::Whole(own), Some(shown)) if own.is_identical(shown));
+        let shown_value = node.values.iter().find(is_shown).map(|value| value.dot);
+        let flags = flag(shown.is_some(), IS_SHOWN)
+            | flag(
+                inherits(&node.additions, containers)
+                    && node.additions[0].content == Addition::Written,
+                INHERITS_ADDITION,
+            )
+            | flag(
+                inherits(&node.values, &additions) && shown_value.is_some(),
+                INHERITS_VALUE,
+            )
+            | flag(!node.intents.is_empty(), HAS_INTENTS)
+            | flag(!node.children.is_empty(), HAS_CHILDREN);
+        self.bytes.push(flags);
+        if flags & IS_SHOWN == 0 {
+            self.text(&node.name);
+        }
+        if flags & INHERITS_ADDITION == 0 {
+            self.list(node.additions.iter(), |writer, addition| {
+                writer.stamp(addition, containers);
+                writer
+                    .bytes
+                    .push(u8::from(addition.content == Addition::Implied));
+            });
+        }
+        if flags & INHERITS_VALUE == 0 {
+            self.list(node.values.iter(), |writer, value| {
+                writer.stamp(value, &additions);
+                match &value.content {
+                    Value::Parts(split) => writer.split(split),
+                    Value::Whole(_) if shown_value == Some(value.dot) => {
+                        writer.bytes.push(AS_SHOWN)
+                    }
+                    Value::Whole(json) => {
+                        writer.bytes.push(AS_TEXT);
+                        writer.text(&json.compact());
+                    }
+                }
+            });
+        }
+        if flags & HAS_INTENTS != 0 {
+            self.list(node.intents.iter(), |writer, (dot, intent)| {
+                writer.dot(dot);
+                match intent {
+                    Intent::Add => writer.bytes.push(ADD),
+                    Intent::Remove => writer.bytes.push(REMOVE),
+                    Intent::Replace => writer.bytes.push(REPLACE),
+                    Intent::Enter(split) => writer.split(split),
+                }
+            });
+        }
+        if flags & HAS_CHILDREN != 0 {
+            let values = dots(&node.values);
+            let mut members = shown_members(node, shown).into_iter().peekable();
+            self.list(node.children.iter(), |writer, child| {
+                let member = members.next_if(|(name, _)| *name == child.name);
+                writer.node(child, &values, member.map(|(_, member)| member));
+            });
+        }
+    }
+
+    fn stamp<T>(&mut self, stamp: &Stamp<T>, all: &[Dot]) {
+        let number = self.index(stamp.dot) << 2;
+        let flags = flag(stamp.is_waiting, IS_WAITING) | flag(stamp.is_spare(), IS_SPARE);
+        if flags != 0 {
+            self.number(number | ON_LISTED_WITH_FLAGS);
+            self.bytes.push(flags);
+            self.list(stamp.rests_on.iter(), Self::dot);
+            if let Some(ceded) = &stamp.ceded {
+                self.list(ceded.iter(), Self::dot);
+            }
+        } else if *stamp.rests_on == *all {
+            self.number(number | ON_ALL);
+        } else if *stamp.rests_on == [stamp.dot] {
+            self.number(number | ON_OWN_SAVE);
+        } else {
+            self.number(number | ON_LISTED);
+            self.list(stamp.rests_on.iter(), Self::dot);
+        }
+    }
+
+    fn split(&mut self, split: &Split) {
+        match split {
+            Split::Fields => self.bytes.push(FIELDS),
+            Split::Set => self.bytes.push(SET),
+            Split::Keyed(id) => {
+                self.bytes.push(KEYED);
+                self.text(id);
+            }
+        }
+    }
+
+    fn index(&self, dot: Dot) -> u64 {
+        self.saves.partition_point(|save| *save < dot) as u64
+    }
+
+    fn dot(&mut self, dot: &Dot) {
+        self.number(self.index(*dot));
+    }
+
+    fn counted(&mut self, actor: Actor, count: u64) {
+        [actor.0, actor.1, count]
+            .into_iter()
+            .for_each(|number| self.number(number));
+    }
+
+    fn list<T>(
+        &mut self,
+        items: impl ExactSizeIterator<Item = T>,
+        mut write: impl FnMut(&mut Self, T),
+    ) {
+        self.number(items.len() as u64);
+        items.for_each(|item| write(self, item));
+    }
+
+    fn text(&mut self, text: &str) {
+        self.number(text.len() as u64);
+        self.bytes.extend(text.as_bytes());
+    }
+
+    fn number(&mut self, mut number: u64) {
+        while number >= 0x80 {
+            self.bytes.push(number as u8 | 0x80);
+            number >>= 7;
+        }
+        self.bytes.push(number as u8);
+    }
+}
+
+fn inherits<T>(stamps: &[Stamp<T>], above: &[Dot]) -> bool {
+    matches!(stamps, [only] if above.first() == Some(&only.dot) && *only.rests_on == [only.dot] && !only.is_waiting && !only.is_spare())
+}
+
+fn flag(is_set: bool, flag: u8) -> u8 {
+    if is_set { flag } else { 0 }
+}

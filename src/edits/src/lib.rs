@@ -1,0 +1,22 @@
+//! Merges concurrent edits of plain JSON documents (`docs/design-edits.md`).
+//!
+//! Invariant: a removed item stays removed, an added one stays until it or its container is removed, and a field that a save has not
+//! touched is not written.
+
+mod conflicts;
+mod deferral;
+mod difference;
+mod document;
+mod encoding;
+mod layout;
+mod node;
+mod seen;
+mod view;
+
+pub use conflicts::{Conflict, conflicts, decide};
+pub use difference::{Edit, EditError};
+pub use document::{Document, Save, Saved};
+pub use encoding::{Damaged, Stored, Summary};
+pub use layout::{Layout, LayoutError};
+pub use seen::{Actor, Dot, Seen};
+pub use view::View;

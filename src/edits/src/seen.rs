@@ -1,0 +1,56 @@
+//! The names of saves, and sets of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Whoever counts saves. Each of its saves is made on a document that has all its earlier ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Actor(pub u64, pub u64);
+
+/// One save: the `counter`-th of its actor, counting from 1.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Dot {
+    pub actor: Actor,
+    pub counter: u64,
+}
+
+/// The saves that a writer or a document knows of.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Seen {
+    /// All saves of an actor up to a count.
+    pub clock: BTreeMap<Actor, u64>,
+    /// A writer's own saves, whose neighbours it has not seen.
+    pub dots: BTreeSet<Dot>,
+}
+
+impl Seen {
+    pub fn covers(&self, dot: Dot) -> bool {
+        dot.counter <= self.count_of(dot.actor) || self.dots.contains(&dot)
+    }
+
+    pub fn includes(&self, other: &Seen) -> bool {
+        other
+            .clock
+            .iter()
+            .all(|(actor, count)| *count <= self.count_of(*actor))
+            && other.dots.iter().all(|dot| self.covers(*dot))
+    }
+
+    /// Covers this save too, and no other.
+    pub fn insert(&mut self, dot: Dot) {
+        if dot.counter.checked_sub(1) == Some(self.count_of(dot.actor)) {
+            self.advance(dot);
+        } else if !self.covers(dot) {
+            self.dots.insert(dot);
+        }
+    }
+
+    /// Covers this save too, and the earlier ones of its actor.
+    pub(crate) fn advance(&mut self, dot: Dot) {
+        self.clock
+            .insert(dot.actor, dot.counter.max(self.count_of(dot.actor)));
+    }
+
+    pub(crate) fn count_of(&self, actor: Actor) -> u64 {
+        self.clock.get(&actor).copied().unwrap_or(0)
+    }
+}

@@ -1,0 +1,13 @@
+//! Tests the crate through its public interface and its stored form.
+#![allow(
+    clippy::disallowed_methods,
+    clippy::unwrap_used,
+    reason = "these rules are for the library"
+)]
+
+#[path = "../../../../tests/checker/edits/mod.rs"]
+mod checker;
+mod histories;
+mod replica;
+mod results;
+mod stored;

@@ -1,0 +1,125 @@
+//! One copy of a document.
+//!
+//! Invariant: each step loads and stores it, and checks that the stored form loses nothing.
+
+use rejoin_edits::{Actor, Document, Dot, Edit, Layout, Save, Saved, Seen, Stored};
+use rejoin_json::Json;
+
+#[derive(Debug, Clone)]
+pub struct Replica {
+    pub actor: Actor,
+    pub layout: Layout,
+    pub stored: Stored,
+    pub now_ms: u64,
+}
+
+/// What a writer holds.
+#[derive(Debug, Clone, Default)]
+pub struct Base {
+    pub documents: Vec<String>,
+    pub seen: Seen,
+}
+
+impl Replica {
+    pub fn new(node: u64, layout: &str) -> Self {
+        let layout = Layout::parse(layout.as_bytes()).unwrap();
+        let stored = store(Document::default(), &layout);
+        Self {
+            actor: Actor(node, 1),
+            layout,
+            stored,
+            now_ms: 1_800_000_000_000,
+        }
+    }
+
+    pub fn load(&self) -> Document<'_> {
+        load(&self.stored)
+    }
+
+    pub fn read(&self) -> Base {
+        let mut document = self.load();
+        let documents = variants(&mut document, &self.layout)
+            .iter()
+            .map(Json::compact)
+            .collect();
+        Base {
+            documents,
+            seen: document.clock().clone(),
+        }
+    }
+
+    /// The writer goes on from `to`.
+    pub fn save(&mut self, base: &mut Base, to: Option<&str>) -> Saved {
+        self.save_then(base, to, |_, _, _| {})
+    }
+
+    pub fn save_then(
+        &mut self,
+        base: &mut Base,
+        to: Option<&str>,
+        then: impl FnOnce(&mut Document, Save, &Layout),
+    ) -> Saved {
+        self.now_ms += 60_000;
+        let from = Vec::from_iter(base.documents.iter().map(|text| json(text)));
+        let new = to.map(json);
+        let mut document = self.load();
+        let counter = document.clock().clock.get(&self.actor).unwrap_or(&0) + 1;
+        let dot = Dot {
+            actor: self.actor,
+            counter,
+        };
+        let save = Save {
+            dot,
+            at_ms: self.now_ms,
+            seen: &base.seen,
+        };
+        let saved = document
+            .save(
+                save,
+                Edit {
+                    from: &from,
+                    to: new.as_ref(),
+                },
+                &self.layout,
+            )
+            .unwrap();
+        then(&mut document, save, &self.layout);
+        base.seen = document.seen_after(base.seen.clone(), dot);
+        self.stored = store(document, &self.layout);
+        base.documents = Vec::from_iter(to.map(str::to_owned));
+        saved
+    }
+
+    /// Saves as a writer who is up to date.
+    pub fn update(&mut self, to: &str) -> Saved {
+        self.save(&mut self.read(), Some(to))
+    }
+
+    pub fn join(&mut self, other: &Self) {
+        let mut document = self.load();
+        document.join(other.load());
+        self.stored = store(document, &self.layout);
+    }
+}
+
+pub fn json(text: &str) -> Json<'_> {
+    Json::parse(text.as_bytes()).unwrap()
+}
+
+pub fn load(stored: &Stored) -> Document<'_> {
+    Document::load(stored.value.as_deref().map(str::as_bytes), &stored.stamps).unwrap()
+}
+
+pub fn variants<'a>(document: &mut Document<'a>, layout: &Layout) -> Vec<Json<'a>> {
+    document.view(layout).map_or_else(Vec::new, |view| {
+        (0..view.variants())
+            .map(|index| view.variant(index).0)
+            .collect()
+    })
+}
+
+fn store(mut document: Document, layout: &Layout) -> Stored {
+    let stored = document.store(layout, usize::MAX);
+    assert_eq!(load(&stored), document);
+    stored
+}

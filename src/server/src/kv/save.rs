@@ -1,0 +1,38 @@
+//! Takes apart the operation of a bucket that merges edits: `{"from": OLD, "to": NEW}`.
+//!
+//! Each part has a size limit of its own, so a document can be as large as any other value.
+
+use crate::reason::Reason;
+use crate::status;
+use bytes::Bytes;
+use rejoin_core::coordinator::request::PutRequest;
+use rejoin_wire::key_value::decode_save;
+use rejoin_wire::proto::v1 as proto;
+use serde_json::value::RawValue;
+use tonic::Status;
+
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Save<'a> {
+    #[serde(borrow)]
+    from: Option<&'a RawValue>,
+    to: &'a RawValue,
+}
+
+pub fn decode(request: proto::ApplyRequest) -> Result<PutRequest, Status> {
+    let operation = request.operation.clone();
+    let json = operation
+        .strip_prefix("\u{feff}".as_bytes())
+        .unwrap_or(&operation);
+    let save: Save = serde_json::from_slice(json).map_err(|error| {
+        let error = format!(r#"the bucket merges edits, so an operation must be {{"from": OLD, "to": NEW}}: {:.200}"#, error.to_string());
+        status::invalid(Reason::OperationRefused, error)
+    })?;
+    let part = |part: &RawValue| operation.slice_ref(part.get().as_bytes());
+    decode_save(
+        request,
+        save.from.map_or_else(Bytes::new, part),
+        part(save.to),
+    )
+    .map_err(status::of_request)
+}

@@ -1,0 +1,64 @@
+//! Copies the layout that a resolver declares into its bucket's row, where the bucket merges edits.
+//!
+//! Invariant: the row has the layout of the bound resolver, so no node has to run a plugin for a save without a conflict.
+
+use super::binding::BindingChecks;
+use crate::reason::Reason;
+use crate::status;
+use rejoin_core::bucket::{Policy, Properties};
+use rejoin_core::limits::edits::LAYOUT_BYTES_MAX;
+use rejoin_edits::Layout;
+use rejoin_sandbox::guest::Admitted;
+use tonic::Status;
+
+impl BindingChecks<'_> {
+    /// Refuses a resolver that does not suit the bucket. A rollback, like a new bucket, has no `before` whose paths it must keep.
+    pub async fn adopt_layout(
+        &self,
+        before: Option<&Properties>,
+        wanted: &mut Properties,
+    ) -> Result<(), Status> {
+        let digest = |bucket: &Properties| bucket.policy.resolver().map(|resolver| resolver.digest);
+        let refused = |why: String| status::invalid(Reason::BadProperties, why);
+        let layout = match digest(wanted) {
+            Some(same) if before.and_then(digest) == Some(same) => {
+                wanted.edits = before.and_then(|before| before.edits.clone());
+                return Ok(());
+            }
+            Some(digest) => {
+                self.stage(digest).await?;
+                let resolver = self
+                    .plugins
+                    .library()
+                    .admitted(digest)
+                    .map_err(|error| status::internal(error.to_string()))?;
+                layout_of(&resolver, wanted.edits.is_some()).map_err(|why| {
+                    refused(format!("the resolver {} {why}", resolver.description.name))
+                })?
+            }
+            None if wanted.policy == Policy::LastWriteWins => Layout::Latest,
+            None => Layout::Auto,
+        };
+        if let Some(path) = before.and_then(|before| before.edits.as_ref()?.changed_path(&layout)) {
+            return Err(refused(format!(
+                "the bucket merges edits, and its resolver has declared how `{path}` is split; keep that rule, use a new field, or move the data to a new bucket with `rejoin export` and `rejoin import`"
+            )));
+        }
+        wanted.edits = wanted.edits.is_some().then(|| layout.into());
+        Ok(())
+    }
+}
+
+fn layout_of(resolver: &Admitted, merges_edits: bool) -> Result<Layout, String> {
+    let is_script = resolver.description.script.is_some();
+    match resolver.description.layout.clone() {
+        Some(Ok(layout)) if !merges_edits && is_script && layout.has_latest() => Err("uses the rule `latest`, which needs a bucket that was created with `--edits`".to_owned()),
+        _ if !merges_edits => Ok(Layout::Auto),
+        _ if resolver.upgrades() => Err("exports `upgrade`, and a bucket that merges edits takes no upcaster; convert documents by saving them".to_owned()),
+        _ if resolver.is_updater || resolver.is_editor => Err("is a data type, or wraps a library, so it cannot merge edits of plain JSON; leave `edits` out".to_owned()),
+        None if is_script => Err("was packed without the extra `fields`, which a bucket that merges edits needs; push the script again".to_owned()),
+        None => Ok(Layout::Auto),
+        Some(Ok(layout)) if layout.to_string().len() > LAYOUT_BYTES_MAX => Err(format!("declares fields whose layout has more than {LAYOUT_BYTES_MAX} bytes; declare fewer")),
+        Some(layout) => layout.map_err(|error| format!("has a malformed extra `fields`: {error}")),
+    }
+}
