@@ -67,42 +67,52 @@ test("additions and removals of two devices are merged", async () => {
   await laptop.getByLabel("Work offline").uncheck();
   for (const device of [laptop, phone]) await shows(device, "Saved", ["1 × Coffee", "2 × Eggs"]);
   assert.deepEqual(await laptop.locator("#merge td").allTextContents(), ["Eggs", "0 → 2", "Milk", "1 → 0"]);
-  assert.deepEqual(await carts.load("anna"), { coffee: 1, eggs: 2 });
+  assert.deepEqual((await carts.load("anna")).items, { coffee: 1, eggs: 2 });
 
   for (const [name, page] of Object.entries(process.env.SCREENSHOTS ? { laptop, phone } : {})) {
     await page.screenshot({ path: `${process.env.SCREENSHOTS}/cart-${name}.png`, fullPage: true });
   }
 });
 
-test("a click whose answer is lost is not counted twice", async () => {
+test("a save whose answer is lost counts once, so its item can be removed", async () => {
   const page = await openDevice("ben");
   await page.route("**/api/carts/ben", async (route) => {
     await route.fetch();
     await route.abort();
   });
   await click(page, "Add Milk");
-  while (!(await carts.load("ben")).milk) await shows(page, "Offline, not saved", ["1 × Milk"]);
-  await click(page, "Add Eggs");
+  while (!(await carts.load("ben")).items.milk) await shows(page, "Offline, not saved", ["1 × Milk"]);
+  await click(page, "Add Eggs", "Remove Milk");
   await page.unrouteAll({ behavior: "wait" });
-  await shows(page, "Saved", ["1 × Eggs", "1 × Milk"]);
-  assert.deepEqual(await carts.load("ben"), { eggs: 1, milk: 1 });
+  await shows(page, "Saved", ["1 × Eggs"]);
+  assert.deepEqual((await carts.load("ben")).items, { eggs: 1 });
 });
 
-test("a refused click is taken back, and holds up no later one", async () => {
+test("a removed item stays removed beside a device that is twenty saves behind", async () => {
+  const page = await openDevice("gus");
+  await click(page, "Add Milk");
+  await shows(page, "Saved", ["1 × Milk"]);
+  await page.getByLabel("Work offline").check();
+  let from = await carts.load("gus");
+  for (let eggs = 1; eggs <= 20; eggs++) from = await carts.save("gus", { id: `save-${eggs}`, from, to: { eggs } });
+  await click(page, "Add Milk", "Add Coffee");
+  await shows(page, "Offline, not saved", ["1 × Coffee", "2 × Milk"]);
+  await page.getByLabel("Work offline").uncheck();
+  await shows(page, "Saved", ["1 × Coffee", "20 × Eggs"]);
+});
+
+test("a refused save is taken back, and holds up no later one", async () => {
   const page = await openDevice("emil");
-  // The type refuses to raise the largest quantity.
-  await client.bucket("carts", bytes).apply("emil", new TextEncoder().encode(`{"add":{"milk":${2n ** 63n - 1n}}}`));
-  await page.route("**/api/carts/emil", (route) =>
-    route.request().method() === "GET" ? route.fulfill({ json: {} }) : route.continue(),
-  );
-  await page.reload();
-  await shows(page, "Saved", []);
+  await click(page, "Add Milk");
+  await shows(page, "Saved", ["1 × Milk"]);
   await page.getByLabel("offline").check();
-  await click(page, "Add Milk", "Add Eggs");
+  await client.bucket("shop-carts", bytes).delete("emil");
+  await click(page, "Add Bread");
   await page.getByLabel("offline").uncheck();
   await shows(page, "A change was refused", []);
-  const stored = await fetch(`${cluster.nodes[0]}/v1/buckets/carts/keys/emil`);
-  assert.match(await stored.text(), /"eggs":1\b/);
+  await click(page, "Add Eggs");
+  await shows(page, "Saved", ["1 × Eggs"]);
+  assert.deepEqual((await carts.load("emil")).items, { eggs: 1 });
 });
 
 test("an idle page does not poll", async () => {
@@ -125,10 +135,18 @@ test("a closed page ends its feed", { timeout: WAIT_MS_MAX }, async (context) =>
   await assert.rejects(follow.mock.calls.find((call) => call.arguments[0] === "carl")!.result!);
 });
 
-test("the server refuses what is not a click", async () => {
-  const click = { id: "first", action: "add", sku: "milk", quantity: 1 };
-  const wrong = [{ quantity: -1 }, { sku: "gold" }, { action: "apply" }, { id: "" }];
-  for (const body of ["{", "null", ...wrong.map((fields) => JSON.stringify({ ...click, ...fields }))]) {
+test("the server refuses what is not a save", async () => {
+  const save = { id: "first", from: { items: {}, context: "" }, to: { milk: 1 } };
+  assert.equal((await fetch(`${url}/api/carts/hana`, { method: "PATCH", body: JSON.stringify(save) })).status, 200);
+  const wrong = [
+    { to: { milk: -1 } },
+    { to: { gold: 1 } },
+    { to: [] },
+    { from: null },
+    { from: { items: { eggs: 1 }, context: "AAAA" } },
+    { id: "" },
+  ];
+  for (const body of ["{", "null", ...wrong.map((fields) => JSON.stringify({ ...save, ...fields }))]) {
     assert.equal((await fetch(`${url}/api/carts/dora`, { method: "PATCH", body })).status, 400, body);
   }
 });
@@ -138,7 +156,7 @@ test("a page follows its cart again after a failed feed, with a node cut off", a
   const page = await openDevice("finn");
   await cluster.isolate("n1");
   for (const count of [1, 2]) {
-    await carts.change("finn", { id: `click-${count}`, action: "add", sku: "milk", quantity: 1 });
+    await carts.save("finn", { id: `save-${count}`, from: await carts.load("finn"), to: { milk: count } });
     await shows(page, "Saved", [`${count} × Milk`]);
   }
   await cluster.heal();

@@ -1,19 +1,19 @@
-// Carts in a Rejoin bucket of the type `cart`. There is no merge logic here, and no context: the cluster has both.
+// Carts as plain JSON, in a Rejoin bucket that merges edits. There is no merge logic here: the cluster has it.
 
-import { bytes, type CartHandle, type Client, RefusedError } from "rejoin-client";
-import type { Click, Items } from "./shop.ts";
+import { type Bucket, bytes, type Client, json, RefusedError } from "rejoin-client";
+import type { Items, Save, Snapshot } from "./shop.ts";
 
-const BUCKET = "carts";
+const BUCKET = "shop-carts";
 /** A page that reconnects starts a new feed, so a short history is enough. */
 const HISTORY_MS = 3_600_000;
 
 /** Creates the bucket, with an administrator's token. Once it exists, the application's token is enough. */
 export async function install(client: Client): Promise<void> {
-  // With `exact`, a click that is sent again counts once, whichever node gets it.
+  // With `edits`, last-write-wins applies only where two devices have set the quantity of the same item.
   // No id contains the separator, so each cart is a collection of one key.
   await client.createBucket(BUCKET, {
-    type: "cart",
-    exact: true,
+    edits: true,
+    lastWriteWins: true,
     collectionSeparator: "/",
     changesMs: HISTORY_MS,
     ifAbsent: true,
@@ -28,18 +28,23 @@ export async function install(client: Client): Promise<void> {
 }
 
 export class Carts {
-  readonly #carts: CartHandle;
+  readonly #carts: Bucket<Items>;
 
   constructor(client: Client) {
-    this.#carts = client.cart(BUCKET);
+    this.#carts = client.bucket(BUCKET, json<Items>());
   }
 
-  load(id: string): Promise<Items> {
-    return this.#carts.get(id);
+  async load(id: string): Promise<Snapshot> {
+    const read = await this.#carts.get(id);
+    if (read.kind === "siblings") throw new Error(`the bucket ${BUCKET} needs last-write-wins: ${read.reason}`);
+    return { items: read.kind === "value" ? read.value : {}, context: read.context };
   }
 
-  async change(id: string, { id: requestId, action, sku, quantity }: Click): Promise<void> {
-    await this.#carts[action](id, sku, quantity, { requestId });
+  /** Returns the page's own cart rather than the merged one, because its user may already have changed it further. */
+  async save(id: string, { id: requestId, from, to }: Save): Promise<Snapshot> {
+    const options = { context: from.context, requestId, omitValue: true };
+    const { context } = await this.#carts.apply(id, { from: from.items, to }, options);
+    return { items: to, context };
   }
 
   /**
@@ -47,7 +52,7 @@ export class Carts {
    * an error: when the signal aborts, or when too few of the cart's owners can be reached.
    */
   async follow(id: string, signal: AbortSignal, listener: () => void): Promise<void> {
-    for await (const page of this.#carts.bucket.changes({ collection: id, signal })) {
+    for await (const page of this.#carts.changes({ collection: id, signal })) {
       if (page.changes.length > 0 || page.resetsDone.length > 0) listener();
     }
   }

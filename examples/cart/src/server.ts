@@ -1,7 +1,7 @@
 // The shop's web server: the page, and an API with three routes.
 //
-//   GET /api/carts/ID          the cart's items
-//   PATCH /api/carts/ID        one click
+//   GET /api/carts/ID          the cart's items, and their context
+//   PATCH /api/carts/ID        one save
 //   GET /api/carts/ID/events   server-sent events that say "read it again"
 //
 // Has no accounts: whoever knows the random id of a cart may change it.
@@ -13,12 +13,12 @@ import { fileURLToPath } from "node:url";
 import { build } from "esbuild";
 import { RejoinError } from "rejoin-client";
 import type { Carts } from "./carts.ts";
-import { isClick } from "./shop.ts";
+import { isSave } from "./shop.ts";
 
 const WEB = new URL("../web/", import.meta.url);
 const BODY_BYTES_MAX = 32 * 1024;
-/** The reasons for which the cluster will never take a click. After any other failure, the page sends it again. */
-const CLICK_REFUSALS = ["KEY_FULL", "OPERATION_REFUSED"];
+/** The reasons for which the cluster will never take a save. After any other failure, the page sends it again. */
+const SAVE_REFUSALS = ["BAD_CONTEXT", "DOCUMENT_GONE", "KEY_FULL", "OPERATION_REFUSED", "REQUEST_ID_REUSED"];
 
 export async function createShopServer(carts: Carts): Promise<Server> {
   const files = await buildPage();
@@ -27,7 +27,7 @@ export async function createShopServer(carts: Carts): Promise<Server> {
     if (file) return response.writeHead(200, { "content-type": file.type }).end(file.body);
     serveApi(carts, request, response).catch((error) => {
       console.error(error);
-      response.writeHead(error instanceof RejoinError && CLICK_REFUSALS.includes(error.reason) ? 400 : 503).end();
+      response.writeHead(error instanceof RejoinError && SAVE_REFUSALS.includes(error.reason) ? 400 : 503).end();
     });
   });
 }
@@ -43,10 +43,10 @@ async function serveApi(carts: Carts, request: IncomingMessage, response: Server
     }
     case "PATCH": {
       const isSmall = Number(request.headers["content-length"]) <= BODY_BYTES_MAX;
-      const click = isSmall && (await json(request).catch(() => undefined));
-      if (!isClick(click)) return response.writeHead(400).end();
-      await carts.change(id, click);
-      return response.writeHead(204).end();
+      const save = isSmall && (await json(request).catch(() => undefined));
+      if (!isSave(save)) return response.writeHead(400).end();
+      const body = JSON.stringify(await carts.save(id, save));
+      return response.writeHead(200, { "content-type": "application/json" }).end(body);
     }
     case "GET/events": {
       const closed = new AbortController();

@@ -1,4 +1,4 @@
-// What the server and the page agree on: the products, and the form of a cart and of a click.
+// What the server and the page agree on: the products, and the form of a cart and of a save.
 
 export const PRODUCTS = [
   { sku: "apples", name: "Apples", unit: "1 kg", cents: 290, color: "#d9534a" },
@@ -14,24 +14,38 @@ export const QUANTITY_MAX = 99;
 /** Quantities by sku. */
 export type Items = Record<string, number>;
 
-/** One change of a cart: `add` raises a quantity, and `set` replaces it. A quantity of 0 removes the item. */
-export interface Click {
-  /** Drawn by the page, so that it can send the click again when an answer is lost. */
-  id: string;
-  action: "add" | "set";
-  sku: string;
-  quantity: number;
+/** A cart as a page has read or saved it. The context is valid only together with these items. */
+export interface Snapshot {
+  items: Items;
+  context: string;
 }
 
-export function isClick(value: unknown): value is Click {
-  const { id, action, sku, quantity = NaN } = Object(value) as Partial<Click>;
+/** The cart that a page started from, and what its user has made of it. */
+export interface Save {
+  /** Drawn by the page, so that it can send the save again when an answer is lost. */
+  id: string;
+  from: Snapshot;
+  to: Items;
+}
+
+export function isSave(value: unknown): value is Save {
+  const { id, from, to } = Object(value) as Partial<Save>;
   return (
     typeof id === "string" &&
     /^[\w-]{1,64}$/.test(id) &&
-    (action === "add" || action === "set") &&
-    PRODUCTS.some((product) => product.sku === sku) &&
-    Number.isInteger(quantity) &&
-    quantity >= (action === "add" ? 1 : 0) &&
-    quantity <= QUANTITY_MAX
+    typeof from?.context === "string" &&
+    isItems(from.items) &&
+    isItems(to)
+  );
+}
+
+function isItems(value: unknown): value is Items {
+  if (typeof value !== "object" || value === null || Array.isArray(value)) return false;
+  return Object.entries(value).every(
+    ([sku, quantity]) =>
+      PRODUCTS.some((product) => product.sku === sku) &&
+      Number.isInteger(quantity) &&
+      quantity >= 1 &&
+      quantity <= QUANTITY_MAX,
   );
 }

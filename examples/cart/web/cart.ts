@@ -1,15 +1,15 @@
-// A device's copy of a cart: the last items from the server, and the clicks that it has not acknowledged.
+// A device's copy of a cart: the items that it last read or saved, and what its user has made of them since.
 //
-// Merges nothing. It sends its clicks in order, and shows what the cluster made of them.
+// Merges nothing. It sends both, and shows what the cluster made of them.
 //
-// Invariant: a click keeps its id however often it is sent, so it counts once.
+// Invariant: `items` differs from the base only by this user's clicks, so a save never undoes another device's.
 
-import { type Click, type Items, QUANTITY_MAX } from "../src/shop.ts";
+import { type Items, QUANTITY_MAX, type Save, type Snapshot } from "../src/shop.ts";
 
 const REQUEST_MS_MAX = 10_000;
 /** The pause after a failure: short for a shopper, and no burden on a server that is recovering. */
 const RETRY_MS = 3_000;
-/** The status of a click that will never be accepted. Sending it again would hold up all later ones. */
+/** The status of a save that will never be accepted. Sending it again would hold up all later ones. */
 const REFUSED = 400;
 
 export class Cart extends EventTarget {
@@ -17,11 +17,13 @@ export class Cart extends EventTarget {
   merge: { sent: Items; merged: Items } | undefined;
   /** Whether the last request failed. */
   isUnreachable = false;
-  /** Whether a click was refused, and so taken back, since the last new one. */
+  /** Whether a save was refused, and so taken back, since the last click. */
   hasRefusal = false;
   #isPaused = false;
-  #base: Items = {};
-  #clicks: Click[] = [];
+  #base: Snapshot = { items: {}, context: "" };
+  #items: Items = {};
+  /** A save without an answer. It is sent again unchanged, so that the cluster recognises it by its id. */
+  #pending: Save | undefined;
   #state: "new" | "saved" | "read" = "new";
   #isSyncing = false;
   #isSyncWanted = false;
@@ -32,11 +34,15 @@ export class Cart extends EventTarget {
   }
 
   get items(): Items {
-    return this.#clicks.reduce(preview, this.#base);
+    return this.#items;
+  }
+
+  get #hasChanges(): boolean {
+    return this.#pending !== undefined || differ(this.#items, this.#base.items);
   }
 
   get isSaved(): boolean {
-    return this.#clicks.length === 0 && this.#state === "read";
+    return !this.#hasChanges && this.#state === "read";
   }
 
   get isPaused(): boolean {
@@ -50,12 +56,9 @@ export class Cart extends EventTarget {
 
   add(sku: string, by: number): void {
     const quantity = (this.items[sku] ?? 0) + by;
-    if (quantity < 0 || (by > 0 && quantity > QUANTITY_MAX)) return;
-    const change =
-      by > 0
-        ? ({ action: "add", quantity: by } as const)
-        : ({ action: "set", quantity: Math.min(quantity, QUANTITY_MAX) } as const);
-    this.#clicks.push({ id: crypto.randomUUID(), sku, ...change });
+    if (quantity < 0 || quantity > QUANTITY_MAX) return;
+    this.#items = { ...this.#items, [sku]: quantity };
+    if (quantity === 0) delete this.#items[sku];
     this.merge = undefined;
     this.hasRefusal = false;
     void this.sync();
@@ -74,7 +77,7 @@ export class Cart extends EventTarget {
     };
   }
 
-  /** Saves the clicks and reads the cart, until that succeeds. Call it at any time. */
+  /** Saves the changes and reads the cart, until that succeeds. Call it at any time. */
   async sync(): Promise<void> {
     this.#isSyncWanted = true;
     this.dispatchEvent(new Event("change"));
@@ -84,7 +87,7 @@ export class Cart extends EventTarget {
     try {
       while (!this.#isPaused && (this.#isSyncWanted || !this.isSaved)) {
         this.#isSyncWanted = false;
-        while (this.#clicks[0]) await this.#save(this.#clicks[0]);
+        while (this.#hasChanges) await this.#save();
         await this.#read();
         this.isUnreachable = false;
       }
@@ -96,20 +99,27 @@ export class Cart extends EventTarget {
     this.dispatchEvent(new Event("change"));
   }
 
-  async #save(click: Click): Promise<void> {
-    const { ok } = await this.#fetch({ method: "PATCH", body: JSON.stringify(click) });
-    this.#clicks.shift();
-    if (ok) this.#base = preview(this.#base, click);
-    else this.hasRefusal = true;
+  async #save(): Promise<void> {
+    this.#pending ??= { id: crypto.randomUUID(), from: this.#base, to: this.#items };
+    const response = await this.#fetch({ method: "PATCH", body: JSON.stringify(this.#pending) });
+    if (response.ok) {
+      this.#base = await response.json();
+    } else {
+      this.#items = this.#base.items;
+      this.hasRefusal = true;
+    }
+    this.#pending = undefined;
     this.#state = "saved";
   }
 
   async #read(): Promise<void> {
-    const merged: Items = await (await this.#fetch({ method: "GET" })).json();
-    const sent = this.#base;
-    const differs = Object.keys({ ...sent, ...merged }).some((sku) => sent[sku] !== merged[sku]);
-    if (this.#state === "saved" && differs) this.merge = { sent, merged };
-    this.#base = merged;
+    const read: Snapshot = await (await this.#fetch({ method: "GET" })).json();
+    // A click has come in meanwhile. It was made on the old base, so it must be saved from there.
+    if (this.#hasChanges) return;
+    if (this.#state === "saved" && differ(this.#items, read.items))
+      this.merge = { sent: this.#items, merged: read.items };
+    this.#base = read;
+    this.#items = read.items;
     this.#state = "read";
   }
 
@@ -122,9 +132,6 @@ export class Cart extends EventTarget {
   }
 }
 
-/** What the page shows until the server has answered. It is never sent. */
-function preview({ ...items }: Items, { action, sku, quantity }: Click): Items {
-  items[sku] = quantity + (action === "add" ? (items[sku] ?? 0) : 0);
-  if (items[sku] === 0) delete items[sku];
-  return items;
+function differ(a: Items, b: Items): boolean {
+  return Object.keys({ ...a, ...b }).some((sku) => a[sku] !== b[sku]);
 }
