@@ -437,7 +437,11 @@ async fn the_demonstration_ends_well_and_shows_the_merged_cart() {
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{told}\n{errors}");
     assert!(
-        told.contains(r#"came out  {"items":{"bread":2,"eggs":12,"milk":1}}"#),
+        told.contains(r#"n2  get anna  ->  {"items":{"eggs":12,"jam":1}}"#),
+        "{told}"
+    );
+    assert!(
+        told.contains(r#"all three nodes show {"items":{"eggs":12,"tea":1,"jam":1}}"#),
         "{told}"
     );
     assert!(told.contains("n2  get post-1  ->  7"), "{told}");

@@ -22,12 +22,15 @@ const HEAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 const LIKES: &str = "likes";
 const POST: &str = "post-1";
-const CARTS: &str = "carts";
+/// The demo of an earlier release may have left a bucket `carts` in the folder, which cannot be made to merge edits.
+const CARTS: &str = "demo-carts";
 const ANNA: &str = "anna";
-const FIRST: &str = r#"{"items":{"milk":1}}"#;
-const LEFT: &str = r#"{"items":{"bread":2,"milk":1}}"#;
-const RIGHT: &str = r#"{"items":{"eggs":12,"milk":1}}"#;
-const MERGED: &str = r#"{"items":{"bread":2,"eggs":12,"milk":1}}"#;
+const FIRST: &str = r#"{"items":{"eggs":6,"milk":1}}"#;
+const LEFT: &str = r#"{"items":{"eggs":12}}"#;
+const RIGHT: &str = r#"{"items":{"eggs":10,"jam":1,"milk":1}}"#;
+const MERGED: &str = r#"{"items":{"eggs":12,"jam":1}}"#;
+const STALE: &str = r#"{"items":{"eggs":6,"milk":1,"tea":1}}"#;
+const LAST: &str = r#"{"items":{"eggs":12,"tea":1,"jam":1}}"#;
 
 /// Runs the demo on a cluster of three nodes that know each other.
 pub async fn tell(cluster: &LocalCluster) -> anyhow::Result<()> {
@@ -41,17 +44,17 @@ pub async fn tell(cluster: &LocalCluster) -> anyhow::Result<()> {
     }
 
     step(
-        "Create a bucket of counters, and a bucket of carts with an uploaded WebAssembly resolver.",
+        "Create a bucket of counters, and a bucket of carts that merges edits, with an uploaded WebAssembly resolver.",
     );
     let (plugin, ()) = tokio::try_join!(create_carts(&nodes[0]), create_likes(&nodes[1]))?;
     say(&format!("{LIKES}  type counter"));
-    say(&format!("{CARTS}  resolver {}", plugin.name));
+    say(&format!("{CARTS}  edits, resolver {}", plugin.name));
     say("both have N = 3, R = 2 and W = 1, so a node that is cut off still takes writes");
 
-    step("A post gets its first like, and Anna puts milk in her cart.");
+    step("A post gets its first like, and Anna puts eggs and milk in her cart.");
     clear(&nodes[0]).await?;
     increment(&nodes[0], "n1", 1, 3, "1").await?;
-    put(&nodes[0], FIRST, Bytes::new()).await?;
+    put(&nodes[0], FIRST).await?;
     say(&format!("n1  put {FIRST}"));
     let seen = get(&nodes[2], CARTS, ANNA).await?;
     ensure!(values(&seen) == [FIRST], "n3 shows {:?}", values(&seen));
@@ -65,10 +68,14 @@ pub async fn tell(cluster: &LocalCluster) -> anyhow::Result<()> {
     connected(&nodes[..2], 1).await?;
     increment(&nodes[0], "n1", 2, 1, "3").await?;
     increment(&nodes[2], "n3", 4, 1, "5").await?;
-    put(&nodes[0], LEFT, seen.context.clone()).await?;
-    say(&format!("n1  put {LEFT}"));
-    put(&nodes[2], RIGHT, seen.context).await?;
-    say(&format!("n3  put {RIGHT}"));
+    save(&nodes[0], LEFT, &seen).await?;
+    say(&format!(
+        "n1  save {LEFT}  (her phone removes the milk, and wants 12 eggs)"
+    ));
+    save(&nodes[2], RIGHT, &seen).await?;
+    say(&format!(
+        "n3  save {RIGHT}  (her laptop adds jam, and wants 10 eggs)"
+    ));
 
     step("The network recovers. The counter has every increment: 1 + 2 + 4.");
     cluster.rejoin(2);
@@ -76,14 +83,21 @@ pub async fn tell(cluster: &LocalCluster) -> anyhow::Result<()> {
     shows_likes(&nodes[1], "7").await?;
     say(&format!("n2  get {POST}  ->  7"));
 
-    step("A get finds two conflicting carts, and the resolver merges them.");
+    step(
+        "The milk stays removed, and the jam stays. Only the eggs conflict, and the resolver keeps the larger number.",
+    );
     let merged = get(&nodes[1], CARTS, ANNA).await?;
     show_merge(&merged, &plugin)?;
 
-    step("The next put replaces both carts.");
-    put(&nodes[1], MERGED, merged.context).await?;
+    step("Her tablet still has the first cart, and adds tea. It undoes nobody's edit.");
+    save(&nodes[1], STALE, &seen).await?;
+    say(&format!("n2  save {STALE}"));
     converged(&nodes).await?;
-    say(&format!("all three nodes store {MERGED}"));
+    for node in &nodes {
+        let cart = values(&get(node, CARTS, ANNA).await?);
+        ensure!(cart == [LAST], "the cart is {cart:?}, not {LAST}");
+    }
+    say(&format!("all three nodes show {LAST}"));
     Ok(())
 }
 
@@ -111,6 +125,7 @@ async fn create_carts(node: &Connection) -> anyhow::Result<proto::Plugin> {
     };
     let properties = proto::Properties {
         resolver: Some(resolver),
+        edits: Some(true),
         ..proto::Properties::default()
     };
     create_bucket(node, CARTS, properties).await?;
@@ -223,17 +238,32 @@ async fn shows_likes(node: &Connection, expected: &str) -> anyhow::Result<()> {
     }
 }
 
-async fn put(node: &Connection, cart: &str, context: Bytes) -> anyhow::Result<()> {
+async fn put(node: &Connection, cart: &str) -> anyhow::Result<()> {
     let request = proto::PutRequest {
         bucket: CARTS.to_owned(),
         key: ANNA.into(),
         value: Bytes::copy_from_slice(cart.as_bytes()),
-        context,
+        w: Some(3),
         content_type: "application/json".to_owned(),
         ..proto::PutRequest::default()
     };
     let reply = node.kv().put(node.request(request)).await;
     reply.with_context(|| format!("storing {cart}"))?;
+    Ok(())
+}
+
+/// Saves a cart that was made from `FIRST`, which `seen` has returned.
+async fn save(node: &Connection, cart: &str, seen: &proto::GetResponse) -> anyhow::Result<()> {
+    let request = proto::ApplyRequest {
+        bucket: CARTS.to_owned(),
+        key: ANNA.into(),
+        operation: format!(r#"{{"from":{FIRST},"to":{cart}}}"#).into(),
+        context: seen.context.clone(),
+        ..proto::ApplyRequest::default()
+    };
+    let attempt = async || node.kv().apply(node.request(request.clone())).await;
+    let reply = retrying(CommandEffect::Writes, attempt).await;
+    reply.with_context(|| format!("saving {cart}"))?;
     Ok(())
 }
 
@@ -243,7 +273,6 @@ async fn get(node: &Connection, bucket: &str, key: &str) -> anyhow::Result<proto
         bucket: bucket.to_owned(),
         key: key.to_owned().into(),
         r: Some(3),
-        with_siblings: true,
         ..proto::GetRequest::default()
     };
     let attempt = async || node.kv().get(node.request(request.clone())).await;
@@ -259,15 +288,7 @@ fn values(reply: &proto::GetResponse) -> Vec<String> {
 }
 
 fn show_merge(merged: &proto::GetResponse, plugin: &proto::Plugin) -> anyhow::Result<()> {
-    for stored in merged.siblings.iter().filter_map(|it| it.value.as_ref()) {
-        say(&format!("went in   {}", escape(&stored.value)));
-    }
     let resolved = merged.resolved.clone().unwrap_or_default();
-    ensure!(
-        merged.siblings.len() == 2,
-        "{} siblings went in, not 2",
-        merged.siblings.len()
-    );
     ensure!(
         values(merged) == [MERGED],
         "the cart is {:?}: {}",
@@ -279,7 +300,7 @@ fn show_merge(merged: &proto::GetResponse, plugin: &proto::Plugin) -> anyhow::Re
         "{:?} answered",
         resolved.plugin
     );
-    say(&format!("came out  {}", values(merged)[0]));
+    say(&format!("n2  get {ANNA}  ->  {MERGED}"));
     Ok(())
 }
 
