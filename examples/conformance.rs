@@ -10,8 +10,8 @@ use bytes::Bytes;
 use rejoin_client::proto::{Binding, Condition, Properties};
 use rejoin_client::{
     AppliedView, Apply, BearerToken, Bucket, CallRouting, CartItems, Client, Delete, Error,
-    FailedApply, Found, Get, KeyListing, KeyScan, OpaqueContext, Options, Put, Read, Session, Tls,
-    UpdateOptions, Value, Watch, WatchEvent, Written, batch, batch_apply,
+    FailedApply, Found, Get, KeyListing, KeyScan, OpaqueContext, OpenDocument, Options, Put, Read,
+    Session, Tls, UpdateOptions, Value, Watch, WatchEvent, Written, batch, batch_apply,
 };
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
@@ -52,6 +52,11 @@ struct Request {
     w: Option<u8>,
     r#type: String,
     exact: Option<bool>,
+    edits: Option<bool>,
+    document: String,
+    field: String,
+    set: BTreeMap<String, Json>,
+    remove: Vec<String>,
     collection_separator: String,
     method: String,
     arguments: Vec<Json>,
@@ -75,6 +80,7 @@ struct Request {
 struct Adapter {
     clients: Mutex<BTreeMap<String, Client>>,
     sessions: Mutex<BTreeMap<(String, String), Session>>,
+    documents: Mutex<BTreeMap<String, OpenDocument>>,
     watches: Mutex<BTreeMap<String, Watch>>,
 }
 
@@ -126,6 +132,7 @@ impl Adapter {
                 let view = serve_typed(&self.client(request).await?, request).await?;
                 return Ok(json!({"view": view}));
             }
+            "open" | "edit" => return self.serve_document(request).await,
             "next" => return self.next(&request.watch).await,
             _ => return serve_in_bucket(&self.bucket(request).await?, request).await,
         }
@@ -149,6 +156,29 @@ impl Adapter {
         Ok(session.bucket(&request.bucket))
     }
 
+    async fn serve_document(&self, request: &Request) -> anyhow::Result<Json> {
+        let mut documents = self.documents.lock().await;
+        if request.op == "open" {
+            let document = self.bucket(request).await?.open(raw(&request.key)).await?;
+            documents.insert(request.document.clone(), document);
+        }
+        let document = documents
+            .get_mut(&request.document)
+            .context("no such document")?;
+        let fields = document.value.as_object_mut().context("not an object")?;
+        fields.extend(request.set.clone());
+        fields.retain(|name, _| !request.remove.contains(name));
+        match request.method.as_str() {
+            "save" => document.save().await?,
+            "settle" => document.settle().await?,
+            "reload" => document.reload().await?,
+            "delete" => document.delete().await?,
+            _ => {}
+        }
+        let warned = !document.warnings().is_empty();
+        Ok(json!({"view": document.value, "siblings": document.siblings().len(), "warned": warned}))
+    }
+
     async fn next(&self, watch: &str) -> anyhow::Result<Json> {
         let mut watches = self.watches.lock().await;
         let watch = watches.get_mut(watch).context("no such watch")?;
@@ -169,6 +199,10 @@ async fn serve_in_bucket(bucket: &Bucket, request: &Request) -> anyhow::Result<J
             of_read(flagged(get, request.raw, Get::raw).await?)
         }
         "apply" => of_applied(request.apply(bucket).await?),
+        "count_field" => {
+            let count = |values: &[Value]| plus_one_in(&request.field, values);
+            of_written(bucket.update(key, count).await?)
+        }
         "count" => {
             let updated = bucket
                 .update_with(key, UpdateOptions::default(), plus_one)
@@ -287,6 +321,7 @@ impl Request {
             n: self.n,
             r#type: self.r#type.clone(),
             exact: self.exact,
+            edits: self.edits,
             collection_separator: self.collection_separator.clone(),
             resolver: self.resolver.clone().map(binding),
             ..Properties::default()
@@ -320,6 +355,7 @@ impl Request {
             self.request_id.as_deref().map(raw),
             Apply::request_id,
         );
+        apply = optional(apply, self.context(), Apply::context);
         apply = flagged(apply, self.omit_value, Apply::omit_value);
         flagged(
             apply,
@@ -378,6 +414,13 @@ fn plus_one(values: &[Value]) -> anyhow::Result<String> {
         _ => bail!("the count has siblings"),
     };
     Ok((count + 1).to_string())
+}
+
+fn plus_one_in(field: &str, values: &[Value]) -> anyhow::Result<String> {
+    let mut counts: Json =
+        serde_json::from_slice(values.first().map_or(&b"{}"[..], |value| &value.bytes[..]))?;
+    counts[field] = json!(counts[field].as_u64().unwrap_or(0) + 1);
+    Ok(counts.to_string())
 }
 
 fn union_with(sets: &[Value], member: &str) -> Bytes {

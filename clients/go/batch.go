@@ -56,6 +56,7 @@ func (b *Bucket) BatchGetWith(ctx context.Context, keys []string, options ...Get
 				return Read{}, false
 			}
 			b.onReply(string(request.Key), reply.GetResponse())
+			b.keep(string(request.Key), reply.GetResponse().Context, documentsOf(reply.GetResponse())...)
 			return readOf(reply.GetResponse()), true
 		},
 	}.run(ctx, b.cluster, requests)
@@ -67,6 +68,9 @@ func (b *Bucket) BatchPut(ctx context.Context, items []Item) []Result[Written] {
 	if b.session != nil && b.isTyped(ctx) {
 		return slices.Repeat([]Result[Written]{{Err: b.typedRefusal()}}, len(items))
 	}
+	if b.session != nil && b.description(ctx).mergesEdits {
+		return b.saveEach(ctx, items)
+	}
 	puts := batch[*rejoinpb.PutRequest, *rejoinpb.BatchPutResponse, Written]{
 		effect: writes,
 		open: func(ctx context.Context, n *node) (stream[*rejoinpb.PutRequest, *rejoinpb.BatchPutResponse], error) {
@@ -77,6 +81,7 @@ func (b *Bucket) BatchPut(ctx context.Context, items []Item) []Result[Written] {
 				return Written{}, false
 			}
 			b.onReply(string(request.Key), reply.GetResponse())
+			b.keep(string(request.Key), reply.GetResponse().Context, request.Value)
 			return writtenOf(reply.GetResponse()), true
 		},
 	}

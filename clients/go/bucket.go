@@ -47,6 +47,9 @@ func (b *Bucket) get(ctx context.Context, key string, options []GetOption) (*rej
 	if reply.GetIsView() {
 		b.cluster.descriptions.onView(b.name)
 	}
+	if err == nil && b.session != nil {
+		b.keep(key, reply.Context, documentsOf(reply)...)
+	}
 	return reply, err
 }
 
@@ -60,6 +63,8 @@ func (b *Bucket) getRequest(key string, options []GetOption) *rejoinpb.GetReques
 
 // Put stores a value. It replaces the versions that its causal context covers, and is a sibling of all others. In a
 // session, the default context is the key's latest, and a bucket that has a type is refused with BUCKET_IS_TYPED.
+//
+// In a bucket that merges edits, a session saves what has changed since its last get or put of the key.
 func (b *Bucket) Put(ctx context.Context, key string, value []byte, options ...WriteOption) (Written, error) {
 	request, err := b.putRequest(Item{key, value, options})
 	if err != nil {
@@ -67,15 +72,24 @@ func (b *Bucket) Put(ctx context.Context, key string, value []byte, options ...W
 	}
 	ctx, cancel := context.WithTimeout(ctx, b.cluster.config.Timeout)
 	defer cancel()
-	if b.session != nil && b.isTyped(ctx) {
+	if b.session == nil {
+		return b.put(ctx, request)
+	}
+	if b.isTyped(ctx) {
 		return Written{}, b.typedRefusal()
 	}
+	return b.putInSession(ctx, request, options)
+}
+
+func (b *Bucket) put(ctx context.Context, request *rejoinpb.PutRequest) (Written, error) {
+	key := string(request.Key)
 	reply, err := callKey(ctx, b, writes, key, func(ctx context.Context, n *node) (*rejoinpb.PutResponse, error) {
 		return n.kv.Put(ctx, request)
 	})
 	if err != nil {
 		return Written{}, err
 	}
+	b.keep(key, reply.Context, request.Value)
 	if failed := checkZones(request.GetWriteZones(), reply.Zones); failed != nil {
 		return Written{}, failed
 	}

@@ -76,11 +76,12 @@ func (b *Bucket) UpdateWith(ctx context.Context, key string, change ChangeFunc, 
 			return Written{}, b.typedRefusal()
 		}
 		read := readOf(reply)
+		base := newBase(reply.Context, documentsOf(reply)...)
 		value, err := changed(read, change, merge)
 		if err != nil {
 			return Written{}, err
 		}
-		put := []WriteOption{WithCausalContext(read.Context), withAttributesOf(reply.Values), WithWriteQuorum(options.Quorum)}
+		put := []WriteOption{WithCausalContext(read.Context), WithWriteQuorum(options.Quorum)}
 		if options.WriteZones > 0 {
 			put = append(put, WithWriteZones(options.WriteZones))
 		}
@@ -90,7 +91,11 @@ func (b *Bucket) UpdateWith(ctx context.Context, key string, change ChangeFunc, 
 		if !isLast {
 			put = append(put, WithCondition(rejoinpb.Condition_CONDITION_IF_CONTEXT))
 		}
-		written, err := b.Put(ctx, key, value, put...)
+		request, err := b.putRequest(Item{key, value, put})
+		if err != nil {
+			return Written{}, err
+		}
+		written, err := b.putOrSave(ctx, request, base, withAttributesOf(reply.Values))
 		isConflict := Reason(err) == "CONDITION_FAILED" || Reason(err) == "WRITE_CONFLICT"
 		if isLast || !isConflict || options.Strict && time.Now().After(deadline) {
 			written.IsUnconditional = isLast && err == nil

@@ -151,7 +151,7 @@ func WithRaw() GetOption {
 type WriteOption func(*rejoinpb.PutRequest)
 
 // WithCausalContext makes the write replace the versions that context covers, whatever a session remembers.
-// An operation uses it only for CONDITION_IF_CONTEXT.
+// An operation uses it only for CONDITION_IF_CONTEXT, or if it is a save.
 func WithCausalContext(context CausalContext) WriteOption {
 	return func(request *rejoinpb.PutRequest) { request.Context = context }
 }

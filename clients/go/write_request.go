@@ -35,7 +35,7 @@ func (b *Bucket) applyRequest(item Item) (*rejoinpb.ApplyRequest, error) {
 	if err := setOptions(put, item.Options); err != nil {
 		return nil, err
 	}
-	if put.Condition != rejoinpb.Condition_CONDITION_IF_CONTEXT {
+	if put.Condition != rejoinpb.Condition_CONDITION_IF_CONTEXT && b.session != nil && !namesContext(item.Options) {
 		put.Context = nil
 	}
 	if len(put.RequestId) == 0 {
@@ -46,6 +46,16 @@ func (b *Bucket) applyRequest(item Item) (*rejoinpb.ApplyRequest, error) {
 	}
 	request := &rejoinpb.ApplyRequest{Bucket: b.name, Key: []byte(item.Key), Operation: item.Value}
 	return request, copyFields(put, request, "an operation")
+}
+
+// namesContext says whether the options replace a session's context, if only by none.
+func namesContext(options []WriteOption) bool {
+	const unset = "unset"
+	probe := &rejoinpb.PutRequest{Context: []byte(unset)}
+	for _, option := range options {
+		option(probe)
+	}
+	return string(probe.Context) != unset
 }
 
 func setOptions(put *rejoinpb.PutRequest, options []WriteOption) error {

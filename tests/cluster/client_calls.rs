@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tracing::instrument::WithSubscriber as _;
 
-async fn connect(harness: &Harness) -> Client {
+pub async fn connect(harness: &Harness) -> Client {
     let names = harness.cluster.names().enumerate();
     let options = Options {
         addresses: names

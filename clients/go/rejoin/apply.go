@@ -34,6 +34,8 @@ type Applied struct {
 	IsViewLater bool
 	// Warnings are for people, as those of a put.
 	Warnings []string
+	// Siblings is how many a get returns after a save that leaves a field undecided, and otherwise 0.
+	Siblings int
 }
 
 // UnknownApplyError is an operation whose outcome is unknown. It wraps an [Error] of the class [ErrUnknownOutcome].
@@ -54,12 +56,20 @@ func (e *UnknownApplyError) Unwrap() error {
 }
 
 // Apply applies an operation in the format of the bucket's type, such as {"increment": 1}. It ignores a causal context
-// unless [WithCondition] needs one. Without [WithTTL] the key keeps its expiry.
+// unless a save or [WithCondition] needs one. Without [WithTTL] the key keeps its expiry.
 func (b *Bucket) Apply(ctx context.Context, key string, operation []byte, options ...WriteOption) (Applied, error) {
 	request, err := b.applyRequest(Item{key, operation, options})
 	if err != nil {
 		return Applied{}, err
 	}
+	reply, err := b.apply(ctx, request)
+	if err != nil {
+		return Applied{}, err
+	}
+	return b.onApplied(request, reply), nil
+}
+
+func (b *Bucket) apply(ctx context.Context, request *rejoinpb.ApplyRequest) (*rejoinpb.ApplyResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, b.cluster.config.Timeout)
 	defer cancel()
 	isExact := b.description(ctx).isExact
@@ -76,16 +86,16 @@ func (b *Bucket) Apply(ctx context.Context, key string, operation []byte, option
 	}
 	var unknown error
 	for attempt := range attemptsMax {
-		err := b.doNear(ctx, writes, key, send)
+		err := b.doNear(ctx, writes, string(request.Key), send)
 		if err == nil {
 			if failed := cmp.Or(checkZones(request.GetWriteZones(), reply.Zones), checkCondition(request, reply)); failed != nil {
-				return Applied{}, &UnknownApplyError{request.RequestId, failed}
+				return nil, &UnknownApplyError{request.RequestId, failed}
 			}
-			return b.onApplied(request, reply), nil
+			return reply, nil
 		}
 		if !errors.Is(err, ErrUnknownOutcome) {
 			if unknown == nil {
-				return Applied{}, err
+				return nil, err
 			}
 			break // That this attempt stored nothing says nothing of an earlier one.
 		}
@@ -96,7 +106,7 @@ func (b *Bucket) Apply(ctx context.Context, key string, operation []byte, option
 		}
 		sleep(ctx, doubled(backoffFirst, attempt, backoffMax))
 	}
-	return Applied{}, &UnknownApplyError{request.RequestId, unknown}
+	return nil, &UnknownApplyError{request.RequestId, unknown}
 }
 
 // BatchApply applies many operations, as [Bucket.BatchPut] stores values. The Value of an item is its operation. One
@@ -135,6 +145,9 @@ func (b *Bucket) onApplied(request *rejoinpb.ApplyRequest, reply *rejoinpb.Apply
 	} else {
 		b.onReply(string(request.Key), reply)
 	}
+	if reply.View != nil {
+		b.keep(string(request.Key), reply.Context, reply.View.Value)
+	}
 	return Applied{
 		View:        reply.GetView().GetValue(),
 		Context:     reply.Context,
@@ -143,6 +156,7 @@ func (b *Bucket) onApplied(request *rejoinpb.ApplyRequest, reply *rejoinpb.Apply
 		Changed:     reply.Changed,
 		IsViewLater: reply.ViewIsLater || isFromOlderNode(reply),
 		Warnings:    reply.Warnings,
+		Siblings:    int(reply.Siblings),
 	}
 }
 

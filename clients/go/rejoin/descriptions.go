@@ -31,7 +31,13 @@ type description struct {
 	separator        string
 	isTyped, isExact bool
 	isPerZone        bool
+	isKnown          bool
+	mergesEdits      bool
 	until            time.Time
+}
+
+func (d description) mayMergeEdits() bool {
+	return d.mergesEdits || !d.isKnown
 }
 
 // placedAs returns the part of a key by which the ring places it.
@@ -62,10 +68,14 @@ func (d *descriptions) remember(bucket string, found description) {
 	d.known[bucket] = found
 }
 
+func (d *descriptions) forget(bucket string) {
+	d.remember(bucket, description{})
+}
+
 // onView records that a get returned a view. A description without a type is then one of an earlier bucket.
 func (d *descriptions) onView(bucket string) {
 	if found := d.recall(bucket); !found.isTyped {
-		d.remember(bucket, description{})
+		d.forget(bucket)
 	}
 }
 
@@ -99,11 +109,13 @@ func (b *Bucket) describe(ctx context.Context) description {
 		return description{}
 	}
 	found := description{
-		separator: properties.GetCollectionSeparator(),
-		isTyped:   properties.GetType() != "",
-		isExact:   properties.GetExact(),
-		isPerZone: properties.GetReplicasPerZone() > 0,
-		until:     time.Now().Add(descriptionLifetime),
+		separator:   properties.GetCollectionSeparator(),
+		isTyped:     properties.GetType() != "",
+		isExact:     properties.GetExact(),
+		isPerZone:   properties.GetReplicasPerZone() > 0,
+		isKnown:     err == nil,
+		mergesEdits: properties.GetEdits(),
+		until:       time.Now().Add(descriptionLifetime),
 	}
 	b.cluster.descriptions.remember(b.name, found)
 	return found

@@ -14,6 +14,9 @@ import (
 // 16 MiB if each is as long as a context can be.
 const contextsMax = 1024
 
+// Of the documents that saves start from: as much again.
+const basesBytesMax = 16 << 20
+
 // Session remembers the causal contexts of its latest 1,024 keys, so that a put after a get needs no explicit one.
 //
 // Use one session for each user or goroutine: if two use the same key in one session, one may replace a version that
@@ -24,7 +27,11 @@ type Session struct {
 	mutex   sync.Mutex // Guards the fields below.
 	entries map[bucketKey]*list.Element
 	// Of sessionEntry, the one used longest ago first.
-	order list.List
+	order      list.List
+	bases      map[bucketKey]*saveBase
+	basesBytes int
+	// Whether any base was evicted.
+	hasForgotten bool
 }
 
 type sessionEntry struct {
@@ -33,7 +40,7 @@ type sessionEntry struct {
 }
 
 func newSession(cluster *cluster) *Session {
-	return &Session{cluster: cluster, entries: map[bucketKey]*list.Element{}}
+	return &Session{cluster: cluster, entries: map[bucketKey]*list.Element{}, bases: map[bucketKey]*saveBase{}}
 }
 
 // Bucket is like [Client.Bucket], with this session's contexts.
@@ -62,9 +69,43 @@ func (s *Session) remember(key bucketKey, context CausalContext) {
 	defer s.mutex.Unlock()
 	if entry := s.entries[key]; entry != nil {
 		s.order.Remove(entry)
+		s.dropBase(key)
 	}
 	s.entries[key] = s.order.PushBack(sessionEntry{key, context})
 	if len(s.entries) > contextsMax {
-		delete(s.entries, s.order.Remove(s.order.Front()).(sessionEntry).key)
+		oldest := s.order.Remove(s.order.Front()).(sessionEntry).key
+		delete(s.entries, oldest)
+		s.hasForgotten = s.dropBase(oldest) || s.hasForgotten
 	}
+}
+
+func (s *Session) recallBase(key bucketKey) (base *saveBase, mayBeForgotten bool) {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	return s.bases[key], s.hasForgotten && s.bases[key] == nil
+}
+
+// rememberBase follows remember, in a bucket that may merge edits.
+func (s *Session) rememberBase(key bucketKey, base *saveBase) {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	if s.entries[key] == nil {
+		return
+	}
+	s.dropBase(key)
+	s.bases[key] = base
+	s.basesBytes += base.sizeBytes
+	for entry := s.order.Front(); s.basesBytes > basesBytesMax; entry = entry.Next() {
+		s.dropBase(entry.Value.(sessionEntry).key)
+		s.hasForgotten = true
+	}
+}
+
+func (s *Session) dropBase(key bucketKey) bool {
+	base := s.bases[key]
+	if base != nil {
+		s.basesBytes -= base.sizeBytes
+		delete(s.bases, key)
+	}
+	return base != nil
 }

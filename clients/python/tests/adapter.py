@@ -130,7 +130,11 @@ def serve_in_bucket(bucket: rejoin.Bucket, request: Json) -> Json:
         case "apply":
             request_id = raw(request.get("request_id", ""))
             applied = bucket.apply(
-                key, request["operation"], context=context_of(request), request_id=request_id, **given(request, "omit_value quorum write_zones")
+                key,
+                request["operation"],
+                context=context_of(request),
+                request_id=request_id,
+                **given(request, "omit_value quorum write_zones"),
             )
             return reply_of(applied)
         case "open":

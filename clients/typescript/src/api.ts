@@ -8,6 +8,7 @@ export type { ChangePage, ChangesOptions, FeedChange } from "./changes.js";
 export type { Token } from "./channel.js";
 export type { Binding, BucketOptions, Client, Session } from "./client.js";
 export { bytes, type Codec, json, text } from "./codec.js";
+export type { OpenDocument } from "./document.js";
 export { type Outcome, RefusedError, RejoinError, UnavailableError, UnknownOutcomeError } from "./errors.js";
 export type { ClusterOptions, RequestOptions } from "./nodes.js";
 export type { Plugin, ResolverModule } from "./plugins.js";

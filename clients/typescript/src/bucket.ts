@@ -8,13 +8,15 @@ import { conditionError, randomRequestId, sendOperation } from "./apply.js";
 import { type BatchResult, runBatch } from "./batch.js";
 import { type ChangePage, type ChangesOptions, changePages } from "./changes.js";
 import type { Attempt, Channel } from "./channel.js";
-import type { Codec } from "./codec.js";
+import { bytes, type Codec } from "./codec.js";
 import { Descriptions } from "./descriptions.js";
-import { RefusedError, UnknownOutcomeError } from "./errors.js";
+import { OpenDocument } from "./document.js";
+import { RefusedError, RejoinError, UnknownOutcomeError } from "./errors.js";
 import * as kv from "./gen/rejoin/v1/kv_pb.js";
 import { type Deadline, type Nodes, type RequestOptions, sleep } from "./nodes.js";
 import { downloadResolver, type ResolverModule } from "./plugins.js";
 import type { Effect } from "./retry.js";
+import { Base } from "./save.js";
 import type { SessionContexts } from "./session.js";
 import type { Applied, Context, Deleted, Entry, Key, Listing, Read, ReadView, Stored } from "./values.js";
 import {
@@ -28,6 +30,7 @@ import {
   listingOf,
   readOf,
   readViewOf,
+  savedOf,
   storedOf,
   textOrBytes,
   versionsOf,
@@ -44,6 +47,8 @@ const UPDATE_PAUSE_MS = 4;
 const UPDATE_PAUSE_MS_MAX = 100;
 /** The nodes' default. */
 const SCAN_PAGE_SIZE = 100;
+/** The saves of a batch that are in flight together; few enough that none spends its time waiting in line. */
+const BATCH_SAVES_MAX = 32;
 
 export const ACKS = { buffered: kv.Ack.BUFFERED, durable: kv.Ack.DURABLE };
 const QUORUMS = { global: kv.Quorum.GLOBAL, local: kv.Quorum.LOCAL };
@@ -139,7 +144,7 @@ export interface ApplyOptions extends WriteOptions, OmitValueOption {
   ttlMs?: number;
   /** What `onlyIf` is to a put; an operation ignores `onlyIf`. All nodes must run 0.3.0 or later. */
   applyIf?: keyof typeof CONDITIONS;
-  /** For `applyIf: "unchanged"`, and otherwise ignored. Default: the session's latest, or none. */
+  /** That of a save's `from`, or for `applyIf: "unchanged"`, where the default is the session's latest. */
   context?: Context;
 }
 
@@ -214,7 +219,27 @@ export class Bucket<T> {
 
   /** Reads a key: nothing, one value or siblings, with the context for the write that follows. */
   async get(key: Key, options: GetOptions & RawOption = {}): Promise<Read<T>> {
-    return this.#remember(encodeKey(key), readOf(await this.#get(key, options), this.#codec));
+    return this.#read(encodeKey(key), await this.#get(key, options));
+  }
+
+  #read(key: Uint8Array, response: kv.GetResponse): Read<T> {
+    const documents = response.values.map(({ value }) => value);
+    return this.#remember(key, readOf(response, this.#codec), documents);
+  }
+
+  /** Gets a document to change and save. A bucket without `edits` is refused with `BUCKET_HAS_NO_EDITS`. */
+  async open(key: Key, options: GetOptions = {}): Promise<OpenDocument<T>> {
+    const deadline = this.#nodes.deadline(options);
+    if (!this.#descriptions.mayMergeEdits(this.name)) this.#descriptions.forget(this.name);
+    const { mergesEdits } = await this.#descriptions.get(this.name, deadline);
+    const response = await this.#get(key, { ...options, ...deadline.left() });
+    if (response.isView || mergesEdits === false) {
+      const message = `the bucket ${this.name} does not merge edits; use \`update\`, or a bucket created with \`edits\``;
+      throw new RefusedError({ reason: "BUCKET_HAS_NO_EDITS", message });
+    }
+    // A document has a context of its own, which a session's puts must not use.
+    const bucket = new Bucket(this.name, { nodes: this.#nodes, codec: bytes, descriptions: this.#descriptions });
+    return new OpenDocument(bucket, key, this.#codec, readOf(response, bytes));
   }
 
   /** @internal The view of a key, if it has a value. */
@@ -245,19 +270,76 @@ export class Bucket<T> {
   /**
    * Stores a value. It replaces the versions that the context covers, and is a sibling of all others. In a session, a
    * bucket that has a type is refused with `BUCKET_IS_TYPED`.
+   *
+   * In a bucket that merges edits, a session saves what has changed since its last get or put of the key.
    */
   async put(key: Key, value: T, options: PutOptions = {}): Promise<Stored<T>> {
     const request = this.#putRequest({ ...options, key, value });
     const deadline = this.#nodes.deadline(options);
     if (this.#session && (await this.#descriptions.isTyped(this.name, deadline))) throw this.#typedRefusal();
-    return this.#put(request, deadline);
+    return this.#session ? this.#putInSession(request, options.context, deadline) : this.#put(request, deadline);
+  }
+
+  async #putInSession(request: kv.PutRequest, explicit: Context | undefined, deadline: Deadline): Promise<Stored<T>> {
+    const base = this.#session?.base(this.name, request.key);
+    const mayBeForgotten = this.#session?.hasForgotten && !base && explicit === undefined && !request.condition;
+    if (!mayBeForgotten || !(await this.#mergesEdits(deadline))) return this.#putOrSave(request, base, deadline);
+    try {
+      // Adding every field to an existing document would bring back what others have removed.
+      return await this.#put({ ...request, condition: CONDITIONS.absent, context: new Uint8Array() }, deadline);
+    } catch (error) {
+      if (!isRefusal(error, "CONDITION_FAILED")) throw error;
+      const message = "the session does not remember this document; get it again";
+      throw new RefusedError({ reason: "BASE_REQUIRED", message });
+    }
+  }
+
+  /** Sends the one that suits the bucket, and the other if a refusal shows that its description was wrong. */
+  async #putOrSave(
+    request: kv.PutRequest,
+    base: Base | undefined,
+    deadline: Deadline,
+    put = () => request,
+  ): Promise<Stored<T>> {
+    const canSave = base?.canSave(request, this.#codec);
+    try {
+      if (base && canSave && (await this.#mergesEdits(deadline))) return await this.#save(request, base, deadline);
+    } catch (error) {
+      if (!isRefusal(error, "BUCKET_NOT_TYPED")) throw error;
+      this.#descriptions.forget(this.name);
+    }
+    try {
+      return await this.#put(put(), deadline);
+    } catch (error) {
+      if (!isRefusal(error, "BASE_REQUIRED", "OPERATION_REFUSED")) throw error;
+      this.#descriptions.forget(this.name);
+      if (!base || !canSave) throw error;
+      return this.#save(request, base, deadline);
+    }
+  }
+
+  async #save(put: kv.PutRequest, base: Base, deadline: Deadline): Promise<Stored<T>> {
+    const { operation, requestId, to, edited } = base.save(put.value, this.#codec);
+    const request = create(kv.ApplyRequestSchema, {
+      ...put,
+      $typeName: undefined,
+      operation,
+      requestId: put.requestId.length > 0 ? put.requestId : encodeKey(requestId),
+      omitValue: true, // The caller goes on from its own value, so it needs the context of that.
+    });
+    const response = await sendOperation(request, { nodes: this.#nodes, descriptions: this.#descriptions, deadline });
+    return this.#remember(put.key, savedOf<T>(response), [to], edited);
+  }
+
+  async #mergesEdits(deadline: Deadline): Promise<boolean> {
+    return (await this.#descriptions.get(this.name, deadline)).mergesEdits === true;
   }
 
   async #put(request: kv.PutRequest, deadline: Deadline): Promise<Stored<T>> {
     const response = await this.#call("write", request.key, deadline, (channel, attempt) =>
       channel.kv.put(request, attempt),
     );
-    const stored = this.#remember(request.key, storedOf(response, this.#codec));
+    const stored = this.#remember(request.key, storedOf(response, this.#codec), [request.value], request.value);
     checkZones(request, response);
     return stored;
   }
@@ -291,6 +373,8 @@ export class Bucket<T> {
 
   #applyRequest(item: ApplyItem & ApplyOptions): kv.ApplyRequest {
     const { key, operation, requestId, ttlMs, omitValue, applyIf } = item;
+    // An operation of a type ignores even a malformed context. A save without one is refused by the node.
+    const hasContext = /^[\w+/=-]+$/.test(item.context ?? "");
     return create(kv.ApplyRequestSchema, {
       ...encodeWriteOptions(item),
       bucket: this.name,
@@ -300,13 +384,15 @@ export class Bucket<T> {
       omitValue,
       ttlMs: encodeTtl(ttlMs),
       condition: choice("applyIf", CONDITIONS, applyIf),
-      context: applyIf === "unchanged" ? this.#context(encodeKey(key), item.context) : undefined,
+      context: applyIf === "unchanged" || hasContext ? this.#context(encodeKey(key), item.context) : undefined,
     });
   }
 
   #applied(request: kv.ApplyRequest, response: kv.ApplyResponse): Applied<T> {
     const applied = appliedOf(response, this.#codec);
-    return applied.context && !request.omitValue ? this.#remember(request.key, applied) : applied;
+    return applied.context && !request.omitValue
+      ? this.#remember(request.key, applied, response.view && [response.view.value])
+      : applied;
   }
 
   /**
@@ -336,31 +422,35 @@ export class Bucket<T> {
       if (response.isView || (await this.#descriptions.isTyped(this.name, this.#nodes.deadline(options)))) {
         throw this.#typedRefusal();
       }
-      const read = this.#remember(encodeKey(key), readOf(response, this.#codec));
+      const read = this.#read(encodeKey(key), response);
+      const base = new Base(
+        read.context,
+        response.values.map(({ value }) => value),
+      );
       const value = defined("change", await change(await currentOf(read, options)));
       const onlyIf = isUnconditional ? undefined : "unchanged";
       const versions = versionsOf(read);
-      const { contentType = versions[0]?.contentType, metadata = versions[0]?.metadata } = options;
       const request = this.#putRequest({
         ...options,
         key,
         value,
-        contentType,
-        metadata,
         context: read.context,
         onlyIf,
         omitValue: false, // The result is the merged value, if there is one.
         requestId: undefined, // Each round puts another value.
       });
-      const originals = response.values.map((version) => version.value);
-      request.value = this.#codec.restore?.(request.value, originals) ?? request.value;
-      if (versions.length > 0 && options.ttlMs === undefined) Object.assign(request, expiryOf(versions));
+      const put = () => ({
+        ...request,
+        value: this.#codec.restore?.(request.value, base.documents) ?? request.value,
+        contentType: options.contentType ?? versions[0]?.contentType ?? request.contentType,
+        metadata: options.metadata ?? versions[0]?.metadata ?? {},
+        ...(versions.length > 0 && options.ttlMs === undefined && expiryOf(versions)),
+      });
       try {
-        const stored = await this.#put(request, this.#nodes.deadline(options));
+        const stored = await this.#putOrSave(request, base, this.#nodes.deadline(options), put);
         return { ...stored, value: stored.merged ? stored.merged.value : value, isUnconditional };
       } catch (error) {
-        if (!(error instanceof RefusedError && ["CONDITION_FAILED", "WRITE_CONFLICT"].includes(error.reason)))
-          throw error;
+        if (!isRefusal(error, "CONDITION_FAILED", "WRITE_CONFLICT")) throw error;
         if (isUnconditional || (options.strict && deadline.hasPassed)) throw error;
       }
       const pauseMs = Math.random() * Math.min(UPDATE_PAUSE_MS * 2 ** conflicts, UPDATE_PAUSE_MS_MAX);
@@ -444,7 +534,7 @@ export class Bucket<T> {
       send: (channel, ...rest) => channel.batchGet(...rest),
     });
     return results.map((item, index) =>
-      item.ok ? { ok: true, result: this.#remember(requests[index]!.key, readOf(item.result, this.#codec)) } : item,
+      item.ok ? { ok: true, result: this.#read(requests[index]!.key, item.result) } : item,
     );
   }
 
@@ -453,9 +543,13 @@ export class Bucket<T> {
     items: Iterable<PutItem<T>>,
     options: WriteOptions & OmitValueOption = {},
   ): Promise<BatchResult<Stored<T>>[]> {
-    const requests = Array.from(items, (item) => this.#putRequest({ ...options, ...item, requestId: item.requestId }));
+    const listed = Array.from(items);
+    const requests = listed.map((item) => this.#putRequest({ ...options, ...item, requestId: item.requestId }));
     if (this.#session && (await this.#descriptions.isTyped(this.name, this.#nodes.deadline(options)))) {
       return requests.map(() => ({ ok: false, error: this.#typedRefusal() }));
+    }
+    if (this.#session && (await this.#mergesEdits(this.#nodes.deadline(options)))) {
+      return this.#saveEach(listed, requests, options);
     }
     const plan = { ...options, effect: "write" } as const;
     const results = await runBatch(this.#nodes, plan, {
@@ -464,10 +558,29 @@ export class Bucket<T> {
     });
     return results.map((item, index) => {
       if (!item.ok) return item;
-      const result = this.#remember(requests[index]!.key, storedOf(item.result, this.#codec));
+      const { key, value } = requests[index]!;
+      const result = this.#remember(key, storedOf(item.result, this.#codec), [value], value);
       const error = zonesError(requests[index]!, item.result);
       return error ? { ok: false, error } : { ok: true, result };
     });
+  }
+
+  async #saveEach(items: PutItem<T>[], requests: kv.PutRequest[], options: RequestOptions) {
+    const results: BatchResult<Stored<T>>[] = [];
+    const waiting = requests.entries();
+    const work = async () => {
+      for (const [index, request] of waiting) {
+        try {
+          const result = await this.#putInSession(request, items[index]!.context, this.#nodes.deadline(options));
+          results[index] = { ok: true, result };
+        } catch (error) {
+          if (!(error instanceof RejoinError)) throw error;
+          results[index] = { ok: false, error };
+        }
+      }
+    };
+    await Promise.all(Array.from({ length: BATCH_SAVES_MAX }, work));
+    return results;
   }
 
   /**
@@ -552,8 +665,14 @@ export class Bucket<T> {
     return encodeContext(explicit ?? this.#session?.get(this.name, key) ?? "");
   }
 
-  #remember<Result extends { context: Context }>(key: Uint8Array, result: Result): Result {
-    this.#session?.set(this.name, key, result.context);
+  #remember<Result extends { context: Context }>(
+    key: Uint8Array,
+    result: Result,
+    documents?: Uint8Array[],
+    seen?: Uint8Array,
+  ): Result {
+    const isKept = documents && this.#descriptions.mayMergeEdits(this.name);
+    this.#session?.set(this.name, key, result.context, isKept ? new Base(result.context, documents, seen) : undefined);
     return result;
   }
 }
@@ -590,6 +709,10 @@ function zonesError({ writeZones = 0 }: { writeZones?: number }, { zones }: { zo
 function checkZones(request: { writeZones?: number }, response: { zones: string[] }): void {
   const error = zonesError(request, response);
   if (error) throw error;
+}
+
+function isRefusal(error: unknown, ...reasons: string[]): boolean {
+  return error instanceof RefusedError && reasons.includes(error.reason);
 }
 
 function defined<T>(name: string, result: T): T {

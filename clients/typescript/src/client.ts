@@ -28,6 +28,8 @@ export interface Binding {
 export interface BucketOptions extends ReadQuorum, WriteQuorum, RequestOptions {
   /** A data type: `counter`, `set`, `map`, `lww-map`, `cart`, `max`, `min`, or a plugin that defines operations. */
   type?: string;
+  /** The values are JSON objects, and concurrent saves merge field by field. See `Bucket.open`. */
+  edits?: boolean;
   /** With a type: every retry of an operation counts once. Each operation then takes space in its key for good. */
   exact?: boolean;
   /** Whether all callers draw on one set of request ids, or each has its own. Default: `shared`. */
@@ -148,6 +150,7 @@ export class Client {
     const { type, exact, collectionSeparator, replicasPerZone, writeZones } = options;
     const properties = {
       ...{ type, exact, collectionSeparator, n, r, w, pr, pw, dw, mergeOnPut, ancestors, replicasPerZone, writeZones },
+      edits: options.edits,
       requestIds: options.requestIds,
       keepExpiry: options.keepExpiry,
       quorum: encodeQuorum(options.quorum),

@@ -23,6 +23,7 @@ export interface Description {
   isTyped: boolean;
   isExact: boolean;
   isPerZone: boolean;
+  mergesEdits?: boolean;
 }
 
 /** Stands for a bucket that could not be described. */
@@ -55,6 +56,7 @@ export class Descriptions {
         isTyped: Boolean(type),
         isExact: exact,
         isPerZone: replicasPerZone > 0,
+        mergesEdits: described.bucket?.properties?.edits ?? false,
       };
     } catch (error) {
       if (!(error instanceof RejoinError)) throw error;
@@ -74,6 +76,14 @@ export class Descriptions {
   /** Asks again before it says yes: the remembered description may be that of an earlier bucket of this name. */
   async isTyped(bucket: string, deadline: Deadline): Promise<boolean> {
     return (await this.get(bucket, deadline)).isTyped && (await this.fetch(bucket, deadline)).isTyped;
+  }
+
+  mayMergeEdits(bucket: string): boolean {
+    return this.#known.get(bucket)?.mergesEdits !== false;
+  }
+
+  forget(bucket: string): void {
+    this.#known.delete(bucket);
   }
 
   /** Records that a get returned a view. A description without a type is then one of an earlier bucket. */

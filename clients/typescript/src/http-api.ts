@@ -60,6 +60,7 @@ interface ApplyJson {
   replayed: boolean;
   changed?: boolean;
   view_is_later?: boolean;
+  siblings?: number;
   warnings?: string[];
 }
 
@@ -141,16 +142,19 @@ export function decodePutReplies(body: string) {
 }
 
 export function decodeApplyReplies(body: string) {
-  return decodeReplies(body, ({ view, context, replayed, zones, changed, view_is_later, warnings }: ApplyJson) =>
-    create(kv.ApplyResponseSchema, {
-      view: view && decodeValue(view),
-      context: base64Decode(context),
-      zones,
-      replayed,
-      changed,
-      viewIsLater: view_is_later,
-      warnings,
-    }),
+  return decodeReplies(
+    body,
+    ({ view, context, replayed, zones, changed, view_is_later, warnings, siblings }: ApplyJson) =>
+      create(kv.ApplyResponseSchema, {
+        view: view && decodeValue(view),
+        context: base64Decode(context),
+        zones,
+        replayed,
+        changed,
+        viewIsLater: view_is_later,
+        siblings,
+        warnings,
+      }),
   );
 }
 

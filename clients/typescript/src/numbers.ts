@@ -2,7 +2,7 @@
 // spellings such as `1.0`, which other languages read as another type than `1`.
 
 /** Strings are matched too, so that digits inside them are not. */
-const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+export const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 const TOKEN_OR_STRUCTURE = new RegExp(`${TOKEN.source}|[{}[\\]:]`, "g");
 
 /** The same text for all spellings of one decimal number. */

@@ -92,6 +92,8 @@ export interface Applied<T> extends Zones {
   isViewLater?: boolean;
   /** For people, as those of a put. */
   warnings?: string[];
+  /** After a save that leaves a field undecided: how many siblings a get returns. */
+  siblings?: number;
 }
 
 /** One item of a scan: a key, and what a get would return. In a scan of keys only, `kind` is always `absent`. */
@@ -203,11 +205,25 @@ export function storedOf<T>(response: kv.PutResponse, codec: Codec<T>): Stored<T
   return { ...writtenOf(response), merged: merged && versionOf(merged, codec), warnings, isReplayed: replayed };
 }
 
+/** The answer to a save, as that to the put that it stood for. */
+export function savedOf<T>(response: kv.ApplyResponse): Stored<T> {
+  const { siblings, warnings, replayed } = response;
+  return { ...seenBy(response), siblings: siblings || 1, merged: undefined, warnings, isReplayed: replayed };
+}
+
 export function appliedOf<T>(response: kv.ApplyResponse, codec: Codec<T>): Applied<T> {
   const { view, replayed, changed, warnings } = response;
   // Nodes before 0.3.0 set neither field.
   const isViewLater = response.viewIsLater || (view !== undefined && changed === undefined);
-  const applied = { view: undefined, ...seenBy(response), isReplayed: replayed, changed, isViewLater, warnings };
+  const applied = {
+    view: undefined,
+    ...seenBy(response),
+    isReplayed: replayed,
+    changed,
+    isViewLater,
+    warnings,
+    ...(response.siblings > 0 && { siblings: response.siblings }),
+  };
   try {
     return { ...applied, view: view && codec.decode(view.value) };
   } catch {

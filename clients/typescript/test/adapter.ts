@@ -25,6 +25,7 @@ const ERROR_CLASSES: Record<string, string> = {
 
 const clients = new Map<string, Client>();
 const sessions = new Map<string, Session>();
+const documents = new Map<string, grpc.OpenDocument<Request>>();
 const watches = new Map<string, AsyncIterator<WatchEvent>>();
 
 const operations: Record<string, (request: Request) => Promise<object | void>> = {
@@ -45,6 +46,7 @@ const operations: Record<string, (request: Request) => Promise<object | void>> =
       resolver,
       type,
       exact,
+      edits: rest.edits,
       collectionSeparator,
       replicasPerZone: rest.replicas_per_zone,
       ...zonesOf(rest),
@@ -74,7 +76,7 @@ const operations: Record<string, (request: Request) => Promise<object | void>> =
     ),
   async apply(request) {
     const requestId = request.request_id && latin1.encode(request.request_id);
-    const options = { requestId, omitValue: request.omit_value, ...orderOf(request) };
+    const options = { requestId, context: request.context, omitValue: request.omit_value, ...orderOf(request) };
     return applyReply(await bucketOf(request).apply(latin1.encode(request.key), request.operation, options));
   },
   async typed({ client, bucket, key, type, method, arguments: given = [] }) {
@@ -84,6 +86,21 @@ const operations: Record<string, (request: Request) => Promise<object | void>> =
     const values = takesMembers ? [...given.slice(0, -1), given.slice(-1)] : given;
     const handle: Request = clients.get(client)![type as "counter"](bucket);
     return { view: (await handle[method](key, ...values)) ?? null };
+  },
+  async open({ client, bucket, key, document }) {
+    documents.set(document, await clients.get(client)!.bucket(bucket, grpc.json<Request>()).open(key));
+    return documentReply(documents.get(document)!);
+  },
+  async edit({ document: name, set, remove = [], method }) {
+    const document = documents.get(name)!;
+    Object.assign(document.value, set);
+    for (const field of remove) delete document.value[field];
+    await document[method as "save"]();
+    return documentReply(document);
+  },
+  async count_field({ client, bucket, key, field }) {
+    const counts = clients.get(client)!.bucket(bucket, grpc.json<Request>());
+    return writeReply(await counts.update(key, (old = {}) => ({ ...old, [field]: (old[field] ?? 0) + 1 })));
   },
   async count(request) {
     const updated = await bucketOf(request).update(request.key, (count = "0") => String(Number(count) + 1));
@@ -174,6 +191,10 @@ function zonesOf({ quorum, write_zones: writeZones }: Request) {
 
 function union(sets: string[]): string {
   return [...new Set(sets.flatMap((set) => set.split(",")))].sort().join(",");
+}
+
+function documentReply({ value, siblings, warnings }: grpc.OpenDocument<Request>) {
+  return { view: value, siblings: siblings.length, warned: warnings.length > 0 };
 }
 
 function keyReply(key: Key): string {

@@ -1,4 +1,4 @@
-//! `rejoin apply`: operations on the keys of a bucket that has a type.
+//! `rejoin apply`: operations on the keys of a bucket that has a type, and saves in one that merges edits.
 //!
 //! Invariant: every operation has a request id, and is never sent again after an unknown outcome.
 
@@ -45,6 +45,15 @@ pub async fn run(apply: ApplyArgs, server: &Server) -> anyhow::Result<()> {
     if let Some(file) = &apply.batch {
         return batch(file, &template, &connection, format).await;
     }
+    if apply.context.is_some()
+        && !apply.if_context
+        && !bucket::fetch_properties(&template.bucket, &connection)
+            .await?
+            .edits()
+    {
+        return Err(FailureKind::Refused
+            .error("--context needs --if-context, unless the bucket merges edits"));
+    }
     let operation = match &apply.file {
         Some(file) => input::plugin_input(file)?,
         None => input::normalise_json(input::value(&apply.operation.unwrap_or_default())?),
@@ -64,6 +73,12 @@ pub async fn run(apply: ApplyArgs, server: &Server) -> anyhow::Result<()> {
     }
     if reply.view_is_later {
         format.note("the value may include later operations");
+    }
+    if reply.siblings > 0 {
+        format.note(format_args!(
+            "the key now has {} siblings; to replace them, put with --replace",
+            reply.siblings
+        ));
     }
     note_warnings(&reply.warnings, format);
     Ok(())
@@ -100,9 +115,9 @@ async fn batch(
 ) -> anyhow::Result<()> {
     let name = &template.bucket;
     let properties = bucket::fetch_properties(name, connection).await?;
-    if properties.r#type.is_empty() {
+    if properties.r#type.is_empty() && !properties.edits() {
         return Err(FailureKind::Refused.error(format!(
-            "the bucket {name} has no type; operations need a bucket that was created with --type"
+            "the bucket {name} has no type; operations need a bucket that was created with --type or --edits"
         )));
     }
     let options = InputOptions {
@@ -130,14 +145,19 @@ async fn batch(
         let line = place.number;
         format.print(&BatchLineView { line, applied });
     };
-    job.run(|line, _, _| parse(line, template), apply, print)
-        .await;
+    job.run(
+        |line, _, _| parse(line, template, properties.edits()),
+        apply,
+        print,
+    )
+    .await;
     job.finish("later lines were not sent").await
 }
 
 fn parse(
     line: &str,
     template: &proto::ApplyRequest,
+    is_save: bool,
 ) -> Result<(Bytes, proto::ApplyRequest), String> {
     let mut fields = JsonFields::parse(line)?;
     let key = fields.take_key()?.ok_or("\"key\" is missing")?;
@@ -148,12 +168,20 @@ fn parse(
         return Err("\"request_id\" is empty".to_owned());
     }
     let ttl_ms = fields.take_optional("ttl_ms")?.or(template.ttl_ms);
+    let context: Option<String> = if is_save {
+        fields.take_optional("context")?
+    } else {
+        None
+    };
+    let context =
+        input::context(&context.unwrap_or_default()).map_err(|error| error.to_string())?;
     fields.finish()?;
     let request = proto::ApplyRequest {
         key: key.clone(),
         operation: operation.bytes,
         request_id,
         ttl_ms,
+        context,
         ..template.clone()
     };
     Ok((key, request))
@@ -168,6 +196,7 @@ views! {
         context: String = hex::encode(&reply.context),
         request_id: String = escape(&request.request_id),
         replayed: bool,
+        siblings: u32,
         changed: Option<bool>,
         view_is_later: bool,
         replicas_answered: u32,

@@ -48,7 +48,7 @@ pub fn normalise_json(bytes: Bytes) -> Bytes {
 pub fn context(argument: &str) -> anyhow::Result<Bytes> {
     let text = argument.trim();
     let text = text.strip_prefix("W/").unwrap_or(text).trim_matches('"');
-    // A context begins with its format, 1 or 2. In base64url that is `AQ` or `Ag`, which is never hexadecimal.
+    // A context begins with its format, 1 to 3. In base64url that is `AQ`, `Ag` or `Aw`, which is never hexadecimal.
     let bytes = hex::decode(text).or_else(|_| URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')));
     let bytes = bytes
         .ok()

@@ -8,6 +8,7 @@ use crate::input;
 use crate::output::{BytesView, Format, ResolvedView, SiblingView, ValueView, each, lines};
 use crate::plugin_names::PluginNames;
 use crate::readable::count;
+use crate::save;
 use crate::streams;
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -100,6 +101,7 @@ pub async fn get(get: GetArgs, server: &Server) -> anyhow::Result<()> {
     let format = server.format();
     let names = names_for(&reply.resolved, &reply.siblings, &connection, format).await;
     let view = GetView::new(&reply, &names);
+    crate::output::warn_all(&reply.warnings);
     let name = format!("{}/{}", get.bucket, escape(&get.key));
     let needs_one_value = get.out.is_some() || (get.raw && format == Format::Text);
     if needs_one_value && reply.values.len() > 1 {
@@ -155,15 +157,9 @@ fn print_value(value: &[u8], is_raw: bool) {
 pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
     let value = input::value(&put.value)?;
     let connection = Connection::open(server).await?.with_trace(put.write.trace);
-    let context = match (&put.context, put.replace) {
-        (Some(context), _) => input::context(context)?,
-        (None, true) => {
-            current_context(&connection, &put.bucket, &put.key, put.write.quorum).await?
-        }
-        (None, false) => Bytes::new(),
-    };
+    let context = input::context(put.context.as_deref().unwrap_or_default())?;
     let condition = condition(put.if_absent, put.if_context, put.if_present);
-    let request = proto::PutRequest {
+    let mut request = proto::PutRequest {
         bucket: put.bucket,
         key: put.key,
         value,
@@ -175,6 +171,14 @@ pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
         omit_value: put.omit_value,
         ..proto::PutRequest::default().with_options(put.write.options())
     };
+    let base = match &put.from {
+        Some(file) => Some(save::read_base(file)?),
+        None if put.replace => Some(save::fetch_base(&request, &connection).await?),
+        None => None,
+    };
+    if let Some(base) = &base {
+        request.context = base.context.clone();
+    }
     let format = server.format();
     if put.dry_run {
         let reply = connection.kv().preview(connection.request(request)).await;
@@ -186,8 +190,7 @@ pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
         note_warnings(&view.warnings, format);
         return Ok(());
     }
-    let reply = connection.kv().put(connection.request(request)).await;
-    let reply = connection.shown(reply)?;
+    let reply = save::put_or_save(request, base, &connection).await?;
     check_zones(put.write.write_zones, &reply.zones, &server.server)?;
     let names = names_for(&reply.resolved, &[], &connection, format).await;
     let view = PutView::new(&reply, &names);

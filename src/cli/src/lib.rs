@@ -36,6 +36,7 @@ mod progress;
 mod readable;
 pub mod records;
 mod retry;
+mod save;
 mod scan;
 pub mod serve;
 mod staging;

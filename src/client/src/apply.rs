@@ -52,6 +52,8 @@ pub struct AppliedView<V = Bytes> {
     pub asked: String,
     /// The node's warnings, which are also logged with `tracing`.
     pub warnings: Vec<String>,
+    /// After a save that leaves a field undecided: how many siblings a get returns. Otherwise 0.
+    pub siblings: u32,
 }
 
 /// Why an operation has no result.
@@ -123,7 +125,7 @@ impl<V> Apply<V> {
         self
     }
 
-    /// For `IfContext`, and otherwise ignored. In a session, the default is the key's latest.
+    /// That of a save's `from`, or for `IfContext`, where a session's default is the key's latest.
     pub fn context(mut self, context: OpaqueContext) -> Self {
         self.request.context = context.0;
         self
@@ -159,7 +161,11 @@ impl<V: Send + 'static> IntoFuture for Apply<V> {
             {
                 request.context = bucket.passed(&key, None);
             }
-            match send(&bucket, &request).await {
+            let sent = send(&bucket, &request, bucket.end()).await;
+            for warning in sent.iter().flat_map(|(reply, _)| &reply.warnings) {
+                tracing::warn!(bucket = %bucket.name, "{warning}");
+            }
+            match sent {
                 Ok((reply, asked)) => Ok(AppliedView {
                     changed: reply.changed,
                     is_view_later: reply.view_is_later
@@ -172,6 +178,7 @@ impl<V: Send + 'static> IntoFuture for Apply<V> {
                     coordinator: reply.coordinator,
                     asked,
                     warnings: reply.warnings,
+                    siblings: reply.siblings,
                 }),
                 Err(error) => Err(FailedApply {
                     error,
@@ -192,11 +199,11 @@ pub fn batch_apply<V: Send + 'static>(
 }
 
 /// Returns the reply, and the address that gave it.
-async fn send(
+pub(crate) async fn send(
     bucket: &Bucket,
     request: &proto::ApplyRequest,
+    end: Instant,
 ) -> Result<(proto::ApplyResponse, String), Error> {
-    let end = bucket.end();
     let key = bucket.key(&request.key)?;
     let membership = &bucket.fresh.membership;
     let description = bucket.description(end).await;
@@ -217,13 +224,14 @@ async fn send(
                     reply.ring_hash,
                 );
                 if !reply.context.is_empty() && !request.omit_value {
-                    bucket.remember(&key, &OpaqueContext(reply.context.clone()));
+                    let context = OpaqueContext(reply.context.clone());
+                    match &reply.view {
+                        Some(view) => bucket.remember_with(&key, &context, [&view.value]),
+                        None => bucket.remember(&key, &context),
+                    }
                 }
                 check_zones(request.write_zones, &reply.zones, &target.url)?;
                 check_condition(request, &reply, &target.url)?;
-                for warning in &reply.warnings {
-                    tracing::warn!(bucket = %bucket.name, "{warning}");
-                }
                 return Ok((reply, target.url.to_string()));
             }
             Err(error) => error,

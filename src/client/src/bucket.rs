@@ -10,6 +10,7 @@ use crate::error::Error;
 use crate::listing::KeyListing;
 use crate::membership::Fresh;
 use crate::nodes::NodeChannel;
+use crate::put_or_save;
 use crate::resolver::{ResolverModule, download};
 use crate::retry::{QUERY_IGNORED, check_zones};
 use crate::session_contexts::{Seen, SessionContexts, covers};
@@ -59,6 +60,8 @@ pub struct Get {
 pub struct Put {
     bucket: Bucket,
     pub(super) asked: proto::PutRequest,
+    /// What an update sends instead if the bucket merges edits.
+    pub(super) save: Option<proto::ApplyRequest>,
     context: Option<OpaqueContext>,
 }
 
@@ -87,6 +90,8 @@ impl Bucket {
 
     /// Stores a value. It replaces the versions that the context covers; without a context it becomes a sibling. In a
     /// session, the default context is the key's latest, and a bucket that has a type is refused with `BUCKET_IS_TYPED`.
+    ///
+    /// In a bucket that merges edits, a session saves what has changed since its last get or put of the key.
     pub fn put(&self, key: impl AsRef<[u8]>, value: impl Into<Bytes>) -> Put {
         Put {
             bucket: self.clone(),
@@ -96,6 +101,7 @@ impl Bucket {
                 value: value.into(),
                 ..proto::PutRequest::default()
             },
+            save: None,
             context: None,
         }
     }
@@ -163,6 +169,25 @@ impl Bucket {
         }
     }
 
+    /// Also keeps the documents that came with the context, if a save may need them.
+    pub(super) fn remember_with<'a>(
+        &self,
+        key: &Key,
+        context: &OpaqueContext,
+        documents: impl IntoIterator<Item = &'a Bytes>,
+    ) {
+        if let Some(mut remembered) = self.remembered() {
+            remembered.put(key, context.0.clone(), Instant::now());
+            if self.descriptions.may_merge_edits(&self.name) {
+                // A slice would keep the whole buffer of its reply alive.
+                let copies = documents
+                    .into_iter()
+                    .map(|bytes| Bytes::copy_from_slice(bytes));
+                remembered.put_base(key, copies.collect());
+            }
+        }
+    }
+
     pub(super) fn passed(&self, key: &Key, context: Option<OpaqueContext>) -> Bytes {
         context.map_or_else(|| self.seen(key).context, |context| context.0)
     }
@@ -194,15 +219,16 @@ impl Bucket {
         }
     }
 
-    async fn route(
+    pub(super) async fn route(
         &self,
         key: &Key,
         context: &Bytes,
         is_ordered: bool,
         end: Instant,
     ) -> WriteRoute {
-        let placed = self.description(end).await.placed_as(key);
-        if is_ordered {
+        let description = self.description(end).await;
+        let placed = description.placed_as(key);
+        if is_ordered || description.merges_edits == Some(true) {
             WriteRoute::Ordered(placed)
         } else {
             WriteRoute::Replica(placed, calls::fastest(key, context))
@@ -313,7 +339,8 @@ impl Get {
         if fetched.is_view {
             bucket.descriptions.on_view(&bucket.name);
         }
-        bucket.remember(&key, &fetched.read.context);
+        let documents = fetched.read.found.values().iter().map(|value| &value.bytes);
+        bucket.remember_with(&key, &fetched.read.context, documents);
         Ok(fetched)
     }
 }
@@ -393,33 +420,33 @@ impl Put {
         let Self {
             bucket,
             mut asked,
+            save,
             context,
         } = self;
         let key = bucket.key(&asked.key)?;
+        let has_own_context = context.is_some();
         asked.context = bucket.passed(&key, context);
+        let save = save.or_else(|| bucket.remembered()?.base(&key)?.save_for(&asked));
         let end = bucket.end();
         if bucket.remembered.is_some() && bucket.is_typed(end).await {
             return Err(bucket.typed_refusal());
         }
-        let is_ordered = asked.require_first_primary
-            || !asked.request_id.is_empty()
-            || asked.condition() != proto::Condition::Unspecified;
-        let route = bucket.route(&key, &asked.context, is_ordered, end).await;
-        let send = |line: Arc<NodeChannel>, left| line.call(&asked, left);
-        let membership = &bucket.fresh.membership;
-        let (mut reply, target) = calls::write(membership, &route, end, send).await?;
-        calls::on_written(
-            membership,
-            &key,
-            &target,
-            &reply.coordinator,
-            reply.ring_hash,
-        );
+        let is_forgotten = !has_own_context
+            && asked.condition() == proto::Condition::Unspecified
+            && bucket
+                .remembered()
+                .is_some_and(|known| known.may_have_forgotten(&key));
+        let (mut reply, url) =
+            if is_forgotten && bucket.description(end).await.merges_edits == Some(true) {
+                put_or_save::create_only(&bucket, &key, &asked, end).await?
+            } else {
+                put_or_save::send(&bucket, &key, &asked, save.as_ref(), end).await?
+            };
         let zones = std::mem::take(&mut reply.zones);
         let warnings = std::mem::take(&mut reply.warnings);
-        let written = Written::of_put(reply, &target.url);
-        bucket.remember(&key, &written.context);
-        check_zones(asked.write_zones, &zones, &target.url)?;
+        let written = Written::of_put(reply, &url);
+        bucket.remember_with(&key, &written.context, [&asked.value]);
+        check_zones(asked.write_zones, &zones, &url)?;
         Ok(DetailedWrite {
             written,
             zones,

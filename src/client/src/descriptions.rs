@@ -28,6 +28,7 @@ pub(crate) struct Description {
     separator: Option<Separator>,
     pub is_typed: bool,
     pub is_exact: bool,
+    pub merges_edits: Option<bool>,
 }
 
 /// Descriptions by bucket, each with the time until which it is used.
@@ -70,6 +71,7 @@ impl Descriptions {
                 Description {
                     is_typed: !properties.r#type.is_empty(),
                     is_exact: properties.exact == Some(true),
+                    merges_edits: Some(properties.edits == Some(true)),
                     separator: Separator::new(&properties.collection_separator).ok(),
                 }
             }
@@ -94,6 +96,16 @@ impl Descriptions {
             known.clear();
         }
         known.insert(bucket.to_owned(), (description, Instant::now() + lifetime));
+    }
+
+    pub fn may_merge_edits(&self, bucket: &str) -> bool {
+        self.known()
+            .get(bucket)
+            .is_none_or(|(known, _)| known.merges_edits != Some(false))
+    }
+
+    pub fn forget(&self, bucket: &str) {
+        self.known().remove(bucket);
     }
 
     /// Records that a get returned a view. A description without a type is then one of an earlier bucket.

@@ -24,6 +24,7 @@
 //! | connect with TLS or a token | [`Client::with_options`] |
 //! | have contexts passed for you, and read your own writes | [`Client::session`] |
 //! | count, or change a set, a map or a cart | [`Client::counter`] and its neighbours, [`Bucket::apply`] |
+//! | change a JSON document that others change too | [`Bucket::open`] |
 //! | read keys in order, with their values | [`Bucket::scan`] |
 //! | get, merge, change and put | [`Bucket::update`] |
 //! | send many requests | [`batch`], [`batch_apply`] |
@@ -47,6 +48,7 @@ mod changes;
 pub mod cluster;
 mod coverage;
 mod descriptions;
+mod document;
 pub mod error;
 pub mod listing;
 mod liveness;
@@ -56,8 +58,13 @@ mod nodes;
 #[doc(hidden)]
 pub mod pipeline;
 pub mod placement;
+mod put_or_save;
 pub mod resolver;
 pub mod retry;
+mod round_trip;
+// For the command line. Not part of the interface.
+#[doc(hidden)]
+pub mod save;
 mod scan;
 mod session_contexts;
 pub mod tls;
@@ -75,6 +82,7 @@ pub use bucket::{Bucket, Delete, Get, Put, batch};
 pub use changes::COLLECTION_IGNORED;
 pub use changes::{ChangePage, FeedChange, FeedReader};
 pub use cluster::{CallRouting, Client, Options, Session};
+pub use document::OpenDocument;
 pub use error::Error;
 pub use listing::KeyListing;
 pub use rejoin_core::bucket::Ack;

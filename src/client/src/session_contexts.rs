@@ -4,6 +4,7 @@
 //! causes a sibling, never data loss. A context older than the time for which nodes keep tombstones does not prove that
 //! a reply is stale.
 
+use crate::save::SaveBase;
 use bytes::Bytes;
 use rejoin_core::causality::context;
 use rejoin_core::limits::{
@@ -13,6 +14,9 @@ use rejoin_core::names::Key;
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
+/// Of the documents that saves start from: as much as the contexts can take.
+const BASES_BYTES_MAX: usize = 16 << 20;
+
 /// Contexts by key.
 #[derive(Debug, Default)]
 pub struct SessionContexts {
@@ -20,6 +24,10 @@ pub struct SessionContexts {
     /// The keys in order of last use.
     order: BTreeMap<u64, Key>,
     touches: u64,
+    /// By the touch of their key.
+    bases: BTreeMap<u64, SaveBase>,
+    bases_bytes: usize,
+    has_forgotten: bool,
 }
 
 #[derive(Debug)]
@@ -56,6 +64,7 @@ impl SessionContexts {
     pub fn put(&mut self, key: &Key, context: Bytes, now: Instant) {
         if let Some(known) = self.contexts.remove(key) {
             self.order.remove(&known.touch);
+            self.drop_base(known.touch);
         }
         if context.is_empty() {
             return;
@@ -69,10 +78,43 @@ impl SessionContexts {
         };
         self.contexts.insert(key.clone(), known);
         if self.contexts.len() > CLIENT_CONTEXTS_MAX
-            && let Some((_, oldest)) = self.order.pop_first()
+            && let Some((touch, oldest)) = self.order.pop_first()
         {
             self.contexts.remove(&oldest);
+            self.has_forgotten |= self.drop_base(touch);
         }
+    }
+
+    /// Records the documents that came with the key's latest context, in a bucket that may merge edits.
+    pub fn put_base(&mut self, key: &Key, documents: Vec<Bytes>) {
+        let Some(known) = self.contexts.get(key) else {
+            return;
+        };
+        let touch = known.touch;
+        let base = SaveBase::new(known.context.clone(), documents);
+        self.drop_base(touch);
+        self.bases_bytes += base.size_bytes();
+        self.bases.insert(touch, base);
+        while self.bases_bytes > BASES_BYTES_MAX
+            && let Some(&oldest) = self.bases.keys().next()
+        {
+            self.has_forgotten |= self.drop_base(oldest);
+        }
+    }
+
+    pub fn base(&self, key: &Key) -> Option<&SaveBase> {
+        self.bases.get(&self.contexts.get(key)?.touch)
+    }
+
+    /// Whether the key's documents may have been evicted.
+    pub fn may_have_forgotten(&self, key: &Key) -> bool {
+        self.has_forgotten && self.base(key).is_none()
+    }
+
+    fn drop_base(&mut self, touch: u64) -> bool {
+        let base = self.bases.remove(&touch);
+        self.bases_bytes -= base.as_ref().map_or(0, SaveBase::size_bytes);
+        base.is_some()
     }
 }
 
@@ -95,7 +137,10 @@ pub fn covers(key: &Key, found: &Bytes, seen: &Bytes) -> bool {
         return true; // Nothing that could be compared was seen.
     };
     let found = context::Context::decode(found.clone(), key).unwrap_or_default();
-    seen.clock().all(|(actor, n)| found.count_of(actor) >= n)
+    let own = seen.own_saves.iter().map(|save| (save.actor, save.counter));
+    seen.clock()
+        .chain(own)
+        .all(|(actor, n)| found.count_of(actor) >= n)
 }
 
 #[cfg(test)]

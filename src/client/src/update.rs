@@ -4,6 +4,7 @@
 
 use crate::bucket::{Bucket, Put};
 use crate::error::Error;
+use crate::save::SaveBase;
 use crate::value::{Value, Written, Zoned};
 use crate::write_options::write_option_setters;
 use bytes::Bytes;
@@ -105,17 +106,19 @@ impl Bucket {
     ) -> Result<UpdateResult, E> {
         let start = Instant::now();
         let deadline = options.deadline.unwrap_or(self.deadline);
-        let quorum = options.write.quorum.try_into().unwrap_or_default();
         let mut conflicts: u32 = 0;
         loop {
             let is_unconditional = !options.is_strict
                 && conflicts >= CONDITIONAL_PUTS_MIN
                 && start.elapsed() >= deadline;
-            let mut put = self.changed(key.as_ref(), quorum, &mut change).await?;
-            put.asked = put.asked.with_options(options.write);
-            if !is_unconditional {
-                put = put.condition(proto::Condition::IfContext);
-            }
+            let condition = if is_unconditional {
+                proto::Condition::Unspecified
+            } else {
+                proto::Condition::IfContext
+            };
+            let put = self
+                .changed(key.as_ref(), options.write, condition, &mut change)
+                .await?;
             let error = match put.with_zones().await {
                 Ok(Zoned { reply, zones }) => {
                     return Ok(UpdateResult {
@@ -142,9 +145,11 @@ impl Bucket {
     async fn changed<V: Into<Bytes>, E: From<Error>>(
         &self,
         key: &[u8],
-        quorum: proto::Quorum,
+        write: WriteFields,
+        condition: proto::Condition,
         change: &mut impl FnMut(&[Value]) -> Result<V, E>,
     ) -> Result<Put, E> {
+        let quorum = write.quorum.try_into().unwrap_or_default();
         let fetched = self.get(key).quorum(quorum).fetch().await?;
         if fetched.is_view || self.is_typed(self.end()).await {
             return Err(self.typed_refusal().into());
@@ -152,7 +157,11 @@ impl Bucket {
         let values = fetched.read.found.values();
         let mut put = self
             .put(key, change(values)?)
+            .condition(condition)
             .context(fetched.read.context.clone());
+        put.asked = put.asked.with_options(write);
+        put.asked.context = fetched.read.context.0.clone();
+        put.save = SaveBase::from(&fetched.read).save_for(&put.asked);
         if let Some(first) = values.first() {
             put.asked.content_type.clone_from(&first.content_type);
             put.asked.metadata.extend(first.metadata.clone());

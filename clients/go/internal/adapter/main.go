@@ -59,7 +59,10 @@ type request struct {
 	Start, End                                                latin1
 	Arguments                                                 []any
 	Exact, Raw, Reverse                                       bool
-	Pipelining                                                *bool
+	Document, Field                                           string
+	Set                                                       map[string]any
+	Remove                                                    []string
+	Edits, Pipelining                                         *bool
 	Limit                                                     uint32
 	KeysOnly                                                  bool   `json:"keys_only"`
 	AllowFailedViews                                          bool   `json:"allow_failed_views"`
@@ -105,6 +108,8 @@ func serve(r request) reply {
 	switch r.Op {
 	case "connect":
 		return outcome(reply{}, connect(r))
+	case "edit":
+		return edit(r)
 	case "next":
 		watch, _ := watches.Load(r.Watch)
 		event, err := watch.(*rejoin.Watch).Next(ctx)
@@ -118,7 +123,7 @@ func serve(r request) reply {
 	switch {
 	case r.Op == "create_bucket":
 		properties := &rejoinpb.Properties{
-			N: r.N, Type: r.Type, CollectionSeparator: r.Separator,
+			N: r.N, Edits: r.Edits, Type: r.Type, CollectionSeparator: r.Separator,
 			ReplicasPerZone: r.ReplicasPerZone, Quorum: quorumOf(r), WriteZones: r.WriteZones,
 		}
 		if r.Exact {
@@ -168,6 +173,10 @@ func serveInBucket(bucket *rejoin.Bucket, r request) reply {
 		return ofRead(bucket.Get(ctx, string(r.Key), getOptions(r)...))
 	case "apply":
 		return ofApplied(bucket.Apply(ctx, string(r.Key), []byte(r.Operation), writeOptions(r)...))
+	case "open":
+		return open(bucket, r)
+	case "count_field":
+		return ofWritten(bucket.Update(ctx, string(r.Key), plusOneIn(r.Field), nil))
 	case "count":
 		written, err := bucket.Update(ctx, string(r.Key), plusOne, nil)
 		return outcome(reply{"unconditional": written.IsUnconditional}, err)

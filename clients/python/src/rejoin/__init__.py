@@ -5,7 +5,20 @@ and stubs are in `rejoin.v1`.
 """
 
 from rejoin import _fork  # noqa: F401 - it must come before anything imports gRPC
-from rejoin._blocking import Bucket, Cart, Client, Counter, Document, Extreme, Listing, Map, Session, Set, Watch, connect
+from rejoin._blocking import (
+    Bucket,
+    Cart,
+    Client,
+    Counter,
+    Document,
+    Extreme,
+    Listing,
+    Map,
+    Session,
+    Set,
+    Watch,
+    connect,
+)
 from rejoin._changes import ChangePage, FeedChange
 from rejoin._connection import Tls
 from rejoin._errors import RefusedError, RejoinError, SiblingsError, UnavailableError, UnknownOutcomeError

@@ -179,7 +179,7 @@ class Bucket:
             try:
                 return await self._save(save, put.value, deadline)
             except RefusedError as error:
-                if error.reason != "@NOTYPE@":
+                if error.reason != "BUCKET_NOT_TYPED":
                     raise
                 self._descriptions.forget(self.name)
         try:
@@ -493,7 +493,9 @@ class Bucket:
             return await self._save_each(items, requests, timeout)
         return await self._run_batch(Effect.WRITE, lambda node: node.kv.BatchPut, requests, answer, timeout)
 
-    async def _save_each(self, items: list[Item], requests: list[kv_pb2.PutRequest], timeout: float | None) -> list[Written | RejoinError]:
+    async def _save_each(
+        self, items: list[Item], requests: list[kv_pb2.PutRequest], timeout: float | None
+    ) -> list[Written | RejoinError]:
         async def save(item: Item, request: kv_pb2.PutRequest) -> Written | RejoinError:
             try:
                 return await self._put_in_session(request, item.context is not None, self._deadline(timeout))
@@ -577,7 +579,12 @@ class Bucket:
         fields = fields | {"request_id": as_bytes(fields.get("request_id", b""))}
         return kv_pb2.PutRequest(value=as_bytes(value), **self._addressed(key, fields))
 
-    def _on_reply(self, key: bytes, reply: kv_pb2.GetResponse | kv_pb2.PutResponse | kv_pb2.DeleteResponse | kv_pb2.ApplyResponse, documents: Iterable[bytes] | None = None) -> None:
+    def _on_reply(
+        self,
+        key: bytes,
+        reply: kv_pb2.GetResponse | kv_pb2.PutResponse | kv_pb2.DeleteResponse | kv_pb2.ApplyResponse,
+        documents: Iterable[bytes] | None = None,
+    ) -> None:
         self._cluster.on_ring_hash(reply.ring_hash)
         is_kept = self._is_session and self._descriptions.may_merge_edits(self.name)
         self._contexts.put(self.name, key, reply.context, list(documents) if is_kept and documents else None)

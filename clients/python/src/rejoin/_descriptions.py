@@ -57,7 +57,11 @@ class Descriptions:
         try:
             found = (await self._cluster.call(Effect.READ, send, (deadline - time.monotonic()) / 4)).bucket.properties
             description = Description(
-                found.collection_separator.encode(), bool(found.type), found.exact, found.replicas_per_zone > 0, found.edits
+                found.collection_separator.encode(),
+                bool(found.type),
+                found.exact,
+                found.replicas_per_zone > 0,
+                found.edits,
             )
         except UnavailableError:
             old, _ = self._known.get(bucket, (Description(), 0.0))

@@ -128,7 +128,8 @@ class Document:
             return False
 
     def _show_read(self, read: Read) -> None:
-        self._show(read.context, [value.data for value in read.values])
+        latest_first = sorted(read.values, key=lambda value: value.written_at, reverse=True)
+        self._show(read.context, [value.data for value in latest_first])
 
     def _show(self, context: bytes, documents: Sequence[bytes]) -> None:
         values = [decode(document) for document in documents]

@@ -181,7 +181,14 @@ class Applied:
         # Nodes before 0.3.0 set neither field.
         is_view_later = reply.view_is_later or (view is not None and changed is None)
         return cls(
-            view, reply.context, reply.replayed, tuple(reply.zones), changed, is_view_later, tuple(reply.warnings), reply.siblings
+            view,
+            reply.context,
+            reply.replayed,
+            tuple(reply.zones),
+            changed,
+            is_view_later,
+            tuple(reply.warnings),
+            reply.siblings,
         )
 
 
@@ -235,7 +242,14 @@ class Written:
 
     @classmethod
     def _of_save(cls, reply: kv_pb2.ApplyResponse) -> Written:
-        return cls(reply.context, reply.siblings or 1, reply.dot, warnings=tuple(reply.warnings), zones=tuple(reply.zones), is_replayed=reply.replayed)
+        return cls(
+            reply.context,
+            reply.siblings or 1,
+            reply.dot,
+            warnings=tuple(reply.warnings),
+            zones=tuple(reply.zones),
+            is_replayed=reply.replayed,
+        )
 
     @classmethod
     def _of_delete(cls, reply: kv_pb2.DeleteResponse) -> Written:

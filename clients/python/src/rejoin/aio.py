@@ -33,7 +33,20 @@ from rejoin._values import ACKS, Ack, Plugin, Quorum, as_document, as_quorum, as
 from rejoin._watch import Watch
 from rejoin.v1 import buckets_pb2, plugins_pb2
 
-__all__ = ["Bucket", "Cart", "Client", "Counter", "Document", "Extreme", "Listing", "Map", "Session", "Set", "Watch", "connect"]
+__all__ = [
+    "Bucket",
+    "Cart",
+    "Client",
+    "Counter",
+    "Document",
+    "Extreme",
+    "Listing",
+    "Map",
+    "Session",
+    "Set",
+    "Watch",
+    "connect",
+]
 
 _UPLOAD_CHUNK_BYTES = 256 * 1024
 # Nodes compile and check a plugin when it is uploaded or first bound, which takes far longer than a request.

@@ -54,7 +54,7 @@ impl WriteArgs {
 
 #[derive(Debug, Args)]
 pub struct ApplyArgs {
-    /// The name of a bucket that has a type.
+    /// The name of a bucket that has a type, or that merges edits.
     pub bucket: String,
     /// The key; `\xHH` stands for a byte, `\\` for a backslash.
     #[arg(value_parser = unescape, required_unless_present = "batch")]
@@ -67,7 +67,7 @@ pub struct ApplyArgs {
     pub file: Option<PathBuf>,
     /// Apply one operation for each line of this JSON Lines file; `-` reads standard input.
     ///
-    /// A line has "key" and "operation", and optionally "request_id" and "ttl_ms". Operations on the same key are applied in
+    /// A line has "key" and "operation", and optionally "request_id", "ttl_ms" and the "context" of a save. Operations on the same key are applied in
     /// the order of their lines.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["key", "operation", "file", "request_id"])]
     pub batch: Option<PathBuf>,
@@ -86,8 +86,8 @@ pub struct ApplyArgs {
     /// Apply only if the key has not changed since --context was printed.
     #[arg(long, requires = "context", conflicts_with = "batch")]
     pub if_context: bool,
-    /// Context printed by the previous get, for --if-context.
-    #[arg(long, value_name = "CONTEXT", requires = "if_context")]
+    /// Context printed by the previous get: for --if-context, or that of OLD in a save, '{"from": OLD, "to": NEW}'.
+    #[arg(long, value_name = "CONTEXT", conflicts_with = "batch")]
     pub context: Option<String>,
     /// Do not fetch or print the key's new value.
     #[arg(long)]

@@ -1648,6 +1648,9 @@ class ExplainResponse(_message.Message):
     ANSWER_FIELD_NUMBER: _builtins.int
     UNANSWERED_FIELD_NUMBER: _builtins.int
     IS_EQUAL_FIELD_NUMBER: _builtins.int
+    CONFLICTS_FIELD_NUMBER: _builtins.int
+    REMOVED_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     """The node that answered."""
     partition: _builtins.int
@@ -1664,6 +1667,20 @@ class ExplainResponse(_message.Message):
     def answer(self) -> _kv_pb2.GetResponse:
         """The current result of a get, with all stored versions; none if too few replicas answer."""
 
+    @_builtins.property
+    def conflicts(self) -> _containers.RepeatedCompositeFieldContainer[Global___FieldValues]:
+        """In a bucket that merges edits: the first 100 fields with concurrent values."""
+
+    @_builtins.property
+    def removed(self) -> _containers.RepeatedCompositeFieldContainer[Global___FieldValues]:
+        """Likewise those that the document lacks, but a stored version or the merge log still has. The changes that a removal has voided
+        are among them.
+        """
+
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """For people: the merges that a three-way resolver had to make without an ancestor."""
+
     def __init__(
         self,
         *,
@@ -1674,14 +1691,51 @@ class ExplainResponse(_message.Message):
         answer: _kv_pb2.GetResponse | None = ...,
         unanswered: _builtins.str = ...,
         is_equal: _builtins.bool = ...,
+        conflicts: _abc.Iterable[Global___FieldValues] | None = ...,
+        removed: _abc.Iterable[Global___FieldValues] | None = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "is_equal", b"is_equal", "n", b"n", "node", b"node", "partition", b"partition", "replicas", b"replicas", "unanswered", b"unanswered"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "conflicts", b"conflicts", "is_equal", b"is_equal", "n", b"n", "node", b"node", "partition", b"partition", "removed", b"removed", "replicas", b"replicas", "unanswered", b"unanswered", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ExplainResponse: _TypeAlias = ExplainResponse  # noqa: Y015
+
+@_typing.final
+class FieldValues(_message.Message):
+    """One field of a document. Values are JSON, cut off after 1,000 characters."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PATH_FIELD_NUMBER: _builtins.int
+    VALUES_FIELD_NUMBER: _builtins.int
+    CHOSEN_FIELD_NUMBER: _builtins.int
+    path: _builtins.str
+    """Such as `/items/"milk"/qty`, where an item is named by its id."""
+    chosen: _builtins.str
+    """What a get shows; none if the field is undecided or removed."""
+    @_builtins.property
+    def values(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Up to 16. Concurrent values come with the latest first."""
+
+    def __init__(
+        self,
+        *,
+        path: _builtins.str = ...,
+        values: _abc.Iterable[_builtins.str] | None = ...,
+        chosen: _builtins.str | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_chosen", b"_chosen", "chosen", b"chosen"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_chosen", b"_chosen", "chosen", b"chosen", "path", b"path", "values", b"values"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__chosen: _TypeAlias = _typing.Literal["chosen"]  # noqa: Y015
+    _WhichOneofArgType__chosen: _TypeAlias = _typing.Literal["_chosen", b"_chosen"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__chosen) -> _WhichOneofReturnType__chosen | None: ...
+
+Global___FieldValues: _TypeAlias = FieldValues  # noqa: Y015
 
 @_typing.final
 class ReplicaView(_message.Message):

@@ -345,6 +345,7 @@ class GetResponse(_message.Message):
     IS_QUERY_ANSWER_FIELD_NUMBER: _builtins.int
     ZONES_FIELD_NUMBER: _builtins.int
     IS_UNCONFIRMED_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
     """For the put or delete that follows. Opaque. Never empty, even if nothing was found."""
     replicas_answered: _builtins.int
@@ -374,6 +375,10 @@ class GetResponse(_message.Message):
     def zones(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The zones of the replicas that answered; empty in a cluster without zones."""
 
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """For people: why the value may not be what its writers meant."""
+
     def __init__(
         self,
         *,
@@ -389,10 +394,11 @@ class GetResponse(_message.Message):
         is_query_answer: _builtins.bool = ...,
         zones: _abc.Iterable[_builtins.str] | None = ...,
         is_unconfirmed: _builtins.bool = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_ancestor", b"_ancestor", "ancestor", b"ancestor", "resolved", b"resolved"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ancestor", b"_ancestor", "ancestor", b"ancestor", "context", b"context", "is_query_answer", b"is_query_answer", "is_unconfirmed", b"is_unconfirmed", "is_view", b"is_view", "primaries_answered", b"primaries_answered", "replicas_answered", b"replicas_answered", "resolved", b"resolved", "ring_hash", b"ring_hash", "siblings", b"siblings", "values", b"values", "zones", b"zones"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ancestor", b"_ancestor", "ancestor", b"ancestor", "context", b"context", "is_query_answer", b"is_query_answer", "is_unconfirmed", b"is_unconfirmed", "is_view", b"is_view", "primaries_answered", b"primaries_answered", "replicas_answered", b"replicas_answered", "resolved", b"resolved", "ring_hash", b"ring_hash", "siblings", b"siblings", "values", b"values", "warnings", b"warnings", "zones", b"zones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__ancestor: _TypeAlias = _typing.Literal["ancestor"]  # noqa: Y015
     _WhichOneofArgType__ancestor: _TypeAlias = _typing.Literal["_ancestor", b"_ancestor"]  # noqa: Y015
@@ -645,7 +651,7 @@ class ApplyRequest(_message.Message):
     bucket: _builtins.str
     key: _builtins.bytes
     operation: _builtins.bytes
-    """In the format of the bucket's type; JSON for the shipped types."""
+    """In the format of the bucket's type; JSON for the shipped types. In a bucket that merges edits, a save: `{"from": OLD, "to": NEW}`."""
     request_id: _builtins.bytes
     """Up to 128 bytes that name this operation, such as 16 random ones. A coordinator that remembers the id does not apply it again,
     and refuses it for another operation (`REQUEST_ID_REUSED`). In an `exact` bucket any retry counts once. Empty: none.
@@ -660,11 +666,13 @@ class ApplyRequest(_message.Message):
     require_first_primary: _builtins.bool
     """As in PutRequest."""
     omit_value: _builtins.bool
-    """Leave `view` and `changed` out of the response. Its context then covers nothing, because the caller has seen nothing."""
+    """Leave `view` and `changed` out of the response. Its context then covers nothing, because the caller has seen nothing. That of
+    a save covers `to`.
+    """
     condition: Global___Condition.ValueType
     """As in PutRequest. Needs all nodes on 0.3.0 or later; if the queried node is older, it ignores the condition."""
     context: _builtins.bytes
-    """For CONDITION_IF_CONTEXT, and otherwise ignored."""
+    """For CONDITION_IF_CONTEXT, or the one that came with the `from` of a save. Otherwise ignored."""
     quorum: Global___Quorum.ValueType
     """These two as in PutRequest."""
     write_zones: _builtins.int
@@ -729,6 +737,7 @@ class ApplyResponse(_message.Message):
     CHANGED_FIELD_NUMBER: _builtins.int
     VIEW_IS_LATER_FIELD_NUMBER: _builtins.int
     SIBLINGS_FIELD_NUMBER: _builtins.int
+    IS_SAVE_FIELD_NUMBER: _builtins.int
     RING_HASH_FIELD_NUMBER: _builtins.int
     DURABLE_ANSWERED_FIELD_NUMBER: _builtins.int
     ZONES_FIELD_NUMBER: _builtins.int
@@ -750,6 +759,8 @@ class ApplyResponse(_message.Message):
     """
     siblings: _builtins.int
     """After a save that leaves a field undecided: how many siblings a get returns. There is no view then. Otherwise 0."""
+    is_save: _builtins.bool
+    """The bucket merges edits, so the operation was a save."""
     ring_hash: _builtins.int
     """As in GetResponse."""
     durable_answered: _builtins.int
@@ -777,13 +788,14 @@ class ApplyResponse(_message.Message):
         changed: _builtins.bool | None = ...,
         view_is_later: _builtins.bool = ...,
         siblings: _builtins.int = ...,
+        is_save: _builtins.bool = ...,
         ring_hash: _builtins.int = ...,
         durable_answered: _builtins.int = ...,
         zones: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_changed", b"_changed", "changed", b"changed", "view", b"view"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_changed", b"_changed", "changed", b"changed", "context", b"context", "coordinator", b"coordinator", "dot", b"dot", "durable_answered", b"durable_answered", "primaries_answered", b"primaries_answered", "replayed", b"replayed", "replicas_answered", b"replicas_answered", "ring_hash", b"ring_hash", "siblings", b"siblings", "view", b"view", "view_is_later", b"view_is_later", "warnings", b"warnings", "zones", b"zones"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_changed", b"_changed", "changed", b"changed", "context", b"context", "coordinator", b"coordinator", "dot", b"dot", "durable_answered", b"durable_answered", "is_save", b"is_save", "primaries_answered", b"primaries_answered", "replayed", b"replayed", "replicas_answered", b"replicas_answered", "ring_hash", b"ring_hash", "siblings", b"siblings", "view", b"view", "view_is_later", b"view_is_later", "warnings", b"warnings", "zones", b"zones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__changed: _TypeAlias = _typing.Literal["changed"]  # noqa: Y015
     _WhichOneofArgType__changed: _TypeAlias = _typing.Literal["_changed", b"_changed"]  # noqa: Y015

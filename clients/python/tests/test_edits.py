@@ -1,0 +1,57 @@
+"""What the conformance script cannot ask of documents, against the cluster that `cluster.py --tls` has started."""
+
+import asyncio
+import os
+from uuid import uuid4
+
+import pytest
+
+import rejoin
+from rejoin import aio
+from rejoin._contexts import BASES_BYTES_MAX, Contexts
+from rejoin._descriptions import Description
+
+NODES = os.environ["REJOIN_NODES"]
+TLS = rejoin.Tls(os.environ["REJOIN_CA"], os.environ["REJOIN_CERT"], os.environ["REJOIN_KEY"])
+
+
+def test_changes_during_a_save_are_kept_for_the_next() -> None:
+    async def run() -> None:
+        async with await aio.connect(NODES, tls=TLS, timeout=10) as client:
+            bucket = client.bucket(uuid4().hex)
+            await client.create_bucket(bucket.name, edits=True)
+            await bucket.put("k", '{"prices": [0.1234567890123456789012]}')
+            document = await bucket.open("k")
+            await bucket.put("k", '{"theirs": 1}')
+            document.value["milk"] = 1
+            saving = asyncio.create_task(document.save())
+            await asyncio.sleep(0)
+            del document.value["milk"]
+            document.value["prices"].append(2)
+            await saving
+            assert "milk" in (await bucket.open("k")).value
+            await document.save()
+            assert document.value.keys() == {"prices", "theirs"}
+            assert b"[0.1234567890123456789012,2]" in ((await bucket.get("k")).value or b"")
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize(("edits", "believed"), [(True, False), (True, None), (False, True)])
+def test_an_update_works_with_a_wrong_description(edits: bool, believed: bool | None) -> None:
+    with rejoin.connect(NODES, tls=TLS, timeout=10) as client:
+        bucket = client.bucket(uuid4().hex)
+        client.create_bucket(bucket.name, edits=edits)
+        bucket.put("k", '{"a":1}')
+        client._inner._descriptions._remember(bucket.name, Description(merges_edits=believed), 60)
+        bucket.update("k", lambda _: '{"b":1}')
+        assert bucket.get("k").value == b'{"b":1}'
+
+
+def test_a_session_keeps_a_bounded_size_of_documents() -> None:
+    contexts = Contexts(8)
+    for key in (b"a", b"b", b"b", b"c"):
+        assert not contexts.has_forgotten
+        contexts.put("lists", key, b"seen", [bytes(BASES_BYTES_MAX // 2)])
+    assert [bool(contexts.base("lists", key)) for key in (b"a", b"b", b"c")] == [False, True, True]
+    assert contexts.has_forgotten

@@ -1,0 +1,63 @@
+// What the conformance script cannot ask of documents. Runs under `cluster.py --tls`.
+
+import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import { readFileSync } from "node:fs";
+import { after, test } from "node:test";
+import * as rejoin from "../src/node.js";
+
+const { REJOIN_NODES = "", REJOIN_CA = "", REJOIN_TOKEN: token } = process.env;
+const client = await rejoin.connect({
+  nodes: REJOIN_NODES.split(","),
+  token,
+  tls: { ca: readFileSync(REJOIN_CA) },
+  timeoutMs: 10_000,
+});
+after(() => client.close());
+const name = randomUUID();
+await client.createBucket(name, { edits: true });
+const texts = client.bucket(name, rejoin.text);
+
+test("changes during a save are kept for the next", async () => {
+  const document = await client.bucket(name, rejoin.json<Record<string, number>>()).open("busy");
+  await texts.put("busy", '{"theirs":1}');
+  document.value.milk = 1;
+  const saving = document.save();
+  await Promise.resolve();
+  document.value = { jam: 1 };
+  await saving;
+  assert.match((await texts.open("busy")).value, /milk/);
+  await document.save();
+  assert.deepEqual(document.value, { theirs: 1, jam: 1 });
+});
+
+test("what a codec rounds, drops or adds is no change", async () => {
+  type Known = { ids: number[]; set: number; unset: number };
+  const codec = rejoin.json<Known>((value) => {
+    const { ids = [], set = 0, unset = 0 } = value as Partial<Known>;
+    return { ids, set, unset };
+  });
+  const bucket = client.session().bucket(name, codec);
+  const change = (old?: Known) => ({ unset: 0, ...old, ids: [...(old?.ids ?? []), 3], set: 1 });
+  const ways = {
+    update: (key: string) => bucket.update(key, change),
+    async session(key: string) {
+      const read = await bucket.get(key);
+      assert(read.kind === "value");
+      await bucket.put(key, read.value);
+      await bucket.put(key, change(read.value));
+    },
+    async document(key: string) {
+      const document = await bucket.open(key);
+      document.value = change(document.value);
+      await document.save();
+      document.value.ids.shift();
+      await assert.rejects(document.save(), /cannot tell/);
+    },
+  };
+  for (const [key, edit] of Object.entries(ways)) {
+    await texts.put(key, '{"ids":[9007199254740993,9007199254740992],"other":1.0}');
+    await edit(key);
+    assert.equal((await texts.open(key)).value, '{"ids":[9007199254740993,9007199254740992,3],"other":1.0,"set":1}');
+  }
+});

@@ -1,0 +1,248 @@
+//! An open document of a bucket that merges edits.
+//!
+//! Invariant: the value differs from `seen` only by the application's own changes, even if a call is dropped half-way.
+
+use crate::apply::AppliedView;
+use crate::bucket::Bucket;
+use crate::error::Error;
+use crate::round_trip::align;
+use crate::save::SaveBase;
+use crate::value::OpaqueContext;
+use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// Made by [`Bucket::open`]. Change `value`, and call [`save`](Self::save).
+#[derive(Debug)]
+pub struct OpenDocument<T = serde_json::Value> {
+    /// For a missing key, an empty object, or the default of a type that cannot read one.
+    pub value: T,
+    siblings: Vec<T>,
+    warnings: Vec<String>,
+    bucket: Bucket,
+    key: Bytes,
+    base: SaveBase,
+    /// The encoding of `value` before the unsaved changes.
+    seen: String,
+    /// A save that may be stored, and whose context is not known yet.
+    pending: Option<PreparedSave>,
+}
+
+#[derive(Debug, Clone)]
+struct PreparedSave {
+    from: SaveBase,
+    to: Bytes,
+    /// The encoding of the value that it was made from.
+    edited: String,
+}
+
+impl Bucket {
+    /// Gets a document to change and save. A bucket without `edits` is refused with `BUCKET_HAS_NO_EDITS`.
+    pub async fn open(&self, key: impl AsRef<[u8]>) -> Result<OpenDocument, Error> {
+        self.open_as(key).await
+    }
+
+    /// Like [`open`](Self::open), with a type of your own. A save leaves the fields that the type lacks as they are.
+    pub async fn open_as<T: Serialize + DeserializeOwned + Default>(
+        &self,
+        key: impl AsRef<[u8]>,
+    ) -> Result<OpenDocument<T>, Error> {
+        // A document has a context of its own, which a session's puts must not use.
+        let bucket = Self {
+            remembered: None,
+            ..self.clone()
+        };
+        if !self.descriptions.may_merge_edits(&self.name) {
+            self.descriptions.forget(&self.name);
+        }
+        let fetched = bucket.get(key.as_ref()).fetch().await?;
+        if fetched.is_view || !self.descriptions.may_merge_edits(&self.name) {
+            return Err(Error::Refused {
+                reason: "BUCKET_HAS_NO_EDITS".to_owned(),
+                message: format!(
+                    "the bucket {} does not merge edits; use `update`, or a bucket created with `edits`",
+                    self.name
+                ),
+            });
+        }
+        let base = SaveBase::from(&fetched.read);
+        let mut document = OpenDocument {
+            value: T::default(),
+            siblings: Vec::new(),
+            warnings: Vec::new(),
+            bucket,
+            key: Bytes::copy_from_slice(key.as_ref()),
+            base: base.clone(),
+            seen: String::new(),
+            pending: None,
+        };
+        document.show(base)?;
+        Ok(document)
+    }
+}
+
+impl<T: Serialize + DeserializeOwned + Default> OpenDocument<T> {
+    /// Whether the key had a document when it was last read or written.
+    pub fn exists(&self) -> bool {
+        !self.base.documents.is_empty()
+    }
+
+    /// Empty, unless a field has concurrent values that no rule decides. `value` then starts as the first of these.
+    pub fn siblings(&self) -> &[T] {
+        &self.siblings
+    }
+
+    /// Those of the last save, such as that a removal has voided a change.
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
+    }
+
+    /// Stores the changes to `value`, which then is the merged document. After an error it is unchanged.
+    ///
+    /// After an unknown outcome, call it again: it repeats the request under the same id. `DOCUMENT_GONE` means that the
+    /// document was deleted or has expired; [`reload`](Self::reload) to start again.
+    pub async fn save(&mut self) -> Result<(), Error> {
+        self.store(false).await
+    }
+
+    /// Like [`save`](Self::save), and `value` also decides every field in which the siblings differ.
+    pub async fn settle(&mut self) -> Result<(), Error> {
+        self.store(true).await
+    }
+
+    /// Gets the document again, and discards unsaved changes.
+    pub async fn reload(&mut self) -> Result<(), Error> {
+        let read = self.bucket.get(&self.key).await?;
+        self.show(SaveBase::from(&read))
+    }
+
+    /// Deletes the document, with any concurrent edits. `value` is then empty, and a save creates the key again.
+    pub async fn delete(&mut self) -> Result<(), Error> {
+        if !self.exists() {
+            self.confirm().await?;
+        }
+        let context = OpaqueContext(self.base.context.clone());
+        let deleted = self.bucket.delete(&self.key).context(context).await?;
+        self.show(SaveBase::new(deleted.context.0, Vec::new()))
+    }
+
+    async fn store(&mut self, settles: bool) -> Result<(), Error> {
+        let edited = encode(&self.value)?;
+        self.warnings.clear();
+        let save = match self.pending.clone() {
+            Some(pending) if pending.edited == edited && !settles => pending,
+            _ => {
+                self.confirm().await?;
+                self.prepare(edited, settles)?
+            }
+        };
+        let applied = self.send(&save, false).await?;
+        // The save is stored, so what follows must not fail it.
+        if let Err(error) = self.on_saved(save, applied).await {
+            self.warnings
+                .push(format!("the merged document could not be read: {error}"));
+        }
+        Ok(())
+    }
+
+    fn prepare(&self, edited: String, settles: bool) -> Result<PreparedSave, Error> {
+        let (from, to) = match &self.base.documents[..] {
+            [] => (Vec::new(), edited.clone()),
+            [_, _, ..] if settles => (
+                self.siblings.iter().map(encode).collect::<Result<_, _>>()?,
+                edited.clone(),
+            ),
+            [stored, ..] => {
+                let (from, to) = align(&String::from_utf8_lossy(stored), &self.seen, &edited);
+                (vec![from], to)
+            }
+        };
+        let from = from.into_iter().map(Bytes::from).collect();
+        Ok(PreparedSave {
+            from: SaveBase::new(self.base.context.clone(), from),
+            to: to.into(),
+            edited,
+        })
+    }
+
+    async fn on_saved(&mut self, save: PreparedSave, applied: AppliedView) -> Result<(), Error> {
+        if let Some(view) = applied.view {
+            let shown = self.show(SaveBase::new(applied.context.0, vec![view]));
+            self.confirm().await?; // It is still pending if `T` cannot read the view.
+            return shown;
+        }
+        self.go_on_from(save, applied.context);
+        if applied.siblings > 0 {
+            let read = self.bucket.get(&self.key).await?;
+            if read.found.values().len() > 1 {
+                self.show(SaveBase::from(&read))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Repeats the pending save, for the context of its own document, which later changes have started from.
+    async fn confirm(&mut self) -> Result<(), Error> {
+        if let Some(pending) = self.pending.clone() {
+            let applied = self.send(&pending, true).await?;
+            self.go_on_from(pending, applied.context);
+        }
+        Ok(())
+    }
+
+    async fn send(&mut self, save: &PreparedSave, omits_view: bool) -> Result<AppliedView, Error> {
+        let mut apply = self
+            .bucket
+            .apply(&self.key, save.from.operation(&save.to))
+            .context(OpaqueContext(save.from.context.clone()))
+            .request_id(save.from.request_id.clone());
+        if omits_view {
+            apply = apply.omit_value();
+        }
+        let earlier = self.pending.replace(save.clone());
+        let outcome = apply.await.map_err(Error::from);
+        match &outcome {
+            Ok(applied) => self.warnings.extend_from_slice(&applied.warnings),
+            Err(Error::UnknownOutcome { .. }) => {}
+            Err(Error::Refused { .. }) => self.pending = None,
+            Err(_) => self.pending = earlier,
+        }
+        outcome
+    }
+
+    fn show(&mut self, base: SaveBase) -> Result<(), Error> {
+        let decode = |json: &Bytes| serde_json::from_slice::<T>(json).map_err(unfit);
+        let value = match base.documents.first() {
+            Some(first) => decode(first)?,
+            None => serde_json::from_str("{}").unwrap_or_default(),
+        };
+        let seen = encode(&value)?;
+        self.siblings = match &base.documents[..] {
+            [] | [_] => Vec::new(),
+            siblings => siblings.iter().map(decode).collect::<Result<_, _>>()?,
+        };
+        self.value = value;
+        self.seen = seen;
+        self.base = base;
+        self.pending = None;
+        Ok(())
+    }
+
+    fn go_on_from(&mut self, save: PreparedSave, context: OpaqueContext) {
+        self.base = SaveBase::new(context.0, vec![save.to]);
+        self.seen = save.edited;
+        self.siblings.clear();
+        self.pending = None;
+    }
+}
+
+fn encode<T: Serialize>(value: &T) -> Result<String, Error> {
+    serde_json::to_string(value).map_err(unfit)
+}
+
+fn unfit(error: impl std::fmt::Display) -> Error {
+    Error::Refused {
+        reason: "BAD_VALUE".to_owned(),
+        message: format!("the document does not fit its type: {error}"),
+    }
+}
