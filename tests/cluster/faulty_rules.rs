@@ -245,3 +245,38 @@ async fn script_type_that_gains_a_field_is_activated_once_it_exports_upgrade() {
     assert_eq!(texts(&found), [r#"{"best":7,"worst":5}"#]);
     harness.end().await;
 }
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn script_warns_and_merges_as_suits_its_bucket() {
+    let harness = Harness::of(1).await;
+    let node = harness.node(0).await;
+    let source = r#"import { each, max, record } from "rejoin";
+        export const examples = [{ votes: { a: 1 } }];
+        export const merge = record({ at: max, votes: each((a, b) => max(a, b)) });"#;
+    push(&harness, "poll.js", source).await;
+    let create = |bucket| format!("bucket create {bucket} --n 1 --resolver poll {PATIENT}");
+    assert_warns(&harness, &create("whole"), &["the removal is undone"]).await;
+    assert_eq!(warnings(&harness, &create("edits --edits")).await, "");
+
+    let values = [1, 2].map(|at| format!(r#"{{"at":{at},"rate":0.10000000000000001}}"#));
+    for (bucket, shown) in [("whole", &values[..]), ("edits", &values[1..])] {
+        for value in values.iter().rev() {
+            node.try_put(putting(bucket, "k", value)).await.unwrap();
+        }
+        assert_eq!(texts(&read(&node, bucket, "k").await), shown);
+    }
+
+    let mut keys = (0..).map(|number: u32| number.to_string());
+    until("a put warns of its time", async || {
+        let put = putting(
+            "whole",
+            &keys.next().unwrap(),
+            r#"{"at":"2026-01-15T10:00:00.1Z"}"#,
+        );
+        let said = node.try_put(put).await.unwrap().warnings.concat();
+        said.contains("merged wrongly") && said.contains("maxTime")
+    })
+    .await;
+    harness.end().await;
+}

@@ -28,7 +28,7 @@ export function push(source, searches = 0) {
     }
     const [tag, first, second] = JSON.parse(packed.call("ask", JSON.stringify(question)));
     if (tag) throw new Error(second || first);
-    return first && JSON.parse(first);
+    return first.startsWith("warning: ") ? first : first && JSON.parse(first);
   }
   const ask = (name, ...given) => call(name, "key", ...given, Buffer.from(""), Buffer.from("key"));
   return {
@@ -36,6 +36,7 @@ export function push(source, searches = 0) {
     isDone: found.isDone,
     warnings: extras("warning").join("\n"),
     merge: (siblings, ancestor) => ask("resolve", siblings.map(json), ancestor ? { ancestor: json(ancestor) } : {}),
+    mergeTexts: (texts, isEdits) => ask("resolve", texts.map((text) => Buffer.from(text)), isEdits ? { edits: Buffer.from("") } : {}),
     put: (next, previous = {}) => ask("validate", json(next), { action: Buffer.from("put"), previous: json(previous) }),
     judge(value, given, params = {}, key = "key") {
       const parts = Object.fromEntries(Object.entries(given).map(([name, text]) => [name, Buffer.from(text)]));

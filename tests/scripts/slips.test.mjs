@@ -10,7 +10,7 @@ const UPGRADE = `export const examples = [{ role: "member" }];
 const PUT = { action: "put" };
 const script = (body, rest = "", level = "stored") =>
   push(`${RULES} export const validates = "${level}"; ${rest}
-  export function validate(next, { previous, action, caller, params }) { if (action === "delete") return; ${body} }`);
+  export function validate(next, { previous, action, caller, params${level === "stored" ? ", metadata, now" : ""} }) { if (action === "delete") return; ${body} }`);
 const names = (warnings) => warnings.map((line) => /`params\.(.*?)`/.exec(line)[1]).sort();
 
 test("stored judges both values in the current format, and shows an unusable previous one as it is", () => {
@@ -144,4 +144,68 @@ test("push of a validator of outcomes names stored where a gap applies", () => {
   assert.match(warnings("if (previous && next.n !== previous.n) throw 1;"), /"stored".*looks like `previous`/);
   assert.match(warnings("", `${UPGRADE} export const merge = record({ roles: union });`), /"stored".*`upgrade`.*cannot merge/);
   assert.equal(warnings("if (previous || next.n > 1) throw 1;"), "");
+});
+
+test("absent param is found through a copy of the params, unless the copy has a default", () => {
+  const check = "if (p.lenient) return; if (next.optional > 3 || next.n > p.limit) throw 1;";
+  for (const [copy, name] of [
+    ["const p = { ...params };", "limit"],
+    ["const p = Object.assign({ low: 1 }, params);", "limit"],
+    ["const { range, ...p } = params;", "limit"],
+    ["const p = { ...params.range };", "range.limit"],
+  ]) {
+    const { bind, judge } = script(copy + check);
+    assert.deepEqual(names(bind({ range: {} })), [name], copy);
+    assert.throws(() => judge('{"n":5}', PUT, { range: {} }), new RegExp(`params.${name}`));
+    assert.equal(judge('{"n":5}', PUT, { limit: 9, range: { limit: 9 } }), "");
+    assert.equal(judge('{"n":5}', PUT, { lenient: true, range: { lenient: true } }), "");
+  }
+  for (const copy of ["const p = { limit: 9, ...params };", "const p = { ...params }; p.limit ??= 9;"]) {
+    const { bind, put } = script(copy + check);
+    assert.deepEqual([bind({}), put({ n: 5 })], [[], ""], copy);
+  }
+});
+
+test("binding warns of a param that compares as NaN", () => {
+  for (const [condition, wrong, right] of [
+    ["next.n > params.limit", ["1,000", "10k", { most: 1 }], [1000, "1000", "2026-01-15", "09:00"]],
+    ["next.n > { ...params }.limit * 100", ["1,000"], [1]],
+    ["now > params.limit", ["2026-01-15"], [1]],
+    ['params.limit !== "none" && next.n > params.limit', ["1,000"], ["none"]],
+    ["next.n > parseInt(params.limit) || next.unit === params.limit", [], ["10k"]],
+    ["now > new Date(params.limit)", [], ["2026-01-15"]],
+  ]) {
+    const { bind } = script(`if (${condition}) throw 1;`);
+    for (const limit of wrong) assert.match(bind({ limit }).join(), /^`validate` reads `params.limit`.*no number/, condition);
+    for (const limit of right) assert.deepEqual(bind({ limit }), [], condition);
+  }
+});
+
+test("push warns of code that has no effect, and not of its correct relatives", () => {
+  const warnings = (body) => script(`if (action !== "put") return; ${body}`).warnings;
+  const generator = "function* check(value) { if (value.n > 5) throw 1; yield 1; }";
+  for (const [body, warning] of [
+    ['if (previous === null && next.status !== "placed") throw Error("new");', /not null.*new \(rule.js:2\)/],
+    ['if (previous !== null) return; if (next.status === "paid") throw 1;', /not null/],
+    ["metadata.by = caller;", /changes `metadata`/],
+    ['next = { ...next, role: "member" };', /copy is never stored/],
+    [`${generator} check(next);`, /generator `check`/],
+    ["return { ...next };", /will be refused.*returned an object/],
+  ]) {
+    assert.match(warnings(body), warning, body);
+  }
+  for (const body of [
+    'if (previous == null && next.status !== "placed") throw 1;',
+    'if (next === null || previous !== undefined) throw Error("immutable");',
+    "if (next === null || (previous !== undefined && previous.owner !== caller)) throw 1;",
+    'if (previous !== undefined && (previous === null || typeof previous !== "object")) throw Error("odd");',
+    "if (metadata.by !== caller) throw 1;",
+    "next = { n: 0, ...next }; if (next.n > 5) throw 1;",
+    `${generator} for (const _ of check(next));`,
+    `${generator} [...check(next)];`,
+    "return { ...next }.n < 5;",
+  ]) {
+    assert.equal(warnings(body), "", body);
+  }
+  assert.throws(() => script("return { ...next };").put({}), /returned an object, which is never stored/);
 });

@@ -15,6 +15,8 @@ import { checkedFunctions, EXAMPLES_MAX, ignoredNames, texts } from "./exports.j
 import { Place } from "./generator.js";
 import { examineGlobals } from "./globals.js";
 import { declaredShape, inferredShape } from "./inference.js";
+import { Pitfalls } from "./pitfalls.js";
+import { Probes } from "./probes.js";
 import { Site } from "./rule-shape.js";
 import { RulePlace } from "./rule-values.js";
 import { Search } from "./search.js";
@@ -32,6 +34,8 @@ import { appliesUpgrade } from "./upgrade.js";
 const SIZE_MAX = 2048;
 /** No bucket takes a larger layout. It is replaced with a malformed one, so that the description stays small enough for other buckets. */
 const LAYOUT_LENGTH_MAX = 64 * 1024;
+/** Bounds the merges of all pairs of examples, which serve only for warnings. */
+const PITFALL_POLLS = 20;
 
 /** @type {Analysis} */
 let analysis;
@@ -114,6 +118,7 @@ class Analysis {
     const ancestor = ancestorUse(script, this.site, tokens);
     this.isThreeWay = ancestor.isThreeWay;
     this.warnings.push(...ancestor.warnings);
+    this.pitfalls = new Pitfalls(script, this.site, tokens);
     this.searcher = new Search(script, this.inferShapes(), this.vocabulary, this.isThreeWay);
   }
 
@@ -168,11 +173,28 @@ class Analysis {
       const paths = domain.isDeclared ? "" : site.untypedPaths().slice(0, 3).join(", ");
       if (paths) this.warnings.push(`the first writer chooses the kind of ${paths}, such as number or string, and other kinds are then refused; add \`examples\` that show it`);
     }
+    if (module.merge) this.findPitfalls();
     this.describe();
     if (this.tokens.some(({ text }) => text === "params")) plan.paramTrials = this.paramTrials();
     // The search is for the user's own code. The node's law check covers the module's rules.
     const hasOwnCode = !site || site.has("own") || domain.upgrades;
     return { plan: JSON.stringify(plan), isDone: !module.merge || !hasOwnCode };
+  }
+
+  findPitfalls() {
+    const { script, pitfalls, examples, site } = this;
+    const mergeExamples = () => {
+      for (const { siblings, ancestor, key = CALL.key, params = {} } of casesOf(script.module, "merge")) {
+        quietly(() => script.merge(siblings.map(native.write), { key, params }, ancestor === undefined ? ancestor : native.write(ancestor)));
+      }
+      for (const [index, a] of examples.entries()) for (const b of examples.slice(0, index)) quietly(() => script.merge([a, b], CALL));
+    };
+    this.plan.comparisons = pitfalls.checkTimes(this.values, () => {
+      if (!script.module.apply && (!site || site.has("own"))) quietly(() => native.bounded(mergeExamples, PITFALL_POLLS));
+    });
+    if (!script.module.apply) pitfalls.checkRemovals(this.isThreeWay);
+    pitfalls.checkLatest();
+    this.warnings.push(...pitfalls.warnings.splice(0));
   }
 
   /** @returns {Record<string, any>[]} The author's values, as cases of `validate`. */
@@ -189,6 +211,9 @@ class Analysis {
     const samples = module.merge ? this.plan.samples.slice(0, 3).map((sample) => sample.slice(1)) : [];
     return {
       paths: [],
+      copied: [],
+      operands: [],
+      words: this.vocabulary.words,
       writes: this.writes().map(native.write),
       merges: [...casesOf(module, "merge").map(({ siblings = [] }) => siblings.map(native.write)), ...samples],
       operations: [...this.plan.operations, ...casesOf(module, "apply").flatMap(({ operations = [] }) => operations.map(native.write))],
@@ -209,8 +234,13 @@ class Analysis {
         }
       };
       if (domain.upgrades && domain.sight.level === "stored" && !module.apply) quietly(() => native.bounded(upgradeAll));
-      exploration.run(writes.map(native.write));
-      if (plan.paramTrials) plan.paramTrials.paths = [...exploration.params.values()];
+      const probes = new Probes(exploration, this.tokens);
+      probes.run(writes.map(native.write));
+      if (plan.paramTrials) {
+        plan.paramTrials.paths = [...exploration.params.values()];
+        plan.paramTrials.copied = [...probes.copied.values()];
+        plan.paramTrials.operands = [...probes.operands.values()];
+      }
       warnings.push(...exploration.warnings.values(), ...outcomeGaps(script, exploration.readsPrevious));
     }
     for (const name of script.asynchronous) {
@@ -230,7 +260,11 @@ class Analysis {
     if (module.serial === false) extras.push(["not-serial", ""]);
     if (this.isThreeWay) extras.push(["three-way", ""]);
     extras.push(["script-sizes", JSON.stringify(this.vocabulary.numbers.filter((size) => Number.isInteger(size) && size < SIZE_MAX))]);
-    if (module.merge) extras.push(["script-rule", this.suggestion()]);
+    if (module.merge) {
+      const rule = this.suggestion();
+      const needsEdits = /\blatest\b(?![:"])/.test(rule);
+      extras.push(["script-rule", !needsEdits ? rule : module.apply ? "" : `${rule}, in a bucket with \`--edits\``]);
+    }
     if (module.merge && !module.apply) {
       const layout = JSON.stringify(this.site?.layout() ?? "auto");
       extras.push(["fields", layout.length <= LAYOUT_LENGTH_MAX ? layout : '"a rule with too many fields"']);
@@ -251,7 +285,9 @@ class Analysis {
   search() {
     const { plan } = this;
     const found = this.searcher.next();
-    if (!found) return {};
+    const warnings = this.pitfalls.warnings.splice(0);
+    for (const warning of warnings) plan.extras.push(["warning", warning]);
+    if (!found) return warnings.length ? { plan: JSON.stringify(plan) } : {};
     if (found.isBroken) plan.samples.unshift(found.sample);
     else plan.samples.push(found.sample);
     if (found.ancestor) plan.extras.push(["script-ancestor", found.ancestor]);

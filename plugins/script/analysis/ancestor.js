@@ -4,6 +4,8 @@ import { CALL_PARTS, PROBED } from "../runtime/write.js";
 import { Parameters } from "./parameters.js";
 import { lineOf, usesRule } from "./source.js";
 
+/** Begins a warning that a node leaves out for a bucket that merges edits. */
+export const WITHOUT_EDITS = "without `--edits`, ";
 const PARTS = ["ancestor", ...CALL_PARTS, ...PROBED];
 const SIGNATURE = "it is called with (a, b, { ancestor, key, params })";
 
@@ -32,7 +34,7 @@ export function ancestorUse({ module, file }, site, tokens) {
     uses ||= parts.includes("ancestor") || (escapes && isNamed);
   }
   if (site && warnings.length) throw warnings[0];
-  if (hasEdited && !uses) warnings.push(`\`edited\` gets no ancestor; pass your function's third argument on to the rule ${place}`);
+  if (hasEdited && !uses) warnings.push(`${WITHOUT_EDITS}\`edited\` gets no ancestor; pass your function's third argument on to the rule ${place}`);
   if (uses && module.apply) warnings.push(`the \`merge\` of a data type gets no ancestor ${place}`);
   return { isThreeWay: uses && !module.apply, warnings };
 }

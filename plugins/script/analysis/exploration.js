@@ -8,6 +8,7 @@
 import { quietly, watchAbsent } from "../runtime/absent.js";
 import { native } from "../runtime/native.js";
 import { nearestNumber } from "../runtime/numbers.js";
+import { ReturnedValue } from "../runtime/script.js";
 import { changedArgument, Slip, trialCall } from "../runtime/write.js";
 import { isObject } from "./inference.js";
 
@@ -49,6 +50,10 @@ export class Exploration {
     this.planned = [];
     this.constants = [1, true, {}, [CALLER], [{}], ...new Set([...this.words.slice(0, CONSTANTS_MAX), ...this.numbers.slice(0, CONSTANTS_MAX)])];
     this.acceptsAnyCaller = false;
+    /** Whether the validator has refused a write, other than by failing on it. */
+    this.hasRefused = false;
+    /** @type {string[]} The writes that got somewhere new. */
+    this.distinct = [];
     this.seed = 1;
   }
 
@@ -99,6 +104,7 @@ export class Exploration {
       for (const constant of this.constants) this.planned.push(() => withField(parse(text), path, constant));
     }
     const isNew = this.reached.size > size;
+    if (isNew) this.distinct.push(text);
     if (isNew && (absent.length || refusal)) this.leads.push({ text, absent });
     const isOrdinary = action === (this.script.module.apply ? "apply" : "put");
     if (!refusal && isOrdinary) this.checkAccepted(write, action);
@@ -190,10 +196,11 @@ export class Exploration {
     try {
       script.judge(write.next, call);
     } catch (error) {
-      if (error instanceof Slip) warnings.set("slip", `some writes will be refused: ${script.explain(error)}`);
+      this.hasRefused ||= !(error instanceof TypeError);
+      if (error instanceof Slip || error instanceof ReturnedValue) warnings.set("slip", `some writes will be refused: ${script.explain(error)}`);
       return { ...ran, refusal: { error } };
     }
-    for (const name of ["next", "previous"]) {
+    for (const name of ["next", "previous", "operation", "metadata"]) {
       const change = given[name] !== undefined && changedArgument(name, native.write(given[name]), write[name]);
       if (change) warnings.set(name, `${level === "stored" && name === "next" ? "some writes will be refused: " : ""}${change}`);
     }
@@ -234,13 +241,13 @@ export class Exploration {
 }
 
 /** @type {(write: Write, path: string[], value: unknown) => Write} */
-function withField(write, path, value) {
+export function withField(write, path, value) {
   const parent = path.slice(0, -1).reduce((outer, name) => outer?.[name], write);
   if (isObject(parent)) parent[path.at(-1) ?? ""] = value;
   return write;
 }
 
 /** @type {(text: string) => Write} */
-function parse(text) {
+export function parse(text) {
   return Object(native.parse(text, nearestNumber));
 }

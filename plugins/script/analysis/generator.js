@@ -3,6 +3,7 @@
 // Most faults need related values at the same place of several siblings: equal, or on either side of a constant. So each place
 // draws from a small pool that lasts for the case.
 
+import { hardNumbers } from "./hard-numbers.js";
 import { inferredShape, isObject, valuesUnder } from "./inference.js";
 
 /** @typedef {import("../runtime/shape.js").Shape} Shape */
@@ -62,8 +63,12 @@ export class Place {
 }
 
 export class Generator {
-  /** @param {Vocabulary} vocabulary */
-  constructor(vocabulary) {
+  /**
+   * @param {Vocabulary} vocabulary
+   * @param {boolean} isHard Whether its cases have hard numbers.
+   */
+  constructor(vocabulary, isHard = false) {
+    this.isHard = isHard;
     this.words = vocabulary.words;
     this.names = [...new Set([...vocabulary.words, ...vocabulary.fields])];
     this.constants = vocabulary.numbers.filter((number) => number !== 0 && number !== 1);
@@ -74,6 +79,8 @@ export class Generator {
     this.mayBeLong = false;
     /** Whether the case takes the values of each pool in turn, because a cycle needs three that differ. */
     this.takesTurns = false;
+    /** @type {"none" | "some" | "shared"} Which places of the case get hard numbers. With shared ones, fields can swap their values. */
+    this.hardness = "none";
     /** Inside that list, the number of the item. */
     this.item = -1;
   }
@@ -87,6 +94,7 @@ export class Generator {
   next(root, mayBeLong) {
     this.pools.clear();
     this.mayBeLong = mayBeLong;
+    this.hardness = this.isHard ? this.pick(["some", "some", "shared"]) : "none";
     this.takesTurns = this.oneIn(3);
     return [this.oneIn(2) ? "key" : this.pick(this.variants(this.word(["key"]), "key")), [0, 1, 2].map(() => root.draw(this))];
   }
@@ -284,6 +292,13 @@ export class Generator {
     const { numbers } = place;
     const pool = this.pool(numbers, () => {
       const usual = numbers.length ? numbers : [1, 2];
+      if (this.hardness === "shared" || (this.hardness === "some" && !this.oneIn(3))) {
+        const draw = () => hardNumbers(this, this.pick(usual));
+        const fits = (/** @type {number} */ number) =>
+          Math.abs(number) <= Number.MAX_SAFE_INTEGER && (number >= 0 || !place.shape.unsigned) && (!isInteger || Number.isInteger(number));
+        const hard = (this.hardness === "shared" ? this.pool(this, draw) : draw()).filter(fits);
+        if (hard.length > 1) return hard;
+      }
       const limit = this.constant(100) * this.pick([1, 1, 1, 1, 1, 1, 1000]);
       const base = this.pick([0, this.pick(usual)]);
       const choices = [
@@ -299,7 +314,9 @@ export class Generator {
       ];
       const sign = numbers.some((number) => number < 0) && this.oneIn(3) ? -1 : 1;
       const isWhole = isInteger || (usual.every(Number.isInteger) && Number.isInteger(limit));
-      return this.pick(choices).map((number) => sign * (isWhole ? Math.round(number) : number));
+      const drawn = this.pick(choices).map((number) => sign * (isWhole ? Math.round(number) : number));
+      // A tie of -1 with 1 is a fault for the search to report, and no sign that the script was not written for negative numbers.
+      return place.kinds.includes("negative") ? drawn.map((number) => (number === 1 || number === 2 ? number + 2 : number)) : drawn;
     });
     return this.item < 0 || pool.length > 2 ? this.take(pool) : (pool[0] ?? 0) + this.item;
   }

@@ -50,6 +50,11 @@ export class Site {
     return [this.inner, ...this.fields.map(([, field]) => field)].flatMap((site) => site?.untypedPaths() ?? []);
   }
 
+  /** @returns {boolean} Whether only a bucket that merges edits takes this rule. */
+  hasLatest() {
+    return this.rule.layout === "latest" || Boolean(this.inner?.hasLatest()) || this.fields.some(([, field]) => field.hasLatest());
+  }
+
   /** @returns {unknown} The extra `fields` (docs/plugin-contract.md). */
   layout() {
     const { rule, inner } = this;

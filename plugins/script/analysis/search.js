@@ -19,6 +19,8 @@ const SAMPLE_LENGTH_MAX = 6 * 1024;
 /** Cases with unusual numbers at one place, and the places that get them. */
 const PROBES = 32;
 const PROBED_PLACES_MAX = 12;
+/** Every third case has hard numbers, up to this many. More would take their fuel from the faults that need a long search. */
+const HARD_CASES_MAX = 200;
 
 export class Search {
   /**
@@ -35,6 +37,8 @@ export class Search {
     this.isThreeWay = isThreeWay;
     this.drawCount = 0;
     this.generator = new Generator(vocabulary);
+    this.hardGenerator = new Generator(vocabulary, true);
+    this.hardCasesLeft = roots.some((root) => root.all().some(({ shape }) => shape.number || shape.integer)) ? HARD_CASES_MAX : 0;
     this.unseenWords = vocabulary.words;
     this.seedCount = 0;
   }
@@ -56,10 +60,11 @@ export class Search {
 
   /**
    * @param {boolean} mayBeLong
+   * @param {Generator} generator
    * @returns {Case}
    */
-  draw(mayBeLong) {
-    const { generator, roots } = this;
+  draw(mayBeLong, generator = this.generator) {
+    const { roots } = this;
     const root = /** @type {Place} */ (roots[this.drawCount++ % roots.length]);
     const [key, values] = generator.next(root, mayBeLong);
     const sample = [key, ...values.map((value) => native.write(value))];
@@ -117,10 +122,11 @@ export class Search {
    * @returns {Case & { isBroken: boolean } | undefined}
    */
   next() {
-    const drawn = this.draw(true);
+    const isHard = this.drawCount % 3 === 0 && this.hardCasesLeft-- > 0;
+    const drawn = isHard ? this.draw(false, this.hardGenerator) : this.draw(true);
     const { sample } = drawn;
     const text = sample.slice(1).join();
-    const unseen = this.seedCount < SEEDS_MAX && text.length <= SEED_BYTES_MAX && this.unseenWords.filter((word) => !text.includes(word));
+    const unseen = !isHard && this.seedCount < SEEDS_MAX && text.length <= SEED_BYTES_MAX && this.unseenWords.filter((word) => !text.includes(word));
     const isSeed = unseen && unseen.length < this.unseenWords.length;
     if (!isSeed && !this.isSuspect(drawn)) return undefined;
     try {

@@ -24,13 +24,14 @@ export function suggestedRule(place, name = "", id = undefined) {
   if (shape.fields) {
     const time = fields.find(([field, inner]) => TIME.test(field) && !LESSER.test(field) && isOrdered(inner));
     if (time) return `newest(${JSON.stringify(time[0])})`;
-    if (!fields.length) return `each(${rest ? suggestedRule(rest, name) : "edited"})`;
+    if (!fields.length) return `each(${rest ? suggestedRule(rest, name) : "latest"})`;
     const rules = fields.map(([field, inner]) => `${/^[a-z_$][\w$]*$/i.test(field) ? field : JSON.stringify(field)}: ${suggestedRule(inner, field)}`);
     return `record({ ${rules.join(", ")} }${rest ? `, ${suggestedRule(rest)}` : ""})`;
   }
   if (shape.words) return `steps(${shape.words.map((word) => JSON.stringify(word)).join(", ")})`;
+  if (isOrdered(place) && place.strings.length) return LESSER.test(name) ? "minTime" : "maxTime";
   if (isOrdered(place) || shape.boolean) return LESSER.test(name) ? "min" : "max";
-  return "edited";
+  return "latest";
 }
 
 /**

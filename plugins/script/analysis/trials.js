@@ -45,7 +45,10 @@ export function trying(script, occasion, work) {
  */
 export function mergedExamples(script, examples) {
   return examples.flatMap((example, index) => {
-    trying(script, `in the example ${example}`, () => script.merge([example], CALL));
+    trying(script, `in the example ${example}`, () => {
+      script.fitting(example, CALL);
+      return example;
+    });
     const others = new Set([example, examples[(index + 1) % examples.length] ?? "", examples[0] ?? ""]);
     return [...others].flatMap((other) => trying(script, `merging ${example} and ${other}`, () => script.merge([example, other], CALL)) ?? []);
   });

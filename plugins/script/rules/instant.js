@@ -10,6 +10,9 @@ const CYCLE_YEARS = 400;
 const CYCLE_MS = 146_097 * 86_400_000;
 /** As seconds this is in the year 5138, and as milliseconds in 1973. */
 const SECONDS_MAX = 1e11;
+/** A number looks like a Unix time if it falls between the years 2001 and 2096. */
+export const RECENT_SECONDS_MIN = 1e9;
+export const RECENT_SECONDS_MAX = 4e9;
 
 /**
  * @param {string} text

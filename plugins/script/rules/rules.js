@@ -4,7 +4,7 @@
 // their order or grouping.
 
 import { canonical } from "./canonical.js";
-import { anyInstant, instant } from "./instant.js";
+import { anyInstant, instant, RECENT_SECONDS_MIN } from "./instant.js";
 
 /**
  * What a rule gets beside the two values. An inner rule gets its own part of the ancestor.
@@ -41,6 +41,9 @@ const [UNCHANGED, REMOVED, CLEARED, CHANGED] = [0, 1, 2, 3];
 
 /** @type {WeakMap<Function, Definition>} */
 export const definitions = new WeakMap();
+
+/** @type {{ onCompare?: (kind: Definition["kind"], a: unknown, b: unknown) => void }} Sees what `max`, `min` and `newest` compare. */
+export const observer = {};
 
 /** Why a rule keeps the siblings. */
 export class Unmergeable extends Error {
@@ -120,6 +123,7 @@ export function newest(field, /** @type {never[]} */ ...rest) {
       const second = timeOf(b, field);
       // A number may count seconds, milliseconds or versions.
       if (first.length !== second.length) refuse(`has ${brief(field)} as a number in one sibling and as a timestamp in another`);
+      if (first.length === 1) observer.onCompare?.("newest", a[field], b[field]);
       return (order(first[0], second[0]) || order(first[1], second[1]) || order(canonical(a), canonical(b))) < 0 ? b : a;
     },
   });
@@ -222,7 +226,7 @@ function rule(definition) {
  * A value that only one side has goes through its rule too, or it would be sorted in one grouping and not in another.
  * @type {(definition: Definition, a: any, b: any, ancestor: any, call: MergeCall) => any}
  */
-function combine(definition, a, b, ancestor, call) {
+export function combine(definition, a, b, ancestor, call) {
   if (definition.kind === "edited") return joinEdited(a, b, ancestor, call);
   const first = a ?? b;
   if (first === undefined || first === null) return a === null ? a : b;
@@ -241,7 +245,10 @@ function extreme(name, sign) {
         }
         if (kindOf(a) !== kindOf(b)) refuse(`is ${both(a, b)}, which \`${name}\` cannot compare`);
       }
-      return a === b || sign * (order(a, b) || order(canonical(a), canonical(b))) > 0 ? a : b;
+      if (a === b) return a;
+      // Small numbers are no times, and the call costs more than this check.
+      if (typeof a === "string" || a >= RECENT_SECONDS_MIN) observer.onCompare?.("extreme", a, b);
+      return sign * (order(a, b) || order(canonical(a), canonical(b))) > 0 ? a : b;
     },
   });
 }
@@ -382,7 +389,7 @@ function kindOf(value) {
 }
 
 /** @type {(value: unknown) => boolean} */
-function isObject(value) {
+export function isObject(value) {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
@@ -392,7 +399,7 @@ function isScalar(value) {
 }
 
 /** @type {(object: any, name: string) => unknown} */
-function part(object, name) {
+export function part(object, name) {
   return isObject(object) && Object.hasOwn(object, name) ? object[name] : undefined;
 }
 
@@ -413,7 +420,7 @@ function refuse(problem) {
  * Adds a step to the front of an error's path.
  * @type {(error: unknown, step: string) => unknown}
  */
-function below(error, step) {
+export function below(error, step) {
   if (error instanceof Unmergeable) {
     error.path = step + error.path;
     error.message = `${error.path} ${error.problem}`;
@@ -422,7 +429,7 @@ function below(error, step) {
 }
 
 /** @type {(a: unknown, b: unknown) => string} */
-function both(a, b) {
+export function both(a, b) {
   return `${brief(a)} in one sibling and ${brief(b)} in another`;
 }
 

@@ -27,6 +27,20 @@ export function watchAbsent(value, path, onRead) {
 }
 
 /**
+ * Treats an absent field as read. Its stand-in becomes a field of the object itself, so that copies of the object have it too.
+ * @param {any} root
+ * @param {string[]} path
+ * @param {(path: string[]) => unknown} onRead
+ */
+export function supply(root, path, onRead) {
+  const parent = path.slice(0, -1).reduce((outer, name) => outer?.[name], root);
+  const name = path.at(-1) ?? "";
+  if (Object(parent) !== parent || Object.hasOwn(parent, name)) return;
+  const standIn = onRead(path);
+  if (standIn !== undefined) parent[name] = standIn;
+}
+
+/**
  * Runs trials, whose log would confuse the script's author. Ignores what they throw.
  * @param {() => unknown} work
  */

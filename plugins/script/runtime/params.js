@@ -1,4 +1,4 @@
-// Tells the operator who binds a script which of the params that it reads the bucket lacks.
+// Tells the operator who binds a script which of the params that it reads the bucket lacks, or has in a form that is no number.
 
 import { quietly, watchAbsent } from "./absent.js";
 import { native } from "./native.js";
@@ -6,9 +6,17 @@ import { nearestNumber } from "./numbers.js";
 import { trialCall } from "./write.js";
 
 /**
+ * A param that `validate` compares or calculates with. Unless it needs a number, it may be compared with text.
+ * @typedef {{ path: string[], needsNumber: boolean }} Operand
+ */
+
+/**
  * What the analysis leaves for the check of a bucket's params.
  * @typedef {object} ParamTrials
  * @property {string[][]} paths The params that `validate` read on generated writes.
+ * @property {string[][]} copied Those that it reads from a copy, without a default. These paths begin with "params".
+ * @property {Operand[]} operands
+ * @property {string[]} words The strings in the script. As a param, one of them may have a meaning of its own, such as "unlimited".
  * @property {string[]} writes The author's own, in the form of cases.
  * @property {string[][]} merges
  * @property {string[]} operations
@@ -17,6 +25,9 @@ import { trialCall } from "./write.js";
 /** These two keep the trials within the fuel of one call. Polls do not count the reading and writing of JSON. */
 const POLLS_MAX = 4;
 const WRITES_LENGTH_MAX = 6 * 1024;
+/** Dates and times of day are rightly compared as text. */
+const TIME = /^(\d{4}-|\d\d:)\d\d/;
+const SHOWN_MAX = 40;
 
 /**
  * Each warning begins with the function, by which a node tells the role that it concerns.
@@ -25,7 +36,7 @@ const WRITES_LENGTH_MAX = 6 * 1024;
  * @param {unknown} params
  * @returns {string[]}
  */
-export function absentParams(script, { paths, writes, merges, operations }, params) {
+export function paramWarnings(script, { paths, operands, words, writes, merges, operations }, params) {
   /** @type {Set<string>} */
   const warnings = new Set();
   let reader = "validate";
@@ -42,6 +53,13 @@ export function absentParams(script, { paths, writes, merges, operations }, para
       report(path.slice(0, depth + 1));
       break;
     }
+  }
+  for (const { path, needsNumber } of operands) {
+    const value = path.reduce((/** @type {any} */ outer, name) => outer?.[name], params);
+    if (value === undefined || !Number.isNaN(Number(value)) || words.includes(value) || (!needsNumber && TIME.test(value))) continue;
+    const shown = Array.from(native.write(value).slice(0, 2 * SHOWN_MAX)).slice(0, SHOWN_MAX).join("");
+    const remedy = needsNumber ? "write it as a number" : "write it as a number, unless it is compared with text";
+    warnings.add(`\`validate\` reads \`params.${path.join(".")}\` to compare or calculate, but no number is greater or less than ${shown}; ${remedy}`);
   }
   const call = { key: "key", params };
   const attempt = (/** @type {string} */ name, /** @type {() => unknown} */ work) => {

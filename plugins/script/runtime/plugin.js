@@ -2,12 +2,15 @@
 //
 // Invariant: whatever a script throws keeps the siblings or refuses the write.
 
-import { undefinedParam, watchAbsent } from "./absent.js";
+import { observer } from "../rules/rules.js";
+import { supply, undefinedParam, watchAbsent } from "./absent.js";
 import { prepare } from "./environment.js";
 import { LOG_WARN, native } from "./native.js";
 import { nearestNumber } from "./numbers.js";
-import { absentParams } from "./params.js";
+import { paramWarnings } from "./params.js";
 import { Script, UnfitValue } from "./script.js";
+import { doubtfulTime, mayBeMixed, mixedTimes } from "./times.js";
+import { VariantMerge } from "./variants.js";
 import { seesOutcomes } from "./write.js";
 
 /** @typedef {[number, string, string]} Answer */
@@ -19,12 +22,15 @@ import { seesOutcomes } from "./write.js";
  * @property {string[][]} samples Each is a key, followed by its siblings.
  * @property {string[]} operations
  * @property {[string, string][]} extras Of `describe`.
+ * @property {import("./times.js").Comparison[]} [comparisons] Where a put is checked for doubtful times.
  * @property {import("./params.js").ParamTrials} [paramTrials] Only if the script mentions params.
  */
 
 const OK = 0;
 const REFUSED = 1;
 const KEEP_SIBLINGS = 3;
+/** Of one merge, so that a large one needs hardly more fuel. */
+const TIME_CHECKS_MAX = 16;
 
 /** @type {Script} */
 let script;
@@ -61,7 +67,7 @@ export function operations() {
 export function checkParams(params) {
   try {
     const given = call("", params).params;
-    if (plan.paramTrials) for (const warning of absentParams(script, plan.paramTrials, given)) native.log(LOG_WARN, warning);
+    if (plan.paramTrials) for (const warning of paramWarnings(script, plan.paramTrials, given)) native.log(LOG_WARN, warning);
     return [OK, "", ""];
   } catch (error) {
     return [REFUSED, script.explain(error), ""];
@@ -72,6 +78,9 @@ export function checkParams(params) {
 export function resolve(key, siblings, extras, params) {
   try {
     if (extras.upgrade && siblings.length === 1) return [OK, script.upgraded(siblings[0] ?? "", call(key, params)), ""];
+    if (siblings.length === 1) return [OK, checkFit(siblings[0] ?? "", call(key, params)), ""];
+    logMixedTimes();
+    if (extras.edits && script.rule) return [OK, new VariantMerge(script, call(key, params)).run(script.rule, siblings), ""];
     return [OK, script.merge(siblings, call(key, params), extras.ancestor), ""];
   } catch (error) {
     // A misspelt name is no decision to keep the siblings, and the law check has to see it.
@@ -94,6 +103,7 @@ export function validate(key, value, extras, params, keyBytes) {
     const name = undefinedParam((onRead) => {
       const watched = call(key, params);
       watchAbsent(watched.params, ["params"], onRead);
+      for (const path of plan.paramTrials?.copied ?? []) supply(watched, path, onRead);
       validateWrite(watched, value, extras);
     });
     if (!name) return "";
@@ -113,6 +123,25 @@ export function apply(key, state, operation, actor, counter, now, params) {
 /** @type {(key: string, state: ArrayBuffer, params: ArrayBuffer) => Answer} */
 export function view(key, state, params) {
   return refusing("application/json", () => script.view(state, call(key, params)));
+}
+
+/**
+ * A node passes a single sibling to learn whether it could be merged. The answer is empty, or a warning for its writer.
+ * @type {(text: import("./script.js").Json, given: import("./script.js").Call) => string}
+ */
+function checkFit(text, given) {
+  const doubt = doubtfulTime(plan.comparisons ?? [], script.fitting(text, given));
+  return doubt ? script.explain(`warning: ${doubt}`) : "";
+}
+
+function logMixedTimes() {
+  let checks = 0;
+  observer.onCompare = (kind, a, b) => {
+    if (!mayBeMixed(a, b)) return;
+    const warning = mixedTimes(kind, a, b);
+    if (warning) native.log(LOG_WARN, warning);
+    if (warning || ++checks === TIME_CHECKS_MAX) observer.onCompare = undefined;
+  };
 }
 
 /** @type {(given: import("./script.js").Call, value: ArrayBuffer, extras: Record<string, ArrayBuffer | undefined>) => void} */

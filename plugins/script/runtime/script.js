@@ -32,6 +32,9 @@ const WATCHED_BYTES_MAX = 4096;
 /** A value that the script was not called with, or a result that was not used. */
 export class UnfitValue extends Error {}
 
+/** The result of a validator that seems to expect it to be stored. */
+export class ReturnedValue extends UnfitValue {}
+
 export class Script {
   /**
    * Runs the script's top level.
@@ -74,7 +77,16 @@ export class Script {
   }
 
   /**
-   * A node passes a single sibling to learn whether it could be merged.
+   * Reads a value, and throws unless it could be merged.
+   * @param {Json} text
+   * @param {Call} call
+   * @returns {unknown}
+   */
+  fitting(text, call) {
+    return this.normalized(this.value(text, "the value", call), "the value", call);
+  }
+
+  /**
    * @param {Json[]} siblings
    * @param {Call} call
    * @param {Json} [ancestor]
@@ -82,8 +94,7 @@ export class Script {
    */
   merge(siblings, call, ancestor) {
     const numbersOf = siblingNumbers();
-    let merged = this.value(siblings[0] ?? "", siblings.length > 1 ? "a sibling" : "the value", call, numbersOf(0));
-    if (siblings.length === 1) this.normalized(merged, "the value", call);
+    let merged = this.value(siblings[0] ?? "", "a sibling", call, numbersOf(0));
     let text = "";
     for (let index = 1; index < siblings.length; index++) {
       const sibling = this.value(siblings[index] ?? "", "a sibling", call, numbersOf(index));
@@ -188,6 +199,10 @@ export class Script {
    */
   judge(value, call) {
     const verdict = withGuard(value, call, this.domain.sight, (write) => this.invoke("validate", value, write));
+    if (typeof verdict === "object" && verdict !== null && !(verdict instanceof Error || verdict instanceof Promise)) {
+      const kind = Array.isArray(verdict) ? "an array" : "an object";
+      throw new ReturnedValue(`\`validate\` in ${this.file} returned ${kind}, which is never stored; it accepts by returning nothing, and refuses by throwing`);
+    }
     if (verdict !== undefined && verdict !== true) {
       throw new UnfitValue(`\`validate\` in ${this.file} returned ${String(verdict)}; it accepts by returning nothing`);
     }

@@ -22,6 +22,11 @@ use std::sync::Arc;
 /// Stands where a merge has its scaling, and is none of its values, so that an earlier release refuses the question. Release
 /// 0.2.0 has `o` here; it batches operations differently, so the two do not audit each other's.
 const OPERATIONS_FOLLOW: u8 = b'p';
+/// Stands in the same place if the siblings are the variants of a document.
+const ARE_VARIANTS: u8 = b'e';
+
+/// The code of an answer to `Ask::Fit` for a value that merges, but perhaps not as its writer expects.
+pub const DOUBTFUL_FIT: &str = "doubtful";
 
 /// One question to one guest.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -78,6 +83,11 @@ impl Question {
             binding,
             ask: Ask::View(Bytes::new()),
         }
+    }
+
+    /// Whether it is about the conflicting fields of one document, in a bucket that merges edits.
+    pub fn has_variants(&self) -> bool {
+        matches!(&self.ask, Ask::Resolve(siblings) if siblings.are_variants)
     }
 
     /// What the call may use.
@@ -148,6 +158,9 @@ impl Question {
                 .iter()
                 .for_each(|update| update.encode(&mut writer));
         }
+        if self.has_variants() {
+            writer.byte(ARE_VARIANTS);
+        }
         self.binding.scaling.encode_last(&mut writer);
         Some(writer.finish())
     }
@@ -167,7 +180,10 @@ impl Question {
             .map(|_| Version::decode(&mut reader))
             .collect::<Result<_, _>>()?;
         let mut operations = None;
-        if reader.rest().first() == Some(&OPERATIONS_FOLLOW) {
+        let are_variants = reader.rest().first() == Some(&ARE_VARIANTS);
+        if are_variants {
+            reader.byte()?;
+        } else if reader.rest().first() == Some(&OPERATIONS_FOLLOW) {
             reader.byte()?;
             let count = reader.number_max("operations", UPDATES_PER_CALL_MAX)?;
             let updates = (0..count).map(|_| Update::decode(&mut reader));
@@ -185,7 +201,11 @@ impl Question {
                 siblings,
                 operations,
             },
-            None => Ask::Resolve(Siblings::new(siblings).ok_or_else(malformed)?),
+            None => {
+                let mut siblings = Siblings::new(siblings).ok_or_else(malformed)?;
+                siblings.are_variants = are_variants;
+                Ask::Resolve(siblings)
+            }
         };
         Ok(Self { key, binding, ask })
     }

@@ -10,7 +10,11 @@ use std::ops::Deref;
 
 /// Two or more values of one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Siblings(Vec<Version>);
+pub struct Siblings {
+    values: Vec<Version>,
+    /// They show one document of a bucket that merges edits, and only the fields in which they differ are taken from the answer.
+    pub are_variants: bool,
+}
 
 impl Siblings {
     /// None if there is nothing to merge.
@@ -19,7 +23,10 @@ impl Siblings {
     }
 
     pub fn pair(first: Version, second: Version) -> Self {
-        Self(vec![first, second])
+        Self {
+            values: vec![first, second],
+            are_variants: false,
+        }
     }
 }
 
@@ -31,7 +38,10 @@ impl TryFrom<Vec<Version>> for Siblings {
         if values.len() < 2 {
             return Err(values.pop().map(Box::new));
         }
-        Ok(Self(values))
+        Ok(Self {
+            values,
+            are_variants: false,
+        })
     }
 }
 
@@ -39,6 +49,6 @@ impl Deref for Siblings {
     type Target = [Version];
 
     fn deref(&self) -> &[Version] {
-        &self.0
+        &self.values
     }
 }

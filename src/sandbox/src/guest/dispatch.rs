@@ -10,7 +10,7 @@ use bytes::Bytes;
 use rejoin_core::bucket::ValidatorSight;
 use rejoin_core::causality::version::Version;
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution};
-use rejoin_core::reconcile::question::{Ask, Question};
+use rejoin_core::reconcile::question::{Ask, DOUBTFUL_FIT, Question};
 use rejoin_core::reconcile::review::{ReviewedWrite, WriteAction};
 
 impl Caller<'_> {
@@ -55,6 +55,14 @@ impl Caller<'_> {
                     code: "unfit".to_owned(),
                     message,
                 },
+                Resolution::Merged(ref text)
+                    if let Some(doubt) = text.strip_prefix(b"warning: ") =>
+                {
+                    Judgement::Refused {
+                        code: DOUBTFUL_FIT.to_owned(),
+                        message: String::from_utf8_lossy(doubt).into_owned(),
+                    }
+                }
                 _ => Judgement::Accepted,
             };
             report.answer = Answer::Judged { judgement, fuel };
@@ -73,6 +81,11 @@ impl Caller<'_> {
             if let Some(judgement) = exactness::refusal(&write) {
                 report.answer = Answer::Judged { judgement, fuel: 0 };
                 return Ok(report);
+            }
+            if !write.is_document {
+                std::iter::once(&mut write.next)
+                    .chain(&mut write.previous)
+                    .for_each(exactness::drop_byte_order_mark);
             }
             // A fixture has no bucket whose resolver would do this. A script does it itself.
             let upgrades = self.plugin.upgrade.is_some() && self.plugin.updater.is_none();

@@ -187,7 +187,11 @@ impl Caller<'_> {
         let resolve =
             instance.get_typed_func::<ResolveGiven, (ResolutionTaken,)>(&mut *store, function)?;
         let given: Vec<SiblingGiven> = siblings.iter().map(SiblingGiven::of).collect();
-        let extra = ancestor.as_ref().map(ExtraGiven::ancestor);
+        let extra = if question.has_variants() {
+            Some(ExtraGiven::EDITS)
+        } else {
+            ancestor.as_ref().map(ExtraGiven::ancestor)
+        };
         let given = (
             &question.key.bytes()[..],
             &given[..],

@@ -20,6 +20,11 @@ pub(crate) struct ExtraGiven<'a> {
 }
 
 impl<'a> ExtraGiven<'a> {
+    pub(super) const EDITS: Self = Self {
+        name: "edits",
+        value: &[],
+    };
+
     pub(super) fn ancestor(value: &'a Bytes) -> Self {
         Self {
             name: "ancestor",

@@ -31,6 +31,8 @@ const SOURCE_BYTES_MAX: usize = 128 * 1024;
 const FILE_NAME_BYTES_MAX: usize = 80;
 /// Fuel for reading the source, running its top level and trying its examples: about two seconds.
 const LOAD_FUEL: u64 = 3_000_000_000;
+/// For trying a validator on generated writes: as much as for loading it, and a third more for the probes.
+const EXPLORE_FUEL: u64 = 4_000_000_000;
 /// The analysis gets this much more for each byte of the source, which it reads in JavaScript.
 const SOURCE_BYTE_FUEL: u64 = 100_000;
 /// Fuel of the search for a counterexample: about a second, or two thousand small cases.
@@ -153,7 +155,7 @@ impl Script {
         let functions = Finding::parse(&analysed?)?.functions;
         let first = Finding::parse(&engine.call("complete", "", load_fuel)?)?;
         let mut plan = first.plan.unwrap_or_default();
-        if let Ok(answer) = engine.call("explore", "", LOAD_FUEL) {
+        if let Ok(answer) = engine.call("explore", "", EXPLORE_FUEL) {
             plan = Finding::parse(&answer)?.plan.unwrap_or(plan);
         } else if !first.is_done {
             // A trap on a generated write is no verdict, but the search needs an intact engine.

@@ -37,9 +37,14 @@ pub(super) static RUNTIME: &[RuntimeModule] = modules![
     "runtime/write.js",
     "runtime/absent.js",
     "runtime/comparable.js",
+    "runtime/times.js",
     "runtime/script.js",
 ];
-pub(super) static PLUGIN: &[RuntimeModule] = modules!["runtime/params.js", "runtime/plugin.js"];
+pub(super) static PLUGIN: &[RuntimeModule] = modules![
+    "runtime/params.js",
+    "runtime/variants.js",
+    "runtime/plugin.js"
+];
 pub(super) static ANALYSIS: &[RuntimeModule] = modules![
     "analysis/tokens.js",
     "analysis/parameters.js",
@@ -49,15 +54,18 @@ pub(super) static ANALYSIS: &[RuntimeModule] = modules![
     "analysis/cases.js",
     "analysis/trials.js",
     "analysis/exports.js",
+    "analysis/hard-numbers.js",
     "analysis/generator.js",
     "analysis/inherited.js",
     "analysis/globals.js",
     "analysis/rule-shape.js",
     "analysis/rule-values.js",
+    "analysis/pitfalls.js",
     "analysis/search.js",
     "analysis/sight.js",
     "analysis/suggestion.js",
     "analysis/exploration.js",
+    "analysis/probes.js",
     "analysis/upgrade.js",
     "analysis/analysis.js",
 ];

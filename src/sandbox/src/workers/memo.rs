@@ -21,6 +21,7 @@ impl Name {
     /// None for what is not remembered: a validation, an operation, a query, or a question that is too long to be worth it.
     pub fn of(question: &Question) -> Option<Self> {
         let (kind, siblings, state) = match &question.ask {
+            Ask::Resolve(siblings) if siblings.are_variants => (b'e', &siblings[..], &[][..]),
             Ask::Resolve(siblings) => (b'r', &siblings[..], &[][..]),
             Ask::View(state) => (b'v', &[][..], &state[..]),
             Ask::Apply {

@@ -8,7 +8,7 @@ use rejoin_core::coordinator::request::{PutRequest, Resolved};
 use rejoin_core::limits::{FIT_CHECK_BYTES_MAX, FIT_CHECK_MS, GUEST_DEADLINE_PARTS};
 use rejoin_core::metadata::incident::IncidentScope;
 use rejoin_core::reconcile::answer::{Answer, Judgement, shown};
-use rejoin_core::reconcile::question::{Ask, Question};
+use rejoin_core::reconcile::question::{Ask, DOUBTFUL_FIT, Question};
 use std::time::{Duration, Instant};
 
 /// The question whether the value of one put fits the bucket's script.
@@ -56,15 +56,20 @@ impl FitCheck {
         // Boxed, so that other puts have no room for it in their futures.
         let answer = Box::pin(host.guests.workers().ask_optional(*self.0, end)).await?;
         let Answer::Judged {
-            judgement: Judgement::Refused { message, .. },
+            judgement: Judgement::Refused { code, message },
             ..
         } = answer
         else {
             return None;
         };
+        let problem = shown(&message).replacen("a sibling", "the value", 1);
+        if code == DOUBTFUL_FIT {
+            return Some(format!(
+                "a conflict with this value may be merged wrongly: {problem}"
+            ));
+        }
         Some(format!(
-            "a conflict with this value will not be merged: {}. If the value is right, extend the script's rules, `examples` or `shape`, or export `upgrade`; then push and activate it",
-            shown(&message).replacen("a sibling", "the value", 1)
+            "a conflict with this value will not be merged: {problem}. If the value is right, extend the script's rules, `examples` or `shape`, or export `upgrade`; then push and activate it"
         ))
     }
 }
