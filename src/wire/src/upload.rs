@@ -1,5 +1,11 @@
-//! The header with which an upload says that its plugin comes from a backup.
+//! The texts of an upload that both the node and the command line know.
 
 /// A plugin from a backup was accepted once, so today's rules for new uploads do not apply to it. Counts only if an
 /// administrator sends it. Earlier releases ignore it.
 pub const RESTORED_HEADER: &str = "rejoin-restored-plugin";
+
+/// The remark on a compiled three-way resolver, for which the command line suggests `--ancestors`.
+pub const THREE_WAY_REMARK: &str = "resolver: it uses the ancestor, if its bucket retains any";
+
+/// The remark on a resolver whose layout has `latest`, for which the command line suggests `--edits`.
+pub const EDITS_REMARK: &str = "resolver: it uses `latest`, which needs a bucket that merges edits";

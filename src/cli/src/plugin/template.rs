@@ -46,7 +46,7 @@ pub struct ProjectKind {
     pub what: &'static str,
     /// What the template's example does.
     pub example: &'static str,
-    /// The option of `rejoin bucket create` that binds it.
+    /// The options of `rejoin bucket create` that bind it, up to its name.
     pub option: &'static str,
     /// The values of `--lang` that have this template, in prose.
     pub languages: &'static str,
@@ -150,7 +150,7 @@ pub fn further_wit(world: &str) -> &'static [TemplateFile] {
 pub const RESOLVER: ProjectKind = ProjectKind {
     what: "a resolver",
     example: "the union of lines",
-    option: "--resolver",
+    option: "--ancestors 2 --resolver",
     languages: "any language",
     name: "line-union",
     world: RESOLVER_WORLD,

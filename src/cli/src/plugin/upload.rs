@@ -18,7 +18,7 @@ use rejoin_core::metadata::grade::Grade;
 use rejoin_sandbox::library::{Origin, digest_of};
 use rejoin_sandbox::script::FIRST_VERSION;
 use rejoin_wire::proto::v1 as proto;
-use rejoin_wire::upload::RESTORED_HEADER;
+use rejoin_wire::upload::{EDITS_REMARK, RESTORED_HEADER, THREE_WAY_REMARK};
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 use std::time::Duration;
@@ -119,9 +119,18 @@ pub async fn run(file: &Path, connection: &Connection, format: Format) -> anyhow
     } else {
         roles.first().unwrap_or(&"validator")
     };
-    format.note(format_args!(
-        "next: rejoin bucket create NAME --{role} {name}"
-    ));
+    let mut options = format!("--{role} {name}");
+    // Only a script takes both roles by default.
+    if script_name.is_none() && role != "validator" && roles.contains(&"validator") {
+        options += &format!(" --validator {name}");
+    }
+    if role == "resolver" && view.remarks.iter().any(|remark| remark == THREE_WAY_REMARK) {
+        options += " --ancestors 2";
+    }
+    if role == "resolver" && view.remarks.iter().any(|remark| remark == EDITS_REMARK) {
+        options += " --edits";
+    }
+    format.note(format_args!("next: rejoin bucket create NAME {options}"));
     Ok(())
 }
 

@@ -4,7 +4,7 @@
 
 use super::report::CallReport;
 use super::wit_types::{ExtraGiven, ResolutionTaken, ResolveGiven, SiblingGiven};
-use super::{Caller, upgraded_bytes_max};
+use super::{Caller, exactness, upgraded_bytes_max};
 use bytes::Bytes;
 use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Resolution, shown};
@@ -22,6 +22,15 @@ impl Caller<'_> {
         must_merge: bool,
     ) -> CallReport {
         let mut report = CallReport::not_started();
+        // Otherwise the code would depend on what the resolver's parser makes of the flaw.
+        if must_merge && let Some(flaw) = value.bytes().and_then(|bytes| exactness::flaw(bytes)) {
+            let view = Err(TypeRefusal {
+                code: "inexact".to_owned(),
+                message: shown(&format!("the value {flaw}")),
+            });
+            report.answer = Answer::Viewed { view, fuel: 0 };
+            return report;
+        }
         let attempt = match self.upgraded(question, value, &mut report) {
             Ok(Ok(current)) if must_merge => self.merge_with_itself(question, current, &mut report),
             other => other,

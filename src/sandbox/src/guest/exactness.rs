@@ -2,6 +2,7 @@
 //!
 //! Invariant: the verdict does not depend on the validator's language.
 
+use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::limits::writes::PADDING_SLACK_BYTES;
 use rejoin_core::reconcile::answer::Judgement;
 use rejoin_core::reconcile::review::ReviewedWrite;
@@ -28,7 +29,17 @@ pub(super) fn refusal(write: &ReviewedWrite) -> Option<Judgement> {
         })
 }
 
-fn flaw(bytes: &[u8]) -> Option<String> {
+/// Most JSON readers fail on a byte order mark, and a validator would then find no owner in the value.
+pub(super) fn drop_byte_order_mark(value: &mut Version) {
+    if let Content::Value(bytes) = &mut value.content
+        && let Some(rest) = bytes.strip_prefix("\u{feff}".as_bytes())
+        && !matches!(Json::parse(bytes), Err(JsonError::Malformed(_)))
+    {
+        *bytes = bytes.slice_ref(rest);
+    }
+}
+
+pub(super) fn flaw(bytes: &[u8]) -> Option<String> {
     let json = match Json::parse(bytes) {
         Ok(json) => json,
         // The validator gets these bytes, and decides what they mean.

@@ -7,6 +7,7 @@ use crate::causality::context::Context;
 use crate::causality::object::Object;
 use crate::coordinator::request::{PutError, PutRequest, Rejection, Resolved};
 use crate::reconcile::answer::shown;
+use crate::reconcile::update::TypeRefusal;
 use crate::replica::store::PendingWrite;
 
 /// A state holds more than its view shows, such as removals of what others have yet to add.
@@ -63,6 +64,15 @@ pub fn check_unpaused(properties: &Properties) -> Result<(), PutError> {
         Some(reason) => Err(PutError::Unvalidated(format!(
             "at the level `stored` it needs the bucket's resolver, but {reason}"
         ))),
+    }
+}
+
+/// The sandbox may refuse a value before the resolver sees it, with a code of its own.
+pub fn upgrade_refusal(TypeRefusal { code, message }: TypeRefusal) -> PutError {
+    if code == "unmergeable" {
+        unmergeable(&message)
+    } else {
+        PutError::Refused { code, message }
     }
 }
 

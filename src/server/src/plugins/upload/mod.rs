@@ -27,6 +27,7 @@ use rejoin_sandbox::library::{Admitted, Origin, name_of};
 use rejoin_sandbox::upload_error::UploadError;
 use rejoin_system::supervisor::for_request;
 use rejoin_wire::proto::peer as proto;
+use rejoin_wire::upload::{EDITS_REMARK, THREE_WAY_REMARK};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, watch};
@@ -174,6 +175,14 @@ impl Plugins {
         let warning = warning?;
         let mut accepted = self.accept(&admitted, uploader, was_here).await?;
         accepted.remarks.extend(warning);
+        if matches!(&admitted.description.layout, Some(Ok(layout)) if layout.has_latest()) {
+            accepted.remarks.push(EDITS_REMARK.to_owned());
+        } else if admitted.description.is_three_way
+            && admitted.description.script.is_none()
+            && ShippedPlugin::by_any_version(admitted.digest).is_none()
+        {
+            accepted.remarks.push(THREE_WAY_REMARK.to_owned());
+        }
         Ok(accepted)
     }
 

@@ -6,7 +6,7 @@ use super::{Phase, Preparation};
 use crate::causality::object::Object;
 use crate::causality::version::Version;
 use crate::coordinator::merge::Merge;
-use crate::coordinator::put::outcome::{check_unpaused, unmergeable};
+use crate::coordinator::put::outcome::{check_unpaused, unmergeable, upgrade_refusal};
 use crate::coordinator::put::step::PutStep;
 use crate::coordinator::request::PutError;
 use crate::reconcile::answer::{Answer, Resolution};
@@ -52,7 +52,7 @@ impl Preparation {
             }
             Answer::Viewed {
                 view: Err(refusal), ..
-            } => unmergeable(&refusal.message),
+            } => upgrade_refusal(refusal),
             Answer::Failed(failure) if failure.is_deterministic() => {
                 unmergeable(&failure.to_string())
             }
