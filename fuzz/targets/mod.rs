@@ -7,6 +7,7 @@ mod backup;
 mod bytes_of;
 mod catalog;
 mod context;
+mod edits;
 mod entity_tags;
 mod evidence;
 mod gossip;
@@ -37,6 +38,7 @@ pub const TARGETS: &[Target] = targets![
     backup,
     catalog,
     context,
+    edits,
     entity_tags,
     evidence,
     gossip,

@@ -263,7 +263,7 @@ async fn values(table: &mut Table) {
         came,
         Code::OutOfRange,
         "MESSAGE_TOO_LARGE",
-        "the limit is: 2097152 bytes",
+        "the limit is: 3145728 bytes",
     );
     let long_type = proto::PutRequest {
         content_type: "t".repeat(129),

@@ -4,6 +4,7 @@
 
 mod architecture;
 mod dynamo_paper;
+mod edit_formats;
 mod error_reference;
 mod fuzz_corpus;
 mod sandbox;

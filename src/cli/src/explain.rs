@@ -28,6 +28,15 @@ views! {
         resolved: Option<ResolvedView> = answer.map(|answer| ResolvedView::of(&answer.resolved, names)),
         values: Option<Vec<ValueView>> = answer.map(|answer| each(&answer.values, ValueView::new)),
         unanswered: String,
+        conflicts: Vec<FieldView> = each(&reply.conflicts, FieldView::new),
+        removed: Vec<FieldView> = each(&reply.removed, FieldView::new),
+        warnings: Vec<String>,
+    }
+
+    struct FieldView from (field: &proto::FieldValues) {
+        path: String,
+        values: Vec<String>,
+        chosen: Option<String>,
     }
 
     struct ReplicaView from (replica: &proto::ReplicaView, names: &PluginNames) {
@@ -66,12 +75,39 @@ impl Display for Explanation {
         for replica in &self.replicas {
             replica.fmt(f)?;
         }
+        if !self.removed.is_empty() {
+            writeln!(f, "removed, along with any concurrent changes:")?;
+            lines(f, "  ", &self.removed)?;
+        }
+        if !self.conflicts.is_empty() {
+            writeln!(f, "fields with concurrent values:")?;
+        }
+        for field in &self.conflicts {
+            match &field.chosen {
+                Some(chosen) => writeln!(f, "  {field}; the rule chose {}", one_line(chosen))?,
+                None => writeln!(f, "  {field}; undecided")?,
+            }
+        }
+        for warning in &self.warnings {
+            writeln!(f, "warning: {}", one_line(warning))?;
+        }
         let (Some(resolved), Some(values)) = (&self.resolved, &self.values) else {
             return writeln!(f, "no answer: {}", one_line(&self.unanswered));
         };
         let how = resolved.line.as_deref().unwrap_or("what is stored");
         writeln!(f, "answer: {how}")?;
         lines(f, "  ", values)
+    }
+}
+
+impl Display for FieldView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{}: {}",
+            one_line(&self.path),
+            one_line(&self.values.join(" or "))
+        )
     }
 }
 

@@ -153,7 +153,7 @@ reasons! {
         Audit = "AUDIT", [Unavailable], [NotStored], "The request must be audited, and the audit log cannot be written.", "Free space for the log, or use another node.";
     }
     "Transport" {
-        MessageTooLarge = "MESSAGE_TOO_LARGE", [OutOfRange], [NotStored], "A request message exceeds 2 MiB, or an HTTP body its limit.", "Send less, or use smaller chunks.";
+        MessageTooLarge = "MESSAGE_TOO_LARGE", [OutOfRange], [NotStored], "A request message exceeds 2 MiB (3 MiB in `Kv`), or an HTTP body its limit.", "Send less, or use smaller chunks.";
         BadMessage = "BAD_MESSAGE", [InvalidArgument], [NotStored, Unknown], "The bytes are not a message of this method.", "Regenerate the client from the current protos.";
         BadDeadline = "BAD_DEADLINE", [InvalidArgument], [NotStored], "`grpc-timeout` is malformed or 0.", "Give at least 1 ms, or none.";
         NotSupported = "NOT_SUPPORTED", [Unimplemented], [NotStored], "The request uses an unsupported feature, such as a compression.", "Turn it off.";

@@ -126,6 +126,9 @@ pub fn of_get(error: GetError) -> Status {
 pub fn of_restore(error: RestoreError) -> Status {
     let (code, reason, outcome) = match &error {
         RestoreError::NoSuchBucket(_) => (Code::NotFound, Reason::NoSuchBucket, Outcome::NotStored),
+        RestoreError::OtherKindOfBucket(_) => {
+            (Code::InvalidArgument, Reason::BadRecord, Outcome::NotStored)
+        }
         RestoreError::Overloaded => (
             Code::ResourceExhausted,
             Reason::Overloaded,

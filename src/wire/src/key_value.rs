@@ -214,6 +214,7 @@ pub fn encode_get(key: &Key, reply: GetReply, with_siblings: bool) -> proto::Get
         ring_hash: 0, // The service knows its ring.
         is_view: false,
         is_query_answer: false,
+        warnings: Vec::new(),
     }
 }
 
@@ -246,6 +247,7 @@ pub fn encode_apply(key: &Key, mut reply: PutReply) -> proto::ApplyResponse {
     let changed = reply.changed.filter(|_| view.is_some());
     let put = encode_put(key, reply);
     proto::ApplyResponse {
+        is_save: false,
         siblings: if put.siblings > 1 { put.siblings } else { 0 },
         changed,
         view_is_later: view.is_some() && changed.is_none(),

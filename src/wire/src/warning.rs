@@ -8,7 +8,7 @@ use rejoin_core::coordinator::warning::Warning;
 use rejoin_core::reconcile::answer::shown;
 
 /// Kinds of warnings that there are.
-const KINDS: usize = 7;
+const KINDS: usize = 8;
 
 pub fn encode(warning: &Warning) -> proto::Warning {
     let kind = match warning.clone() {
@@ -21,6 +21,7 @@ pub fn encode(warning: &Warning) -> proto::Warning {
         }
         Warning::MixedOffer { is_string } => Kind::MixedOffer(is_string),
         Warning::Voided { paths } => Kind::Voided(paths),
+        Warning::NoAncestor => Kind::NoAncestor(true),
         Warning::Unconfirmed => Kind::Unconfirmed(true),
         Warning::Unjudged { reason } => Kind::Unjudged(reason),
     };
@@ -43,6 +44,7 @@ pub fn decode(warnings: Vec<proto::Warning>) -> Vec<Warning> {
             Kind::Voided(paths) => Warning::Voided {
                 paths: shown(&paths),
             },
+            Kind::NoAncestor(_) => Warning::NoAncestor,
             Kind::Unconfirmed(_) => Warning::Unconfirmed,
             Kind::Unjudged(reason) => Warning::Unjudged {
                 reason: shown(&reason),

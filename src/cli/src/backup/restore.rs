@@ -233,6 +233,10 @@ impl Restore {
         match self.connection.buckets().describe(request).await {
             Ok(found) => {
                 let found = found.into_inner().bucket.unwrap_or_default();
+                anyhow::ensure!(
+                    merges_edits(&found) == wanted.edits(),
+                    "it exists, but only one of it and the backup's bucket was created with `--edits`"
+                );
                 if found.properties.as_ref() != Some(&wanted) {
                     errln!(
                         "the bucket {name} already exists with other properties, and keeps them"
@@ -268,11 +272,23 @@ impl Restore {
                 .insert(wire::MERGE_WITHHELD, 1.into());
         }
         let created = self.connection.buckets().create(request).await?;
+        anyhow::ensure!(
+            created.get_ref().bucket.as_ref().is_some_and(merges_edits)
+                == properties.edits.is_some(),
+            "this node runs an earlier release, and has created it without `--edits`; remove it, and upgrade all nodes"
+        );
         for warning in &created.get_ref().warnings {
             errln!("{name}: warning: {}", one_line(warning));
         }
         Ok(true)
     }
+}
+
+fn merges_edits(bucket: &proto::Bucket) -> bool {
+    bucket
+        .properties
+        .as_ref()
+        .is_some_and(proto::Properties::edits)
 }
 
 /// Gives a bucket N replicas, in each zone if it keeps them per zone. Read and write quorums that overlapped still do.

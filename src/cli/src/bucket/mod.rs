@@ -137,6 +137,7 @@ async fn create(
 fn ignored_option(asked: &proto::Properties, made: &proto::Properties) -> Option<&'static str> {
     let options = |properties: &proto::Properties| {
         [
+            ("--edits", properties.edits()),
             ("--request-ids", properties.request_ids == CALLER_IDS),
             ("--changes", properties.changes_ms() > 0),
             ("--keep-expiry", properties.keep_expiry()),

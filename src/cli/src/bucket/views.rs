@@ -54,6 +54,7 @@ views! {
     struct PropertiesView from (properties: &proto::Properties, names: &PluginNames) {
         #[serde(rename = "type")]
         data_type: Option<String> = non_empty(&properties.r#type),
+        edits: bool = properties.edits(),
         exact: bool = properties.exact(),
         collection_separator: Option<String> = non_empty(&properties.collection_separator),
         request_ids: Option<String> = non_empty(&properties.request_ids),
@@ -175,7 +176,14 @@ impl BucketView {
             format!("{n}/{r}/{w}"),
             properties.ack.to_owned(),
             resolver.map_or(properties.policy.to_owned(), name),
-            if properties.merge_on_put { "yes" } else { "no" }.to_owned(),
+            if properties.edits {
+                "edits"
+            } else if properties.merge_on_put {
+                "yes"
+            } else {
+                "no"
+            }
+            .to_owned(),
             validator.map(name).unwrap_or_default(),
             ttl.unwrap_or_default(),
             usage
@@ -245,7 +253,9 @@ impl Display for CreationView {
             if let Some(resolver) = &properties.resolver {
                 write!(f, " {}", resolver.plugin)?;
             }
-            if properties.merge_on_put {
+            if properties.edits {
+                write!(f, ", merges edits")?;
+            } else if properties.merge_on_put {
                 write!(f, ", merges on put")?;
             }
         }
@@ -310,6 +320,7 @@ impl PropertiesView {
         let settings = [
             ("type", self.data_type.clone()),
             ("exact", self.data_type.as_ref().and(text(&self.exact))),
+            ("edits", text(&true).filter(|_| self.edits)),
             ("collection-separator", self.collection_separator.clone()),
             (
                 "request-ids",
@@ -337,7 +348,10 @@ impl PropertiesView {
             ("dw", self.dw.map(|dw| dw.to_string())),
             ("ack", text(&self.ack)),
             ("policy", text(&self.policy)),
-            ("merge-on-put", text(&self.merge_on_put)),
+            (
+                "merge-on-put",
+                text(&self.merge_on_put).filter(|_| !self.edits),
+            ),
             ("resolver", resolver.map(plugin)),
             ("resolver-params", resolver.and_then(params)),
             ("resolver-fuel", resolver.map(fuel)),

@@ -114,7 +114,13 @@ pub async fn rollback(
         }
         reply => reply?.into_inner(),
     };
-    let may_unmerge = reply.bucket.as_ref().is_some_and(has_replaced_resolver);
+    let may_unmerge = reply.bucket.as_ref().is_some_and(|bucket| {
+        has_replaced_resolver(bucket)
+            && !bucket
+                .properties
+                .as_ref()
+                .is_some_and(proto::Properties::edits)
+    });
     print_history(reply.bucket, connection, format).await;
     warn_all(&reply.warnings);
     warn_unreached(reply.nodes_reached, reply.nodes_total);

@@ -35,6 +35,17 @@ pub async fn run(import: ImportArgs, server: &Server) -> anyhow::Result<()> {
             || (is_plain && shape.is_some_and(|shape| shape != ViewShape::Offer)),
         "--if-exists replace needs a bucket without a type, or plain records for a counter, set, map or cart, because states and offers cannot be taken back; import into an empty bucket instead"
     );
+    if properties.edits() {
+        anyhow::ensure!(
+            import.ttl_ms.is_none() && import.expiry_field.is_none(),
+            "the bucket merges edits, so an import cannot choose an expiry; give the bucket a time to live instead"
+        );
+        if properties.ttl_ms() > 0 {
+            errln!(
+                "warning: the bucket merges edits, so its time to live replaces the expiry of each imported record"
+            );
+        }
+    }
     let (mut parser, options) = RecordParser::new(&import, &properties, shape);
     let notes = options.notes.clone();
     let importer = Importer {

@@ -19,6 +19,7 @@ use crate::readable::count;
 use crate::retry::retrying;
 use bytes::Bytes;
 use rejoin_client::retry::check_zones;
+use rejoin_core::causality::document;
 use rejoin_core::escape::escape;
 use rejoin_core::limits::TTL_MS_MAX;
 use rejoin_security::rfc3339::now_ms;
@@ -87,6 +88,18 @@ impl Importer<'_> {
             return Ok(RecordOutcome::Expired { deletes_key });
         }
         record.values.retain(|value| !is_expired(value));
+        if self.properties.edits() {
+            for value in &mut record.values {
+                let expiry = std::mem::replace(&mut value.expiry, RecordExpiry::Unspecified);
+                if self.properties.ttl_ms() == 0
+                    && matches!(expiry, RecordExpiry::AtMs(_) | RecordExpiry::AfterMs(_))
+                {
+                    return Err(LineError::Skip(anyhow::anyhow!(
+                        "the record expires, but the bucket merges edits and has no time to live; give it one with `rejoin bucket set --ttl`"
+                    )));
+                }
+            }
+        }
         // Most keys are new, and a failed condition costs less than a get for each of them.
         let mut found = proto::GetResponse::default();
         let get = self.get_request(&record.key, content.is_some());
@@ -105,6 +118,8 @@ impl Importer<'_> {
                 Ok(RecordOutcome::Kept) if self.arguments.if_exists != Some(IfExists::Keep) => {
                     let advice = if content.is_some_and(|it| it.replacement().is_none()) {
                         "keep it with --if-exists keep, or offer this one with `rejoin apply`"
+                    } else if self.properties.edits() && record.values.len() > 1 {
+                        "siblings cannot replace a document, so keep it with --if-exists keep, or delete it first"
                     } else {
                         "choose one with --if-exists"
                     };
@@ -213,6 +228,17 @@ impl Importer<'_> {
                 return Ok(RecordOutcome::Kept);
             }
             (all, proto::Condition::Unspecified)
+        } else if self.properties.edits() {
+            if found.values.is_empty() {
+                (all, proto::Condition::IfAbsent)
+            } else if has_documents(record, &found.values) {
+                return Ok(RecordOutcome::Unchanged);
+            } else if self.arguments.if_exists == Some(IfExists::Replace) && all.len() == 1 {
+                (all, proto::Condition::IfContext)
+            } else {
+                // A further sibling would add all its fields again, with each repetition.
+                return Ok(RecordOutcome::Kept);
+            }
         } else if found.values.is_empty() && live_siblings(found).next().is_none() {
             (all, proto::Condition::IfAbsent)
         } else {
@@ -381,7 +407,7 @@ impl Importer<'_> {
             ttl_ms,
             omit_value: true,
             // An import is no use of the key, so it must not prolong its life.
-            keep_expiry: true,
+            keep_expiry: !self.properties.edits(),
             ..proto::PutRequest::default().with_options(self.arguments.write.options())
         }
     }
@@ -461,6 +487,22 @@ fn missing<'a, 'b>(
         }
     }
     Some(missing)
+}
+
+/// Whether a key shows exactly the record's documents. A bucket that merges edits does not keep their spelling.
+fn has_documents(record: &ImportRecord, shown: &[proto::Value]) -> bool {
+    let is_same = |value: &RecordValue, shown: &proto::Value| {
+        document::is_same(&value.bytes, &shown.value)
+            && value.metadata == shown.metadata
+            && (value.content_type.is_empty() || value.content_type == shown.content_type)
+    };
+    record
+        .values
+        .iter()
+        .all(|value| shown.iter().any(|shown| is_same(value, shown)))
+        && shown
+            .iter()
+            .all(|shown| record.values.iter().any(|value| is_same(value, shown)))
 }
 
 /// The stored values before the bucket's policy has merged them.

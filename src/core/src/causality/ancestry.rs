@@ -34,6 +34,18 @@ pub fn common_ancestor(siblings: &[Version]) -> Option<&Bytes> {
     Some(&ancestors.find(|ancestor| ancestor.clock == shared)?.value)
 }
 
+/// Whether two of these siblings are known to share a history, but a resolver gets no ancestor.
+pub fn lacks_ancestor(siblings: &[Version]) -> bool {
+    let mut actors = BTreeSet::new();
+    let lineages = siblings
+        .iter()
+        .filter_map(|sibling| sibling.lineage.as_deref());
+    lineages
+        .flat_map(|lineage| lineage.seen.0.keys())
+        .any(|actor| !actors.insert(actor))
+        && common_ancestor(siblings).is_none()
+}
+
 /// The lineage of a write with this context, with at most `depth` ancestors from the coordinator's object.
 pub fn lineage_of(context: &Context, local: &Object, depth: u8) -> Option<Arc<Lineage>> {
     if depth == 0

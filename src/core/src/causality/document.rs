@@ -31,6 +31,23 @@ pub fn joined(object: &Object, wall_ms: u64) -> Result<Document<'_>, Damaged> {
     Ok(joined)
 }
 
+/// Whether the object has values that no reader sees, because a concurrent delete has removed their document.
+pub fn is_voided(object: &Object) -> bool {
+    object.versions().nth(1).is_some()
+        && object.values().any(|value| value.stamps.is_some())
+        && joined(object, 0).is_ok_and(|mut document| document.view(&Layout::Auto).is_none())
+}
+
+/// Whether two texts are one document, apart from white space and the order of fields.
+pub fn is_same(one: &[u8], other: &[u8]) -> bool {
+    let canonical = |text| {
+        rejoin_json::Json::parse(text)
+            .ok()
+            .map(|json| json.canonical())
+    };
+    canonical(one).is_some_and(|one| Some(one) == canonical(other))
+}
+
 pub fn load(version: &Version) -> Result<Document<'_>, Damaged> {
     Document::load(
         version.bytes().map(|bytes| &bytes[..]),

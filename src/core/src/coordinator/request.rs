@@ -317,6 +317,19 @@ pub struct PutReply {
     pub warnings: Vec<Warning>,
 }
 
+/// The parts of a [`PutReply`] that do not depend on replicas.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PreviewReply {
+    /// The key has a live value that the put's context does not cover.
+    pub is_concurrent: bool,
+    /// The client's value, or the result of a merge on put.
+    pub stored: Version,
+    pub resolved: Resolved,
+    /// The key's live versions afterwards.
+    pub siblings: usize,
+    pub warnings: Vec<Warning>,
+}
+
 /// Why a get has no answer. Nothing was changed; a retry is always safe.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum GetError {

@@ -20,6 +20,10 @@ pub enum RestoreError {
     #[error("there is no bucket {0}; create it, or restore the backup that has it")]
     NoSuchBucket(BucketName),
     #[error(
+        "{0} was not restored: only one of its bucket and the backup's was created with `--edits`; restore into a cluster without this bucket, and move the data with `rejoin export` and `rejoin import`"
+    )]
+    OtherKindOfBucket(Key),
+    #[error(
         "the node coordinates {IN_FLIGHT_MAX} requests already; retry after a pause, or at another node"
     )]
     Overloaded,

@@ -12,10 +12,10 @@ use crate::causality::object::Object;
 use crate::causality::version::Version;
 use crate::names::Millis;
 use crate::reconcile::answer::Answer;
-use crate::reconcile::field_verdict::believe_fields;
+use crate::reconcile::field_verdict::believe_in;
 use crate::reconcile::question::{canonical, canonical_siblings};
 use crate::reconcile::siblings::Siblings;
-use crate::reconcile::verdict::{Verdict, believe, last_write_wins};
+use crate::reconcile::verdict::{Verdict, last_write_wins};
 
 /// The values of a key, and how they came about.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -72,7 +72,10 @@ impl<'a> PolicyStep<'a> {
                 show(latest, Resolved::Merged { by: None, fuel: 0 })
             }
             Policy::Resolver(binding) => match Siblings::try_from(siblings) {
-                Ok(siblings) => Self::Resolve(binding, siblings),
+                Ok(mut siblings) => {
+                    siblings.are_variants = properties.edits.is_some();
+                    Self::Resolve(binding, siblings)
+                }
                 Err(only) => {
                     let by = Some(binding.digest);
                     let only = Vec::from_iter(only.map(|only| *only));
@@ -80,6 +83,17 @@ impl<'a> PolicyStep<'a> {
                 }
             },
         }
+    }
+}
+
+/// The values among which the bucket's policy chooses, in canonical order. Damaged stamps give none.
+pub fn policy_inputs(object: &Object, properties: &Properties, wall_ms: u64) -> Vec<Version> {
+    match &properties.edits {
+        Some(layout) => canonical(
+            document::variants(&properties.with_expiry(object), layout, wall_ms)
+                .unwrap_or_default(),
+        ),
+        None => canonical_siblings(object, wall_ms),
     }
 }
 
@@ -91,10 +105,13 @@ impl ShownValues {
         siblings: &[Version],
         properties: &Properties,
     ) -> Self {
-        let verdict = match &properties.edits {
-            Some(layout) => believe_fields(answer, binding, siblings, layout),
-            None => believe(answer, binding, siblings, properties.value_bytes_max),
-        };
+        let verdict = believe_in(
+            properties.edits.as_deref(),
+            answer,
+            binding,
+            siblings,
+            properties.value_bytes_max,
+        );
         match verdict {
             Verdict::One { version, fuel } => Self {
                 versions: Vec::from_iter((!version.is_tombstone()).then_some(version)),

@@ -25,6 +25,8 @@ pub enum Warning {
     MixedOffer { is_string: bool },
     /// A save has changed something at these paths that another has removed.
     Voided { paths: String },
+    /// The merged values share a history, but the resolver got no ancestor.
+    NoAncestor,
 }
 
 impl Warning {
@@ -78,6 +80,7 @@ Self::Unconfirmed => f.write_str("no owner with the whole partition answered, so
                     "the offer is a {offer}, but the key had a {key}, and every string is greater than every number; offer one kind only, and delete the key if it has the wrong one"
                 )
             }
+            Self::NoAncestor => f.write_str("the concurrent values share a history, but were merged without their common ancestor, so a removal or a change may have been undone; a bucket that is created with `--edits` needs no ancestor"),
             Self::Voided { paths } => write!(f, "the changes to {paths} have no effect, because another save has removed what they change"),
             Self::Unjudged { reason } => {
                 write!(f, "{reason}; it is stored, since the bucket only warns")

@@ -10,6 +10,20 @@ use crate::limits::VALUE_BYTES_MAX;
 use rejoin_edits::{Layout, decide};
 use rejoin_json::Json;
 
+/// Like `believe`, in a bucket that has a layout if it merges edits.
+pub fn believe_in(
+    layout: Option<&Layout>,
+    answer: Answer,
+    binding: &Binding,
+    siblings: &[Version],
+    value_bytes_max: usize,
+) -> Verdict {
+    match layout {
+        Some(layout) => believe_fields(answer, binding, siblings, layout),
+        None => believe(answer, binding, siblings, value_bytes_max),
+    }
+}
+
 /// Like `believe`, for the variants of one document.
 pub fn believe_fields(
     answer: Answer,

@@ -4,6 +4,7 @@
 //!
 //! Invariant: a change names at most `CHANGE_DOTS_MAX` dots, however many siblings there are.
 
+use crate::causality::document::is_voided;
 use crate::causality::dot::Dot;
 use crate::causality::object::{ClockHash, Object};
 use crate::limits::CHANGE_DOTS_MAX;
@@ -38,7 +39,7 @@ impl KeyChange {
             key: key.clone(),
             dots,
             standing,
-            live_until_ms: expiries.max().unwrap_or(0),
+            live_until_ms: expiries.max().filter(|_| !is_voided(object)).unwrap_or(0),
             clock: object.clock_hash(),
             is_settled: false,
         }

@@ -8,6 +8,7 @@ use super::layout::{ReplicaRole, keys_range};
 use super::record::Record;
 use super::storage::{Storage, StorageError};
 use super::store::ReplicaStore;
+use crate::causality::document::is_voided;
 use crate::causality::object::Object;
 use crate::limits::LIST_ITEMS_MAX;
 use crate::names::{BucketName, Key};
@@ -35,7 +36,7 @@ pub enum KeyFilter {
     /// Keys with a live value.
     #[default]
     Live,
-    /// Keys with several live values.
+    /// Keys with several live values, and documents whose fields may have several.
     InConflict,
 }
 
@@ -159,12 +160,22 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
     }
 }
 
+/// Only a reader can tell, because that depends on the bucket's current rule.
+fn may_have_rivals(object: &Object) -> bool {
+    let stamps = object
+        .versions()
+        .filter_map(|(_, version)| version.stamps.as_ref());
+    stamps
+        .enumerate()
+        .any(|(index, stamps)| index > 0 || !stamps.summary().is_plain)
+}
+
 impl KeyFilter {
     fn is_met(self, object: &Object, wall_ms: u64) -> bool {
         let values = object.live(wall_ms).take(2).count();
         match self {
-            Self::Live => values > 0,
-            Self::InConflict => values > 1,
+            Self::Live => values > 0 && !is_voided(object),
+            Self::InConflict => values > 1 || (values > 0 && may_have_rivals(object)),
         }
     }
 }

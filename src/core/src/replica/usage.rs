@@ -6,6 +6,7 @@
 //! Invariant: a record is counted once. The memory follows the number of buckets and partitions, not that of keys.
 
 use super::layout::order;
+use crate::causality::document::is_voided;
 use crate::causality::object::Object;
 use crate::causality::version::Version;
 use crate::codec::{DecodeError, Reader, Writer};
@@ -28,7 +29,7 @@ pub struct Usage {
 impl Usage {
     /// What one record holds.
     pub fn new(key: &Key, object: &Object) -> Self {
-        let has_value = object.values().next().is_some();
+        let has_value = object.values().next().is_some() && !is_voided(object);
         let values = object.values().filter_map(Version::bytes).map(Bytes::len);
         let bytes = key.bytes().len() + values.sum::<usize>();
         Self {

@@ -3,6 +3,7 @@
 // Invariant: only reads and dry runs are sent, so the bucket keeps its values, its plugins and its shadow.
 
 import { call, PLUGIN_TIMEOUT_MS } from "./api.js";
+import { shownSiblings } from "./siblings.js";
 
 /** @typedef {import("./key-pages.js").Value} Value */
 /** @typedef {{ value?: Value, tombstone: boolean }} Sibling */
@@ -93,5 +94,5 @@ async function conflictKeys(bucket, firstKey, limit, signal) {
  * @returns {Promise<Sibling[]>}
  */
 async function siblingsOf(bucket, key, signal) {
-  return (await call("Kv/Get", { bucket, key, with_siblings: true }, { signal })).siblings;
+  return shownSiblings(bucket, await call("Kv/Get", { bucket, key, with_siblings: true }, { signal }));
 }

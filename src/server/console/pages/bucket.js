@@ -109,7 +109,9 @@ function pluginsCard(described) {
     facts([
       ["Resolver", [policyText(properties), " ", activation?.is_paused && badge("warn", "paused")]],
       resolver?.params ? ["Params", code(textOfKey(resolver.params))] : undefined,
-      policy !== "POLICY_SIBLINGS" && ["Merges", merge_on_put ? "on read and on put" : "on read only"],
+      properties.edits
+        ? ["Merges", "edits, field by field"]
+        : policy !== "POLICY_SIBLINGS" && ["Merges", merge_on_put ? "on read and on put" : "on read only"],
       resolver && ["Fuel limit", `${count(resolver.fuel)} per call`],
       [
         "Validator",

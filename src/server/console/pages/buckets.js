@@ -63,7 +63,7 @@ function cells(described) {
     count(usage?.keys),
     size(usage?.bytes),
     `${properties.n}${properties.replicas_per_zone > 0 ? " per zone" : ""} / ${properties.r} / ${properties.w}`,
-    properties.type ? visible(properties.type) : policyText(properties),
+    properties.type ? visible(properties.type) : [policyText(properties), properties.edits && ", merges edits"],
     compact(metrics.rate(REQUESTS, { bucket })),
     latency(metrics.quantile(LATENCY, 0.99, { bucket })),
     compact(metrics.rate("rejoin_guest_questions_total", { bucket, role: "resolver" })),

@@ -7,6 +7,7 @@ import { PLUGIN_TIMEOUT_MS, call } from "../data/api.js";
 import { keptAttributes } from "../data/attributes.js";
 import { base64OfText, keyOfText, textOf, textOfKey } from "../data/bytes.js";
 import { coalesce } from "../data/schedule.js";
+import { shownSiblings } from "../data/siblings.js";
 import { announce, confirm, form } from "./actions.js";
 import { paramsField, pluginField, resolvers } from "./bindings.js";
 import { h } from "./dom.js";
@@ -87,12 +88,13 @@ function settled(params) {
 
 function unresolved(target, found, onResolved) {
   const resolving = { ...target, context: found.context };
-  const editor = valueEditor(found.values);
+  const editor = valueEditor(target.bucket, found.values);
+  const siblings = shownSiblings(target.bucket, found);
   const use = (sibling, index) =>
     !sibling.tombstone && button(`Start from ${letterOf(index)}`, () => editor.load(sibling.value));
   const put = form({
     fields: editor.fields,
-    submit: `Replace ${plural(found.siblings.length, "sibling")}`,
+    submit: `Replace ${plural(siblings.length, "sibling")}`,
     buttons: button("Delete the key", () => confirmDelete(resolving, onResolved), "quiet"),
     run: async () => onResolved(await call("Kv/Put", { ...resolving, ...editor.read() })),
   });
@@ -100,7 +102,7 @@ function unresolved(target, found, onResolved) {
     "div",
     { class: "stack" },
     notice("warn", "Not merged:", message(found.resolved.reason)),
-    siblingsView(inResolverOrder(found.siblings), use),
+    siblingsView(inResolverOrder(siblings), use),
     columns(card("Try a resolver", trial(target, editor)), card("Resolve by hand", put)),
   );
 }
@@ -109,7 +111,7 @@ function unresolved(target, found, onResolved) {
  * A text field for the new value. A loaded value keeps its type, metadata and expiry, and its exact bytes until it is edited.
  * A value that is typed from scratch takes them from the `replaced` ones.
  */
-function valueEditor(replaced) {
+function valueEditor(bucket, replaced) {
   const text = h("textarea", { rows: 6, spellcheck: "false", required: true, oninput: () => (isEdited = true) });
   let origin;
   let isEdited = true;
@@ -127,7 +129,7 @@ function valueEditor(replaced) {
     },
     read: () => ({
       value: isEdited ? base64OfText(text.value) : origin.value,
-      ...keptAttributes(origin ? [origin] : replaced),
+      ...keptAttributes(bucket, origin ? [origin] : replaced),
     }),
   };
 }

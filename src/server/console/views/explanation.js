@@ -1,5 +1,6 @@
 // Why a key reads as it does: the answer of `Cluster.Explain`, with the merges that made the value.
 
+import { shownSiblings } from "../data/siblings.js";
 import { h } from "./dom.js";
 import { enumText, plural, size, time } from "./format.js";
 import { inResolverOrder, mergeView, resolverText, siblingsView, valueView } from "./siblings.js";
@@ -8,10 +9,11 @@ import { badge, card, code, hint, link, message, nodeName, notice, table } from 
 const VERSIONS_MAX = 12;
 
 /** What a get returns, and how. `params` are the bucket and the key as they stand in an address. */
-export function answerView({ answer, unanswered, replicas }, params) {
+export function answerView({ answer, unanswered, replicas, conflicts = [] }, params) {
   if (!answer) return notice("bad", "Reading this key fails:", message(unanswered));
   const { resolution, plugin, reason } = answer.resolved ?? {};
-  const siblings = inResolverOrder(answer.siblings);
+  const siblings = inResolverOrder(shownSiblings(params?.bucket, answer));
+  if (conflicts.length > 0 && answer.values.length === 1) return valueView("Value", { value: answer.values[0] });
   if (resolution === "RESOLUTION_SIBLINGS") {
     const resolve = link("Resolve it in the inbox", "inbox", params);
     return [notice("warn", "Not merged:", message(reason), ". ", resolve), siblingsView(siblings)];
@@ -38,8 +40,11 @@ export function answerView({ answer, unanswered, replicas }, params) {
 
 /** How the value of a key came about: the merge that made it or else its version, and earlier merges. */
 export function historyView(reply) {
-  const { answer, replicas } = reply;
-  const isMerged = answer && (answer.resolved?.resolution === "RESOLUTION_MERGED" || currentMerge(answer, replicas));
+  const { answer, replicas, conflicts = [], removed = [], warnings = [] } = reply;
+  const isMerged =
+    answer &&
+    conflicts.length + removed.length === 0 &&
+    (answer.resolved?.resolution === "RESOLUTION_MERGED" || currentMerge(answer, replicas));
   const versions = (answer?.siblings ?? []).map(({ dot, tombstone, value }) => [
     code(dot),
     tombstone ? "delete" : size(atob(value?.value ?? "").length),
@@ -49,7 +54,15 @@ export function historyView(reply) {
     ? answerView(reply)
     : versions.length > 0 && table(["Version", "Content", "Written"], versions.slice(0, VERSIONS_MAX));
   const more = !isMerged && versions.length > VERSIONS_MAX && hint(`And ${versions.length - VERSIONS_MAX} more.`);
-  return [current && card("History", h("div", { class: "stack" }, current, more)), mergeLogView(reply)];
+  const cells = ({ path, values }) => [code(path), code(values.join(" or "))];
+  const choices = conflicts.map((field) => [...cells(field), field.chosen ? code(field.chosen) : "undecided"]);
+  return [
+    warnings.map((warning) => notice("warn", "Warning:", message(warning))),
+    choices.length > 0 && card("Concurrent values", table(["Field", "Values", "Chosen"], choices)),
+    removed.length > 0 && card("Removed fields", table(["Field", "Values"], removed.map(cells))),
+    current && card("History", h("div", { class: "stack" }, current, more)),
+    mergeLogView(reply),
+  ];
 }
 
 /** The merge log without the entry that `answerView` shows. */
@@ -106,5 +119,6 @@ function provenance({ node, merged_at_ms, inputs }) {
 
 function retainedView(merge, answer) {
   const result = answer?.siblings.find((sibling) => sibling.dot === merge.dot);
-  return mergeView({ siblings: inResolverOrder(merge.inputs), by: resolverText(merge.merged_by), result });
+  const by = merge.merged_by ? resolverText(merge.merged_by) : "the bucket's policy";
+  return mergeView({ siblings: inResolverOrder(merge.inputs), by, result });
 }

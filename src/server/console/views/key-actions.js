@@ -49,7 +49,8 @@ export function putValue(bucket, onDone) {
       const target = targetOf({ bucket, key });
       const { context, values = [] } = mode === "replace" ? await call("Kv/Get", target) : {};
       const condition = { refuse: "CONDITION_IF_ABSENT", replace: "CONDITION_IF_CONTEXT" }[mode];
-      const request = { ...target, ...keptAttributes(values), context, condition, value: base64OfText(value) };
+      const attributes = keptAttributes(bucket, values);
+      const request = { ...target, ...attributes, context, condition, value: base64OfText(value) };
       if (!(await writeIfUnchanged("Kv/Put", request)))
         throw refusal("this key already has a value. Open it to edit it, or choose to replace it");
       onDone(key);
@@ -88,7 +89,7 @@ export function editValue(address, found, onDone) {
     /** @param {Record<string, string>} entered */
     async run(entered) {
       const value = base64OfText(entered.value.replace(/\r?\n/g, lineEnd));
-      const attributes = keptAttributes(seen.values.length > 0 ? seen.values : found.values);
+      const attributes = keptAttributes(target.bucket, seen.values.length > 0 ? seen.values : found.values);
       const request = { ...target, ...attributes, value, context: seen.context, condition: "CONDITION_IF_CONTEXT" };
       if (!(await writeIfUnchanged("Kv/Put", request))) {
         seen = await call("Kv/Get", target);

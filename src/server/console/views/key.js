@@ -6,6 +6,7 @@ import { call } from "../data/api.js";
 import { keyOfText } from "../data/bytes.js";
 import { cluster } from "../data/cluster.js";
 import { coalesce } from "../data/schedule.js";
+import { shownSiblings } from "../data/siblings.js";
 import { h, patch } from "./dom.js";
 import { historyView, replicasView } from "./explanation.js";
 import { applyOperation, deleteKey, editValue, editableText } from "./key-actions.js";
@@ -57,7 +58,7 @@ function currentView(address, found, onWritten) {
     const resolve = link("Resolve it in the inbox", "inbox", address);
     return [
       notice("warn", "Not merged:", message(found.resolved?.reason ?? ""), ". ", resolve),
-      siblingsView(inResolverOrder(found.siblings)),
+      siblingsView(inResolverOrder(shownSiblings(address.bucket, found))),
       row(apply, remove),
     ];
   }

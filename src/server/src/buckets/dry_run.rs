@@ -136,7 +136,9 @@ async fn judge(
                 message: status.message().to_owned(),
             }));
         }
-    } else if sight >= ValidatorSight::Outcomes {
+    } else if sight >= ValidatorSight::Outcomes
+        || versions.iter().any(|version| version.stamps.is_some())
+    {
         versions = found.versions;
         versions.retain(|version| !version.is_tombstone());
     } else if matches!(found.resolved, Resolved::Merged { .. }) {

@@ -24,8 +24,10 @@ use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use rejoin_core::bucket::activation::QUARANTINED;
 use rejoin_core::bucket::binding::Binding;
+use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{PutRequest, Resolved, Ttl};
+use rejoin_core::coordinator::shown::policy_inputs;
 use rejoin_core::limits::resolving::{
     CLAIM_MS_DEFAULT, CLAIM_MS_MAX, CLAIM_OWNER_BYTES_MAX, CLAIMS_MAX,
 };
@@ -33,9 +35,10 @@ use rejoin_core::limits::{DEADLINE_DEFAULT_MS, TTL_MS_MAX};
 use rejoin_core::metadata::facts::LINEAGE_SINCE;
 use rejoin_core::metadata::incident::IncidentScope;
 use rejoin_core::names::Key;
+use rejoin_core::reconcile::field_verdict::believe_in;
 use rejoin_core::reconcile::question::{Ask, Question, Sender, canonical};
 use rejoin_core::reconcile::siblings::Siblings;
-use rejoin_core::reconcile::verdict::{Verdict, believe};
+use rejoin_core::reconcile::verdict::Verdict;
 use rejoin_wire::bucket::decode_unbound;
 use rejoin_wire::key_value::{decode_key, encode_value};
 use rejoin_wire::proto::peer::{ClaimRequest, ClaimResponse};
@@ -196,10 +199,11 @@ impl Inbox for InboxService {
         // Another resolver can be tried on siblings that the bucket's own merges on each read.
         if request.dry_run && versions.len() == 1 {
             let wall_ms = node.clock.now().wall_ms;
-            let stored = found.siblings.into_iter().map(|(_, version)| version);
-            versions = stored.filter(|version| version.is_live(wall_ms)).collect();
+            let stored = Object::from_parts(&found.context, found.siblings);
+            versions = policy_inputs(&stored, &properties, wall_ms);
         }
-        let siblings = Siblings::new(canonical(versions)).ok_or_else(no_conflict)?;
+        let mut siblings = Siblings::new(canonical(versions)).ok_or_else(no_conflict)?;
+        siblings.are_variants = properties.edits.is_some();
         let question = Question {
             key: key.clone().within(properties.stored_name(&name)),
             binding: binding.clone(),
@@ -215,7 +219,13 @@ impl Inbox for InboxService {
             .guests
             .ask(Some(sender), question, deadline.left_ms())
             .await;
-        let version = match believe(answer, &binding, &siblings, properties.value_bytes_max) {
+        let version = match believe_in(
+            properties.edits.as_deref(),
+            answer,
+            &binding,
+            &siblings,
+            properties.value_bytes_max,
+        ) {
             Verdict::One { version, .. } => Version {
                 merged_by: None,
                 ..version
@@ -237,6 +247,10 @@ impl Inbox for InboxService {
             ttl,
             ..PutRequest::new(key, found.context, version.clone())
         };
+        if properties.edits.is_some() {
+            put.ttl = Ttl::Bucket;
+            put.version.expires_at_ms = None;
+        }
         name_caller(node, &mut put, &permission);
         if request.dry_run {
             try_write(&self.host, put, deadline).await?;
@@ -349,8 +363,13 @@ impl InboxService {
     ) -> Result<proto::InboxWatchResponse, Status> {
         use proto::inbox_watch_response::Event;
         use proto::watch_response::Event as Change;
+        // One version of a document can hold undecided fields.
+        let merges_edits = lookup::known_bucket(&self.node, &bucket)
+            .is_ok_and(|(_, bucket)| bucket.edits.is_some());
         let event = match change.event {
-            Some(Change::Changed(changed)) if changed.standing < 2 => Event::Clear(changed.key),
+            Some(Change::Changed(changed)) if changed.standing < 2 && !merges_edits => {
+                Event::Clear(changed.key)
+            }
             Some(Change::Changed(changed)) => match self
                 .describe(
                     &bucket,

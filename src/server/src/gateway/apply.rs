@@ -1,12 +1,12 @@
-//! Operations of data types over HTTP: `PATCH` with the operation as its body, answered with the view.
+//! Operations of data types, and saves, over HTTP: `PATCH` with the operation as its body, answered with the view.
 //!
-//! Invariant: the gateway knows no operation; the bucket's plugin reads it.
+//! Invariant: the gateway changes no operation, and never pairs the context of a save with another document.
 
 use super::body::BodyReader;
 use super::call::{Answered, GrpcCall};
 use super::entity_tag::Representation;
 use super::headers;
-use super::json::{self, ApplyJson, RESULT_JSON, encode_token};
+use super::json::{self, ApplyJson, RESULT_JSON, decode_context, encode_token};
 use super::keys::{self, WriteQuery};
 use super::preconditions::Preconditions;
 use super::prefer;
@@ -18,6 +18,7 @@ use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use rejoin_core::limits::VALUE_BYTES_MAX;
+use rejoin_core::limits::edits::SAVE_BYTES_MAX;
 use rejoin_system::text::TextEncoding;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::write_options::WriteMessage as _;
@@ -30,27 +31,39 @@ const FOREIGN_FORMATS: [&str; 2] = [
     "application/merge-patch+json",
 ];
 
+/// Only a body of this shape may be larger than a value.
+#[derive(serde::Deserialize)]
+struct SaveShape {
+    #[serde(rename = "to")]
+    _to: IgnoredAny,
+}
+
 /// Apply an operation
 ///
 /// For a bucket that has a type, as in `{"increment": 1}` for a counter. It needs no context, and loses no concurrent operation.
+///
+/// In a bucket that merges edits, the operation is the save `{"from": OLD, "to": NEW}`, and the view is the merged document.
 #[utoipa::path(patch, path = "/v1/buckets/{bucket}/keys/{*key}", operation_id = "apply", tag = "keys",
     params(
         WriteQuery,
+        ("Rejoin-Context" = Option<String>, Header, nullable = false, description = "For a save: the context that came with `from`"),
         ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "Up to 128 bytes that name this operation, so that a repetition is not applied again"),
-        ("Prefer" = Option<String>, Header, nullable = false, description = "`return=minimal` leaves the view out of the response, whose context then covers nothing"),
+        ("Prefer" = Option<String>, Header, nullable = false, description = "`return=minimal` leaves the view out of the response, whose context then covers nothing, or the `to` of a save"),
         ("If-Match" = Option<String>, Header, nullable = false, description = "Fails with 412 unless the key is as this ETag says; `*`: unless it has a value"),
         ("If-None-Match" = Option<String>, Header, nullable = false, description = "`*`: fails with 412 if the key has a value"),
     ),
     request_body(content = Object, content_type = "application/json", description = "The operation, in the format of the bucket's type"),
     responses(
         (status = 200, description = "The view right after the operation", headers(
-            ("Rejoin-Context" = String, description = "For a delete of what the view shows; also the `ETag`"),
+            ("Rejoin-Context" = String, description = "For a save from the view, or a delete of what it shows; also the `ETag`"),
             ("Rejoin-Changed" = String, description = "`true` or `false`: whether the operation changed the view"),
             ("Rejoin-View-Is-Later" = String, description = "`true` if a replay cannot give its first answer, and shows the current view"),
             ("Rejoin-Zones" = String, description = "The zones that answered, with commas; missing in a cluster without zones"),
             ("Idempotent-Replayed" = String, description = "`true` if the `Idempotency-Key` was known, and nothing new was applied"),
         ), content((ApplyJson = "application/vnd.rejoin+json"), ("*/*"))),
-        (status = 204, description = "It was applied, and the caller may not read the view or preferred none", headers(
+        (status = 204, description = "It was applied, and the caller may not read the view or preferred none, or a save has no merged document to show", headers(
+            ("Rejoin-Context" = String, description = "After a save: the context of `to`, from which the writer can save again"),
+            ("Rejoin-Siblings" = String, description = "After a save that leaves a field undecided: how many siblings a get returns"),
             ("Preference-Applied" = String, description = "`return=minimal` if the request preferred that"),
         )),
     ),
@@ -63,11 +76,19 @@ pub async fn apply(
     body: BodyReader,
 ) -> Result<Response, Problem> {
     check_content_type(&asked)?;
-    // Without the headers, so that `Rejoin-Context` stays ignored.
-    let guard = Preconditions::new(&asked, &addressed)
+    // Without the headers, because only a save may fail over its `Rejoin-Context`.
+    let mut guard = Preconditions::new(&asked, &addressed)
         .with_quorum(query.quorum)
         .for_put(&mut call, &HeaderMap::new(), &addressed)
         .await?;
+    let has_tag = !guard.context.is_empty();
+    if let Some(text) = asked.get(headers::CONTEXT).filter(|_| !has_tag) {
+        let decoded = text
+            .to_str()
+            .ok()
+            .and_then(|text| decode_context(text).ok());
+        guard.context = decoded.unwrap_or_else(|| Bytes::copy_from_slice(text.as_bytes()));
+    }
     let is_minimal = prefer::is_minimal(&asked);
     let request = proto::ApplyRequest {
         bucket: addressed.bucket.clone(),
@@ -80,7 +101,12 @@ pub async fn apply(
         ..proto::ApplyRequest::default().with_options(query.options())
     };
     let request = async move {
-        let operation = without_byte_order_mark(body.whole(VALUE_BYTES_MAX).await?);
+        let operation = without_byte_order_mark(body.whole(SAVE_BYTES_MAX).await?);
+        if operation.len() > VALUE_BYTES_MAX
+            && serde_json::from_slice::<SaveShape>(&operation).is_err()
+        {
+            return Err(status::body_too_large("the body", VALUE_BYTES_MAX));
+        }
         Ok(proto::ApplyRequest {
             operation,
             ..request
@@ -92,7 +118,7 @@ pub async fn apply(
         content: mut applied,
     } = answered;
     let is_json_form = json::accepts(&asked, RESULT_JSON);
-    if is_minimal {
+    if is_minimal || (applied.is_save && applied.view.is_none()) {
         // No `ETag`: it would name a representation, and the caller was shown none.
         headers::add(
             &mut headers,
@@ -111,6 +137,19 @@ pub async fn apply(
     }
     if applied.view_is_later {
         headers::add(&mut headers, "rejoin-view-is-later", "true");
+    }
+    if applied.siblings > 0 {
+        headers::add(
+            &mut headers,
+            "rejoin-siblings",
+            &applied.siblings.to_string(),
+        );
+    }
+    if asked.contains_key(headers::CONTEXT) && (has_tag || !applied.is_save) {
+        headers::add_warnings(
+            &mut headers,
+            &["the header `rejoin-context` was ignored".to_owned()],
+        );
     }
     headers::add_zones(&mut headers, &applied.zones);
     headers::add_warnings(&mut headers, &applied.warnings);

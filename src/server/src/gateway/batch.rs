@@ -98,10 +98,10 @@ with_write_options! {
         request_id: Option<String>,
         request_id_base64: Option<String>,
         ttl_ms: Option<u64>,
-        /// Leave `view` out of the reply, whose context then covers nothing. Overrides the header `Prefer`.
+        /// Leave `view` out of the reply, whose context then covers nothing, or the `to` of a save. Overrides the header `Prefer`.
         omit_value: Option<bool>,
         condition: Option<ConditionJson>,
-        /// For `if-context`.
+        /// For `if-context`, or the one that came with the `from` of a save.
         #[serde(default)]
         context: String,
     }

@@ -207,6 +207,9 @@ pub struct GetJson {
     /// In a batch: present if no value was found, and no owner with the whole partition confirmed that.
     #[serde(skip_serializing_if = "Option::is_none")]
     is_unconfirmed: Option<bool>,
+    /// In a batch: why the value may not be what its writers meant.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
     /// In a batch: the zones that answered.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     zones: Vec<String>,
@@ -219,6 +222,7 @@ impl From<proto::GetResponse> for GetJson {
             context: encode_token(&got.context),
             resolved: got.resolved.into(),
             zones: got.zones,
+            warnings: got.warnings,
             is_unconfirmed: got.is_unconfirmed.then_some(true),
             is_view: got.is_view.then_some(true),
         }
@@ -267,8 +271,11 @@ pub struct ApplyJson {
     /// The view after the operation; missing if the caller may not read, or asked for none.
     #[serde(skip_serializing_if = "Option::is_none")]
     view: Option<ValueJson>,
-    /// For a delete of what the view shows. Without a view, it covers nothing.
+    /// For a delete of what the view shows. Without a view, it covers nothing, or the `to` of a save.
     context: String,
+    /// After a save that leaves a field undecided: how many siblings a get returns.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    siblings: Option<u32>,
     /// The request id was known, and nothing new was applied.
     replayed: bool,
     /// Whether the operation changed the view; missing without a view, and with `view_is_later`.
@@ -289,6 +296,7 @@ impl From<proto::ApplyResponse> for ApplyJson {
         Self {
             view: applied.view.map(ValueJson::from),
             context: encode_token(&applied.context),
+            siblings: (applied.siblings > 0).then_some(applied.siblings),
             replayed: applied.replayed,
             changed: applied.changed,
             view_is_later: applied.view_is_later,

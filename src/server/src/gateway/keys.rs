@@ -102,6 +102,7 @@ pub async fn get(
     headers::add_tag(&mut headers, &got.context);
     // Only in a header: one ETag stands for one body, whichever zones answer.
     headers::add_zones(&mut headers, &std::mem::take(&mut got.zones));
+    headers::add_warnings(&mut headers, &std::mem::take(&mut got.warnings));
     if got.values.is_empty() {
         let mut error = format!("the key `{}` has no value", escape(&addressed.key));
         if got.is_unconfirmed {

@@ -6,21 +6,28 @@
 //! Invariant: a page's token names the first position that the page did not show, so pages neither overlap nor leave anything
 //! out.
 
+use crate::admission::deadline::Deadline;
 use crate::node::{Node, lookup};
 use crate::runtime::inbox::ListOutcome;
 use crate::status;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
+use futures_util::TryStreamExt as _;
+use futures_util::stream;
 use rejoin_core::coordinator::listing::LiveKeys;
 use rejoin_core::coordinator::request::{GetError, ReadOptions};
 use rejoin_core::limits::{LIST_ITEMS_MAX, LIST_PARTITIONS_MAX};
 use rejoin_core::names::BucketName;
 use rejoin_core::replica::key_range::{KeyFilter, KeyRange};
 use rejoin_core::ring::partition::PartitionId;
+use rejoin_wire::key_value::decode_key;
 use rejoin_wire::keys::{Cursor, PageRequest, decode_page};
 use rejoin_wire::proto::v1 as proto;
 use std::time::{Duration, Instant};
 use tonic::Status;
+
+/// Gets that one page of conflicts has in flight.
+const DOCUMENT_GETS_MAX: usize = 16;
 
 /// The fewest items that a replica is asked to scan: deleted keys count as well.
 const ITEMS_MIN: usize = 16;
@@ -229,9 +236,30 @@ pub async fn conflicts(
     };
     let mut asked = decode_page(asked, partitions).map_err(status::of_page)?;
     asked.wanted = KeyFilter::InConflict;
-    let page = page(node, &asked, timeout_ms).await?;
+    let page = if lookup::properties_of(node, &asked.bucket)?.edits.is_some() {
+        let deadline = Deadline::after(timeout_ms);
+        let mut page = page(node, &asked, timeout_ms.div_ceil(2)).await?;
+        let read = stream::iter(page.keys).map(|key| undecided(node, &asked.bucket, key, deadline));
+        let read: Vec<_> = read.buffered(DOCUMENT_GETS_MAX).try_collect().await?;
+        page.keys = read.into_iter().flatten().collect();
+        page
+    } else {
+        page(node, &asked, timeout_ms).await?
+    };
     Ok(proto::ListConflictsResponse {
         keys: page.keys,
         next_page_token: page.next_page_token,
     })
+}
+
+/// The key, if the bucket's rule leaves a field of its document undecided. The stored versions alone do not say.
+async fn undecided(
+    node: &Node,
+    bucket: &BucketName,
+    key: Bytes,
+    deadline: Deadline,
+) -> Result<Option<Bytes>, Status> {
+    let named = decode_key(bucket.as_str(), key.clone()).map_err(status::of_request)?;
+    let found = lookup::get(node, &named, deadline.left_ms()).await?;
+    Ok((found.versions.len() > 1).then_some(key))
 }

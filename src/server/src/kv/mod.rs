@@ -20,11 +20,13 @@ pub(crate) mod write;
 use crate::admission::deadline::Deadline;
 use crate::admission::permission::Permission;
 use crate::node::{Node, lookup};
+use crate::plugins::ancestors;
 use crate::plugins::host::PluginHost;
 use crate::status;
 use crate::telemetry::Instruments;
 use crate::telemetry::metrics::label::{Operation, RequestOutcome};
 use changes::FeedService;
+use rejoin_core::coordinator::warning::Warning;
 use rejoin_core::limits::BATCHES_MAX;
 use rejoin_core::names::BucketName;
 use rejoin_security::roles::Role;
@@ -108,7 +110,13 @@ impl KvService {
             ))
             .await?;
         }
+        let mut warnings = Vec::new();
+        if ancestors::is_missed_by_get(&self.host, &reply) {
+            ancestors::count_miss(&self.host);
+            warnings.push(Warning::NoAncestor.to_string());
+        }
         Ok(proto::GetResponse {
+            warnings,
             is_view: viewer.is_some(),
             is_query_answer,
             ring_hash: self.node.ring_hash(),

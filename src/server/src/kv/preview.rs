@@ -7,11 +7,12 @@ use super::write::name_caller;
 use crate::admission::deadline::Deadline;
 use crate::admission::permission::Permission;
 use crate::node::lookup;
+use crate::plugins::ancestors;
 use crate::plugins::host::PluginHost;
 use crate::status;
 use rejoin_core::causality::object::Object;
-use rejoin_core::coordinator::put::preview::{PreviewReply, PreviewStep, PutPreview};
-use rejoin_core::coordinator::request::{PutError, PutRequest, Resolved};
+use rejoin_core::coordinator::put::preview::{PreviewStep, PutPreview};
+use rejoin_core::coordinator::request::{PreviewReply, PutError, PutRequest, Resolved};
 use rejoin_wire::key_value as wire;
 use rejoin_wire::proto::v1 as proto;
 use tonic::Status;
@@ -64,11 +65,12 @@ pub async fn try_write(
     let mut reply = run(host, start(properties.clone()), deadline)
         .await
         .map_err(status::of_put)?;
+    ancestors::confirm_warning(host, &reply.resolved, &mut reply.warnings);
     let mut warnings = wire::encode_warnings(&reply.warnings, &reply.resolved);
     if let Some(fit) = fit {
         warnings.extend(fit.warning(host, &reply.resolved, deadline).await);
     }
-    if reply.is_concurrent && !properties.merge_on_put {
+    if reply.is_concurrent && !properties.merge_on_put && properties.edits.is_none() {
         // Each get will make the merge that this put does not store, without a validator.
         (properties.merge_on_put, properties.validator) = (true, None);
         let view = run(host, start(properties), deadline)

@@ -10,7 +10,7 @@ use crate::admission::deadline::Deadline;
 use crate::admission::permission::Permission;
 use crate::node::{Node, lookup};
 use crate::plugins::host::PluginHost;
-use crate::plugins::upgrades;
+use crate::plugins::{ancestors, upgrades};
 use crate::reason::Reason;
 use crate::status;
 use rejoin_core::bucket::{Ack, OUTCOMES_SINCE, Properties, ValidatorSight};
@@ -38,6 +38,9 @@ pub async fn put(
     let key = request.key.clone();
     let fit = FitCheck::new(host, &request);
     let mut reply = store(node, request, deadline, permission).await?;
+    if ancestors::confirm_warning(host, &reply.resolved, &mut reply.warnings) {
+        ancestors::count_miss(host);
+    }
     let misfit = match fit {
         Some(fit) => fit.warning(host, &reply.resolved, deadline).await,
         None => None,
@@ -79,6 +82,7 @@ pub async fn apply(
         omit_view(&mut reply);
     }
     Ok(proto::ApplyResponse {
+        is_save,
         // Also for the replay on a key that has been deleted since, which has no view.
         view_is_later: !omit_value && reply.changed.is_none() && (!is_save || reply.view.is_some()),
         ring_hash: node.ring_hash(),

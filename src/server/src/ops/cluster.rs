@@ -272,7 +272,7 @@ impl Cluster for ClusterService {
         request: Request<proto::ExplainRequest>,
     ) -> Result<Response<proto::ExplainResponse>, Status> {
         let timeout_ms = timeout_ms(request.metadata())?;
-        let explained = explain(&self.node, request.into_inner(), timeout_ms).await;
+        let explained = explain(&self.host, request.into_inner(), timeout_ms).await;
         explained.map(Response::new)
     }
 

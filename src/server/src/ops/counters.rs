@@ -105,6 +105,10 @@ pub async fn counters(host: &PluginHost) -> Vec<(&'static Metric, u64)> {
             &metric::MERGES_AUDITED,
             sampler.merges_audited.load(Relaxed),
         ),
+        (
+            &metric::MERGES_WITHOUT_ANCESTOR,
+            sampler.merges_without_ancestor.load(Relaxed),
+        ),
         (&metric::KEYS_MONITORED, sampler.keys_checked.load(Relaxed)),
         (
             &metric::SIBLINGS_MAX,

@@ -4,15 +4,20 @@
 //!
 //! Invariant: it shows what is stored and stores nothing but what any get repairs.
 
+use super::explain_fields;
 use crate::node::Node;
 use crate::node::lookup::properties_of;
 use crate::peers::client::client;
+use crate::plugins::ancestors;
+use crate::plugins::host::PluginHost;
 use crate::status;
 use futures_util::future::join_all;
 use rejoin_core::bucket::Properties;
+use rejoin_core::causality::ancestry::lacks_ancestor;
 use rejoin_core::causality::dot::Actor;
 use rejoin_core::causality::object::Object;
 use rejoin_core::coordinator::request::{GetRequest, ReadOptions};
+use rejoin_core::coordinator::warning::Warning;
 use rejoin_core::metadata::facts::{INSPECT_SINCE, Speaks};
 use rejoin_core::names::{Key, NodeId};
 use rejoin_core::replica::backup_record::hints_of;
@@ -24,6 +29,7 @@ use rejoin_system::supervisor::blocking;
 use rejoin_wire::inspection::{decode, decode_request, encode, encode_request};
 use rejoin_wire::key_value::{decode_key, encode_get, encode_sibling, encode_stored};
 use rejoin_wire::proto::{peer, v1 as proto};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tonic::Status;
 use xxhash_rust::xxh3::xxh3_64;
@@ -32,10 +38,11 @@ use xxhash_rust::xxh3::xxh3_64;
 const INSPECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub async fn explain(
-    node: &Node,
+    host: &PluginHost,
     asked: proto::ExplainRequest,
     timeout_ms: u64,
 ) -> Result<proto::ExplainResponse, Status> {
+    let node = &*host.node;
     let key = decode_key(&asked.bucket, asked.key).map_err(status::of_request)?;
     let snapshot = node.snapshot();
     let properties = properties_of(node, key.bucket())?;
@@ -54,12 +61,29 @@ pub async fn explain(
     let replicas_by_role = replicas_by_role.into_iter();
     let replicas_by_role =
         replicas_by_role.flat_map(|(role, nodes)| nodes.iter().map(move |id| (role, id)));
-    let replicas = join_all(replicas_by_role.map(|(role, id)| view(node, role, id, &key))).await;
+    let views = join_all(replicas_by_role.map(|(role, id)| view(host, role, id, &key))).await;
+    let (replicas, without_ancestor): (Vec<_>, Vec<_>) = views.into_iter().unzip();
+    let mut without_ancestor = BTreeSet::from_iter(without_ancestor.into_iter().flatten());
     let request = GetRequest {
         key: key.clone(),
         options: ReadOptions::default(),
     };
-    let (answer, unanswered) = match node.shards.get(request, timeout_ms).await {
+    let found = node.shards.get(request, timeout_ms).await;
+    if found
+        .as_ref()
+        .is_ok_and(|found| ancestors::is_missed_by_get(host, found))
+    {
+        without_ancestor.insert("the answer".to_owned());
+    }
+    let merges = Vec::from_iter(without_ancestor).join(", ");
+    let (conflicts, removed) = match (&found, &properties.edits) {
+        (Ok(found), Some(layout)) => (
+            explain_fields::conflicts(found, layout, node.clock.now().wall_ms),
+            explain_fields::removed(found, &replicas, layout),
+        ),
+        _ => Default::default(),
+    };
+    let (answer, unanswered) = match found {
         Ok(reply) => (Some(encode_get(&key, *reply, true)), String::new()),
         Err(error) => (None, error.to_string()),
     };
@@ -75,6 +99,11 @@ pub async fn explain(
         replicas,
         answer,
         unanswered,
+        conflicts,
+        removed,
+        warnings: Vec::from_iter(
+            (!merges.is_empty()).then(|| format!("in {merges}, {}", Warning::NoAncestor)),
+        ),
     })
 }
 
@@ -87,8 +116,15 @@ pub fn copies(properties: &Properties, list: &PreferenceList) -> u32 {
     }
 }
 
+/// Also returns the dots of the logged merges that lacked an ancestor.
 #[allow(deprecated)] // `seat`
-async fn view(node: &Node, role: proto::ReplicaRole, id: &NodeId, key: &Key) -> proto::ReplicaView {
+async fn view(
+    host: &PluginHost,
+    role: proto::ReplicaRole,
+    id: &NodeId,
+    key: &Key,
+) -> (proto::ReplicaView, Vec<String>) {
+    let node = &*host.node;
     let inspected = match id == node.id() {
         true => {
             let here = inspect_here(node, key.clone()).await;
@@ -107,8 +143,18 @@ async fn view(node: &Node, role: proto::ReplicaRole, id: &NodeId, key: &Key) -> 
             home: home.as_str().to_owned(),
             siblings: siblings(object),
         });
+    let without_ancestor = inspected
+        .replaced
+        .iter()
+        .filter(|merge| {
+            merge.merged_by.is_some_and(|resolver| {
+                lacks_ancestor(&merge.shown()) && ancestors::takes_ancestor(host, resolver)
+            })
+        })
+        .map(|merge| merge.dot.to_string())
+        .collect();
     let retained = inspected.replaced.into_iter().map(encode_retained);
-    proto::ReplicaView {
+    let view = proto::ReplicaView {
         node: id.as_str().to_owned(),
         role: role.into(),
         seat: role.into(),
@@ -120,7 +166,8 @@ async fn view(node: &Node, role: proto::ReplicaRole, id: &NodeId, key: &Key) -> 
         actor: inspected.actor,
         retained: retained.collect(),
         hints: hints.collect(),
-    }
+    };
+    (view, without_ancestor)
 }
 
 fn siblings(object: &Object) -> Vec<proto::Sibling> {

@@ -8,6 +8,7 @@ pub mod cluster;
 mod counters;
 pub mod deprecated_metrics;
 pub mod explain;
+mod explain_fields;
 mod files;
 pub mod metrics;
 pub mod probes;

@@ -4,8 +4,10 @@
 
 use super::binding::BindingChecks;
 use super::merging::LawVerdict;
+use super::shipped::ShippedPlugin;
 use rejoin_core::bucket::zones::QuorumScope;
 use rejoin_core::bucket::{Binding, MergeOff, Properties, ValidatorMode, ValidatorSight};
+use rejoin_core::metadata::incident::IncidentScope;
 use rejoin_core::names::{BucketName, Digest};
 use rejoin_sandbox::guest::Description;
 use std::collections::BTreeSet;
@@ -24,6 +26,7 @@ impl BindingChecks<'_> {
                 .or_else(|| self.correction_warning(bucket, before?, after)),
         );
         warnings.extend(self.ancestors_warning(bucket, after));
+        warnings.extend(expiry_warning(after));
         warnings.extend(self.roles_warning(bucket, after));
         warnings.extend(self.validator_warnings(bucket, after));
         if let Some(before) = before {
@@ -32,7 +35,9 @@ impl BindingChecks<'_> {
         for digest in BTreeSet::from_iter(after.plugins()) {
             if let Some(description) = self.description(digest) {
                 let plugin = self.label(digest);
-                let own = description.warnings.iter();
+                let own = description.warnings.iter().filter(|warning| {
+                    after.edits.is_none() || !warning.starts_with("without `--edits`")
+                });
                 warnings.extend(own.map(|warning| format!("{plugin}: {warning}")));
             }
         }
@@ -151,7 +156,7 @@ impl BindingChecks<'_> {
         warnings
     }
 
-    /// For a change that binds nothing: only the warnings about the validator that it causes.
+    /// For a change that binds nothing: only the warnings that it causes.
     pub fn setting_warnings(
         &self,
         bucket: &BucketName,
@@ -161,6 +166,7 @@ impl BindingChecks<'_> {
         let known = self.validator_warnings(bucket, before);
         let mut warnings = self.validator_warnings(bucket, after);
         warnings.retain(|warning| !known.contains(warning));
+        warnings.extend(expiry_warning(after).filter(|_| expiry_warning(before).is_none()));
         warnings
     }
 
@@ -187,7 +193,7 @@ impl BindingChecks<'_> {
         if sight == ValidatorSight::Stored && after.activation.is_paused {
             warnings.push(format!("{plugin} has the level `stored`, which needs the resolver, so writes are refused while it is paused"));
         } else if after.policy.resolver().is_some()
-            && (after.activation.is_paused || !after.merge_on_put)
+            && (after.activation.is_paused || (!after.merge_on_put && after.edits.is_none()))
         {
             let cause = if after.activation.is_paused {
                 "the resolver is paused"
@@ -196,7 +202,7 @@ impl BindingChecks<'_> {
             };
             warnings.push(format!("{plugin} validates outcomes, so concurrent puts are refused with WRITE_CONFLICT while {cause}"));
         }
-        if after.ttl_ms.is_some() && after.data_type.is_none() {
+        if after.ttl_ms.is_some() && !after.has_one_state() {
             warnings.push(format!("a put that gives the bucket's time to live to a longer-lived key must also pass {plugin} as a delete; such a put can name its own time to live"));
         }
         if after.zoning.quorum == QuorumScope::Local {
@@ -218,8 +224,8 @@ impl BindingChecks<'_> {
             .as_ref()
             .filter(|validator| self.is_same_plugin(resolver, validator))
         else {
-            // Only a script takes both roles by default.
-            return (validates && self.description(resolver.digest)?.script.is_some()).then(|| {
+            let is_uploaded = ShippedPlugin::by_any_version(resolver.digest).is_none();
+            return (validates && is_uploaded).then(|| {
                 format!("{plugin} exports `validate`, which is not called because it is not the bucket's validator; `rejoin plugin activate {bucket} {plugin} --role both` binds it")
             });
         };
@@ -247,11 +253,13 @@ impl BindingChecks<'_> {
         let catalog = self.node.membership.catalog();
         let resolver = after.policy.resolver()?;
         let plugin = self.label(resolver.digest);
-        if let Some((scope, incident)) = catalog.incident_of(resolver) {
+        if let Some((scope, incident)) = catalog.incident_of(resolver)
+            && (after.edits.is_none() || scope == IncidentScope::Quarantine)
+        {
             return Some(incident.advice(scope, bucket, resolver.digest));
         }
         let check_again = format!("`rejoin bucket set {bucket} --merge-on-put true`");
-        let is_withheld = catalog.withholds_merging(after);
+        let is_withheld = after.edits.is_none() && catalog.withholds_merging(after);
         let finding = match verdict {
             LawVerdict::Passed => return None,
             LawVerdict::Failed(finding) => finding.as_str(),
@@ -268,7 +276,9 @@ impl BindingChecks<'_> {
                 None => return None,
             },
         };
-        let consequence = if after.merge_on_put {
+        let consequence = if after.edits.is_some() {
+            "so it may choose wrongly between concurrent values of a field, although all replicas will agree"
+        } else if after.merge_on_put {
             "so the bucket may refuse operations or keep siblings; correct its validator"
         } else if after.data_type.is_some() {
             "so the bucket refuses operations until a corrected version is activated"
@@ -307,9 +317,13 @@ impl BindingChecks<'_> {
         let digest = after.policy.resolver()?.digest;
         let description = self.description(digest)?;
         let plugin = self.label(digest);
+        let is_uploaded = ShippedPlugin::by_any_version(digest).is_none();
         match (description.is_three_way, after.ancestors) {
-            // Compiled resolvers such as `shopping-cart` are meant to be used both ways.
-            (true, 0) if description.script.is_some() => Some(format!(
+            (true, _) if after.edits.is_some() => description.script.is_some().then(|| format!(
+                "{plugin} uses the ancestor, but gets none in a bucket that merges edits; removals hold without it, and the rule `latest` decides between two changes of one field"
+            )),
+            // Built-in resolvers such as `shopping-cart` are meant to be used both ways.
+            (true, 0) if is_uploaded && after.edits.is_none() => Some(format!(
                 "{plugin} uses the ancestor, but the bucket retains none, so every merge runs without one; retain some with `rejoin bucket set {bucket} --ancestors 2`"
             )),
             (false, 1..) => Some(format!(
@@ -350,4 +364,8 @@ impl BindingChecks<'_> {
             None => digest.to_string(),
         }
     }
+}
+
+fn expiry_warning(bucket: &Properties) -> Option<String> {
+    (bucket.ancestors > 0 && bucket.ttl_ms.is_some()).then(|| "a value that expires is never an ancestor, so with a time to live `--ancestors` does not keep merges from undoing removals; create a bucket with `--edits` instead".to_owned())
 }

@@ -3,6 +3,7 @@
 //! Invariant: merge on put is turned on only for a binding that passes, and never against the operator's recorded choice.
 
 use super::binding::BindingChecks;
+use crate::reason::Reason;
 use crate::status;
 use rejoin_core::bucket::{MergeOff, Properties};
 use rejoin_core::metadata::grade::Action;
@@ -63,6 +64,15 @@ impl BindingChecks<'_> {
         properties: &mut Properties,
     ) -> Result<LawVerdict, Status> {
         properties.merge_off = None;
+        if properties.edits.is_some() {
+            if request == MergeRequest::On {
+                let error = "a bucket that merges edits applies its rule at each get, so it has no `merge_on_put`; leave that out";
+                return Err(status::invalid(Reason::BadProperties, error));
+            }
+            // Any function converges there. This also keeps the law monitor away from it.
+            properties.merge_on_put = false;
+            return Ok(LawVerdict::NotChecked);
+        }
         if properties.data_type.is_some() {
             let is_turned_off = matches!(request, MergeRequest::Off(_));
             self.check_type_laws(bucket, is_turned_off, properties)

@@ -4,6 +4,7 @@
 //! The sandbox runs their code; this module decides when, and keeps the results.
 
 mod activation;
+pub(crate) mod ancestors;
 pub(crate) mod auditor;
 pub mod binding;
 mod binding_warnings;

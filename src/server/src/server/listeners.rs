@@ -25,6 +25,7 @@ use crate::node::Node;
 use crate::ops::backups::BackupsService;
 use crate::ops::cluster::ClusterService;
 use crate::plugins::service::PluginsService;
+use rejoin_core::limits::edits::SAVE_BYTES_MAX;
 use rejoin_core::limits::pipeline::PIPELINE_MESSAGE_BYTES_MAX;
 use rejoin_core::limits::transport::{
     CONNECTION_WINDOW_BYTES, PEER_CONNECTION_WINDOW_BYTES, PEER_STREAM_WINDOW_BYTES,
@@ -98,7 +99,7 @@ pub async fn serve_clients(
     };
     let kv = || {
         KvServer::new(Guarded(keys.clone()))
-            .max_decoding_message_size(DECODED_BYTES_MAX)
+            .max_decoding_message_size(SAVE_BYTES_MAX)
             .max_encoding_message_size(KV_ENCODED_BYTES_MAX)
     };
     let buckets = BucketsServer::new(Guarded(BucketsService {

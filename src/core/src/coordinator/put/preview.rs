@@ -4,24 +4,39 @@
 
 use super::preparation::Preparation;
 use super::receipts::RecentReceipts;
+use super::saving::Saving;
 use super::step::{ClientWrite, LocalCopy, PutOrigin, PutStep};
 use crate::bucket::Properties;
 use crate::causality::context::Context;
+use crate::causality::dot::{Actor, Dot, Incarnation};
 use crate::causality::object::Object;
-use crate::causality::version::Version;
-use crate::coordinator::request::{PutError, PutRequest, Resolved};
-use crate::coordinator::warning::Warning;
+use crate::coordinator::request::{PreviewReply, PutError, PutRequest};
 use crate::names::{ClientId, Millis, NodeId, Now};
 use crate::reconcile::answer::Answer;
 use crate::reconcile::question::{Question, Sender};
 
+/// Stamps a save that is never stored. No node counts so many epochs.
+const PREVIEW_DOT: Dot = Dot {
+    actor: Actor {
+        incarnation: Incarnation(u64::MAX),
+        epoch: u64::MAX,
+    },
+    counter: 1,
+};
+
 /// A put that is only tried.
 #[derive(Debug)]
 pub struct PutPreview {
-    put: Preparation,
+    put: TriedPut,
     object: Object,
     wall_ms: u64,
     is_typed: bool,
+}
+
+#[derive(Debug)]
+enum TriedPut {
+    Value(Box<Preparation>),
+    Document(Box<Saving>),
 }
 
 /// What the caller has to do next.
@@ -30,19 +45,6 @@ pub enum PreviewStep {
     /// Ask the guest, then call `on_answer`.
     Ask(Box<Question>),
     Done(Box<PreviewReply>),
-}
-
-/// The parts of a [`PutReply`](crate::coordinator::request::PutReply) that do not depend on replicas.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PreviewReply {
-    /// The key has a live value that the put's context does not cover.
-    pub is_concurrent: bool,
-    /// The client's value, or the result of a merge on put.
-    pub stored: Version,
-    pub resolved: Resolved,
-    /// The key's live versions afterwards.
-    pub siblings: usize,
-    pub warnings: Vec<Warning>,
 }
 
 impl PutPreview {
@@ -64,23 +66,41 @@ impl PutPreview {
         Ok(Self {
             is_typed: properties.data_type.is_some(),
             object: properties.with_expiry(&object).into_owned(),
-            put: Preparation::new(write, properties, me.clone(), wall_ms),
+            put: if properties.edits.is_some() {
+                TriedPut::Document(Box::new(Saving::new(write, properties, me.clone())))
+            } else {
+                TriedPut::Value(Box::new(Preparation::new(
+                    write,
+                    properties,
+                    me.clone(),
+                    wall_ms,
+                )))
+            },
             wall_ms,
         })
     }
 
     /// The first step. An error is the one that the put would get.
     pub fn begin(&mut self) -> Result<PreviewStep, PutError> {
-        let step = self.put.begin();
+        let step = match &mut self.put {
+            TriedPut::Value(put) => put.begin(),
+            TriedPut::Document(save) => save.begin(),
+        };
         self.follow(step)
     }
 
     pub fn sender(&self) -> Sender {
-        self.put.write().request.sender()
+        match &self.put {
+            TriedPut::Value(put) => put.write().request.sender(),
+            TriedPut::Document(save) => save.write().request.sender(),
+        }
     }
 
     pub fn on_answer(&mut self, answer: Answer) -> Result<PreviewStep, PutError> {
-        let step = self.put.on_answer(answer);
+        let step = match &mut self.put {
+            TriedPut::Value(put) => put.on_answer(answer),
+            TriedPut::Document(save) => save.on_answer(answer),
+        };
         self.follow(step)
     }
 
@@ -88,7 +108,7 @@ impl PutPreview {
         match step {
             PutStep::Ask(question) => Ok(PreviewStep::Ask(question)),
             PutStep::ReadReplicas(_) | PutStep::ReadLocal => {
-                let step = self.put.on_local(LocalCopy {
+                let local = LocalCopy {
                     retained: &[],
                     object: &self.object,
                     recent: &RecentReceipts::default(),
@@ -96,13 +116,26 @@ impl PutPreview {
                         monotonic: Millis(0),
                         wall_ms: self.wall_ms,
                     },
-                });
+                };
+                let step = match (&mut self.put, step) {
+                    (TriedPut::Value(put), _) => put.on_local(local),
+                    (TriedPut::Document(save), PutStep::ReadLocal) => {
+                        save.on_local(local, PREVIEW_DOT)
+                    }
+                    (TriedPut::Document(save), _) => save.on_replicas(true),
+                };
                 self.follow(step)
             }
             PutStep::Store(write) => {
+                let put = match &self.put {
+                    TriedPut::Value(put) => put,
+                    TriedPut::Document(save) => {
+                        return Ok(PreviewStep::Done(Box::new(save.preview())));
+                    }
+                };
                 let is_live = write.version.is_live(self.wall_ms);
                 let siblings = self.uncovered(&write.context) + usize::from(is_live);
-                let request = &self.put.write().request;
+                let request = &put.write().request;
                 let is_concurrent = if self.is_typed {
                     self.uncovered(&Context::default()) > 0
                 } else {
@@ -110,9 +143,9 @@ impl PutPreview {
                 };
                 Ok(PreviewStep::Done(Box::new(PreviewReply {
                     is_concurrent,
-                    resolved: self.put.resolved().clone(),
+                    resolved: put.resolved().clone(),
                     siblings,
-                    warnings: self.put.warnings(&write.version, siblings),
+                    warnings: put.warnings(&write.version, siblings),
                     stored: write.version,
                 })))
             }
@@ -134,7 +167,7 @@ impl PutPreview {
 mod tests {
     use super::*;
     use crate::bucket::{Binding, DataType, Policy};
-    use crate::causality::dot::{Actor, Incarnation};
+    use crate::causality::version::Version;
     use crate::names::{BucketName, Digest, Key};
     use crate::reconcile::answer::{GuestFailure, Judgement, Resolution};
     use crate::reconcile::question::Ask;

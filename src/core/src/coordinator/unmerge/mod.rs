@@ -13,6 +13,9 @@ use crate::bucket::activation::Blame;
 use crate::names::Key;
 use doubt::Doubt;
 
+/// Why a bucket that merges edits refuses it.
+pub const NO_UNMERGE_OF_EDITS: &str = "a bucket that merges edits has no `unmerge`: each get applies the current rule to the concurrent values, so `rejoin plugin rollback` is the undo";
+
 /// A key in which bad merges are to be undone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnmergeRequest {

@@ -53,7 +53,16 @@ impl Restores {
         let deadline = cx.deadline(timeout_ms);
         let all_fit = records.iter().all(fits_in_batch);
         let copies = Vec::from_iter(records.into_iter().map(|record| local_copy(cx, record)));
-        let sent = if all_fit && is_one_batch(cx, &copies) {
+        let misfit = copies.iter().find(|(key, copy)| {
+            cx.view.properties(key).is_some_and(|bucket| {
+                copy.object
+                    .versions()
+                    .any(|(_, version)| version.stamps.is_some() != bucket.edits.is_some())
+            })
+        });
+        let sent = if let Some((key, _)) = misfit {
+            Err(RestoreError::OtherKindOfBucket(key.clone()))
+        } else if all_fit && is_one_batch(cx, &copies) {
             self.send_batch(cx, client, copies, deadline)
         } else {
             self.send_writes(cx, client, copies, deadline)

@@ -9,8 +9,8 @@ use crate::bucket::zones::QuorumScope;
 use crate::causality::context::Context;
 use crate::causality::version::Version;
 use crate::coordinator::put::step::{ClientWrite, PutOrigin};
-use crate::coordinator::request::{PutError, PutRequest};
-use crate::coordinator::unmerge::{UnmergeError, UnmergeRequest, Unmerged};
+use crate::coordinator::request::{PutError, PutRequest, Rejection};
+use crate::coordinator::unmerge::{NO_UNMERGE_OF_EDITS, UnmergeError, UnmergeRequest, Unmerged};
 use crate::limits::IN_FLIGHT_MAX;
 use crate::machine::context::ShardContext;
 use crate::machine::effect::Effect;
@@ -51,6 +51,13 @@ fn deferral(cx: &mut ShardContext, key: &Key) -> Result<Option<Unmerged>, Unmerg
     let Some(n) = cx.view.n_of(key) else {
         return Err(PutError::NoSuchBucket(key.bucket().clone()));
     };
+    if cx
+        .view
+        .properties(key)
+        .is_some_and(|bucket| bucket.edits.is_some())
+    {
+        return Err(Rejection::OperationRefused.error(NO_UNMERGE_OF_EDITS));
+    }
     if !cx.view.is_primary(cx.view.partition_of(key), n) {
         return Ok(Some(Unmerged::Elsewhere));
     }

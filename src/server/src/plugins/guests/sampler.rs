@@ -26,6 +26,8 @@ pub struct Sampler {
     pub(crate) keys_checked: AtomicU64,
     /// Merges whose outcome was compared with another node's.
     pub(crate) merges_audited: AtomicU64,
+    /// Gets and puts that were warned of a missing ancestor.
+    pub(crate) merges_without_ancestor: AtomicU64,
 }
 
 /// Distinct items for one consumer.

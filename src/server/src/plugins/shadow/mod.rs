@@ -16,9 +16,11 @@ use rejoin_core::limits::versions::{
 };
 use rejoin_core::names::{BucketId, BucketName};
 use rejoin_core::reconcile::answer::Answer;
+use rejoin_core::reconcile::field_verdict::believe_in;
 use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_core::reconcile::update::UpdateOutcome;
-use rejoin_core::reconcile::verdict::{Verdict, believe};
+use rejoin_core::reconcile::verdict::Verdict;
+use rejoin_edits::Layout;
 use rejoin_sandbox::library::digest_of;
 use rejoin_sandbox::workers::Workers;
 use std::collections::{BTreeMap, VecDeque};
@@ -69,6 +71,7 @@ pub struct ShadowCall {
     question: Question,
     shadow: Binding,
     value_bytes_max: usize,
+    layout: Option<Arc<Layout>>,
 }
 
 impl Default for Shadows {
@@ -103,6 +106,7 @@ impl ShadowReport {
         active: Answer,
         shadow: Answer,
         value_bytes_max: usize,
+        layout: Option<&Layout>,
     ) {
         match (active, shadow) {
             // A failure that depends on this node's load is not a comparable result.
@@ -123,7 +127,9 @@ impl ShadowReport {
             }
             (active, shadow) => {
                 let verdict = |answer, binding| match &question.ask {
-                    Ask::Resolve(siblings) => believe(answer, binding, siblings, value_bytes_max),
+                    Ask::Resolve(siblings) => {
+                        believe_in(layout, answer, binding, siblings, value_bytes_max)
+                    }
                     _ => viewed(answer),
                 };
                 let active = verdict(active, &question.binding);
@@ -223,6 +229,7 @@ impl Shadows {
         let properties = state.buckets.get(question.key.bucket())?;
         let Shadow { binding, percent } = properties.activation.shadow.clone()?;
         let value_bytes_max = properties.value_bytes_max;
+        let layout = properties.edits.clone();
         let bound = properties.policy.resolver()?;
         let mut used = question.binding.clone();
         if let Ask::Apply { .. } = question.ask {
@@ -242,6 +249,7 @@ impl Shadows {
             question: question.clone(),
             shadow: binding,
             value_bytes_max,
+            layout,
         })
     }
 
@@ -251,6 +259,7 @@ impl Shadows {
             question,
             shadow,
             value_bytes_max,
+            layout,
         } = tried;
         let Ok(_waiting) = self.waiting.try_acquire() else {
             return self.note(&question, &shadow, |report| report.dropped += 1);
@@ -271,7 +280,7 @@ impl Shadows {
         let deadline = Instant::now() + Duration::from_millis(2 * asked.allowance().wall_ms);
         let answer = workers.ask(asked, Some(deadline)).await.answer;
         self.note(&question, &shadow, |report| {
-            report.compare(&question, said, answer, value_bytes_max);
+            report.compare(&question, said, answer, value_bytes_max, layout.as_deref());
         });
     }
 

@@ -10,11 +10,12 @@ use crate::membership::handle::MembershipHandle;
 use crate::runtime::store::Store;
 use bytes::Bytes;
 use rejoin_core::bucket::{Binding, Properties};
+use rejoin_core::coordinator::shown::policy_inputs;
 use rejoin_core::limits::SLICE_ITEMS_MAX;
 use rejoin_core::limits::versions::{REPLAY_MS_MAX, REPLAY_SETS_MAX};
 use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::names::{BucketId, BucketName, Key, NodeId};
-use rejoin_core::reconcile::question::{Ask, Question, canonical};
+use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_core::reconcile::siblings::Siblings;
 use rejoin_core::replica::layout::{ReplicaRole, keys_range};
 use rejoin_core::replica::merge_log::retained_in;
@@ -155,10 +156,14 @@ impl Replay {
                 let (Ok(key), Ok(record)) = (key, Record::decode(record)) else {
                     continue; // The other replicas have it.
                 };
-                let replaced = retained_in(&self.by.store, partition, &key)?;
-                let live: Vec<_> = record.object.live(self.wall_ms).cloned().collect();
+                // The log of a document has the versions that a save has joined, which no resolver sees.
+                let replaced = match self.properties.edits {
+                    Some(_) => Vec::new(),
+                    None => retained_in(&self.by.store, partition, &key)?,
+                };
+                let live = policy_inputs(&record.object, &self.properties, self.wall_ms);
                 let recorded = replaced.iter().map(MergeLogEntry::shown);
-                for set in recorded.chain([canonical(live)]).filter_map(Siblings::new) {
+                for set in recorded.chain([live]).filter_map(Siblings::new) {
                     if self.is_over() {
                         return Ok(false);
                     }
@@ -178,7 +183,8 @@ impl Replay {
             || self.by.library.is_stopping()
     }
 
-    fn ask(&mut self, key: &Key, set: Siblings) {
+    fn ask(&mut self, key: &Key, mut set: Siblings) {
+        set.are_variants = self.properties.edits.is_some();
         self.sets += 1;
         let question = |binding: &Binding| {
             let mut binding = binding.clone();
@@ -193,7 +199,13 @@ impl Replay {
         let said = self.by.library.answer(&active).answer;
         let tried = self.by.library.answer(&question(&self.report.binding));
         let bytes_max = self.properties.value_bytes_max;
-        self.report.compare(&active, said, tried.answer, bytes_max);
+        self.report.compare(
+            &active,
+            said,
+            tried.answer,
+            bytes_max,
+            self.properties.edits.as_deref(),
+        );
     }
 }
 

@@ -14,6 +14,7 @@ use crate::status;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use rejoin_core::bucket::activation::{Blame, Past};
 use rejoin_core::coordinator::unmerge::Effort;
+use rejoin_core::coordinator::unmerge::NO_UNMERGE_OF_EDITS;
 use rejoin_core::escape::escape;
 use rejoin_core::limits::KEY_BYTES_MAX;
 use rejoin_core::limits::versions::UNMERGE_KEYS_MAX;
@@ -50,6 +51,12 @@ struct PartitionWalk {
 #[allow(clippy::result_large_err)] // Its caller returns it as it is.
 pub fn unmerge(node: &Arc<Node>, request: proto::UnmergeRequest) -> Result<Steps, Status> {
     let (name, properties) = known_bucket(node, &request.bucket)?;
+    if properties.edits.is_some() {
+        return Err(status::invalid(
+            Reason::OperationRefused,
+            NO_UNMERGE_OF_EDITS,
+        ));
+    }
     let by = match request.plugin.as_str() {
         "" => None,
         wanted => {

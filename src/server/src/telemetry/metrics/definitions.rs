@@ -230,6 +230,9 @@ metrics! {
         MERGES_AUDITED = Counter "merges_audited":
             "Merges of this node that another node has repeated for comparison";
             alert "it stops growing while resolvers are called";
+        MERGES_WITHOUT_ANCESTOR = Counter "merges_without_ancestor":
+            "Gets and puts whose three-way resolver had no ancestor, although the values share a history";
+            alert "it grows: removals may be undone, so move the data to a bucket with `--edits`";
         KEYS_MONITORED = Counter "keys_monitored":
             "Keys whose live siblings this node has checked against the merge laws";
             alert "(informational)";

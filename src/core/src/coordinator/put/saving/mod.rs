@@ -6,7 +6,7 @@
 
 mod draft;
 
-use super::outcome::{check_unpaused, conflict, unmergeable};
+use super::outcome::{check_unpaused, conflict, upgrade_refusal};
 use super::replication::Acknowledgements;
 use super::review::Review;
 use super::step::{ClientWrite, LocalCopy, PutStep, ReadPurpose};
@@ -18,12 +18,15 @@ use crate::causality::dot::Dot;
 use crate::causality::lifetime::with_expiries;
 use crate::causality::object::Object;
 use crate::causality::version::Version;
+use crate::coordinator::condition::WriteCondition;
 use crate::coordinator::guest_deadline::{judge_by, out_of_time, resolve_by};
 use crate::coordinator::merge::Merge;
-use crate::coordinator::request::{PutError, PutReply, Rejection, Resolved, Ttl, WriteKind};
+use crate::coordinator::request::{
+    PreviewReply, PutError, PutReply, Rejection, Resolved, Ttl, WriteKind,
+};
 use crate::coordinator::shown::{PolicyStep, ShownValues};
 use crate::coordinator::warning::Warning;
-use crate::limits::{CONTEXT_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::limits::VALUE_BYTES_MAX;
 use crate::names::{Millis, NodeId};
 use crate::reconcile::answer::Answer;
 use crate::reconcile::question::{Ask, Question};
@@ -183,7 +186,7 @@ impl Saving {
             Phase::Asking(attempt, Asked::Fit) => match answer {
                 Answer::Viewed {
                     view: Err(refusal), ..
-                } => Err(unmergeable(&refusal.message)),
+                } => Err(upgrade_refusal(refusal)),
                 Answer::Failed(failure) => Err(PutError::Unvalidated(failure.to_string())),
                 _ => self.review(attempt),
             },
@@ -259,6 +262,41 @@ impl Saving {
                 attempt.warnings.clone(),
             ]
             .concat(),
+        }
+    }
+
+    /// What a prepared put would come to.
+    pub fn preview(&self) -> PreviewReply {
+        let Phase::Prepared(attempt) = &self.phase else {
+            unreachable!("only a prepared save is previewed");
+        };
+        let request = &self.write.request;
+        let stored = attempt.only_shown().unwrap_or(&request.version).clone();
+        let siblings = attempt.shown.versions.len();
+        let is_concurrent = !attempt.previous.is_empty()
+            && request.terms.condition.is_none()
+            && !Seen::from(&request.context).includes(&Seen::from(&attempt.object.context()));
+        let mut warnings = Warning::of(
+            &self.properties,
+            stored.bytes().map_or(0, Bytes::len),
+            siblings,
+        );
+        warnings.extend_from_slice(&attempt.warnings);
+        let by = self
+            .properties
+            .policy
+            .resolver()
+            .map(|binding| binding.digest);
+        let resolved = match &attempt.shown.resolved {
+            Resolved::Single if is_concurrent => Resolved::Merged { by, fuel: 0 },
+            other => other.clone(),
+        };
+        PreviewReply {
+            is_concurrent,
+            stored,
+            resolved,
+            siblings,
+            warnings,
         }
     }
 
@@ -343,6 +381,13 @@ impl Saving {
                 }
             });
             condition.check(&request.context, &object, attempt.wall_ms)?;
+            // A writer's context can cover its own version, but not the saves that went into it.
+            if condition == WriteCondition::IfContext
+                && !attempt.previous.is_empty()
+                && !Seen::from(&request.context).includes(&Seen::from(&object.context()))
+            {
+                return Err(condition.failure(attempt.previous.len(), &[]).into());
+            }
         }
         Ok(())
     }
@@ -387,10 +432,14 @@ impl Saving {
 
     fn review(&mut self, attempt: Box<Attempt>) -> Result<PutStep, PutError> {
         let request = &self.write.request;
-        let deleted = [Version::tombstone(attempt.wall_ms)];
+        let deleted;
         let outcomes: &[Version] = match &attempt.shown.versions[..] {
             _ if request.version.is_tombstone() && !self.properties.sees_writes() => &[],
-            _ if request.version.is_tombstone() => &deleted,
+            // What was created concurrently stays, and the validator has never seen it alone.
+            left if request.version.is_tombstone() => {
+                deleted = [left, &[Version::tombstone(attempt.wall_ms)]].concat();
+                &deleted
+            }
             // Nothing of a deferred save may be shown yet.
             [] => std::slice::from_ref(&request.version),
             shown => shown,
@@ -438,8 +487,9 @@ impl Saving {
     fn store(&mut self, attempt: Box<Attempt>) -> Result<PutStep, PutError> {
         let request = &self.write.request;
         let draft = attempt.draft.as_ref().expect("it was shown");
-        if !draft.own_context.own_saves.is_empty()
-            && self.context(&attempt).encode(&request.key).len() > CONTEXT_BYTES_MAX
+        if !request.version.is_tombstone()
+            && self.view(&attempt).is_none()
+            && !self.context(&attempt).fits(&request.key)
         {
             return Err(refused(
                 "the context has no room for another save; ask for the merged document with this one",
@@ -493,9 +543,10 @@ impl Saving {
                 all
             }
             (None, Some(draft)) => draft.own_context.clone(),
-            (None, None) => self
-                .drafting(attempt)
-                .replayed_context(attempt.replayed.unwrap_or(attempt.dot)),
+            (None, None) => self.drafting(attempt).replayed_context(
+                attempt.replayed.unwrap_or(attempt.dot),
+                attempt.only_shown(),
+            ),
         };
         context.fastest = Some(self.me.clone());
         if self.write.request.version.is_tombstone() {

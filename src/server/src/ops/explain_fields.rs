@@ -1,0 +1,108 @@
+//! The part of `Cluster.Explain` that is about the fields of a document, in a bucket that merges edits.
+//!
+//! Invariant: its size does not grow with the document.
+
+use rejoin_core::causality::document::variants;
+use rejoin_core::causality::lifetime::with_shared_expiry;
+use rejoin_core::causality::object::Object;
+use rejoin_core::causality::version::Version;
+use rejoin_core::coordinator::request::GetReply;
+use rejoin_edits::{Layout, without_latest};
+use rejoin_json::Json;
+use rejoin_wire::proto::v1 as proto;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// More than a person reads. The reply has the whole versions too.
+const FIELDS_MAX: usize = 100;
+const VALUES_MAX: usize = 16;
+const VALUE_CHARS_MAX: usize = 1_000;
+
+/// The fields with concurrent values, and what the get has chosen.
+pub fn conflicts(found: &GetReply, layout: &Layout, wall_ms: u64) -> Vec<proto::FieldValues> {
+    let object = Object::from_parts(&found.context, found.siblings.iter().cloned());
+    let all = variants(
+        &with_shared_expiry(&object),
+        &without_latest(layout),
+        wall_ms,
+    )
+    .unwrap_or_default();
+    let shown = parse(&found.versions);
+    let undecided = rejoin_edits::conflicts(&shown, None, layout);
+    rejoin_edits::conflicts(&parse(&all), shown.first(), layout)
+        .into_iter()
+        .take(FIELDS_MAX)
+        .map(|field| proto::FieldValues {
+            values: field.values.into_iter().take(VALUES_MAX).map(cut).collect(),
+            chosen: field
+                .chosen
+                .filter(|_| undecided.iter().all(|open| open.path != field.path))
+                .map(cut),
+            path: field.path,
+        })
+        .collect()
+}
+
+/// What the replicas' versions and merge logs have, and the document lacks.
+pub fn removed(
+    found: &GetReply,
+    replicas: &[proto::ReplicaView],
+    layout: &Layout,
+) -> Vec<proto::FieldValues> {
+    let stored = replicas
+        .iter()
+        .flat_map(|replica| &replica.siblings)
+        .filter(|version| {
+            found
+                .siblings
+                .iter()
+                .any(|(dot, _)| dot.to_string() == version.dot)
+        });
+    let logged = replicas
+        .iter()
+        .flat_map(|replica| &replica.retained)
+        .flat_map(|merge| &merge.inputs);
+    let texts = BTreeSet::from_iter(
+        stored
+            .chain(logged)
+            .filter_map(|version| Some(&version.value.as_ref()?.value[..])),
+    );
+    let shown = parse(&found.versions);
+    let mut fields: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for earlier in texts.into_iter().flat_map(Json::parse) {
+        rejoin_edits::removed(&earlier, shown.first(), layout, "", &mut |path, value| {
+            if fields
+                .get(path)
+                .map_or(fields.len() < FIELDS_MAX, |values| {
+                    values.len() < VALUES_MAX
+                })
+            {
+                fields
+                    .entry(path.to_owned())
+                    .or_default()
+                    .insert(cut(value.compact()));
+            }
+        });
+    }
+    fields
+        .into_iter()
+        .map(|(path, values)| proto::FieldValues {
+            path,
+            values: Vec::from_iter(values),
+            chosen: None,
+        })
+        .collect()
+}
+
+fn parse(versions: &[Version]) -> Vec<Json<'_>> {
+    versions
+        .iter()
+        .filter_map(|version| Json::parse(version.bytes()?).ok())
+        .collect()
+}
+
+fn cut(mut value: String) -> String {
+    if let Some((end, _)) = value.char_indices().nth(VALUE_CHARS_MAX) {
+        value.replace_range(end.., "...");
+    }
+    value
+}

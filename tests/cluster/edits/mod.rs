@@ -1,0 +1,8 @@
+//! Buckets that merge edits, and the features that meet them (`docs/edits.md`).
+
+mod ancestors;
+mod copies;
+mod lists;
+mod partitions;
+mod requests;
+mod rules;
