@@ -521,12 +521,18 @@ fn decode_view(view: Bytes, value: Bytes) -> Decoded<Option<Version>> {
     }))
 }
 
-/// A context between nodes is the clock alone: the coordinator's name stands beside it.
+/// A context between nodes is its clock: the coordinator's name stands beside it. No entry has the count 0, so that marks one of a
+/// writer's own saves, whose counter follows.
 fn encode_clock(context: &Context) -> Bytes {
     let mut writer = Writer::default();
     for (actor, n) in context.clock() {
         actor.encode(&mut writer);
         writer.number(n);
+    }
+    for save in &context.own_saves {
+        save.actor.encode(&mut writer);
+        writer.number(0);
+        writer.number(save.counter);
     }
     writer.finish()
 }
@@ -534,10 +540,19 @@ fn encode_clock(context: &Context) -> Bytes {
 fn decode_clock(bytes: Bytes) -> Decoded<Context> {
     let mut reader = Reader::new(bytes);
     let mut clock = Vec::new();
+    let mut own_saves = Vec::new();
     while reader.remaining() > 0 {
-        clock.push((Actor::decode(&mut reader)?, reader.number()?));
+        match (Actor::decode(&mut reader)?, reader.number()?) {
+            (actor, 0) => own_saves.push(Dot {
+                actor,
+                counter: reader.number()?,
+            }),
+            entry => clock.push(entry),
+        }
     }
-    Ok(Context::from_clock(clock.into_iter()))
+    let mut context = Context::from_clock(clock.into_iter());
+    context.own_saves.extend(own_saves);
+    Ok(context)
 }
 
 fn decode_forward_reply(request_id: RequestId, reply: proto::ForwardReply) -> Decoded<Message> {
@@ -591,4 +606,28 @@ fn decode_stored(stored: proto::Stored) -> Decoded<PutReply> {
         coordinator,
         warnings: warning::decode(stored.warnings),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rejoin_core::limits::edits::SAVE_BASE_BYTES_MAX;
+
+    #[test]
+    fn reply_to_a_forwarded_save_keeps_the_writers_own_saves() {
+        let actor = Actor {
+            incarnation: Incarnation(7),
+            epoch: 1,
+        };
+        let mut context = Context::from_clock([(actor, 2)].into_iter());
+        context.own_saves = [4, 9].map(|counter| Dot { actor, counter }).into();
+        assert_eq!(decode_clock(encode_clock(&context)).ok(), Some(context));
+    }
+
+    #[test]
+    fn start_of_a_save_is_bounded() {
+        let is_read = |bytes| crate::key_value::decode_base(vec![b' '; bytes].into()).is_ok();
+        assert!(is_read(SAVE_BASE_BYTES_MAX));
+        assert!(!is_read(SAVE_BASE_BYTES_MAX + 1));
+    }
 }
