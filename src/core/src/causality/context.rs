@@ -128,6 +128,12 @@ impl Context {
         });
     }
 
+    /// Whether `encode` leaves nothing out, and `decode` accepts the result.
+    pub fn fits(&self, key: &Key) -> bool {
+        self.clock.len() <= CONTEXT_ACTORS_MAX
+            && (self.own_saves.is_empty() || self.encode(key).len() <= CONTEXT_BYTES_MAX)
+    }
+
     /// The bytes for a client of `key`, at most `CONTEXT_BYTES_MAX` without its own saves.
     pub fn encode(&self, key: &Key) -> Bytes {
         let kept = self.clock.len().min(CONTEXT_ACTORS_MAX);

@@ -84,7 +84,7 @@ impl WriteCondition {
         self.check(seen, object, wall_ms)
     }
 
-    fn failure(self, live: usize, blocking: &[Dot]) -> ConditionFailure {
+    pub(super) fn failure(self, live: usize, blocking: &[Dot]) -> ConditionFailure {
         let shown = blocking.iter().take(CONDITION_DOTS_MAX);
         let dots = shown.map(Dot::to_string).collect::<Vec<_>>().join(",");
         let why = match self {

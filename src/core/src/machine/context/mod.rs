@@ -191,7 +191,7 @@ impl ShardContext {
         let may_merge = self
             .view
             .properties(key)
-            .is_some_and(|bucket| bucket.policy != Policy::Siblings);
+            .is_some_and(|bucket| bucket.policy != Policy::Siblings || bucket.edits.is_some());
         self.store
             .probe_key(role, self.view.partition_of(key), key, may_merge);
     }

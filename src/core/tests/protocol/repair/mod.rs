@@ -20,6 +20,7 @@ mod conflicts;
 mod contact;
 mod damage;
 mod deadlines;
+mod documents;
 mod empty_contexts;
 mod erasure;
 mod faults;

@@ -61,7 +61,7 @@ impl<'a> Drafting<'a> {
             .map(|bytes| parse("the document", bytes))
             .transpose()?;
         let mut document = self.joined()?;
-        let (from, seen) = self.start(document.clock())?;
+        let (from, seen) = self.start(&document)?;
         let is_missing = !document.clock().includes(&seen);
         let hopeless = self.hopeless(&document);
         let has_heard_all = match self.has_heard_all {
@@ -103,11 +103,14 @@ impl<'a> Drafting<'a> {
             ));
         }
         self.check_room(&stored, &saved)?;
+        // It is a tombstone, which is collected if the document never arrives.
+        let awaits_document = to.is_some() && stored.value.is_none();
         Ok(Some(Draft {
             version: self.version(stored)?,
             own_context: document.seen_after(seen, dot).into(),
             is_behind,
             is_lossy: saved.has_dropped_unseen
+                || awaits_document
                 || !abandoned.is_empty()
                 || document::inputs(self.object, self.wall_ms).len() > 1,
             warning: voided(&saved.voided).filter(|_| !is_behind),
@@ -135,10 +138,24 @@ impl<'a> Drafting<'a> {
     }
 
     /// The context of the writer's own document, for a request that was stored before under `dot`.
-    pub fn replayed_context(&self, dot: Dot) -> Context {
-        let is_put = self.request.terms.kind == WriteKind::Version;
-        let mut seen = if is_put || !self.request.terms.base.is_empty() {
-            Seen::from(&self.request.context)
+    pub fn replayed_context(&self, dot: Dot, shown: Option<&Version>) -> Context {
+        let PutRequest {
+            context,
+            terms,
+            version,
+            ..
+        } = self.request;
+        let is_put = terms.kind == WriteKind::Version;
+        // Such a put started from the stored document, and its receipt does not say which that was. If the key has changed since,
+        // a save from this context fails, where a part of the right one would let removals go unnoticed.
+        let has_replaced = is_put && terms.condition == Some(WriteCondition::IfPresent);
+        let texts = version.bytes().zip(shown.and_then(Version::bytes));
+        if has_replaced && texts.is_some_and(|(own, shown)| document::is_same(own, shown)) {
+            return self.object.context();
+        }
+        let has_start = (is_put && !has_replaced) || !terms.base.is_empty();
+        let mut seen = if has_start && !context.saw_no_value {
+            Seen::from(context)
         } else {
             Seen::default()
         };
@@ -161,7 +178,8 @@ impl<'a> Drafting<'a> {
     }
 
     /// The documents that the writer started from, and what it had seen.
-    fn start(&self, clock: &Seen) -> Result<(Vec<Json<'a>>, Seen), PutError> {
+    fn start(&self, document: &Document) -> Result<(Vec<Json<'a>>, Seen), PutError> {
+        let clock = document.clock();
         let PutRequest {
             context,
             terms,
@@ -204,7 +222,10 @@ impl<'a> Drafting<'a> {
             from => Vec::from_iter(from),
         };
         match from.len() {
-            0 if self.previous.is_empty() => Ok((from, clock.clone())),
+            // All earlier saves are void, unless they wait for a document that this writer knows nothing of.
+            0 if self.previous.is_empty() && document.deferred().is_empty() => {
+                Ok((from, clock.clone()))
+            }
             0 => Ok((from, Seen::default())),
             _ if context.is_absent() => Err(refused(
                 "a save with `from` needs the context that came with that document",

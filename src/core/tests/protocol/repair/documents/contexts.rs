@@ -1,0 +1,97 @@
+//! What a writer can do with a context that does not cover the whole key.
+
+use super::{Desk, Held, rejection};
+use rejoin_core::bucket::ValidatorSight;
+use rejoin_core::coordinator::condition::WriteCondition;
+use rejoin_core::coordinator::request::{PutError, Rejection, WriteKind};
+use rejoin_core::reconcile::question::Ask;
+use serde_json::json;
+
+#[test]
+fn condition_notices_a_save_before_the_writers_own() {
+    let mut desk = Desk::new(json!({ "stock": 1 }));
+    let mut held = desk.get();
+    desk.update(json!({ "stock": 0 })).unwrap();
+    desk.restart();
+    desk.save_unseen(&mut held, json!({ "note": 1 })).unwrap();
+    let mut sale = desk.request(&held, json!({ "stock": 0 }));
+    sale.terms.condition = Some(WriteCondition::IfContext);
+    assert!(matches!(desk.send(sale), Err(PutError::Condition(_))));
+}
+
+#[test]
+fn removal_after_a_repeated_replacement_holds_or_is_refused() {
+    for is_changed in [false, true] {
+        let mut desk = Desk::new(json!({ "milk": 1 }));
+        let value = json!({ "jam": 1, "tea": 1 });
+        let mut put = desk.request(&Held::default(), value.clone());
+        put.context = desk.get().context;
+        put.terms.kind = WriteKind::Version;
+        put.terms.condition = Some(WriteCondition::IfPresent);
+        put.terms.request_id = "once".into();
+        desk.update(json!({ "jam": 1 })).unwrap();
+        desk.send(put.clone()).unwrap();
+        if is_changed {
+            desk.update(json!({ "tea": 2 })).unwrap();
+        }
+        let context = desk.send(put).unwrap().context;
+        let removal = desk.save(&Held { value, context }, json!({ "jam": null }));
+        if is_changed {
+            assert_eq!(rejection(removal), Rejection::DocumentGone);
+        } else {
+            assert_eq!(desk.get().value, json!({ "tea": 1 }));
+        }
+    }
+}
+
+#[test]
+fn validator_sees_what_a_delete_leaves() {
+    let mut desk = Desk::new(json!({ "owner": "anna" }));
+    desk.guard(ValidatorSight::Outcomes);
+    let first = desk.get();
+    desk.save(&Held::default(), json!({ "jam": 1 })).unwrap();
+    desk.delete(first.context).unwrap();
+    let left = desk.get().value.to_string();
+    assert_eq!(left, r#"{"jam":1}"#);
+    assert!(desk.cluster.asked.iter().any(|(_, _, question)| {
+        matches!(&question.ask, Ask::Review(write) if write.next.bytes().is_some_and(|next| *next == left))
+    }));
+}
+
+#[test]
+fn writer_who_never_reads_is_refused_before_its_context_is_cut_short() {
+    let mut desk = Desk::new(json!({ "count": 0 }));
+    let mut held = desk.get();
+    let refusal = (1..700).find_map(|count| {
+        desk.restart();
+        if count % 100 == 0 {
+            desk.collect();
+        }
+        desk.save_unseen(&mut held, json!({ "count": count })).err()
+    });
+    assert_eq!(
+        rejection(Err(refusal.expect("a refusal"))),
+        Rejection::OperationRefused
+    );
+    assert!(
+        desk.save(&held, json!({ "count": 0 }))
+            .unwrap()
+            .view
+            .is_some()
+    );
+}
+
+#[test]
+fn edits_of_a_new_document_do_not_reach_one_that_has_yet_to_arrive() {
+    let mut desk = Desk::new(json!({ "size": 0 }));
+    desk.save_apart(3, json!({ "size": { "width": 1 } }));
+    desk.via = 3;
+    let mut new = Held::default();
+    desk.save_unseen(&mut new, json!({ "size": {} })).unwrap();
+    desk.save_unseen(&mut new, json!({ "size": { "height": 2 } }))
+        .unwrap();
+    desk.delete(new.context).unwrap();
+    desk.via = 0;
+    desk.heal();
+    assert_eq!(desk.get().value, json!({ "size": { "width": 1 } }));
+}
