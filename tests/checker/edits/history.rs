@@ -78,6 +78,36 @@ impl History {
             .iter()
             .all(|save| self.pasts[*save].shown.is_subset(saves))
     }
+
+    /// Whether one of these saves has created the document, and no delete has seen it.
+    pub fn has_intact_creation(&self, saves: &Saves) -> bool {
+        let intact = self.unseen(saves, &self.root.removers);
+        self.root
+            .additions
+            .iter()
+            .any(|act| intact.contains(&act.save))
+    }
+
+    /// The numbers that these saves have written, and that nobody who knew of them has replaced or removed.
+    pub fn unreplaced_numbers(&self, saves: &Saves) -> Vec<u64> {
+        let mut numbers = Vec::new();
+        let mut paths = vec![(&self.root, saves.clone())];
+        while let Some((path, saves)) = paths.pop() {
+            let saves = self.unseen(&self.unseen(&saves, &path.removers), &path.changers);
+            let writes = path.writes.iter().filter(|act| saves.contains(&act.save));
+            numbers.extend(writes.filter_map(|act| act.value.as_ref()?.as_u64()));
+            paths.extend(path.parts.values().map(|part| (part, saves.clone())));
+        }
+        numbers
+    }
+
+    fn unseen(&self, saves: &Saves, by: &[usize]) -> Saves {
+        let is_unseen = |save: &usize| {
+            by.iter()
+                .all(|other| !self.pasts[*other].shown.contains(save))
+        };
+        saves.iter().copied().filter(is_unseen).collect()
+    }
 }
 
 impl Path {

@@ -33,6 +33,8 @@ pub enum Rule {
     Siblings,
     /// One is shown: of numbers, the greatest.
     Max,
+    /// One is shown, by the clocks of the nodes.
+    Any,
     /// A save may write the winner again and drop the others, as it does under a validator.
     WinnerOnly,
 }
@@ -265,6 +267,7 @@ impl Judge<'_> {
                 .and_then(Value::as_u64)
                 .zip(written.and_then(Value::as_u64));
             *value == written
+                || self.rule == Rule::Any
                 || self.rule == Rule::Max && numbers.is_none_or(|(shown, written)| shown > written)
         })
     }

@@ -63,6 +63,11 @@ pub enum Record {
         key: String,
         history: crate::checker::saves::history::ListHistory,
     },
+    /// The log of one key of `combinations::documents`.
+    Document {
+        key: String,
+        log: crate::checker::documents::log::Log,
+    },
     Strikes {
         window: usize,
         kind: Kind,

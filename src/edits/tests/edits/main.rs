@@ -5,6 +5,7 @@
     reason = "these rules are for the library"
 )]
 
+#[allow(dead_code, reason = "the simulator uses the rest")]
 #[path = "../../../../tests/checker/edits/mod.rs"]
 mod checker;
 mod histories;

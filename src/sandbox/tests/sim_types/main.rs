@@ -14,6 +14,7 @@
 mod checker;
 mod clients;
 mod consumer;
+mod documents;
 mod guarded;
 mod lifelong;
 mod plugins;

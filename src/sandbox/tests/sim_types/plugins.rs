@@ -11,6 +11,7 @@ use rejoin_core::limits::{GUEST_WALL_MS_MAX, PLUGIN_BYTES_MAX};
 use rejoin_core::names::Digest;
 use rejoin_core::reconcile::answer::{Answer, Judgement};
 use rejoin_core::reconcile::question::{Ask, Question};
+use rejoin_edits::Layout;
 use rejoin_sandbox::library::{Library, LibrarySettings, digest_of};
 use rejoin_sandbox::local::LocalResolver;
 use rejoin_sandbox::script::{FIRST_VERSION, Script};
@@ -134,6 +135,15 @@ impl Packed {
         binding.limits.wall_ms = GUEST_WALL_MS_MAX;
         runtime.block_on(library.admit(bytes)).expect("a plugin");
         Self { library, binding }
+    }
+
+    pub fn layout(&self) -> Layout {
+        let admitted = self
+            .library
+            .admitted(self.binding.digest)
+            .expect("a plugin");
+        let layout = admitted.description.layout.clone();
+        layout.expect("the extra `fields`").expect("a layout")
     }
 
     /// The only failure that a run may cause is a result beyond the binding's limit.

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 /// Only the first destroys data. The delays lie below and above a request's deadline.
-const SICKNESSES: [Sickness; 11] = [
+pub const SICKNESSES: [Sickness; 11] = [
     Sickness::Damaged,
     Sickness::Room(DiskSpace::Low),
     Sickness::Room(DiskSpace::Exhausted),
@@ -27,7 +27,7 @@ const SICKNESSES: [Sickness; 11] = [
     Sickness::NarrowLinks,
 ];
 /// Longer than a node takes to notice that its disk hangs.
-const NOTICED_MS: u64 = 2 * DISK_HUNG_MS;
+pub const NOTICED_MS: u64 = 2 * DISK_HUNG_MS;
 
 #[derive(Clone)]
 pub struct Script {

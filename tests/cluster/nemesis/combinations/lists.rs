@@ -223,10 +223,10 @@ fn bucket(rule: ListRule) -> &'static str {
     rule.script().0.trim_end_matches(".js")
 }
 
-fn is_running(crowd: &Crowd) -> bool {
+pub fn is_running(crowd: &Crowd) -> bool {
     !crowd.stopping.load(Ordering::Relaxed)
 }
 
-fn any_node(crowd: &Crowd) -> Option<Node> {
+pub fn any_node(crowd: &Crowd) -> Option<Node> {
     Some(crowd.doors.all().choose(&mut rand::rng())?.1.clone())
 }

@@ -142,7 +142,7 @@ pub fn changes(combination: &Combination, bucket: &str, key: &str) -> proto::Cha
     }
 }
 
-fn condition(condition: Option<Condition>) -> proto::Condition {
+pub fn condition(condition: Option<Condition>) -> proto::Condition {
     match condition {
         None => proto::Condition::Unspecified,
         Some(Condition::Absent) => proto::Condition::IfAbsent,

@@ -1,6 +1,7 @@
 //! Clients that combine the features of typed buckets as `tests/checker` draws them, each on one key after the other.
 
 mod calls;
+mod documents;
 mod guarded;
 mod lists;
 mod message;
@@ -18,6 +19,7 @@ use crate::checker::history::{History, Outcome};
 use crate::checker::request::{Action, FINAL_CALL, Request, Requests};
 use crate::harness::{bound, most_time, until};
 use calls::KeyClient;
+use documents::DocumentKey;
 use futures_util::future::join_all;
 use lists::ListKey;
 use rand::rngs::StdRng;
@@ -42,12 +44,14 @@ const ANY_OUTCOME: &str = r#"export const validates = "outcomes"; export functio
 pub struct Combinations {
     clients: JoinSet<Vec<(KeyClient, History)>>,
     lists: JoinHandle<Vec<ListKey>>,
+    documents: JoinHandle<Vec<DocumentKey>>,
 }
 
 /// What the clients have used.
 pub struct Keys {
     combined: Vec<(KeyClient, History)>,
     lists: Vec<ListKey>,
+    documents: Vec<DocumentKey>,
 }
 
 impl Combinations {
@@ -77,6 +81,7 @@ impl Combinations {
             guarded::create_buckets(&faults.harness).await;
         }
         let settings = lists::create_buckets(&faults.harness, &mut rng).await;
+        documents::create_buckets(&faults.harness).await;
         faults.harness.all_agree().await;
         for node in faults.harness.nodes().await {
             until("the node has the plugins", async || {
@@ -99,6 +104,10 @@ impl Combinations {
             StdRng::seed_from_u64(rng.random()),
         );
         let lists = tokio::spawn(lists);
+        let documents = tokio::spawn(documents::work(
+            Arc::clone(crowd),
+            StdRng::seed_from_u64(rng.random()),
+        ));
         if is_guarded {
             let guarded = guarded::work(Arc::clone(crowd), rng);
             clients.spawn(async move {
@@ -106,7 +115,11 @@ impl Combinations {
                 Vec::new()
             });
         }
-        Self { clients, lists }
+        Self {
+            clients,
+            lists,
+            documents,
+        }
     }
 
     pub async fn join(self) -> Keys {
@@ -119,6 +132,7 @@ impl Combinations {
                 .flatten()
                 .collect(),
             lists: self.lists.await.expect("the editors end well"),
+            documents: self.documents.await.expect("the writers end well"),
         }
     }
 }
@@ -127,6 +141,9 @@ impl Keys {
     /// Reads each key once more, and records its history.
     pub async fn look_back(self) {
         look_back(self.combined).await;
+        for key in self.documents {
+            key.look_back().await;
+        }
         for key in self.lists {
             key.look_back().await;
         }

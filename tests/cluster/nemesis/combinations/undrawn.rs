@@ -5,8 +5,9 @@
 //! Invariant: each bucket property, method of `Kv` and field of its requests is either drawn or listed, and never both.
 
 use super::message::{Message, changes};
-use super::{guarded, lists, properties, quorums};
+use super::{documents, guarded, lists, properties, quorums};
 use crate::checker::combination::{Combination, Plugin};
+use crate::checker::documents::setting::Resolver;
 use crate::checker::guarded_write::{Store, Write};
 use crate::checker::request::Requests;
 use crate::checker::saves::setting::{ListRule, Setting};
@@ -90,6 +91,7 @@ impl Api {
                 combined,
                 guarded::properties(store),
                 lists::properties(&list),
+                documents::properties(Resolver::Script, true),
             ] {
                 values.extend(fields(self.message("Properties"), &bucket.encode_to_vec()));
             }

@@ -57,7 +57,30 @@ pub fn wrong_keys(lines: &[Line]) -> usize {
         coverage.feeds < 5 || (coverage.copies_judged > 0 && coverage.copies_compared > 0),
         "no copy of a feed was judged"
     );
-    wrong + breached_keys(lines, &windows) + wrong_lists(lines, &windows)
+    wrong + breached_keys(lines, &windows) + wrong_lists(lines, &windows) + wrong_documents(lines)
+}
+
+/// Only the simulator looks for voided values in the merge logs.
+fn wrong_documents(lines: &[Line]) -> usize {
+    let (mut keys, mut judged, mut wrong) = (0, 0, 0);
+    for line in lines {
+        let Record::Document { key, log } = &line.record else {
+            continue;
+        };
+        keys += 1;
+        match log.judge(&|_| true) {
+            Ok(saves) => judged += saves,
+            Err(finding) => {
+                wrong += 1;
+                if wrong <= PRINTED_MAX {
+                    println!("{key}: {finding:?} in {log}");
+                }
+            }
+        }
+    }
+    println!("{judged} acknowledged saves of {keys} documents judged");
+    assert!(keys == 0 || judged + wrong > 0, "no document was saved");
+    wrong
 }
 
 fn wrong_lists(lines: &[Line], windows: &[Window]) -> usize {
