@@ -9,9 +9,16 @@
 pub mod combination;
 mod controls;
 pub mod coverage;
-#[allow(dead_code, reason = "only the simulator sees what a validator was asked")]
+#[allow(
+    dead_code,
+    reason = "only the simulator sees what a validator was asked"
+)]
 pub mod documents;
-#[allow(dead_code, unused_imports, reason = "the tests of `src/edits` use the rest")]
+#[allow(
+    dead_code,
+    unused_imports,
+    reason = "the tests of `src/edits` use the rest"
+)]
 pub mod edits;
 #[allow(dead_code, reason = "only the nemesis has replicas to compare")]
 pub mod elements;

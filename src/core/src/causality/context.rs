@@ -63,7 +63,7 @@ pub struct Context {
     /// saw alive from one that had already run out. Never set in an empty context.
     pub saw_no_value: bool,
     /// In a bucket that merges edits: its holder's own saves, which the clock cannot cover without their neighbours. They replace no
-    /// version, so the methods here ignore them.
+    /// version, so `covers` and `join` ignore them.
     pub own_saves: BTreeSet<Dot>,
 }
 
@@ -78,14 +78,14 @@ impl Context {
         }
     }
 
-    /// Whether it covers no version.
+    /// Whether its holder knows of no write.
     pub fn is_empty(&self) -> bool {
-        self.clock.is_empty()
+        self.clock.is_empty() && self.own_saves.is_empty()
     }
 
     /// Whether the client sent no context. A client that was shown nothing has an empty context, which is not absent.
     pub fn is_absent(&self) -> bool {
-        self.clock.is_empty() && self.fastest.is_none()
+        self.is_empty() && self.fastest.is_none()
     }
 
     /// Notes that its holder has found no live value.
@@ -197,7 +197,7 @@ impl Context {
             own_saves.insert(decode_save(&mut reader, own_saves.last().copied())?);
         }
         reader.finish()?;
-        let saw_no_value = name == NO_VALUE_NAME && !clock.is_empty();
+        let saw_no_value = name == NO_VALUE_NAME && (has_own_saves || !clock.is_empty());
         Ok(Self {
             clock,
             fastest: decode_name(&name)?.filter(|_| !saw_no_value),

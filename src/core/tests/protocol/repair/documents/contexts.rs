@@ -95,3 +95,22 @@ fn edits_of_a_new_document_do_not_reach_one_that_has_yet_to_arrive() {
     desk.heal();
     assert_eq!(desk.get().value, json!({ "size": { "width": 1 } }));
 }
+
+#[test]
+fn context_with_nothing_but_own_saves_is_not_empty() {
+    let mut desk = Desk::new(json!({ "milk": 1 }));
+    let first = desk.get();
+    let mut own = Held::default();
+    desk.save_unseen(&mut own, json!({ "jam": 1 })).unwrap();
+    desk.delete(first.context).unwrap();
+    let deleted = desk.delete(own.context.clone()).unwrap();
+
+    let mut save = desk.request(&own, json!({ "jam": 2 }));
+    save.terms.condition = Some(WriteCondition::IfContext);
+    assert!(matches!(desk.send(save), Err(PutError::Condition(_))));
+
+    let mut put = desk.request(&Held::default(), json!({ "tea": 1 }));
+    put.terms.kind = WriteKind::Version;
+    put.context = deleted.context;
+    desk.send(put).unwrap();
+}

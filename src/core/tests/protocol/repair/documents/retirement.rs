@@ -3,6 +3,7 @@
 use super::Desk;
 use crate::repair::upkeep::HORIZON_MS;
 use rejoin_core::limits::ACTORS_RETIRE_FROM;
+use rejoin_core::limits::edits::HOPELESS_DEFERRALS_MAX;
 use rejoin_core::replica::candidates::Removable;
 use rejoin_sim::suite;
 use serde_json::json;
@@ -56,7 +57,8 @@ fn actor_whose_last_stamp_goes_during_a_proof_stays() {
 fn document_that_is_saved_every_minute_for_a_month_stays_bounded() {
     let mut desk = Desk::new(json!({ "clock": 0 }));
     let mut stale = desk.get();
-    let (mut record_bytes, mut context_bytes) = (0, 0);
+    let mut record_bytes = Vec::new();
+    let mut context_bytes = 0;
     let minutes = suite::size(MONTH_MINUTES);
     for minute in 1..=minutes {
         if minute % 30 == 0 {
@@ -76,11 +78,19 @@ fn document_that_is_saved_every_minute_for_a_month_stays_bounded() {
             )
         };
         context_bytes = context_bytes.max(reply.unwrap().context.encode(&desk.key).len());
-        record_bytes = record_bytes.max(desk.object().encode().len());
+        record_bytes.push(desk.object().encode().len());
         desk.cluster.run(MINUTE_MS);
     }
-    println!("at most {record_bytes} bytes in the record, and {context_bytes} in a context");
-    assert!(record_bytes < 16_000 && context_bytes < 2_000);
+    let days = record_bytes.chunks(24 * 60);
+    let peaks = Vec::from_iter(days.map(|day| *day.iter().max().unwrap()));
+    println!("daily peaks of {peaks:?} bytes in the record, and {context_bytes} in a context");
+    assert!(context_bytes < 2_000);
+    // After a retirement, the stale writer's saves are deferred with its context until it reads again.
+    assert!(peaks.iter().max() < Some(&(HOPELESS_DEFERRALS_MAX * context_bytes)));
+    let (early, late) = peaks.split_at(peaks.len() * 2 / 3);
+    if suite::is_long() {
+        assert!(*late.iter().max().unwrap() < early.iter().max().unwrap() * 21 / 20);
+    }
     let last = desk.get().value;
     assert_eq!(last["clock"], minutes);
     assert_eq!(last.as_object().unwrap().len(), 11);
