@@ -1,7 +1,7 @@
 //! A resolver's layout, the two documents of a save, and a stored value with its stamps, each after a line feed.
 
 use rejoin_core::limits::VALUE_BYTES_MAX;
-use rejoin_edits::{Actor, Document, Dot, Edit, Layout, Save, Summary};
+use rejoin_edits::{Document, DocumentEdit, Layout, Save, SaveActor, SaveDot, Summary};
 use rejoin_json::Json;
 
 const LAYOUT: &str = r#"{"fields":{"i":{"by":"k","items":"latest"},"t":"set"},"others":"auto"}"#;
@@ -20,7 +20,7 @@ pub fn run(bytes: &[u8]) {
     );
     let from = Vec::from_iter(Json::parse(from));
     let to = Json::parse(to).ok();
-    let edit = || Edit {
+    let edit = || DocumentEdit {
         from: &from,
         to: to.as_ref(),
     };
@@ -28,7 +28,7 @@ pub fn run(bytes: &[u8]) {
     if let Some(created) = saved(
         Document::default(),
         1,
-        Edit {
+        DocumentEdit {
             from: &[],
             to: from.first(),
         },
@@ -56,7 +56,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let from = [Json::parse(FROM.as_bytes()).expect("JSON")];
     let to = Json::parse(TO.as_bytes()).expect("JSON");
     let save = |document, actor, from, to| {
-        saved(document, actor, Edit { from, to }, &layout).expect("a save")
+        saved(document, actor, DocumentEdit { from, to }, &layout).expect("a save")
     };
     let created = save(Document::default(), 1, &[], from.first());
     let edited = save(created.clone(), 2, &from, Some(&to));
@@ -77,12 +77,12 @@ pub fn seeds() -> Vec<Vec<u8>> {
 fn saved<'a>(
     mut document: Document<'a>,
     actor: u64,
-    edit: Edit<'_, 'a>,
+    edit: DocumentEdit<'_, 'a>,
     layout: &Layout,
 ) -> Option<Document<'a>> {
     let seen = document.clock().clone();
-    let dot = Dot {
-        actor: Actor(actor, 1),
+    let dot = SaveDot {
+        actor: SaveActor(actor, 1),
         counter: 1,
     };
     document

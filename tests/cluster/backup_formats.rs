@@ -5,7 +5,9 @@
 use super::harness::{Harness, Node, getting, plugin_bytes, texts};
 use bytes::Bytes;
 use rejoin_cli::backup::block::{Block, Header};
-use rejoin_cli::backup::file::{FORMAT, FORMAT_WITHOUT_INDEX, FileReader, FileWriter};
+use rejoin_cli::backup::file::{
+    FORMAT, FORMAT_WITH_INDEX, FORMAT_WITHOUT_INDEX, FileReader, FileWriter,
+};
 use rejoin_core::bucket::{Binding, Policy, Properties};
 use rejoin_core::causality::dot::{ActorSource, Incarnation};
 use rejoin_core::causality::object::Object;
@@ -95,6 +97,35 @@ fn every_golden_file_is_read_to_its_end() {
     }
 }
 
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn formats_4_and_5_restore_the_concurrent_values_of_a_document() {
+    for format in [4, 5] {
+        let harness = Harness::of(1).await;
+        run(
+            &harness,
+            "restore --n 1",
+            &golden(&format!("format-{format}")),
+        )
+        .await
+        .expect("it is restored");
+        let node = harness.node(0).await;
+        assert_eq!(
+            texts(&get(&node, "lists", "k").await),
+            [r#"{"title":"a","jam":1}"#, r#"{"title":"b","jam":1}"#]
+        );
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let made = run(&harness, "create --out", folder.path())
+            .await
+            .expect("a backup");
+        assert_eq!(
+            kinds_and_format(Path::new(made["file"].as_str().expect("a path"))).1,
+            format
+        );
+        harness.end().await;
+    }
+}
+
 fn kinds_and_format(file: &Path) -> (Vec<std::mem::Discriminant<Block>>, u8) {
     let bytes = std::fs::read(file).expect("a backup");
     let (mut reader, _) = FileReader::open(&bytes[..]).expect("a backup");
@@ -114,7 +145,7 @@ async fn a_new_backup_has_the_latest_golden_format_and_a_later_one_is_not_called
     made.expect("a backup");
     let dated = run(&harness, "create --out", folder.path()).await;
     let dated = PathBuf::from(dated.expect("a backup")["file"].as_str().expect("a path"));
-    for (file, wanted) in [(&file, FORMAT_WITHOUT_INDEX), (&dated, FORMAT)] {
+    for (file, wanted) in [(&file, FORMAT_WITHOUT_INDEX), (&dated, FORMAT_WITH_INDEX)] {
         let (kinds, format) = kinds_and_format(file);
         assert_eq!(format, wanted);
         let files = std::fs::read_dir(golden(&format!("format-{format}"))).expect("golden files");

@@ -74,7 +74,9 @@ async fn commands_save_from_an_earlier_get() {
     assert!(complaint.contains("not the output of"), "{complaint}");
     cluster.edit("bucket create counted --type counter").await;
     let unguarded = format!(r#"apply counted k {{"increment":1}} --context {context}"#);
-    let complaint = cluster.run(0, &unguarded).await.unwrap_err();
+    let output = cluster.command(0, &unguarded).output().await.unwrap();
+    let complaint = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(2), "{complaint}");
     assert!(complaint.contains("needs --if-context"), "{complaint}");
     cluster.end().await;
 }

@@ -68,7 +68,9 @@ async fn each_step_that_weakens_a_validator_warns() {
         push(&harness, "rule.js", &format!("{MERGE}\n{rule}")).await;
     }
     let create = format!("bucket create b --n 1 --resolver rule@1.0.0 {PATIENT}");
-    assert_eq!(warnings(&harness, &create).await, "");
+    let said = warnings(&harness, &create).await;
+    let gaps = Vec::from_iter(said.lines().map(|line| line.contains(r#""stored""#)));
+    assert_eq!(gaps, [true, true], "{said}");
     let backup = harness.folder().join("all.backup");
     harness
         .edit(&format!("backup create --out {}", backup.display()))

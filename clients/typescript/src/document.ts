@@ -63,7 +63,8 @@ export class OpenDocument<T> {
   delete(options: WriteOptions = {}): Promise<void> {
     return this.#inTurn(async () => {
       if (!this.exists) await this.#confirm(options);
-      const { context } = await this.#bucket.delete(this.#key, { ...options, context: this.#base.context });
+      const { context, warnings } = await this.#bucket.delete(this.#key, { ...options, context: this.#base.context });
+      this.warnings = warnings;
       try {
         this.#show(context, []);
       } catch {

@@ -24,10 +24,13 @@ export class VariantMerge {
     this.script = script;
     this.call = call;
     this.hasInexact = false;
+    /** Whether a field without a result is left out, so that the node can still use the others. */
+    this.skipsUndecided = false;
+    this.hasDecided = false;
   }
 
   /**
-   * The result may lack fields that are in no conflict.
+   * The result may lack fields that are in no conflict, and those for which their rule has no result.
    * @param {Definition} rule
    * @param {ArrayBuffer[]} siblings
    * @returns {string}
@@ -41,8 +44,18 @@ export class VariantMerge {
         return /** @type {any} */ (INEXACT + text);
       }
     };
-    const documents = siblings.map((sibling) => native.parse(sibling, onNumber));
-    return native.write(this.merge(rule, this.script.domain.values, documents) ?? {});
+    const attempt = () => {
+      const documents = siblings.map((sibling) => native.parse(sibling, onNumber));
+      return native.write(this.merge(rule, this.script.domain.values, documents) ?? {});
+    };
+    try {
+      return attempt();
+    } catch (error) {
+      this.skipsUndecided = true;
+      const partial = attempt();
+      if (!this.hasDecided) throw error;
+      return partial;
+    }
   }
 
   /**
@@ -75,7 +88,9 @@ export class VariantMerge {
       return items.filter((item) => item !== undefined);
     }
     if (inexact) throw new Unmergeable(`has the number ${inexact.split(INEXACT)[1]?.split('"')[0]?.slice(0, 40)}, which JavaScript would round`);
-    return this.choose(rule, shape, texts);
+    const chosen = this.choose(rule, shape, texts);
+    this.hasDecided = true;
+    return chosen;
   }
 
   /**
@@ -92,6 +107,7 @@ export class VariantMerge {
     try {
       return this.merge(rule, shape, values);
     } catch (error) {
+      if (this.skipsUndecided && !(error instanceof ReferenceError)) return undefined;
       throw below(error, step());
     }
   }

@@ -51,8 +51,8 @@ pub async fn run(apply: ApplyArgs, server: &Server) -> anyhow::Result<()> {
             .await?
             .edits()
     {
-        return Err(FailureKind::Refused
-            .error("--context needs --if-context, unless the bucket merges edits"));
+        let message = "--context needs --if-context, unless the bucket merges edits\n";
+        clap::Error::raw(clap::error::ErrorKind::MissingRequiredArgument, message).exit();
     }
     let operation = match &apply.file {
         Some(file) => input::plugin_input(file)?,

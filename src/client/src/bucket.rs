@@ -10,7 +10,6 @@ use crate::error::Error;
 use crate::listing::KeyListing;
 use crate::membership::Fresh;
 use crate::nodes::NodeChannel;
-use crate::put_or_save;
 use crate::resolver::{ResolverModule, download};
 use crate::retry::{QUERY_IGNORED, check_zones};
 use crate::session_contexts::{Seen, SessionContexts, covers};
@@ -54,17 +53,6 @@ pub struct Get {
     query: Option<Bytes>,
 }
 
-/// A put request; await it to send it.
-#[derive(Debug)]
-#[must_use = "a put is sent when it is awaited"]
-pub struct Put {
-    bucket: Bucket,
-    pub(super) asked: proto::PutRequest,
-    /// What an update sends instead if the bucket merges edits.
-    pub(super) save: Option<proto::ApplyRequest>,
-    context: Option<OpaqueContext>,
-}
-
 /// A delete request; await it to send it.
 #[derive(Debug)]
 #[must_use = "a delete is sent when it is awaited"]
@@ -85,24 +73,6 @@ impl Bucket {
             quorum: proto::Quorum::Unspecified,
             is_raw: false,
             query: None,
-        }
-    }
-
-    /// Stores a value. It replaces the versions that the context covers; without a context it becomes a sibling. In a
-    /// session, the default context is the key's latest, and a bucket that has a type is refused with `BUCKET_IS_TYPED`.
-    ///
-    /// In a bucket that merges edits, a session saves what has changed since its last get or put of the key.
-    pub fn put(&self, key: impl AsRef<[u8]>, value: impl Into<Bytes>) -> Put {
-        Put {
-            bucket: self.clone(),
-            asked: proto::PutRequest {
-                bucket: self.name.clone(),
-                key: Bytes::copy_from_slice(key.as_ref()),
-                value: value.into(),
-                ..proto::PutRequest::default()
-            },
-            save: None,
-            context: None,
         }
     }
 
@@ -152,7 +122,7 @@ impl Bucket {
         Instant::now() + self.deadline.min(Duration::from_millis(DEADLINE_MAX_MS))
     }
 
-    fn remembered(&self) -> Option<MutexGuard<'_, SessionContexts>> {
+    pub(super) fn remembered(&self) -> Option<MutexGuard<'_, SessionContexts>> {
         let remembered = self.remembered.as_ref()?;
         Some(remembered.lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -351,116 +321,6 @@ impl IntoFuture for Get {
 
     fn into_future(self) -> RequestFuture<Read> {
         Box::pin(async move { Ok(self.fetch().await?.read) })
-    }
-}
-
-impl Put {
-    write_option_setters!(asked);
-
-    /// The context from the previous get or put.
-    pub fn context(mut self, context: OpaqueContext) -> Self {
-        self.context = Some(context);
-        self
-    }
-
-    /// The value's time to live; overrides the bucket's. Zero means that the value never expires.
-    pub fn ttl(mut self, ttl: Duration) -> Self {
-        self.asked.ttl_ms = Some(ttl_ms(ttl));
-        self
-    }
-
-    /// Refuses the put with `CONDITION_FAILED` unless the condition holds. Of concurrent conditional writes one wins while the
-    /// key's primaries are up; during a failure several may, as siblings.
-    pub fn condition(mut self, condition: proto::Condition) -> Self {
-        self.asked.condition = condition.into();
-        self
-    }
-
-    /// Names the put, in up to 128 bytes. A node that remembers the id does not store it again.
-    pub fn request_id(mut self, id: impl Into<Bytes>) -> Self {
-        self.asked.request_id = id.into();
-        self
-    }
-
-    /// Leaves [`Written::merged`] out of the answer, which keeps it small when a small update is merged into a large value.
-    pub fn omit_value(mut self) -> Self {
-        self.asked.omit_value = true;
-        self
-    }
-
-    /// The value's media type.
-    pub fn content_type(mut self, content_type: impl Into<String>) -> Self {
-        self.asked.content_type = content_type.into();
-        self
-    }
-
-    /// An entry of the version's metadata.
-    pub fn metadata(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
-        self.asked.metadata.insert(name.into(), value.into());
-        self
-    }
-
-    /// Overrides the client's deadline; 10 s at most.
-    pub fn deadline(mut self, deadline: Duration) -> Self {
-        self.bucket.deadline = deadline;
-        self
-    }
-
-    /// Ends the options, and adds the zones that acknowledged to the result.
-    pub fn with_zones(self) -> RequestFuture<Zoned<Written>> {
-        Box::pin(async move { Ok(self.send().await?.into_zoned()) })
-    }
-
-    /// Ends the options, and adds the node's warnings to the result. Without this they are logged with `tracing`.
-    pub fn with_details(self) -> RequestFuture<DetailedWrite> {
-        Box::pin(self.send())
-    }
-
-    async fn send(self) -> Result<DetailedWrite, Error> {
-        let Self {
-            bucket,
-            mut asked,
-            save,
-            context,
-        } = self;
-        let key = bucket.key(&asked.key)?;
-        let has_own_context = context.is_some();
-        asked.context = bucket.passed(&key, context);
-        let save = save.or_else(|| bucket.remembered()?.base(&key)?.save_for(&asked));
-        let end = bucket.end();
-        if bucket.remembered.is_some() && bucket.is_typed(end).await {
-            return Err(bucket.typed_refusal());
-        }
-        let is_forgotten = !has_own_context
-            && asked.condition() == proto::Condition::Unspecified
-            && bucket
-                .remembered()
-                .is_some_and(|known| known.may_have_forgotten(&key));
-        let (mut reply, url) =
-            if is_forgotten && bucket.description(end).await.merges_edits == Some(true) {
-                put_or_save::create_only(&bucket, &key, &asked, end).await?
-            } else {
-                put_or_save::send(&bucket, &key, &asked, save.as_ref(), end).await?
-            };
-        let zones = std::mem::take(&mut reply.zones);
-        let warnings = std::mem::take(&mut reply.warnings);
-        let written = Written::of_put(reply, &url);
-        bucket.remember_with(&key, &written.context, [&asked.value]);
-        check_zones(asked.write_zones, &zones, &url)?;
-        Ok(DetailedWrite {
-            written,
-            zones,
-            warnings,
-        })
-    }
-}
-
-impl IntoFuture for Put {
-    type Output = Result<Written, Error>;
-    type IntoFuture = RequestFuture<Written>;
-
-    fn into_future(self) -> RequestFuture<Written> {
-        Box::pin(async move { Ok(self.send().await?.into_zoned().reply) })
     }
 }
 

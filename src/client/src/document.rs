@@ -122,8 +122,14 @@ impl<T: Serialize + DeserializeOwned + Default> OpenDocument<T> {
             self.confirm().await?;
         }
         let context = OpaqueContext(self.base.context.clone());
-        let deleted = self.bucket.delete(&self.key).context(context).await?;
-        self.show(SaveBase::new(deleted.context.0, Vec::new()))
+        let deleted = self
+            .bucket
+            .delete(&self.key)
+            .context(context)
+            .with_details()
+            .await?;
+        self.warnings = deleted.warnings;
+        self.show(SaveBase::new(deleted.written.context.0, Vec::new()))
     }
 
     async fn store(&mut self, settles: bool) -> Result<(), Error> {

@@ -58,6 +58,7 @@ mod nodes;
 #[doc(hidden)]
 pub mod pipeline;
 pub mod placement;
+mod put;
 mod put_or_save;
 pub mod resolver;
 pub mod retry;
@@ -77,7 +78,7 @@ pub mod watch;
 mod write_options;
 
 pub use apply::{AppliedView, Apply, FailedApply, batch_apply};
-pub use bucket::{Bucket, Delete, Get, Put, batch};
+pub use bucket::{Bucket, Delete, Get, batch};
 #[doc(hidden)]
 pub use changes::COLLECTION_IGNORED;
 pub use changes::{ChangePage, FeedChange, FeedReader};
@@ -85,6 +86,7 @@ pub use cluster::{CallRouting, Client, Options, Session};
 pub use document::OpenDocument;
 pub use error::Error;
 pub use listing::KeyListing;
+pub use put::Put;
 pub use rejoin_core::bucket::Ack;
 /// The messages of the gRPC interface, some of which the client takes and returns.
 pub use rejoin_wire::proto::v1 as proto;

@@ -34,32 +34,47 @@ pub fn decide<'a>(
     layout: &Layout,
 ) -> Result<Json<'a>, String> {
     let mut found = Vec::new();
-    choose(
+    let decided = choose(
         &Vec::from_iter(variants),
         Some(answer),
         layout,
         "",
         &mut found,
     )
-    .filter(|document| matches!(document, Json::Object(_)))
-    .ok_or_else(|| {
-        found
-            .into_iter()
-            .find(|conflict| conflict.chosen.is_none())
-            .map_or_else(|| "/".to_owned(), |conflict| conflict.path)
-    })
+    .pop();
+    match found.into_iter().find(|conflict| conflict.chosen.is_none()) {
+        Some(open) => Err(open.path),
+        None => decided
+            .filter(|document| matches!(document, Json::Object(_)))
+            .ok_or_else(|| "/".to_owned()),
+    }
 }
 
+/// Each variant, with the answer's value in those conflicting fields for which it has one.
+pub fn narrow<'a>(variants: &[Json<'a>], answer: &Json<'a>, layout: &Layout) -> Vec<Json<'a>> {
+    let answer = Some(answer).filter(|answer| matches!(answer, Json::Object(_)));
+    choose(
+        &Vec::from_iter(variants),
+        answer,
+        layout,
+        "",
+        &mut Vec::new(),
+    )
+}
+
+/// Returns a value for each variant.
 fn choose<'a>(
     variants: &[&Json<'a>],
     answer: Option<&Json<'a>>,
     layout: &Layout,
     path: &str,
     found: &mut Vec<Conflict>,
-) -> Option<Json<'a>> {
-    let (first, others) = variants.split_first()?;
-    if others.iter().all(|other| other.is_identical(first)) {
-        return Some((*first).clone());
+) -> Vec<Json<'a>> {
+    if variants
+        .iter()
+        .all(|variant| variant.is_identical(variants[0]))
+    {
+        return variants.iter().copied().cloned().collect();
     }
     if let Some(split) = layout.split()
         && let Some(all) = variants
@@ -78,18 +93,24 @@ fn choose<'a>(
                 .and_then(|answer| split.members(answer))
                 .unwrap_or_default(),
         );
-        let parts = Vec::from_iter(all[0].iter().enumerate().filter_map(|(index, (name, _))| {
+        let mut results = vec![Vec::new(); all.len()];
+        for (index, (name, _)) in all[0].iter().enumerate() {
             let variants = Vec::from_iter(all.iter().map(|members| members[index].1));
-            let part = choose(
+            let parts = choose(
                 &variants,
                 answers.get(name).copied(),
                 layout.child(name),
                 &format!("{path}/{name:.100}"),
                 found,
-            )?;
-            Some((name.clone(), part))
-        }));
-        return (parts.len() == all[0].len()).then(|| split.assemble(parts));
+            );
+            for (result, part) in results.iter_mut().zip(parts) {
+                result.push((name.clone(), part));
+            }
+        }
+        return results
+            .into_iter()
+            .map(|parts| split.assemble(parts))
+            .collect();
     }
     let mut known = BTreeSet::new();
     found.push(Conflict {
@@ -101,5 +122,8 @@ fn choose<'a>(
             .collect(),
         chosen: answer.map(Json::compact),
     });
-    answer.cloned()
+    variants
+        .iter()
+        .map(|variant| answer.unwrap_or(variant).clone())
+        .collect()
 }

@@ -5,8 +5,8 @@
 //! Invariant: a save undoes a stamp only if its writer has also seen one that the stamp rests on, because its context may cover a stamp
 //! that was not shown yet. What its own stamps rest on follows from the context alone, so that all replicas agree on it.
 
-use crate::node::{GROUND, Intent, Node, Stamp, dots, has};
-use crate::seen::{Dot, Seen};
+use crate::node::{FieldNode, GROUND, Intent, Stamp, dots, has};
+use crate::seen::{SaveDot, SeenSaves};
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;
 use std::rc::Rc;
@@ -14,34 +14,34 @@ use std::rc::Rc;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Deferral {
     pub at_ms: u64,
-    pub seen: Seen,
+    pub seen: SeenSaves,
 }
 
 /// One save on its way down the document.
 #[derive(Clone)]
 struct Descent<'d> {
-    seen: &'d Seen,
+    seen: &'d SeenSaves,
     /// The stamps of the level above that its context covers.
-    covered: Rc<[Dot]>,
+    covered: Rc<[SaveDot]>,
     /// Those of them that its writer has seen.
-    shown: Rc<[Dot]>,
+    shown: Rc<[SaveDot]>,
     /// Those that rest on nothing unknown to its writer, and so cannot have been hidden from it.
-    known: Rc<[Dot]>,
+    known: Rc<[SaveDot]>,
 }
 
 struct Progress<'d> {
-    clock: &'d Seen,
-    deferred: &'d BTreeMap<Dot, Deferral>,
+    clock: &'d SeenSaves,
+    deferred: &'d BTreeMap<SaveDot, Deferral>,
 }
 
 /// Carries out the deferred saves whose dots are in `range`.
 pub fn carry_out(
-    root: &mut Node,
-    clock: &Seen,
-    deferred: &BTreeMap<Dot, Deferral>,
-    range: impl RangeBounds<Dot>,
+    root: &mut FieldNode,
+    clock: &SeenSaves,
+    deferred: &BTreeMap<SaveDot, Deferral>,
+    range: impl RangeBounds<SaveDot>,
 ) {
-    let ground: Rc<[Dot]> = [GROUND].into();
+    let ground: Rc<[SaveDot]> = [GROUND].into();
     let saves = deferred.range(range).map(|(dot, deferral)| {
         let descent = Descent {
             seen: &deferral.seen,
@@ -56,7 +56,7 @@ pub fn carry_out(
 
 impl Progress<'_> {
     /// All saves find what they have seen before any of it goes, so their order does not matter.
-    fn descend(&self, node: &mut Node, saves: &BTreeMap<Dot, Descent>) {
+    fn descend(&self, node: &mut FieldNode, saves: &BTreeMap<SaveDot, Descent>) {
         let mut saves = BTreeMap::from_iter(
             node.intents
                 .keys()
@@ -125,7 +125,7 @@ impl Progress<'_> {
     }
 
     /// Whether `seen` covers all that this save still waits for.
-    fn awaits_only(&self, save: Dot, seen: &Seen) -> bool {
+    fn awaits_only(&self, save: SaveDot, seen: &SeenSaves) -> bool {
         self.deferred
             .get(&save)
             .is_none_or(|Deferral { seen: awaited, .. }| {
@@ -140,7 +140,7 @@ impl Progress<'_> {
 }
 
 impl Descent<'_> {
-    fn step<T>(&mut self, own: Dot, stamps: &[Stamp<T>]) {
+    fn step<T>(&mut self, own: SaveDot, stamps: &[Stamp<T>]) {
         let covered = Vec::from_iter(
             stamps
                 .iter()
@@ -163,7 +163,7 @@ impl Descent<'_> {
 }
 
 /// Rests the saves' own stamps on the level above.
-fn rest<T>(stamps: &mut [Stamp<T>], saves: &BTreeMap<Dot, Descent>) {
+fn rest<T>(stamps: &mut [Stamp<T>], saves: &BTreeMap<SaveDot, Descent>) {
     for stamp in stamps.iter_mut().filter(|stamp| stamp.is_waiting) {
         if let Some(save) = saves.get(&stamp.dot) {
             stamp.also_rest_on(&save.covered);

@@ -5,15 +5,15 @@
 //! Invariant: where the two documents are equal, nothing is noted.
 
 use crate::layout::{Layout, Members, Split};
-use crate::node::{Addition, Intent, Node, Stamp, Value, insert};
-use crate::seen::{Dot, Seen};
+use crate::node::{Addition, FieldNode, FieldValue, Intent, Stamp, insert};
+use crate::seen::{SaveDot, SeenSaves};
 use rejoin_json::Json;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
 /// What a writer did.
 #[derive(Debug, Clone, Copy)]
-pub struct Edit<'e, 'a> {
+pub struct DocumentEdit<'e, 'a> {
     /// What it started from: nothing, a document, or the siblings that it settles.
     pub from: &'e [Json<'a>],
     /// None deletes the document.
@@ -21,7 +21,7 @@ pub struct Edit<'e, 'a> {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum EditError {
+pub enum DocumentError {
     #[error("a document must be a JSON object")]
     NotAnObject,
     #[error(
@@ -30,10 +30,10 @@ pub enum EditError {
     Ids { path: String, id: String },
 }
 
-pub struct Difference<'s> {
-    pub dot: Dot,
+pub struct SaveDifference<'s> {
+    pub dot: SaveDot,
     pub at_ms: u64,
-    pub seen: &'s Seen,
+    pub seen: &'s SeenSaves,
     /// The writer has seen exactly the saves that the document has.
     pub is_current: bool,
 }
@@ -47,20 +47,20 @@ struct Position<'l> {
     is_collection: bool,
 }
 
-impl Difference<'_> {
+impl SaveDifference<'_> {
     pub fn note<'a>(
         &self,
-        root: &mut Node<'a>,
-        edit: Edit<'_, 'a>,
+        root: &mut FieldNode<'a>,
+        edit: DocumentEdit<'_, 'a>,
         layout: &Layout,
-    ) -> Result<(), EditError> {
+    ) -> Result<(), DocumentError> {
         if !edit
             .from
             .iter()
             .chain(edit.to)
             .all(|document| matches!(document, Json::Object(_)))
         {
-            return Err(EditError::NotAnObject);
+            return Err(DocumentError::NotAnObject);
         }
         let position = Position {
             layout,
@@ -74,11 +74,11 @@ impl Difference<'_> {
     /// Returns whether the node has got an addition.
     fn compare<'a>(
         &self,
-        node: &mut Node<'a>,
+        node: &mut FieldNode<'a>,
         from: &[&Json<'a>],
         to: Option<&Json<'a>>,
         position: Position,
-    ) -> Result<bool, EditError> {
+    ) -> Result<bool, DocumentError> {
         let Some(to) = to.filter(|_| !from.is_empty()) else {
             node.intents
                 .insert(self.dot, to.map_or(Intent::Remove, |_| Intent::Add));
@@ -86,7 +86,7 @@ impl Difference<'_> {
                 self.add(
                     node,
                     Addition::Written,
-                    Value::Whole(checked(to, position.layout)?),
+                    FieldValue::Whole(checked(to, position.layout)?),
                     position,
                 );
             }
@@ -106,7 +106,7 @@ impl Difference<'_> {
                     self.add(
                         node,
                         Addition::Implied,
-                        Value::Parts(split.clone()),
+                        FieldValue::Parts(split.clone()),
                         position,
                     );
                 }
@@ -124,7 +124,7 @@ impl Difference<'_> {
         if from.iter().all(|old| *old == to) {
             return Ok(false);
         }
-        let value = Value::Whole(checked(to, position.layout)?);
+        let value = FieldValue::Whole(checked(to, position.layout)?);
         node.intents.insert(self.dot, Intent::Replace);
         // A collection that takes the place of null has new members like any other.
         let is_implied = position.is_collection
@@ -142,7 +142,7 @@ impl Difference<'_> {
 
     /// Not if the resolver has made the container up, or an earlier layout has split it in another way. A writer who is up to date
     /// can replace it without undoing anything.
-    fn can_enter(&self, node: &mut Node, split: &Split) -> bool {
+    fn can_enter(&self, node: &mut FieldNode, split: &Split) -> bool {
         node.open(split, |dot| self.seen.covers(dot));
         !self.is_current
             || node
@@ -153,12 +153,12 @@ impl Difference<'_> {
 
     fn compare_members<'a>(
         &self,
-        node: &mut Node<'a>,
+        node: &mut FieldNode<'a>,
         old: &[Members<'_, 'a>],
         new: &Members<'_, 'a>,
         position: Position,
-    ) -> Result<bool, EditError> {
-        let place = |node: &mut Node<'a>, members: &Members<'_, 'a>| {
+    ) -> Result<bool, DocumentError> {
+        let place = |node: &mut FieldNode<'a>, members: &Members<'_, 'a>| {
             node.place(&Vec::from_iter(members.iter().map(|(name, _)| name)))
         };
         for members in old {
@@ -213,9 +213,9 @@ impl Difference<'_> {
 
     fn add<'a>(
         &self,
-        node: &mut Node<'a>,
+        node: &mut FieldNode<'a>,
         addition: Addition,
-        value: Value<'a>,
+        value: FieldValue<'a>,
         position: Position,
     ) {
         let stamp = self.stamp(addition);
@@ -243,7 +243,7 @@ impl Difference<'_> {
     }
 }
 
-impl EditError {
+impl DocumentError {
     fn within(mut self, name: &str) -> Self {
         if let Self::Ids { path, .. } = &mut self {
             *path = format!("/{name}{path}");
@@ -253,7 +253,7 @@ impl EditError {
 }
 
 /// A new value, with each member of a set once. Fails if a list in it could not be merged.
-fn checked<'a>(value: &Json<'a>, layout: &Layout) -> Result<Json<'a>, EditError> {
+fn checked<'a>(value: &Json<'a>, layout: &Layout) -> Result<Json<'a>, DocumentError> {
     let Some(split) = layout.split() else {
         return Ok(value.clone());
     };
@@ -266,7 +266,7 @@ fn checked<'a>(value: &Json<'a>, layout: &Layout) -> Result<Json<'a>, EditError>
             });
             Ok(split.assemble(members.collect::<Result<Vec<_>, _>>()?))
         }
-        (None, Split::Keyed(id), Json::Array(_)) => Err(EditError::Ids {
+        (None, Split::Keyed(id), Json::Array(_)) => Err(DocumentError::Ids {
             path: String::new(),
             id: id.to_string(),
         }),
@@ -275,7 +275,7 @@ fn checked<'a>(value: &Json<'a>, layout: &Layout) -> Result<Json<'a>, EditError>
 }
 
 /// A member that only a deferred save remembers. If it is added back, its old position must not count.
-fn is_trace(member: &Node) -> bool {
+fn is_trace(member: &FieldNode) -> bool {
     member.additions.is_empty() && !member.intents.is_empty()
 }
 

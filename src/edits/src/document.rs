@@ -2,12 +2,15 @@
 //!
 //! Invariant: it holds the effect of every save in its clock, so a stamp of such a save that it lacks was replaced or removed.
 
+use crate::cautions::{Caution, cautions};
 use crate::deferral::{Deferral, carry_out};
-use crate::difference::{Difference, Edit, EditError};
-use crate::encoding::{self, Damaged, Stored};
+use crate::difference::{DocumentEdit, DocumentError, SaveDifference};
+use crate::encoding::{self, Damaged, StoredDocument};
 use crate::layout::Layout;
-use crate::node::{Addition, GROUND, Node, Stamp, Value, dots, find, has, insert, supports};
-use crate::seen::{Actor, Dot, Seen};
+use crate::node::{
+    Addition, FieldNode, FieldValue, GROUND, Stamp, dots, find, has, insert, supports,
+};
+use crate::seen::{SaveActor, SaveDot, SeenSaves};
 use crate::view::View;
 use rejoin_json::Json;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,18 +18,18 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The default has had no save.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Document<'a> {
-    clock: Seen,
-    deferred: BTreeMap<Dot, Deferral>,
-    root: Node<'a>,
+    clock: SeenSaves,
+    deferred: BTreeMap<SaveDot, Deferral>,
+    root: FieldNode<'a>,
 }
 
 /// Who saves, and when.
 #[derive(Debug, Clone, Copy)]
 pub struct Save<'s> {
-    pub dot: Dot,
+    pub dot: SaveDot,
     pub at_ms: u64,
     /// The context of the document that the writer started from.
-    pub seen: &'s Seen,
+    pub seen: &'s SeenSaves,
 }
 
 /// What a save came to.
@@ -38,6 +41,7 @@ pub struct Saved {
     pub has_dropped_unseen: bool,
     /// The most concurrent additions or values in a field that it has written; 0 if it only removes.
     pub crowd: usize,
+    pub cautions: Vec<Caution>,
 }
 
 impl<'a> Document<'a> {
@@ -52,7 +56,7 @@ impl<'a> Document<'a> {
     }
 
     /// The plain JSON with each field's latest value, and the stamps. A document that is too long goes into the stamps.
-    pub fn store(&mut self, layout: &Layout, value_bytes_max: usize) -> Stored {
+    pub fn store(&mut self, layout: &Layout, value_bytes_max: usize) -> StoredDocument {
         self.root.open_concurrent(layout);
         let view = View::new(&self.root, &[GROUND], layout);
         encoding::encode(
@@ -71,17 +75,17 @@ impl<'a> Document<'a> {
     }
 
     /// The context of its view.
-    pub fn clock(&self) -> &Seen {
+    pub fn clock(&self) -> &SeenSaves {
         &self.clock
     }
 
     /// Forgets retired actors, and counts as removed what the further saves have written. The clock must cover all stamps.
-    pub fn set_clock(&mut self, clock: BTreeMap<Actor, u64>) {
+    pub fn set_clock(&mut self, clock: BTreeMap<SaveActor, u64>) {
         self.clock.clock = clock;
     }
 
     /// Whether this is still the document that a writer has read, and not a deleted one or its successor.
-    pub fn is_known_to(&self, seen: &Seen) -> bool {
+    pub fn is_known_to(&self, seen: &SeenSaves) -> bool {
         self.root
             .additions
             .iter()
@@ -93,7 +97,7 @@ impl<'a> Document<'a> {
         self.root.join(other.root, [&self.clock, &other.clock]);
         self.deferred.extend(other.deferred);
         for (actor, counter) in other.clock.clock {
-            self.clock.advance(Dot { actor, counter });
+            self.clock.advance(SaveDot { actor, counter });
         }
         carry_out(&mut self.root, &self.clock, &self.deferred, ..);
         self.prune();
@@ -103,12 +107,12 @@ impl<'a> Document<'a> {
     pub fn save(
         &mut self,
         save: Save,
-        edit: Edit<'_, 'a>,
+        edit: DocumentEdit<'_, 'a>,
         layout: &Layout,
-    ) -> Result<Saved, EditError> {
+    ) -> Result<Saved, DocumentError> {
         let Save { dot, at_ms, seen } = save;
         let is_current = seen.includes(&self.clock) && self.clock.includes(seen);
-        Difference {
+        SaveDifference {
             dot,
             at_ms,
             seen,
@@ -116,7 +120,12 @@ impl<'a> Document<'a> {
         }
         .note(&mut self.root, edit, layout)?;
         self.clock.advance(dot);
-        let mut saved = Saved::default();
+        let mut saved = Saved {
+            cautions: edit
+                .to
+                .map_or_else(Vec::new, |to| cautions(&self.root, dot, seen, to, layout)),
+            ..Saved::default()
+        };
         if self.root.intents.contains_key(&dot) {
             self.deferred.insert(
                 dot,
@@ -137,7 +146,7 @@ impl<'a> Document<'a> {
     }
 
     /// The context from which a writer can go on with the document that it has saved under `dot`, without seeing the merged one.
-    pub fn seen_after(&self, mut seen: Seen, dot: Dot) -> Seen {
+    pub fn seen_after(&self, mut seen: SeenSaves, dot: SaveDot) -> SeenSaves {
         seen.insert(dot);
         if seen.dots.len() > 1 {
             let named = encoding::saves(&BTreeMap::new(), &self.root);
@@ -148,7 +157,7 @@ impl<'a> Document<'a> {
     }
 
     /// When each of the deferred saves was made, the oldest first.
-    pub fn deferred(&self) -> Vec<(u64, Dot)> {
+    pub fn deferred(&self) -> Vec<(u64, SaveDot)> {
         let mut saves = Vec::from_iter(
             self.deferred
                 .iter()
@@ -159,19 +168,19 @@ impl<'a> Document<'a> {
     }
 
     /// Stops waiting for what these saves have seen. What they have done so far stays.
-    pub fn abandon(&mut self, saves: &[Dot]) {
+    pub fn abandon(&mut self, saves: &[SaveDot]) {
         self.deferred.retain(|dot, _| !saves.contains(dot));
         self.prune();
     }
 
     /// Leaves each field only the value that it has in `winner`, as a part of the save that was just made under `dot`.
-    pub fn keep_only(&mut self, winner: &Json<'a>, dot: Dot, at_ms: u64) {
+    pub fn keep_only(&mut self, winner: &Json<'a>, dot: SaveDot, at_ms: u64) {
         keep_only(&mut self.root, winner, dot, at_ms);
         self.prune();
         self.root.drop_spent_additions();
     }
 
-    fn prune(&mut self) -> BTreeSet<Dot> {
+    fn prune(&mut self) -> BTreeSet<SaveDot> {
         self.deferred
             .retain(|_, deferral| !self.clock.includes(&deferral.seen));
         let mut dropped = BTreeSet::new();
@@ -180,7 +189,7 @@ impl<'a> Document<'a> {
     }
 }
 
-fn report(node: &Node, dot: Dot, path: &str, saved: &mut Saved) {
+fn report(node: &FieldNode, dot: SaveDot, path: &str, saved: &mut Saved) {
     let addition = find(&node.additions, dot);
     if let Some(value) = find(&node.values, dot) {
         let rivals = if addition.is_some_and(|addition| addition.content == Addition::Written) {
@@ -217,7 +226,7 @@ fn report(node: &Node, dot: Dot, path: &str, saved: &mut Saved) {
     }
 }
 
-fn keep_only<'a>(node: &mut Node<'a>, winner: &Json<'a>, dot: Dot, at_ms: u64) {
+fn keep_only<'a>(node: &mut FieldNode<'a>, winner: &Json<'a>, dot: SaveDot, at_ms: u64) {
     let mut splits = Vec::from_iter(node.values.iter().filter_map(|value| value.content.split()));
     splits.dedup();
     let parts = splits
@@ -233,12 +242,12 @@ fn keep_only<'a>(node: &mut Node<'a>, winner: &Json<'a>, dot: Dot, at_ms: u64) {
             }
         }
     } else if node.values.len() > 1 {
-        keep_value(node, Value::Whole(winner.clone()), dot, at_ms);
+        keep_value(node, FieldValue::Whole(winner.clone()), dot, at_ms);
     }
 }
 
 /// Never rests a stored value on more than before: another replica may have replaced it, which would leave an addition without a value.
-fn keep_value<'a>(node: &mut Node<'a>, content: Value<'a>, dot: Dot, at_ms: u64) {
+fn keep_value<'a>(node: &mut FieldNode<'a>, content: FieldValue<'a>, dot: SaveDot, at_ms: u64) {
     let (winners, losers): (Vec<_>, Vec<_>) = node
         .values
         .iter()

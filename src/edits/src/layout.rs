@@ -66,6 +66,27 @@ impl Layout {
         }
     }
 
+    /// The paths that are sets or keyed lists.
+    pub fn lists(&self) -> BTreeSet<String> {
+        let within = |name: &str, inner: &Self| {
+            Vec::from_iter(inner.lists().iter().map(|path| format!("/{name}{path}")))
+        };
+        match self {
+            Self::Auto | Self::Latest | Self::Single => BTreeSet::new(),
+            Self::Set => [String::new()].into(),
+            Self::Keyed(_, items) => within("*", items)
+                .into_iter()
+                .chain([String::new()])
+                .collect(),
+            Self::Each(inner) => within("*", inner).into_iter().collect(),
+            Self::Record(fields, others) => fields
+                .iter()
+                .flat_map(|(name, field)| within(name, field))
+                .chain(within("*", others))
+                .collect(),
+        }
+    }
+
     pub fn has_latest(&self) -> bool {
         match self {
             Self::Keyed(_, inner) | Self::Each(inner) => inner.has_latest(),

@@ -3,6 +3,7 @@
 //! Invariant: a removed item stays removed, an added one stays until it or its container is removed, and a field that a save has not
 //! touched is not written.
 
+mod cautions;
 mod conflicts;
 mod deferral;
 mod difference;
@@ -14,11 +15,12 @@ mod node;
 mod seen;
 mod view;
 
-pub use conflicts::{Conflict, conflicts, decide};
-pub use difference::{Edit, EditError};
+pub use cautions::{Caution, CautionKind};
+pub use conflicts::{Conflict, conflicts, decide, narrow};
+pub use difference::{DocumentEdit, DocumentError};
 pub use document::{Document, Save, Saved};
-pub use encoding::{Damaged, Stored, Summary};
+pub use encoding::{Damaged, StoredDocument, Summary};
 pub use inspection::{removed, without_latest};
 pub use layout::{Layout, LayoutError};
-pub use seen::{Actor, Dot, Seen};
+pub use seen::{SaveActor, SaveDot, SeenSaves};
 pub use view::View;

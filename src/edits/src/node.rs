@@ -5,14 +5,14 @@
 //! Invariant: after `prune`, each stamp rests on one that is still there, or its save is deferred.
 
 use crate::layout::{Layout, Name, Split};
-use crate::seen::{Actor, Dot, Seen};
+use crate::seen::{SaveActor, SaveDot, SeenSaves};
 use rejoin_json::Json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 /// What the additions of the whole document rest on.
-pub const GROUND: Dot = Dot {
-    actor: Actor(0, 0),
+pub const GROUND: SaveDot = SaveDot {
+    actor: SaveActor(0, 0),
     counter: 0,
 };
 
@@ -21,26 +21,26 @@ const SCANS_MAX: usize = 8;
 
 /// A field, a member, or the whole document. Lists of stamps and of dots are sorted by dot.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Node<'a> {
+pub struct FieldNode<'a> {
     pub name: Name<'a>,
     pub additions: Vec<Stamp<Addition>>,
-    pub values: Vec<Stamp<Value<'a>>>,
+    pub values: Vec<Stamp<FieldValue<'a>>>,
     /// What deferred saves do here to the stamps that they have seen.
-    pub intents: BTreeMap<Dot, Intent>,
+    pub intents: BTreeMap<SaveDot, Intent>,
     /// In the order in which they are shown.
-    pub children: Vec<Node<'a>>,
+    pub children: Vec<FieldNode<'a>>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Stamp<T> {
-    pub dot: Dot,
+    pub dot: SaveDot,
     /// Orders concurrent values, and says nothing about causality (invariant 3).
     pub at_ms: u64,
-    pub rests_on: Rc<[Dot]>,
+    pub rests_on: Rc<[SaveDot]>,
     /// It will also rest on whatever arrives that its deferred save has seen.
     pub is_waiting: bool,
     /// Of a spare value: those of its additions that a successor serves. For the others it is shown, if the field has no better value.
-    pub ceded: Option<Rc<[Dot]>>,
+    pub ceded: Option<Rc<[SaveDot]>>,
     pub content: T,
 }
 
@@ -52,7 +52,7 @@ pub enum Addition {
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub enum Value<'a> {
+pub enum FieldValue<'a> {
     /// All its parts have this stamp.
     Whole(Json<'a>),
     /// Its parts are the children that rest on it.
@@ -70,11 +70,11 @@ pub enum Intent {
 }
 
 impl<T> Stamp<T> {
-    pub fn rests_on_any(&self, dots: &[Dot]) -> bool {
+    pub fn rests_on_any(&self, dots: &[SaveDot]) -> bool {
         self.rests_on.iter().any(|dot| has(dots, *dot))
     }
 
-    pub fn also_rest_on(&mut self, dots: &Rc<[Dot]>) {
+    pub fn also_rest_on(&mut self, dots: &Rc<[SaveDot]>) {
         if self.rests_on.is_empty() {
             self.rests_on = Rc::clone(dots);
         } else if self.rests_on != *dots {
@@ -87,13 +87,13 @@ impl<T> Stamp<T> {
     }
 
     /// What it rests on and has not ceded.
-    pub fn serves(&self) -> impl Iterator<Item = &Dot> {
+    pub fn serves(&self) -> impl Iterator<Item = &SaveDot> {
         self.rests_on
             .iter()
             .filter(|dot| self.ceded.as_ref().is_none_or(|ceded| !has(ceded, **dot)))
     }
 
-    fn cede(&mut self, served: &[Dot]) {
+    fn cede(&mut self, served: &[SaveDot]) {
         let before = self.ceded.take().unwrap_or_default();
         self.ceded = Some(
             self.rests_on
@@ -117,7 +117,7 @@ impl<T> Stamp<T> {
     }
 }
 
-impl Value<'_> {
+impl FieldValue<'_> {
     pub fn split(&self) -> Option<&Split> {
         match self {
             Self::Whole(_) => None,
@@ -126,7 +126,7 @@ impl Value<'_> {
     }
 }
 
-impl<'a> Node<'a> {
+impl<'a> FieldNode<'a> {
     /// The index of the child for each of these distinct names. A missing one is made right after its predecessor.
     pub fn place(&mut self, names: &[&Name<'a>]) -> Vec<usize> {
         let found = self.look_up(names);
@@ -146,9 +146,9 @@ impl<'a> Node<'a> {
                 None => slots.push((
                     predecessor,
                     Some(wanted),
-                    Node {
+                    FieldNode {
                         name: (*name).clone(),
-                        ..Node::default()
+                        ..FieldNode::default()
                     },
                 )),
             }
@@ -180,7 +180,7 @@ impl<'a> Node<'a> {
     }
 
     /// Gives the parts of the chosen whole values stamps of their own. The order of the latest prevails.
-    pub fn open(&mut self, split: &Split, is_chosen: impl Fn(Dot) -> bool) {
+    pub fn open(&mut self, split: &Split, is_chosen: impl Fn(SaveDot) -> bool) {
         let mut values = std::mem::take(&mut self.values);
         let mut chosen = Vec::from_iter(
             values
@@ -189,7 +189,7 @@ impl<'a> Node<'a> {
         );
         chosen.sort_by_key(|value| value.at_ms);
         for value in chosen {
-            if let Value::Whole(json) = &value.content
+            if let FieldValue::Whole(json) = &value.content
                 && let Some(members) = split.members(json)
             {
                 let mut indices = self.place(&Vec::from_iter(members.iter().map(|(name, _)| name)));
@@ -201,10 +201,10 @@ impl<'a> Node<'a> {
                     insert(&mut child.additions, value.carrying(Addition::Written));
                     insert(
                         &mut child.values,
-                        value.carrying(Value::Whole(member.clone())),
+                        value.carrying(FieldValue::Whole(member.clone())),
                     );
                 }
-                value.content = Value::Parts(split.clone());
+                value.content = FieldValue::Parts(split.clone());
             }
         }
         self.values = values;
@@ -223,7 +223,7 @@ impl<'a> Node<'a> {
     }
 
     /// A stamp survives unless the other side knows its save and lacks it. The order of `self` prevails.
-    pub fn join(&mut self, mut other: Self, clocks: [&Seen; 2]) {
+    pub fn join(&mut self, mut other: Self, clocks: [&SeenSaves; 2]) {
         self.open_like(&other);
         other.open_like(self);
         join_stamps(&mut self.additions, other.additions, clocks);
@@ -241,11 +241,11 @@ impl<'a> Node<'a> {
     /// Drops what rests on nothing, and the traces of saves that are no longer deferred. Notes whose values went.
     pub fn prune(
         &mut self,
-        containers: &[Dot],
-        deferred: &BTreeMap<Dot, impl Sized>,
-        dropped: &mut BTreeSet<Dot>,
+        containers: &[SaveDot],
+        deferred: &BTreeMap<SaveDot, impl Sized>,
+        dropped: &mut BTreeSet<SaveDot>,
     ) {
-        let is_deferred = |dot: &Dot| deferred.contains_key(dot);
+        let is_deferred = |dot: &SaveDot| deferred.contains_key(dot);
         self.intents.retain(|dot, _| is_deferred(dot));
         self.additions
             .retain_mut(|stamp| still_rests(stamp, |dot| has(containers, dot), is_deferred));
@@ -285,10 +285,10 @@ impl<'a> Node<'a> {
     /// A successor cannot take over further additions: another replica may have dropped it already, and their join would have no value.
     pub fn set_aside(
         &mut self,
-        losers: &[Dot],
-        served: &[Dot],
-        will_serve: impl Fn(Dot) -> bool,
-    ) -> Vec<Dot> {
+        losers: &[SaveDot],
+        served: &[SaveDot],
+        will_serve: impl Fn(SaveDot) -> bool,
+    ) -> Vec<SaveDot> {
         let mut needless = Vec::new();
         for value in self
             .values
@@ -304,7 +304,7 @@ impl<'a> Node<'a> {
     }
 
     /// Sets aside those of `rivals` that are of another kind than the container, and returns those that can go.
-    pub fn prefer(&mut self, split: &Split, rivals: &[Dot]) -> Vec<Dot> {
+    pub fn prefer(&mut self, split: &Split, rivals: &[SaveDot]) -> Vec<SaveDot> {
         if self
             .values
             .iter()
@@ -322,7 +322,7 @@ impl<'a> Node<'a> {
     }
 
     /// Whether this value is there only to hold the members that its save has added.
-    pub fn is_implied(&self, value: &Stamp<Value>) -> bool {
+    pub fn is_implied(&self, value: &Stamp<FieldValue>) -> bool {
         value.content.split().is_some()
             && *value.rests_on == [value.dot]
             && find(&self.additions, value.dot)
@@ -346,7 +346,7 @@ impl<'a> Node<'a> {
                 stamp.at_ms,
             )
         };
-        let best = |value: &Stamp<Value>| {
+        let best = |value: &Stamp<FieldValue>| {
             value
                 .serves()
                 .filter_map(|dot| find(&self.additions, *dot))
@@ -409,16 +409,16 @@ impl<'a> Node<'a> {
     }
 }
 
-pub fn has(dots: &[Dot], dot: Dot) -> bool {
+pub fn has(dots: &[SaveDot], dot: SaveDot) -> bool {
     dots.binary_search(&dot).is_ok()
 }
 
-pub fn dots<'s, T: 's>(stamps: impl IntoIterator<Item = &'s Stamp<T>>) -> Vec<Dot> {
+pub fn dots<'s, T: 's>(stamps: impl IntoIterator<Item = &'s Stamp<T>>) -> Vec<SaveDot> {
     stamps.into_iter().map(|stamp| stamp.dot).collect()
 }
 
 /// All that these stamps rest on.
-pub fn supports<'s, T: 's>(stamps: impl IntoIterator<Item = &'s Stamp<T>>) -> Vec<Dot> {
+pub fn supports<'s, T: 's>(stamps: impl IntoIterator<Item = &'s Stamp<T>>) -> Vec<SaveDot> {
     let mut all = Vec::new();
     for stamp in stamps {
         if !all.ends_with(&stamp.rests_on) {
@@ -430,7 +430,7 @@ pub fn supports<'s, T: 's>(stamps: impl IntoIterator<Item = &'s Stamp<T>>) -> Ve
     all
 }
 
-pub fn find<T>(stamps: &[Stamp<T>], dot: Dot) -> Option<&Stamp<T>> {
+pub fn find<T>(stamps: &[Stamp<T>], dot: SaveDot) -> Option<&Stamp<T>> {
     stamps
         .binary_search_by_key(&dot, |stamp| stamp.dot)
         .ok()
@@ -453,7 +453,7 @@ pub fn insert<T>(stamps: &mut Vec<Stamp<T>>, stamp: Stamp<T>) {
     }
 }
 
-fn union(one: &[Dot], other: &[Dot]) -> Vec<Dot> {
+fn union(one: &[SaveDot], other: &[SaveDot]) -> Vec<SaveDot> {
     let mut all = [one, other].concat();
     all.sort();
     all.dedup();
@@ -463,7 +463,7 @@ fn union(one: &[Dot], other: &[Dot]) -> Vec<Dot> {
 fn join_stamps<T>(
     mine: &mut Vec<Stamp<T>>,
     mut theirs: Vec<Stamp<T>>,
-    [my_clock, their_clock]: [&Seen; 2],
+    [my_clock, their_clock]: [&SeenSaves; 2],
 ) {
     mine.retain(|stamp| find(&theirs, stamp.dot).is_some() || !their_clock.covers(stamp.dot));
     theirs.retain(|stamp| find(mine, stamp.dot).is_some() || !my_clock.covers(stamp.dot));
@@ -472,8 +472,8 @@ fn join_stamps<T>(
 
 fn still_rests<T>(
     stamp: &mut Stamp<T>,
-    exists: impl Fn(Dot) -> bool,
-    is_deferred: impl Fn(&Dot) -> bool,
+    exists: impl Fn(SaveDot) -> bool,
+    is_deferred: impl Fn(&SaveDot) -> bool,
 ) -> bool {
     if !stamp.rests_on.iter().all(|dot| exists(*dot)) {
         stamp.rests_on = stamp

@@ -4,30 +4,30 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Whoever counts saves. Each of its saves is made on a document that has all its earlier ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Actor(pub u64, pub u64);
+pub struct SaveActor(pub u64, pub u64);
 
 /// One save: the `counter`-th of its actor, counting from 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Dot {
-    pub actor: Actor,
+pub struct SaveDot {
+    pub actor: SaveActor,
     pub counter: u64,
 }
 
 /// The saves that a writer or a document knows of.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Seen {
+pub struct SeenSaves {
     /// All saves of an actor up to a count.
-    pub clock: BTreeMap<Actor, u64>,
+    pub clock: BTreeMap<SaveActor, u64>,
     /// A writer's own saves, whose neighbours it has not seen.
-    pub dots: BTreeSet<Dot>,
+    pub dots: BTreeSet<SaveDot>,
 }
 
-impl Seen {
-    pub fn covers(&self, dot: Dot) -> bool {
+impl SeenSaves {
+    pub fn covers(&self, dot: SaveDot) -> bool {
         dot.counter <= self.count_of(dot.actor) || self.dots.contains(&dot)
     }
 
-    pub fn includes(&self, other: &Seen) -> bool {
+    pub fn includes(&self, other: &SeenSaves) -> bool {
         other
             .clock
             .iter()
@@ -36,7 +36,7 @@ impl Seen {
     }
 
     /// Covers this save too, and no other.
-    pub fn insert(&mut self, dot: Dot) {
+    pub fn insert(&mut self, dot: SaveDot) {
         if dot.counter.checked_sub(1) == Some(self.count_of(dot.actor)) {
             self.advance(dot);
         } else if !self.covers(dot) {
@@ -45,12 +45,12 @@ impl Seen {
     }
 
     /// Covers this save too, and the earlier ones of its actor.
-    pub(crate) fn advance(&mut self, dot: Dot) {
+    pub(crate) fn advance(&mut self, dot: SaveDot) {
         self.clock
             .insert(dot.actor, dot.counter.max(self.count_of(dot.actor)));
     }
 
-    pub(crate) fn count_of(&self, actor: Actor) -> u64 {
+    pub(crate) fn count_of(&self, actor: SaveActor) -> u64 {
         self.clock.get(&actor).copied().unwrap_or(0)
     }
 }

@@ -3,8 +3,8 @@
 //! Invariant: each concurrent value is in some variant, unless its field takes the latest.
 
 use crate::layout::{Layout, Name, Split};
-use crate::node::{Node, Value, dots, find};
-use crate::seen::Dot;
+use crate::node::{FieldNode, FieldValue, dots, find};
+use crate::seen::SaveDot;
 use rejoin_json::Json;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -31,8 +31,12 @@ enum Shape<'d, 'a> {
 }
 
 impl<'d, 'a> View<'d, 'a> {
-    pub(crate) fn new(node: &'d Node<'a>, containers: &[Dot], layout: &Layout) -> Option<Self> {
-        let is_shown = |dot: &Dot| {
+    pub(crate) fn new(
+        node: &'d FieldNode<'a>,
+        containers: &[SaveDot],
+        layout: &Layout,
+    ) -> Option<Self> {
+        let is_shown = |dot: &SaveDot| {
             find(&node.additions, *dot).is_some_and(|addition| addition.rests_on_any(containers))
         };
         let mut values = Vec::from_iter(
@@ -52,10 +56,10 @@ impl<'d, 'a> View<'d, 'a> {
         let mut splits = Vec::new();
         for value in &values {
             let (variants, shape) = match &value.content {
-                Value::Whole(json) if values.len() == 1 || texts.insert(json.canonical()) => {
+                FieldValue::Whole(json) if values.len() == 1 || texts.insert(json.canonical()) => {
                     (1, Shape::Whole(json))
                 }
-                Value::Parts(split) if !splits.contains(&split) => {
+                FieldValue::Parts(split) if !splits.contains(&split) => {
                     splits.push(split);
                     let mut alike = dots(
                         values
@@ -64,7 +68,7 @@ impl<'d, 'a> View<'d, 'a> {
                             .filter(|other| other.content.split() == Some(split)),
                     );
                     alike.sort_unstable();
-                    let part = |child: &'d Node<'a>| {
+                    let part = |child: &'d FieldNode<'a>| {
                         Some((
                             &child.name,
                             Self::new(child, &alike, layout.child(&child.name))?,

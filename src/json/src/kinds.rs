@@ -1,6 +1,6 @@
 //! The kinds of value that a document has at each path. All items of an array share one path, and `null` is of no kind.
 
-use crate::Json;
+use crate::tree::Json;
 use std::collections::BTreeMap;
 
 #[derive(Default)]

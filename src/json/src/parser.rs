@@ -1,6 +1,6 @@
 //! Builds the tree of a text that `serde_json` has found well-formed.
 
-use crate::{DEPTH_MAX, Json, JsonError};
+use crate::tree::{DEPTH_MAX, Json, JsonError};
 use serde::de::IgnoredAny;
 use std::borrow::Cow;
 

@@ -8,7 +8,7 @@ use rejoin_core::coordinator::warning::Warning;
 use rejoin_core::reconcile::answer::shown;
 
 /// Kinds of warnings that there are.
-const KINDS: usize = 8;
+const KINDS: usize = 9;
 
 pub fn encode(warning: &Warning) -> proto::Warning {
     let kind = match warning.clone() {
@@ -22,6 +22,7 @@ pub fn encode(warning: &Warning) -> proto::Warning {
         Warning::MixedOffer { is_string } => Kind::MixedOffer(is_string),
         Warning::Voided { paths } => Kind::Voided(paths),
         Warning::NoAncestor => Kind::NoAncestor(true),
+        Warning::Caution { message } => Kind::Caution(message),
         Warning::Unconfirmed => Kind::Unconfirmed(true),
         Warning::Unjudged { reason } => Kind::Unjudged(reason),
     };
@@ -45,6 +46,9 @@ pub fn decode(warnings: Vec<proto::Warning>) -> Vec<Warning> {
                 paths: shown(&paths),
             },
             Kind::NoAncestor(_) => Warning::NoAncestor,
+            Kind::Caution(message) => Warning::Caution {
+                message: shown(&message),
+            },
             Kind::Unconfirmed(_) => Warning::Unconfirmed,
             Kind::Unjudged(reason) => Warning::Unjudged {
                 reason: shown(&reason),

@@ -1,6 +1,7 @@
 //! Buckets that merge edits, and the features that meet them (`docs/edits.md`).
 
 mod ancestors;
+mod cautions;
 mod copies;
 mod lists;
 mod partitions;

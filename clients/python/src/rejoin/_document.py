@@ -68,6 +68,7 @@ class Document:
                 await self._confirm(options)
             deleted = await self._bucket.delete(self._key, context=self._base.context, **options)
             self._show(deleted.context, [])
+            self.warnings = deleted.warnings
 
     async def _save(self, options: WriteOptions, *, settles: bool) -> None:
         request_fields(options, WriteOptions)

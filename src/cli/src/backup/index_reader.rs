@@ -6,7 +6,7 @@
 
 use super::block::Block;
 use super::chain::BackupChain;
-use super::file::{FORMAT_WITHOUT_INDEX, directory_in_tail, split_last_block};
+use super::file::{directory_in_tail, has_index, split_last_block};
 use super::key_index::{BlockDirectory, BucketCursor, IndexedKey};
 use super::location::BackupFolder;
 use anyhow::Context as _;
@@ -31,7 +31,7 @@ impl KeyIndexReader {
         let mut files = Vec::new();
         for (header, format) in chain.headers() {
             let entry = listed.get(&header.cluster, header.created_at_ms);
-            let Some(entry) = entry.filter(|_| format > FORMAT_WITHOUT_INDEX) else {
+            let Some(entry) = entry.filter(|_| has_index(format)) else {
                 break;
             };
             let file = IndexedFile::open(folder, entry.name.to_string(), entry.bytes)?;

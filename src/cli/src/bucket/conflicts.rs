@@ -4,7 +4,7 @@
 
 use crate::arguments::bucket::{Conflicts, Validate};
 use crate::connection::Connection;
-use crate::key_value::print_keys;
+use crate::key_pages::print_keys;
 use crate::output::{BytesView, Format, each};
 use crate::plugin::list::binding;
 use crate::progress::ProgressLine;

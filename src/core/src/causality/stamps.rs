@@ -5,7 +5,7 @@
 use super::context::Context;
 use super::dot::{Actor, Dot, Incarnation};
 use bytes::Bytes;
-use rejoin_edits::{Damaged, Seen, Summary};
+use rejoin_edits::{Damaged, SeenSaves, Summary};
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Stamps {
@@ -35,8 +35,8 @@ impl Stamps {
     }
 }
 
-impl From<rejoin_edits::Actor> for Actor {
-    fn from(actor: rejoin_edits::Actor) -> Self {
+impl From<rejoin_edits::SaveActor> for Actor {
+    fn from(actor: rejoin_edits::SaveActor) -> Self {
         Self {
             incarnation: Incarnation(actor.0),
             epoch: actor.1,
@@ -44,13 +44,13 @@ impl From<rejoin_edits::Actor> for Actor {
     }
 }
 
-impl From<Actor> for rejoin_edits::Actor {
+impl From<Actor> for rejoin_edits::SaveActor {
     fn from(actor: Actor) -> Self {
         Self(actor.incarnation.0, actor.epoch)
     }
 }
 
-impl From<Dot> for rejoin_edits::Dot {
+impl From<Dot> for rejoin_edits::SaveDot {
     fn from(dot: Dot) -> Self {
         Self {
             actor: dot.actor.into(),
@@ -59,7 +59,7 @@ impl From<Dot> for rejoin_edits::Dot {
     }
 }
 
-impl From<&Context> for Seen {
+impl From<&Context> for SeenSaves {
     fn from(context: &Context) -> Self {
         Self {
             clock: context
@@ -71,8 +71,8 @@ impl From<&Context> for Seen {
     }
 }
 
-impl From<Seen> for Context {
-    fn from(seen: Seen) -> Self {
+impl From<SeenSaves> for Context {
+    fn from(seen: SeenSaves) -> Self {
         let mut context = Self::from_clock(
             seen.clock
                 .into_iter()

@@ -12,7 +12,7 @@ use crate::causality::object::Object;
 use crate::causality::version::Version;
 use crate::names::Millis;
 use crate::reconcile::answer::Answer;
-use crate::reconcile::field_verdict::believe_in;
+use crate::reconcile::field_verdict::{believe_in, undecided};
 use crate::reconcile::question::{canonical, canonical_siblings};
 use crate::reconcile::siblings::Siblings;
 use crate::reconcile::verdict::{Verdict, last_write_wins};
@@ -107,7 +107,7 @@ impl ShownValues {
     ) -> Self {
         let verdict = believe_in(
             properties.edits.as_deref(),
-            answer,
+            answer.clone(),
             binding,
             siblings,
             properties.value_bytes_max,
@@ -121,7 +121,11 @@ impl ShownValues {
                 },
             },
             Verdict::Siblings { reason } => Self {
-                versions: siblings.to_vec(),
+                versions: properties
+                    .edits
+                    .as_ref()
+                    .and_then(|layout| undecided(&answer, siblings, layout))
+                    .unwrap_or_else(|| siblings.to_vec()),
                 resolved: Resolved::Siblings { reason },
             },
         }

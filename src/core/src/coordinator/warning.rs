@@ -25,6 +25,8 @@ pub enum Warning {
     MixedOffer { is_string: bool },
     /// A save has changed something at these paths that another has removed.
     Voided { paths: String },
+    /// A save has done something that its writer may not expect.
+    Caution { message: String },
     /// The merged values share a history, but the resolver got no ancestor.
     NoAncestor,
 }
@@ -81,7 +83,8 @@ Self::Unconfirmed => f.write_str("no owner with the whole partition answered, so
                 )
             }
             Self::NoAncestor => f.write_str("the concurrent values share a history, but were merged without their common ancestor, so a removal or a change may have been undone; a bucket that is created with `--edits` needs no ancestor"),
-            Self::Voided { paths } => write!(f, "the changes to {paths} have no effect, because another save has removed what they change"),
+            Self::Voided { paths } => write!(f, "the changes to {paths} have no effect, because another save has removed or replaced what they change"),
+            Self::Caution { message } => f.write_str(message),
             Self::Unjudged { reason } => {
                 write!(f, "{reason}; it is stored, since the bucket only warns")
             }

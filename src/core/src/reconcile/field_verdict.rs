@@ -2,13 +2,14 @@
 //!
 //! Invariant: it decides the conflicting fields and nothing else, so it cannot delete the document either.
 
-use super::answer::Answer;
+use super::answer::{Answer, Resolution};
 use super::verdict::{Verdict, believe, merged_version};
 use crate::bucket::Binding;
-use crate::causality::version::Version;
+use crate::causality::version::{Content, Version};
 use crate::limits::VALUE_BYTES_MAX;
-use rejoin_edits::{Layout, decide};
+use rejoin_edits::{Layout, decide, narrow};
 use rejoin_json::Json;
+use std::collections::BTreeSet;
 
 /// Like `believe`, in a bucket that has a layout if it merges edits.
 pub fn believe_in(
@@ -51,6 +52,31 @@ pub fn believe_fields(
             reason: "the resolver's result is not a JSON document".to_owned(),
         },
     }
+}
+
+/// The siblings that remain after an answer that has left some fields out. They differ only in those.
+pub fn undecided(answer: &Answer, variants: &[Version], layout: &Layout) -> Option<Vec<Version>> {
+    let Answer::Resolved {
+        resolution: Resolution::Merged(answer),
+        ..
+    } = answer
+    else {
+        return None;
+    };
+    let parsed: Vec<_> = variants.iter().map(json).collect::<Option<_>>()?;
+    let mut known = BTreeSet::new();
+    let documents = narrow(&parsed, &Json::parse(answer).ok()?, layout);
+    let siblings = documents
+        .iter()
+        .zip(variants)
+        .map(|(document, variant)| Version {
+            content: Content::Value(document.compact().into()),
+            ..variant.clone()
+        });
+    Some(Vec::from_iter(
+        siblings.filter(|sibling| known.insert(sibling.content.clone())),
+    ))
+    .filter(|siblings| siblings.len() > 1)
 }
 
 fn json(version: &Version) -> Option<Json<'_>> {

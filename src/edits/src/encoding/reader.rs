@@ -2,7 +2,7 @@
 //!
 //! Invariant: whatever the bytes, the result has sorted stamps, distinct names and a bounded depth.
 
-use super::{
+use super::format::{
     ADD, AS_SHOWN, AS_TEXT, Damaged, FIELDS, FORMAT, HAS_CHILDREN, HAS_CONFLICT, HAS_INTENTS,
     INHERITS_ADDITION, INHERITS_VALUE, IS_PLAIN, IS_SHOWN, IS_SPARE, IS_WAITING, KEYED, ON_ALL,
     ON_LISTED_WITH_FLAGS, ON_OWN_SAVE, REMOVE, REPLACE, SET, Summary, shown_members,
@@ -10,8 +10,8 @@ use super::{
 use crate::deferral::Deferral;
 use crate::layout::Name;
 use crate::layout::Split;
-use crate::node::{Addition, GROUND, Intent, Node, Stamp, Value, find};
-use crate::seen::{Actor, Dot, Seen};
+use crate::node::{Addition, FieldNode, FieldValue, GROUND, Intent, Stamp, find};
+use crate::seen::{SaveActor, SaveDot, SeenSaves};
 use rejoin_json::{DEPTH_MAX, Json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -38,7 +38,7 @@ pub fn summary(stamps: &[u8]) -> Result<Summary, Damaged> {
 pub fn decode<'a>(
     value: Option<&'a [u8]>,
     stamps: &'a [u8],
-) -> Result<(Seen, BTreeMap<Dot, Deferral>, Node<'a>), Damaged> {
+) -> Result<(SeenSaves, BTreeMap<SaveDot, Deferral>, FieldNode<'a>), Damaged> {
     let shown = value.map(Json::parse).transpose().map_err(|_| Damaged)?;
     let mut reader = Reader::new(stamps);
     let clock = reader.saves().ok_or(Damaged)?;
@@ -64,7 +64,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The flags, and each actor's last dot with the number of its saves that follow.
-    fn header(&mut self) -> Option<(u8, Vec<(Dot, u64)>)> {
+    fn header(&mut self) -> Option<(u8, Vec<(SaveDot, u64)>)> {
         self.byte().filter(|format| *format == FORMAT)?;
         let flags = self.byte()?;
         let actors = self.list(|reader| Some((reader.counted()?, reader.number()?)))?;
@@ -74,7 +74,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns the clock.
-    fn saves(&mut self) -> Option<Seen> {
+    fn saves(&mut self) -> Option<SeenSaves> {
         let save = |dot, at_ms| Stamp {
             dot,
             at_ms,
@@ -83,12 +83,12 @@ impl<'a> Reader<'a> {
             ceded: None,
             content: (),
         };
-        let mut clock = Seen::default();
+        let mut clock = SeenSaves::default();
         let mut at_ms = 0u64;
         self.saves.push(save(GROUND, 0));
         for (last, count) in self.header()?.1 {
             clock.advance(last);
-            let mut dot = Dot { counter: 0, ..last };
+            let mut dot = SaveDot { counter: 0, ..last };
             for _ in 0..count {
                 dot.counter = dot
                     .counter
@@ -101,9 +101,9 @@ impl<'a> Reader<'a> {
         Some(clock)
     }
 
-    fn deferral(&mut self) -> Option<(Dot, Deferral)> {
+    fn deferral(&mut self) -> Option<(SaveDot, Deferral)> {
         let &Stamp { dot, at_ms, .. } = self.save()?;
-        let seen = Seen {
+        let seen = SeenSaves {
             clock: self
                 .list(Self::counted)?
                 .iter()
@@ -116,10 +116,10 @@ impl<'a> Reader<'a> {
 
     fn node<'j>(
         &mut self,
-        containers: &Rc<[Dot]>,
+        containers: &Rc<[SaveDot]>,
         members: &mut dyn Iterator<Item = (Name<'a>, &'j Json<'a>)>,
         depth: usize,
-    ) -> Option<Node<'a>>
+    ) -> Option<FieldNode<'a>>
     where
         'a: 'j,
     {
@@ -128,9 +128,9 @@ impl<'a> Reader<'a> {
             0 => (self.text()?.into(), None),
             _ => members.next().map(|(name, json)| (name, Some(json)))?,
         };
-        let mut node = Node {
+        let mut node = FieldNode {
             name,
-            ..Node::default()
+            ..FieldNode::default()
         };
         node.additions = match flags & INHERITS_ADDITION {
             0 => self.stamps(containers, |reader| {
@@ -145,14 +145,17 @@ impl<'a> Reader<'a> {
             0 => self.stamps(
                 &node.additions.iter().map(|stamp| stamp.dot).collect(),
                 |reader| match reader.byte()? {
-                    AS_SHOWN => unused.take().cloned().map(Value::Whole),
+                    AS_SHOWN => unused.take().cloned().map(FieldValue::Whole),
                     AS_TEXT => Json::parse(reader.text()?.as_bytes())
                         .ok()
-                        .map(Value::Whole),
-                    tag => reader.split(tag).map(Value::Parts),
+                        .map(FieldValue::Whole),
+                    tag => reader.split(tag).map(FieldValue::Parts),
                 },
             )?,
-            _ => self.inherited(node.additions.first()?.dot, Value::Whole(shown?.clone()))?,
+            _ => self.inherited(
+                node.additions.first()?.dot,
+                FieldValue::Whole(shown?.clone()),
+            )?,
         };
         if flags & HAS_INTENTS != 0 {
             node.intents
@@ -175,7 +178,7 @@ impl<'a> Reader<'a> {
         Some(node)
     }
 
-    fn inherited<T>(&self, dot: Dot, content: T) -> Option<Vec<Stamp<T>>> {
+    fn inherited<T>(&self, dot: SaveDot, content: T) -> Option<Vec<Stamp<T>>> {
         let save = find(&self.saves, dot)?;
         Some(vec![Stamp {
             dot,
@@ -189,7 +192,7 @@ impl<'a> Reader<'a> {
 
     fn stamps<T>(
         &mut self,
-        all: &Rc<[Dot]>,
+        all: &Rc<[SaveDot]>,
         mut content: impl FnMut(&mut Self) -> Option<T>,
     ) -> Option<Vec<Stamp<T>>> {
         let stamps = self.list(|reader| {
@@ -241,7 +244,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn dots(&mut self) -> Option<Vec<Dot>> {
+    fn dots(&mut self) -> Option<Vec<SaveDot>> {
         self.list(|reader| Some(reader.save()?.dot))
             .filter(|dots| dots.is_sorted_by(|a, b| a < b))
     }
@@ -251,9 +254,9 @@ impl<'a> Reader<'a> {
         self.saves.get(index)
     }
 
-    fn counted(&mut self) -> Option<Dot> {
-        Some(Dot {
-            actor: Actor(self.number()?, self.number()?),
+    fn counted(&mut self) -> Option<SaveDot> {
+        Some(SaveDot {
+            actor: SaveActor(self.number()?, self.number()?),
             counter: self.number()?,
         })
     }

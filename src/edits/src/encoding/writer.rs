@@ -1,15 +1,15 @@
 //! Encodes a document that has been pruned.
 
-use super::{
+use super::format::{
     ADD, AS_SHOWN, AS_TEXT, FIELDS, FORMAT, HAS_CHILDREN, HAS_CONFLICT, HAS_INTENTS,
     INHERITS_ADDITION, INHERITS_VALUE, IS_PLAIN, IS_SHOWN, IS_SPARE, IS_WAITING, KEYED, ON_ALL,
-    ON_LISTED, ON_LISTED_WITH_FLAGS, ON_OWN_SAVE, REMOVE, REPLACE, SET, Stored, saves,
+    ON_LISTED, ON_LISTED_WITH_FLAGS, ON_OWN_SAVE, REMOVE, REPLACE, SET, StoredDocument, saves,
     shown_members,
 };
 use crate::deferral::Deferral;
 use crate::layout::Split;
-use crate::node::{Addition, GROUND, Intent, Node, Stamp, Value, dots};
-use crate::seen::{Actor, Dot, Seen};
+use crate::node::{Addition, FieldNode, FieldValue, GROUND, Intent, Stamp, dots};
+use crate::seen::{SaveActor, SaveDot, SeenSaves};
 use crate::view::View;
 use rejoin_json::Json;
 use std::collections::BTreeMap;
@@ -17,16 +17,16 @@ use std::collections::BTreeMap;
 struct Writer {
     bytes: Vec<u8>,
     /// A dot is written as its index here.
-    saves: Vec<Dot>,
+    saves: Vec<SaveDot>,
 }
 
 pub fn encode(
-    clock: &Seen,
-    deferred: &BTreeMap<Dot, Deferral>,
-    root: &Node,
+    clock: &SeenSaves,
+    deferred: &BTreeMap<SaveDot, Deferral>,
+    root: &FieldNode,
     view: Option<&View>,
     value_bytes_max: usize,
-) -> Stored {
+) -> StoredDocument {
     let mut shown = view.map(|view| view.variant(0).0);
     let mut value = shown.as_ref().map(Json::compact);
     let document_bytes = value.as_ref().map_or(0, String::len);
@@ -56,7 +56,7 @@ pub fn encode(
         });
     });
     writer.node(root, &[GROUND], shown.as_ref());
-    Stored {
+    StoredDocument {
         value,
         stamps: writer.bytes,
         document_bytes,
@@ -66,7 +66,7 @@ pub fn encode(
 
 impl Writer {
     /// The clock with the number of each actor's saves, and then those saves, each as its distance from the one before.
-    fn saves(&mut self, clock: &Seen, saves: &BTreeMap<Dot, u64>) {
+    fn saves(&mut self, clock: &SeenSaves, saves: &BTreeMap<SaveDot, u64>) {
         let mut named = BTreeMap::from_iter(clock.clock.keys().map(|actor| (*actor, 0)));
         saves
             .keys()
@@ -93,9 +93,9 @@ impl Writer {
         }
     }
 
-    fn node(&mut self, node: &Node, containers: &[Dot], shown: Option<&Json>) {
+    fn node(&mut self, node: &FieldNode, containers: &[SaveDot], shown: Option<&Json>) {
         let additions = dots(&node.additions);
-        let is_shown = |value: &&Stamp<Value>| matches!((&value.content, shown), (Value::Whole(own), Some(shown)) if own.is_identical(shown));
+        let is_shown = |value: &&Stamp<FieldValue>| matches!((&value.content, shown), (FieldValue::Whole(own), Some(shown)) if own.is_identical(shown));
         let shown_value = node.values.iter().find(is_shown).map(|value| value.dot);
         let flags = flag(shown.is_some(), IS_SHOWN)
             | flag(
@@ -125,11 +125,11 @@ impl Writer {
             self.list(node.values.iter(), |writer, value| {
                 writer.stamp(value, &additions);
                 match &value.content {
-                    Value::Parts(split) => writer.split(split),
-                    Value::Whole(_) if shown_value == Some(value.dot) => {
+                    FieldValue::Parts(split) => writer.split(split),
+                    FieldValue::Whole(_) if shown_value == Some(value.dot) => {
                         writer.bytes.push(AS_SHOWN)
                     }
-                    Value::Whole(json) => {
+                    FieldValue::Whole(json) => {
                         writer.bytes.push(AS_TEXT);
                         writer.text(&json.compact());
                     }
@@ -157,7 +157,7 @@ impl Writer {
         }
     }
 
-    fn stamp<T>(&mut self, stamp: &Stamp<T>, all: &[Dot]) {
+    fn stamp<T>(&mut self, stamp: &Stamp<T>, all: &[SaveDot]) {
         let number = self.index(stamp.dot) << 2;
         let flags = flag(stamp.is_waiting, IS_WAITING) | flag(stamp.is_spare(), IS_SPARE);
         if flags != 0 {
@@ -188,15 +188,15 @@ impl Writer {
         }
     }
 
-    fn index(&self, dot: Dot) -> u64 {
+    fn index(&self, dot: SaveDot) -> u64 {
         self.saves.partition_point(|save| *save < dot) as u64
     }
 
-    fn dot(&mut self, dot: &Dot) {
+    fn dot(&mut self, dot: &SaveDot) {
         self.number(self.index(*dot));
     }
 
-    fn counted(&mut self, actor: Actor, count: u64) {
+    fn counted(&mut self, actor: SaveActor, count: u64) {
         [actor.0, actor.1, count]
             .into_iter()
             .for_each(|number| self.number(number));
@@ -225,7 +225,7 @@ impl Writer {
     }
 }
 
-fn inherits<T>(stamps: &[Stamp<T>], above: &[Dot]) -> bool {
+fn inherits<T>(stamps: &[Stamp<T>], above: &[SaveDot]) -> bool {
     matches!(stamps, [only] if above.first() == Some(&only.dot) && *only.rests_on == [only.dot] && !only.is_waiting && !only.is_spare())
 }
 

@@ -2,14 +2,16 @@
 //!
 //! Invariant: each step loads and stores it, and checks that the stored form loses nothing.
 
-use rejoin_edits::{Actor, Document, Dot, Edit, Layout, Save, Saved, Seen, Stored};
+use rejoin_edits::{
+    Document, DocumentEdit, Layout, Save, SaveActor, SaveDot, Saved, SeenSaves, StoredDocument,
+};
 use rejoin_json::Json;
 
 #[derive(Debug, Clone)]
 pub struct Replica {
-    pub actor: Actor,
+    pub actor: SaveActor,
     pub layout: Layout,
-    pub stored: Stored,
+    pub stored: StoredDocument,
     pub now_ms: u64,
 }
 
@@ -17,7 +19,7 @@ pub struct Replica {
 #[derive(Debug, Clone, Default)]
 pub struct Base {
     pub documents: Vec<String>,
-    pub seen: Seen,
+    pub seen: SeenSaves,
 }
 
 impl Replica {
@@ -25,7 +27,7 @@ impl Replica {
         let layout = Layout::parse(layout.as_bytes()).unwrap();
         let stored = store(Document::default(), &layout);
         Self {
-            actor: Actor(node, 1),
+            actor: SaveActor(node, 1),
             layout,
             stored,
             now_ms: 1_800_000_000_000,
@@ -64,7 +66,7 @@ impl Replica {
         let new = to.map(json);
         let mut document = self.load();
         let counter = document.clock().clock.get(&self.actor).unwrap_or(&0) + 1;
-        let dot = Dot {
+        let dot = SaveDot {
             actor: self.actor,
             counter,
         };
@@ -76,7 +78,7 @@ impl Replica {
         let saved = document
             .save(
                 save,
-                Edit {
+                DocumentEdit {
                     from: &from,
                     to: new.as_ref(),
                 },
@@ -106,7 +108,7 @@ pub fn json(text: &str) -> Json<'_> {
     Json::parse(text.as_bytes()).unwrap()
 }
 
-pub fn load(stored: &Stored) -> Document<'_> {
+pub fn load(stored: &StoredDocument) -> Document<'_> {
     Document::load(stored.value.as_deref().map(str::as_bytes), &stored.stamps).unwrap()
 }
 
@@ -118,7 +120,7 @@ pub fn variants<'a>(document: &mut Document<'a>, layout: &Layout) -> Vec<Json<'a
     })
 }
 
-fn store(mut document: Document, layout: &Layout) -> Stored {
+fn store(mut document: Document, layout: &Layout) -> StoredDocument {
     let stored = document.store(layout, usize::MAX);
     assert_eq!(load(&stored), document);
     stored

@@ -1,7 +1,9 @@
 //! The table of results in `docs/edits.md`, and the cases that shaped the mechanism.
 
 use crate::replica::{Base, Replica, json};
-use rejoin_edits::{Document, Dot, Edit, EditError, Layout, Save, Seen, conflicts, decide};
+use rejoin_edits::{
+    Document, DocumentEdit, DocumentError, Layout, Save, SaveDot, SeenSaves, conflicts, decide,
+};
 
 pub const LAYOUT: &str = r#"{"fields": {"items": {"by": "id"}, "tags": "set", "stock": {"each": "auto"}, "place": "single", "note": "latest"}}"#;
 
@@ -330,21 +332,21 @@ fn numbers_are_exact_and_their_spelling_is_no_change() {
 #[test]
 fn documents_that_cannot_be_merged_are_refused() {
     let Replica { actor, layout, .. } = Replica::new(1, LAYOUT);
-    let ids = EditError::Ids {
+    let ids = DocumentError::Ids {
         path: "/items".to_owned(),
         id: "id".to_owned(),
     };
     for (to, error) in [
-        ("[]", &EditError::NotAnObject),
+        ("[]", &DocumentError::NotAnObject),
         (r#"{"items":[{}]}"#, &ids),
         (r#"{"items":[{"id":1},{"id":1.0}]}"#, &ids),
     ] {
         let save = Save {
-            dot: Dot { actor, counter: 1 },
+            dot: SaveDot { actor, counter: 1 },
             at_ms: 0,
-            seen: &Seen::default(),
+            seen: &SeenSaves::default(),
         };
-        let edit = Edit {
+        let edit = DocumentEdit {
             from: &[],
             to: Some(&json(to)),
         };

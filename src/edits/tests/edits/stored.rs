@@ -4,7 +4,7 @@ use crate::replica::{Base, Replica, json, load, variants};
 use crate::results::{LAYOUT, replicas};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use rejoin_edits::{Actor, Document, Dot, Edit, Save, Summary, decide};
+use rejoin_edits::{Document, DocumentEdit, Save, SaveActor, SaveDot, Summary, decide};
 use rejoin_json::DEPTH_MAX;
 use serde_json::{Value, json};
 
@@ -81,8 +81,8 @@ fn damaged_stamps_cause_no_panic() {
         documents[2].join(damaged);
         for mut document in documents {
             document.store(layout, usize::MAX);
-            let dot = Dot {
-                actor: Actor(9, 9),
+            let dot = SaveDot {
+                actor: SaveActor(9, 9),
                 counter: 1,
             };
             let save = Save {
@@ -93,7 +93,7 @@ fn damaged_stamps_cause_no_panic() {
             document
                 .save(
                     save,
-                    Edit {
+                    DocumentEdit {
                         from: &[json(value)],
                         to: Some(&to),
                     },
@@ -136,7 +136,7 @@ fn deepest_document_fits_a_small_stack() {
         let winner = decide(&both, &both[1], &one.layout).unwrap();
         document.keep_only(
             &winner,
-            Dot {
+            SaveDot {
                 actor: one.actor,
                 counter: 2,
             },
@@ -156,7 +156,7 @@ fn deepest_document_fits_a_small_stack() {
 fn month_of_saves_through_restarts_stays_bounded() {
     let mut replica = Replica::new(1, LAYOUT);
     for minute in 0..43_200 {
-        replica.actor = Actor(minute % 3, minute / 60);
+        replica.actor = SaveActor(minute % 3, minute / 60);
         let to = format!(r#"{{"a":{minute},"tags":[{minute},{}]}}"#, minute + 1);
         let mut writer = Base {
             documents: Vec::from_iter(replica.stored.value.clone()),
@@ -195,7 +195,7 @@ fn fifty_edited_fields_need_under_650_bytes() {
     let mut document = Value::from_iter((0..50).map(|index| (name(index), "initial")));
     let [mut replica, ..] = replicas(&document.to_string());
     for index in 0..500 {
-        replica.actor = Actor(u64::MAX - index % 3, u64::MAX);
+        replica.actor = SaveActor(u64::MAX - index % 3, u64::MAX);
         document[name(index % 50)] = json!(format!("{index:07}"));
         replica.update(&document.to_string());
     }

@@ -215,7 +215,7 @@ impl BindingChecks<'_> {
             .in_turn(move |library| library.review_params(binding.digest, &binding.params));
         match asked.await {
             Ok(Ok(mut warnings)) => {
-                warnings.retain(|warning| super::role_params::concerns_role(warning, role));
+                warnings.retain(|warning| concerns_role(warning, role));
                 // Not every reply has a field for them.
                 for warning in &warnings {
                     tracing::warn!(role, ?warning, "a plugin has a warning about its params");
@@ -286,4 +286,13 @@ impl BindingChecks<'_> {
 fn still_compiling() -> Status {
     let error = "this node is still compiling the plugin; try again shortly";
     status::not_now(Reason::Staging, error)
+}
+
+/// `check-params` is not told the role, so a script warns about all its functions, and names the function first.
+fn concerns_role(warning: &str, role: &str) -> bool {
+    match warning.split_once(" reads `params") {
+        Some(("`validate`", _)) => role == "validator",
+        Some(("`merge`" | "`apply`" | "`view`", _)) => role == "resolver",
+        _ => true,
+    }
 }

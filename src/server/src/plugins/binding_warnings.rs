@@ -3,6 +3,7 @@
 //! Invariant: no plugin runs or is compiled for a warning, so a rollback never waits for one.
 
 use super::binding::BindingChecks;
+use super::layout::list_warnings;
 use super::merging::LawVerdict;
 use super::shipped::ShippedPlugin;
 use rejoin_core::bucket::zones::QuorumScope;
@@ -97,7 +98,7 @@ impl BindingChecks<'_> {
         after: &Properties,
     ) -> Vec<String> {
         let catalog = self.node.membership.catalog();
-        let mut warnings = Vec::new();
+        let mut warnings = list_warnings(before, after);
         if let (Some(old), Some(new)) = (&before.validator, &after.validator) {
             let earlier = self.label(old.digest);
             let plugin = self.label(new.digest);

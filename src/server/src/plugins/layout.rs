@@ -49,6 +49,27 @@ impl BindingChecks<'_> {
     }
 }
 
+/// For a change of the arrays whose members merge one by one.
+pub(super) fn list_warnings(before: &Properties, after: &Properties) -> Vec<String> {
+    let [old, new] = [before, after].map(|bucket| {
+        bucket
+            .edits
+            .as_deref()
+            .map(Layout::lists)
+            .unwrap_or_default()
+    });
+    let declared = Vec::from_iter(new.difference(&old).cloned()).join(", ");
+    let dropped = Vec::from_iter(old.difference(&new).cloned()).join(", ");
+    let mut warnings = Vec::new();
+    if !declared.is_empty() {
+        warnings.push(format!("the arrays at {declared:.400} now merge by member; where saves have already changed one of them concurrently, all their members show, even one that a save had removed"));
+    }
+    if !dropped.is_empty() {
+        warnings.push(format!("the arrays at {dropped:.400} are single values again, so a stale save can bring a removed member back; activate a rule that declares them"));
+    }
+    warnings
+}
+
 fn layout_of(resolver: &Admitted, merges_edits: bool) -> Result<Layout, String> {
     let is_script = resolver.description.script.is_some();
     match resolver.description.layout.clone() {
@@ -56,7 +77,7 @@ fn layout_of(resolver: &Admitted, merges_edits: bool) -> Result<Layout, String> 
         _ if !merges_edits => Ok(Layout::Auto),
         _ if resolver.upgrades() => Err("exports `upgrade`, and a bucket that merges edits takes no upcaster; convert documents by saving them".to_owned()),
         _ if resolver.is_updater || resolver.is_editor => Err("is a data type, or wraps a library, so it cannot merge edits of plain JSON; leave `edits` out".to_owned()),
-        None if is_script => Err("was packed without the extra `fields`, which a bucket that merges edits needs; push the script again".to_owned()),
+        None if is_script => Err("was packed without the extra `fields`, which a bucket that merges edits needs; change the script, if only a comment, and push it again".to_owned()),
         None => Ok(Layout::Auto),
         Some(Ok(layout)) if layout.to_string().len() > LAYOUT_BYTES_MAX => Err(format!("declares fields whose layout has more than {LAYOUT_BYTES_MAX} bytes; declare fewer")),
         Some(layout) => layout.map_err(|error| format!("has a malformed extra `fields`: {error}")),

@@ -49,12 +49,3 @@ impl BindingChecks<'_> {
         }))
     }
 }
-
-/// `check-params` is not told the role, so a script warns about all its functions, and names the function first.
-pub(super) fn concerns_role(warning: &str, role: &str) -> bool {
-    match warning.split_once(" reads `params") {
-        Some(("`validate`", _)) => role == "validator",
-        Some(("`merge`" | "`apply`" | "`view`", _)) => role == "resolver",
-        _ => true,
-    }
-}

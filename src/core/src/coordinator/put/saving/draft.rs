@@ -20,7 +20,7 @@ use crate::limits::edits::{
     HOPELESS_DEFERRAL_MS, HOPELESS_DEFERRALS_MAX, STAMPS_BYTES_FULL, STAMPS_BYTES_MAX,
     STAMPS_WORK_MAX, VARIANTS_BYTES_MAX, VOIDED_PATHS_MAX,
 };
-use rejoin_edits::{Document, Edit, Layout, Save, Saved, Seen, Stored};
+use rejoin_edits::{Document, DocumentEdit, Layout, Save, Saved, SeenSaves, StoredDocument};
 use rejoin_json::Json;
 use std::sync::Arc;
 
@@ -34,7 +34,7 @@ pub struct Draft {
     pub is_behind: bool,
     /// It lacks something of its inputs that no writer has replaced, so the merge log has to keep them (invariant 1).
     pub is_lossy: bool,
-    pub warning: Option<Warning>,
+    pub warnings: Vec<Warning>,
 }
 
 /// What a draft is made from.
@@ -81,7 +81,7 @@ impl<'a> Drafting<'a> {
         let saved = document
             .save(
                 save,
-                Edit {
+                DocumentEdit {
                     from: &from,
                     to: to.as_ref(),
                 },
@@ -113,7 +113,11 @@ impl<'a> Drafting<'a> {
                 || awaits_document
                 || !abandoned.is_empty()
                 || document::inputs(self.object, self.wall_ms).len() > 1,
-            warning: voided(&saved.voided).filter(|_| !is_behind),
+            warnings: if is_behind {
+                Vec::new()
+            } else {
+                warnings(&saved)
+            },
         }))
     }
 
@@ -155,9 +159,9 @@ impl<'a> Drafting<'a> {
         }
         let has_start = (is_put && !has_replaced) || !terms.base.is_empty();
         let mut seen = if has_start && !context.saw_no_value {
-            Seen::from(context)
+            SeenSaves::from(context)
         } else {
-            Seen::default()
+            SeenSaves::default()
         };
         seen.insert(dot.into());
         seen.into()
@@ -173,12 +177,12 @@ impl<'a> Drafting<'a> {
                 )));
             }
         };
-        document.set_clock(Seen::from(&self.object.context()).clock);
+        document.set_clock(SeenSaves::from(&self.object.context()).clock);
         Ok(document)
     }
 
     /// The documents that the writer started from, and what it had seen.
-    fn start(&self, document: &Document) -> Result<(Vec<Json<'a>>, Seen), PutError> {
+    fn start(&self, document: &Document) -> Result<(Vec<Json<'a>>, SeenSaves), PutError> {
         let clock = document.clock();
         let PutRequest {
             context,
@@ -186,8 +190,8 @@ impl<'a> Drafting<'a> {
             version,
             ..
         } = self.request;
-        let seen = Seen::from(context);
-        let saw_nothing = context.saw_no_value || seen == Seen::default();
+        let seen = SeenSaves::from(context);
+        let saw_nothing = context.saw_no_value || seen == SeenSaves::default();
         let takes_all = terms.condition == Some(WriteCondition::IfPresent);
         if version.is_tombstone() {
             return Ok((
@@ -226,7 +230,7 @@ impl<'a> Drafting<'a> {
             0 if self.previous.is_empty() && document.deferred().is_empty() => {
                 Ok((from, clock.clone()))
             }
-            0 => Ok((from, Seen::default())),
+            0 => Ok((from, SeenSaves::default())),
             _ if context.is_absent() => Err(refused(
                 "a save with `from` needs the context that came with that document",
             )),
@@ -255,7 +259,7 @@ impl<'a> Drafting<'a> {
     }
 
     /// The deferrals to abandon if no primary has what they wait for.
-    fn hopeless(&self, document: &Document) -> Vec<rejoin_edits::Dot> {
+    fn hopeless(&self, document: &Document) -> Vec<rejoin_edits::SaveDot> {
         let latest_first = document.deferred().into_iter().rev().enumerate();
         latest_first
             .filter(|(rank, (at_ms, _))| {
@@ -266,7 +270,7 @@ impl<'a> Drafting<'a> {
             .collect()
     }
 
-    fn check_room(&self, stored: &Stored, saved: &Saved) -> Result<(), PutError> {
+    fn check_room(&self, stored: &StoredDocument, saved: &Saved) -> Result<(), PutError> {
         let rivals_max = if self.properties.guards_stored() {
             GUARDED_FIELD_RIVALS_MAX
         } else {
@@ -286,7 +290,7 @@ impl<'a> Drafting<'a> {
             || stored.stamps.len() > STAMPS_BYTES_FULL
         {
             Err(full(
-                "too many writers have added or set the same field without seeing each other; get the document, and save your change with `from`",
+                "too many writers have added or set the same field without seeing each other; get the document, and save your change with `from`; a put without a context adds every field again, so to overwrite a document, put it with the condition if-present",
             ))
         } else if self.object.actors() > DOCUMENT_ACTORS_MAX {
             Err(full(
@@ -297,7 +301,7 @@ impl<'a> Drafting<'a> {
         }
     }
 
-    fn version(&self, stored: Stored) -> Result<Version, PutError> {
+    fn version(&self, stored: StoredDocument) -> Result<Version, PutError> {
         if stored.stamps.len() > STAMPS_BYTES_MAX {
             return Err(full(
                 "its stamps are too large; remove more at once, or delete it",
@@ -364,6 +368,13 @@ fn full(why: &str) -> PutError {
 
 fn parse<'a>(what: &str, bytes: &'a [u8]) -> Result<Json<'a>, PutError> {
     Json::parse(bytes).map_err(|error| refused(format!("{what} {error}")))
+}
+
+fn warnings(saved: &Saved) -> Vec<Warning> {
+    let cautions = saved.cautions.iter().map(|caution| Warning::Caution {
+        message: caution.to_string(),
+    });
+    voided(&saved.voided).into_iter().chain(cautions).collect()
 }
 
 fn voided(all: &[String]) -> Option<Warning> {

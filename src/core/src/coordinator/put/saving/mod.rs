@@ -34,7 +34,7 @@ use crate::reconcile::siblings::Siblings;
 use crate::replica::store::{Coordinated, PendingWrite};
 use bytes::Bytes;
 use draft::{Draft, Drafting, refused};
-use rejoin_edits::Seen;
+use rejoin_edits::SeenSaves;
 
 #[derive(Debug)]
 pub struct Saving {
@@ -275,7 +275,8 @@ impl Saving {
         let siblings = attempt.shown.versions.len();
         let is_concurrent = !attempt.previous.is_empty()
             && request.terms.condition.is_none()
-            && !Seen::from(&request.context).includes(&Seen::from(&attempt.object.context()));
+            && !SeenSaves::from(&request.context)
+                .includes(&SeenSaves::from(&attempt.object.context()));
         let mut warnings = Warning::of(
             &self.properties,
             stored.bytes().map_or(0, Bytes::len),
@@ -364,7 +365,7 @@ impl Saving {
             self.phase = Phase::AskingAllPrimaries;
             return Ok(PutStep::ReadReplicas(ReadPurpose::Missing));
         };
-        attempt.warnings.extend(draft.warning.take());
+        attempt.warnings.append(&mut draft.warnings);
         attempt.draft = Some(draft);
         self.show(attempt)
     }
@@ -384,7 +385,7 @@ impl Saving {
             // A writer's context can cover its own version, but not the saves that went into it.
             if condition == WriteCondition::IfContext
                 && !attempt.previous.is_empty()
-                && !Seen::from(&request.context).includes(&Seen::from(&object.context()))
+                && !SeenSaves::from(&request.context).includes(&SeenSaves::from(&object.context()))
             {
                 return Err(condition.failure(attempt.previous.len(), &[]).into());
             }
@@ -527,7 +528,8 @@ impl Saving {
         let request = &self.write.request;
         let is_behind = match &attempt.draft {
             Some(draft) => draft.is_behind,
-            None => !Seen::from(&attempt.object.context()).includes(&Seen::from(&request.context)),
+            None => !SeenSaves::from(&attempt.object.context())
+                .includes(&SeenSaves::from(&request.context)),
         };
         attempt.only_shown().filter(|_| {
             request.terms.kind == WriteKind::Operation && !request.terms.omits_view && !is_behind
