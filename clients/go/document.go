@@ -21,7 +21,7 @@ type Document[T any] struct {
 	Value T
 	// Siblings is empty, unless a field has concurrent values that no rule decides. Value then starts as the first.
 	Siblings []T
-	// Warnings are those of the last save, such as that a removal has voided a change.
+	// Warnings are those of the last save or delete, such as that a removal has voided a change.
 	Warnings []string
 
 	bucket *Bucket
@@ -100,6 +100,7 @@ func (d *Document[T]) Delete(ctx context.Context, options ...WriteOption) error 
 	if err != nil {
 		return err
 	}
+	d.Warnings = deleted.Warnings
 	return d.show(newBase(deleted.Context))
 }
 

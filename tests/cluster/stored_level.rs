@@ -222,3 +222,53 @@ async fn level_waits_for_the_cluster_version() {
     assert!(error.contains("the level `stored`"), "{error}");
     harness.end().await;
 }
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn stranger_cannot_cancel_an_edit_by_writing_a_document_again() {
+    const LIKES: &str = r#"export const validates = "stored";
+export function validate(next, { previous, caller }) {
+  const owned = (post) => JSON.stringify({ ...post, likes: 0 });
+  if (previous && caller !== "admin" && owned(next) !== owned(previous)) throw new Error("strangers may only like");
+}"#;
+    let forum = Forum::open(LIKES, "--edits").await;
+    let post = json!({"contact": {"phone": "555"}, "likes": 0, "title": "a"});
+    forum
+        .send(Kind::Admin, "PUT", "", &[], post.to_string())
+        .await;
+    let read = forum.get("").await;
+    let context = [("rejoin-context", read.header("rejoin-context"))];
+    let save = async |kind, from, to| {
+        forum
+            .send(
+                kind,
+                "PATCH",
+                "",
+                &context,
+                json!({"from": from, "to": to}).to_string(),
+            )
+            .await
+    };
+    for (from, to) in [
+        (json!(null), json!({})),
+        (json!({}), post.clone()),
+        (json!({"title": "b"}), json!({"title": "a"})),
+        (
+            json!({"contact": 0, "likes": 0}),
+            json!({"contact": {"phone": "555"}, "likes": 1}),
+        ),
+    ] {
+        assert_refused(&save(Kind::Writer, from, to).await, "has already");
+    }
+    save(Kind::Writer, json!({"likes": 0}), json!({"likes": 1})).await;
+    let saved = save(
+        Kind::Admin,
+        post,
+        json!({"contact": {}, "likes": 0, "title": "new"}),
+    )
+    .await;
+    assert_eq!(
+        saved.json(),
+        json!({"contact": {}, "likes": 1, "title": "new"})
+    );
+}

@@ -69,6 +69,35 @@ pub fn cautions(
         .collect()
 }
 
+/// Whether the save stamps anew what the document has already. That need not show, yet it makes other writers' edits concurrent.
+pub fn writes_again(node: &FieldNode, dot: SaveDot, seen: &SeenSaves, layout: &Layout) -> bool {
+    let is_container = |value: &Stamp<FieldValue>| match &value.content {
+        FieldValue::Parts(_) => true,
+        FieldValue::Whole(json) => layout
+            .split()
+            .is_some_and(|split| split.members(json).is_some()),
+    };
+    match (node.intents.get(&dot), find(&node.values, dot)) {
+        (Some(Intent::Add), _) => node.additions.len() > 1,
+        (Some(Intent::Replace), Some(own)) => node
+            .values
+            .iter()
+            .filter(|other| other.dot != dot)
+            .any(|other| {
+                if seen.covers(other.dot) {
+                    other.content == own.content || (is_container(other) && is_container(own))
+                } else {
+                    is_container(other)
+                }
+            }),
+        (Some(Intent::Enter(_)), _) => node
+            .children
+            .iter()
+            .any(|child| writes_again(child, dot, seen, layout.child(&child.name))),
+        _ => false,
+    }
+}
+
 impl<'s> Search<'s> {
     fn visit(&mut self, node: &'s FieldNode, layout: &Layout, path: &str) {
         let is_list = matches!(

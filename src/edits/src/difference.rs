@@ -164,6 +164,9 @@ impl SaveDifference<'_> {
         for members in old {
             place(node, members);
         }
+        if position.layout.split() != Some(Split::Fields) {
+            node.append(&Vec::from_iter(new.iter().map(|(name, _)| name)));
+        }
         let mut indices = place(node, new);
         if position.layout.split() != Some(Split::Fields)
             && !indices.is_sorted()

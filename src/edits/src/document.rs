@@ -2,7 +2,7 @@
 //!
 //! Invariant: it holds the effect of every save in its clock, so a stamp of such a save that it lacks was replaced or removed.
 
-use crate::cautions::{Caution, cautions};
+use crate::cautions::{Caution, cautions, writes_again};
 use crate::deferral::{Deferral, carry_out};
 use crate::difference::{DocumentEdit, DocumentError, SaveDifference};
 use crate::encoding::{self, Damaged, StoredDocument};
@@ -42,6 +42,8 @@ pub struct Saved {
     /// The most concurrent additions or values in a field that it has written; 0 if it only removes.
     pub crowd: usize,
     pub cautions: Vec<Caution>,
+    /// It adds or sets something that the document has already.
+    pub writes_again: bool,
 }
 
 impl<'a> Document<'a> {
@@ -121,6 +123,7 @@ impl<'a> Document<'a> {
         .note(&mut self.root, edit, layout)?;
         self.clock.advance(dot);
         let mut saved = Saved {
+            writes_again: writes_again(&self.root, dot, seen, layout),
             cautions: edit
                 .to
                 .map_or_else(Vec::new, |to| cautions(&self.root, dot, seen, to, layout)),

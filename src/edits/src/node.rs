@@ -179,6 +179,20 @@ impl<'a> FieldNode<'a> {
         }
     }
 
+    /// Makes the children for the new names at the end of a list, behind whatever others have appended meanwhile.
+    pub fn append(&mut self, names: &[&Name<'a>]) {
+        let start = self
+            .look_up(names)
+            .iter()
+            .rposition(Option::is_some)
+            .map_or(0, |last| last + 1);
+        self.children
+            .extend(names[start..].iter().map(|name| FieldNode {
+                name: (*name).clone(),
+                ..FieldNode::default()
+            }));
+    }
+
     /// Gives the parts of the chosen whole values stamps of their own. The order of the latest prevails.
     pub fn open(&mut self, split: &Split, is_chosen: impl Fn(SaveDot) -> bool) {
         let mut values = std::mem::take(&mut self.values);

@@ -16,8 +16,6 @@ pub const STAMPS_BYTES_FULL: usize = 2 * VALUE_BYTES_MAX;
 pub const STAMPS_BYTES_MAX: usize = 16 * VALUE_BYTES_MAX;
 /// Concurrent additions or values of one field. One edit by a writer who is up to date replaces all the values.
 pub const FIELD_RIVALS_MAX: usize = 256;
-/// The same under a validator of the level `stored`, which cannot see that a field is added again.
-pub const GUARDED_FIELD_RIVALS_MAX: usize = 16;
 /// A save or a join costs the bytes of the stamps, times the rivals of a field or the deferred saves.
 pub const STAMPS_WORK_MAX: usize = 8 * VALUE_BYTES_MAX;
 /// All the variants of a document that a resolver is given.

@@ -54,7 +54,10 @@ pub enum Ask {
     Fit(Bytes),
     /// A value in the resolver's current format, with its own bytes if it has that format already. Answered like `View`. With
     /// `must_merge`, a value is refused unless the resolver can merge it with itself.
-    Upgrade { value: Version, must_merge: bool },
+    Upgrade {
+        value: Box<Version>,
+        must_merge: bool,
+    },
     /// A value that a client writes, or that a resolver merged.
     Validate(Version),
     /// The same for a validator that sees whole writes. Answered like `Validate`.

@@ -164,6 +164,14 @@ fn new_member_follows_its_predecessor() {
 }
 
 #[test]
+fn later_append_comes_last_however_stale_its_writer() {
+    let [mut one, _, stale] = replicas(r#"{"tags":[1]}"#);
+    one.update(r#"{"tags":[1,2,3]}"#);
+    one.save(&mut stale.read(), Some(r#"{"tags":[1,4,5]}"#));
+    shows(&one, &[r#"{"tags":[1,2,3,4,5]}"#]);
+}
+
+#[test]
 fn move_neither_copies_nor_revives() {
     merges(
         r#"{"tags":[1,2,3]}"#,

@@ -191,7 +191,7 @@ async fn upgrade(
     };
     snapshot.scale(&mut resolver);
     let ask = Ask::Upgrade {
-        value: value.clone(),
+        value: Box::new(value.clone()),
         must_merge: true,
     };
     match answer(host, &resolver, key, ask, turn).await {

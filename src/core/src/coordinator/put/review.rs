@@ -95,6 +95,7 @@ impl Review {
         request: &PutRequest,
         next: &Version,
         previous: &[Version],
+        writes_again: bool,
         properties: &Properties,
     ) -> Option<Self> {
         properties.validator.as_ref()?;
@@ -109,6 +110,9 @@ impl Review {
         write.caller = request.terms.caller.clone();
         let mut review = *Self::new(&request.key, write, Vec::new(), properties)?;
         review.side_effects = SideEffects::new(request, next, previous, properties);
+        if writes_again && review.sight == ValidatorSight::Stored && !request.terms.is_admin {
+            review.side_effects.note_written_again();
+        }
         if properties.sees_writes() {
             review.previous = previous.to_vec();
         }
@@ -296,7 +300,7 @@ impl Review {
                 key: self.key.clone(),
                 binding,
                 ask: Ask::Upgrade {
-                    value,
+                    value: Box::new(value),
                     must_merge: false,
                 },
             };

@@ -29,6 +29,8 @@ pub enum SideEffect {
     HiddenState,
     /// The state takes the last of the room that its view seems to leave.
     Filling,
+    /// A save adds or sets what the document has already.
+    WrittenAgain,
 }
 
 /// Finds the side effects of one write. The default finds none.
@@ -43,6 +45,7 @@ pub struct SideEffects {
     /// 0 unless an operation makes the state larger.
     grown_state_bytes: usize,
     value_bytes_max: usize,
+    writes_again: bool,
 }
 
 impl SideEffects {
@@ -66,6 +69,7 @@ impl SideEffects {
             .written_at_ms
             .saturating_add(properties.ttl_ms.unwrap_or(u64::MAX));
         Self {
+            writes_again: false,
             guards_expiry: true,
             usual_end_ms: request
                 .names_expiry(properties.ttl_ms)
@@ -79,6 +83,11 @@ impl SideEffects {
             },
             value_bytes_max: properties.value_bytes_max,
         }
+    }
+
+    /// For a save that adds or sets what the document has already.
+    pub fn note_written_again(&mut self) {
+        self.writes_again = true;
     }
 
     /// Given the two values as the validator has seen them. The last is to be judged first.
@@ -104,6 +113,8 @@ impl SideEffects {
                 - self.value_bytes_max.saturating_sub(after.len()) / GUARDED_ROOM_PARTS
         {
             Some(SideEffect::Filling)
+        } else if self.writes_again {
+            Some(SideEffect::WrittenAgain)
         } else if self.guards_bytes {
             unseen_change(before, after)
         } else {
@@ -133,6 +144,9 @@ impl SideEffect {
             }
             Self::OtherKind => {
                 "a field gets another kind of value, with which the resolver could not merge other clients' puts, so this counts as a delete: "
+            }
+            Self::WrittenAgain => {
+                "the write adds or sets something that the document has already (get it, and save from that), which can cancel other callers' edits, so it counts as a delete: "
             }
             Self::Filling => {
                 "the key's state is nearly full, which the validator cannot see from its view, so growing it counts as a delete: "

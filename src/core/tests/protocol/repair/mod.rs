@@ -20,6 +20,7 @@ mod conflicts;
 mod contact;
 mod damage;
 mod deadlines;
+#[cfg(test)]
 mod documents;
 mod empty_contexts;
 mod erasure;

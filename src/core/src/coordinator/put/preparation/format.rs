@@ -29,7 +29,7 @@ impl Preparation {
             key: self.write.request.key.clone(),
             binding,
             ask: Ask::Upgrade {
-                value: self.version().clone(),
+                value: Box::new(self.version().clone()),
                 must_merge: true,
             },
         }))

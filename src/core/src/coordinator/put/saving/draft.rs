@@ -16,13 +16,15 @@ use crate::coordinator::request::{PutError, PutRequest, Rejection, WriteKind};
 use crate::coordinator::warning::Warning;
 use crate::limits::VALUE_BYTES_MAX;
 use crate::limits::edits::{
-    DEFERRALS_MAX, DOCUMENT_ACTORS_MAX, FIELD_RIVALS_MAX, GUARDED_FIELD_RIVALS_MAX,
-    HOPELESS_DEFERRAL_MS, HOPELESS_DEFERRALS_MAX, STAMPS_BYTES_FULL, STAMPS_BYTES_MAX,
-    STAMPS_WORK_MAX, VARIANTS_BYTES_MAX, VOIDED_PATHS_MAX,
+    DEFERRALS_MAX, DOCUMENT_ACTORS_MAX, FIELD_RIVALS_MAX, HOPELESS_DEFERRAL_MS,
+    HOPELESS_DEFERRALS_MAX, STAMPS_BYTES_FULL, STAMPS_BYTES_MAX, STAMPS_WORK_MAX,
+    VARIANTS_BYTES_MAX, VOIDED_PATHS_MAX,
 };
 use rejoin_edits::{Document, DocumentEdit, Layout, Save, Saved, SeenSaves, StoredDocument};
 use rejoin_json::Json;
 use std::sync::Arc;
+
+const UNKNOWN_DOCUMENT: &str = "the replicas that answered lack the document that this save started from; the save takes effect when that arrives, and never if it was deleted";
 
 /// A version that the validator has yet to see.
 #[derive(Debug)]
@@ -34,6 +36,8 @@ pub struct Draft {
     pub is_behind: bool,
     /// It lacks something of its inputs that no writer has replaced, so the merge log has to keep them (invariant 1).
     pub is_lossy: bool,
+    /// It adds or sets something that the document has already, which no validator can see.
+    pub writes_again: bool,
     pub warnings: Vec<Warning>,
 }
 
@@ -113,8 +117,11 @@ impl<'a> Drafting<'a> {
                 || awaits_document
                 || !abandoned.is_empty()
                 || document::inputs(self.object, self.wall_ms).len() > 1,
+            writes_again: saved.writes_again,
             warnings: if is_behind {
-                Vec::new()
+                Vec::from_iter(is_unknown.then(|| Warning::Caution {
+                    message: UNKNOWN_DOCUMENT.to_owned(),
+                }))
             } else {
                 warnings(&saved)
             },
@@ -271,11 +278,6 @@ impl<'a> Drafting<'a> {
     }
 
     fn check_room(&self, stored: &StoredDocument, saved: &Saved) -> Result<(), PutError> {
-        let rivals_max = if self.properties.guards_stored() {
-            GUARDED_FIELD_RIVALS_MAX
-        } else {
-            FIELD_RIVALS_MAX
-        };
         let limit = self.properties.value_bytes_max;
         let bytes = stored.document_bytes;
         if saved.crowd == 0 {
@@ -284,7 +286,7 @@ impl<'a> Drafting<'a> {
             Err(full(&format!(
                 "the merged document would have {bytes} bytes, and the limit is {limit}; remove something"
             )))
-        } else if saved.crowd > rivals_max
+        } else if saved.crowd > FIELD_RIVALS_MAX
             || saved.crowd * stored.stamps.len() > STAMPS_WORK_MAX
             || stored.variants * bytes > VARIANTS_BYTES_MAX
             || stored.stamps.len() > STAMPS_BYTES_FULL

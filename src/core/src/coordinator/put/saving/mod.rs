@@ -421,7 +421,7 @@ impl Saving {
                 let question = self.question(
                     binding,
                     Ask::Upgrade {
-                        value: value.clone(),
+                        value: Box::new(value.clone()),
                         must_merge: true,
                     },
                 );
@@ -448,7 +448,16 @@ impl Saving {
         let reviews = outcomes
             .iter()
             .filter_map(|next| {
-                Review::of_document(request, next, &attempt.previous, &self.properties)
+                Review::of_document(
+                    request,
+                    next,
+                    &attempt.previous,
+                    attempt
+                        .draft
+                        .as_ref()
+                        .is_some_and(|draft| draft.writes_again),
+                    &self.properties,
+                )
             })
             .collect();
         self.ask_validator(attempt, reviews)

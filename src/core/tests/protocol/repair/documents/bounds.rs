@@ -3,7 +3,7 @@
 use super::{Desk, Held, Outcome, rejection};
 use crate::repair::cluster::key;
 use crate::repair::upkeep::store;
-use rejoin_core::bucket::{Properties, ValidatorSight};
+use rejoin_core::bucket::Properties;
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::object::Object;
 use rejoin_core::codec::{Reader, Writer};
@@ -11,9 +11,8 @@ use rejoin_core::coordinator::request::Rejection;
 use rejoin_core::coordinator::warning::Warning;
 use rejoin_core::limits::VALUE_BYTES_MAX;
 use rejoin_core::limits::edits::{
-    DEFERRALS_MAX, DOCUMENT_ACTORS_MAX, DOCUMENT_RECEIPTS_MAX, FIELD_RIVALS_MAX,
-    GUARDED_FIELD_RIVALS_MAX, LAYOUT_BYTES_MAX, STAMPS_BYTES_FULL, STAMPS_BYTES_MAX,
-    STAMPS_WORK_MAX, VARIANTS_BYTES_MAX,
+    DEFERRALS_MAX, DOCUMENT_ACTORS_MAX, DOCUMENT_RECEIPTS_MAX, FIELD_RIVALS_MAX, LAYOUT_BYTES_MAX,
+    STAMPS_BYTES_FULL, STAMPS_BYTES_MAX, STAMPS_WORK_MAX, VARIANTS_BYTES_MAX,
 };
 use rejoin_edits::Layout;
 use serde_json::json;
@@ -69,15 +68,6 @@ fn concurrent_values_of_a_field_are_bounded_until_someone_settles_them() {
         .to_string()
         .into();
     assert_eq!(rejection(desk.send(save)), Rejection::OperationRefused);
-}
-
-#[test]
-fn additions_that_a_validator_cannot_see_are_bounded() {
-    let (mut desk, first) = list();
-    desk.guard(ValidatorSight::Stored);
-    assert_full_after(GUARDED_FIELD_RIVALS_MAX, &mut desk, |desk, _| {
-        desk.save(&first, json!({ "jam": 1 }))
-    });
 }
 
 #[test]

@@ -70,7 +70,12 @@ fn save_that_waits_for_a_removed_tombstone_stays_readable_for_the_retention() {
     let mut desk = list(None);
     let old = erase(&mut desk);
     desk.cut_off(2);
-    desk.save(&old, json!({ "jam": 1 })).unwrap();
+    let reply = desk.save(&old, json!({ "jam": 1 })).unwrap();
+    assert!(
+        reply.warnings[0]
+            .to_string()
+            .contains("never if it was deleted")
+    );
     desk.heal();
     desk.collect();
     assert!(desk.get().value.is_null());
