@@ -53,6 +53,17 @@ pub struct Get {
     query: Option<Bytes>,
 }
 
+/// A put request; await it to send it.
+#[derive(Debug)]
+#[must_use = "a put is sent when it is awaited"]
+pub struct Put {
+    pub(super) bucket: Bucket,
+    pub(super) asked: proto::PutRequest,
+    /// What an update sends instead if the bucket merges edits.
+    pub(super) save: Option<proto::ApplyRequest>,
+    pub(super) context: Option<OpaqueContext>,
+}
+
 /// A delete request; await it to send it.
 #[derive(Debug)]
 #[must_use = "a delete is sent when it is awaited"]

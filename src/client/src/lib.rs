@@ -78,7 +78,7 @@ pub mod watch;
 mod write_options;
 
 pub use apply::{AppliedView, Apply, FailedApply, batch_apply};
-pub use bucket::{Bucket, Delete, Get, batch};
+pub use bucket::{Bucket, Delete, Get, Put, batch};
 #[doc(hidden)]
 pub use changes::COLLECTION_IGNORED;
 pub use changes::{ChangePage, FeedChange, FeedReader};
@@ -86,7 +86,6 @@ pub use cluster::{CallRouting, Client, Options, Session};
 pub use document::OpenDocument;
 pub use error::Error;
 pub use listing::KeyListing;
-pub use put::Put;
 pub use rejoin_core::bucket::Ack;
 /// The messages of the gRPC interface, some of which the client takes and returns.
 pub use rejoin_wire::proto::v1 as proto;

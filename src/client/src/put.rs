@@ -1,6 +1,6 @@
-//! A put with its options. `put_or_save` sends it.
+//! Builds a put with its options. `put_or_save` sends it.
 
-use crate::bucket::{Bucket, RequestFuture, ttl_ms};
+use crate::bucket::{Bucket, Put, RequestFuture, ttl_ms};
 use crate::error::Error;
 use crate::put_or_save;
 use crate::retry::check_zones;
@@ -10,17 +10,6 @@ use bytes::Bytes;
 use rejoin_wire::proto::v1 as proto;
 use std::future::IntoFuture;
 use std::time::Duration;
-
-/// A put request; await it to send it.
-#[derive(Debug)]
-#[must_use = "a put is sent when it is awaited"]
-pub struct Put {
-    bucket: Bucket,
-    pub(super) asked: proto::PutRequest,
-    /// What an update sends instead if the bucket merges edits.
-    pub(super) save: Option<proto::ApplyRequest>,
-    context: Option<OpaqueContext>,
-}
 
 impl Bucket {
     /// Stores a value. It replaces the versions that the context covers; without a context it becomes a sibling. In a

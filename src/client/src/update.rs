@@ -2,9 +2,8 @@
 //!
 //! Invariant: contention alone fails an update only if its caller has asked for that, or the validator allows no siblings.
 
-use crate::bucket::Bucket;
+use crate::bucket::{Bucket, Put};
 use crate::error::Error;
-use crate::put::Put;
 use crate::save::SaveBase;
 use crate::value::{Value, Written, Zoned};
 use crate::write_options::write_option_setters;
