@@ -70,7 +70,20 @@ def as_listed_today(plugin: dict[str, Any]) -> dict[str, Any]:
     return {**plugin, "references": [name for name in plugin["references"] if "@" in name]}
 
 
+def with_todays_upgrades(bucket: dict[str, Any]) -> dict[str, Any]:
+    """A bucket is offered an upgrade for each role in which it has an earlier version of a shipped plugin."""
+    if "upgrades" not in bucket:
+        return bucket
+    records = Path(__file__).parents[2] / "plugins/bin"
+    ever, today = (set((records / name).read_text().split()) for name in ("VERSIONS", "SHA256SUMS"))
+    earlier = [word for word in ever - today if len(word) == 64]
+    roles = [role for role in ("resolver", "validator") if any(digest in str(bucket[role]) for digest in earlier)]
+    return {**bucket, "upgrades": [{"is_validator": role == "validator"} for role in roles]}
+
+
 def differences(expected: Any, found: Any, path: str) -> Iterator[str]:
+    if path.endswith("bucket list"):
+        expected = [with_todays_upgrades(bucket) for bucket in expected]
     if path.endswith("plugin list"):
         # The releases list plugins in different orders.
         expected, found = (sorted(plugins, key=lambda plugin: plugin["digest"]) for plugins in (expected, found))
