@@ -56,7 +56,7 @@ func (b *Bucket) BatchGetWith(ctx context.Context, keys []string, options ...Get
 				return Read{}, false
 			}
 			b.onReply(string(request.Key), reply.GetResponse())
-			b.keep(string(request.Key), reply.GetResponse().Context, documentsOf(reply.GetResponse())...)
+			b.onRead(ctx, string(request.Key), reply.GetResponse())
 			return readOf(reply.GetResponse()), true
 		},
 	}.run(ctx, b.cluster, requests)

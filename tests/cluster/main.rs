@@ -26,6 +26,7 @@ mod checkpoints;
 mod client;
 mod client_calls;
 mod client_saves;
+mod client_warnings;
 mod client_zones;
 mod cluster_init;
 mod collection_feeds;

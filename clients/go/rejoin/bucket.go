@@ -7,6 +7,7 @@ package rejoin
 import (
 	"context"
 	"iter"
+	"log/slog"
 
 	"rejoin.example/rejoin.git/clients/go/rejoin/rejoinpb"
 )
@@ -49,10 +50,20 @@ func (b *Bucket) get(ctx context.Context, key string, options []GetOption) (*rej
 	if reply.GetIsView() {
 		b.cluster.descriptions.onView(b.name)
 	}
-	if err == nil && b.session != nil {
-		b.keep(key, reply.Context, documentsOf(reply)...)
+	if err == nil {
+		b.onRead(ctx, key, reply)
 	}
 	return reply, err
+}
+
+// onRead logs the warnings of a get, for which a [Read] has no field, and gives a session the documents.
+func (b *Bucket) onRead(ctx context.Context, key string, reply *rejoinpb.GetResponse) {
+	for _, warning := range reply.Warnings {
+		slog.WarnContext(ctx, "rejoin: "+warning, "bucket", b.name, "key", key)
+	}
+	if b.session != nil {
+		b.keep(key, reply.Context, documentsOf(reply)...)
+	}
 }
 
 func (b *Bucket) getRequest(key string, options []GetOption) *rejoinpb.GetRequest {

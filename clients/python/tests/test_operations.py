@@ -138,6 +138,24 @@ def test_an_operation_returns_its_warnings_or_logs_them(db: rejoin.Client, caplo
     assert f"bucket {best.bucket.name}: " in caplog.text
 
 
+def test_the_warnings_of_a_get_are_logged(db: rejoin.Client, caplog: pytest.LogCaptureFixture) -> None:
+    carts = db.bucket(uuid4().hex)
+    db.create_bucket(carts.name, n=1, resolver="shopping-cart", ancestors=2, merge_on_put=False)
+    # One writer gets further ahead of the other than the bucket retains ancestors.
+    first = carts.put("k", '{"items":{"milk":1}}')
+    for _ in range(3):
+        carts.put("k", '{"items":{}}', context=carts.get("k").context)
+    carts.put("k", '{"items":{"jam":1,"milk":1}}', context=first.context)
+
+    caplog.clear()
+    carts.get("k")
+    carts.batch_get(["k", "missing"])
+    db.session().bucket(carts.name).get("k")
+    carts.update("k", lambda _: '{"items":{}}')
+    assert len(caplog.messages) == 4
+    assert all(line.startswith(f"bucket {carts.name}, key b'k': ") and "ancestor" in line for line in caplog.messages)
+
+
 def test_an_update_starts_again_after_a_write_conflict(db: rejoin.Client) -> None:
     notes = db.bucket(create(db))
     send = rejoin.aio.Bucket._put

@@ -264,7 +264,14 @@ export class Bucket<T> {
       channel.kv.get(request, attempt),
     );
     if (response.isView) this.#descriptions.onView(this.name);
+    this.#logWarnings(request.key, response);
     return response;
+  }
+
+  #logWarnings(key: Uint8Array, { warnings }: kv.GetResponse): void {
+    for (const warning of warnings) {
+      console.warn(`rejoin: bucket ${this.name}, key ${JSON.stringify(String(textOrBytes(key)))}: ${warning}`);
+    }
   }
 
   /**
@@ -533,9 +540,12 @@ export class Bucket<T> {
       requests,
       send: (channel, ...rest) => channel.batchGet(...rest),
     });
-    return results.map((item, index) =>
-      item.ok ? { ok: true, result: this.#read(requests[index]!.key, item.result) } : item,
-    );
+    return results.map((item, index) => {
+      if (!item.ok) return item;
+      const { key } = requests[index]!;
+      this.#logWarnings(key, item.result);
+      return { ok: true, result: this.#read(key, item.result) };
+    });
   }
 
   /** Stores many values: not atomically, and in any order. Otherwise like `batchGet`. */

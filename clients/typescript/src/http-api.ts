@@ -42,6 +42,7 @@ interface GetJson {
   resolution: "single" | "merged" | "siblings";
   reason?: string;
   is_unconfirmed?: boolean;
+  warnings?: string[];
 }
 
 interface PutJson {
@@ -116,7 +117,7 @@ function quorumName(quorum: kv.Quorum): string | undefined {
 }
 
 export function decodeGetReplies(body: string) {
-  return decodeReplies(body, ({ values, context, resolution, reason, zones, is_unconfirmed }: GetJson) => {
+  return decodeReplies(body, ({ values, context, resolution, reason, zones, is_unconfirmed, warnings }: GetJson) => {
     const resolved = { resolution: kv.Resolution[resolution.toUpperCase() as Uppercase<typeof resolution>], reason };
     return create(kv.GetResponseSchema, {
       values: values.map(decodeValue),
@@ -124,6 +125,7 @@ export function decodeGetReplies(body: string) {
       zones,
       resolved,
       isUnconfirmed: is_unconfirmed,
+      warnings,
     });
   });
 }

@@ -51,6 +51,28 @@ for (const [name, connect] of Object.entries(transports)) {
       assert.match(warnings.join(), /title/);
     });
 
+    test("the warnings of a get are logged", async (t) => {
+      const warn = t.mock.method(console, "warn", () => {});
+      await client.createBucket(`${name}-behind`, { n: 1, resolver: "shopping-cart", ancestors: 2, mergeOnPut: false });
+      const carts = client.bucket(`${name}-behind`, text);
+      // One writer gets further ahead of the other than the bucket retains ancestors.
+      const first = await carts.put("k", '{"items":{"milk":1}}');
+      for (let puts = 0; puts < 3; puts++) {
+        await carts.put("k", '{"items":{}}', { context: (await carts.get("k")).context });
+      }
+      await carts.put("k", '{"items":{"jam":1,"milk":1}}', { context: first.context });
+
+      warn.mock.resetCalls();
+      await carts.get("k");
+      await carts.batchGet(["k", "missing"]);
+      await client.session().bucket(carts.name, text).get("k");
+      await carts.update("k", () => '{"items":{}}');
+      assert.equal(warn.mock.callCount(), 4);
+      for (const call of warn.mock.calls) {
+        assert.match(call.arguments[0], /^rejoin: bucket \w+-behind, key "k": .*ancestor/);
+      }
+    });
+
     test("a resolver is bound by its name, with params, and can be downloaded", async () => {
       const plugin = await client.pushPlugin(MAX_PLUGIN);
       assert.deepEqual([plugin.name, plugin.grade], ["max", 2]);

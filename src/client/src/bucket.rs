@@ -317,6 +317,9 @@ impl Get {
                 message: QUERY_IGNORED.to_owned(),
             });
         }
+        for warning in &fetched.warnings {
+            tracing::warn!(bucket = %bucket.name, key = ?key.bytes(), "{warning}");
+        }
         if fetched.is_view {
             bucket.descriptions.on_view(&bucket.name);
         }

@@ -77,6 +77,7 @@ pub(crate) struct Fetched {
     pub is_query_answer: bool,
     /// When the last of the values expires; `None` if one never does, or there is none.
     pub expires_at_ms: Option<u64>,
+    pub warnings: Vec<String>,
 }
 
 /// The answer to a put or a delete.
@@ -172,6 +173,7 @@ impl Fetched {
             is_query_answer: reply.is_query_answer,
             is_unconfirmed: reply.is_unconfirmed,
             zones: std::mem::take(&mut reply.zones),
+            warnings: std::mem::take(&mut reply.warnings),
             read: Read::of(reply, asked),
         }
     }

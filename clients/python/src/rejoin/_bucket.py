@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import logging
 import os
 import random
 import time
@@ -116,8 +117,13 @@ class Bucket:
         reply = await self._call(Effect.READ, send, request.key, self._deadline(timeout))
         if reply.is_view:
             self._descriptions.on_view(self.name)
-        self._on_reply(request.key, reply, (value.value for value in reply.values))
+        self._on_read(request.key, reply)
         return reply
+
+    def _on_read(self, key: bytes, reply: kv_pb2.GetResponse) -> None:
+        self._on_reply(key, reply, (value.value for value in reply.values))
+        for warning in reply.warnings:
+            logging.getLogger("rejoin").warning("bucket %s, key %r: %s", self.name, key, warning)
 
     async def open(self, key: str | bytes, *, quorum: Quorum | None = None, timeout: float | None = None) -> Document:
         """Gets a document to change and save. A bucket without `edits` is refused with `BUCKET_HAS_NO_EDITS`."""
@@ -466,7 +472,7 @@ class Bucket:
         """Many gets over one stream: a result or an error for each key, in order. `timeout` is per 256 keys."""
 
         def answer(request: kv_pb2.GetRequest, reply: kv_pb2.GetResponse) -> Read:
-            self._on_reply(request.key, reply, (value.value for value in reply.values))
+            self._on_read(request.key, reply)
             return Read._of(reply)
 
         requests = [kv_pb2.GetRequest(bucket=self.name, key=as_bytes(key), quorum=as_quorum(quorum)) for key in keys]
