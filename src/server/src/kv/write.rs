@@ -110,14 +110,17 @@ pub async fn delete(
     let key = request.key.clone();
     let reply = store(node, request, deadline, permission).await?;
     let survivors = (reply.siblings > 0).then(|| survivors_warning(node, &key).to_owned());
-    let unconfirmed = reply
-        .warnings
-        .iter()
-        .filter(|warning| **warning == Warning::Unconfirmed);
+    // The advice about large values and many siblings is for puts.
+    let others = reply.warnings.iter().filter(|warning| {
+        !matches!(
+            warning,
+            Warning::LargeValue { .. } | Warning::ManySiblings { .. }
+        )
+    });
     Ok(proto::DeleteResponse {
         warnings: survivors
             .into_iter()
-            .chain(unconfirmed.map(Warning::to_string))
+            .chain(others.map(Warning::to_string))
             .collect(),
         ring_hash: node.ring_hash(),
         ..wire::encode_delete(&key, reply)
