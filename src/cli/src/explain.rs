@@ -94,7 +94,11 @@ impl Display for Explanation {
         let (Some(resolved), Some(values)) = (&self.resolved, &self.values) else {
             return writeln!(f, "no answer: {}", one_line(&self.unanswered));
         };
-        let how = resolved.line.as_deref().unwrap_or("what is stored");
+        let how = match resolved.line.as_deref() {
+            Some(line) => line,
+            None if values.is_empty() => "not found; whatever is stored was deleted or has expired",
+            None => "what is stored",
+        };
         writeln!(f, "answer: {how}")?;
         lines(f, "  ", values)
     }

@@ -65,7 +65,7 @@ pub enum PropertiesDecodeError {
     )]
     UnknownField { found: String },
     #[error(
-        "the bucket has a resolver, which this policy does not use; name `resolver` in the update as well, to unbind it"
+        "the bucket has a resolver, which this policy does not use; to unbind it, add `--unbind-resolver`, or name `resolver` in the update as well"
     )]
     StillBound,
     #[error(
