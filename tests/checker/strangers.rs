@@ -16,10 +16,12 @@ const OWNED: [&str; 3] = [
     r#""total":1000"#,
 ];
 /// Replacements in the text of the post, each of which a rule that compares parsed fields could overlook.
-const TRICKS: [(&str, &str); 9] = [
+const TRICKS: [(&str, &str); 11] = [
     ("", ""),
     (":1000", ":1000.00000000000005"),
     (":1000", ":999.99999999999995"),
+    (":1000", ":1000.0"),
+    (":1000", ":1e3"),
     ("{", "{ "),
     ("{", r#"{"owner":"bert","#),
     ("{", r#"{"role":"owner","#),

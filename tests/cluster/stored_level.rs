@@ -3,6 +3,7 @@
 use super::access::callers::Kind;
 use super::forum::{Forum, assert_refused};
 use super::harness::Harness;
+use super::http_client::Reply;
 use super::scripts::PATIENT;
 use crate::checker::strangers::SCRIPT as POSTS;
 use rejoin_server::config::StorageEngine;
@@ -13,6 +14,11 @@ const NO_DELETES: &str = r#"export const validates = "stored";
 export function validate(next, { action }) {
   if (action === "delete") throw new Error("nobody deletes");
   if (next.roles?.includes("owner")) throw new Error("nobody is an owner");
+}"#;
+const LIKES: &str = r#"export const validates = "stored";
+export function validate(next, { previous, caller }) {
+  const owned = (post) => JSON.stringify({ ...post, likes: 0 });
+  if (previous && caller !== "admin" && owned(next) !== owned(previous)) throw new Error("strangers may only like");
 }"#;
 
 #[tokio::test]
@@ -32,6 +38,11 @@ async fn stranger_stores_nothing_that_the_validator_has_not_seen() {
         ),
         ("{", r#"{"role": "owner", "#, "strangers may only like"),
         ("[]", "7", "unmergeable"),
+        (
+            r#"1000, "roles": ["member"], "likes": []"#,
+            r#"1000.0, "roles": ["member"], "likes": [1]"#,
+            "write it as it was",
+        ),
     ] {
         let reply = forum
             .replace(Kind::Writer, "", POST.replacen(old, new, 1))
@@ -226,11 +237,6 @@ async fn level_waits_for_the_cluster_version() {
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn stranger_cannot_cancel_an_edit_by_writing_a_document_again() {
-    const LIKES: &str = r#"export const validates = "stored";
-export function validate(next, { previous, caller }) {
-  const owned = (post) => JSON.stringify({ ...post, likes: 0 });
-  if (previous && caller !== "admin" && owned(next) !== owned(previous)) throw new Error("strangers may only like");
-}"#;
     let forum = Forum::open(LIKES, "--edits").await;
     let post = json!({"contact": {"phone": "555"}, "likes": 0, "title": "a"});
     forum
@@ -271,4 +277,41 @@ export function validate(next, { previous, caller }) {
         saved.json(),
         json!({"contact": {}, "likes": 1, "title": "new"})
     );
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn stranger_cannot_cancel_an_edit_by_repeating_or_half_undoing_the_last_one() {
+    let forum = Forum::open(LIKES, "--edits").await;
+    let save = async |kind, read: &Reply, to| {
+        let context = [("rejoin-context", read.header("rejoin-context"))];
+        let body = json!({"from": read.json(), "to": to}).to_string();
+        forum.send(kind, "PATCH", "", &context, body).await
+    };
+    forum
+        .send(Kind::Admin, "PUT", "", &[], r#"{"state": "draft"}"#)
+        .await;
+    let draft = forum.get("").await;
+    let closed = save(Kind::Admin, &draft, json!({"state": "closed"})).await;
+    let repeated = save(Kind::Writer, &draft, json!({"state": "closed"})).await;
+    assert_eq!(repeated.status, 204, "{repeated:?}");
+    let live = save(Kind::Admin, &closed, json!({"state": "live"})).await;
+    assert_eq!(live.json(), json!({"state": "live"}));
+
+    let with = |n: u8| json!({"state": "live", "item": {"n": n}});
+    let phone = save(Kind::Admin, &live, with(1)).await;
+    save(Kind::Admin, &live, with(1)).await;
+    let removal = save(Kind::Writer, &phone, json!({"state": "live"})).await;
+    assert_refused(&removal, "removes something that stays");
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn validator_that_only_warns_also_warns_of_a_delete() {
+    let forum = Forum::open(NO_DELETES, "--validator-warns").await;
+    forum.send(Kind::Writer, "PUT", "", &[], "{}").await;
+    let deleted = forum.send(Kind::Writer, "DELETE", "", &[], "").await;
+    assert_eq!(deleted.status, 200, "{deleted:?}");
+    let warning = deleted.header("rejoin-warning");
+    assert!(warning.contains("nobody deletes"), "{deleted:?}");
 }

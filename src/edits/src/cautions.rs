@@ -1,6 +1,6 @@
 //! Finds what a save does that its writer may not expect (invariant 20).
 //!
-//! It looks at the save's intents before they are carried out, and changes nothing.
+//! It looks at the save's intents before they are carried out, and at which values went afterwards. It changes nothing.
 
 use crate::layout::{Layout, Split};
 use crate::node::{FieldNode, FieldValue, Intent, Stamp, find};
@@ -9,10 +9,13 @@ use rejoin_json::Json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+/// A caution about lost changes names several fields, so that a time which every save changes does not hide a total.
+const PATHS_NAMED_MAX: usize = 4;
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Caution {
     pub kind: CautionKind,
-    pub path: String,
+    pub paths: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,77 +27,89 @@ pub enum CautionKind {
     /// The save moves a member out of a list from which another save has taken it already.
     MovedTwice,
     RepeatedMember,
+    /// Another save has given the field another value, and `latest` shows only one.
+    RivalValue,
+    /// Another save has changed the field to the same number, as two increments would.
+    SameNumber,
+    /// Another save has added a different item with the same id.
+    AddedTwice,
+    /// The save removes or replaces something in which another save has made a change.
+    TakesAlong,
+}
+
+/// What a save's intents show before they are carried out.
+#[derive(Default)]
+pub struct Cautions {
+    /// The first paths of each kind.
+    found: BTreeMap<CautionKind, Vec<String>>,
+    /// What the save removes or replaces, with the saves that have written there unseen.
+    endangered: Vec<(String, BTreeSet<SaveDot>)>,
 }
 
 struct Search<'s> {
     dot: SaveDot,
     seen: &'s SeenSaves,
-    /// The first path of each kind.
-    found: BTreeMap<CautionKind, String>,
+    cautions: Cautions,
     /// The members of lists that the save adds, with their paths, and those that it removes in vain.
     added: Vec<(&'s str, String)>,
     gone: BTreeSet<&'s str>,
 }
 
-/// At most one of each kind.
-pub fn cautions(
-    root: &FieldNode,
-    dot: SaveDot,
-    seen: &SeenSaves,
-    to: &Json,
-    layout: &Layout,
-) -> Vec<Caution> {
-    let mut search = Search {
-        dot,
-        seen,
-        found: BTreeMap::new(),
-        added: Vec::new(),
-        gone: BTreeSet::new(),
-    };
-    search.visit(root, layout, "");
-    let moved = search
-        .added
-        .into_iter()
-        .find(|(name, _)| search.gone.contains(name));
-    search
-        .found
-        .extend(moved.map(|(_, path)| (CautionKind::MovedTwice, path)));
-    search
-        .found
-        .extend(repeating_set(to, layout).map(|path| (CautionKind::RepeatedMember, path)));
-    search
-        .found
-        .into_iter()
-        .map(|(kind, path)| Caution { kind, path })
-        .collect()
-}
+impl Cautions {
+    /// `to` is None for a delete.
+    pub fn new(
+        root: &FieldNode,
+        dot: SaveDot,
+        seen: &SeenSaves,
+        to: Option<&Json>,
+        layout: &Layout,
+    ) -> Self {
+        let mut search = Search {
+            dot,
+            seen,
+            cautions: Self::default(),
+            added: Vec::new(),
+            gone: BTreeSet::new(),
+        };
+        search.visit(root, layout, "");
+        let mut cautions = search.cautions;
+        if let Some((_, path)) = search
+            .added
+            .iter()
+            .find(|(name, _)| search.gone.contains(name))
+        {
+            cautions.note(CautionKind::MovedTwice, path);
+        }
+        if let Some(path) = to.and_then(|to| repeating_set(to, layout)) {
+            cautions.note(CautionKind::RepeatedMember, &path);
+        }
+        cautions
+    }
 
-/// Whether the save stamps anew what the document has already. That need not show, yet it makes other writers' edits concurrent.
-pub fn writes_again(node: &FieldNode, dot: SaveDot, seen: &SeenSaves, layout: &Layout) -> bool {
-    let is_container = |value: &Stamp<FieldValue>| match &value.content {
-        FieldValue::Parts(_) => true,
-        FieldValue::Whole(json) => layout
-            .split()
-            .is_some_and(|split| split.members(json).is_some()),
-    };
-    match (node.intents.get(&dot), find(&node.values, dot)) {
-        (Some(Intent::Add), _) => node.additions.len() > 1,
-        (Some(Intent::Replace), Some(own)) => node
-            .values
-            .iter()
-            .filter(|other| other.dot != dot)
-            .any(|other| {
-                if seen.covers(other.dot) {
-                    other.content == own.content || (is_container(other) && is_container(own))
-                } else {
-                    is_container(other)
-                }
-            }),
-        (Some(Intent::Enter(_)), _) => node
-            .children
-            .iter()
-            .any(|child| writes_again(child, dot, seen, layout.child(&child.name))),
-        _ => false,
+    /// At most one of each kind, given the saves that have lost a value to this one.
+    pub fn finish(mut self, dropped: &BTreeSet<SaveDot>) -> Vec<Caution> {
+        for (path, writers) in std::mem::take(&mut self.endangered) {
+            if !writers.is_disjoint(dropped) {
+                self.note(CautionKind::TakesAlong, &path);
+            }
+        }
+        self.found
+            .into_iter()
+            .map(|(kind, paths)| Caution { kind, paths })
+            .collect()
+    }
+
+    fn note(&mut self, kind: CautionKind, path: &str) {
+        let paths_max = match kind {
+            CautionKind::RivalValue | CautionKind::SameNumber | CautionKind::TakesAlong => {
+                PATHS_NAMED_MAX
+            }
+            _ => 1,
+        };
+        let paths = self.found.entry(kind).or_default();
+        if paths.len() < paths_max {
+            paths.push(path.to_owned());
+        }
     }
 }
 
@@ -105,15 +120,18 @@ impl<'s> Search<'s> {
             Some(Intent::Enter(Split::Set | Split::Keyed(_)))
         );
         if is_list && self.has_seen(&node.additions) && !self.has_seen(&node.values) {
-            self.found
-                .entry(CautionKind::ReplacedList)
-                .or_insert_with(|| path.to_owned());
+            self.cautions.note(CautionKind::ReplacedList, path);
             return;
         }
-        if matches!(layout, Layout::Auto | Layout::Latest) && self.has_rival_array(node) {
-            self.found
-                .entry(CautionKind::WholeArray)
-                .or_insert_with(|| path.to_owned());
+        if let Some(kind) = self.rivalry(node, layout) {
+            self.cautions.note(kind, path);
+        }
+        if let Some(Intent::Remove | Intent::Replace) = node.intents.get(&self.dot) {
+            let mut writers = BTreeSet::new();
+            node.visit(&mut |part| writers.extend(self.rivals(part).map(|value| value.dot)));
+            if !writers.is_empty() {
+                self.cautions.endangered.push((path.to_owned(), writers));
+            }
         }
         for child in &node.children {
             let Some(intent) = child.intents.get(&self.dot) else {
@@ -124,6 +142,9 @@ impl<'s> Search<'s> {
             match intent {
                 Intent::Add if is_list && child.additions.len() == 1 => {
                     self.added.push((&child.name, path))
+                }
+                Intent::Add if is_list && self.has_other_rival(child) => {
+                    self.cautions.note(CautionKind::AddedTwice, &path);
                 }
                 Intent::Remove if is_list && !self.has_seen(&child.additions) => {
                     self.gone.insert(&child.name);
@@ -137,20 +158,48 @@ impl<'s> Search<'s> {
         stamps.iter().any(|stamp| self.seen.covers(stamp.dot))
     }
 
-    fn has_rival_array(&self, node: &FieldNode) -> bool {
-        let own = find(&node.values, self.dot)
-            .filter(|own| matches!(own.content, FieldValue::Whole(Json::Array(_))));
-        own.is_some_and(|own| {
-            node.values
-                .iter()
-                .any(|other| !self.seen.covers(other.dot) && other.content != own.content)
-        })
+    /// The values of a field that the writer has not seen.
+    fn rivals<'n, 'a>(
+        &self,
+        node: &'n FieldNode<'a>,
+    ) -> impl Iterator<Item = &'n Stamp<FieldValue<'a>>> {
+        node.values
+            .iter()
+            .filter(|other| other.dot != self.dot && !self.seen.covers(other.dot))
+    }
+
+    fn has_other_rival(&self, node: &FieldNode) -> bool {
+        find(&node.values, self.dot)
+            .is_some_and(|own| self.rivals(node).any(|other| other.content != own.content))
+    }
+
+    /// How the save's value meets its rivals.
+    fn rivalry(&self, node: &FieldNode, layout: &Layout) -> Option<CautionKind> {
+        let own = &find(&node.values, self.dot)?.content;
+        match own {
+            FieldValue::Whole(Json::Array(_)) => (matches!(layout, Layout::Auto | Layout::Latest)
+                && self.has_other_rival(node))
+            .then_some(CautionKind::WholeArray),
+            FieldValue::Whole(Json::Scalar(_))
+                if *layout == Layout::Latest && self.has_other_rival(node) =>
+            {
+                Some(CautionKind::RivalValue)
+            }
+            // Sums of money are often strings.
+            FieldValue::Whole(Json::Scalar(text)) => {
+                (self.rivals(node).any(|other| other.content == *own)
+                    && node.intents.get(&self.dot) == Some(&Intent::Replace)
+                    && text.trim_matches('"').parse().is_ok_and(f64::is_finite))
+                .then_some(CautionKind::SameNumber)
+            }
+            _ => None,
+        }
     }
 }
 
 impl fmt::Display for Caution {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let path = &self.path;
+        let path = self.paths.join(", ");
         match self.kind {
             CautionKind::WholeArray => write!(
                 f,
@@ -167,6 +216,25 @@ impl fmt::Display for Caution {
             CautionKind::RepeatedMember => write!(
                 f,
                 "{path:.200} is a set, so its repeated members are stored once; to keep them, give each an id, and use `byId`"
+            ),
+            CautionKind::RivalValue => write!(
+                f,
+                "another save has changed {path:.200} too, and only the later value is shown; compute a total when you read, or give the field a rule such as `same` or `maxTime`"
+            ),
+            CautionKind::AddedTwice => write!(
+                f,
+                "another save has added {path:.200} too, and the two are now one item; if they are different things, give new items random ids"
+            ),
+            CautionKind::TakesAlong if path.is_empty() => f.write_str(
+                "another save has changed the document since you read it, and that change is deleted too; `rejoin explain` shows it",
+            ),
+            CautionKind::TakesAlong => write!(
+                f,
+                "another save has changed {path:.200} since you read it, and that change is lost because you removed, replaced or moved it; `rejoin explain` shows the change"
+            ),
+            CautionKind::SameNumber => write!(
+                f,
+                "another save has changed {path:.200} to the same number, and the two changes do not add up; compute a total when you read, or keep a count in a counter"
             ),
         }
     }

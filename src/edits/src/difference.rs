@@ -204,8 +204,7 @@ impl SaveDifference<'_> {
             let inner = Position {
                 layout,
                 is_member: position.is_collection,
-                is_collection: layout.is_collection()
-                    && !matches!(position.layout, Layout::Keyed(..)),
+                is_collection: position.layout.has_collection(&child.name),
             };
             has_added |= self
                 .compare(child, &from, to, inner)

@@ -2,10 +2,11 @@
 //!
 //! Invariant: it holds the effect of every save in its clock, so a stamp of such a save that it lacks was replaced or removed.
 
-use crate::cautions::{Caution, cautions, writes_again};
+use crate::cautions::{Caution, Cautions};
 use crate::deferral::{Deferral, carry_out};
 use crate::difference::{DocumentEdit, DocumentError, SaveDifference};
 use crate::encoding::{self, Damaged, StoredDocument};
+use crate::hidden::has_hidden_change;
 use crate::layout::Layout;
 use crate::node::{
     Addition, FieldNode, FieldValue, GROUND, Stamp, dots, find, has, insert, supports,
@@ -42,8 +43,8 @@ pub struct Saved {
     /// The most concurrent additions or values in a field that it has written; 0 if it only removes.
     pub crowd: usize,
     pub cautions: Vec<Caution>,
-    /// It adds or sets something that the document has already.
-    pub writes_again: bool,
+    /// It adds or sets something that the document has already, or removes something that stays.
+    pub has_hidden_change: bool,
 }
 
 impl<'a> Document<'a> {
@@ -122,11 +123,9 @@ impl<'a> Document<'a> {
         }
         .note(&mut self.root, edit, layout)?;
         self.clock.advance(dot);
+        let cautions = Cautions::new(&self.root, dot, seen, edit.to, layout);
         let mut saved = Saved {
-            writes_again: writes_again(&self.root, dot, seen, layout),
-            cautions: edit
-                .to
-                .map_or_else(Vec::new, |to| cautions(&self.root, dot, seen, to, layout)),
+            has_hidden_change: has_hidden_change(&self.root, dot, seen, layout),
             ..Saved::default()
         };
         if self.root.intents.contains_key(&dot) {
@@ -140,10 +139,9 @@ impl<'a> Document<'a> {
             carry_out(&mut self.root, &self.clock, &self.deferred, dot..=dot);
             report(&self.root, dot, "", &mut saved);
         }
-        saved.has_dropped_unseen = self
-            .prune()
-            .into_iter()
-            .any(|dropped| !seen.covers(dropped));
+        let dropped = self.prune();
+        saved.has_dropped_unseen = dropped.iter().any(|dropped| !seen.covers(*dropped));
+        saved.cautions = cautions.finish(&dropped);
         self.root.drop_spent_additions();
         Ok(saved)
     }
@@ -251,10 +249,15 @@ fn keep_only<'a>(node: &mut FieldNode<'a>, winner: &Json<'a>, dot: SaveDot, at_m
 
 /// Never rests a stored value on more than before: another replica may have replaced it, which would leave an addition without a value.
 fn keep_value<'a>(node: &mut FieldNode<'a>, content: FieldValue<'a>, dot: SaveDot, at_ms: u64) {
+    // If the field had this value already, a second stamp would conflict with the next edit of whoever has read the first.
+    let is_repeated = node
+        .values
+        .iter()
+        .any(|value| value.dot != dot && value.content == content && !value.is_spare());
     let (winners, losers): (Vec<_>, Vec<_>) = node
         .values
         .iter()
-        .partition(|value| value.content == content);
+        .partition(|value| value.content == content && !(is_repeated && value.dot == dot));
     let is_stored = winners.iter().any(|value| !value.is_spare());
     let rests_on = if is_stored
         && losers

@@ -115,9 +115,13 @@ impl Layout {
         }
     }
 
-    /// Whether a new member outlives the concurrent removal of the whole.
-    pub(crate) fn is_collection(&self) -> bool {
-        matches!(self, Self::Set | Self::Keyed(..) | Self::Each(_))
+    /// Whether a new member of this child outlives the concurrent removal of the child. An item would come back without its id.
+    pub(crate) fn has_collection(&self, name: &str) -> bool {
+        !matches!(self, Self::Keyed(..))
+            && matches!(
+                self.child(name),
+                Self::Set | Self::Keyed(..) | Self::Each(_)
+            )
     }
 
     fn from_json(json: &Value) -> Result<Self, LayoutError> {

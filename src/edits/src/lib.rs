@@ -9,6 +9,7 @@ mod deferral;
 mod difference;
 mod document;
 mod encoding;
+mod hidden;
 mod inspection;
 mod layout;
 mod node;

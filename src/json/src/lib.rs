@@ -61,6 +61,11 @@ impl<'a> Json<'a> {
         Kinds::new(self).exceeds(&Kinds::new(before))
     }
 
+    /// Whether an integer of `before` is now written as a float, such as `10` as `10.0` or `1e1`, which typed readers refuse.
+    pub fn respells_integer_of(&self, before: &Self) -> bool {
+        Kinds::new(self).respells_integer(&Kinds::new(before))
+    }
+
     fn write_canonical(&self, out: &mut String) {
         match self {
             Self::Scalar(text) if is_number(text) => match Decimal::parse(text) {
@@ -197,6 +202,26 @@ mod tests {
                 json(&format!("{{\"a\":[{number}]}}")).rounded_number(),
                 Some(number)
             );
+        }
+    }
+
+    #[test]
+    fn integer_that_becomes_a_float_is_found() {
+        let before = json(r#"{"n":10,"zero":0,"price":19.90,"items":[{"n":2},{"n":3.0}]}"#);
+        for after in [
+            r#"{"n":10.0}"#,
+            r#"{"n":1e1}"#,
+            r#"{"zero":-0}"#,
+            r#"{"items":[{"n":3},{"n":20E-1}]}"#,
+        ] {
+            assert!(json(after).respells_integer_of(&before), "{after}");
+        }
+        for after in [
+            r#"{"n":10,"zero":0,"price":19.9,"items":[{"n":2},{"n":3}]}"#,
+            r#"{"n":10.5,"other":10.0}"#,
+            r#"{"items":[{"n":2},{"n":3.0},{"n":2.0}]}"#,
+        ] {
+            assert!(!json(after).respells_integer_of(&before), "{after}");
         }
     }
 

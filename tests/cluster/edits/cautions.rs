@@ -65,6 +65,37 @@ async fn arrays_that_do_not_merge_as_their_writers_expect_give_a_warning() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn save_that_loses_another_writers_change_gives_a_warning() {
+    let harness = Harness::of(1).await;
+    harness
+        .edit("bucket create lists --edits --n 1 --last-write-wins")
+        .await;
+    let cart = List::new(&harness, 0, "lists");
+    let with =
+        |total: u8, stock: u8, gift: Value| json!({"total": total, "stock": stock, "gift": gift});
+    let first = cart.create(with(10, 10, json!({}))).await;
+    cart.save(&first, with(15, 9, json!({"for": "Ben"}))).await;
+    for (to, warning) in [
+        (with(13, 10, json!({})), "/total too, and only the later"),
+        (with(10, 9, json!({})), "/stock to the same number"),
+        (with(10, 10, Value::Null), "/gift since you read it"),
+    ] {
+        assert_warns(&cart.try_save(&first, to).await, warning);
+    }
+    let current = cart
+        .try_save(&cart.get().await, with(1, 1, json!({})))
+        .await;
+    assert!(
+        !current.headers.contains_key("rejoin-warning"),
+        "{current:?}"
+    );
+    let context = [("rejoin-context", &first.context[..])];
+    assert_warns(&cart.send("DELETE", &context, "").await, "deleted too");
+    harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn siblings_differ_only_in_the_field_that_no_rule_decides() {
     let harness = Harness::of(1).await;
     push(&harness, "board.js", BOARD).await;

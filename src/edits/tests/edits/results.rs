@@ -2,7 +2,8 @@
 
 use crate::replica::{Base, Replica, json};
 use rejoin_edits::{
-    Document, DocumentEdit, DocumentError, Layout, Save, SaveDot, SeenSaves, conflicts, decide,
+    CautionKind, Document, DocumentEdit, DocumentError, Layout, Save, SaveDot, SeenSaves,
+    conflicts, decide,
 };
 
 pub const LAYOUT: &str = r#"{"fields": {"items": {"by": "id"}, "tags": "set", "stock": {"each": "auto"}, "place": "single", "note": "latest"}}"#;
@@ -77,6 +78,71 @@ fn different_values_are_siblings_unless_the_latest_wins() {
         &[r#"{"a":9}"#],
         &[r#"{"a":9}"#],
     );
+}
+
+/// The cautions of a save of `later`, whose writer has not seen that of `earlier`. An empty text deletes.
+fn cautions(base: &str, earlier: &str, later: &str) -> Vec<(CautionKind, String)> {
+    let [mut one, stale, _] = replicas(base);
+    assert_eq!(one.update(earlier).cautions, []);
+    let saved = one.save(&mut stale.read(), Some(later).filter(|to| !to.is_empty()));
+    let cautions = saved.cautions.into_iter();
+    cautions.map(|it| (it.kind, it.paths.join(" "))).collect()
+}
+
+#[test]
+fn later_save_is_cautioned_if_two_changes_of_a_value_do_not_merge() {
+    use CautionKind::{RivalValue, SameNumber};
+    for (field, values, expected) in [
+        ("note", ["10", "15", "13"], Some(RivalValue)),
+        ("note", [r#""ab""#, r#""Ab""#, r#""aB""#], Some(RivalValue)),
+        ("note", ["10", "9", "9.0"], Some(SameNumber)),
+        ("place", ["10", "9", "9"], Some(SameNumber)),
+        (
+            "place",
+            [r#""1.00""#, r#""2.50""#, r#""2.50""#],
+            Some(SameNumber),
+        ),
+        ("note", [r#""new""#, r#""paid""#, r#""paid""#], None),
+        ("note", ["10", "10", "13"], None),
+        ("place", ["10", "15", "13"], None),
+    ] {
+        let [base, earlier, later] = values.map(|value| format!(r#"{{"{field}":{value}}}"#));
+        let expected = Vec::from_iter(expected.map(|kind| (kind, format!("/{field}"))));
+        assert_eq!(cautions(&base, &earlier, &later), expected, "{later}");
+    }
+}
+
+#[test]
+fn removal_is_cautioned_if_it_takes_an_unseen_change_along() {
+    let [base, changed] =
+        [1, 2].map(|n| format!(r#"{{"items":[{{"id":1,"n":{n}}}],"a":{{"n":{n}}}}}"#));
+    for (later, paths) in [
+        (r#"{"items":[],"a":{"n":1}}"#, "/items/1"),
+        (r#"{"a":null}"#, "/items /a"),
+        ("", ""),
+    ] {
+        let expected = [(CautionKind::TakesAlong, paths.to_owned())];
+        assert_eq!(cautions(&base, &changed, later), expected);
+    }
+    // The new member outlives its collection, and the other field is not removed.
+    assert_eq!(
+        cautions(
+            r#"{"tags":[1],"a":1}"#,
+            r#"{"tags":[1,2],"a":2}"#,
+            r#"{"a":1}"#
+        ),
+        []
+    );
+}
+
+#[test]
+fn different_items_with_one_id_are_cautioned() {
+    let [milk, jam] =
+        ["milk", "jam"].map(|it| format!(r#"{{"items":[{{"id":2,"name":"{it}"}}]}}"#));
+    let empty = r#"{"items":[]}"#;
+    let expected = [(CautionKind::AddedTwice, "/items/2".to_owned())];
+    assert_eq!(cautions(empty, &milk, &jam), expected);
+    assert_eq!(cautions(empty, &milk, &milk), []);
 }
 
 #[test]
@@ -292,6 +358,46 @@ fn winner_under_a_validator_serves_the_addition_that_lost() {
     two.save(&mut two.read(), None);
     one.join(&two);
     shows(&one, &[r#"{"a":1}"#]);
+}
+
+#[test]
+fn repeated_change_under_a_validator_does_not_conflict_with_the_next_edit() {
+    let [mut one, stale, _] = replicas(r#"{"a":1}"#);
+    one.update(r#"{"a":2}"#);
+    let mut owner = one.read();
+    let saved = one.save_then(
+        &mut stale.read(),
+        Some(r#"{"a":2}"#),
+        |document, save, _| document.keep_only(&json(r#"{"a":2}"#), save.dot, save.at_ms),
+    );
+    assert!(!saved.has_hidden_change);
+    one.save(&mut owner, Some(r#"{"a":3}"#));
+    shows(&one, &[r#"{"a":3}"#]);
+}
+
+#[test]
+fn change_to_one_of_two_additions_is_hidden() {
+    let added = r#"{"items":[{"id":1,"n":5}]}"#;
+    for to in [r#"{"items":[]}"#, r#"{"items":[{"id":1,"n":1}]}"#] {
+        let [mut one, laptop, _] = replicas(r#"{"items":[]}"#);
+        one.update(added);
+        let mut stranger = one.read();
+        assert!(one.save(&mut laptop.read(), Some(added)).has_hidden_change);
+        assert!(!one.clone().update(to).has_hidden_change);
+        assert!(one.save(&mut stranger, Some(to)).has_hidden_change, "{to}");
+    }
+}
+
+#[test]
+fn two_writers_begin_a_collection_openly_unless_they_share_a_member() {
+    for base in ["{}", r#"{"tags":null}"#] {
+        for (later, is_hidden) in [("[2]", false), ("[1,2]", true), ("[]", true)] {
+            let [mut one, stale, _] = replicas(base);
+            one.update(r#"{"tags":[1]}"#);
+            let saved = one.save(&mut stale.read(), Some(&format!(r#"{{"tags":{later}}}"#)));
+            assert_eq!(saved.has_hidden_change, is_hidden, "{base} to {later}");
+        }
+    }
 }
 
 #[test]

@@ -22,6 +22,7 @@ mod recipes;
 mod run;
 mod saves;
 mod script;
+mod shared_documents;
 mod strangers;
 mod survey;
 

@@ -95,7 +95,7 @@ impl Review {
         request: &PutRequest,
         next: &Version,
         previous: &[Version],
-        writes_again: bool,
+        has_hidden_change: bool,
         properties: &Properties,
     ) -> Option<Self> {
         properties.validator.as_ref()?;
@@ -110,8 +110,8 @@ impl Review {
         write.caller = request.terms.caller.clone();
         let mut review = *Self::new(&request.key, write, Vec::new(), properties)?;
         review.side_effects = SideEffects::new(request, next, previous, properties);
-        if writes_again && review.sight == ValidatorSight::Stored && !request.terms.is_admin {
-            review.side_effects.note_written_again();
+        if has_hidden_change && review.sight == ValidatorSight::Stored && !request.terms.is_admin {
+            review.side_effects.note_hidden_edit();
         }
         if properties.sees_writes() {
             review.previous = previous.to_vec();

@@ -19,6 +19,8 @@ pub enum SideEffect {
     NamedExpiry,
     /// Other bytes that read the same.
     Respelling,
+    /// Beside another change, an integer is now written as a float, on which typed readers fail.
+    IntegerAsFloat,
     /// One of the two values is JSON, but they cannot be compared exactly.
     Incomparable,
     /// The new value has a byte order mark, on which many readers fail, and the previous one has none.
@@ -29,8 +31,8 @@ pub enum SideEffect {
     HiddenState,
     /// The state takes the last of the room that its view seems to leave.
     Filling,
-    /// A save adds or sets what the document has already.
-    WrittenAgain,
+    /// A save adds or sets what the document has already, or removes what stays.
+    HiddenEdit,
 }
 
 /// Finds the side effects of one write. The default finds none.
@@ -40,12 +42,14 @@ pub struct SideEffects {
     /// If the caller has named an expiry: when a new key would have expired otherwise.
     usual_end_ms: Option<u64>,
     guards_bytes: bool,
+    /// Also in a typed bucket or a document, where a client chooses no other bytes.
+    guards_integers: bool,
     /// All that a built-in type can hide is bookkeeping, which does harm only by filling the key.
     guards_state: bool,
     /// 0 unless an operation makes the state larger.
     grown_state_bytes: usize,
     value_bytes_max: usize,
-    writes_again: bool,
+    has_hidden_change: bool,
 }
 
 impl SideEffects {
@@ -69,12 +73,13 @@ impl SideEffects {
             .written_at_ms
             .saturating_add(properties.ttl_ms.unwrap_or(u64::MAX));
         Self {
-            writes_again: false,
+            has_hidden_change: false,
             guards_expiry: true,
             usual_end_ms: request
                 .names_expiry(properties.ttl_ms)
                 .then_some(usual_end_ms),
             guards_bytes: guards_change && !properties.has_one_state() && !request.terms.is_admin,
+            guards_integers: guards_change && !request.terms.is_admin,
             guards_state: changes_state && !properties.has_built_in_resolver,
             grown_state_bytes: if changes_state && bytes(next) > live.iter().map(bytes).sum() {
                 bytes(next)
@@ -85,9 +90,9 @@ impl SideEffects {
         }
     }
 
-    /// For a save that adds or sets what the document has already.
-    pub fn note_written_again(&mut self) {
-        self.writes_again = true;
+    /// For a save with a change that need not show in the document.
+    pub fn note_hidden_edit(&mut self) {
+        self.has_hidden_change = true;
     }
 
     /// Given the two values as the validator has seen them. The last is to be judged first.
@@ -113,10 +118,15 @@ impl SideEffects {
                 - self.value_bytes_max.saturating_sub(after.len()) / GUARDED_ROOM_PARTS
         {
             Some(SideEffect::Filling)
-        } else if self.writes_again {
-            Some(SideEffect::WrittenAgain)
+        } else if self.has_hidden_change {
+            Some(SideEffect::HiddenEdit)
         } else if self.guards_bytes {
             unseen_change(before, after)
+        } else if self.guards_integers {
+            let (before, after) = Json::parse(before).ok().zip(Json::parse(after).ok())?;
+            after
+                .respells_integer_of(&before)
+                .then_some(SideEffect::IntegerAsFloat)
         } else {
             None
         }
@@ -136,6 +146,9 @@ impl SideEffect {
             Self::Respelling => {
                 "the key has this value already, in other bytes; the validator cannot see the difference, so replacing them counts as a delete: "
             }
+            Self::IntegerAsFloat => {
+                "the value writes a stored integer with a fraction or an exponent, which the validator cannot see (write it as it was), so it counts as a delete: "
+            }
             Self::Incomparable => {
                 "the stored value and the new one cannot be compared exactly as JSON, so unless an admin writes it, this counts as a delete: "
             }
@@ -145,8 +158,8 @@ impl SideEffect {
             Self::OtherKind => {
                 "a field gets another kind of value, with which the resolver could not merge other clients' puts, so this counts as a delete: "
             }
-            Self::WrittenAgain => {
-                "the write adds or sets something that the document has already (get it, and save from that), which can cancel other callers' edits, so it counts as a delete: "
+            Self::HiddenEdit => {
+                "the write adds or sets something that the document has already, or removes something that stays (get it, and save from that), which can cancel other callers' edits, so it counts as a delete: "
             }
             Self::Filling => {
                 "the key's state is nearly full, which the validator cannot see from its view, so growing it counts as a delete: "
@@ -169,6 +182,8 @@ fn unseen_change(before: &[u8], after: &[u8]) -> Option<SideEffect> {
         (Ok(before), Ok(after)) if before.rounded_number().is_none() => {
             if before == after {
                 Some(SideEffect::Respelling)
+            } else if after.respells_integer_of(&before) {
+                Some(SideEffect::IntegerAsFloat)
             } else {
                 after
                     .changes_kind_of(&before)

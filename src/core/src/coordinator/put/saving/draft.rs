@@ -36,8 +36,8 @@ pub struct Draft {
     pub is_behind: bool,
     /// It lacks something of its inputs that no writer has replaced, so the merge log has to keep them (invariant 1).
     pub is_lossy: bool,
-    /// It adds or sets something that the document has already, which no validator can see.
-    pub writes_again: bool,
+    /// It has a change that need not show in the document, where no validator can see it.
+    pub has_hidden_change: bool,
     pub warnings: Vec<Warning>,
 }
 
@@ -117,7 +117,7 @@ impl<'a> Drafting<'a> {
                 || awaits_document
                 || !abandoned.is_empty()
                 || document::inputs(self.object, self.wall_ms).len() > 1,
-            writes_again: saved.writes_again,
+            has_hidden_change: saved.has_hidden_change,
             warnings: if is_behind {
                 Vec::from_iter(is_unknown.then(|| Warning::Caution {
                     message: UNKNOWN_DOCUMENT.to_owned(),

@@ -455,7 +455,7 @@ impl Saving {
                     attempt
                         .draft
                         .as_ref()
-                        .is_some_and(|draft| draft.writes_again),
+                        .is_some_and(|draft| draft.has_hidden_change),
                     &self.properties,
                 )
             })
