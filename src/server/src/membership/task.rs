@@ -171,7 +171,7 @@ impl MembershipTask {
             if let Err(error) = self.carry_out(std::mem::take(&mut effects)).await {
                 tracing::error!(%error, "the metadata cannot be stored");
                 NodeFailure::of(error).tell(&failing);
-                return;
+                return self.refuse_orders(stopping).await;
             }
             match self.next(&mut stopping).await {
                 Next::Order(order) => self.obey(order, &mut effects).await,
@@ -186,6 +186,15 @@ impl MembershipTask {
         {
             tracing::error!(%error, "cannot store the metadata in the format of earlier releases");
         }
+    }
+
+    /// A node whose disk is full reads on until there is room. So the last snapshot stays published, or else the services that follow
+    /// it would end, and the node with them.
+    async fn refuse_orders(mut self, mut stopping: watch::Receiver<bool>) {
+        self.progressed.close();
+        self.channels.orders.close();
+        while self.channels.orders.recv().await.is_some() {}
+        drop(stopping.wait_for(|stop| *stop).await);
     }
 
     async fn next(&mut self, stopping: &mut watch::Receiver<bool>) -> Next {

@@ -229,11 +229,11 @@ impl Services {
             let exporting = export::run(Arc::clone(&services.host), collector, stop.clone());
             drop(supervisor.service("otlp", exporting));
         }
-        // The task returns by itself after it has reported a disk failure.
         drop(supervisor.task(
             "steward",
             membership_task.run(failing.clone(), stop.clone()),
         ));
+        // The task returns by itself after it has reported a disk failure.
         drop(supervisor.task("rollback", rollback_task.run(failing.clone(), stop.clone())));
         let watch = watch_disk(Arc::clone(&node), committer.handle(), failing, stop.clone());
         drop(supervisor.service("disk-watch", watch));
