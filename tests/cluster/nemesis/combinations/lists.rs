@@ -36,10 +36,19 @@ pub async fn create_buckets(harness: &Harness, rng: &mut StdRng) -> Vec<Setting>
         let name = bucket(setting.rule);
         crate::scripts::push(harness, file, source).await;
         let node = harness.node(0).await;
-        node.create(name, properties(setting)).await;
+        // The law check may refuse a small value limit, which its cases exceed. So that is set last.
+        let unlimited = proto::Properties {
+            value_bytes_max: None,
+            ..properties(setting)
+        };
+        node.create(name, unlimited).await;
         crate::scripts::push(harness, file, &format!("{source}// Again.")).await;
         harness
             .edit(&format!("plugin activate {name} {name}"))
+            .await;
+        let limit = setting.value_bytes_max;
+        harness
+            .edit(&format!("bucket set {name} --value-bytes-max {limit}"))
             .await;
     }
     settings
