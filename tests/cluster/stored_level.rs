@@ -307,6 +307,40 @@ async fn stranger_cannot_cancel_an_edit_by_repeating_or_half_undoing_the_last_on
 
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn stranger_cannot_use_up_the_additions_of_a_field() {
+    let script = format!(
+        "import {{ latest, record, union }} from 'rejoin';
+        export const merge = record({{ likes: union }}, latest);
+        {LIKES}"
+    );
+    let forum = Forum::open(&script, &format!("--resolver posts --edits {PATIENT}")).await;
+    let save = async |kind, read: &Reply, likes: &[&str]| {
+        let context = [("rejoin-context", read.header("rejoin-context"))];
+        let to = json!({"author": "a", "likes": likes});
+        let body = json!({"from": read.json(), "to": to}).to_string();
+        forum.send(kind, "PATCH", "", &context, body).await
+    };
+    forum
+        .send(Kind::Admin, "PUT", "", &[], r#"{"author": "a"}"#)
+        .await;
+    let first = forum.get("").await;
+    for _ in 0..192 {
+        let liked = save(Kind::Writer, &first, &["writer"]).await;
+        assert!(liked.status < 300, "{liked:?}");
+        save(Kind::Admin, &forum.get("").await, &[]).await;
+    }
+    assert_refused(
+        &save(Kind::Writer, &first, &["writer"]).await,
+        "has already",
+    );
+    let owners = save(Kind::Admin, &first, &["admin"]).await;
+    assert_eq!(owners.json(), json!({"author": "a", "likes": ["admin"]}));
+    let fresh = save(Kind::Writer, &owners, &["admin", "writer"]).await;
+    assert!(fresh.status < 300, "{fresh:?}");
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn validator_that_only_warns_also_warns_of_a_delete() {
     let forum = Forum::open(NO_DELETES, "--validator-warns").await;
     forum.send(Kind::Writer, "PUT", "", &[], "{}").await;

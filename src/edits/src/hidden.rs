@@ -19,7 +19,35 @@ pub fn has_hidden_change(
     seen: &SeenSaves,
     layout: &Layout,
 ) -> bool {
-    Search { dot, seen }.visit(root, layout, false)
+    let search = Search { dot, seen };
+    if !enters_whole_value(root, dot) {
+        return search.visit(root, layout, false);
+    }
+    let mut opened = root.clone();
+    open_entered(&mut opened, dot);
+    search.visit(&opened, layout, false)
+}
+
+/// Another writer's value has no stamps for its parts until a save that has seen it changes one of them.
+fn enters_whole_value(node: &FieldNode, dot: SaveDot) -> bool {
+    matches!(node.intents.get(&dot), Some(Intent::Enter(_)))
+        && (node
+            .values
+            .iter()
+            .any(|value| value.content.split().is_none())
+            || node
+                .children
+                .iter()
+                .any(|child| enters_whole_value(child, dot)))
+}
+
+fn open_entered(node: &mut FieldNode, dot: SaveDot) {
+    if let Some(Intent::Enter(split)) = node.intents.get(&dot).cloned() {
+        node.open(&split, |_| true);
+        for child in &mut node.children {
+            open_entered(child, dot);
+        }
+    }
 }
 
 impl Search<'_> {

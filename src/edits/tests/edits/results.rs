@@ -389,6 +389,26 @@ fn change_to_one_of_two_additions_is_hidden() {
 }
 
 #[test]
+fn adding_again_is_hidden_also_inside_a_value_that_was_written_whole() {
+    for (base, again, other) in [
+        (r#"{"tags":[]}"#, r#"{"tags":[1]}"#, r#"{"tags":[2]}"#),
+        (
+            r#"{"a":{"b":{}}}"#,
+            r#"{"a":{"b":{"c":1}}}"#,
+            r#"{"a":{"b":{"d":1}}}"#,
+        ),
+    ] {
+        let [mut one, stale, _] = replicas(base);
+        one.update("{}");
+        one.update(again);
+        let saved = one.clone().save(&mut stale.read(), Some(other));
+        assert!(!saved.has_hidden_change, "{other}");
+        let saved = one.save(&mut stale.read(), Some(again));
+        assert!(saved.has_hidden_change, "{again}");
+    }
+}
+
+#[test]
 fn two_writers_begin_a_collection_openly_unless_they_share_a_member() {
     for base in ["{}", r#"{"tags":null}"#] {
         for (later, is_hidden) in [("[2]", false), ("[1,2]", true), ("[]", true)] {

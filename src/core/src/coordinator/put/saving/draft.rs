@@ -107,6 +107,9 @@ impl<'a> Drafting<'a> {
             ));
         }
         self.check_room(&stored, &saved)?;
+        // The last quarter of a field's rivals is left to those who may delete the document.
+        let has_hidden_change = saved.has_hidden_change
+            || (saved.crowd > 1 && is_crowded(saved.crowd * 4 / 3, &stored));
         // It is a tombstone, which is collected if the document never arrives.
         let awaits_document = to.is_some() && stored.value.is_none();
         Ok(Some(Draft {
@@ -117,7 +120,7 @@ impl<'a> Drafting<'a> {
                 || awaits_document
                 || !abandoned.is_empty()
                 || document::inputs(self.object, self.wall_ms).len() > 1,
-            has_hidden_change: saved.has_hidden_change,
+            has_hidden_change,
             warnings: if is_behind {
                 Vec::from_iter(is_unknown.then(|| Warning::Caution {
                     message: UNKNOWN_DOCUMENT.to_owned(),
@@ -286,8 +289,7 @@ impl<'a> Drafting<'a> {
             Err(full(&format!(
                 "the merged document would have {bytes} bytes, and the limit is {limit}; remove something"
             )))
-        } else if saved.crowd > FIELD_RIVALS_MAX
-            || saved.crowd * stored.stamps.len() > STAMPS_WORK_MAX
+        } else if is_crowded(saved.crowd, stored)
             || stored.variants * bytes > VARIANTS_BYTES_MAX
             || stored.stamps.len() > STAMPS_BYTES_FULL
         {
@@ -362,6 +364,11 @@ pub fn refused(why: impl std::fmt::Display) -> PutError {
     Rejection::OperationRefused.error(format!(
         "nothing was stored: the bucket merges edits, and {why}"
     ))
+}
+
+/// Whether a field of this document may not have so many rivals.
+fn is_crowded(rivals: usize, stored: &StoredDocument) -> bool {
+    rivals > FIELD_RIVALS_MAX || rivals * stored.stamps.len() > STAMPS_WORK_MAX
 }
 
 fn full(why: &str) -> PutError {
