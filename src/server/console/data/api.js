@@ -30,7 +30,7 @@ export class Problem extends Error {
  */
 export const session = {
   onUnauthenticated: () => {},
-  /** @type {(warnings: string[]) => void} Called for each reply that can have warnings, even if it has none. */
+  /** @type {(warnings: string[]) => void} Called for each change that can have warnings, even if it has none. */
   onWarnings: () => {},
   hasToken: () => sessionStorage.getItem(TOKEN_KEY) !== null,
   async signIn(token) {
@@ -101,7 +101,9 @@ async function exchange(path, body, contentType, { signal, timeoutMs, ...options
   try {
     const response = await post(path, body, headers, { ...options, signal: AbortSignal.any(signals) });
     const reply = await response.json();
-    if (reply.warnings) session.onWarnings(reply.warnings);
+    // The reads that follow a change must not clear its warnings. An explanation shows its own.
+    const isQuiet = path.endsWith("Cluster/Explain") || (path.endsWith("Kv/Get") && !reply.warnings?.length);
+    if (reply.warnings && !isQuiet) session.onWarnings(reply.warnings);
     return reply;
   } catch (error) {
     throw asProblem(error);
