@@ -97,6 +97,7 @@ mod overload;
 mod parsed_puts;
 mod pipeline_client;
 mod pipeline_protocol;
+mod planned_stops;
 mod plugin_upgrades;
 mod previews;
 mod printing;

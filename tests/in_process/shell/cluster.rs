@@ -584,7 +584,7 @@ fn carry(
 ) -> BoxFuture<'static, ()> {
     let executor = executor.clone();
     Box::pin(async move {
-        let mut frames = Box::pin(frames(queue));
+        let mut frames = Box::pin(frames(queue, Box::new(|_| {})));
         while let Some(frame) = frames.next().await {
             executor.sleep(executor.draw(8)).await;
             for received in messages(frame) {

@@ -267,7 +267,11 @@ impl Stop {
                 FAILED_DRAIN_TIMEOUT
             }
         };
-        if timeout(drain_timeout, self.clients.wait()).await.is_err() {
+        let draining = async {
+            self.clients.wait().await;
+            self.node.peers.forwards.run().await;
+        };
+        if timeout(drain_timeout, draining).await.is_err() {
             tracing::warn!("requests still in progress at the shutdown deadline were aborted");
         }
         match end {

@@ -8,6 +8,7 @@ use super::handle::Hearing;
 use super::streams::{PeerContext, PeerFilter, PeerMisfit, check_fit, until_misfit};
 use crate::peers::certificates::{connect, peer_url};
 use crate::peers::client::{client, messages};
+use crate::peers::forward_drain::is_drained;
 use crate::peers::handshake::{PeerProcess, check_named};
 use crate::peers::link::PeerLink;
 use crate::peers::name_claim::NameTaken;
@@ -258,7 +259,12 @@ impl PeerContext {
                 ended = self.serve(&opened.peer, link, &mut opened.incoming, reader) => match ended {
                     Ok(()) if link.is_resting() => {}
                     Ok(()) => return "the peer closed the stream".to_owned(),
-                    Err(status) => return status.message().to_owned(),
+                    Err(status) => {
+                        if is_drained(&status) {
+                            link.on_drained();
+                        }
+                        return status.message().to_owned();
+                    }
                 },
                 () = is_cut(&mut opened.revocation_guard) => return "the certificate of the peer is revoked".to_owned(),
             }
@@ -416,7 +422,7 @@ struct Opened {
 
 impl Opened {
     fn start(&self, queue: mpsc::Receiver<Queued<OutgoingMessage>>) -> anyhow::Result<FrameReader> {
-        let (frames, reader) = pacing::open(queue, self.peer.is_paced);
+        let (frames, reader) = pacing::open(queue, self.peer.is_paced, Box::new(|_| {}));
         self.first
             .try_send(frames)
             .ok()

@@ -10,6 +10,7 @@ use crate::admission::authorization::ResponseStream;
 use crate::admission::pauses::{Arrival, DelayedMessages};
 use crate::admission::slots::ConnectionUse;
 use crate::peers::client::messages;
+use crate::peers::forward_drain::StreamForwards;
 use crate::peers::handshake::{PeerIdentity, PeerProcess, check_named};
 use crate::peers::link::PeerLink;
 use crate::peers::links::Peers;
@@ -153,7 +154,10 @@ pub async fn accept(
     }
     let incoming = arrival.messages(incoming, PEER_STREAM_WINDOW_BYTES);
     let (replies, queue) = link.accept();
-    let (frames, reader) = pacing::open(queue, peer.is_paced);
+    let forwards = context.peers.forwards.add_stream(&link);
+    let (framed, ending) = (Arc::clone(&forwards), Arc::clone(&forwards));
+    let on_framed = Box::new(move |sent: &OutgoingMessage| framed.on_framed(sent));
+    let (frames, reader) = pacing::open(queue, peer.is_paced, on_framed);
     let (shard_router, membership) = (
         context.shard_router.clone(),
         Arc::clone(&context.membership),
@@ -180,7 +184,7 @@ pub async fn accept(
             }
         };
         tokio::select! {
-            () = receive(incoming, reader, &replies, reception) => {}
+            () = receive(incoming, reader, &replies, &forwards, reception) => {}
             () = displaced => {}
             _ = until_misfit(&membership, &peer) => {}
             () = rollback.held() => {}
@@ -196,7 +200,11 @@ pub async fn accept(
     // A stream that ends for another reason, as when its name was taken, has nothing to wait for.
     let goodbye = async move {
         let why = peers.close_reason();
-        let ends = |why| Err(Status::unavailable(format!("{me} ends: {why}")));
+        let ends = |why| {
+            let mut last = Status::unavailable(format!("{me} ends: {why}"));
+            ending.mark(&mut last);
+            Err(last)
+        };
         futures_util::stream::iter(why.map(ends))
     };
     let frames = frames.take_until(closed).chain(goodbye.flatten_stream());
@@ -251,6 +259,7 @@ async fn receive(
     mut incoming: DelayedMessages<proto::Frame>,
     mut reader: FrameReader,
     replies: &mpsc::Sender<Queued<OutgoingMessage>>,
+    forwards: &StreamForwards,
     reception: PeerFilter<'_>,
 ) {
     let mut age = FrameAge::new(Instant::now());
@@ -265,6 +274,9 @@ async fn receive(
         }
         reception.link.on_spoken(replies);
         for received in messages(frame) {
+            if received.as_ref().is_ok_and(|it| !forwards.admits(it)) {
+                continue;
+            }
             if let Some(refusal) = reception.take(received, since).await {
                 // A peer that does not read its replies misses this one.
                 drop(reception.link.send_reply(refusal));

@@ -14,6 +14,9 @@ use tokio::sync::mpsc;
 use tokio_stream::Stream;
 use tonic::transport::Channel;
 
+/// Called for each message whose last byte is put into a frame.
+pub type OnFramed = Box<dyn Fn(&OutgoingMessage) + Send + Sync>;
+
 /// Messages of one frame.
 pub(super) const BATCH_MAX: usize = 256;
 /// The size at which a frame is full.
@@ -29,8 +32,9 @@ pub fn client(channel: Channel) -> PeerClient<Channel> {
 /// Batches queued peer messages into frames, whole and in order, for a peer that knows no `pacing`.
 pub fn frames(
     queue: mpsc::Receiver<Queued<OutgoingMessage>>,
+    on_framed: OnFramed,
 ) -> impl Stream<Item = Frame> + Send + 'static {
-    futures_util::stream::unfold(queue, async |mut queue| {
+    futures_util::stream::unfold((queue, on_framed), async |(mut queue, on_framed)| {
         let first = woken_in_batches(queue.recv()).await?;
         let mut frame = Frame::default();
         frame
@@ -38,13 +42,15 @@ pub fn frames(
             .reserve_exact(BATCH_MAX.min(1 + queue.len()));
         frame.waited_ms = first.waited_ms(); // Later messages have waited less.
         let mut bytes = enclose(&mut frame, &first.outgoing);
+        on_framed(&first.outgoing);
         let mut count = 1;
         while count < BATCH_MAX && bytes < BATCH_BYTES {
             let Ok(next) = queue.try_recv() else { break };
             bytes += enclose(&mut frame, &next.outgoing);
+            on_framed(&next.outgoing);
             count += 1;
         }
-        Some((frame, queue))
+        Some((frame, (queue, on_framed)))
     })
 }
 

@@ -10,7 +10,7 @@
 
 use super::demand::{Demand, Traffic};
 use super::name_claim::NameHolder;
-use super::pending_requests::{Asked, Unanswered, asked, broken};
+use super::pending_requests::{Asked, Unanswered, asked, broken, refused_by_stop};
 use super::queue::{Load, OutgoingMessage, Queued};
 use crate::runtime::shard_router::ShardRouter;
 use rejoin_core::health::Health;
@@ -92,6 +92,8 @@ struct LinkState {
     spoken: Option<mpsc::Sender<Queued<OutgoingMessage>>>,
     /// Requests that were sent and not answered, and when they were sent.
     asked: Unanswered<(Asked, Instant)>,
+    /// The stream has ended, and the peer has started none of the forwarded writes among those requests.
+    is_drained: bool,
     totals: LinkTotals,
     /// As the peer last said.
     health: Health,
@@ -387,11 +389,16 @@ impl PeerLink {
         }
     }
 
+    /// The peer has drained the stream that this node dialled. `disconnect` follows.
+    pub fn on_drained(&self) {
+        self.lock().is_drained = true;
+    }
+
     /// The stream that this node dialled has ended, or a resting link has got none: fails all its pending requests.
     pub async fn disconnect(&self, peer: &NodeId, shard_router: &ShardRouter) {
         let _told = self.telling.lock().await;
         let mut unsent = Vec::new();
-        let asked = {
+        let (asked, is_drained) = {
             let mut state = self.lock();
             state.requests = None;
             if let Some(mut queue) = self.set_phase(&mut state, LinkPhase::Disconnected) {
@@ -402,14 +409,18 @@ impl PeerLink {
                     }
                 }
             }
-            state.asked.take()
+            (state.asked.take(), std::mem::take(&mut state.is_drained))
         };
         shard_router.tell_of(peer, false).await;
         for refusal in unsent {
             shard_router.deliver(peer, refusal).await;
         }
         for (request_id, (kind, _)) in asked {
-            shard_router.deliver(peer, broken(request_id, kind)).await;
+            let failure = match kind {
+                Asked::Forward if is_drained => refused_by_stop(request_id),
+                _ => broken(request_id, kind),
+            };
+            shard_router.deliver(peer, failure).await;
         }
     }
 
@@ -625,6 +636,28 @@ mod tests {
         let (link, ..) = woken_by_a_put().await;
         link.on_answer(&pong(1));
         assert_eq!(link.unanswered(), 1);
+    }
+
+    #[tokio::test]
+    async fn unanswered_put_is_known_not_to_be_stored_only_if_its_stream_was_drained() {
+        for is_drained in [false, true] {
+            let (link, shards, mut inputs) = woken_by_a_put().await;
+            link.resume(lazy_channel());
+            if is_drained {
+                link.on_drained();
+            }
+            link.disconnect(&node("n2"), &shards).await;
+            inputs.try_recv().expect("the shard is told");
+            let Ok(Input::Message {
+                message: Message::ForwardReply { outcome, .. },
+                ..
+            }) = inputs.try_recv()
+            else {
+                panic!("the put is not answered");
+            };
+            assert_eq!(matches!(outcome, Err(PutError::NotStored(_))), is_drained);
+            assert!(!link.lock().is_drained, "the next stream starts afresh");
+        }
     }
 
     #[tokio::test]

@@ -5,6 +5,7 @@
 //!
 //! Invariant: a node has at most one link, and their number is bounded.
 
+use super::forward_drain::ForwardDrain;
 use super::link::PeerLink;
 use super::queue::Load;
 use arc_swap::ArcSwap;
@@ -34,6 +35,7 @@ pub struct Peers {
     closed: watch::Sender<Option<String>>,
     /// The bits of this node's health.
     health: AtomicU32,
+    pub forwards: ForwardDrain,
 }
 
 impl Peers {
@@ -45,6 +47,7 @@ impl Peers {
             waiting: Arc::default(),
             closed: watch::Sender::new(None),
             health: AtomicU32::new(0),
+            forwards: ForwardDrain::default(),
         }
     }
 

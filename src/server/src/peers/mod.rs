@@ -7,6 +7,7 @@
 pub mod certificates;
 pub mod client;
 mod demand;
+pub mod forward_drain;
 pub mod handshake;
 pub mod link;
 pub mod links;

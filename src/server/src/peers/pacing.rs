@@ -4,7 +4,7 @@
 //! Invariant: a message is reported to be in transit only just after the receiver has confirmed a shipment, so a link that stands
 //! still extends no timeout.
 
-use super::client::{BATCH_BYTES, BATCH_MAX, enclose, frames};
+use super::client::{BATCH_BYTES, BATCH_MAX, OnFramed, enclose, frames};
 use super::queue::{OutgoingMessage, Queued};
 use crate::runtime::wake_batches::woken_in_batches;
 use bytes::Bytes;
@@ -52,6 +52,7 @@ struct ShipmentCounts {
 pub fn open(
     queue: mpsc::Receiver<Queued<OutgoingMessage>>,
     is_paced: bool,
+    on_framed: OnFramed,
 ) -> (BoxStream<'static, Frame>, FrameReader) {
     let (counts, watched_counts) = watch::channel(ShipmentCounts::default());
     let (report, late_requests) = mpsc::channel(1);
@@ -61,10 +62,11 @@ pub fn open(
         late_requests,
     };
     if !is_paced {
-        return (frames(queue).boxed(), reader);
+        return (frames(queue, on_framed).boxed(), reader);
     }
     let writer = FrameWriter {
         queue,
+        on_framed,
         lane: LinkLane::default(),
         counts: watched_counts,
         handled: ShipmentCounts::default(),
@@ -117,6 +119,7 @@ impl FrameReader {
 
 struct FrameWriter {
     queue: mpsc::Receiver<Queued<OutgoingMessage>>,
+    on_framed: OnFramed,
     lane: LinkLane<LargeMessage>,
     counts: watch::Receiver<ShipmentCounts>,
     handled: ShipmentCounts,
@@ -246,6 +249,7 @@ impl FrameWriter {
                     .reserve_exact(BATCH_MAX.min(1 + self.queue.len()));
             }
             bytes += enclose(frame, &queued.outgoing);
+            (self.on_framed)(&queued.outgoing);
             if bytes >= BATCH_BYTES {
                 break;
             }
@@ -260,6 +264,7 @@ impl FrameWriter {
         match shipment {
             Shipment::Whole(message) => {
                 frame.waited_ms = message.queued.waited_ms();
+                (self.on_framed)(&message.queued.outgoing);
                 move_messages(message.frame, frame);
             }
             Shipment::Pieces { pieces, completed } => {
@@ -269,6 +274,7 @@ impl FrameWriter {
                     .collect();
                 if let Some((message, ids)) = completed {
                     frame.waited_ms = message.queued.waited_ms();
+                    (self.on_framed)(&message.queued.outgoing);
                     frame.joined = ids;
                 }
             }
@@ -387,8 +393,8 @@ mod tests {
     async fn small_message_passes_a_large_one_except_to_an_earlier_release() {
         for is_paced in [true, false] {
             let (near, far) = (PeerLink::default(), PeerLink::default());
-            let (mut forth, mut near_reader) = open(near.accept().1, is_paced);
-            let (mut back, mut far_reader) = open(far.accept().1, is_paced);
+            let (mut forth, mut near_reader) = open(near.accept().1, is_paced, Box::new(|_| {}));
+            let (mut back, mut far_reader) = open(far.accept().1, is_paced, Box::new(|_| {}));
             let mut sent = [reply(1, 50_000), reply(2, 1)];
             let mut arrived = Vec::new();
             for message in &sent {

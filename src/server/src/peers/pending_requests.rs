@@ -128,6 +128,14 @@ pub fn broken(request_id: RequestId, kind: Asked) -> Message {
     }
 }
 
+/// The reply to a forwarded write that a stopping node has not started.
+pub fn refused_by_stop(request_id: RequestId) -> Message {
+    Message::ForwardReply {
+        request_id,
+        outcome: Err(PutError::NotStored("it is stopping".to_owned())),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
