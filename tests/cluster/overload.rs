@@ -5,7 +5,7 @@
 //!
 //! Invariant: memory is asserted against what a node had before, with room for what its bounds allow.
 
-use super::harness::{Harness, Node, getting, putting, texts, until};
+use super::harness::{Harness, Node, error_info, getting, putting, texts, until};
 use bytes::Bytes;
 use http::{Method, Version};
 use rejoin_cli::connection::Connection;
@@ -167,6 +167,58 @@ async fn a_flood_is_held_back_or_turned_away_early_and_no_node_is_given_up_or_gr
     }
     harness.all_connected().await;
     is_as_before(&harness, &nodes).await;
+    harness.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
+async fn puts_that_cannot_start_in_time_are_refused_and_store_nothing() {
+    let harness = Harness::of(1).await;
+    let node = harness.node(0).await;
+    let alone = proto::Properties {
+        n: Some(1),
+        ..proto::Properties::default()
+    };
+    node.create("notes", alone).await;
+    // Far fewer puts than any queue can hold, so only their waiting time can refuse them.
+    let mut connections = Vec::new();
+    for _ in 0..24 {
+        connections.push(harness.node(0).await);
+    }
+    let mut outcomes = Vec::new();
+    let mut round = 0;
+    until("a put is refused as overloaded", async || {
+        round += 1;
+        // How long the burst takes depends on the machine.
+        let timeout = Duration::from_millis(50 << (round % 6));
+        let mut puts = tokio::task::JoinSet::new();
+        for number in 0..connections.len() * 48 {
+            let mut kv = connections[number % connections.len()].connection.kv();
+            let key = format!("{round}-{number}");
+            let mut put = Request::new(putting("notes", &key, "value"));
+            put.set_timeout(timeout);
+            puts.spawn(async move { (key, kv.put(put).await.map(drop)) });
+        }
+        outcomes = puts.join_all().await;
+        let mut errors = outcomes.iter().filter_map(|(_, put)| put.as_ref().err());
+        errors.any(|status| status.code() == Code::ResourceExhausted)
+    })
+    .await;
+    for (key, put) in outcomes {
+        let found = node.try_get(getting("notes", &key)).await.expect("a get");
+        match put {
+            Ok(()) => assert_eq!(texts(&found), ["value"], "{key}"),
+            Err(status) if status.code() == Code::ResourceExhausted => {
+                let (reason, details) = error_info(&status);
+                assert_eq!(
+                    (&*reason, &*details["outcome"]),
+                    ("OVERLOADED", "not-stored")
+                );
+                assert!(found.values.is_empty(), "{key} was refused, and is stored");
+            }
+            Err(_) => {}
+        }
+    }
     harness.end().await;
 }
 

@@ -66,6 +66,8 @@ pub async fn page(
         until: begun + Duration::from_millis(timeout_ms),
     };
     let half_time = begun + Duration::from_millis(timeout_ms / 2);
+    let timeout = Duration::from_millis(timeout_ms);
+    let _page = node.shards.bulk_reads.begin(&asked.bucket, timeout).await;
     let walked = walk.run(half_time).await;
     match walked {
         Err(error) if walk.reached == asked.from || is_unknown(&error) => {

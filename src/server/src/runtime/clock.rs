@@ -56,11 +56,15 @@ impl Clock {
         }
     }
 
-    pub fn uptime_ms(&self) -> u64 {
+    pub fn uptime(&self) -> Duration {
         match self.source {
-            Source::System(start) => start.elapsed().as_millis() as u64,
-            Source::Virtual(time) => time.uptime_ms(),
+            Source::System(start) => start.elapsed(),
+            Source::Virtual(time) => Duration::from_millis(time.uptime_ms()),
         }
+    }
+
+    pub fn uptime_ms(&self) -> u64 {
+        self.uptime().as_millis() as u64
     }
 
     /// What is left of a timeout that began at `since`. System time does not count on a test's clock.

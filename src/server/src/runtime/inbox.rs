@@ -111,6 +111,8 @@ pub enum Input {
         key_range: KeyRange,
         options: ReadOptions,
         timeout_ms: u64,
+        /// When the timeout began.
+        since: Instant,
         reply: oneshot::Sender<ListOutcome>,
     },
     Scan {

@@ -2,6 +2,7 @@
 //!
 //! Knows nothing of peers or plugins.
 
+pub mod bulk_reads;
 pub mod change_feed;
 pub mod clock;
 pub mod failure;

@@ -2,6 +2,7 @@
 //!
 //! Invariant: a key always goes to the same shard, so one shard alone writes its record. A request gets an answer or a timeout.
 
+use super::bulk_reads::BulkReads;
 use super::inbox::{
     FeedOutcome, GetOutcome, INBOX_MAX, Inbox, Input, Inspection, ListOutcome, PutOutcome,
     RestoreOutcome, ScanOutcome,
@@ -41,6 +42,7 @@ pub struct ShardRouter {
     room: Arc<Semaphore>,
     /// The stored names of the buckets that have collections, by the names that clients know.
     collections: Arc<ArcSwap<BTreeMap<BucketName, BucketName>>>,
+    pub bulk_reads: Arc<BulkReads>,
 }
 
 /// How long to wait beyond a request's deadline before it counts as lost.
@@ -60,6 +62,7 @@ impl ShardRouter {
     pub fn new(partitions: Partitions, shards: Vec<ShardHandle>) -> Self {
         Self {
             partitions,
+            bulk_reads: Arc::new(BulkReads::new(shards.len())),
             shards: shards.into(),
             room: Arc::new(Semaphore::new(ROOM_KIB)),
             collections: Arc::default(),
@@ -133,6 +136,7 @@ impl ShardRouter {
     pub async fn get(&self, request: GetRequest, timeout_ms: u64) -> GetOutcome {
         let (reply, outcome) = oneshot::channel();
         let inbox = self.of_key(&request.key);
+        self.bulk_reads.on_request(request.key.bucket());
         let input = Input::Get {
             request,
             timeout_ms,
@@ -150,6 +154,7 @@ impl ShardRouter {
         let timeout_ms = timeout.as_micros().div_ceil(1_000) as u64;
         let (reply, outcome) = oneshot::channel();
         let inbox = self.of_key(&request.key);
+        self.bulk_reads.on_request(request.key.bucket());
         let input = Input::Put {
             request: Box::new(request),
             timeout_ms,
@@ -189,6 +194,7 @@ impl ShardRouter {
             key_range,
             options,
             timeout_ms,
+            since: Instant::now(),
             reply,
         };
         read(inbox, input, outcome, timeout_ms).await
@@ -200,10 +206,18 @@ impl ShardRouter {
         let stored = self.with_collections(&request.bucket);
         let partition = stored.and_then(|stored| request.partition(&stored, self.partitions));
         let inbox = self.of_partition(partition.unwrap_or_else(|| PartitionId(rand::random())));
+        let since = Instant::now();
+        let _page = if partition.is_some() {
+            self.bulk_reads.on_request(&request.bucket);
+            None
+        } else {
+            let timeout = Duration::from_millis(timeout_ms);
+            Some(self.bulk_reads.begin(&request.bucket, timeout).await)
+        };
         let input = Input::Scan {
             request: Box::new(request),
             timeout_ms,
-            since: Instant::now(),
+            since,
             reply,
             trace: Trace::current(),
         };
@@ -396,6 +410,13 @@ impl ShardRouter {
         let Some(inbox) = self.of_message(&message) else {
             return; // A reply to an earlier run of this node.
         };
+        if let Message::Read { key, .. }
+        | Message::Write {
+            key, is_new: true, ..
+        } = &message
+        {
+            self.bulk_reads.on_request(key.bucket());
+        }
         let kib = message.size_bytes().div_ceil(1024).min(ROOM_KIB);
         let room = Arc::clone(&self.room).acquire_many_owned(kib as u32);
         let room = room.await.ok();

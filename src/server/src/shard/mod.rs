@@ -8,7 +8,9 @@
 mod clients;
 pub mod commit;
 pub mod disk;
+mod gate;
 mod lookups;
+mod new_request;
 mod readers;
 
 use crate::peers::links::Peers;
@@ -18,7 +20,7 @@ use crate::plugins::shadow::Shadows;
 use crate::runtime::change_feed::shard_log::ShardLog;
 use crate::runtime::clock::Clock;
 use crate::runtime::feed_waiters::FeedWaiters;
-use crate::runtime::inbox::{Inbox, Input, Repairs, ShardProgress};
+use crate::runtime::inbox::{INBOX_MAX, Inbox, Input, Repairs, ShardProgress};
 use crate::runtime::shard_router::ShardRouter;
 use crate::runtime::store::Store;
 use crate::telemetry::traces::Traced;
@@ -26,7 +28,9 @@ use bytes::Bytes;
 use clients::WaitingClients;
 use commit::{Committing, Release};
 use futures_util::future::{BoxFuture, Either, OptionFuture};
+use gate::{Gate, GatePass, RESERVE_MAX};
 use lookups::WaitingLookups;
+use new_request::{NewRequest, refuse};
 use readers::DiskReaders;
 use rejoin_core::limits::reads::DISK_WAIT_MS;
 use rejoin_core::limits::{SHARD_TURN_BYTES, SHARD_TURN_MS, SHARD_WAITING_MAX};
@@ -41,7 +45,7 @@ use rejoin_core::replica::disk::jobs::{FinishedJob, ReadJob};
 use rejoin_system::supervisor::Supervisor;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
 /// Inputs taken before the effects are carried out.
@@ -71,6 +75,9 @@ pub struct Shard {
     clock: Clock,
     /// Rings at this time, which is the machine's next deadline or earlier.
     alarm: Option<(Millis, BoxFuture<'static, ()>)>,
+    gate: Gate<Input>,
+    /// The last turn has left inputs in the inbox.
+    is_behind: bool,
     clients: WaitingClients,
     readers: DiskReaders,
     lookups: WaitingLookups,
@@ -105,6 +112,8 @@ impl Shard {
             siblings: None,
             clock,
             alarm: None,
+            gate: Gate::default(),
+            is_behind: false,
             clients: WaitingClients::default(),
             traced: Traced::default(),
             undelivered: VecDeque::new(),
@@ -169,15 +178,16 @@ impl Shard {
         self.lookups.retry(&mut self.machine, &mut self.effects);
     }
 
-    /// Waits for something to happen and tells the machine. Every input that leaves the queue is taken.
+    /// Waits for something to happen and tells the machine. Every input that leaves the queue is taken, or waits at the gate.
     async fn turn(&mut self, inbox: &mut mpsc::Receiver<Input>) -> TurnEnd {
         self.set_alarm();
         let ringing = OptionFuture::from(self.alarm.as_mut().map(|(_, ringing)| ringing));
         let mut next = tokio::select! {
             // Work that has begun comes before new inputs, and those come before timers that are due now.
             biased;
-            Some(job) = self.readers.finished.recv(), if self.machine.is_reading() => Either::Left(job),
-            input = inbox.recv() => Either::Right(input.unwrap_or(Input::Stop)),
+            Some(job) = self.readers.finished.recv(), if self.machine.is_reading() => Some(Either::Left(job)),
+            input = inbox.recv() => Some(Either::Right(input.unwrap_or(Input::Stop))),
+            () = std::future::ready(()), if self.gate.waiting() > 0 => None,
             Some(()) = ringing => {
                 self.alarm = None;
                 if self.is_due() {
@@ -187,31 +197,42 @@ impl Shard {
             }
         };
         let (mut taken, mut end) = (0, TurnEnd::Done);
-        let ends_at_ms = self.clock.uptime_ms() + SHARD_TURN_MS;
-        loop {
-            match next {
+        let mut now = self.clock.uptime();
+        let ends_at = now + Duration::from_millis(SHARD_TURN_MS);
+        self.gate.begin_turn(self.is_behind);
+        while let Some(arrived) = next {
+            let is_new = matches!(&arrived, Either::Right(it) if NewRequest::new(it).is_some());
+            match arrived {
                 Either::Left(job) => self.on_read(job),
-                Either::Right(Input::Stop) => return TurnEnd::Last,
+                Either::Right(Input::Stop) => {
+                    self.turn_away(Duration::MAX);
+                    return TurnEnd::Last;
+                }
+                Either::Right(input) if is_new && !self.gate.is_open() => self.hold(input, now),
+                Either::Right(input) if is_new => self.start(input, None, now),
                 Either::Right(input) => self.take(input),
             }
-            taken += 1;
-            if taken == TURN_MAX
-                || self.effect_bytes >= SHARD_TURN_BYTES
-                || self.clock.uptime_ms() >= ends_at_ms
-            {
+            taken += usize::from(!is_new);
+            now = self.clock.uptime();
+            if taken == TURN_MAX || self.effect_bytes >= SHARD_TURN_BYTES || now >= ends_at {
                 end = TurnEnd::Long;
                 break;
             }
-            match self
+            next = self
                 .readers
                 .finished
                 .try_recv()
                 .map(Either::Left)
                 .or_else(|_| inbox.try_recv().map(Either::Right))
-            {
-                Ok(arrived) => next = arrived,
-                Err(_) => break,
+                .ok();
+        }
+        self.is_behind = matches!(end, TurnEnd::Long) && !inbox.is_empty();
+        if self.gate.waiting() > 0 {
+            self.turn_away(now);
+            while let Some((pass, input)) = self.gate.take_next() {
+                self.start(input, Some(pass), self.clock.uptime());
             }
+            end = TurnEnd::Long;
         }
         if self.is_due() {
             self.step(Event::Tick);
@@ -219,6 +240,43 @@ impl Shard {
         }
         self.look_at_queue(inbox.len());
         end
+    }
+
+    /// Starts a new request, unless it has waited at the gate and its client has given up.
+    fn start(&mut self, input: Input, pass: Option<GatePass>, now: Duration) {
+        let request = NewRequest::new(&input);
+        let reserve = request.as_ref().map_or(RESERVE_MAX, NewRequest::reserve);
+        if pass.is_none() || !request.is_some_and(|request| request.is_abandoned) {
+            self.take(input);
+        }
+        self.gate.charge(pass, self.clock.uptime() - now, reserve);
+    }
+
+    fn hold(&mut self, input: Input, now: Duration) {
+        match NewRequest::new(&input) {
+            Some(request) if self.gate.waiting() < INBOX_MAX => {
+                self.gate
+                    .hold(request.bucket(), now + request.patience(), input);
+            }
+            _ => self.refuse(input),
+        }
+    }
+
+    /// Answers the requests that may wait no longer than until this time.
+    fn turn_away(&mut self, until: Duration) {
+        while let Some(input) = self.gate.take_late(until) {
+            if NewRequest::new(&input).is_some_and(|request| request.has_expired()) {
+                self.take(input); // The node was paused. The machine refuses it, and names the deadline.
+            } else {
+                self.refuse(input);
+            }
+        }
+    }
+
+    fn refuse(&mut self, input: Input) {
+        if let Some(reply) = refuse(input, self.gate.waiting() + 1) {
+            self.emit(self.clock.now(), reply);
+        }
     }
 
     /// An alarm that is too early stays: it rings once for nothing, whereas a new timer for each request costs a system call.
@@ -326,6 +384,7 @@ impl Shard {
                 key_range,
                 options,
                 timeout_ms,
+                since,
                 reply,
             } => {
                 let client = self.clients.add(reply);
@@ -333,7 +392,7 @@ impl Shard {
                     client,
                     key_range,
                     options,
-                    timeout_ms,
+                    timeout_ms: self.clock.left_ms(timeout_ms, since),
                 });
             }
             Input::Scan {
