@@ -142,6 +142,13 @@ class Cluster:
         values: list[dict[str, object]] = json.loads(found)["values"]
         return values
 
+    def create_bucket(self, bucket: str) -> None:
+        self._run("--server", self._url(self.nodes["n1"].port), "bucket", "create", bucket)
+
+    def count_keys(self, bucket: str) -> int:
+        node = next(node for node in self.nodes.values() if node.process is not None)
+        return len(self._run("--server", self._url(node.port), "keys", bucket).splitlines())
+
     def pause_plugins(self, bucket: str) -> None:
         self._run("--server", self._url(self.nodes["n1"].port), "plugin", "pause", bucket)
 

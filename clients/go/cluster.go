@@ -3,7 +3,8 @@
 // Downloads the ring at the start, every ten seconds, and when a reply shows that it is stale.
 //
 // Invariant: a request ends by its deadline, is in flight at one node at a time, and is repeated only if its error
-// allows.
+// allows. The client moves to another cluster only if no node of its own answers, and all seeds lead to the same other
+// one.
 
 package rejoin
 
@@ -11,6 +12,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -47,6 +49,8 @@ type cluster struct {
 	ring         atomic.Pointer[ring]
 	stale        chan struct{}
 	descriptions descriptions
+	origin       pinnedOrigin
+	retries      retryBudget
 	// All connections, by address. After the start, only keepFresh uses them.
 	nodes map[string]*node
 	// Ends when the client is closed.
@@ -94,7 +98,13 @@ func (c *cluster) bootstrap(ctx context.Context) error {
 		c.seeds = append(c.seeds, seed)
 	}
 	shuffle(c.seeds)
-	return c.refresh(ctx)
+	return c.do(ctx, call{effect: reads}, func(ctx context.Context, n *node) error {
+		told, err := downloadRing(ctx, n)
+		if err != nil {
+			return err
+		}
+		return c.take(n, told, told.Origin)
+	})
 }
 
 func (c *cluster) close() {
@@ -109,6 +119,7 @@ func (c *cluster) do(ctx context.Context, call call, send func(context.Context, 
 	last := unavailable("", "the context ended or the client was closed before a node was asked")
 	var untried []*node
 	var hasChoice bool
+	c.retries.onRequest()
 	for attempt := 0; attempt < attemptsMax && ctx.Err() == nil && c.lifetime.Err() == nil; attempt++ {
 		if len(untried) == 0 {
 			if last.Class == ErrRefused {
@@ -140,7 +151,14 @@ func (c *cluster) do(ctx context.Context, call call, send func(context.Context, 
 		case last.Class != ErrRefused && last.Reason != "NO_WHOLE_REPLICA":
 			last = failed
 		}
-		sleep(ctx, doubled(backoffFirst, attempt, backoffMax))
+		pause := doubled(backoffFirst, attempt, backoffMax)
+		if failed.Reason == "OVERLOADED" && !c.retries.trySpend() {
+			pause = doubled(backoffMax, 0, backoffMax)
+			if deadline, _ := ctx.Deadline(); pause >= time.Until(deadline) {
+				return failed
+			}
+		}
+		sleep(ctx, pause)
 	}
 	return last
 }
@@ -181,7 +199,7 @@ func (c *cluster) attempt(ctx context.Context, n *node, call call, send func(con
 	return c.onFailure(ctx, n, err).classify(call.effect)
 }
 
-// onFailure avoids a node that gave no answer of its own, unless the caller gave up.
+// onFailure avoids a node that gave no answer of its own, unless the caller gave up, and a node of another cluster.
 func (c *cluster) onFailure(ctx context.Context, n *node, err error) failure {
 	failure := failureOf(err)
 	if failure.reason != "" {
@@ -190,7 +208,19 @@ func (c *cluster) onFailure(ctx context.Context, n *node, err error) failure {
 		n.onSilence()
 		c.suspectRing()
 	}
+	if failure.reason == wrongCluster {
+		c.onForeign(n)
+	}
 	return failure
+}
+
+func (c *cluster) onForeign(n *node) {
+	n.onSilence()
+	c.suspectRing()
+	if !n.wasForeign.Swap(true) {
+		const advice = "check the nodes' advertise_client, or set Config.Addresses"
+		slog.Warn("rejoin: " + n.address + " leads to a node of another cluster, and is avoided; " + advice)
+	}
 }
 
 // candidates lists the nodes in the order in which they are tried: members, seeds, and last those that failed lately.
@@ -237,40 +267,95 @@ func (c *cluster) keepFresh() {
 		case <-c.stale:
 		case <-time.After(refreshInterval):
 		}
-		_ = c.refresh(c.lifetime) // The previous ring serves until a download succeeds.
+		c.refresh() // The previous ring serves until a download succeeds.
 	}
 }
 
-func (c *cluster) refresh(ctx context.Context) error {
-	return c.do(ctx, call{effect: reads}, func(ctx context.Context, asked *node) error {
-		told, err := asked.cluster.Ring(ctx, &rejoinpb.RingRequest{})
-		if err != nil {
+// refresh asks each node once and without pauses, because requests may be waiting for an adoption.
+func (c *cluster) refresh() {
+	var hasMetOwn, hasMetForeign bool
+	for _, n := range c.candidates(route{}) {
+		if c.lifetime.Err() != nil {
+			return
+		}
+		told, failed := c.askRing(c.lifetime, n)
+		if failed == nil {
+			// A member of an earlier release names no origin.
+			_ = c.take(n, told, cmp.Or(told.Origin, c.origin.get()))
+			return
+		}
+		hasMetOwn = hasMetOwn || failed.isAnswer()
+		hasMetForeign = hasMetForeign || failed.Reason == wrongCluster
+	}
+	if hasMetForeign && !hasMetOwn {
+		c.adopt()
+	}
+}
+
+// adopt moves to the cluster that all seeds belong to, if there is one: ours was wiped, or restored into a new one.
+func (c *cluster) adopt() {
+	told, failed := c.askRing(withOrigin(c.lifetime, ""), c.seeds[0])
+	if failed != nil {
+		return
+	}
+	for _, n := range c.seeds[1:] {
+		// Every node accepts the empty origin, so there the answers must agree.
+		other, failed := c.askRing(withOrigin(c.lifetime, told.Origin), n)
+		if failed != nil || told.Origin == "" && other.Origin != "" {
+			return
+		}
+	}
+	if c.take(c.seeds[0], told, told.Origin) != nil {
+		return
+	}
+	c.descriptions.forgetAll()
+	for _, n := range c.nodes {
+		n.forgetFailures()
+	}
+	slog.Warn("rejoin: no node of the cluster answers, and all given addresses lead to another one; this client now uses that cluster")
+}
+
+func (c *cluster) askRing(ctx context.Context, n *node) (told *rejoinpb.RingResponse, failed *Error) {
+	ctx, cancel := context.WithTimeout(ctx, c.config.Timeout)
+	defer cancel()
+	failed = c.attempt(ctx, n, call{effect: reads}, func(ctx context.Context, n *node) (err error) {
+		told, err = downloadRing(ctx, n)
+		return err
+	})
+	return told, failed
+}
+
+func downloadRing(ctx context.Context, n *node) (*rejoinpb.RingResponse, error) {
+	told, err := n.cluster.Ring(ctx, &rejoinpb.RingRequest{})
+	if err == nil && len(told.Members) == 0 {
+		return nil, unavailable("", "%s knows no members yet", n.address)
+	}
+	return told, err
+}
+
+// take pins the origin and uses the ring from now on, unless one of its addresses is invalid.
+func (c *cluster) take(asked *node, told *rejoinpb.RingResponse, origin string) (err error) {
+	fresh := &ring{hash: told.RingHash, routing: newRouting(told, c.config.Zone), members: map[string]*node{}}
+	for _, member := range told.Members {
+		// The node that answered stands in for members whose address it does not know.
+		address := cmp.Or(c.config.Addresses[member.Node], member.Address, asked.address)
+		if fresh.members[member.Node], err = c.node(address); err != nil {
 			return err
 		}
-		if len(told.Members) == 0 {
-			return unavailable("", "%s knows no members yet", asked.address)
+		if cmp.Or(c.config.Addresses[member.Node], member.Address) != "" {
+			fresh.addressed = append(fresh.addressed, fresh.members[member.Node])
 		}
-		fresh := &ring{hash: told.RingHash, routing: newRouting(told, c.config.Zone), members: map[string]*node{}}
-		for _, member := range told.Members {
-			// The node that answered stands in for members whose address it does not know.
-			address := cmp.Or(c.config.Addresses[member.Node], member.Address, asked.address)
-			if fresh.members[member.Node], err = c.node(address); err != nil {
-				return err
-			}
-			if cmp.Or(c.config.Addresses[member.Node], member.Address) != "" {
-				fresh.addressed = append(fresh.addressed, fresh.members[member.Node])
-			}
-		}
-		c.ring.Store(fresh)
-		c.retireOthers(fresh)
-		return nil
-	})
+	}
+	c.origin.set(origin) // First, so that no request goes to an advertised address without it.
+	c.ring.Store(fresh)
+	c.retireOthers(fresh)
+	return nil
 }
 
 func (c *cluster) node(url string) (*node, error) {
 	address := addressOf(url)
 	if c.nodes[address] == nil {
-		n, err := newNode(address, c.config)
+		n, err := newNode(address, c.config, &c.origin)
 		if err != nil {
 			return nil, err
 		}

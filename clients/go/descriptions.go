@@ -70,6 +70,12 @@ func (d *descriptions) forget(bucket string) {
 	d.remember(bucket, description{})
 }
 
+func (d *descriptions) forgetAll() {
+	d.mutex.Lock()
+	defer d.mutex.Unlock()
+	clear(d.known)
+}
+
 // onView records that a get returned a view. A description without a type is then one of an earlier bucket.
 func (d *descriptions) onView(bucket string) {
 	if found := d.recall(bucket); !found.isTyped {

@@ -7,13 +7,18 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"log"
 	"net"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"rejoin/rejoinpb"
 )
@@ -49,13 +54,70 @@ func TestAWriteIsSentAgainAfterAGoAwayButNotAfterARefusedStream(t *testing.T) {
 
 func TestAWriteThatGetsNoConnectionIsNotStored(t *testing.T) {
 	failToDial := func(context.Context, string) (net.Conn, error) { return nil, net.ErrClosed }
-	connection, err := dial("127.0.0.1:0", Config{}, grpc.WithContextDialer(failToDial))
+	connection, err := dial("127.0.0.1:0", Config{}, &pinnedOrigin{}, grpc.WithContextDialer(failToDial))
 	must(t, err)
 	defer connection.Close()
 	_, err = rejoinpb.NewKvClient(connection).Put(context.Background(), &rejoinpb.PutRequest{})
 	if failed := failureOf(err).classify(writes); !failed.allowsAnotherNode() {
 		t.Error(failed)
 	}
+}
+
+func TestTheReserveIsBoundedAndTenRequestsEarnOneRetry(t *testing.T) {
+	var budget retryBudget
+	for _, step := range []struct{ requests, retries int }{{5000, 100}, {9, 0}, {21, 3}} {
+		for range step.requests {
+			budget.onRequest()
+		}
+		if retries := spendAll(&budget); retries != step.retries {
+			t.Errorf("%d requests earned %d retries, expected %d", step.requests, retries, step.retries)
+		}
+	}
+}
+
+func TestWithoutABudgetAnOverloadedRequestIsRepeatedOnlyIfItCanWait(t *testing.T) {
+	client, _ := scriptedClient(t)
+	c := client.cluster
+	must(t, failThenSucceed(t, c, time.Minute, "OVERLOADED", "DISK_FULL"))
+	if left := spendAll(&c.retries); left != retryReserve-1 {
+		t.Errorf("%d retries are left after one OVERLOADED", left)
+	}
+	if failThenSucceed(t, c, backoffMax/2, "OVERLOADED") == nil {
+		t.Error("the request was repeated before the longest pause had passed")
+	}
+	must(t, failThenSucceed(t, c, time.Minute, "OVERLOADED"))
+}
+
+func TestAnAddressOfAnotherClusterIsReportedOnce(t *testing.T) {
+	client, _ := scriptedClient(t)
+	var logged strings.Builder
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&logged)
+	must(t, failThenSucceed(t, client.cluster, time.Minute, wrongCluster, wrongCluster))
+	if strings.Count(logged.String(), client.cluster.seeds[0].address+" leads to a node of another cluster") != 1 {
+		t.Errorf("the log is %q", logged.String())
+	}
+}
+
+func spendAll(budget *retryBudget) (retries int) {
+	for budget.trySpend() {
+		retries++
+	}
+	return retries
+}
+
+// failThenSucceed makes a write whose first attempts fail with these reasons.
+func failThenSucceed(t *testing.T, c *cluster, timeout time.Duration, reasons ...string) error {
+	return c.do(context.Background(), call{effect: writes, timeout: timeout}, func(context.Context, *node) error {
+		if len(reasons) == 0 {
+			return nil
+		}
+		info := &errdetails.ErrorInfo{Domain: "rejoin", Reason: reasons[0], Metadata: map[string]string{"outcome": "not-stored"}}
+		reasons = reasons[1:]
+		refusal, err := status.New(codes.Unavailable, "refused").WithDetails(info)
+		must(t, err)
+		return refusal.Err()
+	})
 }
 
 func refuse(stream uint32) []byte {
@@ -92,7 +154,7 @@ func scriptedClient(t *testing.T, answers ...func(stream uint32) []byte) (*Clien
 		}
 	}()
 	config := Config{Timeout: time.Minute}
-	seed, err := newNode(listener.Addr().String(), config)
+	seed, err := newNode(listener.Addr().String(), config, &pinnedOrigin{})
 	must(t, err)
 	t.Cleanup(seed.close)
 	c := &cluster{config: config, seeds: []*node{seed}, lifetime: context.Background()}

@@ -173,6 +173,9 @@ func (w *Watch) follow(n *node, report func(*Error)) context.CancelFunc {
 				position, failures = reached, 0
 				report(nil)
 			})
+			if failed.Reason == wrongCluster {
+				w.cluster.onForeign(n)
+			}
 			report(failed)
 			if !failed.allowsAnotherNode() {
 				w.end(failed)

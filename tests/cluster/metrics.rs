@@ -335,7 +335,7 @@ async fn guests_are_measured_by_plugin_and_role() {
     harness.end().await;
 }
 
-async fn health_of(harness: &Harness, place: usize, service: &str) -> ServingStatus {
+pub async fn health_of(harness: &Harness, place: usize, service: &str) -> ServingStatus {
     let endpoint = Endpoint::from_shared(harness.cluster.url(place)).expect("a URL");
     let channel = endpoint.connect().await.expect("it takes connections");
     let service = service.to_owned();

@@ -1,7 +1,7 @@
 //! `/livez`, `/startupz` and `/readyz`, through a start, outages and a stop.
 
 use super::harness::{Harness, putting, until};
-use super::metrics::{ask, sample};
+use super::metrics::{ask, health_of, sample};
 use super::settings::serve;
 use rejoin_server::config::StorageEngine;
 use rejoin_system::supervisor::BREAK_VARIABLE;
@@ -10,6 +10,7 @@ use rustix::fs::{CWD, FileType, Mode, OFlags, mknodat, open};
 use rustix::process::{Pid, Signal, kill_process};
 use std::net::{SocketAddr, TcpListener};
 use tempfile::TempDir;
+use tonic_health::pb::health_check_response::ServingStatus;
 
 /// The statuses of `/livez`, `/startupz` and `/readyz`.
 async fn statuses(address: SocketAddr) -> [u16; 3] {
@@ -37,6 +38,13 @@ pub fn address(harness: &Harness) -> SocketAddr {
 async fn reaches(harness: &Harness, members: f64) {
     until("it has noticed", async || {
         sample(harness, 0, "rejoin_members_up").await == members
+    })
+    .await;
+}
+
+async fn grpc_readiness_becomes(harness: &Harness, status: ServingStatus) {
+    until(&format!("gRPC's readiness is {status:?}"), async || {
+        health_of(harness, 0, "readiness").await == status
     })
     .await;
 }
@@ -77,8 +85,11 @@ async fn a_node_is_ready_while_it_reaches_a_quorum_and_live_without_one() {
     assert_eq!(sample(&harness, 0, "rejoin_serving").await, 0.0);
     let alone = node.try_put(putting("notes", "key", "alone")).await;
     alone.expect_err("the probe was right");
+    grpc_readiness_becomes(&harness, ServingStatus::NotServing).await;
+    assert_eq!(health_of(&harness, 0, "").await, ServingStatus::Serving);
     harness.cluster.resume(1);
     says(at, "/readyz", "ready").await;
+    grpc_readiness_becomes(&harness, ServingStatus::Serving).await;
     harness.end().await;
 }
 

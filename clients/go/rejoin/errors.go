@@ -31,6 +31,9 @@ var (
 	ErrSiblings = errors.New("use Read.Values, pass a merge function, or bind a resolver to the bucket")
 )
 
+// The reason of a node that belongs to another cluster than the client's. It counts as one that cannot be reached.
+const wrongCluster = "WRONG_CLUSTER"
+
 // Error is a failed request.
 type Error struct {
 	// Class is ErrRefused, ErrUnavailable, ErrUnknownOutcome or ErrSiblings.
@@ -47,9 +50,9 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("rejoin: %s (%s); %v", e.Message, e.Reason, e.Class)
 }
 
-// isAnswer tells a node's own error from the client's report of its silence.
+// isAnswer tells the error of a node of the client's cluster from the client's report of its silence.
 func (e *Error) isAnswer() bool {
-	return e.Reason != "" && e.Reason != "UNREACHABLE"
+	return e.Reason != "" && e.Reason != "UNREACHABLE" && e.Reason != wrongCluster
 }
 
 // Unwrap returns the class.

@@ -121,7 +121,8 @@ func (l *liveness) startProbe() (context.Context, time.Duration) {
 }
 
 func (l *liveness) probe(ctx context.Context, probedAt time.Time) {
-	err := l.connection.Invoke(ctx, "/grpc.health.v1.Health/Check", &emptypb.Empty{}, &emptypb.Empty{})
+	// The refusal of a distant node of another cluster would pass for silence, and no request would learn the cause.
+	err := l.connection.Invoke(withOrigin(ctx, ""), "/grpc.health.v1.Health/Check", &emptypb.Empty{}, &emptypb.Empty{})
 	// A prompt failure is a response too: the request will fail as quickly, and report the cause.
 	if isLate(probedAt) && slices.Contains(transientCodes, status.Code(err)) {
 		sleep(ctx, probeWait)

@@ -47,6 +47,7 @@ const (
 type node struct {
 	address      string
 	config       Config
+	origin       *pinnedOrigin
 	exposesToken bool
 	connection   *grpc.ClientConn
 	kv           rejoinpb.KvClient
@@ -56,6 +57,8 @@ type node struct {
 	liveness     liveness
 	// Each request in flight holds one slot.
 	slots chan struct{}
+	// The address has led to another cluster, and that has been reported.
+	wasForeign atomic.Bool
 
 	mutex        sync.Mutex // Guards the fields below.
 	failures     int
@@ -77,14 +80,15 @@ func addressOf(url string) string {
 }
 
 // newNode does not connect yet.
-func newNode(address string, config Config) (*node, error) {
-	connection, err := dial(address, config)
+func newNode(address string, config Config, origin *pinnedOrigin) (*node, error) {
+	connection, err := dial(address, config, origin)
 	if err != nil {
 		return nil, fmt.Errorf("rejoin: %q is no address: %w", address, err)
 	}
 	n := &node{
 		address:      address,
 		config:       config,
+		origin:       origin,
 		exposesToken: config.Token != "" && config.TLS == nil && !config.PrivateNetwork && !isLoopback(address),
 		connection:   connection,
 		kv:           rejoinpb.NewKvClient(connection),
@@ -102,7 +106,7 @@ func newNode(address string, config Config) (*node, error) {
 	return n, nil
 }
 
-func dial(address string, config Config, extra ...grpc.DialOption) (*grpc.ClientConn, error) {
+func dial(address string, config Config, origin *pinnedOrigin, extra ...grpc.DialOption) (*grpc.ClientConn, error) {
 	security := insecure.NewCredentials()
 	if config.TLS != nil {
 		security = credentials.NewTLS(config.TLS)
@@ -117,6 +121,7 @@ func dial(address string, config Config, extra ...grpc.DialOption) (*grpc.Client
 		// A retry policy in DNS must not repeat writes.
 		grpc.WithDisableServiceConfig(),
 		grpc.WithUnaryInterceptor(sendOnce),
+		grpc.WithPerRPCCredentials(origin),
 	}
 	if config.Token != "" {
 		options = append(options, grpc.WithPerRPCCredentials(bearer(config.Token)))
@@ -163,7 +168,7 @@ func (n *node) leaseForWatch() (*grpc.ClientConn, error) {
 			return connection, nil
 		}
 	}
-	connection, err := dial(n.address, n.config)
+	connection, err := dial(n.address, n.config, n.origin)
 	if err == nil {
 		n.watching[connection] = 1
 	}
@@ -193,7 +198,7 @@ func (n *node) leaseForFeed() (*feedConnection, error) {
 	}
 	index := slices.IndexFunc(n.following, func(c *feedConnection) bool { return c.requests.Load() < requestsMax })
 	if index < 0 {
-		connection, err := dial(n.address, n.config, grpc.WithIdleTimeout(feedIdleTime))
+		connection, err := dial(n.address, n.config, n.origin, grpc.WithIdleTimeout(feedIdleTime))
 		if err != nil {
 			return nil, err
 		}
@@ -249,6 +254,10 @@ func (n *node) isAvoided() bool {
 
 func (n *node) onAnswer() {
 	n.liveness.onResponse()
+	n.forgetFailures()
+}
+
+func (n *node) forgetFailures() {
 	n.mutex.Lock()
 	defer n.mutex.Unlock()
 	n.failures, n.avoidedUntil = 0, time.Time{}

@@ -3,13 +3,12 @@
 import { create, type DescService } from "@bufbuild/protobuf";
 import { type CallOptions, createClient, type Client as Stub } from "@connectrpc/connect";
 import { ACKS, Bucket, encodeQuorum, type ReadQuorum, type WriteQuorum } from "./bucket.js";
-import type { Channel } from "./channel.js";
 import { type Codec, json, text } from "./codec.js";
 import { Descriptions } from "./descriptions.js";
 import { RefusedError } from "./errors.js";
 import { differences } from "./existing.js";
 import { Buckets, Policy, PropertiesSchema } from "./gen/rejoin/v1/buckets_pb.js";
-import { type ClusterOptions, Nodes, type RequestOptions } from "./nodes.js";
+import { type ClusterOptions, type Dial, Nodes, type RequestOptions } from "./nodes.js";
 import { referenceOf, type Plugin, PLUGIN_TIMEOUT_MS, pushPlugin } from "./plugins.js";
 import type { Effect } from "./retry.js";
 import { SessionContexts } from "./session.js";
@@ -90,10 +89,10 @@ export class Client {
   }
 
   /** @internal */
-  static async connect(options: ClusterOptions, dial: (url: string) => Channel): Promise<Client> {
+  static async connect(options: ClusterOptions, dial: Dial): Promise<Client> {
     const nodes = new Nodes(options, dial);
     try {
-      await nodes.refresh();
+      await nodes.start();
     } catch (error) {
       nodes.close();
       throw error;

@@ -36,6 +36,7 @@ export class Descriptions {
 
   constructor(nodes: Nodes) {
     this.#nodes = nodes;
+    nodes.onAdoption(() => this.#known.clear());
   }
 
   async get(bucket: string, deadline: Deadline): Promise<Description> {

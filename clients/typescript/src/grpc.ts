@@ -26,6 +26,7 @@ import {
   type PutRequest,
 } from "./gen/rejoin/v1/kv_pb.js";
 import { Plugins } from "./gen/rejoin/v1/plugins_pb.js";
+import { type Origin, originSender, withOrigin } from "./origin.js";
 import { Pipeline } from "./pipeline.js";
 import { NodeStatus, NotSent } from "./retry.js";
 
@@ -93,6 +94,7 @@ export class GrpcChannel implements Channel {
   readonly kv: KeyCalls;
   readonly #session: Http2SessionManager;
   readonly #security: { tls?: TlsOptions; token?: Token };
+  readonly #origin: Origin;
   /** A node limits the streams of a connection, so watches that shared one with requests could block them. */
   readonly #watching = new Set<Connection>();
   /** As many as the most feeds at one time have needed. An idle one has no socket. */
@@ -102,7 +104,9 @@ export class GrpcChannel implements Channel {
   constructor(
     readonly url: string,
     { tls, token, pipelining = true }: { tls?: TlsOptions; token?: Token; pipelining?: boolean },
+    origin: Origin = { pinned: "" },
   ) {
+    this.#origin = origin;
     this.#security = { tls, token };
     const { session, transport } = this.#dial();
     this.#session = session;
@@ -123,7 +127,8 @@ export class GrpcChannel implements Channel {
   }
 
   async probe({ signal, timeoutMs }: Attempt): Promise<void> {
-    await this.transport.unary(HEALTH_CHECK, signal, timeoutMs, undefined, {});
+    // The refusal of a distant node of another cluster would pass for silence, and no request would learn the cause.
+    await this.transport.unary(HEALTH_CHECK, signal, timeoutMs, undefined, {}, withOrigin(""));
   }
 
   async batchGet(requests: GetRequest[], { signal, timeoutMs }: Attempt) {
@@ -189,7 +194,7 @@ export class GrpcChannel implements Channel {
     const transport = createGrpcTransport({
       baseUrl: this.url,
       sessionManager: session,
-      interceptors: [authorizer(this.#security.token)],
+      interceptors: [authorizer(this.#security.token), originSender(this.#origin)],
       readMaxBytes: REPLY_MIB_MAX * 2 ** 20,
     });
     return { session, transport, leases: 0 };

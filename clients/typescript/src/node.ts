@@ -16,9 +16,9 @@ export interface ConnectOptions extends ClusterOptions {
 
 /** Connects to the first node that answers, and learns the other members from it. */
 export function connect(options: ConnectOptions): Promise<Client> {
-  return Client.connect({ ...options, zone: options.zone ?? process.env.REJOIN_ZONE }, (url) => {
+  return Client.connect({ ...options, zone: options.zone ?? process.env.REJOIN_ZONE }, (url, origin) => {
     if (options.tls && !url.startsWith("https:"))
       throw new TypeError(`\`tls\` is set but ${url} is plain text; use https://`);
-    return new GrpcChannel(url, options);
+    return new GrpcChannel(url, options, origin);
   });
 }

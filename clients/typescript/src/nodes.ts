@@ -4,14 +4,17 @@
 // other node accepts it too, and forwards it.
 //
 // Invariant: a call ends by its deadline, and a write is in flight at one node at a time. A node that failed is tried
-// last for a while, but never excluded.
+// last for a while, but never excluded. The client moves to another cluster only if no node of its own answers, and
+// all seeds lead to the same other one.
 
 import { createClient } from "@connectrpc/connect";
 import type { Attempt, Channel, Token } from "./channel.js";
 import { RefusedError, type RejoinError, UnavailableError } from "./errors.js";
-import { Cluster } from "./gen/rejoin/v1/cluster_pb.js";
+import { Cluster, type RingResponse } from "./gen/rejoin/v1/cluster_pb.js";
 import { Liveness } from "./liveness.js";
-import { backoffMs, type Effect, judge, NotSent } from "./retry.js";
+import { type Origin, withOrigin } from "./origin.js";
+import { RetryBudget } from "./retry-budget.js";
+import { backoffMs, type Effect, judge, NotSent, type Verdict, WRONG_CLUSTER } from "./retry.js";
 import { type Route, Routing, spread } from "./routing.js";
 
 const TIMEOUT_MS_DEFAULT = 5_000;
@@ -24,6 +27,12 @@ const AVOID_MS = 1_000;
 const AVOID_MS_MAX = 16_000;
 /** How old the list of members may become while the client is used (Dynamo 6.4). */
 const REFRESH_MS = 10_000;
+/** The shortest interval between two refreshes, while addresses lead to another cluster. */
+const REFRESH_MS_MIN = 500;
+/** The longest deadline of a get or a put: so long may requests to a former member go on. */
+const DRAIN_MS = 10_000;
+
+export type Dial = (url: string, origin: Origin) => Channel;
 
 export interface ClusterOptions {
   /** The client addresses of one or more nodes, such as `https://db1.example:7001`. */
@@ -90,20 +99,26 @@ interface Connection {
 
 export class Nodes {
   readonly #options: ClusterOptions;
-  readonly #dial: (url: string) => Channel;
+  readonly #dial: Dial;
   readonly #seeds: string[];
   readonly #connections = new Map<string, Connection>();
   readonly #closed = new AbortController();
   /** Not listeners of the signal, because Node warns of more than ten. */
   readonly #closers = new Set<(reason: unknown) => void>();
+  readonly #origin: Origin = { pinned: "" };
+  readonly #adoptionListeners: (() => void)[] = [];
+  /** The addresses that have led to another cluster. Each is reported once. */
+  readonly #foreign = new Set<string>();
+  readonly #retries = new RetryBudget();
   #members: string[];
   #roster: Roster = { names: [], urls: [], count: 0 };
   #routing: Routing | undefined;
   /** By member; empty if it is not known. */
   #addresses = new Map<string, string>();
   #refreshedAt = performance.now();
+  #isRefreshing = false;
 
-  constructor(options: ClusterOptions, dial: (url: string) => Channel) {
+  constructor(options: ClusterOptions, dial: Dial) {
     this.#options = options;
     this.#dial = dial;
     this.#seeds = this.#members = parseAddresses([options.nodes].flat());
@@ -134,49 +149,43 @@ export class Nodes {
     until.addEventListener("abort", () => this.#closers.delete(close));
   }
 
+  /** Calls `listener` whenever the client has moved to another cluster. */
+  onAdoption(listener: () => void): void {
+    this.#adoptionListeners.push(listener);
+  }
+
   channel(url: string): Channel {
     return this.#connection(url).channel;
   }
 
   /** Asks a node for the members. */
-  async refresh(): Promise<void> {
-    this.#refreshedAt = performance.now();
-    const { members, ring } = await this.call({ effect: "idempotent" }, async ({ transport, url }, attempt) => {
-      const ring = await createClient(Cluster, transport).ring({}, attempt);
-      // The scheme is the seeds', so a node cannot make a TLS client send its token in plain text.
-      const scheme = new URL(url).protocol;
-      return {
-        ring,
-        members: ring.members.map(({ node, address }) => ({ node, url: address && `${scheme}//${address}` })),
-      };
+  async start(): Promise<void> {
+    const [url, ring] = await this.call({ effect: "idempotent" }, async ({ transport, url }, attempt) => {
+      return [url, await createClient(Cluster, transport).ring({}, attempt)] as const;
     });
-    const names = members.map(({ node }) => node);
-    if (this.#options.discover === false || members.length === 0) {
-      this.#roster = { names, urls: this.#members, count: names.length };
-      return;
-    }
-    this.#members = parseAddresses(members.flatMap(({ url }) => url || this.#seeds));
-    // A member whose address is not known yet is like one that is down.
-    const urls = members.flatMap(({ url }) => (url ? new URL(url).origin : []));
-    this.#roster = { names, urls, count: urls.length };
-    this.#addresses = new Map(members.map(({ node, url }) => [node, url && new URL(url).origin]));
-    this.#routing = new Routing(ring, this.#options.zone);
-    for (const [url, connection] of this.#connections) {
-      if (this.#members.includes(url) || this.#seeds.includes(url)) continue;
-      disconnect(connection);
-      this.#connections.delete(url);
-    }
+    this.#take(url, ring);
   }
 
   /** Refreshes an old list of members in the background. After a failure the old list stays in use. */
   refreshIfOld(): void {
-    if (this.#options.discover === false || performance.now() - this.#refreshedAt < REFRESH_MS) return;
-    this.refresh().catch(() => {});
+    if (this.#options.discover !== false) this.#refreshIfOlder(REFRESH_MS);
+  }
+
+  /** Avoids an address that leads to another cluster, and checks whether the client's own is still there. */
+  onForeign(url: string): void {
+    const connection = this.#connections.get(url);
+    if (connection) markDown(connection);
+    this.#refreshIfOlder(REFRESH_MS_MIN);
+    if (this.#foreign.has(url)) return;
+    this.#foreign.add(url);
+    const advice = "check the nodes' `advertise_client`, or turn `discover` off";
+    console.warn(`rejoin: ${url} leads to a node of another cluster, and is avoided; ${advice}`);
   }
 
   /** Runs `send` at one node after another, until it succeeds or may not be repeated. */
   async call<T>(plan: CallPlan, send: (channel: Channel, attempt: Attempt) => Promise<T>): Promise<T> {
     this.refreshIfOld();
+    this.#retries.onRequest();
     const deadline = this.deadline(plan, plan.longPoll?.extraMs);
     const urls = this.#candidates(plan);
     let untried: string[] = [];
@@ -202,12 +211,19 @@ export class Nodes {
         markUp(connection);
         return result;
       } catch (cause) {
-        const { error, mayRetry, isNodeDown } = judge(cause, plan.effect, connection.channel.url);
+        const verdict = judge(cause, plan.effect, connection.channel.url);
+        const { error, mayRetry, isNodeDown } = verdict;
         if (plan.signal?.aborted) throw error.outcome === "unknown" ? error : plan.signal.reason;
-        (isNodeDown ? markDown : markUp)(connection);
+        this.#onFailure(connection, verdict);
         if (!mayRetry) throw error;
         // The answer of one node says more than the silence of the next.
         if (!isNodeDown || !last) last = error;
+        if (error.reason === "OVERLOADED" && !this.#retries.trySpend()) {
+          const pauseMs = backoffMs(ATTEMPTS_MAX);
+          if (pauseMs >= deadline.left().timeoutMs) throw error;
+          await sleep(pauseMs, plan.signal);
+          continue;
+        }
       }
       if (attempts < urls.length) continue;
       if (last instanceof RefusedError) break;
@@ -222,12 +238,104 @@ export class Nodes {
     for (const connection of this.#connections.values()) disconnect(connection);
   }
 
+  #onFailure(connection: Connection, { error, isNodeDown }: Verdict): void {
+    if (error.reason === WRONG_CLUSTER) this.onForeign(connection.channel.url);
+    else (isNodeDown ? markDown : markUp)(connection);
+  }
+
+  #refreshIfOlder(ageMs: number): void {
+    if (this.#isRefreshing || performance.now() - this.#refreshedAt < ageMs) return;
+    this.#refreshedAt = performance.now();
+    this.#isRefreshing = true;
+    this.#refresh()
+      .catch(() => {})
+      .finally(() => (this.#isRefreshing = false));
+  }
+
+  /** Asks each node once and without pauses, because requests may be waiting for an adoption. */
+  async #refresh(): Promise<void> {
+    const failures: Verdict[] = [];
+    for (const url of this.#candidates({})) {
+      const { ring, failure } = await this.#askRing(url, this.#origin.pinned);
+      if (ring) return this.#take(url, ring);
+      failures.push(failure);
+    }
+    const hasMetForeign = failures.some(({ error }) => error.reason === WRONG_CLUSTER);
+    if (hasMetForeign && failures.every(({ isNodeDown }) => isNodeDown)) await this.#adopt();
+  }
+
+  /** Moves to the cluster that all seeds belong to, if there is one: ours was wiped, or restored into a new one. */
+  async #adopt(): Promise<void> {
+    const [first, ...others] = this.#seeds;
+    const { ring } = await this.#askRing(first!, "");
+    if (!ring?.members.length) return;
+    for (const url of others) {
+      const other = (await this.#askRing(url, ring.origin)).ring;
+      // Every node accepts the empty origin, so there the answers must agree.
+      if (!other || (!ring.origin && other.origin)) return;
+    }
+    this.#take(first!, ring);
+    this.#origin.pinned = ring.origin;
+    for (const connection of this.#connections.values()) connection.failures = connection.avoidedUntil = 0;
+    for (const listener of this.#adoptionListeners) listener();
+    console.warn(
+      "rejoin: no node of the cluster answers, and all given addresses lead to another one; this client now uses that cluster",
+    );
+  }
+
+  async #askRing(url: string, origin: string) {
+    const connection = this.#connection(url);
+    const attempt = await begin(connection.channel, { effect: "idempotent" }, this.deadline({}));
+    connection.liveness.onRequest();
+    try {
+      const cluster = createClient(Cluster, connection.channel.transport);
+      const ring = await cluster.ring({}, { ...attempt, contextValues: withOrigin(origin) });
+      markUp(connection);
+      return { ring };
+    } catch (cause) {
+      const failure = judge(cause, "idempotent", url);
+      this.#onFailure(connection, failure);
+      return { failure };
+    }
+  }
+
+  #take(asked: string, ring: RingResponse): void {
+    // A member of an earlier release names no origin.
+    this.#origin.pinned = ring.origin || this.#origin.pinned;
+    // The scheme is the seeds', so a node cannot make a TLS client send its token in plain text.
+    const scheme = new URL(asked).protocol;
+    const members = ring.members.map(({ node, address }) => ({ node, url: address && `${scheme}//${address}` }));
+    const names = members.map(({ node }) => node);
+    if (this.#options.discover === false || members.length === 0) {
+      this.#roster = { names, urls: this.#members, count: names.length };
+      return;
+    }
+    this.#members = parseAddresses(members.flatMap(({ url }) => url || this.#seeds));
+    // A member whose address is not known yet is like one that is down.
+    const urls = members.flatMap(({ url }) => (url ? new URL(url).origin : []));
+    this.#roster = { names, urls, count: urls.length };
+    this.#addresses = new Map(members.map(({ node, url }) => [node, url && new URL(url).origin]));
+    this.#routing = new Routing(ring, this.#options.zone);
+    for (const [url, connection] of this.#connections) {
+      if (this.#members.includes(url) || this.#seeds.includes(url)) continue;
+      this.#connections.delete(url);
+      this.#retire(connection);
+    }
+  }
+
+  /** Closing it now would leave the outcome of its writes unknown. The signal's timer does not keep Node running. */
+  #retire(connection: Connection): void {
+    const drained = AbortSignal.timeout(DRAIN_MS);
+    drained.addEventListener("abort", () => disconnect(connection));
+    this.onClose(() => disconnect(connection), drained);
+  }
+
   #connection(url: string): Connection {
     this.#closed.signal.throwIfAborted();
     let connection = this.#connections.get(url);
     if (!connection) {
       checkTokenIsProtected(url, this.#options);
-      const channel = this.#dial(url);
+      const channel = this.#dial(url, this.#origin);
       connection = { channel, liveness: new Liveness(channel), failures: 0, avoidedUntil: 0 };
       this.#connections.set(url, connection);
     }

@@ -16,6 +16,8 @@ const TRANSIENT_CODES = [Code.Unavailable, Code.DeadlineExceeded];
 const TRANSIENT_REASONS = ["OVERLOADED", "DISK_FULL", "UNREAD_ANSWERS", "TOO_MANY_WATCHERS", "UPLOADS", "STAGING"];
 /** Other nodes may know the bucket, if it is new or this node has just started. */
 export const NO_SUCH_BUCKET = "NO_SUCH_BUCKET";
+/** The node belongs to another cluster than the client's. */
+export const WRONG_CLUSTER = "WRONG_CLUSTER";
 
 /** Whether sending a request twice differs from sending it once. */
 export type Effect = "idempotent" | "write";
@@ -25,7 +27,7 @@ export interface Verdict {
   /** The error to throw if no other attempt succeeds. */
   error: RejoinError;
   mayRetry: boolean;
-  /** The node gave no answer of its own. */
+  /** The node gave no answer of its own, or belongs to another cluster. */
   isNodeDown: boolean;
 }
 
@@ -93,7 +95,7 @@ function judgeStatus(status: NodeStatus, effect: Effect, node: string): Verdict 
     return {
       error: new UnavailableError(details),
       mayRetry: reason !== "FIRST_PRIMARY_UNREACHABLE",
-      isNodeDown: false,
+      isNodeDown: reason === WRONG_CLUSTER,
     };
   }
   return { error: new RefusedError(details), mayRetry: reason === NO_SUCH_BUCKET, isNodeDown: false };

@@ -10,7 +10,7 @@ import { Coverage } from "./coverage.js";
 import { RefusedError, RejoinError } from "./errors.js";
 import { type Changed, Kv, type WatchResponse } from "./gen/rejoin/v1/kv_pb.js";
 import { type Nodes, sleep } from "./nodes.js";
-import { backoffMs, judge, NO_SUCH_BUCKET } from "./retry.js";
+import { backoffMs, judge, NO_SUCH_BUCKET, WRONG_CLUSTER } from "./retry.js";
 import { textOrBytes, type Key } from "./values.js";
 
 /** How long a node may take to send the first event of a stream. */
@@ -156,6 +156,7 @@ export class Watch implements AsyncIterable<WatchEvent> {
 
   /** A refusal ends the watch. That there is no such bucket takes most nodes: one may just not have heard of it. */
   #onFailure(follower: Follower, error: RejoinError): void {
+    if (error.reason === WRONG_CLUSTER) this.#nodes.onForeign(follower.url);
     follower.lacksBucket = error.reason === NO_SUCH_BUCKET;
     const followers = [...this.#followers.values()];
     const isServed = followers.some((other) => other !== follower && other.failures === 0);

@@ -13,6 +13,7 @@ import { text } from "../src/codec.js";
 import { Buckets } from "../src/gen/rejoin/v1/buckets_pb.js";
 import { GrpcChannel } from "../src/grpc.js";
 import { Nodes } from "../src/nodes.js";
+import { RetryBudget } from "../src/retry-budget.js";
 import { NodeStatus } from "../src/retry.js";
 
 type Behaviour = (stream: ServerHttp2Stream) => void;
@@ -199,4 +200,40 @@ test("the unanswered puts of a broken batch have an unknown outcome, whatever br
     results.map((item) => (item.ok ? "stored" : item.error.outcome)),
     ["stored", "not-stored", "unknown"],
   );
+});
+
+test("the reserve of retries is bounded, and ten requests earn one", () => {
+  const budget = new RetryBudget();
+  const retriesAfter = (requests: number) => {
+    for (let request = 0; request < requests; request++) budget.onRequest();
+    let retries = 0;
+    while (budget.trySpend()) retries++;
+    return retries;
+  };
+  assert.deepEqual([5_000, 9, 21].map(retriesAfter), [100, 0, 3]);
+});
+
+/** Makes a request whose first attempts fail with these reasons. */
+function failThenSucceed(nodes: Nodes, timeoutMs: number, ...reasons: string[]): Promise<void> {
+  return nodes.call({ effect: "idempotent", timeoutMs }, async () => {
+    const reason = reasons.shift();
+    if (reason) throw new NodeStatus("refused", { ...OVERLOADED.info, code: Code.Unavailable, reason });
+  });
+}
+
+test("without a budget, an overloaded request is repeated only if it can wait", async (t) => {
+  const { nodes } = await serve(t);
+  const trySpend = t.mock.method(RetryBudget.prototype, "trySpend", () => false);
+  await failThenSucceed(nodes, 60_000, "OVERLOADED", "DISK_FULL");
+  assert.equal(trySpend.mock.callCount(), 1);
+  // Shorter than the longest pause.
+  await assert.rejects(failThenSucceed(nodes, 249, "OVERLOADED"), { name: "UnavailableError" });
+});
+
+test("an address of another cluster is reported once", async (t) => {
+  const { nodes, urls } = await serve(t);
+  const warn = t.mock.method(console, "warn", () => {});
+  await failThenSucceed(nodes, 60_000, ...Array<string>(4).fill("WRONG_CLUSTER"));
+  const reported = warn.mock.calls.map(({ arguments: [text] }) => /(\S+) leads to a node of another/.exec(text)?.[1]);
+  assert.deepEqual(reported.sort(), urls.sort());
 });

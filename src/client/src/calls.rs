@@ -9,7 +9,7 @@ use crate::liveness::take_responsive;
 use crate::membership::Membership;
 use crate::nodes::NodeChannel;
 use crate::placement::{RouteRequest, Target};
-use crate::retry::{Judged, backoff, judge_get, judge_put};
+use crate::retry::{Judged, backoff, is_overloaded, is_wrong_cluster, judge_get, judge_put};
 use crate::value::{Fetched, Read};
 use bytes::Bytes;
 use rejoin_core::causality::context;
@@ -41,6 +41,8 @@ struct Call<'a> {
     needs_sign_of_life: bool,
     /// It travels on the connections of feeds, where neither its wait nor its failure affects gets and puts.
     is_feed: bool,
+    /// The last node was overloaded, and the client has no budget for a quick retry.
+    is_throttled: bool,
 }
 
 /// A permit to send one request to one node.
@@ -116,7 +118,9 @@ async fn get_fitting(
                     *behind = Some(fetched);
                     last = Error::Behind;
                 }
-                Err(status) => last = call.judge(&turn.line, judge_get(&status))?,
+                Err(status) => {
+                    last = call.judge(&turn.line, &target, &status, judge_get(&status))?
+                }
             }
             drop(turn);
             call.pause().await;
@@ -156,7 +160,14 @@ pub async fn write<T, Sent: Future<Output = Result<T, Status>>>(
                     turn.line.on_answer();
                     return Ok((reply, target));
                 }
-                Err(status) => last = call.judge(&turn.line, judge_put(&target.url, &status))?,
+                Err(status) => {
+                    last = call.judge(
+                        &turn.line,
+                        &target,
+                        &status,
+                        judge_put(&target.url, &status),
+                    )?
+                }
             }
             drop(turn);
             call.pause().await;
@@ -239,15 +250,16 @@ async fn try_each<T, Sent: Future<Output = Result<T, Status>>>(
                 Err(NoTurn::Skip) => continue,
                 Err(NoTurn::Over) => return Err(last),
             };
-            let judged = match send(Arc::clone(&turn.line), turn.left).await {
+            let status = match send(Arc::clone(&turn.line), turn.left).await {
                 Ok(reply) => {
                     turn.line.on_answer();
                     return Ok(reply);
                 }
-                Err(status) => judge(&target.url, &status),
+                Err(status) => status,
             };
+            let judged = judge(&target.url, &status);
             let is_answer = !judged.is_node_unwell;
-            let error = call.judge(&turn.line, judged)?;
+            let error = call.judge(&turn.line, &target, &status, judged)?;
             // The word of a node that answered says more than the silence of another.
             if !matches!(last, Error::Refused { .. }) && (is_answer || !is_answered) {
                 is_answered = is_answer;
@@ -262,6 +274,7 @@ async fn try_each<T, Sent: Future<Output = Result<T, Status>>>(
 
 impl<'a> Call<'a> {
     fn anywhere(membership: &'a Membership, deadline: Instant) -> Self {
+        membership.retries.on_request();
         Self {
             membership,
             route: RouteRequest::default(),
@@ -269,6 +282,7 @@ impl<'a> Call<'a> {
             attempts: 0,
             needs_sign_of_life: true,
             is_feed: false,
+            is_throttled: false,
         }
     }
 
@@ -279,6 +293,7 @@ impl<'a> Call<'a> {
         deadline: Instant,
     ) -> Result<Self, Error> {
         let copies = membership.replicas(key, deadline).await?;
+        membership.retries.on_request();
         Ok(Self {
             membership,
             route: RouteRequest {
@@ -290,6 +305,7 @@ impl<'a> Call<'a> {
             attempts: 0,
             needs_sign_of_life: false,
             is_feed: false,
+            is_throttled: false,
         })
     }
 
@@ -351,7 +367,17 @@ impl<'a> Call<'a> {
     }
 
     /// The error to return if no later attempt succeeds, or immediately if no retry is allowed.
-    fn judge(&self, line: &NodeChannel, judged: Judged) -> Result<Error, Error> {
+    fn judge(
+        &mut self,
+        line: &NodeChannel,
+        target: &Target,
+        status: &Status,
+        judged: Judged,
+    ) -> Result<Error, Error> {
+        if is_wrong_cluster(status) {
+            line.on_foreign(&target.url);
+        }
+        self.is_throttled = is_overloaded(status) && !self.membership.retries.try_spend();
         match judged.is_node_unwell {
             true => {
                 line.on_failure(rand::random());
@@ -365,9 +391,20 @@ impl<'a> Call<'a> {
         }
     }
 
-    async fn pause(&self) {
-        let pause = backoff(self.attempts, rand::random());
-        tokio::time::sleep(pause.min(self.left())).await;
+    /// A throttled request takes the longest pause, or ends now if it has no time for that.
+    async fn pause(&mut self) {
+        let is_throttled = std::mem::take(&mut self.is_throttled);
+        let attempts = if is_throttled {
+            CLIENT_ATTEMPTS_MAX
+        } else {
+            self.attempts
+        };
+        let pause = backoff(attempts, rand::random());
+        if is_throttled && pause >= self.left() {
+            self.deadline = Instant::now();
+        } else {
+            tokio::time::sleep(pause.min(self.left())).await;
+        }
     }
 }
 
@@ -393,4 +430,66 @@ pub fn timed<T>(asked: T, timeout: Duration) -> Request<T> {
     let mut asked = Request::new(asked);
     asked.set_timeout(timeout);
     asked
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::membership::Fresh;
+    use crate::placement::RoutingTable;
+    use std::cell::Cell;
+    use std::collections::BTreeMap;
+    use tonic::Code;
+    use tonic_types::{ErrorDetails, StatusExt as _};
+
+    fn one_node() -> Fresh {
+        let owners = proto::Owners {
+            nodes: vec!["n1".to_owned()],
+            ..proto::Owners::default()
+        };
+        let member = proto::Member {
+            node: "n1".to_owned(),
+            ..proto::Member::default()
+        };
+        let ring = proto::RingResponse {
+            members: vec![member],
+            partitions: vec![owners; 64],
+            partition_count: 64,
+            ..proto::RingResponse::default()
+        };
+        let answered = "http://127.0.0.1:1".into();
+        Fresh::knowing(RoutingTable::of(ring, &answered, &BTreeMap::new()).unwrap())
+    }
+
+    /// The attempts of a request whose first one fails with this reason.
+    async fn attempts(membership: &Membership, reason: &str, timeout: Duration) -> u32 {
+        let count = Cell::new(0);
+        let send = |_, _| {
+            let outcome = [("outcome".to_owned(), "not-stored".to_owned())];
+            let details = ErrorDetails::with_error_info(reason, "rejoin", outcome);
+            let status = Status::with_error_details(Code::ResourceExhausted, "why", details);
+            count.update(|count| count + 1);
+            std::future::ready(if count.get() == 1 {
+                Err(status)
+            } else {
+                Ok(())
+            })
+        };
+        drop(any_node(membership, Instant::now() + timeout, judge_put, send).await);
+        count.get()
+    }
+
+    #[tokio::test]
+    async fn without_a_budget_an_overloaded_request_is_repeated_only_if_it_can_wait() {
+        // Shorter and longer than the longest pause.
+        let (short, long) = (Duration::from_millis(249), Duration::from_secs(60));
+        let fresh = one_node();
+        let membership = &fresh.membership;
+        assert_eq!(attempts(membership, "OVERLOADED", long).await, 2);
+        assert_eq!(attempts(membership, "DISK_FULL", long).await, 2);
+        let left = std::iter::from_fn(|| membership.retries.try_spend().then_some(()));
+        assert_eq!(left.count(), 99, "only the first retry was paid for");
+        assert_eq!(attempts(membership, "OVERLOADED", short).await, 1);
+        assert_eq!(attempts(membership, "OVERLOADED", long).await, 2);
+    }
 }

@@ -54,6 +54,7 @@ pub mod listing;
 mod liveness;
 mod membership;
 mod nodes;
+mod origin;
 // For the command line, which sends its calls to one address. Not part of the interface.
 #[doc(hidden)]
 pub mod pipeline;
@@ -62,6 +63,7 @@ mod put;
 mod put_or_save;
 pub mod resolver;
 pub mod retry;
+mod retry_budget;
 mod round_trip;
 // For the command line. Not part of the interface.
 #[doc(hidden)]

@@ -3,13 +3,16 @@
 //! Downloads the ring from any node: at startup, every ten seconds, and as soon as a reply shows that it is stale.
 //! Sends no gets or puts.
 //!
-//! Invariant: an invalid ring is ignored, and there is a minimum interval between two downloads.
+//! Invariant: an invalid ring is ignored, and there is a minimum interval between two downloads. The client moves to another cluster
+//! only if no node of its own answers, and all the addresses that it was given lead to the same other one.
 
 use crate::error::Error;
 use crate::liveness::take_responsive;
 use crate::nodes::{NodeChannel, Nodes, timed_out};
+use crate::origin::name_origin;
 use crate::placement::{CopyCount, RouteRequest, RoutingTable, Target};
-use crate::retry::judge_get;
+use crate::retry::{backoff, is_from_own_cluster, is_wrong_cluster, judge_get};
+use crate::retry_budget::RetryBudget;
 use bytes::Bytes;
 use rejoin_core::limits::{
     CLIENT_BUCKETS_MAX, CLIENT_REFRESH_GAP_MS, CLIENT_RING_TIMEOUT_MS, MEMBERS_MAX, N_MAX,
@@ -27,6 +30,7 @@ use tonic::{Code, Request, Status};
 #[derive(Debug)]
 pub struct Membership {
     pub nodes: Nodes,
+    pub retries: RetryBudget,
     /// The client's own.
     zone: Option<String>,
     seeds: Vec<Arc<str>>,
@@ -65,9 +69,12 @@ impl Fresh {
         nodes: Nodes,
         zone: Option<String>,
     ) -> Result<Self, Error> {
-        let placement = download(&nodes, seeds.clone(), &addresses).await?;
+        let placement = download(&nodes, seeds.clone(), &addresses)
+            .await
+            .map_err(|failure| failure.error)?;
         let membership = Arc::new(Membership {
             nodes,
+            retries: RetryBudget::default(),
             zone,
             seeds,
             addresses,
@@ -95,8 +102,21 @@ impl Membership {
             turn: rand::random::<u32>() as usize,
             ..request
         };
-        self.placement()
-            .route(request, |url| self.nodes.is_avoided(url))
+        let mut targets = self
+            .placement()
+            .route(request, |url| self.nodes.is_avoided(url));
+        // Through a tunnel, only the given addresses lead to the cluster.
+        let has_failed = |target: &Target| self.nodes.has_failed(&target.url);
+        if request.key.is_none() || targets.first().is_some_and(has_failed) {
+            for url in &self.seeds {
+                if targets.iter().all(|target| target.url != *url) {
+                    let url = Arc::clone(url);
+                    targets.push(Target { url, node: None });
+                }
+            }
+            targets.sort_by_cached_key(|target| self.nodes.is_avoided(&target.url));
+        }
+        targets
     }
 
     /// A receiver that is notified whenever the ring or an address changes.
@@ -140,14 +160,45 @@ impl Membership {
 
     async fn refresh(&self) {
         let candidates = self.candidates(RouteRequest::default());
-        let mut urls: Vec<Arc<str>> = candidates.into_iter().map(|target| target.url).collect();
-        urls.extend(self.seeds.iter().cloned());
-        urls.sort_by_key(|url| self.nodes.is_avoided(url)); // Stable: the order is kept otherwise.
+        let urls = candidates.into_iter().map(|target| target.url).collect();
         match download(&self.nodes, urls, &self.addresses).await {
-            Ok(fresh) => self.take(fresh),
-            Err(error) => tracing::debug!(%error, "cannot refresh the ring"),
+            Ok(fresh) => {
+                self.take(fresh);
+                self.refresh_replicas().await;
+            }
+            Err(failure) if failure.has_met_foreign && !failure.has_met_own => {
+                self.adopt().await;
+            }
+            Err(NoRing { error, .. }) => tracing::debug!(%error, "cannot refresh the ring"),
         }
-        self.refresh_replicas().await;
+    }
+
+    /// Moves to the cluster that all seeds belong to, if there is one: ours was wiped, or restored into a new one.
+    async fn adopt(&self) -> Option<()> {
+        let ask = async |url: &Arc<str>, origin: &str| {
+            let mut request = Request::new(proto::RingRequest {});
+            name_origin(&mut request, origin);
+            let line = self.nodes.line(url).ok()?;
+            ask_ring(&line, request).await.ok()
+        };
+        let (first, others) = self.seeds.split_first()?;
+        let ring = ask(first, "").await?;
+        let origin = ring.origin.clone();
+        let fresh = RoutingTable::of(ring, first, &self.addresses).ok()?;
+        for url in others {
+            // Every node accepts the empty origin, so there the answers must agree.
+            ask(url, &origin)
+                .await
+                .filter(|ring| !origin.is_empty() || ring.origin.is_empty())?;
+        }
+        tracing::warn!(
+            "no node of the cluster answers, and all given addresses lead to another one; this client now uses that cluster"
+        );
+        self.nodes.pin(&origin);
+        self.nodes.forget_failures();
+        self.known_replicas().clear();
+        self.take(fresh);
+        Some(())
     }
 
     fn take(&self, fresh: RoutingTable) {
@@ -193,6 +244,7 @@ impl Membership {
             message: "no node responded in time".to_owned(),
         };
         let mut candidates = self.candidates(RouteRequest::default());
+        let mut rounds = 0;
         while let Some(target) = take_responsive(&self.nodes, &mut candidates, deadline).await {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
@@ -224,6 +276,15 @@ impl Membership {
                     // The word of a node that answered says more than the silence of another.
                     if !matches!(last, Error::Refused { .. }) {
                         last = judged.error;
+                    }
+                    if is_wrong_cluster(&status) {
+                        line.on_foreign(&target.url);
+                        // The client may be about to adopt that cluster.
+                        if candidates.is_empty() && !matches!(last, Error::Refused { .. }) {
+                            rounds += 1;
+                            tokio::time::sleep(backoff(rounds, rand::random()).min(left)).await;
+                            candidates = self.candidates(RouteRequest::default());
+                        }
                     }
                 }
             }
@@ -259,14 +320,23 @@ async fn preference(
     within(timeout, cluster.preference_list(asked)).await
 }
 
-/// Downloads the first valid ring that a node returns.
+/// Why no ring was downloaded, and who has answered.
+struct NoRing {
+    error: Error,
+    has_met_own: bool,
+    has_met_foreign: bool,
+}
+
+/// Downloads the first valid ring that a node returns, and pins its origin.
 async fn download(
     nodes: &Nodes,
     urls: Vec<Arc<str>>,
     addresses: &BTreeMap<String, String>,
-) -> Result<RoutingTable, Error> {
+) -> Result<RoutingTable, NoRing> {
     let mut message = "no address was given".to_owned();
     let mut refusal = None;
+    let mut has_met_own = false;
+    let mut has_met_foreign = false;
     for url in urls.into_iter().take(MEMBERS_MAX) {
         let line = match nodes.line(&url) {
             Ok(line) => line,
@@ -276,14 +346,23 @@ async fn download(
             }
         };
         match ring(&line).await {
-            Ok(ring) => match RoutingTable::of(ring, &url, addresses) {
-                Ok(placement) => {
-                    line.on_answer();
-                    return Ok(placement);
+            Ok(mut ring) => {
+                let origin = std::mem::take(&mut ring.origin);
+                match RoutingTable::of(ring, &url, addresses) {
+                    Ok(placement) => {
+                        line.on_answer();
+                        // A member of an earlier release names none.
+                        if !origin.is_empty() {
+                            nodes.pin(&origin);
+                        }
+                        return Ok(placement);
+                    }
+                    Err(error) => message = format!("the ring from {url} was rejected: {error}"),
                 }
-                Err(error) => message = format!("the ring from {url} was rejected: {error}"),
-            },
+            }
             Err(status) => {
+                has_met_own |= is_from_own_cluster(&status);
+                has_met_foreign |= is_wrong_cluster(&status);
                 line.on_failure(rand::random());
                 message = format!("{url}: {}", status.message());
                 if matches!(
@@ -295,12 +374,22 @@ async fn download(
             }
         }
     }
-    Err(refusal.unwrap_or(Error::NoRing { message }))
+    Err(NoRing {
+        has_met_own,
+        has_met_foreign,
+        error: refusal.unwrap_or(Error::NoRing { message }),
+    })
 }
 
 pub(super) async fn ring(line: &NodeChannel) -> Result<proto::RingResponse, Status> {
+    ask_ring(line, Request::new(proto::RingRequest {})).await
+}
+
+async fn ask_ring(
+    line: &NodeChannel,
+    mut asked: Request<proto::RingRequest>,
+) -> Result<proto::RingResponse, Status> {
     let timeout = Duration::from_millis(CLIENT_RING_TIMEOUT_MS);
-    let mut asked = Request::new(proto::RingRequest {});
     asked.set_timeout(timeout);
     let mut cluster = line.cluster();
     within(timeout, cluster.ring(asked)).await
@@ -328,6 +417,7 @@ impl Fresh {
     pub fn knowing(placement: RoutingTable) -> Self {
         let membership = Arc::new(Membership {
             nodes: Nodes::default(),
+            retries: RetryBudget::default(),
             zone: None,
             seeds: Vec::new(),
             addresses: BTreeMap::new(),

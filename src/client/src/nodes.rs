@@ -82,6 +82,8 @@ struct Health {
     avoided_until: Option<Instant>,
     /// The last answer, unless a failure has followed it.
     answered_at: Option<Instant>,
+    /// A node of another cluster has answered since the last answer of one of ours.
+    is_foreign: bool,
 }
 
 impl Nodes {
@@ -116,6 +118,18 @@ impl Nodes {
             Err(error) => {
                 tracing::warn!(%error, "cannot load the changed certificate files; keeping the previous certificates");
             }
+        }
+    }
+
+    /// From now on, only nodes of the cluster with this origin serve this client.
+    pub fn pin(&self, origin: &str) {
+        self.bearer.pin(origin);
+    }
+
+    /// Forgets which nodes have failed or were of another cluster.
+    pub fn forget_failures(&self) {
+        for line in self.lines().open.values() {
+            *line.health() = Health::default();
         }
     }
 
@@ -325,6 +339,15 @@ impl NodeChannel {
             answered_at: Some(Instant::now()),
             ..Health::default()
         };
+    }
+
+    /// Warns, once, that `url` leads to another cluster.
+    pub fn on_foreign(&self, url: &str) {
+        if !std::mem::replace(&mut self.health().is_foreign, true) {
+            tracing::warn!(
+                "{url} leads to a node of another cluster, and is avoided; check the nodes' `advertise_client`, or give the client their addresses"
+            );
+        }
     }
 
     /// Records that the node did not reply. It is tried last for a period that grows with each failure. `jitter` is a

@@ -352,6 +352,7 @@ mod tests {
             ring_hash: ring.hash(),
             partition_count: 64,
             node: "n0".to_owned(),
+            origin: String::new(),
         }
     }
 

@@ -23,7 +23,7 @@ pub struct Judged {
     pub error: Error,
     /// Another attempt may follow.
     pub may_go_on: bool,
-    /// The node gave no answer of its own; it is avoided for a while.
+    /// The node gave no answer of its own, or belongs to another cluster; it is avoided for a while.
     pub is_node_unwell: bool,
 }
 
@@ -37,6 +37,20 @@ impl Words {
     fn is_of_no_bucket(&self) -> bool {
         self.reason == NO_SUCH_BUCKET
     }
+}
+
+/// Whether the node that was asked belongs to another cluster than the client's.
+pub(crate) fn is_wrong_cluster(status: &Status) -> bool {
+    words(status).is_some_and(|words| words.reason == "WRONG_CLUSTER")
+}
+
+/// Whether the error comes from a node of the client's cluster, and not from a proxy or the connection.
+pub(crate) fn is_from_own_cluster(status: &Status) -> bool {
+    words(status).is_some() && !is_wrong_cluster(status)
+}
+
+pub(crate) fn is_overloaded(status: &Status) -> bool {
+    words(status).is_some_and(|words| words.reason == "OVERLOADED")
 }
 
 fn words(status: &Status) -> Option<Words> {
@@ -113,7 +127,7 @@ pub fn judge_get(status: &Status) -> Judged {
             | Code::Unauthenticated
             | Code::Unimplemented
     );
-    let is_node_unwell = words.is_none() && !is_refused;
+    let is_node_unwell = (words.is_none() && !is_refused) || is_wrong_cluster(status);
     let message = status.message().to_owned();
     let error = match is_refused {
         true => Error::Refused {
@@ -167,7 +181,7 @@ pub fn judge_put(node: &str, status: &Status) -> Judged {
     Judged {
         error,
         may_go_on: (may_go_on && !is_final) || is_unknown_there,
-        is_node_unwell: false,
+        is_node_unwell: is_wrong_cluster(status),
     }
 }
 

@@ -1,10 +1,11 @@
-//! The token that identifies a client, and the interceptor that adds it to every request.
+//! The token that identifies a client, and the interceptor that adds it, and the cluster's origin, to every request.
 //!
 //! Generates no tokens, and keeps none after the client is dropped.
 //!
 //! Invariant: its text is in no `Debug` output, no error and no table of header compression. It is sent in plain text to
 //! this machine only, unless it is marked for a private network.
 
+use crate::origin::PinnedOrigin;
 use crate::tls::{AddressError, is_secured};
 use bytes::Bytes;
 use rejoin_core::limits::access::CREDENTIAL_BYTES_MAX;
@@ -70,19 +71,30 @@ impl fmt::Debug for BearerToken {
 /// A connection on which every request carries the token, if there is one.
 pub type Known = InterceptedService<Channel, Bearer>;
 
-/// Puts the token into requests.
+/// Puts the token and the origin into requests.
 #[derive(Debug, Clone, Default)]
-pub struct Bearer(Option<BearerToken>);
+pub struct Bearer {
+    token: Option<BearerToken>,
+    origin: PinnedOrigin,
+}
 
 impl Bearer {
     pub fn of(token: Option<BearerToken>) -> Self {
-        Self(token)
+        Self {
+            token,
+            origin: PinnedOrigin::default(),
+        }
+    }
+
+    /// Has the requests of this and all its clones name the cluster with this origin.
+    pub(crate) fn pin(&self, origin: &str) {
+        self.origin.set(origin);
     }
 
     /// Refuses an address to which the token would travel in plain text against its owner's will.
     pub fn check_address(&self, url: &str) -> Result<(), AddressError> {
         let is_guarded = self
-            .0
+            .token
             .as_ref()
             .is_some_and(|token| !token.is_for_private_network);
         match is_guarded && !is_secured(url) && !is_loopback(url) {
@@ -98,10 +110,11 @@ impl Bearer {
 
 impl Interceptor for Bearer {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some(BearerToken { header, .. }) = &self.0 {
+        if let Some(BearerToken { header, .. }) = &self.token {
             let metadata = request.metadata_mut();
             metadata.insert("authorization", header.clone());
         }
+        self.origin.add_to(&mut request);
         Ok(request)
     }
 }

@@ -93,6 +93,7 @@ reasons! {
         NoNews = "NO_NEWS", [Unavailable], [NotStored], "The node does not know the bucket, and has not heard from a member since it started.", "Retry, or use another node.";
         NoMetrics = "NO_METRICS", [Unavailable], [], "The node is stopping, or a shard did not report its metrics in time.", "Retry.";
         NoCluster = "NO_CLUSTER", [Unavailable, FailedPrecondition], [NotStored], "The node has not joined a cluster yet, or [its disk went backwards](operations.md#when-a-disk-goes-backwards).", "Use a member. Check the node's seeds and join token.";
+        WrongCluster = "WRONG_CLUSTER", [Unavailable], [NotStored], "The request is meant for [another cluster](reference/clients.md#the-right-cluster) than this node's.", "Check the addresses that the client was given, and each node's `advertise_client`.";
         Departed = "DEPARTED", [FailedPrecondition], [NotStored], "The node has left the cluster.", "Use a member.";
         Storage = "STORAGE", [Internal], [Unknown], "The node could not read or write its disk.", "Use another node, and read this node's log.";
         Node = "NODE", [Internal], [NotStored, Unknown], "An internal failure of the node.", "Read its log, and report the bug.";

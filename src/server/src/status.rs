@@ -431,6 +431,18 @@ pub fn stopping(outcome: Outcome) -> Status {
     new(Code::Unavailable, Reason::Stopping, Some(outcome), error)
 }
 
+/// The request names an origin that this node does not know.
+pub fn wrong_cluster() -> Status {
+    let error = "this node belongs to another cluster than the one that the client first connected to, \
+         or has just started on an empty folder; check the client's addresses, and each node's `advertise_client`";
+    new(
+        Code::Unavailable,
+        Reason::WrongCluster,
+        Some(Outcome::NotStored),
+        error,
+    )
+}
+
 /// A node that knows no cluster knows no buckets.
 pub fn no_cluster() -> Status {
     let error = "this node has not found its cluster yet; check its seeds and its join token, or \

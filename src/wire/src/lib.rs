@@ -17,6 +17,7 @@ pub mod inspection;
 pub mod key_value;
 pub mod keys;
 mod objects;
+pub mod origin;
 pub mod peer;
 pub mod pipeline;
 pub mod proto;

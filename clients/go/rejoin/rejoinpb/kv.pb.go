@@ -1669,7 +1669,7 @@ type DeleteResponse struct {
 	// Live versions that remain, as far as the coordinator knows: writes that the context did not cover. In a bucket that has a
 	// type, a survivor holds the key's whole state, so nothing was removed.
 	Survivors uint32 `protobuf:"varint,7,opt,name=survivors,proto3" json:"survivors,omitempty"`
-	// For people: there are survivors.
+	// For people: there are survivors, for example, or a validator that only warns would have refused the delete.
 	Warnings []string `protobuf:"bytes,8,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// As in GetResponse.
 	RingHash uint64 `protobuf:"fixed64,20,opt,name=ring_hash,json=ringHash,proto3" json:"ring_hash,omitempty"`

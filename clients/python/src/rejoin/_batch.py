@@ -65,6 +65,9 @@ async def _run_part(
             settled[index] = result
 
     async def send(node: Node, timeout: float) -> None:
+        # If a node refuses a stream while gRPC is writing to it, gRPC drops the proof that nothing was stored.
+        if effect is Effect.WRITE:
+            timeout = await node.check_origin(timeout)
         sent = [index for index in range(len(requests)) if index not in settled]
         unanswered = dict(enumerate(sent))
         ending = Failure(StatusCode.UNKNOWN, f"{node.address} ended the batch without a reply to this item")
@@ -74,10 +77,7 @@ async def _run_part(
                     record(unanswered.pop(position), outcome)
         except AioRpcError as error:
             ending = Failure.of_call(error)
-            if ending.reason:
-                node.liveness.on_response()
-            else:
-                node.on_silence()
+            cluster.on_failure(node, ending)
         for index in unanswered.values():
             record(index, ending)
         for index in sent:

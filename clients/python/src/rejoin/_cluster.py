@@ -3,12 +3,14 @@
 Downloads the ring at the start, every ten seconds, and when a reply shows that it is stale.
 
 Invariant: a request ends by its deadline, is in flight at one node at a time, and is repeated only if its error allows.
+The client moves to another cluster only if no node of its own answers, and all seeds lead to the same other one.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import logging
 import random
 import time
@@ -18,9 +20,20 @@ from typing import TypeVar
 from grpc.aio import AioRpcError
 
 from rejoin import _fork
-from rejoin._errors import Effect, Failure, RefusedError, RejoinError, UnavailableError, is_answer, may_try_another_node
+from rejoin._errors import (
+    WRONG_CLUSTER,
+    Effect,
+    Failure,
+    RefusedError,
+    RejoinError,
+    UnavailableError,
+    is_answer,
+    may_try_another_node,
+)
 from rejoin._liveness import Liveness
 from rejoin._node import Node
+from rejoin._origin import Origin
+from rejoin._retry_budget import RetryBudget
 from rejoin._routing import Route, Routing
 from rejoin.v1 import cluster_pb2
 
@@ -50,11 +63,22 @@ class Cluster:
     """The nodes of one client."""
 
     def __init__(
-        self, seeds: Sequence[str], addresses: Mapping[str, str], dial: Callable[[str], Node], timeout: float, zone: str
+        self,
+        seeds: Sequence[str],
+        addresses: Mapping[str, str],
+        dial: Callable[[str], Node],
+        origin: Origin,
+        timeout: float,
+        zone: str,
     ) -> None:
         self.timeout = timeout
         self.members: dict[str, Node] = {}
         self.is_closed = False
+        self.on_adoption: Callable[[], None] = lambda: None
+        self._origin = origin
+        self._retries = RetryBudget()
+        # The addresses that have led to another cluster. Each is reported once.
+        self._foreign: set[str] = set()
         self._addresses = addresses
         self._dial = dial
         self._seeds = seeds
@@ -68,7 +92,7 @@ class Cluster:
         _fork.protect(self)
 
     async def start(self) -> None:
-        await self._refresh()
+        self._take(*await self.call(Effect.READ, functools.partial(_download, "")))
         self.spawn(self._keep_fresh)
 
     async def close(self) -> None:
@@ -106,6 +130,24 @@ class Cluster:
         if ring_hash not in (0, self._ring.ring_hash):
             self._stale.set()
 
+    def on_failure(self, node: Node, failure: Failure) -> None:
+        """Avoids a node that gave no answer of its own, or belongs to another cluster."""
+        if not failure.reason:
+            node.on_silence()
+            self._stale.set()
+            return
+        node.liveness.on_response()
+        if failure.reason == WRONG_CLUSTER:
+            self.on_foreign(node)
+
+    def on_foreign(self, node: Node) -> None:
+        node.on_silence()
+        self._stale.set()
+        if node.address not in self._foreign:
+            self._foreign.add(node.address)
+            advice = "check the nodes' `advertise_client`, or pass `addresses`"
+            _log.warning("%s leads to a node of another cluster, and is avoided; %s", node.address, advice)
+
     def addressed_members(self) -> list[Node]:
         """The connection of each member whose address is known. Members that share an address share a connection."""
         members = self._ring.members
@@ -131,6 +173,7 @@ class Cluster:
         deadline = time.monotonic() + (self.timeout if timeout is None else timeout)
         error: RejoinError = UnavailableError("the time was up before a node was asked", "DEADLINE")
         untried: list[Node] = []
+        self._retries.on_request()
         for attempt in range(ATTEMPTS_MAX):
             if self.is_closed:
                 raise RuntimeError("the client is closed")
@@ -150,7 +193,11 @@ class Cluster:
                 is_final = isinstance(error, RefusedError) or error.reason == "NO_WHOLE_REPLICA"
                 if not is_final and (is_answer(failed) or not is_answer(error)):
                     error = failed
-            await asyncio.sleep(min(backoff(attempt), deadline - time.monotonic()))
+                is_throttled = failed._is_node_overloaded and not self._retries.try_spend()
+                pause = backoff(ATTEMPTS_MAX if is_throttled else attempt)
+                if is_throttled and time.monotonic() + pause >= deadline:
+                    raise
+            await asyncio.sleep(min(pause, deadline - time.monotonic()))
         raise error
 
     async def _take_responsive(self, untried: list[Node], deadline: float) -> Node:
@@ -173,11 +220,7 @@ class Cluster:
                 reply = await send(node, left / 2 if effect is Effect.READ else left)
             except AioRpcError as error:
                 failure = Failure.of_call(error)
-                if failure.reason:
-                    node.liveness.on_response()
-                else:
-                    node.on_silence()
-                    self._stale.set()
+                self.on_failure(node, failure)
                 raise failure.error(effect) from error
         node.on_answer()
         return reply
@@ -195,13 +238,44 @@ class Cluster:
                 _log.debug("the ring was not refreshed: %s", error)
 
     async def _refresh(self) -> None:
-        async def send(node: Node, timeout: float) -> tuple[Node, cluster_pb2.RingResponse]:
-            ring = await node.cluster.Ring(cluster_pb2.RingRequest(), timeout=timeout, metadata=node.metadata)
-            if not ring.members:
-                raise UnavailableError(f"{node.address} knows no members yet")
-            return node, ring
+        """Asks each node once and without pauses, because requests may be waiting for an adoption."""
+        errors: list[RejoinError] = []
+        for node in self.candidates(None):
+            try:
+                return self._take(node, await self._ask_ring(node, self._origin.pinned))
+            except RejoinError as error:
+                errors.append(error)
+        if any(map(is_answer, errors)) or all(error.reason != WRONG_CLUSTER for error in errors):
+            raise errors[-1]
+        await self._adopt()
 
-        asked, self._ring = await self.call(Effect.READ, send)
+    async def _adopt(self) -> None:
+        """Moves to the cluster that all seeds belong to, if any: ours was wiped, or restored into a new one."""
+        first, *others = (self._nodes[address] for address in self._seeds)
+        ring = await self._ask_ring(first, "")
+        for node in others:
+            # Every node accepts the empty origin, so there the answers must agree.
+            if (await self._ask_ring(node, ring.origin)).origin and not ring.origin:
+                raise UnavailableError(f"{first.address} and {node.address} lead to different clusters")
+        _log.warning(
+            "no node of the cluster answers, and all given addresses lead to another one; "
+            "this client now uses that cluster"
+        )
+        self._origin.pinned = ring.origin
+        for node in self._nodes.values():
+            node.forget_failures()
+        self.on_adoption()
+        self._take(first, ring)
+
+    async def _ask_ring(self, node: Node, origin: str) -> cluster_pb2.RingResponse:
+        send = functools.partial(_download, origin)
+        _, ring = await self._attempt(node, Effect.READ, send, time.monotonic() + self.timeout, is_feed=False)
+        return ring
+
+    def _take(self, asked: Node, ring: cluster_pb2.RingResponse) -> None:
+        # A member of an earlier release names no origin.
+        self._origin.pinned = ring.origin or self._origin.pinned
+        self._ring = ring
         self._routing = Routing(self._ring, self._zone)
         # The node that answered stands in for members whose address it does not know.
         self.members = {
@@ -225,3 +299,10 @@ class Cluster:
                 await node.close()
 
         self.spawn(drain)
+
+
+async def _download(origin: str, node: Node, timeout: float) -> tuple[Node, cluster_pb2.RingResponse]:
+    ring = await node.cluster.Ring(cluster_pb2.RingRequest(), timeout=timeout, metadata=node.metadata_for(origin))
+    if not ring.members:
+        raise UnavailableError(f"{node.address} knows no members yet")
+    return node, ring

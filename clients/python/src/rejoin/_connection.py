@@ -106,9 +106,9 @@ class Connection:
             "/grpc.health.v1.Health/Check", request_serializer=bytes, response_deserializer=bytes
         )
 
-    async def check_health(self, timeout: float) -> None:
+    async def check_health(self, timeout: float, metadata: tuple[tuple[str, str], ...] = ()) -> None:
         """The cheapest request that a node answers. It needs no credentials."""
-        await self._health(b"", timeout=timeout)
+        await self._health(b"", timeout=timeout, metadata=metadata)
 
     async def connect(self, timeout: float) -> bool:
         """Whether the connection is established within the timeout."""

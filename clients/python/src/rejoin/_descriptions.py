@@ -43,6 +43,7 @@ class Descriptions:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._known: dict[str, tuple[Description, float]] = {}
+        cluster.on_adoption = self._known.clear
 
     async def get(self, bucket: str, deadline: float) -> Description:
         description, until = self._known.get(bucket, (Description(), 0.0))

@@ -20,6 +20,8 @@ from rejoin.v1 import kv_pb2
 
 # Another node may know the bucket, if the bucket is new or this node has just started.
 NO_SUCH_BUCKET = "NO_SUCH_BUCKET"
+# The node belongs to another cluster than the client's, and counts as one that cannot be reached.
+WRONG_CLUSTER = "WRONG_CLUSTER"
 
 CODES = {code.value[0]: code for code in StatusCode}
 _TRANSIENT_CODES = {StatusCode.UNAVAILABLE, StatusCode.DEADLINE_EXCEEDED}
@@ -38,6 +40,8 @@ class RejoinError(Exception):
     """A request failed. `reason` is the node's word for the cause, such as `NO_SUCH_BUCKET`; it may be empty."""
 
     _advice = ""
+    # The reason alone does not tell: the client also reports `OVERLOADED` when its own request slots are taken.
+    _is_node_overloaded = False
 
     def __init__(self, message: str, reason: str = "") -> None:
         super().__init__(message, reason)
@@ -106,7 +110,9 @@ class Failure:
             return UnknownOutcomeError(self.message, self.reason)
         else:
             is_refused = self.code in _REQUEST_AT_FAULT
-        return (RefusedError if is_refused else UnavailableError)(self.message, self.reason)
+        error = (RefusedError if is_refused else UnavailableError)(self.message, self.reason)
+        error._is_node_overloaded = self.reason == "OVERLOADED"
+        return error
 
 
 def zones_failure(wanted: int, zones: Sequence[str]) -> Failure | None:
@@ -131,8 +137,8 @@ def call_error(code: StatusCode, message: str, details: bytes | None = None) -> 
 
 
 def is_answer(error: RejoinError) -> bool:
-    """Whether a node has named a cause, and not just been silent or late."""
-    return error.reason not in ("", "UNREACHABLE", "DEADLINE")
+    """Whether a node of the client's cluster has named a cause, and not just been silent or late."""
+    return error.reason not in ("", "UNREACHABLE", "DEADLINE", WRONG_CLUSTER)
 
 
 def may_try_another_node(error: RejoinError) -> bool:

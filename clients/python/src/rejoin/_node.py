@@ -7,15 +7,18 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import random
 import time
 from collections.abc import AsyncIterator
 
 from google.protobuf.message import Message
+from grpc.aio import AioRpcError
 
 from rejoin._connection import Connection, Security
-from rejoin._errors import RefusedError, UnavailableError
-from rejoin._liveness import Liveness
+from rejoin._errors import WRONG_CLUSTER, Failure, RefusedError, UnavailableError
+from rejoin._liveness import SIGN_OF_LIFE_S, Liveness
+from rejoin._origin import ORIGIN_HEADER, Origin
 from rejoin._pipeline import Method, Pipeline, Reply
 from rejoin.v1 import kv_pb2
 
@@ -31,9 +34,10 @@ REQUESTS_MAX = 48
 class Node:
     """The node at `host:port`. Its stubs are those of the connection for requests."""
 
-    def __init__(self, address: str, security: Security, pipelining: bool) -> None:
+    def __init__(self, address: str, security: Security, origin: Origin, pipelining: bool) -> None:
         self.address = address
-        self.metadata = () if security.token is None else (("authorization", f"Bearer {security.token}"),)
+        self._authorization = () if security.token is None else (("authorization", f"Bearer {security.token}"),)
+        self._origin = origin
         self._security = security
         self._exposes_token = security.exposes_token(address)
         self._connection = Connection(address, security)
@@ -53,12 +57,25 @@ class Node:
         self.is_closed = False
         self._avoid_s = AVOID_S
         self._avoided_until = 0.0
+        self._answered_at = -math.inf
+
+    @property
+    def metadata(self) -> tuple[tuple[str, str], ...]:
+        """What a call that starts now must carry."""
+        return self.metadata_for(self._origin.pinned)
+
+    def metadata_for(self, origin: str) -> tuple[tuple[str, str], ...]:
+        return (*self._authorization, (ORIGIN_HEADER, origin)) if origin else self._authorization
 
     def is_avoided(self) -> bool:
         return time.monotonic() < self._avoided_until
 
-    def on_answer(self) -> None:
+    def forget_failures(self) -> None:
         self._avoid_s, self._avoided_until = AVOID_S, 0.0
+
+    def on_answer(self) -> None:
+        self._answered_at = time.monotonic()
+        self.forget_failures()
         self.liveness.on_response()
 
     def on_silence(self) -> None:
@@ -79,6 +96,18 @@ class Node:
             yield
         finally:
             self._slots.release()
+
+    async def check_origin(self, timeout: float) -> float:
+        """Asks a node that has not answered lately, and fails if it is of another cluster. Returns the time left."""
+        start = time.monotonic()
+        if self._origin.pinned and start > self._answered_at + SIGN_OF_LIFE_S:
+            try:
+                await self._connection.check_health(timeout / 2, self.metadata)
+            except AioRpcError as error:
+                # Any other failure may be that of a proxy that does not pass health checks on.
+                if Failure.of_call(error).reason == WRONG_CLUSTER:
+                    raise
+        return timeout - (time.monotonic() - start)
 
     async def call(self, method: Method[Reply], request: Message, timeout: float) -> Reply:
         """Makes one call while `connected`: over the shared stream if that takes it, or else as a unary call."""

@@ -17,7 +17,15 @@ from rejoin import _fork
 from rejoin._cluster import REFRESH_S_MIN, Cluster, backoff
 from rejoin._connection import Connection
 from rejoin._coverage import WRONG_NODE, Coverage
-from rejoin._errors import Effect, Failure, RefusedError, RejoinError, UnavailableError, may_try_another_node
+from rejoin._errors import (
+    WRONG_CLUSTER,
+    Effect,
+    Failure,
+    RefusedError,
+    RejoinError,
+    UnavailableError,
+    may_try_another_node,
+)
 from rejoin._node import Node
 from rejoin._values import Change, Resync
 from rejoin.v1 import kv_pb2
@@ -118,6 +126,8 @@ class Watch:
         while True:
             position = request.position
             error = await self._listen(node, request)
+            if error.reason == WRONG_CLUSTER:
+                self._cluster.on_foreign(node)
             self._coverage.forget(node)
             self._on_opening(node, error)
             if not may_try_another_node(error):

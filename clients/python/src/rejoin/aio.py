@@ -28,6 +28,7 @@ from rejoin._errors import Effect, RefusedError, UnavailableError
 from rejoin._existing import differences
 from rejoin._listing import Listing
 from rejoin._node import Node
+from rejoin._origin import Origin
 from rejoin._types import Cart, Counter, Extreme, Map, Set
 from rejoin._values import ACKS, Ack, Plugin, Quorum, as_document, as_quorum, as_ttl_ms
 from rejoin._watch import Watch
@@ -89,7 +90,10 @@ async def connect(
     seeds = [_address(url, tls) for url in random.sample(urls, len(urls))]
     addresses = {name: _address(url, tls) for name, url in (addresses or {}).items()}
     zone = os.environ.get("REJOIN_ZONE", "") if zone is None else zone
-    cluster = Cluster(seeds, addresses, lambda address: Node(address, security, pipelining), timeout, zone)
+    origin = Origin()
+    cluster = Cluster(
+        seeds, addresses, lambda address: Node(address, security, origin, pipelining), origin, timeout, zone
+    )
     try:
         await cluster.start()
     except BaseException:

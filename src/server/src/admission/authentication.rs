@@ -9,7 +9,6 @@ use super::request_trace::{request_id, say_name};
 use super::rules::rule;
 use super::slots::ConnectionUse;
 use crate::status;
-use futures_util::future::{Either, Ready, ready};
 use rejoin_core::limits::access::ACCESS_LOOK_MS;
 use rejoin_security::access::{Access, Look};
 use rejoin_security::audit::{AuditEvent, AuditLine};
@@ -18,94 +17,51 @@ use rejoin_security::connection::ConnectionInfo;
 use rejoin_security::policy::Requirement;
 use rejoin_system::supervisor::blocking;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
-use tower::{Layer, Service};
+use tonic::Status;
 
-/// The layer around all services of a listener.
-#[derive(Clone)]
-pub struct AuthenticationLayer {
-    access: Arc<Access>,
-}
-
-impl AuthenticationLayer {
-    pub fn new(access: Arc<Access>) -> Self {
-        Self { access }
+/// Puts the caller's `Permission` into a request that needs one.
+#[allow(clippy::result_large_err)] // Its callers return it as it is.
+pub fn authenticate<B>(access: &Arc<Access>, request: &mut http::Request<B>) -> Result<(), Status> {
+    let rule = rule(request.uri().path());
+    if rule.is_some_and(|rule| rule.need == Requirement::Nothing) {
+        return Ok(());
     }
-}
-
-impl<S> Layer<S> for AuthenticationLayer {
-    type Service = Authenticated<S>;
-
-    fn layer(&self, inner: S) -> Authenticated<S> {
-        Authenticated {
-            access: Arc::clone(&self.access),
-            inner,
-        }
-    }
-}
-
-/// Services that only known callers reach.
-#[derive(Clone)]
-pub struct Authenticated<S> {
-    access: Arc<Access>,
-    inner: S,
-}
-
-impl<S, B, P> Service<http::Request<B>> for Authenticated<S>
-where
-    S: Service<http::Request<B>, Response = http::Response<P>>,
-    P: Default,
-{
-    type Response = S::Response;
-    type Error = S::Error;
-    type Future = Either<S::Future, Ready<Result<S::Response, S::Error>>>;
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.inner.poll_ready(cx)
-    }
-
-    fn call(&mut self, mut request: http::Request<B>) -> Self::Future {
-        let rule = rule(request.uri().path());
-        if rule.is_some_and(|rule| rule.need == Requirement::Nothing) {
-            return Either::Left(self.inner.call(request));
-        }
-        let id = request_id(request.headers());
-        let connection = request.extensions().get::<ConnectionInfo>();
-        let connection = connection.cloned().unwrap_or_default();
-        let authorization = request.headers().get_all(http::header::AUTHORIZATION);
-        let authorization = authorization.iter().map(|header| header.as_bytes());
-        match self.access.identify(&connection, authorization) {
-            Ok(caller) => {
-                if let Some(connection) = request.extensions().get::<Arc<ConnectionUse>>() {
-                    connection.note_known();
-                }
-                // Inner layers need the caller's name, not the secret.
-                request.headers_mut().remove(http::header::AUTHORIZATION);
-                request.extensions_mut().insert(Permission {
-                    client: Arc::new(KnownCaller {
-                        access: Arc::clone(&self.access),
-                        caller,
-                    }),
-                    rule,
-                    request: id,
-                });
-                Either::Left(self.inner.call(request))
+    let id = request_id(request.headers());
+    let connection = request.extensions().get::<ConnectionInfo>();
+    let connection = connection.cloned().unwrap_or_default();
+    let authorization = request.headers().get_all(http::header::AUTHORIZATION);
+    let authorization = authorization.iter().map(|header| header.as_bytes());
+    match access.identify(&connection, authorization) {
+        Ok(caller) => {
+            if let Some(connection) = request.extensions().get::<Arc<ConnectionUse>>() {
+                connection.note_known();
             }
-            Err(refusal) => {
-                let attempt = Attempt {
-                    caller: None,
-                    remote: connection.remote,
-                    rpc: request.uri().path(),
-                    request: &id,
-                };
-                self.access.on_refusal(&refusal, attempt);
-                let mut refused = status::of_refusal(&refusal);
-                say_name(refused.metadata_mut(), &id);
-                Either::Right(ready(Ok(refused.into_http())))
-            }
+            // The services need the caller's name, not the secret.
+            request.headers_mut().remove(http::header::AUTHORIZATION);
+            request.extensions_mut().insert(Permission {
+                client: Arc::new(KnownCaller {
+                    access: Arc::clone(access),
+                    caller,
+                }),
+                rule,
+                request: id,
+            });
+            Ok(())
+        }
+        Err(refusal) => {
+            let attempt = Attempt {
+                caller: None,
+                remote: connection.remote,
+                rpc: request.uri().path(),
+                request: &id,
+            };
+            access.on_refusal(&refusal, attempt);
+            let mut refused = status::of_refusal(&refusal);
+            say_name(refused.metadata_mut(), &id);
+            Err(refused)
         }
     }
 }

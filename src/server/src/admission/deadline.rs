@@ -18,13 +18,6 @@ use tonic::{Request, Status};
 /// The part of a client's deadline that is reserved for sending the response.
 pub const RETURN_MS: u64 = 20;
 
-/// Refuses a deadline that has passed before the request is read.
-#[allow(clippy::result_large_err)] // The signature is tonic's.
-pub fn intercept(request: Request<()>) -> Result<Request<()>, Status> {
-    timeout_ms(request.metadata())?;
-    Ok(request)
-}
-
 /// Milliseconds that the node may take.
 #[allow(clippy::result_large_err)] // Its callers return it as it is.
 pub fn timeout_ms(metadata: &MetadataMap) -> Result<u64, Status> {
@@ -50,7 +43,13 @@ pub fn check_write(deadline: Deadline) -> Result<(), Status> {
 /// The timeout that the client asks for; a stream may have any timeout.
 #[allow(clippy::result_large_err)] // Its callers return it as it is.
 pub fn asked_ms(metadata: &MetadataMap) -> Result<Option<u64>, Status> {
-    let Some(header) = metadata.get("grpc-timeout") else {
+    header_ms(metadata.as_ref())
+}
+
+/// The same before the request is decoded.
+#[allow(clippy::result_large_err)] // Its callers return it as it is.
+pub fn header_ms(headers: &http::HeaderMap) -> Result<Option<u64>, Status> {
+    let Some(header) = headers.get("grpc-timeout") else {
         return Ok(None);
     };
     let text = header.to_str().unwrap_or_default();

@@ -1,8 +1,7 @@
 //! What a connection and its requests pass before a service sees them.
 //!
-//! In order: `distribution` (a slot, a thread), `acceptor` (the handshake), `shutdown`, `request_limit`, `budget`, `authentication` (before a byte of the body
-//! is read), `deadline`, and `authorization` (when the request is decoded and its bucket is known). Knows nothing of what a service
-//! does.
+//! A connection passes `distribution` (a slot, a thread) and `acceptor` (the handshake). Each of its requests passes `step` before
+//! a byte of its body is read, and `authorization` when it is decoded and its bucket is known. Knows nothing of what a service does.
 //!
 //! Invariant: a request that is refused here has changed nothing. No service is served without authorization, and the audit line
 //! of an administrator's action is on the disk before the action begins.
@@ -18,6 +17,7 @@ pub(crate) mod connection;
 pub(crate) mod connection_limit;
 pub mod deadline;
 pub(crate) mod distribution;
+pub(crate) mod origin;
 pub mod pauses;
 pub mod permission;
 mod read_turn;
@@ -27,3 +27,4 @@ pub(crate) mod request_trace;
 pub mod rules;
 pub(crate) mod shutdown;
 pub mod slots;
+pub(crate) mod step;

@@ -1,7 +1,6 @@
-//! The layer around all services of the client listener that limits the requests in flight per connection, and the time until
-//! each response begins.
+//! Limits the requests in flight on each connection of the client listener, and the time until each response begins.
 //!
-//! HTTP/2's settings announce the limit, and a client normally waits by itself; the layer is for clients that do not. Statuses
+//! HTTP/2's settings announce the limit, and a client normally waits by itself; this is for clients that do not. Statuses
 //! that the gRPC library creates before a handler has seen the request get a reason here. Decodes no message.
 //!
 //! Invariant: no status leaves this listener without a reason, but those of health and reflection.
@@ -11,14 +10,11 @@ use super::connection::Arrived;
 use super::rules::only_reads;
 use crate::status;
 use rejoin_core::limits::resolving::BINDING_MS_MAX;
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
+use tokio::sync::OwnedSemaphorePermit;
 use tonic::Status;
 use tonic::body::Body;
-use tower::{Layer, Service};
 
 /// Methods that take long because clients send much data: each has its own timeouts, per part and for the result.
 const UPLOADS: [&str; 3] = [
@@ -34,11 +30,13 @@ const BINDINGS: [&str; 3] = [
     "/rejoin.v1.Plugins/Activate",
 ];
 
-/// The layer around all services of a listener.
-#[derive(Clone, Copy)]
-pub struct RequestLimitLayer {
-    /// How long a request may take until its answer begins; not for uploads, whose handlers bound each of their steps.
-    pub stall_timeout: Duration,
+/// A request that holds one of its connection's places.
+pub struct LimitedRequest {
+    place: Option<OwnedSemaphorePermit>,
+    /// Clients of health and reflection expect the standard gRPC statuses.
+    is_grpcs: bool,
+    only_reads: bool,
+    stall_timeout: Option<Duration>,
 }
 
 /// How long the answer to a method may take to begin.
@@ -52,66 +50,38 @@ fn timeout_of(path: &str, stall_timeout: Duration) -> Option<Duration> {
     }
 }
 
-impl<S> Layer<S> for RequestLimitLayer {
-    type Service = Bounded<S>;
-
-    fn layer(&self, inner: S) -> Bounded<S> {
-        Bounded {
-            inner,
-            stall_timeout: self.stall_timeout,
-        }
-    }
-}
-
-/// Services whose requests are bounded.
-#[derive(Clone)]
-pub struct Bounded<S> {
-    inner: S,
-    stall_timeout: Duration,
-}
-
-impl<S, B> Service<http::Request<B>> for Bounded<S>
-where
-    S: Service<http::Request<B>, Response = http::Response<Body>>,
-    S::Future: Send + 'static,
-    S::Error: 'static,
-{
-    type Response = http::Response<Body>;
-    type Error = S::Error;
-    type Future = Pin<Box<dyn Future<Output = HttpResult<S::Error>> + Send>>;
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.inner.poll_ready(cx)
-    }
-
-    fn call(&mut self, request: http::Request<B>) -> Self::Future {
-        if !is_grpc(&request) {
-            return Box::pin(async { Ok(not_grpc()) });
-        }
-        let arrived = request.extensions().get::<Arrived>();
-        let place = arrived.map(|arrived| Arc::clone(&arrived.places).try_acquire_owned());
-        let Ok(place) = place.transpose() else {
-            return Box::pin(async { Ok(status::too_many_requests().into_http()) });
-        };
+impl LimitedRequest {
+    #[allow(clippy::result_large_err)] // Its callers return it as it is.
+    pub fn begin<B>(request: &http::Request<B>, stall_timeout: Duration) -> Result<Self, Status> {
+        let place = request
+            .extensions()
+            .get::<Arrived>()
+            .map(|arrived| Arc::clone(&arrived.places).try_acquire_owned())
+            .transpose()
+            .map_err(|_| status::too_many_requests())?;
         let path = request.uri().path();
-        // Clients of health and reflection expect the standard gRPC statuses.
-        let is_grpcs = path.starts_with("/grpc.");
-        let only_reads = only_reads(path);
-        let stall_timeout = timeout_of(path, self.stall_timeout);
-        let answering = self.inner.call(request);
-        Box::pin(async move {
-            let response = match stall_timeout {
-                None => answering.await?,
-                Some(stall_timeout) => match tokio::time::timeout(stall_timeout, answering).await {
-                    Ok(answered) => answered?,
-                    Err(_) => status::too_slow(stall_timeout, only_reads).into_http(),
-                },
-            };
-            drop(place); // The rest of a stream is bounded by the budget for unread bytes.
-            Ok(match is_grpcs {
-                true => response,
-                false => reasoned(response),
-            })
+        Ok(Self {
+            place,
+            is_grpcs: path.starts_with("/grpc."),
+            only_reads: only_reads(path),
+            stall_timeout: timeout_of(path, stall_timeout),
+        })
+    }
+
+    /// Waits for the start of the answer, and gives the place back.
+    pub async fn answer<E>(self, answering: impl Future<Output = HttpResult<E>>) -> HttpResult<E> {
+        let response = match self.stall_timeout {
+            None => answering.await?,
+            Some(stall_timeout) => match tokio::time::timeout(stall_timeout, answering).await {
+                Ok(answered) => answered?,
+                Err(_) => status::too_slow(stall_timeout, self.only_reads).into_http(),
+            },
+        };
+        drop(self.place); // The rest of a stream is bounded by the budget for unread bytes.
+        Ok(if self.is_grpcs {
+            response
+        } else {
+            reasoned(response)
         })
     }
 }
@@ -125,7 +95,7 @@ pub(crate) fn is_grpc<B>(request: &http::Request<B>) -> bool {
 }
 
 /// The response that the gRPC specification requires, for both HTTP and gRPC clients.
-fn not_grpc() -> http::Response<Body> {
+pub fn not_grpc() -> http::Response<Body> {
     let mut response = status::not_grpc().into_http();
     *response.status_mut() = http::StatusCode::UNSUPPORTED_MEDIA_TYPE;
     response
@@ -156,7 +126,6 @@ mod tests {
     use tokio::sync::Semaphore;
     use tonic::Code;
     use tonic_types::StatusExt as _;
-    use tower::{ServiceExt as _, service_fn};
 
     const PUT: &str = "/rejoin.v1.Kv/Put";
 
@@ -178,86 +147,74 @@ mod tests {
     const SHORT: Duration = Duration::from_millis(20);
     const LONG: Duration = Duration::from_secs(600);
 
+    async fn answer(
+        path: &'static str,
+        stall_timeout: Duration,
+        answering: impl Future<Output = http::Response<Body>>,
+    ) -> http::Response<Body> {
+        let limited = LimitedRequest::begin(&asking(path), stall_timeout).expect("a place");
+        let Ok(response) = limited
+            .answer(async { Ok::<_, Infallible>(answering.await) })
+            .await;
+        response
+    }
+
     #[tokio::test]
     async fn uploads_and_bindings_outlast_other_requests_which_are_told_why_they_ended() {
         let (arrive, arrived) = tokio::sync::watch::channel(false);
-        let waiting = service_fn(move |_: http::Request<()>| {
+        let waiting = |path| {
             let mut arrived = arrived.clone();
-            async move {
+            answer(path, SHORT, async move {
                 drop(arrived.wait_for(|is_whole| *is_whole).await);
-                Ok::<_, Infallible>(http::Response::new(Body::empty()))
-            }
-        });
-        let waiting = RequestLimitLayer {
-            stall_timeout: SHORT,
-        }
-        .layer(waiting);
+                http::Response::new(Body::empty())
+            })
+        };
         let uploads: Vec<_> = [UPLOADS, BINDINGS]
             .as_flattened()
             .iter()
             .inspect(|path| assert!(rule(path).is_some(), "{path} is no method"))
-            .map(|path| tokio::spawn(waiting.clone().oneshot(asking(path))))
+            .map(|path| tokio::spawn(waiting(*path)))
             .collect();
         // Begun later, so that the uploads have waited for longer when it ends.
-        let put = waiting.clone().oneshot(asking(PUT)).await;
-        let put = put.unwrap_or_else(|never| match never {});
-        let (code, reason, outcome) = told(&put).expect("a status");
+        let (code, reason, outcome) = told(&waiting(PUT).await).expect("a status");
         assert_eq!((code, &*reason), (Code::DeadlineExceeded, "DEADLINE"));
         assert_eq!(outcome.as_deref(), Some("unknown"), "it may go on");
-        let get = waiting.oneshot(asking("/rejoin.v1.Kv/Get")).await;
-        let (_, _, outcome) = told(&get.unwrap_or_else(|never| match never {})).expect("a status");
+        let (_, _, outcome) = told(&waiting("/rejoin.v1.Kv/Get").await).expect("a status");
         assert_eq!(outcome, None);
         arrive.send(true).expect("they wait");
         for upload in uploads {
-            let answered = upload.await.expect("no panic");
-            assert_eq!(told(&answered.unwrap_or_else(|never| match never {})), None);
+            assert_eq!(told(&upload.await.expect("no panic")), None);
         }
     }
 
     #[tokio::test]
     async fn what_is_beyond_the_places_of_a_connection_is_told_with_its_reason_and_outcome() {
-        let arrived = Arrived {
+        let mut request = asking(PUT);
+        request.extensions_mut().insert(Arrived {
             info: ConnectionInfo::default(),
             account: ListenerBudget::new("tests", BudgetBounds::CLIENTS).open(),
             places: Arc::new(Semaphore::new(REQUESTS_PER_CONNECTION_MAX)),
             connection: Arc::new(ConnectionUse::begun(Instant::now())),
             delay: PauseWatch::new().watch(0),
-        };
-        let stuck =
-            service_fn(|_: http::Request<()>| std::future::pending::<HttpResult<Infallible>>());
-        let stuck = RequestLimitLayer {
-            stall_timeout: LONG,
-        }
-        .layer(stuck);
-        let ask = || {
-            let mut request = asking(PUT);
-            request.extensions_mut().insert(arrived.clone());
-            let answering: Pin<Box<dyn Future<Output = HttpResult<Infallible>> + Send>> =
-                stuck.clone().call(request);
-            answering
-        };
-        let under_way: Vec<_> = (0..REQUESTS_PER_CONNECTION_MAX).map(|_| ask()).collect();
-        let refused = ask().await.unwrap_or_else(|never| match never {});
+        });
+        let under_way: Vec<_> = (0..REQUESTS_PER_CONNECTION_MAX)
+            .map(|_| LimitedRequest::begin(&request, LONG).expect("a place"))
+            .collect();
+        let refused = LimitedRequest::begin(&request, LONG).err();
+        let refused = refused.expect("no place is left").into_http();
         let (code, reason, outcome) = told(&refused).expect("a status");
         assert_eq!((code, &*reason), (Code::ResourceExhausted, "OVERLOADED"));
         assert_eq!(outcome.as_deref(), Some("not-stored"));
         drop(under_way);
-        let waiting = tokio::time::timeout(Duration::ZERO, ask()).await;
-        assert!(waiting.is_err(), "its place was given back");
+        assert!(
+            LimitedRequest::begin(&request, LONG).is_ok(),
+            "its place was given back"
+        );
     }
 
     #[tokio::test]
     async fn a_status_of_the_library_gets_a_reason_and_one_of_ours_keeps_its_own() {
-        let answers = |status: Status| {
-            let answered = service_fn(move |_: http::Request<()>| {
-                let response = status.clone().into_http();
-                async move { Ok::<http::Response<Body>, Infallible>(response) }
-            });
-            RequestLimitLayer {
-                stall_timeout: LONG,
-            }
-            .layer(answered)
-        };
+        let answers = |path, status: Status| answer(path, LONG, async { status.into_http() });
         for (bare, code, reason) in [
             (
                 Status::out_of_range("too long"),
@@ -275,19 +232,15 @@ mod tests {
                 "NOT_SUPPORTED",
             ),
         ] {
-            let response = answers(bare.clone()).oneshot(asking(PUT)).await;
-            let response = response.unwrap_or_else(|never| match never {});
+            let response = answers(PUT, bare.clone()).await;
             let outcome = Some("not-stored".to_owned());
             assert_eq!(told(&response), Some((code, reason.to_owned(), outcome)));
-            let health = asking("/grpc.health.v1.Health/Check");
-            let response = answers(bare).oneshot(health).await;
-            assert_eq!(told(&response.unwrap_or_else(|never| match never {})), None);
+            let health = answers("/grpc.health.v1.Health/Check", bare).await;
+            assert_eq!(told(&health), None);
         }
         let ours = status::internal("broken".to_owned());
-        let response = answers(ours).oneshot(asking(PUT)).await;
-        let response = response.unwrap_or_else(|never| match never {});
         assert_eq!(
-            told(&response),
+            told(&answers(PUT, ours).await),
             Some((
                 Code::Internal,
                 "NODE".to_owned(),

@@ -1,4 +1,4 @@
-//! The layer that ends the open streams of clients when the node stops.
+//! Ends the open streams of clients when the node stops.
 //!
 //! An idle request stream would keep its connection open and delay the shutdown. Once the node stops, each request stream that
 //! waits for its client ends with `UNAVAILABLE`; requests that have arrived are answered first, so that the client learns their
@@ -13,13 +13,11 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Fuse};
 use http_body::{Frame, SizeHint};
-use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::sync::watch;
 use tonic::Status;
 use tonic::body::Body;
-use tower::{Layer, Service};
 
 /// Response streams that last as long as there is data to send. Their clients resume or restart them.
 const CUT: [&str; 3] = [
@@ -28,86 +26,49 @@ const CUT: [&str; 3] = [
     "/rejoin.v1.Backups/Read",
 ];
 
-/// Ends the streams of requests of a listener when the node stops.
-#[derive(Clone)]
-pub struct ShutdownLayer {
-    pub stopping: watch::Receiver<bool>,
-}
+/// How the response to a request ends when the node stops.
+pub struct ResponseEnd(Option<watch::Receiver<bool>>);
 
-impl<S> Layer<S> for ShutdownLayer {
-    type Service = ClosingServices<S>;
-
-    fn layer(&self, inner: S) -> ClosingServices<S> {
-        ClosingServices {
-            inner,
-            stopping: self.stopping.clone(),
+impl ResponseEnd {
+    pub fn apply(self, response: http::Response<Body>) -> http::Response<Body> {
+        match self.0 {
+            Some(stopping) => {
+                response.map(|body| ending(body, stopping, Outcome::Unknown, Ends::AtOnce))
+            }
+            None => response,
         }
     }
 }
 
-/// Services whose streams of requests end with the node.
-#[derive(Clone)]
-pub struct ClosingServices<S> {
-    inner: S,
-    stopping: watch::Receiver<bool>,
-}
-
-type Answering<E> = Pin<Box<dyn Future<Output = Result<http::Response<Body>, E>> + Send>>;
-
-impl<S> Service<http::Request<Body>> for ClosingServices<S>
-where
-    S: Service<http::Request<Body>, Response = http::Response<Body>>,
-    S::Future: Send + 'static,
-    S::Error: 'static,
-{
-    type Response = http::Response<Body>;
-    type Error = S::Error;
-    type Future = Answering<S::Error>;
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.inner.poll_ready(cx)
+/// Makes the body of a request end when the node stops.
+pub fn end_with_node(
+    request: &mut http::Request<Body>,
+    stopping: &watch::Receiver<bool>,
+) -> ResponseEnd {
+    let path = request.uri().path();
+    if path == PIPELINE {
+        return ResponseEnd(None);
     }
-
-    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let path = request.uri().path();
-        if path == PIPELINE {
-            return Box::pin(self.inner.call(request));
-        }
-        let outcome = match path.ends_with("/Restore") {
-            true => Outcome::Unknown, // Applies to earlier records; a repeated restore finds them done.
-            false => Outcome::NotStored,
-        };
-        let is_cut = CUT.contains(&path);
-        let cut = is_cut.then(|| ending(self.stopping.clone(), Outcome::Unknown, Ends::AtOnce));
-        let ends = ending(self.stopping.clone(), outcome, Ends::WhenItWaits);
-        let answering = self.inner.call(request.map(ends));
-        Box::pin(async move {
-            let response = answering.await?;
-            Ok(match cut {
-                Some(ends) => response.map(ends),
-                None => response,
-            })
-        })
-    }
+    let outcome = if path.ends_with("/Restore") {
+        Outcome::Unknown // Applies to earlier records; a repeated restore finds them done.
+    } else {
+        Outcome::NotStored
+    };
+    let response_end = ResponseEnd(CUT.contains(&path).then(|| stopping.clone()));
+    let body = std::mem::take(request.body_mut());
+    *request.body_mut() = ending(body, stopping.clone(), outcome, Ends::WhenItWaits);
+    response_end
 }
 
 /// Wraps a body so that it ends with the node.
-fn ending(
-    mut stopping: watch::Receiver<bool>,
-    outcome: Outcome,
-    ends: Ends,
-) -> impl FnOnce(Body) -> Body {
-    move |body| {
-        Body::new(ClosingBody {
-            body,
-            outcome,
-            ends,
-            // A dropped sender also means stop.
-            stopped: async move { drop(stopping.wait_for(|stop| *stop).await) }
-                .boxed()
-                .fuse(),
-        })
-    }
+fn ending(body: Body, stopping: watch::Receiver<bool>, outcome: Outcome, ends: Ends) -> Body {
+    Body::new(ClosingBody {
+        body,
+        outcome,
+        ends,
+        stopping,
+        stopped: None,
+    })
 }
 
 /// When an open body ends during shutdown.
@@ -122,13 +83,23 @@ struct ClosingBody {
     body: Body,
     outcome: Outcome,
     ends: Ends,
-    stopped: Fuse<BoxFuture<'static, ()>>,
+    stopping: watch::Receiver<bool>,
+    /// Made when it is first needed, because most bodies never wait.
+    stopped: Option<Fuse<BoxFuture<'static, ()>>>,
 }
 
 impl ClosingBody {
     fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let stopped = Pin::new(&mut self.stopped).poll(cx);
-        stopped.map(|()| Some(Err(status::stopping(self.outcome))))
+        let stopped = self.stopped.get_or_insert_with(|| {
+            let mut stopping = self.stopping.clone();
+            // A dropped sender also means stop.
+            async move { drop(stopping.wait_for(|stop| *stop).await) }
+                .boxed()
+                .fuse()
+        });
+        stopped
+            .poll_unpin(cx)
+            .map(|()| Some(Err(status::stopping(self.outcome))))
     }
 }
 

@@ -9,6 +9,7 @@ use super::repairs;
 use super::repairs::{reaping, together};
 use super::scrub::Scrubber;
 use crate::admission::deadline::timeout_ms;
+use crate::admission::origin::origin;
 use crate::admission::permission::Permission;
 use crate::membership::attention;
 use crate::membership::obstacles::obstacles;
@@ -145,6 +146,7 @@ impl Cluster for ClusterService {
             ring_hash: placement.hash(),
             partition_count: u32::from(placement.partitions().count()),
             node: self.node.id().as_str().to_owned(),
+            origin: origin(&snapshot),
         }))
     }
 

@@ -5,17 +5,15 @@
 //!
 //! Invariant: each listener bounds its connections, streams, headers, messages, unread bytes and waiting.
 
-use super::Services;
 use super::peer_service::PeerService;
 use super::serving::Listener;
+use super::{Services, health};
 use crate::admission::acceptor::Acceptor;
-use crate::admission::authentication::AuthenticationLayer;
 use crate::admission::authorization::Guarded;
 use crate::admission::budget::layer::BudgetLayer;
-use crate::admission::deadline::intercept;
-use crate::admission::request_limit::RequestLimitLayer;
+use crate::admission::origin;
 use crate::admission::rules::services;
-use crate::admission::shutdown::ShutdownLayer;
+use crate::admission::step::{AdmissionChecks, AdmissionLayer};
 use crate::buckets::BucketsService;
 use crate::conflicts::InboxService;
 use crate::gateway::GatewayLayer;
@@ -42,16 +40,11 @@ use rejoin_wire::proto::v1::inbox_server::InboxServer;
 use rejoin_wire::proto::v1::kv_server::KvServer;
 use rejoin_wire::proto::v1::pipeline_server::PipelineServer;
 use rejoin_wire::proto::v1::plugins_server::PluginsServer;
-use std::convert::Infallible;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
-use tonic::server::NamedService;
-use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
-use tonic_health::ServingStatus;
-use tonic_health::server::HealthReporter;
 use tonic_reflection::server::Builder;
 
 /// The stream limit announced in HTTP/2's settings, so that a client delays further requests.
@@ -81,9 +74,9 @@ pub async fn serve_clients(
 ) -> anyhow::Result<()> {
     let (node, host) = (&services.node, &services.host);
     let (health, health_service) = tonic_health::server::health_reporter();
-    set_health(&health, ServingStatus::NotServing).await;
+    health::set_not_serving(&health).await;
     // A task that ends with the server keeps the health status up to date.
-    let joining = report_health(Arc::clone(node), health);
+    let joining = health::report(Arc::clone(node), health);
     let reflection = described().build_v1()?;
     let old_reflection = described().build_v1alpha()?;
     let keys = KvService::new(
@@ -133,10 +126,6 @@ pub async fn serve_clients(
         stop.await;
         feed.close(); // Watchers would keep their connections open for ever.
     };
-    let closing = ShutdownLayer {
-        stopping: node.closing(),
-    };
-    let authentication = AuthenticationLayer::new(Arc::clone(&node.access));
     let listener = Listener {
         socket: listener,
         acceptor,
@@ -155,28 +144,33 @@ pub async fn serve_clients(
             .layer(GatewayLayer {
                 node: Arc::clone(node),
             })
-            .layer(closing.clone())
-            .layer(RequestLimitLayer {
-                stall_timeout: REQUEST_TIMEOUT,
-            })
-            .layer(BudgetLayer)
-            .layer(authentication.clone())
+            .layer(admission(node))
             .add_service(health_service.clone())
             .add_service(reflection.clone())
             .add_service(old_reflection.clone())
-            .add_service(InterceptedService::new(kv(), intercept))
-            .add_service(InterceptedService::new(pipeline(), intercept))
-            .add_service(InterceptedService::new(buckets.clone(), intercept))
-            .add_service(InterceptedService::new(plugins.clone(), intercept))
-            .add_service(InterceptedService::new(cluster.clone(), intercept))
-            .add_service(InterceptedService::new(inbox.clone(), intercept))
-            .add_service(InterceptedService::new(backups.clone(), intercept))
+            .add_service(kv())
+            .add_service(pipeline())
+            .add_service(buckets.clone())
+            .add_service(plugins.clone())
+            .add_service(cluster.clone())
+            .add_service(inbox.clone())
+            .add_service(backups.clone())
             .serve_with_incoming_shutdown(connections, stop)
     });
     tokio::select! {
         () = serving => Ok(()),
         never = joining => match never {},
     }
+}
+
+fn admission(node: &Node) -> AdmissionLayer {
+    let membership = Arc::clone(&node.membership);
+    AdmissionLayer(Arc::new(AdmissionChecks {
+        access: Arc::clone(&node.access),
+        stopping: node.closing(),
+        stall_timeout: REQUEST_TIMEOUT,
+        is_own_origin: Box::new(move |named| origin::is_own(&membership.peek(), named)),
+    }))
 }
 
 /// The reflection service, for both versions: grpcurl before 1.9 and the reflection client of Python know `v1alpha` only.
@@ -225,39 +219,6 @@ fn limited(server: Server) -> Server {
         .http2_max_header_list_size(HEADER_BYTES_MAX)
 }
 
-/// Says whether the node serves; never ends.
-async fn report_health(node: Arc<Node>, mut health: HealthReporter) -> Infallible {
-    let told = async {
-        loop {
-            node.has_started().await;
-            set_health(&health, ServingStatus::Serving).await;
-            node.leaves().await;
-            set_health(&health, ServingStatus::NotServing).await;
-        }
-    };
-    tokio::select! {
-        () = told => {}
-        () = node.no_longer_serves() => {}
-    }
-    set_health(&health, ServingStatus::NotServing).await;
-    // Health watchers have seen that status, and would keep their connections open.
-    let mut closing = node.closing();
-    drop(closing.wait_for(|closing| *closing).await);
-    for service in HEALTH_SERVICES {
-        health.clear_service_status(service).await;
-    }
-    std::future::pending().await
-}
-
-/// The node as a whole, and its keys.
-const HEALTH_SERVICES: [&str; 2] = ["", <KvServer<Guarded<KvService>> as NamedService>::NAME];
-
-async fn set_health(health: &HealthReporter, status: ServingStatus) {
-    for service in HEALTH_SERVICES {
-        health.set_service_status(service, status).await;
-    }
-}
-
 /// Serves the other nodes until `stop` resolves.
 pub async fn serve_peers(
     services: Arc<Services>,
@@ -299,6 +260,7 @@ mod tests {
     use super::*;
     use bytes::Bytes;
     use std::io;
+    use tonic_health::ServingStatus;
 
     fn asking(method: &str) -> http::Request<()> {
         let request = http::Request::post(format!("http://node/grpc.health.v1.Health/{method}"));

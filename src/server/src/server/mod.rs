@@ -8,6 +8,7 @@
 mod bootstrap;
 #[cfg(feature = "otlp")]
 mod export;
+mod health;
 pub mod listeners;
 pub mod monitoring;
 mod peer_service;

@@ -489,11 +489,17 @@ class RingResponse(_message.Message):
     RING_HASH_FIELD_NUMBER: _builtins.int
     PARTITION_COUNT_FIELD_NUMBER: _builtins.int
     NODE_FIELD_NUMBER: _builtins.int
+    ORIGIN_FIELD_NUMBER: _builtins.int
     ring_hash: _builtins.int
     """Equal to the `ring_hash` in the replies to gets and puts while the client is up to date."""
     partition_count: _builtins.int
     node: _builtins.str
     """The node that answered."""
+    origin: _builtins.str
+    """Identifies the cluster. If a request has this text in its metadata `rejoin-origin`, a node of any other cluster refuses it
+    with WRONG_CLUSTER. Nodes of one cluster may return different texts, so do not compare them. Empty before 0.5.0, and if all
+    members keep their data in memory.
+    """
     @_builtins.property
     def members(self) -> _containers.RepeatedCompositeFieldContainer[Global___Member]: ...
     @_builtins.property
@@ -508,10 +514,11 @@ class RingResponse(_message.Message):
         ring_hash: _builtins.int = ...,
         partition_count: _builtins.int = ...,
         node: _builtins.str = ...,
+        origin: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["members", b"members", "node", b"node", "partition_count", b"partition_count", "partitions", b"partitions", "ring_hash", b"ring_hash"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["members", b"members", "node", b"node", "origin", b"origin", "partition_count", b"partition_count", "partitions", b"partitions", "ring_hash", b"ring_hash"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

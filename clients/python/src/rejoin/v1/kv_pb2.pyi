@@ -952,7 +952,7 @@ class DeleteResponse(_message.Message):
     """As in PutResponse."""
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """For people: there are survivors."""
+        """For people: there are survivors, for example, or a validator that only warns would have refused the delete."""
 
     @_builtins.property
     def zones(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:

@@ -1,4 +1,4 @@
-//! The budget layer: counts the response bytes of all services.
+//! Counts the request and response bytes of all services, for `step` and as the layer of the peer listener.
 //!
 //! A request is refused before any work is done for it. A read-only request that was admitted along with too many others may also
 //! be refused after its response is built; a write always gets its outcome. Decodes no message.
@@ -7,7 +7,7 @@
 
 use super::chunked_body::ChunkedBody;
 use super::request_body::{RequestBody, RequestReservation};
-use super::{ConnectionBudget, Reservation, Unread, of_unread};
+use super::{ConnectionBudget, Reservation, UnderWay, Unread, of_unread};
 use crate::admission::connection::Arrived;
 use crate::admission::rules::only_reads;
 use crate::admission::slots::OpenRequest;
@@ -17,10 +17,11 @@ use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use tonic::Status;
 use tonic::body::Body;
 use tower::{Layer, Service};
 
-/// The layer around all services of a listener.
+/// The layer around the service of the peer listener.
 #[derive(Clone, Copy)]
 pub struct BudgetLayer;
 
@@ -55,6 +56,30 @@ where
     }
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
+        let counted = match CountedRequest::begin(&mut request) {
+            Ok(counted) => counted,
+            Err(refusal) => return Box::pin(async move { Ok(refusal.into_http()) }),
+        };
+        let answering = self.inner.call(request);
+        Box::pin(async move {
+            let response = answering.await?;
+            Ok(counted.finish(response).await)
+        })
+    }
+}
+
+/// A request that counts against the budget of its connection.
+pub struct CountedRequest {
+    account: Arc<ConnectionBudget>,
+    open: OpenRequest,
+    under_way: UnderWay,
+    held: RequestReservation,
+    only_reads: bool,
+}
+
+impl CountedRequest {
+    #[allow(clippy::result_large_err)] // Its callers turn it into a response.
+    pub fn begin(request: &mut http::Request<Body>) -> Result<Self, Status> {
         let Some(Arrived {
             info,
             account,
@@ -63,31 +88,34 @@ where
             ..
         }) = request.extensions_mut().remove()
         else {
-            return Box::pin(async { Ok(status::uncounted().into_http()) });
+            return Err(status::uncounted());
         };
         request.extensions_mut().insert(info);
         request.extensions_mut().insert(delay.arrival());
         let open = connection.begin();
         request.extensions_mut().insert(connection); // For identifying the caller.
-        let under_way = match account.begin() {
-            Ok(under_way) => under_way,
-            Err(why) => return Box::pin(async move { Ok(refusal(why)) }),
-        };
-        let only_reads = only_reads(request.uri().path());
+        let under_way = account.begin().map_err(of_unread)?;
         request.extensions_mut().insert(Arc::clone(&account)); // For batches, whose replies wait.
         let held = RequestReservation::default();
         if let Some(requests) = account.requests().cloned() {
-            let held = held.clone();
-            request = request.map(|body| Body::new(RequestBody::of(body, requests, held)));
+            let body = std::mem::take(request.body_mut());
+            *request.body_mut() = Body::new(RequestBody::of(body, requests, held.clone()));
         }
-        let answering = self.inner.call(request);
-        Box::pin(async move {
-            let response = answering.await?;
-            drop(held); // The request is answered, or its stream holds the reservation.
-            let response = counted(response, &account, open, only_reads).await;
-            drop(under_way); // Its response is reserved from here on.
-            Ok(response)
+        Ok(Self {
+            account,
+            open,
+            under_way,
+            held,
+            only_reads: only_reads(request.uri().path()),
         })
+    }
+
+    /// Counts the response in place of the request.
+    pub async fn finish(self, response: http::Response<Body>) -> http::Response<Body> {
+        drop(self.held); // The request is answered, or its stream holds the reservation.
+        let response = counted(response, &self.account, self.open, self.only_reads).await;
+        drop(self.under_way); // Its response is reserved from here on.
+        response
     }
 }
 

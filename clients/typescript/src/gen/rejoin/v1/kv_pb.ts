@@ -939,7 +939,7 @@ export type DeleteResponse = Message<"rejoin.v1.DeleteResponse"> & {
   survivors: number;
 
   /**
-   * For people: there are survivors.
+   * For people: there are survivors, for example, or a validator that only warns would have refused the delete.
    *
    * @generated from field: repeated string warnings = 8;
    */

@@ -1,0 +1,115 @@
+//! The one layer around the services of the client listener: makes every check that needs only a request's headers.
+//!
+//! Each rule lives in the module that it is named after. How much work the node takes on is decided later, at `shard::gate`.
+//!
+//! Invariant: no service sees a request that has failed a check, and no byte of its body is read.
+
+use super::authentication::authenticate;
+use super::budget::layer::{CountedRequest, HttpResult};
+use super::deadline::header_ms;
+use super::request_limit::{LimitedRequest, is_grpc, not_grpc};
+use super::shutdown::{ResponseEnd, end_with_node};
+use crate::status;
+use futures_util::future::{BoxFuture, ready};
+use rejoin_security::access::Access;
+use rejoin_wire::origin::ORIGIN_HEADER;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::sync::watch;
+use tonic::Status;
+use tonic::body::Body;
+use tower::{Layer, Service};
+
+/// What the checks need. Each thread has its own, because every request clones its service.
+pub struct AdmissionChecks {
+    pub access: Arc<Access>,
+    pub stopping: watch::Receiver<bool>,
+    /// How long a request may take until its answer begins; not for uploads, whose handlers bound each of their steps.
+    pub stall_timeout: Duration,
+    /// Whether an origin is that of this node's cluster.
+    pub is_own_origin: Box<dyn Fn(&str) -> bool + Send + Sync>,
+}
+
+#[derive(Clone)]
+pub struct AdmissionLayer(pub Arc<AdmissionChecks>);
+
+/// Services that only admitted requests reach.
+#[derive(Clone)]
+pub struct AdmittingServices<S> {
+    inner: S,
+    checks: Arc<AdmissionChecks>,
+}
+
+/// What an admitted request holds until its answer begins.
+struct AdmittedRequest {
+    limited: LimitedRequest,
+    counted: CountedRequest,
+    response_end: ResponseEnd,
+}
+
+impl AdmissionChecks {
+    #[allow(clippy::result_large_err)] // Its caller turns it into a response.
+    fn admit(&self, request: &mut http::Request<Body>) -> Result<AdmittedRequest, Status> {
+        let limited = LimitedRequest::begin(request, self.stall_timeout)?;
+        let response_end = end_with_node(request, &self.stopping);
+        let counted = CountedRequest::begin(request)?;
+        // Before authentication: another cluster knows none of the client's tokens, and a client gives up on that refusal.
+        if let Some(origin) = request.headers().get(ORIGIN_HEADER)
+            && !origin.to_str().is_ok_and(&self.is_own_origin)
+        {
+            return Err(status::wrong_cluster());
+        }
+        authenticate(&self.access, request)?;
+        if request.uri().path().starts_with("/rejoin.") {
+            header_ms(request.headers())?;
+        }
+        Ok(AdmittedRequest {
+            limited,
+            counted,
+            response_end,
+        })
+    }
+}
+
+impl<S> Layer<S> for AdmissionLayer {
+    type Service = AdmittingServices<S>;
+
+    fn layer(&self, inner: S) -> AdmittingServices<S> {
+        AdmittingServices {
+            inner,
+            checks: Arc::clone(&self.0),
+        }
+    }
+}
+
+impl<S> Service<http::Request<Body>> for AdmittingServices<S>
+where
+    S: Service<http::Request<Body>, Response = http::Response<Body>>,
+    S::Future: Send + 'static,
+    S::Error: Send + 'static,
+{
+    type Response = http::Response<Body>;
+    type Error = S::Error;
+    type Future = BoxFuture<'static, HttpResult<S::Error>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.inner.poll_ready(cx)
+    }
+
+    fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
+        if !is_grpc(&request) {
+            return Box::pin(ready(Ok(not_grpc())));
+        }
+        let admitted = match self.checks.admit(&mut request) {
+            Ok(admitted) => admitted,
+            Err(refusal) => return Box::pin(ready(Ok(refusal.into_http()))),
+        };
+        let answering = self.inner.call(request);
+        Box::pin(async move {
+            let response = admitted.limited.answer(answering).await?;
+            let response = admitted.counted.finish(response).await;
+            Ok(admitted.response_end.apply(response))
+        })
+    }
+}
