@@ -58,11 +58,38 @@ pub(super) fn flaw(bytes: &[u8]) -> Option<String> {
     if bytes.len() <= PADDING_SLACK_BYTES {
         return None;
     }
+    if long_spelling_bytes(&json, 0) > PADDING_SLACK_BYTES {
+        return Some(
+            "has numbers or strings that are spelled far longer than they need to be; send them without needless zeros and escapes".to_owned(),
+        );
+    }
     let canonical = json.canonical();
-    let escapes: usize = canonical.bytes().map(escape_bytes).sum();
-    (bytes.len() > canonical.len() + escapes + layout_bytes(&json, 0) + PADDING_SLACK_BYTES).then(|| {
+    (bytes.len() > usual_bytes(&canonical) + layout_bytes(&json, 0) + PADDING_SLACK_BYTES).then(|| {
         format!("has {} bytes, of which the validator would see only {}; send it with less white space", bytes.len(), canonical.len())
     })
+}
+
+/// What numbers and strings take beyond their own allowances. If one could use those of other fields, whoever removed these
+/// fields later would be refused for its padding.
+fn long_spelling_bytes(json: &Json, depth: usize) -> usize {
+    match json {
+        Json::Scalar(text) if text.len() <= LINE_BYTES => 0,
+        Json::Scalar(text) => text
+            .len()
+            .saturating_sub(usual_bytes(&json.canonical()) + layout_bytes(json, depth)),
+        Json::Array(items) => items
+            .iter()
+            .map(|item| long_spelling_bytes(item, depth + 1))
+            .sum(),
+        Json::Object(fields) => fields
+            .iter()
+            .map(|(_, field)| long_spelling_bytes(field, depth + 1))
+            .sum(),
+    }
+}
+
+fn usual_bytes(canonical: &str) -> usize {
+    canonical.len() + canonical.bytes().map(escape_bytes).sum::<usize>()
 }
 
 /// What the usual encoders may add by escaping a byte.
@@ -109,5 +136,21 @@ mod tests {
         assert_eq!(flaw(post.replace('x', "\\u00e9").as_bytes()), None);
         assert!(flaw(post.replace('x', "\\u0078").as_bytes()).is_some());
         assert!(flaw((post + &" ".repeat(9_000)).as_bytes()).is_some());
+    }
+
+    #[test]
+    fn accepted_padding_stays_acceptable_when_other_fields_are_removed() {
+        let mut accepted = 0;
+        for length in (4_000..4_400).step_by(20) {
+            let number = format!("5.{}", "0".repeat(length));
+            for padded in [number, format!(r#""{}""#, r"\u0061".repeat(length / 5))] {
+                let before = format!(r#"{{"tags":["a","b","c","d","e","f"],"rating":{padded}}}"#);
+                if flaw(before.as_bytes()).is_none() {
+                    accepted += 1;
+                    assert_eq!(flaw(format!(r#"{{"rating":{padded}}}"#).as_bytes()), None);
+                }
+            }
+        }
+        assert!((1..40).contains(&accepted));
     }
 }
