@@ -47,9 +47,9 @@ func (b *Bucket) BatchGetWith(ctx context.Context, keys []string, options ...Get
 		requests = append(requests, b.getRequest(key, options))
 	}
 	return batch[*rejoinpb.GetRequest, *rejoinpb.BatchGetResponse, Read]{
-		effect: reads,
-		open: func(ctx context.Context, n *node) (stream[*rejoinpb.GetRequest, *rejoinpb.BatchGetResponse], error) {
-			return n.kv.BatchGet(ctx)
+		call: call{effect: reads, kind: kind{b.name, "BatchGet"}},
+		open: func(ctx context.Context, l *link) (stream[*rejoinpb.GetRequest, *rejoinpb.BatchGetResponse], error) {
+			return l.kv.BatchGet(ctx)
 		},
 		answer: func(request *rejoinpb.GetRequest, reply *rejoinpb.BatchGetResponse) (Read, bool) {
 			if reply.GetResponse() == nil {
@@ -72,9 +72,9 @@ func (b *Bucket) BatchPut(ctx context.Context, items []Item) []Result[Written] {
 		return b.saveEach(ctx, items)
 	}
 	puts := batch[*rejoinpb.PutRequest, *rejoinpb.BatchPutResponse, Written]{
-		effect: writes,
-		open: func(ctx context.Context, n *node) (stream[*rejoinpb.PutRequest, *rejoinpb.BatchPutResponse], error) {
-			return n.kv.BatchPut(ctx)
+		call: call{effect: writes, kind: kind{b.name, "BatchPut"}},
+		open: func(ctx context.Context, l *link) (stream[*rejoinpb.PutRequest, *rejoinpb.BatchPutResponse], error) {
+			return l.kv.BatchPut(ctx)
 		},
 		answer: func(request *rejoinpb.PutRequest, reply *rejoinpb.BatchPutResponse) (Written, bool) {
 			if reply.GetResponse() == nil {
@@ -148,8 +148,8 @@ type itemReply interface {
 
 // batch is what differs between batches of gets, puts and operations.
 type batch[Request proto.Message, Reply itemReply, Answer any] struct {
-	effect effect
-	open   func(context.Context, *node) (stream[Request, Reply], error)
+	call
+	open func(context.Context, *link) (stream[Request, Reply], error)
 	// answer reports false if the reply is an error.
 	answer func(Request, Reply) (Answer, bool)
 }
@@ -161,27 +161,55 @@ type batchItem[Request, Answer any] struct {
 	isSettled bool
 }
 
+// batchPart is the items of one request. The attempts of a late read share it, and an item keeps its first result.
+type batchPart[Request, Answer any] struct {
+	mutex sync.Mutex // Guards the results of the items.
+	items []*batchItem[Request, Answer]
+}
+
 func (i *batchItem[Request, Answer]) fail(err *Error) {
-	i.result.Err, i.isSettled = err, !err.allowsAnotherNode()
+	if !i.isSettled {
+		i.result.Err, i.isSettled = err, !err.allowsAnotherNode()
+	}
+}
+
+func (p *batchPart[Request, Answer]) pending() []*batchItem[Request, Answer] {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	return slices.DeleteFunc(slices.Clone(p.items), func(item *batchItem[Request, Answer]) bool { return item.isSettled })
+}
+
+// conclude fails the unanswered items of an attempt, and returns the error that stands for all that it has sent.
+func (p *batchPart[Request, Answer]) conclude(
+	sent []*batchItem[Request, Answer], unanswered map[uint64]*batchItem[Request, Answer], ending *Error,
+) error {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	var concluded error
+	for _, item := range unanswered {
+		item.fail(ending)
+		concluded = ending
+	}
+	for _, item := range sent {
+		if !item.isSettled {
+			return item.result.Err
+		}
+		if concluded == nil && slices.Contains(doubtfulReasons, Reason(item.result.Err)) {
+			concluded = item.result.Err
+		}
+	}
+	return concluded
 }
 
 func (b batch[Request, Reply, Answer]) run(ctx context.Context, c *cluster, requests []Request) []Result[Answer] {
 	results := make([]Result[Answer], 0, len(requests))
-	for _, part := range partsOf(requests) {
-		var items []*batchItem[Request, Answer]
-		for _, request := range part {
-			items = append(items, &batchItem[Request, Answer]{request: request})
+	for _, requests := range partsOf(requests) {
+		part := &batchPart[Request, Answer]{}
+		for _, request := range requests {
+			part.items = append(part.items, &batchItem[Request, Answer]{request: request})
 		}
-		pending := slices.Clone(items)
-		err := c.do(ctx, call{effect: b.effect}, func(ctx context.Context, n *node) error {
-			ending := b.exchange(ctx, c, n, pending)
-			pending = slices.DeleteFunc(pending, func(item *batchItem[Request, Answer]) bool { return item.isSettled })
-			if len(pending) > 0 {
-				return pending[0].result.Err
-			}
-			return ending
-		})
-		for _, item := range items {
+		err := c.do(ctx, b.call, func(ctx context.Context, l *link) error { return b.exchange(ctx, l, part) })
+		for _, item := range part.items {
 			if !item.isSettled && item.result.Err == nil {
 				item.result.Err = err // It was never sent.
 			}
@@ -205,17 +233,18 @@ func partsOf[Request proto.Message](requests []Request) [][]Request {
 	return parts
 }
 
-// exchange sends items over one stream, and leaves a result in each. It fails if the node did not answer them all.
-func (b batch[Request, Reply, Answer]) exchange(ctx context.Context, c *cluster, n *node, items []*batchItem[Request, Answer]) error {
+// exchange sends the pending items over one stream, and leaves a result in each.
+func (b batch[Request, Reply, Answer]) exchange(ctx context.Context, l *link, part *batchPart[Request, Answer]) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var sending sync.WaitGroup
 	defer sending.Wait()
 	defer cancel()
 	requests, unanswered := []Request{}, map[uint64]*batchItem[Request, Answer]{}
+	items := part.pending()
 	for index, item := range items {
 		requests, unanswered[uint64(index)] = append(requests, item.request), item
 	}
-	stream, err := b.open(ctx, n)
+	stream, err := b.open(ctx, l)
 	if err == nil {
 		if rpc, ok := stream.(grpc.ClientStream); ok {
 			rpc.Context() // Documented to turn off gRPC's own retries; see sendOnce.
@@ -225,20 +254,15 @@ func (b batch[Request, Reply, Answer]) exchange(ctx context.Context, c *cluster,
 			defer sending.Done()
 			sendAll(stream, requests)
 		}()
-		err = b.receive(stream, unanswered)
+		err = b.receive(stream, part, unanswered)
 	}
-	if len(unanswered) == 0 {
-		return nil
-	}
-	ending := c.onFailure(ctx, n, err).classify(b.effect)
-	for _, item := range unanswered {
-		item.fail(ending)
-	}
-	return ending
+	return part.conclude(items, unanswered, errorOf(err, b.effect))
 }
 
 // receive removes each item that is answered, and returns the error that ends the stream.
-func (b batch[Request, Reply, Answer]) receive(stream stream[Request, Reply], unanswered map[uint64]*batchItem[Request, Answer]) error {
+func (b batch[Request, Reply, Answer]) receive(
+	stream stream[Request, Reply], part *batchPart[Request, Answer], unanswered map[uint64]*batchItem[Request, Answer],
+) error {
 	for {
 		reply, err := stream.Recv()
 		if err != nil {
@@ -249,10 +273,19 @@ func (b batch[Request, Reply, Answer]) receive(stream stream[Request, Reply], un
 			continue
 		}
 		delete(unanswered, reply.GetIndex())
-		if answer, ok := b.answer(item.request, reply); ok {
-			item.result, item.isSettled = Result[Answer]{Answer: answer}, true
-		} else {
-			item.fail(failureOfItem(reply.GetError()).classify(b.effect))
-		}
+		part.mutex.Lock()
+		b.settle(item, reply)
+		part.mutex.Unlock()
+	}
+}
+
+func (b batch[Request, Reply, Answer]) settle(item *batchItem[Request, Answer], reply Reply) {
+	if item.isSettled {
+		return
+	}
+	if answer, ok := b.answer(item.request, reply); ok {
+		item.result, item.isSettled = Result[Answer]{Answer: answer}, true
+	} else {
+		item.fail(failureOfItem(reply.GetError()).classify(b.effect))
 	}
 }

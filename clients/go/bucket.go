@@ -42,8 +42,8 @@ func (b *Bucket) Query(ctx context.Context, key string, query []byte, options ..
 
 func (b *Bucket) get(ctx context.Context, key string, options []GetOption) (*rejoinpb.GetResponse, error) {
 	request := b.getRequest(key, options)
-	reply, err := callKey(ctx, b, reads, key, func(ctx context.Context, n *node) (*rejoinpb.GetResponse, error) {
-		return n.kv.Get(ctx, request)
+	reply, err := callKey(ctx, b, reads, "Get", key, func(ctx context.Context, l *link) (*rejoinpb.GetResponse, error) {
+		return l.kv.Get(ctx, request)
 	})
 	if reply.GetIsView() {
 		b.cluster.descriptions.onView(b.name)
@@ -94,8 +94,8 @@ func (b *Bucket) Put(ctx context.Context, key string, value []byte, options ...W
 
 func (b *Bucket) put(ctx context.Context, request *rejoinpb.PutRequest) (Written, error) {
 	key := string(request.Key)
-	reply, err := callKey(ctx, b, writes, key, func(ctx context.Context, n *node) (*rejoinpb.PutResponse, error) {
-		return n.kv.Put(ctx, request)
+	reply, err := callKey(ctx, b, writes, "Put", key, func(ctx context.Context, l *link) (*rejoinpb.PutResponse, error) {
+		return l.kv.Put(ctx, request)
 	})
 	if err != nil {
 		return Written{}, err
@@ -125,8 +125,8 @@ func (b *Bucket) delete(ctx context.Context, key string, force bool, options []W
 		return Written{}, err
 	}
 	request.Force = force
-	reply, err := callKey(ctx, b, writes, key, func(ctx context.Context, n *node) (*rejoinpb.DeleteResponse, error) {
-		return n.kv.Delete(ctx, request)
+	reply, err := callKey(ctx, b, writes, "Delete", key, func(ctx context.Context, l *link) (*rejoinpb.DeleteResponse, error) {
+		return l.kv.Delete(ctx, request)
 	})
 	if err != nil {
 		return Written{}, err
@@ -153,10 +153,9 @@ func (b *Bucket) keys(ctx context.Context, prefix string, options []KeysOption, 
 			option(request)
 		}
 		for {
-			var page *rejoinpb.ListKeysResponse
-			err := b.cluster.do(ctx, call{effect: reads}, func(ctx context.Context, n *node) (err error) {
-				page, err = n.kv.ListKeys(ctx, request)
-				return err
+			listing := call{effect: reads, kind: kind{b.name, "ListKeys"}}
+			page, err := ask(ctx, b.cluster, listing, func(ctx context.Context, l *link) (*rejoinpb.ListKeysResponse, error) {
+				return l.kv.ListKeys(ctx, request)
 			})
 			if err != nil {
 				yield("", err)
@@ -190,24 +189,24 @@ func (b *Bucket) onReply(key string, reply keyReply) {
 	}
 }
 
-// doNear sends a request to the key's owners by rank, so an ordered write goes straight to the first primary.
-func (b *Bucket) doNear(ctx context.Context, effect effect, key string, send func(context.Context, *node) error) error {
+// askNear sends a request to the key's owners by rank, so an ordered write goes straight to the first primary.
+func askNear[R any](
+	ctx context.Context, b *Bucket, effect effect, method, key string, send func(context.Context, *link) (R, error),
+) (R, error) {
 	ctx, cancel := context.WithTimeout(ctx, b.cluster.config.Timeout)
 	defer cancel()
 	found := b.description(ctx)
 	to := route{b.name, found.placedAs(key), found.isPerZone}
-	return b.cluster.do(ctx, call{effect: effect, route: to}, send)
+	return ask(ctx, b.cluster, call{effect: effect, kind: kind{b.name, method}, route: to}, send)
 }
 
 // callKey sends a request for one key, to its replicas first.
 func callKey[R keyReply](
-	ctx context.Context, b *Bucket, effect effect, key string, send func(context.Context, *node) (R, error),
-) (reply R, err error) {
-	err = b.doNear(ctx, effect, key, func(ctx context.Context, n *node) (err error) {
-		if reply, err = send(ctx, n); err == nil {
-			b.onReply(key, reply)
-		}
-		return err
-	})
+	ctx context.Context, b *Bucket, effect effect, method, key string, send func(context.Context, *link) (R, error),
+) (R, error) {
+	reply, err := askNear(ctx, b, effect, method, key, send)
+	if err == nil {
+		b.onReply(key, reply)
+	}
 	return reply, err
 }

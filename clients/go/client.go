@@ -107,12 +107,12 @@ func (c *Client) Session() *Session {
 // the default logger of log/slog.
 func (c *Client) CreateBucket(ctx context.Context, name string, properties *rejoinpb.Properties) error {
 	request := &rejoinpb.CreateBucketRequest{Bucket: name, Properties: properties}
-	creation := call{effect: writes}
+	creation := call{effect: writes, kind: kind{name, "Create"}}
 	if properties.GetType() != "" || properties.GetResolver() != nil || properties.GetValidator() != nil {
 		creation.timeout = uploadTimeout
 	}
-	return c.cluster.do(ctx, creation, func(ctx context.Context, n *node) error {
-		created, err := n.buckets.Create(ctx, request)
+	return c.cluster.do(ctx, creation, func(ctx context.Context, l *link) error {
+		created, err := l.buckets.Create(ctx, request)
 		for _, warning := range created.GetWarnings() {
 			slog.WarnContext(ctx, "rejoin: "+warning, "bucket", name)
 		}
@@ -130,10 +130,7 @@ func (c *Client) EnsureBucket(ctx context.Context, name string, properties *rejo
 	if Reason(createErr) != "NOT_PERMITTED" {
 		return createErr
 	}
-	err := c.cluster.do(ctx, call{effect: reads}, func(ctx context.Context, n *node) error {
-		_, err := n.buckets.Describe(ctx, &rejoinpb.DescribeBucketRequest{Bucket: name})
-		return err
-	})
+	_, err := c.Bucket(name).askDescription(ctx, c.cluster.config.Timeout)
 	if Reason(err) == "NO_SUCH_BUCKET" {
 		message := "there is no bucket " + name + ", and only an administrator may create it"
 		return &Error{Class: ErrRefused, Reason: Reason(createErr), Message: message}
@@ -156,8 +153,9 @@ func (c *Client) PushScript(ctx context.Context, fileName string, source []byte)
 }
 
 func (c *Client) push(ctx context.Context, parts []*rejoinpb.PushRequest) (plugin *rejoinpb.Plugin, err error) {
-	err = c.cluster.do(ctx, call{effect: reads, timeout: uploadTimeout}, func(ctx context.Context, n *node) error {
-		stream, err := n.plugins.Upload(ctx)
+	upload := call{effect: reads, kind: kind{method: "Upload"}, timeout: uploadTimeout, isUpload: true}
+	err = c.cluster.do(ctx, upload, func(ctx context.Context, l *link) error {
+		stream, err := l.plugins.Upload(ctx)
 		if err != nil {
 			return err
 		}
@@ -165,7 +163,7 @@ func (c *Client) push(ctx context.Context, parts []*rejoinpb.PushRequest) (plugi
 		for {
 			progress, err := stream.Recv()
 			if err == io.EOF {
-				return unavailable("", "%s ended the upload without a result", n.address)
+				return unavailable("", "%s ended the upload without a result", l.node.address)
 			}
 			if plugin = progress.GetPushed().GetPlugin(); plugin != nil || err != nil {
 				logPushWarnings(ctx, progress.GetPushed())

@@ -48,14 +48,14 @@ func TestARequestGoesFirstToTheFirstNodeOfThePreferenceList(t *testing.T) {
 	ctx, client, bucket := newBucket(t, nil)
 	members := client.cluster.ring.Load().members
 	for _, n := range members {
-		_, err := n.cluster.Status(ctx, &rejoinpb.StatusRequest{}, grpc.WaitForReady(true))
+		_, err := n.link.Load().cluster.Status(ctx, &rejoinpb.StatusRequest{}, grpc.WaitForReady(true))
 		must(t, err)
-		n.onAnswer()
+		n.liveness.onServed()
 	}
 	for number := range 20 {
 		key := strconv.Itoa(number)
 		first := client.cluster.candidates(route{bucket: bucket.name, key: key})[0]
-		told, err := first.cluster.PreferenceList(ctx, &rejoinpb.PreferenceListRequest{Bucket: bucket.name, Key: []byte(key)})
+		told, err := first.link.Load().cluster.PreferenceList(ctx, &rejoinpb.PreferenceListRequest{Bucket: bucket.name, Key: []byte(key)})
 		must(t, err)
 		if first != members[told.Nodes[0]] {
 			t.Errorf("key %s goes to %s, not to %s", key, first.address, told.Nodes[0])
@@ -66,7 +66,7 @@ func TestARequestGoesFirstToTheFirstNodeOfThePreferenceList(t *testing.T) {
 func TestANodesAnswerIsNotHiddenByALaterSilence(t *testing.T) {
 	ctx, client, _ := newBucket(t, nil)
 	next := "TOO_FEW_REPLICAS"
-	err := client.cluster.do(ctx, call{effect: reads}, func(context.Context, *node) error {
+	err := client.cluster.do(ctx, call{effect: reads}, func(context.Context, *link) error {
 		reason := next
 		next = "UNREACHABLE"
 		return unavailable(reason, "failed")
@@ -76,21 +76,21 @@ func TestANodesAnswerIsNotHiddenByALaterSilence(t *testing.T) {
 	}
 }
 
-func TestANodeWhoseBatchBrokeOffIsAvoided(t *testing.T) {
+func TestANodeWhoseBatchBrokeOffIsDoubted(t *testing.T) {
 	ctx, client, _ := newBucket(t, nil)
 	var asked []*node
 	results := batch[*rejoinpb.PutRequest, *rejoinpb.BatchPutResponse, Written]{
-		effect: writes,
-		open: func(_ context.Context, n *node) (stream[*rejoinpb.PutRequest, *rejoinpb.BatchPutResponse], error) {
-			asked = append(asked, n)
+		call: call{effect: writes},
+		open: func(_ context.Context, l *link) (stream[*rejoinpb.PutRequest, *rejoinpb.BatchPutResponse], error) {
+			asked = append(asked, l.node)
 			return nil, errors.New("the connection broke")
 		},
 	}.run(ctx, client.cluster, []*rejoinpb.PutRequest{{}})
 	if !errors.Is(results[0].Err, ErrUnknownOutcome) {
 		t.Errorf("the put ended with %v", results[0].Err)
 	}
-	if len(asked) != 1 || !asked[0].isAvoided() {
-		t.Errorf("%d nodes were asked; there should be one, which is now avoided", len(asked))
+	if len(asked) != 1 || !asked[0].liveness.isDoubted.Load() {
+		t.Errorf("%d nodes were asked; there should be one, which is now doubted", len(asked))
 	}
 }
 
@@ -191,7 +191,7 @@ func TestAWatchEndsWithItsBucket(t *testing.T) {
 	watch, err := bucket.Watch(ctx)
 	must(t, err)
 	request := &rejoinpb.RemoveBucketRequest{Bucket: bucket.name}
-	_, err = client.cluster.seeds[0].buckets.Remove(ctx, request, grpc.WaitForReady(true))
+	_, err = client.cluster.seeds[0].link.Load().buckets.Remove(ctx, request, grpc.WaitForReady(true))
 	must(t, err)
 	if err := endOf(ctx, watch); Reason(err) != "BUCKET_REMOVED" {
 		t.Errorf("the watch ended with %v", err)

@@ -97,12 +97,8 @@ func (b *Bucket) describe(ctx context.Context) description {
 	if deadline, ok := ctx.Deadline(); ok {
 		left = min(left, time.Until(deadline))
 	}
-	var properties *rejoinpb.Properties
-	err := b.cluster.do(ctx, call{effect: reads, timeout: left / 4}, func(ctx context.Context, n *node) error {
-		reply, err := n.buckets.Describe(ctx, &rejoinpb.DescribeBucketRequest{Bucket: b.name})
-		properties = reply.GetBucket().GetProperties()
-		return err
-	})
+	reply, err := b.askDescription(ctx, left/4)
+	properties := reply.GetBucket().GetProperties()
 	if errors.Is(err, ErrUnavailable) && ctx.Err() == nil {
 		old := b.cluster.descriptions.recall(b.name)
 		old.until = time.Now().Add(descriptionRetryAfter)
@@ -123,6 +119,13 @@ func (b *Bucket) describe(ctx context.Context) description {
 	}
 	b.cluster.descriptions.remember(b.name, found)
 	return found
+}
+
+func (b *Bucket) askDescription(ctx context.Context, timeout time.Duration) (*rejoinpb.DescribeBucketResponse, error) {
+	describing := call{effect: reads, kind: kind{b.name, "Describe"}, timeout: timeout}
+	return ask(ctx, b.cluster, describing, func(ctx context.Context, l *link) (*rejoinpb.DescribeBucketResponse, error) {
+		return l.buckets.Describe(ctx, &rejoinpb.DescribeBucketRequest{Bucket: b.name})
+	})
 }
 
 // isTyped asks again before it says yes: the remembered description may be that of an earlier bucket of this name.

@@ -1,134 +1,150 @@
-// Tells a frozen node from one that responds, before a request is committed to it.
+// Whether the client doubts a node, and when it may probe it next.
 //
-// A write that a frozen node has received cannot go to another, so a node that has been quiet is probed first.
+// A node that is cut off from its peers still answers probes. So the pause before a probe grows until the node has
+// served a request.
 //
-// Invariant: a node has one probe in flight at most, and a slow node is passed over only for one that has responded.
+// Invariant: doubt only changes the order of nodes. A doubted node is still asked if no other serves the request.
 
 package rejoin
 
 import (
-	"cmp"
-	"context"
-	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
-
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/emptypb"
 )
 
 const (
-	// For so long after an answer, a node gets writes without a probe.
+	// For so long after an answer, a node gets writes and keeps feeds without a probe.
 	signOfLife = 500 * time.Millisecond
-	// How long a probe may take before the next node is probed too. Three frozen nodes then cost less than a second.
-	probeWait    = 200 * time.Millisecond
-	probeTimeout = 10 * time.Second
+	// The longest first pause before a probe; it doubles up to the maximum.
+	probePauseFirst = time.Second
+	probePauseMax   = 16 * time.Second
 )
 
-// liveness knows when one node last responded, and what it has left unanswered since.
+// The answers of a node that cannot serve requests.
+var doubtfulReasons = []string{"NOT_STORED", "TOO_FEW_REPLICAS", "TOO_FEW_PRIMARIES", "STOPPING", "OUTCOME_UNKNOWN"}
+
+// cause is why a node is doubted.
+type cause int
+
+const (
+	lateness cause = iota
+	failedConnection
+	doubtfulAnswer
+)
+
 type liveness struct {
-	connection *grpc.ClientConn
+	// Set only with the mutex held.
+	isDoubted atomic.Bool
 
-	mutex       sync.Mutex // Guards the fields below.
-	respondedAt time.Time
-	// The first request and the first probe since then, or zero.
-	askedAt, probedAt time.Time
-	// Ends with the latest probe.
-	probing context.Context
+	mutex sync.Mutex // Guards the fields below.
+	// Zero if the node has been silent since.
+	answeredAt         time.Time
+	doubtedAt, probeAt time.Time
+	// Since the node last served a request: whether it was doubted, and how often a probe was put off.
+	wasDoubted bool
+	pauses     int
+	// Closed when the next doubt begins. It is nil until someone waits for that.
+	doubtBegins chan struct{}
 }
 
-// firstResponsive returns the index of the first node that has responded lately, or of the first that responds to a
-// probe within half of the time that is left. It returns -1 if there is none.
-func firstResponsive(ctx context.Context, nodes []*node) int {
-	since := time.Now().Add(-signOfLife)
-	if nodes[0].liveness.hasRespondedSince(since) {
-		return 0
+func (l *liveness) onDoubt(why cause) {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	l.answeredAt = time.Time{}
+	if why == doubtfulAnswer {
+		l.answeredAt = time.Now()
 	}
-	deadline, _ := ctx.Deadline()
-	ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/2)
-	defer cancel()
-	index := -1
-	for index < 0 && ctx.Err() == nil {
-		index = probeRound(ctx, nodes, since)
-	}
-	return index
-}
-
-// probeRound returns the index of a node to use, or else -1 as soon as that may have changed.
-func probeRound(ctx context.Context, nodes []*node, since time.Time) int {
-	ctx, wake := context.WithCancel(ctx)
-	defer wake()
-	wait := probeWait
-	for index, n := range nodes {
-		// A probe would expose the token too. The attempt refuses such a node.
-		if n.exposesToken || n.liveness.hasRespondedSince(since) {
-			return index
-		}
-		probing, left := n.liveness.startProbe()
-		stop := context.AfterFunc(probing, wake)
-		defer stop()
-		if left > 0 {
-			wait = left
-			break
-		}
-	}
-	sleep(ctx, wait)
-	return -1
-}
-
-func (l *liveness) onRequest() {
-	l.mutex.Lock()
-	defer l.mutex.Unlock()
-	l.askedAt = cmp.Or(l.askedAt, time.Now())
-}
-
-func (l *liveness) onResponse() {
-	l.mutex.Lock()
-	defer l.mutex.Unlock()
-	l.respondedAt = time.Now()
-	l.askedAt, l.probedAt = time.Time{}, time.Time{}
-}
-
-func (l *liveness) isOverdue() bool {
-	l.mutex.Lock()
-	defer l.mutex.Unlock()
-	return isLate(l.askedAt) || isLate(l.probedAt)
-}
-
-func (l *liveness) hasRespondedSince(since time.Time) bool {
-	l.mutex.Lock()
-	defer l.mutex.Unlock()
-	return l.respondedAt.After(since)
-}
-
-// startProbe returns the probe in flight, and how long to wait for it before the next node is considered.
-func (l *liveness) startProbe() (context.Context, time.Duration) {
-	l.mutex.Lock()
-	defer l.mutex.Unlock()
-	l.probedAt = cmp.Or(l.probedAt, time.Now())
-	if l.probing == nil || l.probing.Err() != nil {
-		ctx, end := context.WithTimeout(context.Background(), probeTimeout)
-		l.probing = ctx
-		go func(probedAt time.Time) {
-			defer end()
-			l.probe(ctx, probedAt)
-		}(l.probedAt)
-	}
-	return l.probing, probeWait - time.Since(l.probedAt)
-}
-
-func (l *liveness) probe(ctx context.Context, probedAt time.Time) {
-	// The refusal of a distant node of another cluster would pass for silence, and no request would learn the cause.
-	err := l.connection.Invoke(withOrigin(ctx, ""), "/grpc.health.v1.Health/Check", &emptypb.Empty{}, &emptypb.Empty{})
-	// A prompt failure is a response too: the request will fail as quickly, and report the cause.
-	if isLate(probedAt) && slices.Contains(transientCodes, status.Code(err)) {
-		sleep(ctx, probeWait)
+	if l.isDoubted.Swap(true) {
 		return
 	}
-	l.onResponse()
+	l.doubtedAt = time.Now()
+	l.probeAt = l.doubtedAt
+	if why != lateness || l.wasDoubted {
+		l.putProbeOff()
+	}
+	l.wasDoubted = true
+	if l.doubtBegins != nil {
+		close(l.doubtBegins)
+		l.doubtBegins = nil
+	}
 }
 
-func isLate(sentAt time.Time) bool {
-	return !sentAt.IsZero() && time.Since(sentAt) > probeWait
+func (l *liveness) onServed() {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	l.answeredAt, l.wasDoubted, l.pauses = time.Now(), false, 0
+	l.isDoubted.Store(false)
+}
+
+func (l *liveness) onProbeAnswered() {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	l.answeredAt = time.Now()
+	l.isDoubted.Store(false)
+}
+
+func (l *liveness) onProbeFailed() {
+	l.onDoubt(failedConnection)
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	// Writes that have no other node probe ahead of time, which must not lengthen the pause.
+	if !time.Now().Before(l.probeAt) {
+		l.putProbeOff()
+	}
+}
+
+// putProbeOff needs the mutex.
+func (l *liveness) putProbeOff() {
+	l.probeAt = time.Now().Add(doubled(probePauseFirst, l.pauses, probePauseMax))
+	l.pauses++
+}
+
+func (l *liveness) isProbeDue() bool {
+	if !l.isDoubted.Load() {
+		return false
+	}
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	return !time.Now().Before(l.probeAt)
+}
+
+// quietFor is the time since the last answer. It is very long if the node has failed to answer since.
+func (l *liveness) quietFor() time.Duration {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	return time.Since(l.answeredAt)
+}
+
+// doubtedFor is 0 if the node is not doubted.
+func (l *liveness) doubtedFor() time.Duration {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	if !l.isDoubted.Load() {
+		return 0
+	}
+	return max(time.Since(l.doubtedAt), 1)
+}
+
+func (l *liveness) nextDoubt() <-chan struct{} {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	if l.doubtBegins == nil {
+		l.doubtBegins = make(chan struct{})
+	}
+	return l.doubtBegins
+}
+
+// doubtedLast moves the doubted nodes to the end, and keeps the order otherwise.
+func doubtedLast(nodes []*node) []*node {
+	var doubted []*node
+	trusted := nodes[:0]
+	for _, n := range nodes {
+		if n.liveness.isDoubted.Load() {
+			doubted = append(doubted, n)
+		} else {
+			trusted = append(trusted, n)
+		}
+	}
+	return append(trusted, doubted...)
 }

@@ -1,4 +1,4 @@
-// The connection to one node: its security, its stubs, and whether the node is avoided for a while.
+// The connections to one node, and their security.
 //
 // Invariant: an error of connect proves that nothing was sent. gRPC's own error for a missing connection looks like
 // that for a broken one.
@@ -24,16 +24,13 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
-
-	"rejoin/rejoinpb"
 )
 
 const (
 	// Far below a request's deadline, so that other nodes can be tried. The connection attempt itself goes on.
 	connectWait = time.Second
-	// How long a node is tried last after its first failure; twice as long after each further one.
-	avoidFirst = time.Second
-	avoidMax   = 16 * time.Second
+	// How often whoever waits at a doubted node looks for a better one.
+	doubtRecheck = 100 * time.Millisecond
 	// Requests or watches on one connection; a node takes 64 streams.
 	requestsMax = 48
 	// A feed's connection stays open between two pages, but not for long after the last: a node limits its connections.
@@ -44,28 +41,24 @@ const (
 
 type node struct {
 	address      string
-	config       Config
-	origin       *pinnedOrigin
+	cluster      *cluster
 	exposesToken bool
-	connection   *grpc.ClientConn
-	kv           rejoinpb.KvClient
-	buckets      rejoinpb.BucketsClient
-	plugins      rejoinpb.PluginsClient
-	cluster      rejoinpb.ClusterClient
-	liveness     liveness
-	// Each request in flight holds one slot.
-	slots chan struct{}
+	// Replaced only with the mutex held.
+	link     atomic.Pointer[link]
+	liveness liveness
+	feeds    waitingFeeds
 	// The address has led to another cluster, and that has been reported.
 	wasForeign atomic.Bool
+	// Ends when the node or the client is closed.
+	lifetime context.Context
+	end      context.CancelFunc
 
-	mutex        sync.Mutex // Guards the fields below.
-	failures     int
-	avoidedUntil time.Time
+	mutex   sync.Mutex // Guards the fields below.
+	probing *probe
 	// The connections of watches, each with their number.
 	watching map[*grpc.ClientConn]int
 	// As many as the most feeds at one time have needed. An idle one has no socket.
 	following []*feedConnection
-	isClosed  bool
 }
 
 type feedConnection struct {
@@ -78,30 +71,24 @@ func addressOf(url string) string {
 }
 
 // newNode does not connect yet.
-func newNode(address string, config Config, origin *pinnedOrigin) (*node, error) {
-	connection, err := dial(address, config, origin)
+func newNode(address string, c *cluster) (*node, error) {
+	n := &node{
+		address:      address,
+		cluster:      c,
+		exposesToken: c.config.Token != "" && c.config.TLS == nil && !c.config.PrivateNetwork && !isLoopback(address),
+		watching:     map[*grpc.ClientConn]int{},
+	}
+	first, err := newLink(n)
 	if err != nil {
 		return nil, fmt.Errorf("rejoin: %q is no address: %w", address, err)
 	}
-	n := &node{
-		address:      address,
-		config:       config,
-		origin:       origin,
-		exposesToken: config.Token != "" && config.TLS == nil && !config.PrivateNetwork && !isLoopback(address),
-		connection:   connection,
-		kv:           rejoinpb.NewKvClient(connection),
-		buckets:      rejoinpb.NewBucketsClient(connection),
-		plugins:      rejoinpb.NewPluginsClient(connection),
-		cluster:      rejoinpb.NewClusterClient(connection),
-		liveness:     liveness{connection: connection},
-		watching:     map[*grpc.ClientConn]int{},
-		slots:        make(chan struct{}, requestsMax),
-	}
-	if !config.DisablePipelining {
-		connect := func(ctx context.Context) *Error { return n.connect(ctx, connection, connectWait) }
-		n.kv = rejoinpb.NewKvClient(&pipeline{ClientConn: connection, connect: connect, allowance: &allowance{}})
-	}
+	n.link.Store(first)
+	n.lifetime, n.end = context.WithCancel(c.lifetime)
 	return n, nil
+}
+
+func (n *node) dial(extra ...grpc.DialOption) (*grpc.ClientConn, error) {
+	return dial(n.address, n.cluster.config, &n.cluster.origin, extra...)
 }
 
 func dial(address string, config Config, origin *pinnedOrigin, extra ...grpc.DialOption) (*grpc.ClientConn, error) {
@@ -166,7 +153,7 @@ func (n *node) leaseForWatch() (*grpc.ClientConn, error) {
 			return connection, nil
 		}
 	}
-	connection, err := dial(n.address, n.config, n.origin)
+	connection, err := n.dial()
 	if err == nil {
 		n.watching[connection] = 1
 	}
@@ -177,7 +164,7 @@ func (n *node) leaseForWatch() (*grpc.ClientConn, error) {
 func (n *node) release(connection *grpc.ClientConn) {
 	n.mutex.Lock()
 	n.watching[connection]--
-	isIdle := n.watching[connection] == 0
+	isIdle := n.watching[connection] <= 0 // A replaced one is no longer counted.
 	if isIdle {
 		delete(n.watching, connection)
 	}
@@ -191,12 +178,12 @@ func (n *node) release(connection *grpc.ClientConn) {
 func (n *node) leaseForFeed() (*feedConnection, error) {
 	n.mutex.Lock()
 	defer n.mutex.Unlock()
-	if n.isClosed {
+	if n.lifetime.Err() != nil {
 		return nil, unavailable("", "the connections to %s are closed", n.address)
 	}
 	index := slices.IndexFunc(n.following, func(c *feedConnection) bool { return c.requests.Load() < requestsMax })
 	if index < 0 {
-		connection, err := dial(n.address, n.config, n.origin, grpc.WithIdleTimeout(feedIdleTime))
+		connection, err := n.dial(grpc.WithIdleTimeout(feedIdleTime))
 		if err != nil {
 			return nil, err
 		}
@@ -210,10 +197,10 @@ func (n *node) leaseForFeed() (*feedConnection, error) {
 // close ends requests and feeds. Watches close their own connections.
 func (n *node) close() {
 	n.mutex.Lock()
-	n.isClosed = true
+	n.end()
 	following := n.following
 	n.mutex.Unlock()
-	n.connection.Close()
+	n.link.Load().connection.Close()
 	for _, connection := range following {
 		connection.Close()
 	}
@@ -238,32 +225,14 @@ func (n *node) connect(ctx context.Context, connection *grpc.ClientConn, wait ti
 		connection.Connect()
 		isConnecting := state == connectivity.Idle || state == connectivity.Connecting
 		if !isConnecting || !connection.WaitForStateChange(waiting, state) {
-			n.onSilence()
 			return unavailable("UNREACHABLE", "no connection to %s; check the address, and the certificates if it uses TLS", n.address)
 		}
 	}
 }
 
-func (n *node) isAvoided() bool {
-	n.mutex.Lock()
-	defer n.mutex.Unlock()
-	return time.Now().Before(n.avoidedUntil)
-}
-
-func (n *node) onAnswer() {
-	n.liveness.onResponse()
-	n.forgetFailures()
-}
-
-func (n *node) forgetFailures() {
-	n.mutex.Lock()
-	defer n.mutex.Unlock()
-	n.failures, n.avoidedUntil = 0, time.Time{}
-}
-
-func (n *node) onSilence() {
-	n.mutex.Lock()
-	defer n.mutex.Unlock()
-	n.avoidedUntil = time.Now().Add(doubled(avoidFirst, n.failures, avoidMax))
-	n.failures++
+// doubt ignores what happens on a link that has been replaced.
+func (n *node) doubt(on *link, why cause) {
+	if n.link.Load() == on {
+		n.liveness.onDoubt(why)
+	}
 }

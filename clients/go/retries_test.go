@@ -31,6 +31,9 @@ const (
 	prefaceBytes          = 24
 )
 
+// Only a probe is that short.
+const emptyMessageBytes = 5
+
 func TestAWriteIsSentAgainAfterAGoAwayButNotAfterARefusedStream(t *testing.T) {
 	ctx := context.Background()
 	for name, write := range map[string]func(*Client) error{
@@ -108,7 +111,7 @@ func spendAll(budget *retryBudget) (retries int) {
 
 // failThenSucceed makes a write whose first attempts fail with these reasons.
 func failThenSucceed(t *testing.T, c *cluster, timeout time.Duration, reasons ...string) error {
-	return c.do(context.Background(), call{effect: writes, timeout: timeout}, func(context.Context, *node) error {
+	return c.do(context.Background(), call{effect: writes, timeout: timeout}, func(context.Context, *link) error {
 		if len(reasons) == 0 {
 			return nil
 		}
@@ -142,7 +145,8 @@ func frame(kind, flags byte, stream uint32, payload string) []byte {
 	return append(binary.BigEndian.AppendUint32([]byte{0, 0, byte(len(payload)), kind, flags}, stream), payload...)
 }
 
-// scriptedClient returns a client whose requests get these answers in turn, and the number of its requests.
+// scriptedClient returns a client whose requests get these answers in turn, and the number of its requests. Its
+// probes succeed.
 func scriptedClient(t *testing.T, answers ...func(stream uint32) []byte) (*Client, *atomic.Int32) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
@@ -153,11 +157,11 @@ func scriptedClient(t *testing.T, answers ...func(stream uint32) []byte) (*Clien
 			go serveFrames(connection, func(stream uint32) []byte { return answers[served.Add(1)-1](stream) })
 		}
 	}()
-	config := Config{Timeout: time.Minute}
-	seed, err := newNode(listener.Addr().String(), config, &pinnedOrigin{})
+	c := &cluster{config: Config{Timeout: time.Minute}, lifetime: context.Background()}
+	seed, err := newNode(listener.Addr().String(), c)
 	must(t, err)
 	t.Cleanup(seed.close)
-	c := &cluster{config: config, seeds: []*node{seed}, lifetime: context.Background()}
+	c.seeds = []*node{seed}
 	c.ring.Store(&ring{})
 	c.descriptions.remember("b", description{until: time.Now().Add(time.Hour)})
 	return &Client{c}, served
@@ -171,9 +175,14 @@ func serveFrames(connection net.Conn, answer func(stream uint32) []byte) {
 		if _, err := io.ReadFull(connection, head); err != nil {
 			return
 		}
-		io.CopyN(io.Discard, connection, int64(binary.BigEndian.Uint32(head)>>8))
-		if head[3] == dataFrame && head[4]&endStream != 0 {
-			connection.Write(answer(binary.BigEndian.Uint32(head[5:])))
+		length := int64(binary.BigEndian.Uint32(head) >> 8)
+		io.CopyN(io.Discard, connection, length)
+		switch stream := binary.BigEndian.Uint32(head[5:]); {
+		case head[3] != dataFrame || head[4]&endStream == 0:
+		case length == emptyMessageBytes:
+			connection.Write(succeed(stream))
+		default:
+			connection.Write(answer(stream))
 		}
 	}
 }

@@ -1,28 +1,48 @@
-// Limits how often a client repeats a request at once after OVERLOADED, so that retries do not multiply the overload.
+// Limits how often a client repeats a late read, or a request after OVERLOADED, so that it does not multiply an overload.
 //
 // Invariant: beyond a reserve, there is at most one quick retry for ten requests.
 
 package rejoin
 
-import "sync"
+import (
+	"sync"
+	"time"
+)
 
 const (
 	// The requests that earn one retry.
 	requestsPerRetry = 10
 	// The retries that a client starts with, and the most that it can save up.
 	retryReserve = 100
+	// For so long after OVERLOADED, lateness is put down to the load.
+	overloadMemory = time.Second
 )
 
 type retryBudget struct {
-	mutex sync.Mutex // Guards the field below.
+	mutex sync.Mutex // Guards the fields below.
 	// The requests that it would take to refill the reserve.
-	owed int
+	owed         int
+	overloadedAt time.Time
 }
 
 func (b *retryBudget) onRequest() {
 	b.mutex.Lock()
 	defer b.mutex.Unlock()
 	b.owed = max(b.owed-1, 0)
+}
+
+func (b *retryBudget) onOverloaded() {
+	b.mutex.Lock()
+	defer b.mutex.Unlock()
+	b.overloadedAt = time.Now()
+}
+
+// tryRepeat pays for the repeat of a late read, unless the cluster is overloaded.
+func (b *retryBudget) tryRepeat() bool {
+	b.mutex.Lock()
+	isOverloaded := time.Since(b.overloadedAt) < overloadMemory
+	b.mutex.Unlock()
+	return !isOverloaded && b.trySpend()
 }
 
 // trySpend pays for one retry, if there is enough left.

@@ -9,9 +9,12 @@ package rejoin
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"rejoin/rejoinpb"
 )
@@ -103,30 +106,37 @@ func (w *Watch) Next(ctx context.Context) (Event, error) {
 	return Event{}, ErrWatchClosed
 }
 
-// begin waits until each member is followed or has failed once. It fails if none is followed.
+// begin waits until each member is followed or has failed once, or is doubted. It fails if none is followed.
 func (w *Watch) begin(ctx context.Context) error {
 	members := w.members()
-	openings := make(chan *Error, len(members))
+	type opening struct {
+		node   *node
+		failed *Error
+	}
+	openings := make(chan opening, len(members))
 	followers := map[*node]context.CancelFunc{}
 	for n := range members {
 		var once sync.Once
-		followers[n] = w.follow(n, func(failed *Error) { once.Do(func() { openings <- failed }) })
+		followers[n] = w.follow(n, func(failed *Error) { once.Do(func() { openings <- opening{n, failed} }) })
 	}
 	go w.followMembers(followers)
 
 	ctx, cancel := context.WithTimeout(ctx, w.cluster.config.Timeout)
 	defer cancel()
 	last, isFollowed := unavailable("", "no node could be followed in time"), false
-	for range members {
+	isAwaited := func(n *node) bool { return !isFollowed || !n.liveness.isDoubted.Load() }
+	for ctx.Err() == nil && slices.ContainsFunc(slices.Collect(maps.Keys(members)), isAwaited) {
 		select {
 		case <-ctx.Done():
-		case failed := <-openings:
-			if failed == nil {
+		case <-time.After(doubtRecheck):
+		case opened := <-openings:
+			delete(members, opened.node)
+			if opened.failed == nil {
 				isFollowed = true
-			} else if failed.Reason == wrongNode {
-				return failed
+			} else if opened.failed.Reason == wrongNode {
+				return opened.failed
 			} else if last.Class != ErrRefused {
-				last = failed
+				last = opened.failed
 			}
 		}
 	}
@@ -188,12 +198,16 @@ func (w *Watch) follow(n *node, report func(*Error)) context.CancelFunc {
 
 // listen forwards the events of one stream, and returns why it ended.
 func (w *Watch) listen(ctx context.Context, n *node, position []byte, onPosition func([]byte)) *Error {
+	current := n.link.Load()
 	connection, err := n.leaseForWatch()
 	if err != nil {
 		return failureOf(err).classify(reads)
 	}
 	defer n.release(connection)
 	if failed := n.connect(ctx, connection, w.cluster.config.Timeout); failed != nil {
+		if ctx.Err() == nil {
+			n.doubt(current, failedConnection)
+		}
 		return failed
 	}
 	defer w.coverage.forget(n)

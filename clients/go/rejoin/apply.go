@@ -73,20 +73,18 @@ func (b *Bucket) apply(ctx context.Context, request *rejoinpb.ApplyRequest) (*re
 	ctx, cancel := context.WithTimeout(ctx, b.cluster.config.Timeout)
 	defer cancel()
 	isExact := b.description(ctx).isExact
-	var reply *rejoinpb.ApplyResponse
-	send := func(ctx context.Context, n *node) (err error) {
+	send := func(ctx context.Context, l *link) (*rejoinpb.ApplyResponse, error) {
 		// Where a retry is safe, a node that hangs must leave time for it.
 		if deadline, _ := ctx.Deadline(); isExact {
 			var cancel context.CancelFunc
 			ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
 			defer cancel()
 		}
-		reply, err = n.kv.Apply(ctx, request)
-		return err
+		return l.kv.Apply(ctx, request)
 	}
 	var unknown error
 	for attempt := range attemptsMax {
-		err := b.doNear(ctx, writes, string(request.Key), send)
+		reply, err := askNear(ctx, b, writes, "Apply", string(request.Key), send)
 		if err == nil {
 			if failed := cmp.Or(checkZones(request.GetWriteZones(), reply.Zones), checkCondition(request, reply)); failed != nil {
 				return nil, &UnknownApplyError{request.RequestId, failed}
@@ -114,9 +112,9 @@ func (b *Bucket) apply(ctx context.Context, request *rejoinpb.ApplyRequest) (*re
 func (b *Bucket) BatchApply(ctx context.Context, items []Item) []Result[Applied] {
 	unchecked := map[*rejoinpb.ApplyRequest]*Error{}
 	operations := batch[*rejoinpb.ApplyRequest, *rejoinpb.BatchApplyResponse, Applied]{
-		effect: writes,
-		open: func(ctx context.Context, n *node) (stream[*rejoinpb.ApplyRequest, *rejoinpb.BatchApplyResponse], error) {
-			return n.kv.BatchApply(ctx)
+		call: call{effect: writes, kind: kind{b.name, "BatchApply"}},
+		open: func(ctx context.Context, l *link) (stream[*rejoinpb.ApplyRequest, *rejoinpb.BatchApplyResponse], error) {
+			return l.kv.BatchApply(ctx)
 		},
 		answer: func(request *rejoinpb.ApplyRequest, reply *rejoinpb.BatchApplyResponse) (Applied, bool) {
 			if reply.GetResponse() == nil {

@@ -101,23 +101,32 @@ func (b *Bucket) changes(ctx context.Context, collection []byte, from Feed) iter
 	}
 }
 
-func (b *Bucket) readChanges(ctx context.Context, request *rejoinpb.ChangesRequest) (reply *rejoinpb.ChangesResponse, err error) {
+func (b *Bucket) readChanges(ctx context.Context, request *rejoinpb.ChangesRequest) (*rejoinpb.ChangesResponse, error) {
 	poll := call{effect: reads, isLongPoll: true}
+	var extra time.Duration
 	if request.Collection != nil {
-		poll.wait = collectionExtraTime
+		extra = collectionExtraTime
+		poll.timeout = b.cluster.config.Timeout + extra
 		poll.route = route{bucket: b.name, key: string(request.Collection)}
 	}
-	err = b.cluster.do(ctx, poll, func(ctx context.Context, n *node) error {
-		leased, err := n.leaseForFeed()
+	reply, err := ask(ctx, b.cluster, poll, func(ctx context.Context, l *link) (*rejoinpb.ChangesResponse, error) {
+		// A node waits for most of the time that it is given. The next one needs some too, if this one fails meanwhile.
+		deadline, _ := ctx.Deadline()
+		left := time.Until(deadline)
+		if left > extra {
+			left += extra
+		}
+		ctx, cancel := context.WithTimeout(ctx, left/2)
+		defer cancel()
+		leased, err := l.node.leaseForFeed()
 		if err != nil {
-			return err
+			return nil, err
 		}
 		defer leased.requests.Add(-1)
-		if failed := n.connect(ctx, leased.ClientConn, connectWait); failed != nil {
-			return failed
+		if failed := l.node.connect(ctx, leased.ClientConn, connectWait); failed != nil {
+			return nil, failed
 		}
-		reply, err = rejoinpb.NewKvClient(leased).Changes(ctx, request)
-		return err
+		return rejoinpb.NewKvClient(leased).Changes(ctx, request)
 	})
 	if err == nil && request.Collection != nil && !bytes.Equal(reply.Collection, request.Collection) {
 		return nil, &Error{ErrRefused, "CLUSTER_VERSION", "the node ignored the collection; upgrade it to 0.4.0 or later"}

@@ -34,6 +34,8 @@ var (
 // The reason of a node that belongs to another cluster than the client's. It counts as one that cannot be reached.
 const wrongCluster = "WRONG_CLUSTER"
 
+const overloaded = "OVERLOADED"
+
 // Error is a failed request.
 type Error struct {
 	// Class is ErrRefused, ErrUnavailable, ErrUnknownOutcome or ErrSiblings.
@@ -105,7 +107,7 @@ const (
 
 var (
 	transientCodes   = []codes.Code{codes.Unavailable, codes.DeadlineExceeded}
-	transientReasons = []string{"OVERLOADED", "DISK_FULL", "UNREAD_ANSWERS", "TOO_MANY_WATCHERS", "UPLOADS", "STAGING"}
+	transientReasons = []string{overloaded, "DISK_FULL", "UNREAD_ANSWERS", "TOO_MANY_WATCHERS", "UPLOADS", "STAGING"}
 	requestAtFault   = []codes.Code{
 		codes.InvalidArgument, codes.NotFound, codes.FailedPrecondition,
 		codes.PermissionDenied, codes.Unauthenticated, codes.Unimplemented,
@@ -140,6 +142,18 @@ func failureOf(err error) failure {
 		return failure{code: ended.Code(), message: ended.Message(), outcome: "not-stored"}
 	}
 	return failure{code: ended.Code(), message: ended.Message()}
+}
+
+// errorOf classifies what an attempt has returned, unless that is nil.
+func errorOf(err error, effect effect) *Error {
+	if err == nil {
+		return nil
+	}
+	var failed *Error
+	if errors.As(err, &failed) {
+		return failed
+	}
+	return failureOf(err).classify(effect)
 }
 
 func failureOfItem(item *rejoinpb.ItemError) failure {

@@ -46,9 +46,16 @@ type pipeline struct {
 	pausedUntil time.Time
 }
 
+type unaryKey struct{}
+
+// withoutPipeline is for the repeat of a late read. A proxy may keep the stream at the node that is late.
+func withoutPipeline(ctx context.Context) context.Context {
+	return context.WithValue(ctx, unaryKey{}, true)
+}
+
 func (p *pipeline) Invoke(ctx context.Context, path string, request, reply any, options ...grpc.CallOption) error {
 	method, isPipelined := pipelinedMethods[path]
-	if !isPipelined {
+	if !isPipelined || ctx.Value(unaryKey{}) != nil {
 		return p.ClientConn.Invoke(ctx, path, request, reply, options...)
 	}
 	isConcurrent := p.inProgress.Add(1) > 1

@@ -62,11 +62,8 @@ func (b *Bucket) scan(ctx context.Context, within Range, options []GetOption, is
 		for {
 			pageSize := uint32(min(uint64(cmp.Or(within.PageSize, scanPageSize)), left))
 			request.PageSize = &pageSize
-			var page *rejoinpb.ScanResponse
-			err := b.doNear(ctx, reads, cmp.Or(within.Prefix, within.Start), func(ctx context.Context, n *node) (err error) {
-				page, err = n.kv.Scan(ctx, request)
-				return err
-			})
+			send := func(ctx context.Context, l *link) (*rejoinpb.ScanResponse, error) { return l.kv.Scan(ctx, request) }
+			page, err := askNear(ctx, b, reads, "Scan", cmp.Or(within.Prefix, within.Start), send)
 			if err != nil {
 				yield(Entry{}, err)
 				return

@@ -112,6 +112,9 @@ func serve(r request) reply {
 		return edit(r)
 	case "next":
 		watch, _ := watches.Load(r.Watch)
+		if changes, isFeed := watch.(feed); isFeed {
+			return <-changes
+		}
 		event, err := watch.(*rejoin.Watch).Next(ctx)
 		if event.Resync {
 			return reply{"resync": true}
@@ -245,6 +248,8 @@ func serveInBucket(bucket *rejoin.Bucket, r request) reply {
 			results = append(results, ofApplied(result.Answer, result.Err))
 		}
 		return reply{"results": results}
+	case "feed":
+		return follow(bucket, r)
 	case "watch":
 		watch, err := bucket.WatchPrefix(ctx, string(r.Prefix))
 		watches.Store(r.Watch, watch)
