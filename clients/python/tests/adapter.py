@@ -10,6 +10,7 @@ import os
 import sys
 import threading
 from collections import defaultdict
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from pathlib import Path
@@ -27,7 +28,7 @@ CLASSES = {
 
 clients: dict[str, rejoin.Client] = {}
 sessions: dict[str, dict[str, rejoin.Session]] = {}
-watches: dict[str, rejoin.Watch] = {}
+watches: dict[str, Iterator[rejoin.Change | rejoin.Resync]] = {}
 documents: dict[str, rejoin.Document] = {}
 printing = threading.Lock()
 
@@ -203,6 +204,13 @@ def serve_in_bucket(bucket: rejoin.Bucket, request: Json) -> Json:
             return {"results": list(map(reply_of, bucket.batch_apply(operations)))}
         case "watch":
             watches[request["watch"]] = bucket.watch(request.get("prefix", ""))
+            return {}
+        case "feed":
+            pages = bucket.changes()
+            while not next(pages).caught_up:
+                pass
+            changes = (change for page in pages for change in page.changes)
+            watches[request["watch"]] = (rejoin.Change(change.key, not change.deleted, ()) for change in changes)
             return {}
     raise ValueError(f"there is no operation {request['op']}")
 

@@ -48,7 +48,7 @@ async def test_a_request_goes_first_to_the_first_node_of_the_preference_list() -
         cluster = bucket._cluster
         for node in cluster.members.values():
             await node.cluster.Status(cluster_pb2.StatusRequest(), wait_for_ready=True)
-            node.on_answer()
+            node.liveness.on_answer(time.monotonic())
         for key in (str(number).encode() for number in range(20)):
             first = cluster.candidates(Route(bucket.name, key))[0]
             told = await first.cluster.PreferenceList(cluster_pb2.PreferenceListRequest(bucket=bucket.name, key=key))
@@ -138,7 +138,7 @@ async def test_a_batch_may_be_longer_than_one_stream_takes() -> None:
 
 
 @in_event_loop
-async def test_a_node_whose_batch_broke_off_is_avoided() -> None:
+async def test_a_node_whose_batch_broke_off_is_doubted() -> None:
     asked = []
 
     async def breaks(node: Any, *_: object) -> AsyncIterator[tuple[int, str]]:
@@ -147,10 +147,12 @@ async def test_a_node_whose_batch_broke_off_is_avoided() -> None:
         raise AioRpcError(StatusCode.UNAVAILABLE, Metadata(), Metadata(), "the connection broke")
 
     async with new_bucket() as bucket:
-        first, second = await _batch.run(bucket._cluster, Effect.WRITE, breaks, [kv_pb2.PutRequest()] * 2, None)
+        first, second = await _batch.run(
+            bucket._cluster, Effect.WRITE, breaks, ("", ""), [kv_pb2.PutRequest()] * 2, None
+        )
         assert first == "stored"
         assert isinstance(second, rejoin.UnknownOutcomeError)
-        assert [node.is_avoided() for node in asked] == [True]
+        assert [node.liveness.is_doubted for node in asked] == [True]
 
 
 def test_a_bucket_takes_a_resolver_by_name_and_its_settings_as_arguments() -> None:
@@ -232,7 +234,7 @@ def test_a_nodes_answer_is_not_hidden_by_a_later_silence() -> None:
 
     async def check() -> None:
         async with await aio.connect(NODES, tls=TLS, timeout=10) as client:
-            await client._cluster.call(Effect.READ, send)
+            await client._cluster.call(Effect.READ, send, ("", ""))
 
     with pytest.raises(rejoin.UnavailableError) as raised:
         asyncio.run(check())

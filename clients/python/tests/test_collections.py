@@ -56,7 +56,7 @@ async def start_waiting(feed: AsyncIterator[rejoin.ChangePage]) -> asyncio.Task[
 
 
 def in_flight(bucket: aio.Bucket) -> list[int]:
-    return [count for node in bucket._cluster._nodes.values() for count in list(node._following.values())]
+    return [count for node in bucket._cluster._nodes.values() for count in list(node.link.following.values())]
 
 
 def test_a_feed_has_only_its_collection(posts: rejoin.Bucket) -> None:
@@ -115,7 +115,9 @@ def test_a_feed_outlives_the_connection_to_a_former_member(posts: rejoin.Bucket)
         async with asyncio.timeout(PROMPT_S), await aio.connect(NODES, tls=TLS) as client:
             bucket = client.bucket(posts.name)
             follower = await start_waiting(bucket.changes(collection="ann"))
-            while not (busy := [node for node in bucket._cluster.members.values() if any(node._following.values())]):
+            while not (
+                busy := [node for node in bucket._cluster.members.values() if any(node.link.following.values())]
+            ):
                 await asyncio.sleep(0.01)
             await busy[0].close()
             await asyncio.to_thread(posts.put, "ann/1", "v")

@@ -35,7 +35,7 @@ def recording_bucket(sent: list[Any]) -> aio.Bucket:
         sent.extend(requests)
         yield kv_pb2.BatchPutResponse(error=kv_pb2.ItemError(code=3, outcome="not-stored"))
 
-    node = mock.Mock(call=call, check_origin=mock.AsyncMock(return_value=10), kv=mock.Mock(BatchPut=batch, BatchApply=batch))
+    node = mock.Mock(call=call, kv=mock.Mock(BatchPut=batch, BatchApply=batch))
     cluster = mock.Mock(timeout=10, call=lambda _effect, send, *_: send(node, 10))
     descriptions = mock.Mock(
         get=mock.AsyncMock(return_value=Description()), is_typed=mock.AsyncMock(return_value=False)

@@ -10,7 +10,7 @@ import pytest
 from google.rpc import error_details_pb2, status_pb2
 
 import rejoin.aio
-from rejoin import _cluster
+from rejoin import _request
 from rejoin._retry_budget import RetryBudget
 from rejoin.v1.cluster_pb2 import Member, RingResponse
 
@@ -47,7 +47,7 @@ class RefusingNode:
 
 @pytest.fixture(autouse=True)
 def only_the_longest_pause_takes_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(_cluster, "backoff", lambda attempt: 3600 if attempt >= _cluster.ATTEMPTS_MAX else 0)
+    monkeypatch.setattr(_request, "backoff", lambda attempt: 3600 if attempt >= _request.ATTEMPTS_MAX else 0)
 
 
 def test_the_reserve_is_bounded_and_ten_requests_earn_one_retry() -> None:

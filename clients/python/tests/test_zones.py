@@ -24,7 +24,7 @@ def bucket_acknowledged_by(zones: list[str]) -> aio.Bucket:
     async def only(reply: object) -> AsyncIterator[object]:
         yield reply
 
-    node = mock.Mock(call=answer, check_origin=mock.AsyncMock(return_value=10))
+    node = mock.Mock(call=answer)
     node.kv.BatchPut = lambda *_, **__: only(kv_pb2.BatchPutResponse(response=put))
     node.kv.BatchApply = lambda *_, **__: only(kv_pb2.BatchApplyResponse(response=applied))
     cluster = mock.Mock(timeout=10, call=lambda _effect, send, *_: send(node, 10))

@@ -13,8 +13,9 @@ from grpc import StatusCode
 from grpc.aio import AioRpcError
 
 from rejoin._cluster import Cluster
-from rejoin._errors import Effect, Failure, RejoinError, may_try_another_node
+from rejoin._errors import Effect, Failure, RejoinError, UnknownOutcomeError, casts_doubt, may_try_another_node
 from rejoin._node import Node
+from rejoin._waiting_time import Kind
 
 # Each part of a batch has a stream and a deadline of its own, so that the timeout need not grow with the batch.
 PART_ITEMS_MAX = 256
@@ -28,11 +29,16 @@ Stream = Callable[[Node, Sequence[Request], float], AsyncIterator[tuple[int, Rep
 
 
 async def run(
-    cluster: Cluster, effect: Effect, stream: Stream[Request, Reply], requests: Sequence[Request], timeout: float | None
+    cluster: Cluster,
+    effect: Effect,
+    stream: Stream[Request, Reply],
+    kind: Kind,
+    requests: Sequence[Request],
+    timeout: float | None,
 ) -> list[Reply | RejoinError]:
     results: list[Reply | RejoinError] = []
     for part in parts_of(requests):
-        results += await _run_part(cluster, effect, stream, part, timeout)
+        results += await _run_part(cluster, effect, stream, kind, part, timeout)
     return results
 
 
@@ -51,7 +57,12 @@ def parts_of(requests: Sequence[Request]) -> Iterator[list[Request]]:
 
 
 async def _run_part(
-    cluster: Cluster, effect: Effect, stream: Stream[Request, Reply], requests: Sequence[Request], timeout: float | None
+    cluster: Cluster,
+    effect: Effect,
+    stream: Stream[Request, Reply],
+    kind: Kind,
+    requests: Sequence[Request],
+    timeout: float | None,
 ) -> list[Reply | RejoinError]:
     settled: dict[int, Reply | RejoinError] = {}
     # The latest error of each item that a node declined, and another may take.
@@ -61,13 +72,13 @@ async def _run_part(
         result = outcome.error(effect) if isinstance(outcome, Failure) else outcome
         if isinstance(result, RejoinError) and may_try_another_node(result):
             declined[index] = result
+        elif isinstance(result, RejoinError):
+            settled.setdefault(index, result)
         else:
+            # Two attempts of a late read may both answer. A session remembers the context of the later reply.
             settled[index] = result
 
     async def send(node: Node, timeout: float) -> None:
-        # If a node refuses a stream while gRPC is writing to it, gRPC drops the proof that nothing was stored.
-        if effect is Effect.WRITE:
-            timeout = await node.check_origin(timeout)
         sent = [index for index in range(len(requests)) if index not in settled]
         unanswered = dict(enumerate(sent))
         ending = Failure(StatusCode.UNKNOWN, f"{node.address} ended the batch without a reply to this item")
@@ -77,17 +88,20 @@ async def _run_part(
                     record(unanswered.pop(position), outcome)
         except AioRpcError as error:
             ending = Failure.of_call(error)
-            cluster.on_failure(node, ending)
         for index in unanswered.values():
             record(index, ending)
         for index in sent:
             if index not in settled:
                 raise declined[index]
-        if unanswered:  # Returning would count as an answer of the node.
+        # Returning would end a doubt of the node.
+        if unanswered:
             raise ending.error(effect)
+        for index in sent:
+            if isinstance(result := settled[index], UnknownOutcomeError) and result.reason and casts_doubt(result):
+                raise result
 
     try:
-        await cluster.call(effect, send, timeout)
+        await cluster.call(effect, send, kind, timeout)
     except RejoinError as error:
         return [settled.get(index, declined.get(index, error)) for index in range(len(requests))]
     return [settled[index] for index in range(len(requests))]

@@ -17,7 +17,7 @@ from dataclasses import replace
 from typing import Any, TypeVar, Unpack
 
 from rejoin import _batch, _changes, _pipeline
-from rejoin._cluster import ATTEMPTS_MAX, Cluster, Send, backoff
+from rejoin._cluster import Cluster
 from rejoin._contexts import Contexts
 from rejoin._descriptions import Descriptions
 from rejoin._document import Document
@@ -41,6 +41,7 @@ from rejoin._options import (
     item_fields,
     request_fields,
 )
+from rejoin._request import ATTEMPTS_MAX, Send, backoff
 from rejoin._routing import Route
 from rejoin._saves import Base
 from rejoin._values import (
@@ -114,7 +115,7 @@ class Bucket:
         async def send(node: Node, timeout: float) -> kv_pb2.GetResponse:
             return await node.call(_pipeline.GET, request, timeout)
 
-        reply = await self._call(Effect.READ, send, request.key, self._deadline(timeout))
+        reply = await self._call(Effect.READ, send, "Get", request.key, self._deadline(timeout))
         if reply.is_view:
             self._descriptions.on_view(self.name)
         self._on_read(request.key, reply)
@@ -207,7 +208,7 @@ class Bucket:
         async def send(node: Node, timeout: float) -> kv_pb2.PutResponse:
             return await node.call(_pipeline.PUT, request, timeout)
 
-        reply = await self._call(Effect.WRITE, send, request.key, deadline)
+        reply = await self._call(Effect.WRITE, send, "Put", request.key, deadline)
         self._on_reply(request.key, reply, [request.value])
         _check_zones(request.write_zones, reply.zones)
         return Written._of(reply)
@@ -223,7 +224,7 @@ class Bucket:
         async def send(node: Node, timeout: float) -> kv_pb2.DeleteResponse:
             return await node.call(_pipeline.DELETE, request, timeout)
 
-        reply = await self._call(Effect.WRITE, send, request.key, self._deadline(options.get("timeout")))
+        reply = await self._call(Effect.WRITE, send, "Delete", request.key, self._deadline(options.get("timeout")))
         self._on_reply(request.key, reply)
         _check_zones(request.write_zones, reply.zones)
         return Written._of_delete(reply)
@@ -269,7 +270,7 @@ class Bucket:
         unknown: UnknownOutcomeError | None = None
         for attempt in range(ATTEMPTS_MAX):
             try:
-                reply = await self._call(Effect.WRITE, send, request.key, deadline)
+                reply = await self._call(Effect.WRITE, send, "Apply", request.key, deadline)
                 _check_zones(request.write_zones, reply.zones)
                 return reply
             except UnknownOutcomeError as error:
@@ -398,7 +399,8 @@ class Bucket:
             while limit != 0:
                 if limit is not None:
                     request.page_size = min(request.page_size, limit)
-                page = await self._call(Effect.READ, send, request.prefix or request.start, self._deadline(timeout))
+                key = request.prefix or request.start
+                page = await self._call(Effect.READ, send, "Scan", key, self._deadline(timeout))
                 self._cluster.on_ring_hash(page.ring_hash)
                 items = page.items[:limit]
                 yield (Entry(item.key, Read._of(item), item.error or None) for item in items), page.is_partial
@@ -432,7 +434,7 @@ class Bucket:
                 return await node.kv.ListKeys(request, timeout=timeout, metadata=node.metadata)
 
             while True:
-                page = await self._cluster.call(Effect.READ, send, timeout)
+                page = await self._cluster.call(Effect.READ, send, (self.name, "ListKeys"), timeout)
                 yield page.keys, page.is_partial
                 if not page.next_page_token:
                     return
@@ -476,7 +478,7 @@ class Bucket:
             return Read._of(reply)
 
         requests = [kv_pb2.GetRequest(bucket=self.name, key=as_bytes(key), quorum=as_quorum(quorum)) for key in keys]
-        return await self._run_batch(Effect.READ, lambda node: node.kv.BatchGet, requests, answer, timeout)
+        return await self._run_batch(Effect.READ, "BatchGet", requests, answer, timeout)
 
     async def batch_put(self, items: Iterable[Item], **options: Unpack[WriteOptions]) -> list[Written | RejoinError]:
         """Many independent puts over one stream: a result or an error for each item, in order.
@@ -497,7 +499,7 @@ class Bucket:
             return [self._typed_refusal() for _ in requests]
         if self._is_session and (await self._descriptions.get(self.name, self._deadline(timeout))).merges_edits:
             return await self._save_each(items, requests, timeout)
-        return await self._run_batch(Effect.WRITE, lambda node: node.kv.BatchPut, requests, answer, timeout)
+        return await self._run_batch(Effect.WRITE, "BatchPut", requests, answer, timeout)
 
     async def _save_each(
         self, items: list[Item], requests: list[kv_pb2.PutRequest], timeout: float | None
@@ -529,7 +531,7 @@ class Bucket:
         shared = request_fields(options, WriteOptions)
         timeout = options.get("timeout")
         requests = [self._apply_request(item.key, item.operation, shared | item_fields(item)) for item in operations]
-        results = await self._run_batch(Effect.WRITE, lambda node: node.kv.BatchApply, requests, answer, timeout)
+        results = await self._run_batch(Effect.WRITE, "BatchApply", requests, answer, timeout)
         for index, result in enumerate(results):
             if isinstance(result, UnknownOutcomeError):
                 # Several items may share the error of their stream.
@@ -540,7 +542,7 @@ class Bucket:
     async def _run_batch(
         self,
         effect: Effect,
-        method: Callable[[Node], Any],
+        method: str,
         requests: Sequence[_Request],
         answer: Callable[[_Request, Any], _T | Failure],
         timeout: float | None,
@@ -548,13 +550,13 @@ class Bucket:
         async def stream(
             node: Node, part: Sequence[_Request], timeout: float
         ) -> AsyncIterator[tuple[int, _T | Failure]]:
-            async for reply in method(node)(iter(part), timeout=timeout, metadata=node.metadata):
+            async for reply in getattr(node.kv, method)(iter(part), timeout=timeout, metadata=node.metadata):
                 if reply.HasField("response"):
                     yield reply.index, answer(part[reply.index], reply.response)
                 else:
                     yield reply.index, Failure.of_item(reply.error)
 
-        return await _batch.run(self._cluster, effect, stream, requests, timeout)
+        return await _batch.run(self._cluster, effect, stream, (self.name, method), requests, timeout)
 
     async def watch(self, prefix: str | bytes = b"") -> Watch:
         """The changes of the keys with this prefix at all nodes, from now on."""
@@ -565,11 +567,11 @@ class Bucket:
     def _deadline(self, timeout: float | None) -> float:
         return time.monotonic() + (self._cluster.timeout if timeout is None else timeout)
 
-    async def _call(self, effect: Effect, send: Send[_T], key: bytes, deadline: float) -> _T:
+    async def _call(self, effect: Effect, send: Send[_T], method: str, key: bytes, deadline: float) -> _T:
         """Sends a request to the key's owners by rank, so an ordered write goes straight to the first primary."""
         description = await self._descriptions.get(self.name, deadline)
         route = Route(self.name, description.placed_as(key), description.is_per_zone)
-        return await self._cluster.call(effect, send, deadline - time.monotonic(), route)
+        return await self._cluster.call(effect, send, (self.name, method), deadline - time.monotonic(), route)
 
     def _typed_refusal(self) -> RefusedError:
         message = f"the bucket {self.name} has a type, and a view cannot be put back; change its keys with `apply`"

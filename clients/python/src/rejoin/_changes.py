@@ -56,7 +56,8 @@ class ChangePage:
 async def pages(cluster: Cluster, request: kv_pb2.ChangesRequest, timeout: float | None) -> AsyncIterator[ChangePage]:
     async def send(node: Node, timeout: float) -> kv_pb2.ChangesResponse:
         try:
-            return await node.changes(request, timeout)
+            # The node waits for as long as the call allows, and a feed that has to move needs time for that.
+            return await node.changes(request, timeout / 2)
         except asyncio.CancelledError:
             # gRPC cancels the calls of a closed connection, and a wait may outlast that of a former member.
             task = asyncio.current_task()
@@ -72,9 +73,8 @@ async def pages(cluster: Cluster, request: kv_pb2.ChangesRequest, timeout: float
         waiting_timeout = 2 * WAIT_MS / 1000 + cluster.timeout
 
     while True:
-        page = await cluster.call(
-            Effect.READ, send, waiting_timeout if request.wait_ms else timeout, route, is_feed=True
-        )
+        page_timeout = waiting_timeout if request.wait_ms else timeout
+        page = await cluster.call(Effect.FEED, send, (request.bucket, "Changes"), page_timeout, route)
         # Only a node that ignores the field answers for an empty name.
         if is_collection and (not page.collection or page.collection != request.collection):
             raise RefusedError("the node ignored the collection; upgrade it to 0.4.0 or later", "CLUSTER_VERSION")

@@ -1,9 +1,8 @@
-"""The client's view of the cluster, and the loop that tries one node after another (Dynamo 6.4).
+"""The client's view of the cluster, and the order in which a request tries its nodes (Dynamo 6.4).
 
 Downloads the ring at the start, every ten seconds, and when a reply shows that it is stale.
 
-Invariant: a request ends by its deadline, is in flight at one node at a time, and is repeated only if its error allows.
-The client moves to another cluster only if no node of its own answers, and all seeds lead to the same other one.
+Invariant: the client moves to another cluster only if no node of its own answers, and all seeds lead to the same one.
 """
 
 from __future__ import annotations
@@ -11,36 +10,24 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import itertools
 import logging
 import random
-import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import TypeVar
 
-from grpc.aio import AioRpcError
-
 from rejoin import _fork
-from rejoin._errors import (
-    WRONG_CLUSTER,
-    Effect,
-    Failure,
-    RefusedError,
-    RejoinError,
-    UnavailableError,
-    is_answer,
-    may_try_another_node,
-)
+from rejoin._connection import Security
+from rejoin._errors import WRONG_CLUSTER, Effect, RejoinError, UnavailableError, is_answer
 from rejoin._liveness import Liveness
 from rejoin._node import Node
 from rejoin._origin import Origin
+from rejoin._request import Request, Send, is_doubted
 from rejoin._retry_budget import RetryBudget
 from rejoin._routing import Route, Routing
+from rejoin._waiting_time import Kind, WaitingTime, WaitingTimes
 from rejoin.v1 import cluster_pb2
 
-ATTEMPTS_MAX = 16
-# The first pause between two attempts; it doubles up to the maximum, and jitter shortens it.
-BACKOFF_S = 0.01
-BACKOFF_S_MAX = 0.5
 # The interval between two downloads of the ring, and the shortest one when the ring seems stale.
 REFRESH_S = 10.0
 REFRESH_S_MIN = 0.5
@@ -48,15 +35,9 @@ REFRESH_S_MIN = 0.5
 DRAIN_S = 10.0
 
 T = TypeVar("T")
-Send = Callable[[Node, float], Awaitable[T]]
-"""Makes one attempt at a node, with a timeout in seconds."""
+_RING = ("", "Ring")
 
 _log = logging.getLogger("rejoin")
-
-
-def backoff(attempt: int) -> float:
-    """The pause in seconds after an attempt, counted from 0."""
-    return min(BACKOFF_S * (1 << min(attempt, 16)), BACKOFF_S_MAX) * random.uniform(0.5, 1)
 
 
 class Cluster:
@@ -66,8 +47,8 @@ class Cluster:
         self,
         seeds: Sequence[str],
         addresses: Mapping[str, str],
-        dial: Callable[[str], Node],
-        origin: Origin,
+        security: Security,
+        pipelining: bool,
         timeout: float,
         zone: str,
     ) -> None:
@@ -75,14 +56,16 @@ class Cluster:
         self.members: dict[str, Node] = {}
         self.is_closed = False
         self.on_adoption: Callable[[], None] = lambda: None
-        self._origin = origin
-        self._retries = RetryBudget()
+        self.retries = RetryBudget()
+        self.probe_time = WaitingTime()
+        self._waiting_times = WaitingTimes()
+        self._origin = Origin()
         # The addresses that have led to another cluster. Each is reported once.
         self._foreign: set[str] = set()
         self._addresses = addresses
-        self._dial = dial
+        self._dial = functools.partial(Node, security, self._origin, pipelining, self.probe_time, self.on_error)
         self._seeds = seeds
-        self._nodes = {address: dial(address) for address in seeds}
+        self._nodes = {address: self._dial(address) for address in seeds}
         self._ring = cluster_pb2.RingResponse()
         self._zone = zone
         self._routing = Routing(self._ring, zone)
@@ -92,7 +75,9 @@ class Cluster:
         _fork.protect(self)
 
     async def start(self) -> None:
-        self._take(*await self.call(Effect.READ, functools.partial(_download, "")))
+        self._take(*await self.call(Effect.READ, functools.partial(_download, ""), _RING))
+        # A client that only reads sends its first probe during a fault, so the ring stands in for an earlier one.
+        self.probe_time.on_answer(self._waiting_times[_RING].seconds / 2, self.probe_time.seconds)
         self.spawn(self._keep_fresh)
 
     async def close(self) -> None:
@@ -130,20 +115,11 @@ class Cluster:
         if ring_hash not in (0, self._ring.ring_hash):
             self._stale.set()
 
-    def on_failure(self, node: Node, failure: Failure) -> None:
-        """Avoids a node that gave no answer of its own, or belongs to another cluster."""
-        if not failure.reason:
-            node.on_silence()
+    def on_error(self, node: Node, error: RejoinError) -> None:
+        """Hears of the failures at all nodes. A broken call, or a node of another cluster, hints at a new ring."""
+        if error.reason in ("", WRONG_CLUSTER):
             self._stale.set()
-            return
-        node.liveness.on_response()
-        if failure.reason == WRONG_CLUSTER:
-            self.on_foreign(node)
-
-    def on_foreign(self, node: Node) -> None:
-        node.on_silence()
-        self._stale.set()
-        if node.address not in self._foreign:
+        if error.reason == WRONG_CLUSTER and node.address not in self._foreign:
             self._foreign.add(node.address)
             advice = "check the nodes' `advertise_client`, or pass `addresses`"
             _log.warning("%s leads to a node of another cluster, and is avoided; %s", node.address, advice)
@@ -154,76 +130,25 @@ class Cluster:
         return [self.members[member.node] for member in members if member.address or member.node in self._addresses]
 
     def candidates(self, route: Route | None) -> list[Node]:
-        """The nodes in the order in which they are tried: members, seeds, and last those that failed lately."""
+        """The nodes in the order in which they are tried: members, seeds, and last those that are doubted."""
         nodes = [self.members[name] for name in self._routing.order(route) if name in self.members]
         nodes += [self._nodes[address] for address in self._seeds]
-        return sorted(dict.fromkeys(nodes), key=Node.is_avoided)
+        return sorted(dict.fromkeys(nodes), key=is_doubted)
 
     async def call(
-        self,
-        effect: Effect,
-        send: Send[T],
-        timeout: float | None = None,
-        route: Route | None = None,
-        *,
-        is_feed: bool = False,
+        self, effect: Effect, send: Send[T], kind: Kind, timeout: float | None = None, route: Route | None = None
     ) -> T:
-        """Tries nodes until one succeeds, an error forbids another attempt, or attempts or time are used up."""
+        """Makes one request, with all its attempts."""
         self.follow_fork()
-        deadline = time.monotonic() + (self.timeout if timeout is None else timeout)
-        error: RejoinError = UnavailableError("the time was up before a node was asked", "DEADLINE")
-        untried: list[Node] = []
-        self._retries.on_request()
-        for attempt in range(ATTEMPTS_MAX):
-            if self.is_closed:
-                raise RuntimeError("the client is closed")
-            # A bucket that is missing after every node was asked does not exist.
-            if time.monotonic() >= deadline or (not untried and isinstance(error, RefusedError)):
-                break
-            untried = untried or self.candidates(route)
-            try:
-                # A read can be repeated, so it pays for a probe only after a sign of trouble.
-                needs_probe = effect is Effect.WRITE or attempt > 0 or untried[0].liveness.is_overdue()
-                node = await self._take_responsive(untried, deadline) if needs_probe else untried.pop(0)
-                return await self._attempt(node, effect, send, deadline, is_feed)
-            except RejoinError as failed:
-                if not may_try_another_node(failed):
-                    raise
-                # The word of a node that answered says more than the silence of another.
-                is_final = isinstance(error, RefusedError) or error.reason == "NO_WHOLE_REPLICA"
-                if not is_final and (is_answer(failed) or not is_answer(error)):
-                    error = failed
-                is_throttled = failed._is_node_overloaded and not self._retries.try_spend()
-                pause = backoff(ATTEMPTS_MAX if is_throttled else attempt)
-                if is_throttled and time.monotonic() + pause >= deadline:
-                    raise
-            await asyncio.sleep(min(pause, deadline - time.monotonic()))
-        raise error
-
-    async def _take_responsive(self, untried: list[Node], deadline: float) -> Node:
-        """Removes the first node that is not frozen from the list. If all are, empties it and raises an error."""
-        if len(self._nodes) == 1:
-            return untried.pop(0)
-        index = await Liveness.first_responsive([node.liveness for node in untried], (deadline - time.monotonic()) / 2)
-        if index is None:
-            address = untried[0].address
-            untried.clear()
-            raise UnavailableError(f"{address} does not respond", "UNREACHABLE")
-        return untried.pop(index)
-
-    async def _attempt(self, node: Node, effect: Effect, send: Send[T], deadline: float, is_feed: bool) -> T:
-        # A feed waits on purpose, so it must neither hold a request slot nor make its node seem overdue.
-        async with contextlib.nullcontext() if is_feed else node.connected((deadline - time.monotonic()) / 2):
-            left = deadline - time.monotonic()
-            try:
-                # A read gets half of the time, so that a node that hangs leaves some for the next.
-                reply = await send(node, left / 2 if effect is Effect.READ else left)
-            except AioRpcError as error:
-                failure = Failure.of_call(error)
-                self.on_failure(node, failure)
-                raise failure.error(effect) from error
-        node.on_answer()
-        return reply
+        if self.is_closed:
+            raise RuntimeError("the client is closed")
+        self.retries.on_request()
+        timeout = self.timeout if timeout is None else timeout
+        nodes = self.candidates(route)
+        # Requests start the probes, so an idle client sends none.
+        for node in itertools.takewhile(is_doubted, reversed(nodes)):
+            node.probe_if_due()
+        return await Request(self, effect, send, self._waiting_times[kind], timeout, nodes, route).run()
 
     async def _keep_fresh(self) -> None:
         while True:
@@ -240,11 +165,14 @@ class Cluster:
     async def _refresh(self) -> None:
         """Asks each node once and without pauses, because requests may be waiting for an adoption."""
         errors: list[RejoinError] = []
-        for node in self.candidates(None):
-            try:
-                return self._take(node, await self._ask_ring(node, self._origin.pinned))
-            except RejoinError as error:
-                errors.append(error)
+        untried = self.candidates(None)
+        while untried:
+            request = self._ring_request(untried, self._origin.pinned)
+            with contextlib.suppress(RejoinError):
+                return self._take(*await request.run())
+            if not request.errors:
+                return
+            errors += request.errors
         if any(map(is_answer, errors)) or all(error.reason != WRONG_CLUSTER for error in errors):
             raise errors[-1]
         await self._adopt()
@@ -252,10 +180,11 @@ class Cluster:
     async def _adopt(self) -> None:
         """Moves to the cluster that all seeds belong to, if any: ours was wiped, or restored into a new one."""
         first, *others = (self._nodes[address] for address in self._seeds)
-        ring = await self._ask_ring(first, "")
+        _, ring = await self._ring_request([first], "").run()
         for node in others:
+            _, other = await self._ring_request([node], ring.origin).run()
             # Every node accepts the empty origin, so there the answers must agree.
-            if (await self._ask_ring(node, ring.origin)).origin and not ring.origin:
+            if other.origin and not ring.origin:
                 raise UnavailableError(f"{first.address} and {node.address} lead to different clusters")
         _log.warning(
             "no node of the cluster answers, and all given addresses lead to another one; "
@@ -263,14 +192,13 @@ class Cluster:
         )
         self._origin.pinned = ring.origin
         for node in self._nodes.values():
-            node.forget_failures()
+            node.liveness = Liveness()
         self.on_adoption()
         self._take(first, ring)
 
-    async def _ask_ring(self, node: Node, origin: str) -> cluster_pb2.RingResponse:
+    def _ring_request(self, nodes: list[Node], origin: str) -> Request[tuple[Node, cluster_pb2.RingResponse]]:
         send = functools.partial(_download, origin)
-        _, ring = await self._attempt(node, Effect.READ, send, time.monotonic() + self.timeout, is_feed=False)
-        return ring
+        return Request(self, Effect.READ, send, self._waiting_times[_RING], self.timeout, nodes, has_one_round=True)
 
     def _take(self, asked: Node, ring: cluster_pb2.RingResponse) -> None:
         # A member of an earlier release names no origin.

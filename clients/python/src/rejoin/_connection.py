@@ -20,6 +20,7 @@ import grpc
 from grpc import ChannelConnectivity
 
 from rejoin import _fork
+from rejoin._errors import UnavailableError
 from rejoin._forked_channel import ForkedChannel
 from rejoin.v1 import buckets_pb2_grpc, cluster_pb2_grpc, kv_pb2_grpc, pipeline_pb2_grpc, plugins_pb2_grpc
 
@@ -37,8 +38,11 @@ _CHANNEL_OPTIONS = (
     ("grpc.http2.max_pings_without_data", 0),
     # A retry policy in DNS must not repeat writes.
     ("grpc.service_config_disable_resolution", 1),
+    # Otherwise channels to one address share a connection, and a new channel would get the dead one.
     ("grpc.use_local_subchannel_pool", 1),
 )
+
+Headers = tuple[tuple[str, str], ...]
 
 
 @dataclass(frozen=True)
@@ -88,6 +92,7 @@ class Connection:
     """A channel to `host:port`, which connects when it is first used."""
 
     def __init__(self, address: str, security: Security) -> None:
+        self.address = address
         self._channel: grpc.aio.Channel | ForkedChannel
         if not _fork.start_grpc():
             self._channel = ForkedChannel(address, None if security.tls is None else security.tls._context())
@@ -106,13 +111,23 @@ class Connection:
             "/grpc.health.v1.Health/Check", request_serializer=bytes, response_deserializer=bytes
         )
 
-    async def check_health(self, timeout: float, metadata: tuple[tuple[str, str], ...] = ()) -> None:
+    async def check_health(self, timeout: float, metadata: Headers) -> None:
         """The cheapest request that a node answers. It needs no credentials."""
         await self._health(b"", timeout=timeout, metadata=metadata)
 
+    def is_ready(self) -> bool:
+        """Whether the connection is established now."""
+        if isinstance(self._channel, ForkedChannel):
+            return self._channel.is_ready()
+        return self._channel.get_state() is ChannelConnectivity.READY
+
+    def unreachable(self) -> UnavailableError:
+        advice = "check the address, and the certificates if it uses TLS"
+        return UnavailableError(f"no connection to {self.address}; {advice}", "UNREACHABLE")
+
     async def connect(self, timeout: float) -> bool:
         """Whether the connection is established within the timeout."""
-        if not isinstance(self._channel, ForkedChannel) and self._channel.get_state() is ChannelConnectivity.READY:
+        if self.is_ready():
             return True
         try:
             async with asyncio.timeout(timeout):

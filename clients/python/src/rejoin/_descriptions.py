@@ -56,7 +56,8 @@ class Descriptions:
             return await node.buckets.Describe(request, timeout=timeout, metadata=node.metadata)
 
         try:
-            found = (await self._cluster.call(Effect.READ, send, (deadline - time.monotonic()) / 4)).bucket.properties
+            reply = await self._cluster.call(Effect.READ, send, (bucket, "Describe"), (deadline - time.monotonic()) / 4)
+            found = reply.bucket.properties
             description = Description(
                 found.collection_separator.encode(),
                 bool(found.type),

@@ -26,6 +26,8 @@ WRONG_CLUSTER = "WRONG_CLUSTER"
 CODES = {code.value[0]: code for code in StatusCode}
 _TRANSIENT_CODES = {StatusCode.UNAVAILABLE, StatusCode.DEADLINE_EXCEEDED}
 _TRANSIENT_REASONS = {"OVERLOADED", "DISK_FULL", "UNREAD_ANSWERS", "TOO_MANY_WATCHERS", "UPLOADS", "STAGING"}
+# Answers of a node that is cut off from its peers, or about to go.
+_DOUBTFUL_REASONS = {"NOT_STORED", "TOO_FEW_REPLICAS", "TOO_FEW_PRIMARIES", "STOPPING", "OUTCOME_UNKNOWN"}
 _REQUEST_AT_FAULT = {
     StatusCode.INVALID_ARGUMENT,
     StatusCode.NOT_FOUND,
@@ -82,6 +84,8 @@ class Effect(enum.Enum):
     """What sending a request twice would do."""
 
     READ = "nothing"
+    FEED = "nothing, but the request may wait at a node, and so is never late"
+    UPLOAD = "nothing, but it costs too much to send it again just because it is late"
     WRITE = "a second write"
 
 
@@ -103,13 +107,16 @@ class Failure:
     def of_item(cls, error: kv_pb2.ItemError) -> Failure:
         return cls(CODES.get(error.code, StatusCode.UNKNOWN), error.message, error.reason, error.outcome)
 
+    def blames_request(self) -> bool:
+        return self.code in _REQUEST_AT_FAULT
+
     def error(self, effect: Effect) -> RejoinError:
         if self.outcome == "not-stored":
             is_refused = self.code not in _TRANSIENT_CODES and self.reason not in _TRANSIENT_REASONS
         elif effect is Effect.WRITE:
             return UnknownOutcomeError(self.message, self.reason)
         else:
-            is_refused = self.code in _REQUEST_AT_FAULT
+            is_refused = self.blames_request()
         error = (RefusedError if is_refused else UnavailableError)(self.message, self.reason)
         error._is_node_overloaded = self.reason == "OVERLOADED"
         return error
@@ -139,6 +146,11 @@ def call_error(code: StatusCode, message: str, details: bytes | None = None) -> 
 def is_answer(error: RejoinError) -> bool:
     """Whether a node of the client's cluster has named a cause, and not just been silent or late."""
     return error.reason not in ("", "UNREACHABLE", "DEADLINE", WRONG_CLUSTER)
+
+
+def casts_doubt(error: RejoinError) -> bool:
+    """Whether the next request had better go to another node."""
+    return not is_answer(error) or error.reason in _DOUBTFUL_REASONS
 
 
 def may_try_another_node(error: RejoinError) -> bool:

@@ -30,15 +30,16 @@ async def differences(
             names = {status.plugin.digest: status.plugin.name for status in listed.plugins}
         return compare(wanted, found, names)
 
+    kind = (bucket, "Describe and List")
     if refusal.reason == "BUCKET_EXISTS":
         try:
-            return await cluster.call(Effect.READ, send, timeout) if wanted.ListFields() else []
+            return await cluster.call(Effect.READ, send, kind, timeout) if wanted.ListFields() else []
         except (RefusedError, UnavailableError):
             return []
     if refusal.reason == "NOT_PERMITTED":
         # Only an administrator is told that the bucket exists, but any role in it may describe it.
         try:
-            return await cluster.call(Effect.READ, send, timeout)
+            return await cluster.call(Effect.READ, send, kind, timeout)
         except RefusedError as error:
             if error.reason == NO_SUCH_BUCKET:
                 message = f"there is no bucket {bucket}, and only an administrator may create it"

@@ -53,6 +53,10 @@ class ForkedChannel:
             config=_CONFIGURATION,
         )
 
+    def is_ready(self) -> bool:
+        # grpclib has no public way to ask without connecting.
+        return self._channel._connected
+
     async def connect(self) -> bool:
         """Whether a connection is established. The attempt goes on if the caller stops waiting."""
         if self._connecting is None or self._connecting.done():

@@ -1,85 +1,66 @@
-"""Tells a frozen node from one that responds, before a request is committed to it.
+"""Whether the client doubts a node, and when it may probe it next.
 
-A write that a frozen node has received cannot go to another, so a node that has been quiet is probed first.
-
-Invariant: a node has one probe in flight at most, and a slow node is passed over only for one that has responded.
+Sends nothing. Invariant: only an answer of the node ends a doubt; time alone never does.
 """
 
 from __future__ import annotations
 
-import asyncio
 import math
+import random
 import time
-from collections.abc import Awaitable, Callable, Sequence
 
-from grpc import StatusCode
-from grpc.aio import AioRpcError
-
-# For so long after an answer, a node gets writes without a probe.
+# For so long after an answer, a node gets writes and keeps feeds without a probe.
 SIGN_OF_LIFE_S = 0.5
-# How long a probe may take before the next node is probed too. Three frozen nodes then cost less than a second.
-PROBE_WAIT_S = 0.2
-PROBE_TIMEOUT_S = 10.0
+# The first pause before a probe of a doubted node; it doubles up to the maximum, and jitter shortens it.
+PAUSE_S = 1.0
+PAUSE_S_MAX = 16.0
 
 
 class Liveness:
-    """When one node last responded, and what it has left unanswered since."""
+    """What one node has answered, or left unanswered."""
 
-    def __init__(self, check_health: Callable[[float], Awaitable[object]]) -> None:
-        self._check_health = check_health
-        self._probe: asyncio.Task[None] | None = None
-        self._responded_at = -math.inf
-        # The first request and the first probe since then.
-        self._asked_at = self._probed_at = math.inf
+    def __init__(self) -> None:
+        self.is_doubted = False
+        self.answered_at = -math.inf
+        self._doubted_at = self._probe_at = 0.0
+        self._pause_s = PAUSE_S
+        # Whether it was doubted since it last answered a request. A node can answer probes and still serve nothing.
+        self._was_doubted = False
 
-    def on_request(self) -> None:
-        self._asked_at = min(self._asked_at, time.monotonic())
+    def is_responsive(self) -> bool:
+        return time.monotonic() < self.answered_at + SIGN_OF_LIFE_S
 
-    def on_response(self) -> None:
-        self._responded_at = time.monotonic()
-        self._asked_at = self._probed_at = math.inf
+    def is_doubted_for(self, seconds: float) -> bool:
+        return self.is_doubted and time.monotonic() >= self._doubted_at + seconds
 
-    def is_overdue(self) -> bool:
-        return time.monotonic() > min(self._asked_at, self._probed_at) + PROBE_WAIT_S
+    def is_probe_due(self) -> bool:
+        return self.is_doubted and time.monotonic() >= self._probe_at
 
-    async def close(self) -> None:
-        if self._probe is not None:
-            self._probe.cancel()
-            await asyncio.wait([self._probe])
+    def on_answer(self, now: float) -> None:
+        self.answered_at = now
+        self.is_doubted = self._was_doubted = False
+        self._pause_s = PAUSE_S
 
-    @staticmethod
-    async def first_responsive(nodes: Sequence[Liveness], timeout: float) -> int | None:
-        """The index of the first node that has responded lately, or of the first that responds to a probe in time."""
-        start = now = time.monotonic()
-        while now < start + timeout:
-            probes = []
-            wait = min(PROBE_WAIT_S, start + timeout - now)
-            for index, node in enumerate(nodes):
-                if node._responded_at > start - SIGN_OF_LIFE_S:
-                    return index
-                probes.append(node._start_probe())
-                if (left := node._probed_at + PROBE_WAIT_S - now) > 0:
-                    wait = min(wait, left)
-                    break
-            ended, _ = await asyncio.wait(probes, timeout=wait, return_when=asyncio.FIRST_COMPLETED)
-            for probe in ended:
-                probe.result()  # Closing the client cancels those who wait for it too.
-            now = time.monotonic()
-        return None
+    def on_probe_answered(self) -> None:
+        self.answered_at = time.monotonic()
+        self.is_doubted = False
 
-    def _start_probe(self) -> asyncio.Task[None]:
-        self._probed_at = min(self._probed_at, time.monotonic())
-        if self._probe is None or self._probe.done():
-            self._probe = asyncio.create_task(self._run_probe())
-        return self._probe
+    def on_probe_failed(self) -> None:
+        if self.is_probe_due():
+            self._pause()
 
-    async def _run_probe(self) -> None:
-        try:
-            await self._check_health(PROBE_TIMEOUT_S)
-        except AioRpcError as error:
-            # A prompt failure is a response too: the request will fail as quickly, and report the cause.
-            is_late = time.monotonic() > self._probed_at + PROBE_WAIT_S
-            if is_late and error.code() in (StatusCode.UNAVAILABLE, StatusCode.DEADLINE_EXCEEDED):
-                await asyncio.sleep(PROBE_WAIT_S)
-                return
-        self.on_response()
+    def doubt(self, *, is_late: bool, is_silent: bool) -> bool:
+        """Returns whether the doubt is new. A silent node must answer again before it gets a write."""
+        now = time.monotonic()
+        self.answered_at = -math.inf if is_silent else now
+        if self.is_doubted:
+            return False
+        self._doubted_at = self._probe_at = now
+        if self._was_doubted or not is_late:
+            self._pause()
+        self.is_doubted = self._was_doubted = True
+        return True
+
+    def _pause(self) -> None:
+        self._probe_at = time.monotonic() + self._pause_s * random.uniform(0.5, 1)
+        self._pause_s = min(2 * self._pause_s, PAUSE_S_MAX)

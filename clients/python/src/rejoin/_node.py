@@ -1,127 +1,162 @@
-"""One node: its connections, and whether it is avoided for a while.
+"""One node: the calls to it, and the probes that decide whether it is doubted and which connections lead to it.
 
-Invariant: a request passes only over an established connection, and never over one that carries watches or feeds.
+Invariant: a request passes only over an established connection, and a node has one probe in flight at most.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import math
-import random
+import functools
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable, Coroutine
+from contextvars import ContextVar
+from typing import Any, TypeVar
 
 from google.protobuf.message import Message
-from grpc.aio import AioRpcError
 
-from rejoin._connection import Connection, Security
-from rejoin._errors import WRONG_CLUSTER, Failure, RefusedError, UnavailableError
+from rejoin._connection import Connection, Headers, Security
+from rejoin._errors import RefusedError, RejoinError, UnavailableError, casts_doubt, is_answer
+from rejoin._link import REQUESTS_MAX, Link
 from rejoin._liveness import SIGN_OF_LIFE_S, Liveness
 from rejoin._origin import ORIGIN_HEADER, Origin
-from rejoin._pipeline import Method, Pipeline, Reply
+from rejoin._pipeline import Method, Reply
+from rejoin._probe import probe
+from rejoin._waiting_time import WaitingTime
+from rejoin._waits import Waits
 from rejoin.v1 import kv_pb2
 
 # Far below a request's deadline, so that other nodes can be tried. The connection attempt itself goes on.
 CONNECT_S = 1.0
-# How long a node is tried last after its first failure; twice as long after each further one, up to the maximum.
-AVOID_S = 1.0
-AVOID_S_MAX = 16.0
-# Requests or watches on one connection; a node takes 64 streams.
-REQUESTS_MAX = 48
+# How long a probe goes on once it has two connections. It doubles after each silence, or else a link that has become
+# slower than this could never be measured.
+PATIENCE_S = 1.0
+PATIENCE_S_MAX = 8.0
+# How long a feed stays at a doubted node.
+FEED_DOUBT_S = 0.5
+# How often a node is looked at while requests wait there.
+TICK_S = 0.1
+
+T = TypeVar("T")
+# Set in a task that repeats a late read. A shared stream may be what held the read up.
+is_repeat = ContextVar("is_repeat", default=False)
+
+
+class MovedError(Exception):
+    """A wait was broken off, because the node is doubted or has new connections. No write was sent."""
 
 
 class Node:
-    """The node at `host:port`. Its stubs are those of the connection for requests."""
+    """The node at `host:port`. Its stubs are those of the current connection for requests."""
 
-    def __init__(self, address: str, security: Security, origin: Origin, pipelining: bool) -> None:
+    def __init__(
+        self,
+        security: Security,
+        origin: Origin,
+        pipelining: bool,
+        probe_time: WaitingTime,
+        report: Callable[[Node, RejoinError], None],
+        address: str,
+    ) -> None:
         self.address = address
+        self.is_closed = False
+        self.liveness = Liveness()
+        # Called when the connections have been replaced.
+        self.on_new_link: set[Callable[[Node], None]] = set()
         self._authorization = () if security.token is None else (("authorization", f"Bearer {security.token}"),)
         self._origin = origin
-        self._security = security
         self._exposes_token = security.exposes_token(address)
-        self._connection = Connection(address, security)
-        self.kv = self._connection.kv
-        self.buckets = self._connection.buckets
-        self.plugins = self._connection.plugins
-        self.cluster = self._connection.cluster
-        self.liveness = Liveness(self._connection.check_health)
-        stub = self._connection.pipeline
-        self._pipeline = Pipeline(lambda: stub.Calls(metadata=self.metadata)) if stub and pipelining else None
+        self._dial = functools.partial(Link, address, security, lambda: self.metadata, pipelining)
+        self._probe_time = probe_time
+        self._report = report
         self._calls_in_progress = 0
-        self._slots = asyncio.Semaphore(REQUESTS_MAX)
-        # The connections of watches, each with their number.
-        self._watching: dict[Connection, int] = {}
-        # Likewise those of feeds. They stay open, because a feed has no request in flight between two pages.
-        self._following: dict[Connection, int] = {}
-        self.is_closed = False
-        self._avoid_s = AVOID_S
-        self._avoided_until = 0.0
-        self._answered_at = -math.inf
+        # Feeds, and requests that wait for a slot.
+        self._waits = Waits()
+        self._watches = Waits()
+        self._patience_s = PATIENCE_S
+        self._probing: asyncio.Task[bool | RejoinError] | None = None
+        self._attending: asyncio.Task[None] | None = None
+        self._tasks: set[asyncio.Task[Any]] = set()
+        # The current link, one that a probe tries, and those on which calls are finishing.
+        self._links = {self._dial()}
+        self._use(*self._links)
 
     @property
-    def metadata(self) -> tuple[tuple[str, str], ...]:
+    def metadata(self) -> Headers:
         """What a call that starts now must carry."""
         return self.metadata_for(self._origin.pinned)
 
-    def metadata_for(self, origin: str) -> tuple[tuple[str, str], ...]:
+    def metadata_for(self, origin: str) -> Headers:
         return (*self._authorization, (ORIGIN_HEADER, origin)) if origin else self._authorization
 
-    def is_avoided(self) -> bool:
-        return time.monotonic() < self._avoided_until
+    def on_late(self) -> None:
+        self._doubt(is_late=True, is_silent=True)
+        self.probe_if_due()
 
-    def forget_failures(self) -> None:
-        self._avoid_s, self._avoided_until = AVOID_S, 0.0
+    def on_error(self, error: RejoinError) -> None:
+        if casts_doubt(error):
+            self._doubt(is_late=False, is_silent=not is_answer(error))
+        else:
+            self.liveness.on_answer(time.monotonic())
+        self._report(self, error)
 
-    def on_answer(self) -> None:
-        self._answered_at = time.monotonic()
-        self.forget_failures()
-        self.liveness.on_response()
+    def probe_if_due(self) -> None:
+        if self.liveness.is_probe_due():
+            self.probe()
 
-    def on_silence(self) -> None:
-        self._avoided_until = time.monotonic() + self._avoid_s * random.uniform(0.5, 1)
-        self._avoid_s = min(2 * self._avoid_s, AVOID_S_MAX)
+    def probe(self) -> asyncio.Task[bool | RejoinError]:
+        """The probe in flight, or a new one. Its result is whether the node answered, or why it cannot."""
+        if self._probing is None or self._probing.done():
+            self._probing = self._spawn(self._run_probe())
+        return self._probing
 
-    @contextlib.asynccontextmanager
-    async def connected(self, timeout: float) -> AsyncIterator[None]:
-        """Holds a request slot on an established connection, or raises an error after which nothing was sent."""
-        self.liveness.on_request()
+    async def wait_for_slot(self, timeout: float, has_alternative: Callable[[], bool]) -> None:
+        """Takes a slot of the current link, which has none free."""
+        link = self.link
+
+        def should_move() -> bool:
+            return self.link is not link or (self.liveness.is_doubted and has_alternative())
+
+        if should_move():
+            raise MovedError
+        self._attend()
+        deadline = time.monotonic() + timeout
         try:
-            async with asyncio.timeout(timeout) if self._slots.locked() else contextlib.nullcontext():
-                await self._slots.acquire()
+            async with self._waits.until(should_move, timeout):
+                await link.slots.acquire()
         except TimeoutError:
+            if time.monotonic() < deadline:
+                raise MovedError from None
             raise UnavailableError(f"{REQUESTS_MAX} requests are in flight at {self.address}", "OVERLOADED") from None
-        try:
-            await self._connect(self._connection, min(timeout, CONNECT_S))
-            yield
-        finally:
-            self._slots.release()
 
-    async def check_origin(self, timeout: float) -> float:
-        """Asks a node that has not answered lately, and fails if it is of another cluster. Returns the time left."""
-        start = time.monotonic()
-        if self._origin.pinned and start > self._answered_at + SIGN_OF_LIFE_S:
-            try:
-                await self._connection.check_health(timeout / 2, self.metadata)
-            except AioRpcError as error:
-                # Any other failure may be that of a proxy that does not pass health checks on.
-                if Failure.of_call(error).reason == WRONG_CLUSTER:
-                    raise
-        return timeout - (time.monotonic() - start)
+    def check_usable(self) -> None:
+        if self._exposes_token:
+            raise RefusedError(
+                f"the token would travel to {self.address} in plain text; pass `tls`, or `plain_text='private-network'`"
+            )
+        if self.is_closed:
+            raise self._closed()
+
+    async def connect(self, connection: Connection, timeout: float) -> None:
+        """Raises an error after which nothing was sent, unless the connection is established in time."""
+        self.check_usable()
+        if not await connection.connect(timeout):
+            raise connection.unreachable()
 
     async def call(self, method: Method[Reply], request: Message, timeout: float) -> Reply:
-        """Makes one call while `connected`: over the shared stream if that takes it, or else as a unary call."""
+        """Makes one call that holds a slot: over the shared stream if that takes it, or else as a unary call."""
+        connection, pipeline = self.link.connection, None if is_repeat.get() else self.link.pipeline
         self._calls_in_progress += 1
         try:
-            if self._pipeline and (stream := self._pipeline.stream(may_open=self._calls_in_progress > 1)):
+            if pipeline and (stream := pipeline.stream(may_open=self._calls_in_progress > 1)):
                 deadline = time.monotonic() + timeout
                 if (shared := await stream.call(method, request, timeout)) is not None:
                     return shared
                 # The stream may have ended with its connection.
-                await self._connect(self._connection, min(deadline - time.monotonic(), CONNECT_S))
+                await self.connect(connection, min(deadline - time.monotonic(), CONNECT_S))
                 if (timeout := deadline - time.monotonic()) <= 0:
                     raise UnavailableError(f"the time was up before {self.address} was asked", "DEADLINE")
-            reply: Reply = await getattr(self.kv, method.name)(request, timeout=timeout, metadata=self.metadata)
+            reply: Reply = await getattr(connection.kv, method.name)(request, timeout=timeout, metadata=self.metadata)
             return reply
         finally:
             self._calls_in_progress -= 1
@@ -129,51 +164,126 @@ class Node:
     @contextlib.asynccontextmanager
     async def watching(self, timeout: float) -> AsyncIterator[Connection]:
         """Holds room for one watch on an established connection, which closes with its last watch."""
-        connection = self._reserve(self._watching)
+        link = self.link
+        connection = link.reserve(link.watching)
         try:
-            await self._connect(connection, timeout)
-            yield connection
+            async with self._watches.until(lambda: self.link is not link):
+                try:
+                    await self.connect(connection, timeout)
+                except UnavailableError as error:
+                    self.on_error(error)
+                    raise
+                yield connection
+        except TimeoutError:
+            raise UnavailableError(f"the connection to {self.address} was dead", "UNREACHABLE") from None
         finally:
-            self._watching[connection] -= 1
-            if self._watching[connection] == 0:
-                del self._watching[connection]
+            link.watching[connection] -= 1
+            if link.watching[connection] == 0:
+                del link.watching[connection]
                 await connection.close()
+
+    @contextlib.asynccontextmanager
+    async def following(self, has_alternative: Callable[[], bool]) -> AsyncIterator[None]:
+        """Surrounds `changes`, and raises `MovedError` when the feed should start again."""
+        link = self.link
+        self._attend()
+        try:
+            async with self._waits.until(
+                lambda: self.link is not link or (self.liveness.is_doubted_for(FEED_DOUBT_S) and has_alternative())
+            ):
+                yield
+        except TimeoutError:
+            raise MovedError from None
 
     async def changes(self, request: kv_pb2.ChangesRequest, timeout: float) -> kv_pb2.ChangesResponse:
         """Asks for one page of a feed. It needs no request slot."""
-        if self.is_closed:
-            raise UnavailableError(f"the connections to {self.address} are closed", "UNREACHABLE")
         deadline = time.monotonic() + timeout
-        connection = self._reserve(self._following)
+        link = self.link
+        connection = link.reserve(link.following)
         try:
-            await self._connect(connection, min(timeout, CONNECT_S))
+            await self.connect(connection, min(timeout, CONNECT_S))
             return await connection.kv.Changes(request, timeout=deadline - time.monotonic(), metadata=self.metadata)
         finally:
-            self._following[connection] -= 1
+            link.following[connection] -= 1
 
     async def close(self) -> None:
         self.is_closed = True
-        await self.liveness.close()
-        if self._pipeline:
-            await self._pipeline.close()
-        for connection in (self._connection, *self._following):
-            await connection.close()
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        while self._links:
+            await self._links.pop().close()
 
-    def _reserve(self, streams: dict[Connection, int]) -> Connection:
-        """Counts one more stream on the first of these connections that is not full, or on a new one."""
-        available = (connection for connection, count in streams.items() if count < REQUESTS_MAX)
-        connection = next(available, None) or Connection(self.address, self._security)
-        streams[connection] = streams.get(connection, 0) + 1
-        return connection
+    def _closed(self) -> UnavailableError:
+        return UnavailableError(f"the connections to {self.address} are closed", "UNREACHABLE")
 
-    async def _connect(self, connection: Connection, timeout: float) -> None:
-        if self._exposes_token:
-            raise RefusedError(
-                f"the token would travel to {self.address} in plain text; pass `tls`, or `plain_text='private-network'`"
-            )
-        if not await connection.connect(timeout):
-            self.on_silence()
-            raise UnavailableError(
-                f"no connection to {self.address}; check the address, and the certificates if it uses TLS",
-                "UNREACHABLE",
-            )
+    def _doubt(self, *, is_late: bool, is_silent: bool) -> None:
+        if self.liveness.doubt(is_late=is_late, is_silent=is_silent):
+            self._waits.review()
+
+    def _attend(self) -> None:
+        """Looks after the node for as long as something waits there."""
+
+        async def attend() -> None:
+            probed_at = time.monotonic() - SIGN_OF_LIFE_S
+            while True:
+                await asyncio.sleep(TICK_S)
+                if not self._waits:
+                    return
+                if time.monotonic() >= max(self.liveness.answered_at, probed_at) + SIGN_OF_LIFE_S:
+                    probed_at = time.monotonic()
+                    self.probe()
+                if self.liveness.is_doubted:
+                    self._waits.review()
+
+        if self._attending is None or self._attending.done():
+            self._attending = self._spawn(attend())
+
+    async def _run_probe(self) -> bool | RejoinError:
+        if self.is_closed:
+            return self._closed()
+        links = [self.link]
+
+        def dial() -> Link:
+            links.append(self._dial())
+            self._links.add(links[-1])
+            return links[-1]
+
+        # A probe needs no token. With the origin, a node of another cluster refuses it.
+        metadata = ((ORIGIN_HEADER, self._origin.pinned),) if self._origin.pinned else ()
+        outcome = await probe(self.link, dial, metadata, self._probe_time, self._patience_s, self.on_late)
+        self._patience_s = min(2 * self._patience_s, PATIENCE_S_MAX) if outcome is None else PATIENCE_S
+        if isinstance(outcome, Link):
+            self.liveness.on_probe_answered()
+            if outcome is not self.link:
+                self._use(outcome)
+        else:
+            if outcome is not None:
+                self.on_error(outcome)
+            self.liveness.on_probe_failed()
+        for link in links:
+            if link is not self.link:
+                self._spawn(self._retire(link))
+        return outcome if isinstance(outcome, RejoinError) else outcome is not None
+
+    def _use(self, link: Link) -> None:
+        self.link = link
+        self.kv = link.connection.kv
+        self.buckets = link.connection.buckets
+        self.plugins = link.connection.plugins
+        self.cluster = link.connection.cluster
+        self._waits.review()
+        self._watches.review()
+        for callback in self.on_new_link:
+            callback(self)
+
+    async def _retire(self, link: Link) -> None:
+        await link.drain()
+        await link.close()
+        self._links.discard(link)
+
+    def _spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+        task = asyncio.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task

@@ -8,13 +8,14 @@ Invariant: each change of a replica on a followed node is reported at least once
 from __future__ import annotations
 
 import asyncio
+import time
 from collections import OrderedDict
 from typing import Self
 
 from grpc.aio import AioRpcError
 
 from rejoin import _fork
-from rejoin._cluster import REFRESH_S_MIN, Cluster, backoff
+from rejoin._cluster import REFRESH_S_MIN, Cluster
 from rejoin._connection import Connection
 from rejoin._coverage import WRONG_NODE, Coverage
 from rejoin._errors import (
@@ -26,7 +27,8 @@ from rejoin._errors import (
     UnavailableError,
     may_try_another_node,
 )
-from rejoin._node import Node
+from rejoin._node import TICK_S, Node
+from rejoin._request import backoff, is_doubted
 from rejoin._values import Change, Resync
 from rejoin.v1 import kv_pb2
 
@@ -94,9 +96,11 @@ class Watch:
             self._events.put_nowait(None)
 
     async def _begin(self) -> None:
-        """Waits until each member is followed or has failed once; raises an error if none is followed."""
+        """Waits until each member is followed, has failed once or is doubted; raises an error if none is followed."""
         try:
-            await asyncio.wait(self._openings.values(), timeout=self._cluster.timeout)
+            deadline = time.monotonic() + self._cluster.timeout
+            while (awaited := self._awaited_openings()) and (left := deadline - time.monotonic()) > 0:
+                await asyncio.wait(awaited, timeout=min(left, TICK_S), return_when=asyncio.FIRST_COMPLETED)
             errors = [opening.result() for opening in self._openings.values() if opening.done()]
             for error in errors:
                 if error is not None and error.reason == WRONG_NODE:
@@ -108,6 +112,11 @@ class Watch:
             await self.close()
             raise
         self._has_begun = True
+
+    def _awaited_openings(self) -> list[asyncio.Future[RejoinError | None]]:
+        is_following = any(opening.done() and opening.result() is None for opening in self._openings.values())
+        pending = ((node, opening) for node, opening in self._openings.items() if not opening.done())
+        return [opening for node, opening in pending if not (is_following and is_doubted(node))]
 
     async def _follow_members(self) -> None:
         followers: dict[Node, asyncio.Task[None]] = {}
@@ -127,7 +136,7 @@ class Watch:
             position = request.position
             error = await self._listen(node, request)
             if error.reason == WRONG_CLUSTER:
-                self._cluster.on_foreign(node)
+                node.on_error(error)
             self._coverage.forget(node)
             self._on_opening(node, error)
             if not may_try_another_node(error):
@@ -156,13 +165,22 @@ class Watch:
                 # Nodes before 0.2.0 ignore the prefix.
                 is_wanted = reply.HasField("changed") and reply.changed.key.startswith(self._prefix)
                 if is_wanted and self._is_news(reply.changed):
-                    await self._events.put(Change(reply.changed.key, reply.changed.is_live, tuple(reply.changed.dots)))
+                    await self._report(reply.changed)
                 request.position = reply.position
         except AioRpcError as error:
             return Failure.of_call(error).error(Effect.READ)
         finally:
             stream.cancel()
         return UnavailableError(f"{node.address} ended the watch")
+
+    async def _report(self, changed: kv_pb2.Changed) -> None:
+        try:
+            await self._events.put(Change(changed.key, changed.is_live, tuple(changed.dots)))
+        except asyncio.CancelledError:
+            # The stream resumes before this change, which must then count as news.
+            for dot in changed.dots:
+                self._dots.pop(dot, None)
+            raise
 
     def _on_opening(self, node: Node, error: RejoinError | None) -> None:
         opening = self._openings.get(node)

@@ -28,7 +28,6 @@ from rejoin._errors import Effect, RefusedError, UnavailableError
 from rejoin._existing import differences
 from rejoin._listing import Listing
 from rejoin._node import Node
-from rejoin._origin import Origin
 from rejoin._types import Cart, Counter, Extreme, Map, Set
 from rejoin._values import ACKS, Ack, Plugin, Quorum, as_document, as_quorum, as_ttl_ms
 from rejoin._watch import Watch
@@ -90,10 +89,7 @@ async def connect(
     seeds = [_address(url, tls) for url in random.sample(urls, len(urls))]
     addresses = {name: _address(url, tls) for name, url in (addresses or {}).items()}
     zone = os.environ.get("REJOIN_ZONE", "") if zone is None else zone
-    origin = Origin()
-    cluster = Cluster(
-        seeds, addresses, lambda address: Node(address, security, origin, pipelining), origin, timeout, zone
-    )
+    cluster = Cluster(seeds, addresses, security, pipelining, timeout, zone)
     try:
         await cluster.start()
     except BaseException:
@@ -240,7 +236,7 @@ class Client:
                 _log.warning("bucket %s: %s", name, warning)
 
         try:
-            await self._cluster.call(Effect.WRITE, send, create_timeout)
+            await self._cluster.call(Effect.WRITE, send, (name, "Create"), create_timeout)
         except RefusedError as error:
             if not exist_ok:
                 raise
@@ -274,7 +270,7 @@ class Client:
                     return Plugin._of(progress.pushed.plugin)
             raise UnavailableError(f"{node.address} ended the upload without a result")
 
-        return await self._cluster.call(Effect.READ, send, timeout)
+        return await self._cluster.call(Effect.UPLOAD, send, ("", "Upload"), timeout)
 
 
 def _reference(plugin: Plugin | str | None) -> str:

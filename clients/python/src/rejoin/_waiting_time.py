@@ -1,0 +1,46 @@
+"""How long an attempt may be unanswered before it is late.
+
+Invariant: the time follows measured round trips, so that about one request in 400 is late however slow they are.
+"""
+
+from __future__ import annotations
+
+FIRST_S = 0.25
+WAIT_S_MIN = 0.025
+# An answer in time shrinks the waiting time. A late one sets it to a multiple of its round trip, within a limit.
+DECAY = 1 - 1 / 1024
+MARGIN = 1.5
+GROWTH_MAX = 6
+# The waiting times of a client, with that of its probes.
+TIMES_MAX = 1024
+
+Kind = tuple[str, str]
+"""The bucket and the method of a request."""
+
+
+class WaitingTime:
+    """That of one kind of request."""
+
+    def __init__(self) -> None:
+        self.seconds = FIRST_S
+        self._is_measured = False
+
+    def on_answer(self, round_trip: float, began_with: float) -> None:
+        """`began_with` is what `seconds` was when the request began."""
+        if not self._is_measured:
+            self._is_measured = True
+            self.seconds = max(2 * round_trip, WAIT_S_MIN)
+        elif round_trip < began_with:
+            self.seconds = max(self.seconds * DECAY, WAIT_S_MIN)
+        else:
+            self.seconds = max(self.seconds, min(MARGIN * round_trip, GROWTH_MAX * began_with))
+
+
+class WaitingTimes(dict[Kind, WaitingTime]):
+    """Forgets the oldest kind to make room for a new one."""
+
+    def __missing__(self, kind: Kind) -> WaitingTime:
+        if len(self) >= TIMES_MAX - 1:
+            del self[next(iter(self))]
+        self[kind] = WaitingTime()
+        return self[kind]
