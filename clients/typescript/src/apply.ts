@@ -6,8 +6,8 @@
 import type { Descriptions } from "./descriptions.js";
 import { UnknownOutcomeError } from "./errors.js";
 import type { ApplyRequest, ApplyResponse } from "./gen/rejoin/v1/kv_pb.js";
-import { ATTEMPTS_MAX, type Deadline, type Nodes, sleep } from "./nodes.js";
-import { backoffMs } from "./retry.js";
+import { type Deadline, type Nodes, sleep } from "./nodes.js";
+import { ATTEMPTS_MAX, backoffMs } from "./retry.js";
 import { type Key, textOrBytes } from "./values.js";
 
 /** Text, so that it can travel in JSON or as an `Idempotency-Key`. */
@@ -29,11 +29,13 @@ export async function sendOperation(
   // Where a retry is safe, a node that hangs must leave time for it.
   const share = (await descriptions.get(request.bucket, deadline)).isExact ? 0.5 : 1;
   const route = await descriptions.route(request.bucket, request.key, deadline);
+  const kind = `apply ${request.bucket}`;
   let unknown: UnknownOutcomeError | undefined;
   for (let attempts = 1; attempts <= ATTEMPTS_MAX; attempts++) {
     try {
-      return await nodes.call({ ...deadline.left(), ...route, effect: "write" }, ({ kv }, { timeoutMs, signal }) =>
-        kv.apply(request, { timeoutMs: Math.ceil(timeoutMs * share), signal }),
+      return await nodes.call(
+        { ...deadline.left(), ...route, effect: "write", kind },
+        ({ kv }, { timeoutMs, signal }) => kv.apply(request, { timeoutMs: Math.ceil(timeoutMs * share), signal }),
       );
     } catch (error) {
       // That this attempt stored nothing says nothing of an earlier one.

@@ -24,6 +24,12 @@ interface Sized {
   metadata?: Record<string, string>;
 }
 
+interface Item<Request, Response> {
+  request: Request;
+  result?: BatchResult<Response>;
+  isSettled: boolean;
+}
+
 export interface Batch<Request, Response> {
   requests: Request[];
   send(channel: Channel, requests: Request[], attempt: Attempt): BatchReplies<Response>;
@@ -42,37 +48,37 @@ export async function runBatch<Request extends Sized, Response>(
 }
 
 async function runGroup<Request, Response>(nodes: Nodes, plan: CallPlan, batch: Batch<Request, Response>) {
-  const items = batch.requests.map((request) => ({ request, result: undefined as BatchResult<Response> | undefined }));
-  let pending = items;
+  const items: Item<Request, Response>[] = batch.requests.map((request) => ({ request, isSettled: false }));
   try {
+    // The attempts of a late read overlap. An item keeps its first final result.
     await nodes.call(plan, async (channel, attempt) => {
-      const sent = pending;
+      const sent = items.filter(({ isSettled }) => !isSettled);
       for (const item of sent) item.result = undefined;
       const requests = sent.map(({ request }) => request);
       const replies = await batch.send(channel, requests, attempt);
-      const settled = new Set<(typeof items)[number]>();
+      const unanswered = new Set(sent);
       let transient: NodeStatus | undefined;
       try {
         for await (const reply of replies) {
           const item = sent[reply.index];
           if (!item) throw new Error(`a reply names item ${reply.index} of ${sent.length}`);
+          unanswered.delete(item);
+          if (item.isSettled) continue;
           if ("response" in reply) {
             item.result = { ok: true, result: reply.response };
-            settled.add(item);
+            item.isSettled = true;
             continue;
           }
           const { error, mayRetry } = judge(reply.error, plan.effect, channel.url);
           item.result = { ok: false, error };
           if (mayRetry) transient = reply.error;
-          else settled.add(item);
+          else item.isSettled = true;
         }
       } catch (cause) {
         // A plain error: a status that says `not-stored` here speaks of the stream, not of the puts that it carried.
         throw new Error(`the batch broke off: ${cause instanceof Error ? cause.message : cause}`);
-      } finally {
-        pending = sent.filter((item) => !settled.has(item));
       }
-      if (sent.some(({ result }) => !result)) throw new Error("the batch ended before all items were answered");
+      if (unanswered.size > 0) throw new Error("the batch ended before all items were answered");
       if (transient) throw transient;
     });
   } catch (error) {

@@ -15,7 +15,6 @@ import { RefusedError, RejoinError, UnknownOutcomeError } from "./errors.js";
 import * as kv from "./gen/rejoin/v1/kv_pb.js";
 import { type Deadline, type Nodes, type RequestOptions, sleep } from "./nodes.js";
 import { downloadResolver, type ResolverModule } from "./plugins.js";
-import type { Effect } from "./retry.js";
 import { Base } from "./save.js";
 import type { SessionContexts } from "./session.js";
 import type { Applied, Context, Deleted, Entry, Key, Listing, Read, ReadView, Stored } from "./values.js";
@@ -260,7 +259,7 @@ export class Bucket<T> {
 
   async #get(key: Key, options: GetOptions & RawOption, query?: Uint8Array): Promise<kv.GetResponse> {
     const request = { ...this.#getRequest(key, options), raw: options.raw ?? false, query };
-    const response = await this.#call("idempotent", request.key, this.#nodes.deadline(options), (channel, attempt) =>
+    const response = await this.#call("get", request.key, this.#nodes.deadline(options), (channel, attempt) =>
       channel.kv.get(request, attempt),
     );
     if (response.isView) this.#descriptions.onView(this.name);
@@ -343,7 +342,7 @@ export class Bucket<T> {
   }
 
   async #put(request: kv.PutRequest, deadline: Deadline): Promise<Stored<T>> {
-    const response = await this.#call("write", request.key, deadline, (channel, attempt) =>
+    const response = await this.#call("put", request.key, deadline, (channel, attempt) =>
       channel.kv.put(request, attempt),
     );
     const stored = this.#remember(request.key, storedOf(response, this.#codec), [request.value], request.value);
@@ -354,7 +353,7 @@ export class Bucket<T> {
   /** Deletes the versions that the context covers. Without a context: all that a majority of replicas holds. */
   async delete(key: Key, options: DeleteOptions & ForceOption = {}): Promise<Deleted> {
     const request = create(kv.DeleteRequestSchema, { ...this.#writeFields(key, options), force: options.force });
-    const response = await this.#call("write", request.key, this.#nodes.deadline(options), (channel, attempt) =>
+    const response = await this.#call("delete", request.key, this.#nodes.deadline(options), (channel, attempt) =>
       channel.kv.delete(request, attempt),
     );
     const written = this.#remember(request.key, deletedOf(response));
@@ -489,7 +488,7 @@ export class Bucket<T> {
     const near = request.prefix.length > 0 ? request.prefix : request.start;
     while (left > 0) {
       request.pageSize = Math.min(pageSize, left);
-      const page = await this.#call("idempotent", near, this.#nodes.deadline(options), (channel, attempt) =>
+      const page = await this.#call("scan", near, this.#nodes.deadline(options), (channel, attempt) =>
         channel.kv.scan(request, attempt),
       );
       if (page.isPartial) onPartial();
@@ -525,7 +524,7 @@ export class Bucket<T> {
       const request = { bucket: this.name, prefix: encodeKey(prefix), pageSize, pageToken, allowPartial };
       const list = (channel: Channel, attempt: Attempt) =>
         createClient(kv.Kv, channel.transport).listKeys(request, attempt);
-      const page = await this.#nodes.call({ ...options, effect: "idempotent" }, list);
+      const page = await this.#nodes.call({ ...options, effect: "read", kind: `keys ${this.name}` }, list);
       if (page.isPartial) onPartial();
       yield* page.keys.map(textOrBytes);
       pageToken = page.nextPageToken;
@@ -535,7 +534,7 @@ export class Bucket<T> {
   /** Reads many keys. The results have the order of the keys. `timeoutMs` is for each group of up to 128. */
   async batchGet(keys: Iterable<Key>, options: GetOptions = {}): Promise<BatchResult<Read<T>>[]> {
     const requests = Array.from(keys, (key) => this.#getRequest(key, options));
-    const plan = { ...options, effect: "idempotent" } as const;
+    const plan = { ...options, effect: "read", kind: `batchGet ${this.name}` } as const;
     const results = await runBatch(this.#nodes, plan, {
       requests,
       send: (channel, ...rest) => channel.batchGet(...rest),
@@ -561,7 +560,7 @@ export class Bucket<T> {
     if (this.#session && (await this.#mergesEdits(this.#nodes.deadline(options)))) {
       return this.#saveEach(listed, requests, options);
     }
-    const plan = { ...options, effect: "write" } as const;
+    const plan = { ...options, effect: "write", kind: `batchPut ${this.name}` } as const;
     const results = await runBatch(this.#nodes, plan, {
       requests,
       send: (channel, ...rest) => channel.batchPut(...rest),
@@ -602,7 +601,7 @@ export class Bucket<T> {
     options: WriteOptions & OmitValueOption = {},
   ): Promise<BatchResult<Applied<T>>[]> {
     const requests = Array.from(items, (item) => this.#applyRequest({ ...options, ...item }));
-    const plan = { ...options, effect: "write" } as const;
+    const plan = { ...options, effect: "write", kind: `batchApply ${this.name}` } as const;
     const results = await runBatch(this.#nodes, plan, {
       requests,
       send: (channel, ...rest) => channel.batchApply(...rest),
@@ -628,13 +627,14 @@ export class Bucket<T> {
   }
 
   async #call<Response>(
-    effect: Effect,
+    method: "get" | "scan" | "put" | "delete",
     key: Uint8Array,
     deadline: Deadline,
     send: (channel: Channel, attempt: Attempt) => Promise<Response>,
   ): Promise<Response> {
     const route = await this.#descriptions.route(this.name, key, deadline);
-    return this.#nodes.call({ ...deadline.left(), ...route, effect }, send);
+    const effect = method === "get" || method === "scan" ? "read" : "write";
+    return this.#nodes.call({ ...deadline.left(), ...route, effect, kind: `${method} ${this.name}` }, send);
   }
 
   #typedRefusal(): RefusedError {

@@ -33,6 +33,8 @@ export type Token = string | (() => string | Promise<string>);
 export interface Attempt {
   timeoutMs: number;
   signal?: AbortSignal;
+  /** It repeats a late read, so it must not share a stream, which may be what is stuck. */
+  isAlone?: boolean;
 }
 
 /** The reply to the request at `index` of a batch. */
@@ -65,7 +67,9 @@ export interface Channel {
   /** Resolves if the node is reachable. A write whose channel fails here is known not to be stored. */
   open(attempt: Attempt): Promise<void>;
   /** Resolves if the node responds. An open connection does not show that. */
-  probe(attempt: Attempt): Promise<void>;
+  probe(signal: AbortSignal): Promise<void>;
+  /** Fails the calls that wait for room on the connection, as not sent. */
+  withdrawWaiting(): void;
   batchGet(requests: GetRequest[], attempt: Attempt): BatchReplies<GetResponse>;
   batchPut(requests: PutRequest[], attempt: Attempt): BatchReplies<PutResponse>;
   batchApply(requests: ApplyRequest[], attempt: Attempt): BatchReplies<ApplyResponse>;

@@ -200,7 +200,7 @@ export class Client {
     send: (stub: Stub<Service>, attempt: CallOptions) => Promise<T>,
     { effect = "write", ...options }: RequestOptions & { effect?: Effect } = {},
   ): Promise<T> {
-    return this.#nodes.call({ ...options, effect }, ({ transport }, attempt) =>
+    return this.#nodes.call({ ...options, effect, kind: service.typeName }, ({ transport }, attempt) =>
       send(createClient(service, transport), attempt),
     );
   }

@@ -48,7 +48,7 @@ export class Descriptions {
     let description = UNKNOWN;
     try {
       const described = await this.#nodes.call(
-        { ...deadline.left(0.25), effect: "idempotent" },
+        { ...deadline.left(0.25), effect: "read", kind: `describe ${bucket}` },
         ({ transport }, attempt) => createClient(Buckets, transport).describe({ bucket }, attempt),
       );
       const { collectionSeparator = "", type, exact = false, replicasPerZone = 0 } = described.bucket?.properties ?? {};

@@ -24,13 +24,16 @@ export async function differences(
   if (!isKnownToExist && refusal.reason !== "NOT_PERMITTED") throw refusal;
   if (isKnownToExist && Object.keys(toJson(PropertiesSchema, wanted) as JsonObject).length === 0) return [];
   try {
-    return await nodes.call({ ...options, effect: "idempotent" }, async ({ transport }, attempt) => {
-      const found = (await createClient(Buckets, transport).describe({ bucket }, attempt)).bucket?.properties;
-      const namesPlugin = wanted.type || wanted.resolver || wanted.validator;
-      const listed = namesPlugin ? (await createClient(Plugins, transport).list({}, attempt)).plugins : [];
-      const names = new Map(listed.map(({ plugin }) => [plugin?.digest, plugin?.name]));
-      return found ? compare(wanted, found, names) : [];
-    });
+    return await nodes.call(
+      { ...options, effect: "read", kind: `compare ${bucket}` },
+      async ({ transport }, attempt) => {
+        const found = (await createClient(Buckets, transport).describe({ bucket }, attempt)).bucket?.properties;
+        const namesPlugin = wanted.type || wanted.resolver || wanted.validator;
+        const listed = namesPlugin ? (await createClient(Plugins, transport).list({}, attempt)).plugins : [];
+        const names = new Map(listed.map(({ plugin }) => [plugin?.digest, plugin?.name]));
+        return found ? compare(wanted, found, names) : [];
+      },
+    );
   } catch (error) {
     if (isKnownToExist && error instanceof RejoinError) return [];
     if (error instanceof RefusedError && error.reason === "NO_SUCH_BUCKET") {

@@ -20,7 +20,7 @@ import { decodeApplyReplies, decodeGetReplies, decodeProblem, decodePutReplies }
 import { encodeBatchApply, encodeBatchGet, encodeBatchPut } from "./http-api.js";
 import { statusOf } from "./retry.js";
 
-/** For so long after its last answer, a node gets writes without being probed. */
+/** For so long after its last answer, a node counts as connected, unless a request has failed since. */
 const REACHABLE_MS = 1_000;
 
 /** `fetch` cannot ping. A watch that has heard nothing for so long resumes from its position, in case its link is dead. */
@@ -57,9 +57,12 @@ export class GrpcWebChannel implements Channel {
     }
   }
 
-  probe(attempt: Attempt): Promise<void> {
-    return this.open(attempt);
+  async probe(signal: AbortSignal): Promise<void> {
+    await createClient(Buckets, this.transport).describe({}, { signal });
   }
+
+  /** The platform does not say which requests it has yet to send. */
+  withdrawWaiting(): void {}
 
   async batchGet(requests: GetRequest[], attempt: Attempt) {
     const { path, body } = encodeBatchGet(requests);

@@ -3,8 +3,7 @@
 import { EmptySchema } from "@bufbuild/protobuf/wkt";
 import { Code, createClient, type Transport } from "@connectrpc/connect";
 import { createAsyncIterable } from "@connectrpc/connect/protocol";
-import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
-import { type ClientHttp2Stream, constants, type Http2Session } from "node:http2";
+import { createGrpcTransport } from "@connectrpc/connect-node";
 import type { SecureContextOptions } from "node:tls";
 import {
   type Attempt,
@@ -28,13 +27,12 @@ import {
 import { Plugins } from "./gen/rejoin/v1/plugins_pb.js";
 import { type Origin, originSender, withOrigin } from "./origin.js";
 import { Pipeline } from "./pipeline.js";
-import { NodeStatus, NotSent } from "./retry.js";
+import { NodeStatus } from "./retry.js";
+import { SessionManager, STREAMS_MAX } from "./session-manager.js";
 
 /** A node that does not answer pings is down. This is how a watch notices a dead connection. */
 const PINGS = { pingIntervalMs: 10_000, pingTimeoutMs: 5_000 };
-/** A node accepts so many requests on a connection; further ones wait in this process. */
-const STREAMS_MAX = 64;
-/** Fewer than that, because a stream that has been cancelled counts until the node hears of it. */
+/** Fewer than a connection has streams, because one that has been cancelled counts until the node hears of it. */
 const LEASES_MAX = 48;
 /** A feed's connection stays open between two pages, but not for long after the last: a node limits its connections. */
 const FEED_IDLE_MS = 60_000;
@@ -51,40 +49,8 @@ const HEALTH_CHECK = {
 /** PEM: `ca` signs the certificates of the nodes; `cert` and `key` identify this client. */
 export type TlsOptions = Pick<SecureContextOptions, "ca" | "cert" | "key">;
 
-/** Tells the streams that a GOAWAY left out from those that were reset. Node reports both as REFUSED_STREAM. */
-class SessionManager extends Http2SessionManager {
-  readonly #streams = new WeakMap<Http2Session, Set<ClientHttp2Stream>>();
-
-  override async request(...request: Parameters<Http2SessionManager["request"]>) {
-    const stream = await super.request(...request);
-    if (!stream.session) return stream;
-    const streams = this.#streams.get(stream.session) ?? this.#observe(stream.session);
-    streams.add(stream);
-    return stream.once("close", () => streams.delete(stream));
-  }
-
-  #observe(session: Http2Session): Set<ClientHttp2Stream> {
-    const streams = new Set<ClientHttp2Stream>();
-    this.#streams.set(session, streams);
-    // The library stops listening to a session that it has given up, and an error that nobody hears ends the process.
-    session.on("error", () => {});
-    session.on("goaway", (_code, lastId) => streams.forEach((stream) => markIfLeftOut(stream, lastId)));
-    return streams;
-  }
-}
-
-/** A stream above the last id is never processed, and one that is still queued is never sent (RFC 9113, 6.8). */
-function markIfLeftOut(stream: ClientHttp2Stream, lastId: number): void {
-  const isQueued = !stream.closed && stream.state.state === constants.NGHTTP2_STREAM_STATE_IDLE;
-  if (!isQueued && (stream.id ?? 0) <= lastId) return;
-  stream.prependOnceListener("error", (error: NodeJS.ErrnoException) => {
-    // Any other error may be the session's, which the accepted streams share.
-    if (error.code === "ERR_HTTP2_STREAM_ERROR") error.cause = new NotSent("the connection was closing");
-  });
-}
-
 interface Connection {
-  session: Http2SessionManager;
+  session: SessionManager;
   transport: Transport;
   leases: number;
 }
@@ -92,7 +58,7 @@ interface Connection {
 export class GrpcChannel implements Channel {
   readonly transport: Transport;
   readonly kv: KeyCalls;
-  readonly #session: Http2SessionManager;
+  readonly #session: SessionManager;
   readonly #security: { tls?: TlsOptions; token?: Token };
   readonly #origin: Origin;
   /** A node limits the streams of a connection, so watches that shared one with requests could block them. */
@@ -126,9 +92,13 @@ export class GrpcChannel implements Channel {
     });
   }
 
-  async probe({ signal, timeoutMs }: Attempt): Promise<void> {
+  async probe(signal: AbortSignal): Promise<void> {
     // The refusal of a distant node of another cluster would pass for silence, and no request would learn the cause.
-    await this.transport.unary(HEALTH_CHECK, signal, timeoutMs, undefined, {}, withOrigin(""));
+    await this.transport.unary(HEALTH_CHECK, signal, undefined, undefined, {}, withOrigin(""));
+  }
+
+  withdrawWaiting(): void {
+    this.#session.withdrawWaiting();
   }
 
   async batchGet(requests: GetRequest[], { signal, timeoutMs }: Attempt) {

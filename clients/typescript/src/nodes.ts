@@ -1,36 +1,32 @@
-// The nodes of a cluster, and how a request goes from one to the next until it has an answer.
+// The nodes of a cluster, and in which order a request tries them.
 //
 // A request goes to its key's owners by rank (Dynamo 6.4), so an ordered write reaches the first primary directly. Any
 // other node accepts it too, and forwards it.
 //
-// Invariant: a call ends by its deadline, and a write is in flight at one node at a time. A node that failed is tried
-// last for a while, but never excluded. The client moves to another cluster only if no node of its own answers, and
-// all seeds lead to the same other one.
+// Invariant: the client moves to another cluster only if no node of its own answers, and all seeds lead to the same
+// other one.
 
 import { createClient } from "@connectrpc/connect";
+import { Call, type Fleet, type Send } from "./call.js";
 import type { Attempt, Channel, Token } from "./channel.js";
-import { RefusedError, type RejoinError, UnavailableError } from "./errors.js";
+import { RefusedError } from "./errors.js";
 import { Cluster, type RingResponse } from "./gen/rejoin/v1/cluster_pb.js";
-import { Liveness } from "./liveness.js";
 import { type Origin, withOrigin } from "./origin.js";
+import { Peer } from "./peer.js";
 import { RetryBudget } from "./retry-budget.js";
-import { backoffMs, type Effect, judge, NotSent, type Verdict, WRONG_CLUSTER } from "./retry.js";
+import { type Effect, judge, type Verdict, WRONG_CLUSTER } from "./retry.js";
 import { type Route, Routing, spread } from "./routing.js";
+import { WaitingTimes } from "./waiting-times.js";
 
 const TIMEOUT_MS_DEFAULT = 5_000;
-/** The attempts of one call, at all nodes together. */
-export const ATTEMPTS_MAX = 16;
-/** The longest wait for a connection. */
-const CONNECT_MS_MAX = 2_000;
-/** How long a node is avoided after its first failure. It doubles with each further one. */
-const AVOID_MS = 1_000;
-const AVOID_MS_MAX = 16_000;
 /** How old the list of members may become while the client is used (Dynamo 6.4). */
 const REFRESH_MS = 10_000;
 /** The shortest interval between two refreshes, while addresses lead to another cluster. */
 const REFRESH_MS_MIN = 500;
 /** The longest deadline of a get or a put: so long may requests to a former member go on. */
 const DRAIN_MS = 10_000;
+
+const RING = { effect: "read", kind: "ring" } as const;
 
 export type Dial = (url: string, origin: Origin) => Channel;
 
@@ -56,7 +52,12 @@ export interface RequestOptions {
 }
 
 export interface CallPlan extends RequestOptions, Partial<Route> {
-  effect: Effect;
+  /** A `read` is idempotent, and so cheap that a late one is sent to another node too. */
+  effect: Effect | "read";
+  /** The method and the bucket. Requests of one kind share a waiting time. */
+  kind?: string;
+  /** Tries only these addresses, each once and without pauses. */
+  onceAt?: readonly string[];
   /** The node may hold its answer back, so silence is no sign of trouble. `extraMs` is added to the timeout. */
   longPoll?: { extraMs: number };
 }
@@ -90,18 +91,13 @@ export interface Roster {
   count: number;
 }
 
-interface Connection {
-  channel: Channel;
-  liveness: Liveness;
-  failures: number;
-  avoidedUntil: number;
-}
-
-export class Nodes {
+export class Nodes implements Fleet {
+  readonly retries = new RetryBudget();
+  readonly waitingTimes = new WaitingTimes();
   readonly #options: ClusterOptions;
   readonly #dial: Dial;
   readonly #seeds: string[];
-  readonly #connections = new Map<string, Connection>();
+  readonly #peers = new Map<string, Peer>();
   readonly #closed = new AbortController();
   /** Not listeners of the signal, because Node warns of more than ten. */
   readonly #closers = new Set<(reason: unknown) => void>();
@@ -109,7 +105,6 @@ export class Nodes {
   readonly #adoptionListeners: (() => void)[] = [];
   /** The addresses that have led to another cluster. Each is reported once. */
   readonly #foreign = new Set<string>();
-  readonly #retries = new RetryBudget();
   #members: string[];
   #roster: Roster = { names: [], urls: [], count: 0 };
   #routing: Routing | undefined;
@@ -154,13 +149,28 @@ export class Nodes {
     this.#adoptionListeners.push(listener);
   }
 
-  channel(url: string): Channel {
-    return this.#connection(url).channel;
+  peer(url: string): Peer {
+    this.#closed.signal.throwIfAborted();
+    let peer = this.#peers.get(url);
+    if (!peer) {
+      checkTokenIsProtected(url, this.#options);
+      peer = new Peer(url, () => this.#dial(url, this.#origin), this.waitingTimes.probes);
+      this.#peers.set(url, peer);
+    }
+    return peer;
+  }
+
+  isDoubted(url: string): boolean {
+    return this.#peers.get(url)?.isDoubted ?? false;
+  }
+
+  probeIfDue(urls: readonly string[]): void {
+    for (const url of urls) this.#peers.get(url)?.probeIfDue();
   }
 
   /** Asks a node for the members. */
   async start(): Promise<void> {
-    const [url, ring] = await this.call({ effect: "idempotent" }, async ({ transport, url }, attempt) => {
+    const [url, ring] = await this.call(RING, async ({ transport, url }, attempt) => {
       return [url, await createClient(Cluster, transport).ring({}, attempt)] as const;
     });
     this.#take(url, ring);
@@ -171,10 +181,9 @@ export class Nodes {
     if (this.#options.discover !== false) this.#refreshIfOlder(REFRESH_MS);
   }
 
-  /** Avoids an address that leads to another cluster, and checks whether the client's own is still there. */
+  /** Doubts an address that leads to another cluster, and checks whether the client's own is still there. */
   onForeign(url: string): void {
-    const connection = this.#connections.get(url);
-    if (connection) markDown(connection);
+    this.#peers.get(url)?.doubt();
     this.#refreshIfOlder(REFRESH_MS_MIN);
     if (this.#foreign.has(url)) return;
     this.#foreign.add(url);
@@ -183,64 +192,18 @@ export class Nodes {
   }
 
   /** Runs `send` at one node after another, until it succeeds or may not be repeated. */
-  async call<T>(plan: CallPlan, send: (channel: Channel, attempt: Attempt) => Promise<T>): Promise<T> {
+  async call<T>(plan: CallPlan, send: Send<T>): Promise<T> {
     this.refreshIfOld();
-    this.#retries.onRequest();
-    const deadline = this.deadline(plan, plan.longPoll?.extraMs);
-    const urls = this.#candidates(plan);
-    let untried: string[] = [];
-    let last: RejoinError | undefined;
-    for (let attempts = 1; attempts <= ATTEMPTS_MAX && !deadline.hasPassed; attempts++) {
-      plan.signal?.throwIfAborted();
-      if (untried.length === 0) untried = [...urls];
-      const livenessOf = (url: string) => this.#connection(url).liveness;
-      // A read can be repeated, so it pays for a probe only after a sign of trouble.
-      const needsProbe =
-        urls.length > 1 && (plan.effect === "write" || attempts > 1 || livenessOf(untried[0]!).isOverdue);
-      const index = needsProbe ? await Liveness.firstResponsive(untried, livenessOf, deadline.left(0.5)) : 0;
-      if (index < 0) {
-        const [node] = untried.splice(0);
-        last ??= new UnavailableError({ reason: "UNREACHABLE", message: `${node} does not respond`, node });
-        if (last instanceof RefusedError) break;
-        continue;
-      }
-      const connection = this.#connection(untried.splice(index, 1)[0]!);
-      if (!plan.longPoll) connection.liveness.onRequest();
-      try {
-        const result = await send(connection.channel, await begin(connection.channel, plan, deadline));
-        markUp(connection);
-        return result;
-      } catch (cause) {
-        const verdict = judge(cause, plan.effect, connection.channel.url);
-        const { error, mayRetry, isNodeDown } = verdict;
-        if (plan.signal?.aborted) throw error.outcome === "unknown" ? error : plan.signal.reason;
-        this.#onFailure(connection, verdict);
-        if (!mayRetry) throw error;
-        // The answer of one node says more than the silence of the next.
-        if (!isNodeDown || !last) last = error;
-        if (error.reason === "OVERLOADED" && !this.#retries.trySpend()) {
-          const pauseMs = backoffMs(ATTEMPTS_MAX);
-          if (pauseMs >= deadline.left().timeoutMs) throw error;
-          await sleep(pauseMs, plan.signal);
-          continue;
-        }
-      }
-      if (attempts < urls.length) continue;
-      if (last instanceof RefusedError) break;
-      await sleep(Math.min(backoffMs(attempts - urls.length + 1), deadline.left().timeoutMs), plan.signal);
-    }
-    throw last ?? new UnavailableError({ reason: "DEADLINE", message: "the time was up before a node was asked" });
+    this.retries.onRequest();
+    const urls = plan.onceAt ?? this.#candidates(plan);
+    this.probeIfDue(urls);
+    return new Call(this, plan, this.deadline(plan, plan.longPoll?.extraMs), urls, send).run();
   }
 
   close(): void {
     this.#closed.abort(new RefusedError({ reason: "CLOSED", message: "the client is closed; connect again" }));
     for (const close of this.#closers) close(this.#closed.signal.reason);
-    for (const connection of this.#connections.values()) disconnect(connection);
-  }
-
-  #onFailure(connection: Connection, { error, isNodeDown }: Verdict): void {
-    if (error.reason === WRONG_CLUSTER) this.onForeign(connection.channel.url);
-    else (isNodeDown ? markDown : markUp)(connection);
+    for (const peer of this.#peers.values()) peer.close();
   }
 
   #refreshIfOlder(ageMs: number): void {
@@ -254,49 +217,45 @@ export class Nodes {
 
   /** Asks each node once and without pauses, because requests may be waiting for an adoption. */
   async #refresh(): Promise<void> {
-    const failures: Verdict[] = [];
-    for (const url of this.#candidates({})) {
-      const { ring, failure } = await this.#askRing(url, this.#origin.pinned);
-      if (ring) return this.#take(url, ring);
-      failures.push(failure);
-    }
+    const urls = this.#candidates({});
+    const { answer, failures } = await this.#askRing(urls, this.#origin.pinned);
+    if (answer) return this.#take(answer.url, answer.ring);
     const hasMetForeign = failures.some(({ error }) => error.reason === WRONG_CLUSTER);
-    if (hasMetForeign && failures.every(({ isNodeDown }) => isNodeDown)) await this.#adopt();
+    const areAllDown = failures.length === urls.length && failures.every(({ isNodeDown }) => isNodeDown);
+    if (hasMetForeign && areAllDown) await this.#adopt();
   }
 
   /** Moves to the cluster that all seeds belong to, if there is one: ours was wiped, or restored into a new one. */
   async #adopt(): Promise<void> {
     const [first, ...others] = this.#seeds;
-    const { ring } = await this.#askRing(first!, "");
+    const ring = (await this.#askRing([first!], "")).answer?.ring;
     if (!ring?.members.length) return;
     for (const url of others) {
-      const other = (await this.#askRing(url, ring.origin)).ring;
+      const other = (await this.#askRing([url], ring.origin)).answer?.ring;
       // Every node accepts the empty origin, so there the answers must agree.
       if (!other || (!ring.origin && other.origin)) return;
     }
     this.#take(first!, ring);
     this.#origin.pinned = ring.origin;
-    for (const connection of this.#connections.values()) connection.failures = connection.avoidedUntil = 0;
+    for (const peer of this.#peers.values()) peer.trust();
     for (const listener of this.#adoptionListeners) listener();
     console.warn(
       "rejoin: no node of the cluster answers, and all given addresses lead to another one; this client now uses that cluster",
     );
   }
 
-  async #askRing(url: string, origin: string) {
-    const connection = this.#connection(url);
-    const attempt = await begin(connection.channel, { effect: "idempotent" }, this.deadline({}));
-    connection.liveness.onRequest();
-    try {
-      const cluster = createClient(Cluster, connection.channel.transport);
-      const ring = await cluster.ring({}, { ...attempt, contextValues: withOrigin(origin) });
-      markUp(connection);
-      return { ring };
-    } catch (cause) {
-      const failure = judge(cause, "idempotent", url);
-      this.#onFailure(connection, failure);
-      return { failure };
-    }
+  async #askRing(onceAt: string[], origin: string) {
+    const failures: Verdict[] = [];
+    const ask: Send<{ url: string; ring: RingResponse }> = async ({ transport, url }, attempt) => {
+      try {
+        const options = { ...attempt, contextValues: withOrigin(origin) };
+        return { url, ring: await createClient(Cluster, transport).ring({}, options) };
+      } catch (cause) {
+        failures.push(judge(cause, "read", url));
+        throw cause;
+      }
+    };
+    return { answer: await this.call({ ...RING, onceAt }, ask).catch(() => undefined), failures };
   }
 
   #take(asked: string, ring: RingResponse): void {
@@ -316,39 +275,24 @@ export class Nodes {
     this.#roster = { names, urls, count: urls.length };
     this.#addresses = new Map(members.map(({ node, url }) => [node, url && new URL(url).origin]));
     this.#routing = new Routing(ring, this.#options.zone);
-    for (const [url, connection] of this.#connections) {
+    for (const [url, peer] of this.#peers) {
       if (this.#members.includes(url) || this.#seeds.includes(url)) continue;
-      this.#connections.delete(url);
-      this.#retire(connection);
+      this.#peers.delete(url);
+      this.#retire(peer);
     }
   }
 
   /** Closing it now would leave the outcome of its writes unknown. The signal's timer does not keep Node running. */
-  #retire(connection: Connection): void {
+  #retire(peer: Peer): void {
     const drained = AbortSignal.timeout(DRAIN_MS);
-    drained.addEventListener("abort", () => disconnect(connection));
-    this.onClose(() => disconnect(connection), drained);
+    drained.addEventListener("abort", () => peer.close());
+    this.onClose(() => peer.close(), drained);
   }
 
-  #connection(url: string): Connection {
-    this.#closed.signal.throwIfAborted();
-    let connection = this.#connections.get(url);
-    if (!connection) {
-      checkTokenIsProtected(url, this.#options);
-      const channel = this.#dial(url, this.#origin);
-      connection = { channel, liveness: new Liveness(channel), failures: 0, avoidedUntil: 0 };
-      this.#connections.set(url, connection);
-    }
-    return connection;
-  }
-
-  /** Members; then the seeds; then the nodes that failed recently. */
+  /** Members; then the seeds. */
   #candidates(route: Partial<Route>): string[] {
     const members = this.#routing?.order(route).flatMap((node) => this.#addresses.get(node) || []);
-    const urls = new Set([...(members ?? spread(this.#seeds, route.key)), ...this.#seeds]);
-    const now = performance.now();
-    const isAvoided = (url: string) => (this.#connections.get(url)?.avoidedUntil ?? 0) > now;
-    return [...urls].sort((a, b) => Number(isAvoided(a)) - Number(isAvoided(b)));
+    return [...new Set([...(members ?? spread(this.#seeds, route.key)), ...this.#seeds])];
   }
 }
 
@@ -363,39 +307,6 @@ export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
     const timer = setTimeout(wake, signal?.aborted ? 0 : Math.max(ms, 0));
     signal?.addEventListener("abort", wake);
   });
-}
-
-/** The limits of the next attempt. Connects first if it is a write, because only then a failure proves anything. */
-async function begin(channel: Channel, { effect, signal, longPoll }: CallPlan, deadline: Deadline): Promise<Attempt> {
-  const leftMs = (share: number) => Math.max(1, Math.ceil(deadline.left(share).timeoutMs));
-  if (effect === "idempotent") {
-    // Half of the time, so that a node that hangs leaves some for the next. A long wait is not halved.
-    const isWaitAhead = longPoll && leftMs(1) > longPoll.extraMs;
-    return { timeoutMs: leftMs(0.5) + (isWaitAhead ? longPoll.extraMs / 2 : 0), signal };
-  }
-  try {
-    await channel.open({ timeoutMs: Math.min(leftMs(0.5), CONNECT_MS_MAX), signal });
-    signal?.throwIfAborted();
-  } catch (cause) {
-    throw new NotSent(cause);
-  }
-  return { timeoutMs: leftMs(1), signal };
-}
-
-function disconnect({ channel, liveness }: Connection): void {
-  liveness.close();
-  channel.close();
-}
-
-function markUp(connection: Connection): void {
-  connection.liveness.onResponse();
-  connection.failures = connection.avoidedUntil = 0;
-}
-
-/** Requests that fail together count as one failure. */
-function markDown(connection: Connection): void {
-  if (connection.avoidedUntil > performance.now()) return;
-  connection.avoidedUntil = performance.now() + Math.min(AVOID_MS * 2 ** connection.failures++, AVOID_MS_MAX);
 }
 
 function parseAddresses(addresses: readonly string[]): string[] {

@@ -35,13 +35,13 @@ export class Pipeline implements KeyCalls {
   }
 
   #method<I extends DescMessage, O extends DescMessage>(method: DescMethodUnary<I, O>, number: PipelineMethod) {
-    return async (request: MessageShape<I>, { timeoutMs, signal }: Attempt): Promise<MessageShape<O>> => {
+    return async (request: MessageShape<I>, { timeoutMs, signal, isAlone }: Attempt): Promise<MessageShape<O>> => {
       const deadline = performance.now() + timeoutMs;
       const left = () => ({ timeoutMs: Math.ceil(deadline - performance.now()), signal });
       const token = await currentToken(this.#token);
       this.#inProgress++;
       try {
-        const stream = this.#stream(token);
+        const stream = isAlone ? undefined : this.#stream(token);
         if (stream) {
           const response = await stream.call(number, toBinary(method.input, request), left());
           if (response) return fromBinary(method.output, response);

@@ -36,7 +36,7 @@ export interface ResolverModule {
 }
 
 export async function pushPlugin(nodes: Nodes, upload: Upload, options: RequestOptions): Promise<Plugin> {
-  const plan = { timeoutMs: PLUGIN_TIMEOUT_MS, ...options, effect: "idempotent" } as const;
+  const plan = { timeoutMs: PLUGIN_TIMEOUT_MS, ...options, effect: "idempotent", kind: "push" } as const;
   return nodes.call(plan, async (channel, attempt) => {
     const { plugin, remarks } = await channel.push(upload, attempt);
     if (!plugin) throw new Error("the reply names no plugin");
@@ -51,14 +51,14 @@ export async function pushPlugin(nodes: Nodes, upload: Upload, options: RequestO
 /** The digest of an uploaded plugin, which is all that nodes before 0.2.0 take. Any other name is left to the node. */
 export async function referenceOf(nodes: Nodes, reference: string, { signal }: RequestOptions): Promise<string> {
   if (/^[0-9a-f]{64}$/.test(reference)) return reference;
-  const { plugins } = await nodes.call({ signal, effect: "idempotent" }, ({ transport }, attempt) =>
+  const { plugins } = await nodes.call({ signal, effect: "read", kind: "plugins" }, ({ transport }, attempt) =>
     createClient(Plugins, transport).list({}, attempt),
   );
   return plugins.find(({ references }) => references.includes(reference))?.plugin?.digest ?? reference;
 }
 
 export function downloadResolver(nodes: Nodes, bucket: string, options: RequestOptions) {
-  const plan = { timeoutMs: PLUGIN_TIMEOUT_MS, ...options, effect: "idempotent" } as const;
+  const plan = { timeoutMs: PLUGIN_TIMEOUT_MS, ...options, effect: "idempotent", kind: `resolver ${bucket}` } as const;
   return nodes.call(plan, async ({ transport }, attempt): Promise<ResolverModule | undefined> => {
     const described = await createClient(Buckets, transport).describe({ bucket }, attempt);
     const binding = described.bucket?.properties?.resolver;

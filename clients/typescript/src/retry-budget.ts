@@ -1,4 +1,4 @@
-// Limits how often a client repeats a request at once after `OVERLOADED`, so that retries do not multiply the overload.
+// Limits how often a client repeats a late read, or a request after `OVERLOADED`, so that it multiplies no overload.
 //
 // Invariant: beyond a reserve, there is at most one quick retry for ten requests.
 
@@ -6,13 +6,25 @@
 const REQUESTS_PER_RETRY = 10;
 /** The retries that a client starts with, and the most that it can save up. */
 const RESERVE = 100;
+/** For so long after `OVERLOADED`, lateness is put down to load. */
+const OVERLOAD_MS = 1_000;
 
 export class RetryBudget {
   /** The requests that it would take to refill the reserve. */
   #owed = 0;
+  #overloadedAt = -Infinity;
 
   onRequest(): void {
     this.#owed = Math.max(this.#owed - 1, 0);
+  }
+
+  onOverloaded(): void {
+    this.#overloadedAt = performance.now();
+  }
+
+  /** Pays for the repeat of a late read, if one may be sent now. */
+  tryRepeat(): boolean {
+    return performance.now() >= this.#overloadedAt + OVERLOAD_MS && this.trySpend();
   }
 
   /** Pays for one retry, if there is enough left. */

@@ -8,12 +8,15 @@ import { BinaryReader, WireType } from "@bufbuild/protobuf/wire";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { RefusedError, type RejoinError, UnavailableError, UnknownOutcomeError } from "./errors.js";
 
+/** The attempts of one call, at all nodes together. */
+export const ATTEMPTS_MAX = 16;
 /** The first pause between two attempts, and the longest. */
 const BACKOFF_MS = 10;
 const BACKOFF_MS_MAX = 500;
 
+export const OVERLOADED = "OVERLOADED";
 const TRANSIENT_CODES = [Code.Unavailable, Code.DeadlineExceeded];
-const TRANSIENT_REASONS = ["OVERLOADED", "DISK_FULL", "UNREAD_ANSWERS", "TOO_MANY_WATCHERS", "UPLOADS", "STAGING"];
+const TRANSIENT_REASONS = [OVERLOADED, "DISK_FULL", "UNREAD_ANSWERS", "TOO_MANY_WATCHERS", "UPLOADS", "STAGING"];
 /** Other nodes may know the bucket, if it is new or this node has just started. */
 export const NO_SUCH_BUCKET = "NO_SUCH_BUCKET";
 /** The node belongs to another cluster than the client's. */
@@ -48,13 +51,13 @@ export class NotSent extends Error {
   }
 }
 
-export function judge(cause: unknown, effect: Effect, node: string): Verdict {
+export function judge(cause: unknown, effect: Effect | "read", node: string): Verdict {
   const status = statusOf(cause);
   if (status) return judgeStatus(status, effect, node);
   const isUnsent = isUnprocessed(cause);
   const reason = isUnsent ? "UNREACHABLE" : "NO_ANSWER";
   const details = { message: `${node} did not answer: ${describe(cause)}`, reason, node, cause };
-  const mayRetry = isUnsent || effect === "idempotent";
+  const mayRetry = isUnsent || effect !== "write";
   return { error: new (mayRetry ? UnavailableError : UnknownOutcomeError)(details), mayRetry, isNodeDown: true };
 }
 
@@ -83,7 +86,7 @@ export function decodeDetails(status: Uint8Array): ConnectError["details"] {
   return details.map((any) => ({ type: textOf(any, 1).replace(/^.*\//, ""), value: bytesOf(any, 2) }));
 }
 
-function judgeStatus(status: NodeStatus, effect: Effect, node: string): Verdict {
+function judgeStatus(status: NodeStatus, effect: Effect | "read", node: string): Verdict {
   const { code, reason, metadata } = status.info;
   const details = { message: status.message, reason, metadata, node };
   if (effect === "write" && metadata.outcome !== "not-stored") {

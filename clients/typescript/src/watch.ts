@@ -51,10 +51,18 @@ export class Watch implements AsyncIterable<WatchEvent> {
     signal?.addEventListener("abort", () => this.close(), { signal: this.#closed.signal });
   }
 
-  /** @internal Resolves when each member is followed or has failed once; rejects if none is followed. */
+  /** @internal Resolves when each member is followed, is doubted or has failed once; rejects if none is followed. */
   static async start(nodes: Nodes, watched: Watched, signal?: AbortSignal): Promise<Watch> {
     const watch = new Watch(nodes, watched, signal);
-    const failures = await Promise.all(watch.#followNewMembers());
+    const attempts = watch.#followNewMembers();
+    const anyFollowed = new Promise<undefined>((resolve) => {
+      for (const attempt of attempts) void attempt.then((error) => error ?? resolve(undefined));
+    });
+    const failures = await Promise.all(
+      nodes.members.map((url, index) =>
+        Promise.race(nodes.isDoubted(url) ? [attempts[index], anyFollowed] : [attempts[index]]),
+      ),
+    );
     watch.#hasStarted = true;
     if (watch.#failure || failures.every(Boolean)) {
       watch.close();
@@ -123,8 +131,11 @@ export class Watch implements AsyncIterable<WatchEvent> {
     const abortAfter = (ms: number) => setTimeout(() => stream.abort(new Error(`no event within ${ms} ms`)), ms);
     let timer = abortAfter(START_MS_MAX);
     let lease: WatchLease | undefined;
+    let unlisten: (() => void) | undefined;
     try {
-      lease = this.#nodes.channel(follower.url).leaseForWatch();
+      const peer = this.#nodes.peer(follower.url);
+      unlisten = peer.listen((event) => event === "replaced" && stream.abort());
+      lease = peer.channel.leaseForWatch();
       await this.#coverage.check(follower.url, lease.transport, stream.signal);
       const kv = createClient(Kv, lease.transport);
       const request = { bucket: this.#bucket, prefix: this.#prefix, position: follower.position };
@@ -139,6 +150,7 @@ export class Watch implements AsyncIterable<WatchEvent> {
     } finally {
       clearTimeout(timer);
       stream.abort();
+      unlisten?.();
       lease?.release();
       this.#coverage.forget(follower.url);
     }

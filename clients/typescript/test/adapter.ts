@@ -4,6 +4,7 @@
 
 import { readFile } from "node:fs/promises";
 import { createInterface } from "node:readline";
+import { PassThrough } from "node:stream";
 import * as grpc from "../src/node.js";
 import type { BatchResult, Client, Codec, Key, Read, Session, WatchEvent, Written } from "../src/node.js";
 import * as web from "../src/web.js";
@@ -11,6 +12,8 @@ import { fetchTrusting } from "./fetch.js";
 
 /** Its fields depend on `op`. */
 type Request = Record<string, any>;
+
+type FeedEvent = { kind: "changed"; key: Key; isLive: boolean };
 
 const latin1: Codec<string> = {
   contentType: "",
@@ -26,7 +29,7 @@ const ERROR_CLASSES: Record<string, string> = {
 const clients = new Map<string, Client>();
 const sessions = new Map<string, Session>();
 const documents = new Map<string, grpc.OpenDocument<Request>>();
-const watches = new Map<string, AsyncIterator<WatchEvent>>();
+const watches = new Map<string, AsyncIterator<WatchEvent | FeedEvent>>();
 
 const operations: Record<string, (request: Request) => Promise<object | void>> = {
   async connect({ client, nodes, timeout_ms: timeoutMs, ca_file: caFile, token, pipelining, zone }) {
@@ -160,8 +163,17 @@ const operations: Record<string, (request: Request) => Promise<object | void>> =
   async watch(request) {
     watches.set(request.watch, (await bucketOf(request).watch({ prefix: request.prefix }))[Symbol.asyncIterator]());
   },
+  async feed(request) {
+    const pages = bucketOf(request).changes();
+    while (!(await pages.next()).value?.caughtUp);
+    // The feed goes on waiting at a node while nobody asks for its changes.
+    const events = new PassThrough({ objectMode: true });
+    events.on("error", () => {});
+    void forward(pages, events).catch((error) => events.destroy(error));
+    watches.set(request.watch, events[Symbol.asyncIterator]());
+  },
   async next({ watch }) {
-    const event: WatchEvent = (await watches.get(watch)!.next()).value;
+    const event: WatchEvent | FeedEvent = (await watches.get(watch)!.next()).value;
     return event.kind === "resync" ? { resync: true } : { key: keyReply(event.key), is_live: event.isLive };
   },
 };
@@ -171,6 +183,12 @@ for await (const line of createInterface(process.stdin)) {
   void operations[request.op]!(request)
     .catch(errorReply)
     .then((reply) => console.log(JSON.stringify({ ...reply, id: request.id })));
+}
+
+async function forward(pages: AsyncIterable<grpc.ChangePage<string>>, events: PassThrough): Promise<void> {
+  for await (const { changes } of pages) {
+    for (const { key, kind } of changes) events.write({ kind: "changed", key, isLive: kind !== "absent" });
+  }
 }
 
 function bucketOf({ client, session, bucket }: Request) {

@@ -24,6 +24,7 @@ test("batches over HTTP send every option of a write", async (t) => {
     return Response.json({ index: 0, context: "" });
   };
   t.mock.method(GrpcWebChannel.prototype, "open", async () => {});
+  t.mock.method(GrpcWebChannel.prototype, "probe", async () => {});
   const cluster = { nodes: ["http://unused.invalid"], discover: false };
   const nodes = new Nodes(cluster, (url) => new GrpcWebChannel(url, { fetch: record }));
   t.after(() => nodes.close());
