@@ -10,12 +10,13 @@ use bytes::Bytes;
 use rejoin_client::proto::{Binding, Condition, Properties};
 use rejoin_client::{
     AppliedView, Apply, BearerToken, Bucket, CallRouting, CartItems, Client, Delete, Error,
-    FailedApply, Found, Get, KeyListing, KeyScan, OpaqueContext, OpenDocument, Options, Put, Read,
-    Session, Tls, UpdateOptions, Value, Watch, WatchEvent, Written, batch, batch_apply,
+    FailedApply, FeedChange, FeedReader, Found, Get, KeyListing, KeyScan, OpaqueContext,
+    OpenDocument, Options, Put, Read, Session, Tls, UpdateOptions, Value, Watch, WatchEvent,
+    Written, batch, batch_apply,
 };
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
@@ -82,6 +83,8 @@ struct Adapter {
     sessions: Mutex<BTreeMap<(String, String), Session>>,
     documents: Mutex<BTreeMap<String, OpenDocument>>,
     watches: Mutex<BTreeMap<String, Watch>>,
+    /// Each with the changes that it has read and `next` has not returned.
+    feeds: Mutex<BTreeMap<String, (FeedReader, VecDeque<FeedChange>)>>,
 }
 
 fn main() -> anyhow::Result<()> {
@@ -127,6 +130,12 @@ impl Adapter {
                     .await?;
                 let mut watches = self.watches.lock().await;
                 watches.insert(request.watch.clone(), watch);
+            }
+            "feed" => {
+                let mut feed = self.bucket(request).await?.changes(Bytes::new());
+                while !feed.next().await?.caught_up {}
+                let mut feeds = self.feeds.lock().await;
+                feeds.insert(request.watch.clone(), (feed, VecDeque::new()));
             }
             "typed" => {
                 let view = serve_typed(&self.client(request).await?, request).await?;
@@ -180,6 +189,14 @@ impl Adapter {
     }
 
     async fn next(&self, watch: &str) -> anyhow::Result<Json> {
+        if let Some((feed, changes)) = self.feeds.lock().await.get_mut(watch) {
+            loop {
+                if let Some(change) = changes.pop_front() {
+                    return Ok(json!({"key": text(&change.key), "is_live": !change.deleted}));
+                }
+                changes.extend(feed.next().await?.changes);
+            }
+        }
         let mut watches = self.watches.lock().await;
         let watch = watches.get_mut(watch).context("no such watch")?;
         Ok(match watch.next().await? {

@@ -3,10 +3,11 @@
 //! Invariant: an operation whose outcome is unknown is sent again only in an `exact` bucket. Elsewhere the next coordinator may
 //! not have its receipt, and would apply it a second time.
 
+use crate::attempts::NodeAttempt;
 use crate::bucket::{Bucket, ttl_ms};
 use crate::calls::{self, WriteRoute};
 use crate::error::Error;
-use crate::nodes::NodeChannel;
+use crate::lateness::TimedMethod;
 use crate::retry::{backoff, check_condition, check_zones};
 use crate::value::OpaqueContext;
 use crate::write_options::write_option_setters;
@@ -16,7 +17,6 @@ use futures_util::future::BoxFuture;
 use rejoin_core::limits::{CLIENT_ATTEMPTS_MAX, CLIENT_REQUESTS_PER_NODE_MAX};
 use rejoin_wire::proto::v1 as proto;
 use std::future::IntoFuture;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// An operation; await it to send it. `V` is the form in which its answer has the view.
@@ -210,11 +210,15 @@ pub(crate) async fn send(
     let route = WriteRoute::Ordered(description.placed_as(&key));
     // Where a retry is safe, a node that hangs must leave time for it.
     let shares: u32 = if description.is_exact { 2 } else { 1 };
-    let attempt = |line: Arc<NodeChannel>, left: Duration| line.call(request, left / shares);
+    let attempt = |mut attempt: NodeAttempt| {
+        attempt.left /= shares;
+        attempt.call(request)
+    };
     let mut unknown = None;
     let mut round = 0;
     loop {
-        let error = match calls::write(membership, &route, end, &attempt).await {
+        let error = match calls::write(membership, TimedMethod::Apply, &route, end, &attempt).await
+        {
             Ok((reply, target)) => {
                 calls::on_written(
                     membership,

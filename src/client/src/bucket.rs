@@ -4,12 +4,13 @@
 //!
 //! Invariant: a request that is never awaited sends nothing.
 
+use crate::attempts::NodeAttempt;
 use crate::calls::{self, WriteRoute};
 use crate::descriptions::{Description, Descriptions};
 use crate::error::Error;
+use crate::lateness::TimedMethod;
 use crate::listing::KeyListing;
-use crate::membership::Fresh;
-use crate::nodes::NodeChannel;
+use crate::refresh::Fresh;
 use crate::resolver::{ResolverModule, download};
 use crate::retry::{QUERY_IGNORED, check_zones};
 use crate::session_contexts::{Seen, SessionContexts, covers};
@@ -387,9 +388,10 @@ impl Delete {
         let is_ordered =
             asked.require_first_primary || asked.condition() != proto::Condition::Unspecified;
         let route = bucket.route(&key, &asked.context, is_ordered, end).await;
-        let send = |line: Arc<NodeChannel>, left| line.call(&asked, left);
+        let send = |attempt: NodeAttempt| attempt.call(&asked);
         let membership = &bucket.fresh.membership;
-        let (mut reply, target) = calls::write(membership, &route, end, send).await?;
+        let (mut reply, target) =
+            calls::write(membership, TimedMethod::Delete, &route, end, send).await?;
         calls::on_written(
             membership,
             &key,

@@ -2,16 +2,15 @@
 //!
 //! Invariant: a page that fails is not skipped: the next call asks for it again.
 
+use crate::attempts::NodeAttempt;
 use crate::bucket::Bucket;
 use crate::calls::{read_feed, timed};
 use crate::error::Error;
 use crate::membership::within;
-use crate::nodes::NodeChannel;
 use crate::value::{Found, OpaqueContext};
 use bytes::Bytes;
 use rejoin_core::limits::feeds::FEED_WAIT_MS_MAX;
 use rejoin_wire::proto::v1 as proto;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The error for a caller who asked for a collection and was answered with the whole bucket.
@@ -130,8 +129,8 @@ impl FeedReader {
             Duration::ZERO
         };
         let wait_end = Instant::now() + wait;
-        let send = |line: Arc<NodeChannel>, left: Duration| async move {
-            // The rest of the wait and half of the time after it, so that a node that hangs leaves some for the next.
+        let send = |NodeAttempt { line, left, .. }| async move {
+            // The rest of the wait and half of the time after it: a short deadline may end before a silent node is noticed.
             let timeout = (wait_end.saturating_duration_since(Instant::now()) + left) / 2;
             within(timeout, line.kv().changes(timed(request.clone(), timeout))).await
         };

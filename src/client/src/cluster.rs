@@ -2,13 +2,15 @@
 //!
 //! Invariant: clones share the connections and the ring; dropping the last clone stops the ring refresh.
 
+use crate::attempts::NodeAttempt;
 use crate::bucket::Bucket;
 use crate::calls::{any_node, timed};
 use crate::descriptions::{Descriptions, describe};
 use crate::error::Error;
-use crate::membership::{Fresh, within};
-use crate::nodes::{NodeChannel, Nodes};
+use crate::membership::{Membership, within};
+use crate::nodes::Nodes;
 use crate::placement::url;
+use crate::refresh::Fresh;
 use crate::retry::judge_put;
 use crate::session_contexts::SessionContexts;
 use crate::tls::Tls;
@@ -141,7 +143,8 @@ impl Client {
         seeds.shuffle(&mut rand::rng());
         let nodes = Nodes::secured(tls, token, pipelining);
         let zone = zone.filter(|zone| !zone.is_empty());
-        let fresh = Fresh::start(seeds, addresses, refresh_interval, nodes, zone).await?;
+        let membership = Membership::discover(seeds, addresses, nodes, zone).await?;
+        let fresh = Fresh::start(membership, refresh_interval);
         Ok(Self {
             fresh: Arc::new(fresh),
             descriptions: Arc::default(),
@@ -239,7 +242,7 @@ impl Client {
             properties: Some(properties),
             ..Default::default()
         };
-        let send = |line: Arc<NodeChannel>, left| {
+        let send = |NodeAttempt { line, left, .. }| {
             let asked = timed(asked.clone(), left);
             async move { within(left, line.buckets().create(asked)).await }
         };

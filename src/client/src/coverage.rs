@@ -6,9 +6,10 @@
 //!
 //! Invariant: an address that does not answer counts as a member that is down, and never ends a watch.
 
+use crate::copy_counts;
 use crate::error::Error;
 use crate::membership::{Membership, ring};
-use crate::nodes::NodeChannel;
+use crate::node_channel::NodeChannel;
 use crate::placement::RoutingTable;
 use crate::retry::judge_get;
 use bytes::Bytes;
@@ -50,7 +51,7 @@ impl Coverage {
             return Ok(()); // The node refuses a watch of such a name.
         };
         let deadline = Instant::now() + Duration::from_millis(CLIENT_RING_TIMEOUT_MS);
-        if unreached < usize::from(membership.replicas(&key, deadline).await?.n) {
+        if unreached < usize::from(copy_counts::of(membership, &key, deadline).await?.n) {
             return Ok(());
         }
         Err(Error::Refused {

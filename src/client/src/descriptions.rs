@@ -4,17 +4,18 @@
 //!
 //! Invariant: a missing or stale description never fails a request. It is only sent to a node that has to forward it.
 
-use crate::calls::{any_node, timed};
+use crate::attempts::NodeAttempt;
+use crate::calls::{read, timed};
 use crate::error::Error;
+use crate::lateness::TimedMethod;
 use crate::membership::{Membership, within};
-use crate::nodes::NodeChannel;
-use crate::retry::{NO_SUCH_BUCKET, judge_get};
+use crate::retry::NO_SUCH_BUCKET;
 use rejoin_core::collection::Separator;
 use rejoin_core::limits::CLIENT_BUCKETS_MAX;
 use rejoin_core::names::Key;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// How long requests may be misrouted after a bucket was created again with another separator.
@@ -120,16 +121,16 @@ impl Descriptions {
     }
 }
 
-/// Asks one node after another until `end`.
+/// Asks the nodes until `end`.
 pub(crate) async fn describe(
     membership: &Membership,
     bucket: &str,
     end: Instant,
 ) -> Result<proto::DescribeBucketResponse, Error> {
-    let send = |line: Arc<NodeChannel>, left: Duration| {
+    let send = |NodeAttempt { line, left, .. }| {
         let bucket = bucket.to_owned();
-        let request = timed(proto::DescribeBucketRequest { bucket }, left / 2);
-        async move { within(left / 2, line.buckets().describe(request)).await }
+        let request = timed(proto::DescribeBucketRequest { bucket }, left);
+        async move { within(left, line.buckets().describe(request)).await }
     };
-    any_node(membership, end, |_, status| judge_get(status), send).await
+    read(membership, (bucket, TimedMethod::Describe), None, end, send).await
 }

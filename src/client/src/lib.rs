@@ -42,17 +42,22 @@
 )]
 
 mod apply;
+mod attempts;
 pub mod bucket;
 mod calls;
 mod changes;
 pub mod cluster;
+mod copy_counts;
 mod coverage;
 mod descriptions;
 mod document;
 pub mod error;
+mod lateness;
 pub mod listing;
 mod liveness;
 mod membership;
+mod node_channel;
+mod node_health;
 mod nodes;
 mod origin;
 // For the command line, which sends its calls to one address. Not part of the interface.
@@ -61,6 +66,7 @@ pub mod pipeline;
 pub mod placement;
 mod put;
 mod put_or_save;
+mod refresh;
 pub mod resolver;
 pub mod retry;
 mod retry_budget;

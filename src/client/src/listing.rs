@@ -2,11 +2,12 @@
 //!
 //! Invariant: a page that fails is not skipped: the next call asks for it again.
 
-use crate::calls::{any_node, timed};
+use crate::attempts::NodeAttempt;
+use crate::calls::{read, timed};
 use crate::error::Error;
-use crate::membership::{Fresh, within};
-use crate::nodes::NodeChannel;
-use crate::retry::judge_get;
+use crate::lateness::TimedMethod;
+use crate::membership::within;
+use crate::refresh::Fresh;
 use bytes::Bytes;
 use rejoin_core::limits::DEADLINE_MAX_MS;
 use rejoin_wire::proto::v1 as proto;
@@ -84,16 +85,10 @@ async fn fetch(
     asked: &proto::ListKeysRequest,
     deadline: Instant,
 ) -> Result<proto::ListKeysResponse, Error> {
-    let send = |line: Arc<NodeChannel>, left: Duration| {
-        // Half of the time, so that a node that hangs leaves some for the next.
-        let asked = timed(asked.clone(), left / 2);
-        async move { within(left / 2, line.kv().list_keys(asked)).await }
+    let send = |NodeAttempt { line, left, .. }| {
+        let asked = timed(asked.clone(), left);
+        async move { within(left, line.kv().list_keys(asked)).await }
     };
-    any_node(
-        &fresh.membership,
-        deadline,
-        |_, status| judge_get(status),
-        send,
-    )
-    .await
+    let kind = (asked.bucket.as_str(), TimedMethod::List);
+    read(&fresh.membership, kind, None, deadline, send).await
 }

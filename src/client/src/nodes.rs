@@ -1,39 +1,17 @@
-//! Connections to nodes, and which of them are avoided for a while.
+//! The connections of a client.
 //!
-//! Knows addresses only. Connects when something is to be sent.
+//! Knows addresses only.
 //!
 //! Invariant: each address has one connection for requests, of which it takes a bounded number. Watches and feeds never use
-//! that one. A failed node is tried last until its backoff ends, but is never excluded.
+//! that one.
 
-use crate::pipeline::CallPipeline;
-use crate::tls::{AddressError, Tls, endpoint};
-use crate::token::{Bearer, BearerToken, Known};
-use prost::Message;
-use rejoin_core::limits::pipeline::CLIENT_ALIVE_MS;
-use rejoin_core::limits::{
-    CLIENT_AVOID_MS, CLIENT_AVOID_MS_MAX, CLIENT_CONNECT_MS, CLIENT_REQUESTS_PER_NODE_MAX,
-    CLIENT_RING_BYTES_MAX, GET_BYTES_MAX,
-};
-use rejoin_wire::pipeline::UnaryRequest;
-use rejoin_wire::proto::v1::buckets_client::BucketsClient;
-use rejoin_wire::proto::v1::cluster_client::ClusterClient;
-use rejoin_wire::proto::v1::kv_client::KvClient;
-use rejoin_wire::proto::v1::plugins_client::PluginsClient;
+use crate::node_channel::NodeChannel;
+use crate::node_health::NodeHealth;
+use crate::tls::{AddressError, Tls};
+use crate::token::{Bearer, BearerToken};
 use std::collections::BTreeMap;
-use std::error::Error as _;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
-use std::time::{Duration, Instant};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tonic::client::Grpc;
-use tonic::codegen::http::uri::PathAndQuery;
-use tonic::{Request, Status};
-use tonic_prost::ProstCodec;
-
-/// A node that does not even answer pings counts as down.
-const KEEP_ALIVE: Duration = Duration::from_secs(10);
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Every release answers it on its request threads, and it needs no rights.
-const PROBE_PATH: &str = "/grpc.health.v1.Health/Check";
+use tokio::sync::OwnedSemaphorePermit;
 
 /// The connections of one client.
 #[derive(Debug, Default)]
@@ -59,31 +37,6 @@ struct Lines {
 pub(crate) struct WatchSlot {
     pub line: Arc<NodeChannel>,
     pub permit: OwnedSemaphorePermit,
-}
-
-/// The connection to one address.
-#[derive(Debug)]
-pub struct NodeChannel {
-    channel: Known,
-    /// Each in-flight request holds one permit.
-    pub places: Arc<Semaphore>,
-    /// Never held over an await.
-    health: Mutex<Health>,
-    /// Held during a probe, so that concurrent calls share one.
-    probing: tokio::sync::Mutex<()>,
-    /// None: all calls are unary.
-    pipeline: Option<CallPipeline>,
-}
-
-#[derive(Debug, Default)]
-struct Health {
-    /// The number of consecutive failures.
-    failures: u32,
-    avoided_until: Option<Instant>,
-    /// The last answer, unless a failure has followed it.
-    answered_at: Option<Instant>,
-    /// A node of another cluster has answered since the last answer of one of ours.
-    is_foreign: bool,
 }
 
 impl Nodes {
@@ -129,7 +82,7 @@ impl Nodes {
     /// Forgets which nodes have failed or were of another cluster.
     pub fn forget_failures(&self) {
         for line in self.lines().open.values() {
-            *line.health() = Health::default();
+            *line.health() = NodeHealth::default();
         }
     }
 
@@ -155,11 +108,13 @@ impl Nodes {
 
     /// A node limits the streams of a connection, so watches that shared one with requests could block them.
     pub(crate) fn watch_slot(&self, url: &Arc<str>) -> Result<WatchSlot, AddressError> {
+        let since = self.line(url)?.opened_at();
         let mut lines = self.lines();
         lines.watching.retain(|(_, line)| line.strong_count() > 0);
         let shared = lines.watching.iter().filter(|(address, _)| address == url);
         if let Some(slot) = shared
             .filter_map(|(_, line)| line.upgrade())
+            .filter(|line| line.opened_at() >= since)
             .find_map(WatchSlot::take)
         {
             return Ok(slot);
@@ -178,7 +133,11 @@ impl Nodes {
 
     /// Never waits: a request for changes may hold its slot for a long time, so another connection is opened when all are full.
     pub(crate) fn feed_slot(&self, url: &Arc<str>) -> Result<WatchSlot, AddressError> {
+        let since = self.line(url)?.opened_at();
         let mut lines = self.lines();
+        lines
+            .feeds
+            .retain(|(address, line)| address != url || line.opened_at() >= since);
         let free = lines
             .feeds
             .iter()
@@ -193,20 +152,10 @@ impl Nodes {
         Ok(WatchSlot::take(line).expect("a new connection has room"))
     }
 
-    /// Whether `url` has failed recently.
-    pub fn is_avoided(&self, url: &str) -> bool {
-        self.lines()
-            .open
-            .get(url)
-            .is_some_and(|line| line.is_avoided())
-    }
-
-    /// Whether `url` has answered no request since it last failed.
-    pub fn has_failed(&self, url: &str) -> bool {
-        self.lines()
-            .open
-            .get(url)
-            .is_some_and(|line| line.health().failures > 0)
+    /// Whether the node at `url` is tried last.
+    pub fn is_doubted(&self, url: &str) -> bool {
+        let lines = self.lines();
+        lines.open.get(url).is_some_and(|line| line.is_doubted())
     }
 
     /// Closes the channels to all other addresses, once their requests have finished, and the idle connections of feeds.
@@ -224,165 +173,23 @@ impl WatchSlot {
     }
 }
 
-impl NodeChannel {
-    fn open(
-        url: &str,
-        tls: Option<&Tls>,
-        bearer: &Bearer,
-        pipelining: bool,
-    ) -> Result<Self, AddressError> {
-        bearer.check_address(url)?;
-        let endpoint = endpoint(url, tls)?
-            .connect_timeout(Duration::from_millis(CLIENT_CONNECT_MS))
-            .tcp_nodelay(true)
-            .http2_keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
-            .keep_alive_while_idle(true);
-        let channel = bearer.on(&endpoint.connect_lazy());
-        Ok(Self {
-            pipeline: pipelining.then(|| CallPipeline::new(channel.clone())),
-            channel,
-            probing: tokio::sync::Mutex::default(),
-            places: Arc::new(Semaphore::new(CLIENT_REQUESTS_PER_NODE_MAX)),
-            health: Mutex::default(),
-        })
-    }
-
-    /// Makes one call, pipelined if possible, and ends by the timeout. The caller holds one of the `places`.
-    pub(crate) async fn call<Q: UnaryRequest>(
-        self: Arc<Self>,
-        message: &Q,
-        timeout: Duration,
-    ) -> Result<Q::Response, Status> {
-        let deadline = Instant::now() + timeout;
-        let is_concurrent = self.places.available_permits() + 1 < CLIENT_REQUESTS_PER_NODE_MAX;
-        let call = async {
-            if let Some(pipeline) = &self.pipeline
-                && let Some(outcome) = pipeline.call(message, deadline, is_concurrent).await
-            {
-                return outcome;
-            }
-            let mut request = Request::new(message.clone());
-            // A node refuses a timeout of zero as malformed.
-            let left = deadline.saturating_duration_since(Instant::now());
-            request.set_timeout(left.max(Duration::from_nanos(1)));
-            // Boxed, because this future is several times as large as a pipelined call's.
-            Box::pin(self.unary(Q::PATH, request)).await
-        };
-        let outcome = tokio::time::timeout_at(deadline.into(), call).await;
-        outcome.unwrap_or_else(|_| Err(timed_out()))
-    }
-
-    async fn unary<Q: Message + 'static, R: Message + Default + 'static>(
-        &self,
-        path: &'static str,
-        request: Request<Q>,
-    ) -> Result<R, Status> {
-        let mut grpc = Grpc::new(self.channel.clone()).max_decoding_message_size(GET_BYTES_MAX);
-        grpc.ready()
-            .await
-            .map_err(|error| Status::from_error(error.into()))?;
-        let path = PathAndQuery::from_static(path);
-        Ok(grpc
-            .unary(request, path, ProstCodec::default())
-            .await?
-            .into_inner())
-    }
-
-    /// Returns when the node has shown a sign of life, or its connection has failed.
-    pub(crate) async fn probe(&self) {
-        let _probing = self.probing.lock().await;
-        if self.is_alive() {
-            return;
-        }
-        let outcome: Result<(), Status> = self.unary(PROBE_PATH, Request::new(())).await;
-        // A status without a source came from the other end.
-        if outcome.err().is_none_or(|status| status.source().is_none()) {
-            self.health().answered_at = Some(Instant::now());
-        }
-    }
-
-    /// Whether the node has answered recently.
-    pub(crate) fn is_alive(&self) -> bool {
-        let answered_at = self.health().answered_at;
-        answered_at.is_some_and(|at| at.elapsed() < Duration::from_millis(CLIENT_ALIVE_MS))
-    }
-
-    pub fn kv(&self) -> KvClient<Known> {
-        KvClient::new(self.channel.clone()).max_decoding_message_size(GET_BYTES_MAX)
-    }
-
-    pub fn buckets(&self) -> BucketsClient<Known> {
-        BucketsClient::new(self.channel.clone())
-    }
-
-    pub fn plugins(&self) -> PluginsClient<Known> {
-        PluginsClient::new(self.channel.clone())
-    }
-
-    pub fn cluster(&self) -> ClusterClient<Known> {
-        ClusterClient::new(self.channel.clone()).max_decoding_message_size(CLIENT_RING_BYTES_MAX)
-    }
-
-    fn health(&self) -> MutexGuard<'_, Health> {
-        self.health.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub fn is_avoided(&self) -> bool {
-        let until = self.health().avoided_until;
-        until.is_some_and(|until| Instant::now() < until)
-    }
-
-    /// Records that the node replied, even if with an error.
-    pub fn on_answer(&self) {
-        *self.health() = Health {
-            answered_at: Some(Instant::now()),
-            ..Health::default()
-        };
-    }
-
-    /// Warns, once, that `url` leads to another cluster.
-    pub fn on_foreign(&self, url: &str) {
-        if !std::mem::replace(&mut self.health().is_foreign, true) {
-            tracing::warn!(
-                "{url} leads to a node of another cluster, and is avoided; check the nodes' `advertise_client`, or give the client their addresses"
-            );
-        }
-    }
-
-    /// Records that the node did not reply. It is tried last for a period that grows with each failure. `jitter` is a
-    /// random number from 0 to 1.
-    pub fn on_failure(&self, jitter: f64) {
-        let mut health = self.health();
-        let longest = CLIENT_AVOID_MS << health.failures.min(16);
-        let longest = longest.min(CLIENT_AVOID_MS_MAX) as f64;
-        let avoided = Duration::from_secs_f64(longest * (0.5 + 0.5 * jitter) / 1000.0);
-        health.failures = health.failures.saturating_add(1);
-        health.answered_at = None;
-        health.avoided_until = Some(Instant::now() + avoided);
-    }
-}
-
-/// The error of a call that the client gave up at its deadline.
-pub fn timed_out() -> Status {
-    Status::deadline_exceeded("the node did not answer in time")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node_health::DoubtCause;
+    use rejoin_core::limits::CLIENT_REQUESTS_PER_NODE_MAX;
 
     #[tokio::test]
     async fn a_node_that_failed_is_avoided_until_it_answers() {
         let nodes = Nodes::default();
         let url: Arc<str> = "http://127.0.0.1:1".into();
-        assert!(!nodes.is_avoided(&url));
+        assert!(!nodes.is_doubted(&url));
         let line = nodes.line(&url).expect("an address");
-        line.on_failure(0.5);
-        assert!(nodes.is_avoided(&url));
+        line.doubt(DoubtCause::Failed);
+        assert!(nodes.is_doubted(&url));
         assert!(Arc::ptr_eq(&line, &nodes.line(&url).expect("the same")));
         line.on_answer();
-        assert!(!nodes.is_avoided(&url));
+        assert!(!nodes.is_doubted(&url));
         nodes.keep(|kept| kept != &*url);
         assert!(!Arc::ptr_eq(&line, &nodes.line(&url).expect("another")));
     }

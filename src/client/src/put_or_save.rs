@@ -2,9 +2,10 @@
 //!
 //! Invariant: the other of the two is sent only after a refusal, which shows that the bucket's description was wrong.
 
+use crate::attempts::NodeAttempt;
 use crate::bucket::Bucket;
 use crate::error::Error;
-use crate::nodes::NodeChannel;
+use crate::lateness::TimedMethod;
 use crate::save::as_put_reply;
 use crate::{apply, calls};
 use bytes::Bytes;
@@ -70,9 +71,9 @@ async fn send_put(bucket: &Bucket, key: &Key, put: &proto::PutRequest, end: Inst
         || !put.request_id.is_empty()
         || put.condition() != proto::Condition::Unspecified;
     let route = bucket.route(key, &put.context, is_ordered, end).await;
-    let send = |line: Arc<NodeChannel>, left| line.call(put, left);
+    let send = |attempt: NodeAttempt| attempt.call(put);
     let membership = &bucket.fresh.membership;
-    let (reply, target) = calls::write(membership, &route, end, send).await?;
+    let (reply, target) = calls::write(membership, TimedMethod::Put, &route, end, send).await?;
     calls::on_written(
         membership,
         key,

@@ -6,7 +6,7 @@
 
 use crate::error::Error;
 use crate::membership::Membership;
-use crate::nodes::NodeChannel;
+use crate::node_channel::NodeChannel;
 use crate::retry::judge_get;
 use bytes::Bytes;
 use rejoin_core::bucket::Properties;
@@ -39,7 +39,7 @@ pub(crate) async fn download(
         membership
             .placement()
             .candidates(key, N_MAX, None, rand::random::<u16>().into(), |url| {
-                nodes.is_avoided(url)
+                nodes.is_doubted(url)
             });
     for line in targets
         .iter()

@@ -53,6 +53,16 @@ pub(crate) fn is_overloaded(status: &Status) -> bool {
     words(status).is_some_and(|words| words.reason == "OVERLOADED")
 }
 
+/// Whether the node has said that it is stopping, or reaches too few others. It will say the same to the next request.
+pub(crate) fn lacks_quorum(status: &Status) -> bool {
+    words(status).is_some_and(|words| QUORUM_REASONS.contains(&words.reason.as_str()))
+}
+
+/// Whether the other nodes are likely to say the same, until some time has passed.
+pub(crate) fn needs_time(status: &Status) -> bool {
+    is_overloaded(status) || words(status).is_some_and(|words| words.is_of_no_bucket())
+}
+
 fn words(status: &Status) -> Option<Words> {
     let details = status.get_error_details();
     let info = details.error_info()?;
@@ -113,6 +123,19 @@ const TRANSIENT_REASONS: [&str; 5] = [
     "UPLOADS",
     "STAGING",
 ];
+
+const QUORUM_REASONS: [&str; 5] = [
+    "NOT_STORED",
+    "TOO_FEW_REPLICAS",
+    "TOO_FEW_PRIMARIES",
+    "STOPPING",
+    "OUTCOME_UNKNOWN",
+];
+
+/// [`judge_get`], in the form of the other judges.
+pub(crate) fn judge_read(_node: &str, status: &Status) -> Judged {
+    judge_get(status)
+}
 
 /// A get changes nothing, so it is retried unless the request is at fault.
 pub fn judge_get(status: &Status) -> Judged {

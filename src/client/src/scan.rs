@@ -2,16 +2,15 @@
 //!
 //! Invariant: a page that fails is not skipped: the next call asks for it again.
 
+use crate::attempts::NodeAttempt;
 use crate::bucket::Bucket;
-use crate::calls::read_near;
+use crate::calls::read;
 use crate::error::Error;
-use crate::nodes::NodeChannel;
+use crate::lateness::TimedMethod;
 use crate::value::{Found, OpaqueContext};
 use bytes::Bytes;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::VecDeque;
-use std::sync::Arc;
-use std::time::Duration;
 
 /// The nodes' default.
 const PAGE_SIZE: u32 = 100;
@@ -180,12 +179,10 @@ impl KeyScan {
             .into_iter()
             .find_map(|bytes| self.bucket.key(bytes).ok())
             .map(|key| description.placed_as(&key));
-        let send = |line: Arc<NodeChannel>, left: Duration| {
-            // Half of the time, so that a node that hangs leaves some for the next.
-            line.call(&self.request, left / 2)
-        };
+        let send = |attempt: NodeAttempt| attempt.call(&self.request);
         let membership = &self.bucket.fresh.membership;
-        let page = read_near(membership, near.as_ref(), end, send).await?;
+        let kind = (self.request.bucket.as_str(), TimedMethod::Scan);
+        let page = read(membership, kind, near.as_ref(), end, send).await?;
         membership.on_ring_hash(page.ring_hash);
         Ok(page)
     }

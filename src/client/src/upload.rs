@@ -2,15 +2,15 @@
 //!
 //! Invariant: an upload is bounded in time, and may be repeated at another node: plugins are named by their bytes.
 
+use crate::attempts::NodeAttempt;
 use crate::calls::any_node;
 use crate::error::Error;
 use crate::membership::Membership;
-use crate::nodes::NodeChannel;
+use crate::node_channel::NodeChannel;
 use crate::retry::judge_upload;
 use bytes::Bytes;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::proto::v1::push_request::Part;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tonic::Status;
 
@@ -24,7 +24,7 @@ pub async fn push(
     content: Bytes,
     script_name: &str,
 ) -> Result<proto::Plugin, Error> {
-    let send = |line: Arc<NodeChannel>, left| {
+    let send = |NodeAttempt { line, left, .. }| {
         let parts = parts(&content, script_name);
         async move {
             let pushed = tokio::time::timeout(left, push_to(&line, parts)).await;

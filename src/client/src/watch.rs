@@ -7,9 +7,10 @@
 
 use crate::coverage::Coverage;
 use crate::error::Error;
-use crate::membership::{Fresh, Membership, within};
+use crate::membership::{Membership, within};
 use crate::nodes::WatchSlot;
 use crate::placement::RoutingTable;
+use crate::refresh::Fresh;
 use crate::retry::{NO_SUCH_BUCKET, backoff, judge_get};
 use bytes::Bytes;
 use proto::watch_response::Event as Told;
@@ -114,6 +115,10 @@ impl Watch {
         let (sender, mut heard) = mpsc::channel(CLIENT_EVENTS_MAX);
         let membership = Arc::clone(&fresh.membership);
         let mut pending = urls(&membership.placement());
+        // A doubted node is followed too, but only waited for if all are doubted.
+        if !pending.iter().all(|url| membership.nodes.is_doubted(url)) {
+            pending.retain(|url| !membership.nodes.is_doubted(url));
+        }
         let mut rings = membership.watch();
         let mut following = JoinSet::new();
         let has_begun = Arc::new(AtomicBool::new(false));
@@ -333,7 +338,7 @@ impl Follower {
         let mut failures = 0;
         loop {
             let failed = match self.open().await {
-                Ok((stream, _slot)) => {
+                Ok((stream, slot)) => {
                     failures = 0;
                     // The watcher did not wait for this node: it has been told of nothing until now.
                     if self.position.is_empty() && self.has_begun.load(Ordering::SeqCst) {
@@ -347,7 +352,7 @@ impl Follower {
                     {
                         return;
                     }
-                    self.listen(stream).await
+                    self.listen(stream, &slot).await
                 }
                 Err(error) => Some(error),
             };
@@ -391,10 +396,19 @@ impl Follower {
         Ok((opened.map_err(|status| failure(&status))?, slot))
     }
 
-    /// Forwards the node's events. None: the watcher is gone, or the node ended the stream.
-    async fn listen(&mut self, mut stream: Streaming<proto::WatchResponse>) -> Option<Error> {
+    /// Forwards the node's events. None: the watcher is gone, the node ended the stream, or its connection seems dead.
+    async fn listen(
+        &mut self,
+        mut stream: Streaming<proto::WatchResponse>,
+        slot: &WatchSlot,
+    ) -> Option<Error> {
+        let line = self.membership.nodes.line(&self.url).ok()?;
         loop {
-            match stream.message().await {
+            let message = tokio::select! {
+                message = stream.message() => message,
+                () = line.replaced_since(slot.line.opened_at()) => return None,
+            };
+            match message {
                 Ok(Some(response)) => {
                     self.position = response.position;
                     let Some(mut told) = response.event else {

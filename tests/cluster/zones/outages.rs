@@ -5,7 +5,7 @@ use super::zoned::{
 };
 use crate::harness::{Harness, putting, until};
 use crate::metrics::sample;
-use rejoin_core::limits::zones::SIGN_OF_LIFE_MS;
+use rejoin_core::limits::silences::SIGN_OF_LIFE_MS;
 use std::time::Duration;
 
 const QUICK_REPAIR: (&str, &str) = ("REJOIN_ANTI_ENTROPY_INTERVAL", "1s");

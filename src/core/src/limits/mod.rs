@@ -19,6 +19,7 @@ pub mod pipeline;
 pub mod reads;
 pub mod resolving;
 pub mod scans;
+pub mod silences;
 pub mod transport;
 pub mod versions;
 pub mod writes;

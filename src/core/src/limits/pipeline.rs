@@ -32,8 +32,6 @@ pub const PIPELINE_HANDSHAKES_LEFT_MIN: u32 = 10;
 
 /// How long an answer shows a client that a node is alive. After that, a write to it costs one more round trip.
 pub const CLIENT_ALIVE_MS: u64 = 500;
-/// How long a client waits for a sign of life before it also asks the next node; longer than a busy node's usual pauses.
-pub const CLIENT_PROBE_MS: u64 = 200;
 
 const _: () = assert!(CLIENT_REQUESTS_PER_NODE_MAX <= PIPELINE_CALLS_MAX);
 const _: () = assert!(PIPELINE_AGE_MS_MAX + DEADLINE_MAX_MS < 30_000);

@@ -23,7 +23,5 @@ pub const SCAN_ROUND_KEYS_MAX: usize = 1024;
 pub const SCAN_SPARE_KEYS: usize = 8;
 /// The least bytes that a shard may return in one round, however small its share.
 pub const SCAN_SHARE_BYTES_MIN: usize = 64 * 1024;
-/// How long a round waits for the R replicas that it asks first, before it asks the others too. Reading a page takes less.
-pub const SCAN_HEDGE_MS: u64 = 25;
 
 const _: () = assert!(PAGE_KEYS_MAX <= SCAN_ROUND_KEYS_MAX);

@@ -221,11 +221,9 @@ impl Message {
         }
     }
 
-    /// Whether it proves a round trip to its sender. A failure does not, because this node's shell may have made it up.
-    pub fn is_sign_of_life(&self) -> bool {
-        self.place().is_none()
-            && !self.is_failure()
-            && !matches!(self, Self::Ping { .. } | Self::FeedChanged { .. })
+    /// Whether a client may be waiting for its reply.
+    pub fn is_urgent_request(&self) -> bool {
+        self.place().is_some() && !matches!(self, Self::Repair { .. })
     }
 
     /// Whether it only says that a request failed.

@@ -31,6 +31,7 @@ use crate::repair::hash_trees::Verification;
 use crate::repair::hints::HintBacklog;
 use crate::repair::key_ranges::KeySpan;
 use crate::repair::schedule::AntiEntropy;
+use crate::repair::silences::SilenceStep;
 use crate::repair::tombstone_gc::Reaping;
 use crate::repair::transfer::Transfer;
 use crate::repair::zone_lag::ZoneLag;
@@ -316,7 +317,7 @@ impl<S: Storage> Machine<S> {
 
     /// The peers that this shard suspects, or considers down.
     pub fn doubted(&self) -> Vec<NodeId> {
-        self.cx.peers.detector.doubted()
+        self.cx.peers.detector.suspected()
     }
 
     /// Whether this shard has neither records nor hints, so that nothing is lost with its disk.
@@ -398,6 +399,9 @@ impl Router {
         }
         self.settle(cx);
         start_reads(cx, effects);
+        let first = effects.len();
+        effects.extend(cx.outbox.drain_effects());
+        await_answers(cx, &effects[first..]);
         effects.extend(cx.outbox.drain_effects());
     }
 
@@ -452,7 +456,8 @@ impl Router {
             Event::Peer { node, is_connected } => {
                 self.requests.feed_waits().on_link(cx, &node);
                 if !is_connected {
-                    return cx.peers.on_disconnected(&cx.view, &node, now);
+                    cx.peers.on_disconnected(&cx.view, &node, now);
+                    return self.requests.on_peer_news(cx);
                 }
                 cx.peers.on_connected(&cx.view, &node, now);
                 self.background.hints.on_peer_up(&node, now);
@@ -484,13 +489,14 @@ impl Router {
                 return;
             }
             let before = cx.health_of(&from);
+            let was_lively = cx.peers.is_lively(&cx.view, &from, now);
             if cx.peers.on_message(&cx.view, &from, &message, now) {
                 hints.on_peer_up(&from, now);
                 self.requests.feed_waits().on_link(cx, &from);
             }
             self.on_health(cx, &from, before);
             cx.tell_health(&from, &message);
-            if message.is_sign_of_life() {
+            if !was_lively && cx.peers.is_lively(&cx.view, &from, now) {
                 self.requests.on_sign_of_life(cx, &from);
             }
         }
@@ -564,6 +570,7 @@ impl Router {
         }
         self.requests.on_tick(cx);
         self.watch_checks.on_tick(cx);
+        self.watch_silences(cx);
         let detected = cx.peers.detector.on_time(now);
         for to in [detected.probes, cx.peers.reports.on_time(now)].concat() {
             let request_id = cx.in_flight.next_id();
@@ -577,6 +584,17 @@ impl Router {
         }
         self.background.take_notices(cx);
         self.background.hints.on_tick(cx);
+    }
+
+    fn watch_silences(&mut self, cx: &mut ShardContext) {
+        let (now, round_ms) = (cx.now.monotonic, cx.view.settings().fallback_after_ms);
+        for (peer, step) in cx.peers.silences.on_time(now, round_ms) {
+            match step {
+                SilenceStep::Ping => cx.ping(&peer),
+                SilenceStep::Doubt => self.requests.on_doubt(cx, &peer),
+                SilenceStep::Suspect => cx.on_silence([&peer]),
+            }
+        }
     }
 
     /// Handles what an event has caused within the shard.
@@ -631,7 +649,7 @@ impl Router {
     fn next_deadline(&self, cx: &ShardContext) -> Option<Millis> {
         let deadlines = [
             cx.in_flight.next_deadline(),
-            self.requests.has_deferred(cx).then_some(cx.now.monotonic),
+            self.requests.next_deadline(cx),
             cx.disk_queue.next_deadline(cx.now.monotonic),
             cx.peers.next_deadline(),
             cx.vitals.next_deadline(),
@@ -644,6 +662,19 @@ impl Router {
             self.background.next_deadline(cx),
         ];
         deadlines.into_iter().flatten().min()
+    }
+}
+
+/// Starts to time the silence of the peers that these effects ask for something.
+fn await_answers(cx: &mut ShardContext, effects: &[Effect]) {
+    for effect in effects {
+        if let Effect::Send { to, message } = effect
+            && message.is_urgent_request()
+            && cx.peers.may_ping(&cx.view, to)
+            && cx.peers.silences.on_request(to, cx.now.monotonic)
+        {
+            cx.ping(to);
+        }
     }
 }
 

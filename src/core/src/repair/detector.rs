@@ -84,8 +84,14 @@ impl Detector {
     }
 
     /// Whether a peer is suspected or down.
-    pub fn is_doubted(&self, peer: &NodeId) -> bool {
+    pub fn is_suspected(&self, peer: &NodeId) -> bool {
         self.doubts.contains_key(peer)
+    }
+
+    /// For how long a peer has been suspected, unless it is down.
+    pub fn suspected_ms(&self, peer: &NodeId, now: Millis) -> Option<u64> {
+        let doubt = self.doubts.get(peer).filter(|doubt| !doubt.is_down)?;
+        Some(now.since(doubt.since))
     }
 
     /// The peers that are down, and for how long nothing has come back from them.
@@ -96,7 +102,7 @@ impl Detector {
     }
 
     /// The peers that are suspected or down.
-    pub fn doubted(&self) -> Vec<NodeId> {
+    pub fn suspected(&self) -> Vec<NodeId> {
         self.doubts.keys().cloned().collect()
     }
 

@@ -26,6 +26,7 @@ mod partition_sums;
 pub mod proof;
 pub mod schedule;
 pub mod settings;
+pub mod silences;
 pub mod tombstone_gc;
 pub mod transfer;
 pub mod zone_lag;

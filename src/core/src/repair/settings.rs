@@ -26,7 +26,8 @@ pub struct RepairSettings {
     pub hedge_after_ms: u64,
     /// How long a process waits for its first contact with a peer; 0: not at all.
     pub first_contact_ms: u64,
-    /// A put is forwarded only to a primary that has answered within this time, and others are probed first; 0: to any.
+    /// A put is forwarded only to a primary that has answered within this time, and others are probed first. 0: to any, and no
+    /// peer is doubted before it is suspected.
     pub sign_of_life_ms: u64,
     /// Hints that are kept.
     pub hints_max: usize,

@@ -11,6 +11,7 @@ use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use rejoin_core::bucket::{Ack, BucketTable, Policy, Properties};
 use rejoin_core::limits::FIRST_CONTACT_MS;
+use rejoin_core::limits::silences::SIGN_OF_LIFE_MS;
 use rejoin_core::names::{BucketName, Key, NodeId};
 use rejoin_core::repair::settings::RepairSettings;
 use rejoin_core::replica::disk::ReadSettings;
@@ -246,6 +247,10 @@ impl Plan {
             hedge_after_ms: match self.seed >= fresh(0) && self.seed % 11 == 1 {
                 true => 1 + self.seed % 5,
                 false => 0,
+            },
+            sign_of_life_ms: match self.seed >= fresh(0) && self.seed % 3 == 1 {
+                true => SIGN_OF_LIFE_MS,
+                false => self.settings.sign_of_life_ms,
             },
             first_contact_ms: match self.tells_of_connections {
                 true => FIRST_CONTACT_MS,

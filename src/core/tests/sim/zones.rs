@@ -14,7 +14,7 @@ use rand_chacha::ChaCha8Rng;
 use rejoin_core::bucket::Properties;
 use rejoin_core::bucket::zones::{QuorumScope, Zoning};
 use rejoin_core::coordinator::request::{PutReply, ZoneTerms};
-use rejoin_core::limits::zones::SIGN_OF_LIFE_MS;
+use rejoin_core::limits::silences::SIGN_OF_LIFE_MS;
 use rejoin_sim::network::Outage;
 use rejoin_sim::trace::Trace;
 

@@ -29,8 +29,8 @@ use http::uri::Authority;
 use quantities::{RangeCheck, duration, milliseconds, offset, size};
 use rejoin_core::limits::disk::{START_STALL_MS_MAX, SYNC_TIMEOUT_MS_MAX, SYNC_TIMEOUT_MS_MIN};
 use rejoin_core::limits::feeds::FEED_REQUESTS_MAX;
+use rejoin_core::limits::silences::SIGN_OF_LIFE_MS;
 use rejoin_core::limits::transport::CLIENT_CONNECTIONS_SET_MAX;
-use rejoin_core::limits::zones::SIGN_OF_LIFE_MS;
 use rejoin_core::limits::{
     ANTI_ENTROPY_INTERVAL_MS_MAX, CLOCK_OFFSET_MS_MAX, DEADLINE_MAX_MS, FALLBACK_AFTER_MS_MIN,
     FIRST_CONTACT_MS, HINT_BYTES_SET_MAX, HINT_RETRY_MS_MAX, HINT_RETRY_MS_MIN, HINTS_SET_MAX,

@@ -28,6 +28,7 @@ use rejoin_core::coordinator::request::{
 };
 use rejoin_core::coordinator::scan::ScannedPage;
 use rejoin_core::coordinator::unmerge::{UnmergeError, UnmergeRequest, Unmerged};
+use rejoin_core::limits::silences::SIGN_OF_LIFE_MS;
 use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
@@ -131,6 +132,7 @@ impl Layout {
                 probe_ms: 150,
                 fallback_after_ms: 60,
                 hedge_after_ms: rng.random_range(0..2) * 10,
+                sign_of_life_ms: rng.random_range(0..2) * SIGN_OF_LIFE_MS,
                 hint_retry_ms: 150,
                 anti_entropy_interval_ms: 0,
                 reap_interval_ms: 0,

@@ -61,7 +61,7 @@ pub enum FeedStep {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum FeedPhase {
-    New { listens: bool },
+    New,
     Heads,
     Keys,
     Objects,
@@ -71,6 +71,8 @@ enum FeedPhase {
 #[derive(Debug)]
 pub struct FeedCoordinator {
     pub topic: FeedTopic,
+    /// The consumer follows the feed, and is better served by another node than by a long wait here.
+    pub listens: bool,
     is_viewed: bool,
     properties: Properties,
     /// One for each part of the cursor.
@@ -105,6 +107,7 @@ impl FeedCoordinator {
         let reading = ReadPolicy::of(&properties);
         Self {
             topic: request.cursor.topic(&request.bucket),
+            listens: request.listens,
             is_viewed: request.is_viewed,
             properties,
             scopes,
@@ -118,9 +121,7 @@ impl FeedCoordinator {
                 reading,
                 lost_histories: 0,
             },
-            phase: FeedPhase::New {
-                listens: request.listens,
-            },
+            phase: FeedPhase::New,
             round: FeedRound::default(),
             queue: VecDeque::new(),
             pass: Vec::new(),
@@ -182,17 +183,22 @@ impl FeedCoordinator {
 
     /// Stops waiting for the nodes that no quorum needs, and at last for all. Returns them.
     pub fn on_timer(&mut self, now: Millis) -> Vec<NodeId> {
-        let is_needless =
-            |partition: &PartitionId| now >= self.gives_up_at || self.has_quorum(*partition);
+        let silent = self.leave_out(|_| true, now >= self.gives_up_at);
+        self.wait.restart(now);
+        self.wakes_at = self.wait.ends_at().min(self.gives_up_at);
+        silent
+    }
+
+    /// Stops waiting for such nodes, if no quorum needs them or the round `is_over`. Returns them.
+    pub fn leave_out(&mut self, is_silent: impl Fn(&NodeId) -> bool, is_over: bool) -> Vec<NodeId> {
+        let is_needless = |partition: &PartitionId| is_over || self.has_quorum(*partition);
         let awaited = self.round.awaited().iter();
         let silent = Vec::from_iter(
             awaited
-                .filter(|(_, partitions)| partitions.iter().all(is_needless))
+                .filter(|(node, partitions)| is_silent(node) && partitions.iter().all(is_needless))
                 .map(|(node, _)| node.clone()),
         );
         silent.iter().for_each(|node| self.round.on_failure(node));
-        self.wait.restart(now);
-        self.wakes_at = self.wait.ends_at().min(self.gives_up_at);
         silent
     }
 
@@ -205,7 +211,7 @@ impl FeedCoordinator {
             FeedPhase::Heads => self.on_heads(),
             FeedPhase::Keys => return self.on_keys(),
             FeedPhase::Objects => self.on_objects(),
-            FeedPhase::New { listens } => return self.ask_for_heads(listens),
+            FeedPhase::New => return self.ask_for_heads(),
         }
         let is_late = !self.page.parts.is_empty() && now >= self.read_by;
         if self.queue.is_empty() || self.left.is_reached(0, 0) || is_late || now >= self.deadline {
@@ -214,7 +220,7 @@ impl FeedCoordinator {
         self.ask_for_keys()
     }
 
-    fn ask_for_heads(&mut self, listens: bool) -> FeedStep {
+    fn ask_for_heads(&mut self) -> FeedStep {
         self.phase = FeedPhase::Heads;
         let mut questions = Questions::new();
         // Only a forged cursor has more unfinished scans.
@@ -233,7 +239,7 @@ impl FeedCoordinator {
                 questions.entry(node.clone()).or_default().push(query);
             }
         }
-        FeedStep::Ask(questions, listens)
+        FeedStep::Ask(questions, self.listens)
     }
 
     fn on_heads(&mut self) {

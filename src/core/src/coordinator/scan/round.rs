@@ -195,6 +195,14 @@ impl ScanRound {
         }
     }
 
+    /// A node has fallen silent. It may still answer, but the replicas that were held back are asked too.
+    pub fn on_doubt(&mut self, peer: &NodeId) {
+        let waits = |it: &PartQuorum| !it.held_back.is_empty() && it.awaited.contains(peer);
+        for partition in self.partitions(waits) {
+            self.widen(partition, None);
+        }
+    }
+
     /// Handles the first contact with an awaited peer.
     pub fn on_met(&mut self, peer: &NodeId) {
         self.update_trackers(|tracker| Vec::from_iter(tracker.on_met(peer)));

@@ -18,6 +18,7 @@ pub enum InFlightKind {
     Get,
     Put,
     Forward,
+    HeldWrite,
     Relay,
     List,
     Scan,

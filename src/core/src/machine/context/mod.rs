@@ -203,6 +203,22 @@ impl ShardContext {
         }
     }
 
+    /// Asks a peer for a sign of life, unless one is awaited already.
+    pub fn probe(&mut self, peer: &NodeId) {
+        if self.peers.may_ping(&self.view, peer) && !self.peers.silences.awaits_pong(peer) {
+            self.ping(peer);
+        }
+    }
+
+    /// Pings a peer, and doubts it if it stays silent.
+    pub fn ping(&mut self, peer: &NodeId) {
+        let request_id = self.in_flight.next_id();
+        self.peers
+            .silences
+            .on_pinged(peer, request_id, self.now.monotonic);
+        self.outbox.send(peer.clone(), Message::Ping { request_id });
+    }
+
     /// Asks a guest, which has until `deadline` to answer.
     pub fn ask_guest(
         &mut self,

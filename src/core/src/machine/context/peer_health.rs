@@ -1,4 +1,4 @@
-//! A shard's opinion of its peers: which are connected, down, busy or sick (Dynamo 4.8.3).
+//! A shard's opinion of its peers: which are connected, doubted, down, busy or sick (Dynamo 4.8.3).
 //!
 //! Decides what counts as evidence. Sends nothing.
 //!
@@ -18,6 +18,7 @@ use crate::repair::detector::Detector;
 use crate::repair::health_reports::HealthReports;
 use crate::repair::inquiry::{TreeAnswer, TreeRefusal};
 use crate::repair::settings::RepairSettings;
+use crate::repair::silences::Silences;
 use crate::replica::disk_space::NEARLY_FULL;
 use crate::ring::placement::PreferenceList;
 use std::sync::Arc;
@@ -26,6 +27,7 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub struct PeerHealth {
     pub detector: Detector,
+    pub silences: Silences,
     pub contacts: Contacts,
     pub load: PeerLoad,
     pub reports: HealthReports,
@@ -39,6 +41,7 @@ impl PeerHealth {
     pub fn new(settings: &RepairSettings) -> Self {
         Self {
             detector: Detector::new(settings.suspect_ms, settings.probe_ms),
+            silences: Silences::default(),
             contacts: Contacts::default(),
             load: PeerLoad::default(),
             reports: HealthReports::default(),
@@ -59,6 +62,7 @@ impl PeerHealth {
     pub fn on_placement(&mut self, view: &ShardView, now: Millis) {
         self.reports.retain(|peer| is_monitored(view, peer));
         self.detector.retain(|peer| is_monitored(view, peer));
+        self.silences.retain(|peer| is_monitored(view, peer));
         self.contacts
             .on_nodes(view.me(), view.placement().nodes(), now);
     }
@@ -67,6 +71,14 @@ impl PeerHealth {
         self.on_in_touch(view, now);
         self.contacts.on_connected(peer);
         self.detector.on_sign(peer, now);
+        if self.is_doubted(peer) && is_watched(view, peer) {
+            self.silences.on_connected(peer, now);
+        }
+    }
+
+    /// Whether a peer's silence is timed here. The failure detector takes over when it suspects the peer.
+    pub fn may_ping(&self, view: &ShardView, peer: &NodeId) -> bool {
+        !self.detector.is_suspected(peer) && is_watched(view, peer)
     }
 
     pub fn on_disconnected(&mut self, view: &ShardView, peer: &NodeId, now: Millis) {
@@ -147,6 +159,7 @@ impl PeerHealth {
             _ => {}
         }
         self.contacts.on_met(from);
+        self.silences.on_answer(from, message.request_id(), now);
         let is_back = self.detector.on_answer(from);
         if is_back {
             self.on_in_touch(view, now);
@@ -163,6 +176,25 @@ impl PeerHealth {
         self.detector.is_down(peer)
     }
 
+    /// Whether a peer is doubted, suspected or down.
+    pub fn is_doubted(&self, peer: &NodeId) -> bool {
+        self.silences.is_doubted(peer) || self.detector.is_suspected(peer)
+    }
+
+    /// Those peers.
+    pub fn doubted(&self) -> Vec<NodeId> {
+        let mut peers = self.detector.suspected();
+        peers.extend(self.silences.doubted().cloned());
+        peers
+    }
+
+    /// Whether a peer can be given a write that cannot be taken back. If it cannot be pinged, nothing else would tell.
+    pub fn is_lively(&self, view: &ShardView, peer: &NodeId, now: Millis) -> bool {
+        let within_ms = view.settings().sign_of_life_ms;
+        (self.silences.has_answered(peer, within_ms, now) && !self.is_doubted(peer))
+            || !is_watched(view, peer)
+    }
+
     /// Whether a peer is known to receive nothing now: it has no connection, or it is down.
     pub fn is_unreachable(&self, peer: &NodeId) -> bool {
         self.contacts.is_unconnected(peer) || self.is_down(peer)
@@ -171,7 +203,7 @@ impl PeerHealth {
     /// Whether the owners of a key stay as they are, and each can be expected to answer at once.
     pub fn is_calm(&self, list: &PreferenceList, now: Millis) -> bool {
         let is_doubtful = |node| {
-            self.detector.is_doubted(node)
+            self.is_doubted(node)
                 || self.contacts.is_unconnected(node)
                 || self.contacts.is_awaited(node)
                 || self.load.is_busy(node, now)
@@ -195,10 +227,15 @@ impl PeerHealth {
         self.detector
             .next_at()
             .into_iter()
+            .chain(self.silences.next_at())
             .chain(self.contacts.next_at())
             .chain(self.reports.next_at())
             .min()
     }
+}
+
+fn is_watched(view: &ShardView, peer: &NodeId) -> bool {
+    view.settings().sign_of_life_ms > 0 && is_monitored(view, peer)
 }
 
 /// Members and departed nodes do not answer each other's probes. A suspicion between them would never end, and would keep

@@ -4,7 +4,7 @@
 //!
 //! Invariant: a page ends in one reply.
 
-use super::feed_waits::FeedWaits;
+use super::feed_waits::{FeedWaits, is_lost};
 use crate::coordinator::feed::query::{FeedQuery, JournalAnswer};
 use crate::coordinator::feed::round::Questions;
 use crate::coordinator::feed::showing::{PageShowing, ShowingStep};
@@ -85,6 +85,19 @@ impl Feeds {
         }
     }
 
+    /// Lets the pages go on that wait only for owners which they can do without.
+    pub fn leave_doubted(&mut self, cx: &mut ShardContext) {
+        for id in Vec::from_iter(self.open.keys().copied()) {
+            self.step(cx, id, |_| {});
+        }
+    }
+
+    pub fn on_tick(&mut self, cx: &mut ShardContext) {
+        if self.waits.check_owners(cx) {
+            self.leave_doubted(cx);
+        }
+    }
+
     pub fn on_timer(&mut self, cx: &mut ShardContext, id: RequestId) {
         if let Some((_, page)) = self.open.get_mut(&id) {
             let silent = page.on_timer(cx.now.monotonic);
@@ -129,6 +142,12 @@ impl Feeds {
         input(&mut page);
         let now = cx.now.monotonic;
         loop {
+            let left_out = page.leave_out(|node| cx.peers.is_doubted(node), false);
+            if page.listens {
+                self.waits.on_left_out(left_out);
+                let lost = page.leave_out(|node| is_lost(cx, node), true);
+                self.waits.on_left_out(lost);
+            }
             match page.advance(now) {
                 FeedStep::Wait => break,
                 FeedStep::Ask(mut questions, listens) => {
@@ -185,7 +204,7 @@ fn admit(
         })
         .collect();
     if request.listens {
-        waits.add(&request, properties, &scopes);
+        waits.add(cx, &request, properties, &scopes);
     }
     Ok(FeedCoordinator::new(
         request,

@@ -21,8 +21,6 @@ pub struct Forwards {
     open: BTreeMap<RequestId, Box<Forward>>,
     /// The puts that wait for the answer to a probe, and since when.
     held_back: BTreeMap<RequestId, Millis>,
-    /// When each peer last answered.
-    heard: BTreeMap<NodeId, Millis>,
 }
 
 impl Forwards {
@@ -42,12 +40,12 @@ impl Forwards {
     pub fn on_timer(&mut self, cx: &mut ShardContext, id: RequestId) -> Option<Box<Forward>> {
         let forward = self.open.get(&id)?;
         let now = cx.now.monotonic;
-        let quiet: Vec<&NodeId> = match forward.tried() {
+        let awaited: Vec<&NodeId> = match forward.tried() {
             Some(node) => vec![node],
             None => forward.candidates().collect(),
         };
-        for node in quiet {
-            if !is_alive(cx, &self.heard, node) {
+        for node in awaited {
+            if !cx.peers.is_lively(&cx.view, node, now) {
                 cx.on_silence([node]);
             }
         }
@@ -61,22 +59,9 @@ impl Forwards {
         }
     }
 
-    /// Returns the puts that may have waited for it.
-    pub fn on_sign_of_life(&mut self, cx: &ShardContext, node: &NodeId) -> Vec<RequestId> {
-        let now = cx.now.monotonic;
-        let was_alive = is_alive(cx, &self.heard, node);
-        if let Some(at) = self.heard.get_mut(node) {
-            *at = now;
-        } else {
-            self.heard
-                .retain(|_, at| now.since(*at) < cx.view.settings().sign_of_life_ms);
-            self.heard.insert(node.clone(), now);
-        }
-        if was_alive {
-            Vec::new()
-        } else {
-            self.held_back.keys().copied().collect()
-        }
+    /// The puts that wait to learn which primary is ready.
+    pub fn held_back(&self) -> Vec<RequestId> {
+        self.held_back.keys().copied().collect()
     }
 
     pub fn step(
@@ -97,22 +82,17 @@ impl Forwards {
             to,
             is_fallback: false,
         }) = &step
-            && cx.view.settings().sign_of_life_ms > 0
-            && !is_ready(cx, &self.heard, to)
+            && !is_ready(cx, to)
         {
             forward.hold_back();
             self.held_back.insert(request_id, cx.now.monotonic);
-            for node in forward.candidates() {
-                let request_id = cx.in_flight.next_id();
-                cx.outbox.send(node.clone(), Message::Ping { request_id });
-            }
             set_timer(cx, request_id, forward);
             step = ForwardStep::Wait;
         }
         if step == ForwardStep::Wait
             && let Some(&since) = self.held_back.get(&request_id)
         {
-            step = choose(cx, &self.heard, forward, since);
+            step = choose(cx, forward, since);
         }
         if step != ForwardStep::Wait {
             self.held_back.remove(&request_id);
@@ -149,43 +129,39 @@ impl Forwards {
     }
 }
 
-fn is_alive(cx: &ShardContext, heard: &BTreeMap<NodeId, Millis>, node: &NodeId) -> bool {
-    heard
-        .get(node)
-        .is_some_and(|at| cx.now.monotonic.since(*at) < cx.view.settings().sign_of_life_ms)
-}
-
 /// Without a connection, a put is refused at once, while a probe would just get no answer.
-fn is_ready(cx: &ShardContext, heard: &BTreeMap<NodeId, Millis>, node: &NodeId) -> bool {
-    node == cx.view.me() || is_alive(cx, heard, node) || cx.peers.contacts.is_unconnected(node)
+fn is_ready(cx: &ShardContext, node: &NodeId) -> bool {
+    cx.peers.is_lively(&cx.view, node, cx.now.monotonic) || cx.peers.contacts.is_unconnected(node)
 }
 
 /// An ordered write waits until its primary counts as down: beside a slow one, a second coordinator could let two writers win.
 /// Any other put keeps half of its time for a fallback (law 2).
-fn choose(
-    cx: &ShardContext,
-    heard: &BTreeMap<NodeId, Millis>,
-    forward: &mut Forward,
-    since: Millis,
-) -> ForwardStep {
+fn choose(cx: &mut ShardContext, forward: &mut Forward, since: Millis) -> ForwardStep {
+    let now = cx.now.monotonic;
     let is_ordered = PutPlan::new(cx, &forward.request).is_ok_and(|plan| plan.is_ordered());
-    let waited_ms = cx.now.monotonic.since(since);
+    let waited_ms = now.since(since);
     let is_overdue = !is_ordered && waited_ms >= forward.deadline.since(since) / 2;
-    forward.choose(|node| {
+    let step = forward.choose(|node| {
         if cx.peers.is_down(node) {
             ProbeState::Lost
-        } else if is_ready(cx, heard, node) {
+        } else if is_ready(cx, node) {
             ProbeState::Ready
         } else if is_overdue {
             ProbeState::Lost
-        } else if !is_ordered
-            && (waited_ms >= probe_wait_ms(cx) || cx.peers.detector.is_doubted(node))
-        {
+        } else if !is_ordered && (cx.peers.is_doubted(node) || waited_ms >= probe_wait_ms(cx)) {
             ProbeState::Late
         } else {
             ProbeState::Probed
         }
-    })
+    });
+    if step == ForwardStep::Wait {
+        for node in forward.candidates() {
+            if !is_ready(cx, node) {
+                cx.probe(node);
+            }
+        }
+    }
+    step
 }
 
 /// The answers of the other primaries are still recent when the wait for the first one ends.

@@ -10,6 +10,7 @@ mod feed_waits;
 mod forward;
 mod get;
 mod heavy_keys;
+mod held_writes;
 mod list;
 mod merge_queue;
 mod put;
@@ -177,6 +178,7 @@ impl ClientRequests {
             Some(InFlightKind::Get) => self.gets.on_timer(cx, id),
             Some(InFlightKind::Put) => self.puts.on_timer(cx, id),
             Some(InFlightKind::Forward) => self.puts.on_forward_timer(cx, id),
+            Some(InFlightKind::HeldWrite) => self.puts.on_held_timer(cx, id),
             Some(InFlightKind::Relay) => self.puts.relays_mut().advance(cx, id),
             Some(InFlightKind::List) => self.listings.on_timer(cx, id),
             Some(InFlightKind::Scan) => self.scans.on_timer(cx, id),
@@ -215,10 +217,12 @@ impl ClientRequests {
         }
     }
 
-    /// Whether a request was put off so that other inputs get their turn. The next tick takes it up.
-    pub fn has_deferred(&self, cx: &ShardContext) -> bool {
-        self.puts.has_heavy_put(cx)
-            || (cx.in_flight.has_memory() && cx.in_flight.first_queued().is_some())
+    /// When `on_tick` is due: at once, if a request was put off so that other inputs get their turn.
+    pub fn next_deadline(&self, cx: &ShardContext) -> Option<Millis> {
+        let has_deferred = self.puts.has_heavy_put(cx)
+            || (cx.in_flight.has_memory() && cx.in_flight.first_queued().is_some());
+        let deferred = has_deferred.then_some(cx.now.monotonic);
+        deferred.or(self.feeds.waits.checks_at())
     }
 
     pub fn feed_waits(&mut self) -> &mut FeedWaits {
@@ -227,6 +231,20 @@ impl ClientRequests {
 
     pub fn on_tick(&mut self, cx: &mut ShardContext) {
         self.puts.run_heavy_puts(cx);
+        self.feeds.on_tick(cx);
+    }
+
+    /// A peer has fallen silent: the requests that can do without it go on.
+    pub fn on_doubt(&mut self, cx: &mut ShardContext, peer: &NodeId) {
+        self.scans.step_rounds(cx, |round| round.on_doubt(peer));
+        self.feeds.leave_doubted(cx);
+        self.puts.choose_coordinators(cx);
+    }
+
+    /// A peer has answered or was lost, which the writes that are held back wait to know.
+    pub fn on_peer_news(&mut self, cx: &mut ShardContext) {
+        self.puts.choose_coordinators(cx);
+        self.puts.release_held(cx);
     }
 
     /// A peer is down: no request waits for it any longer.
@@ -251,6 +269,7 @@ impl ClientRequests {
             self.restores
                 .on_reply(cx, id, peer, Err(ReplicaFailure::Unreachable));
         }
+        self.on_peer_news(cx);
     }
 
     /// Sends the reads that waited for the first contact with a peer.
@@ -354,8 +373,10 @@ impl ClientRequests {
         self.puts.relays_mut().on_in_transit(id, peer, now);
     }
 
+    /// A peer has answered that was doubted, or had been quiet.
     pub fn on_sign_of_life(&mut self, cx: &mut ShardContext, node: &NodeId) {
-        self.puts.on_sign_of_life(cx, node);
+        self.feeds.waits.on_sign_of_life(cx, node);
+        self.on_peer_news(cx);
     }
 
     /// The keys of open puts, with what they are sending. Until a put has ended, it may store a version or a hint.

@@ -8,9 +8,11 @@
 use super::consultation::Consultation;
 use super::forward::{ForwardDedup, Forwards};
 use super::heavy_keys::HeavyKeys;
+use super::held_writes::HeldWrites;
 use super::merge_queue::MergeQueue;
 use super::put_entry::{
-    await_disk, keep_loaded, other_primaries, route_here, stays_until_sick, uphold_bucket,
+    await_disk, doubts_quorum, keep_loaded, other_primaries, route_here, stays_until_sick,
+    uphold_bucket,
 };
 use super::put_plan::PutPlan;
 use super::put_store::{read_local, resend, send_requests, store};
@@ -44,6 +46,7 @@ pub struct Puts {
     merge_queue: MergeQueue,
     heavy_keys: HeavyKeys,
     forwards: Forwards,
+    held: HeldWrites,
     dedup: ForwardDedup,
     yielded: YieldedKeys,
     relays: Relays,
@@ -176,11 +179,34 @@ impl Puts {
         }
     }
 
-    /// Lets the puts go on that wait for a sign of life from this node.
-    pub fn on_sign_of_life(&mut self, cx: &mut ShardContext, node: &NodeId) {
-        for id in self.forwards.on_sign_of_life(cx, node) {
+    /// Lets the puts go on that wait to be forwarded, if a primary is known to be ready now.
+    pub fn choose_coordinators(&mut self, cx: &mut ShardContext) {
+        for id in self.forwards.held_back() {
             let refused = self.forwards.step(cx, id, |_| ForwardStep::Wait);
             self.take_back(cx, refused);
+        }
+    }
+
+    /// Starts the held writes anew. Those that still lack a quorum are held again, or refused.
+    pub fn release_held(&mut self, cx: &mut ShardContext) {
+        for (write, is_last_resort) in self.held.release_all(cx) {
+            self.start_again(cx, write, is_last_resort);
+        }
+    }
+
+    pub fn on_held_timer(&mut self, cx: &mut ShardContext, id: RequestId) {
+        if let Some((write, _)) = self.held.release(cx, id) {
+            let why = "too few of the key's nodes have answered this node before the deadline";
+            reply(cx, write.origin, Err(PutError::NotStored(why.to_owned())));
+        }
+    }
+
+    fn start_again(&mut self, cx: &mut ShardContext, write: ClientWrite, is_last_resort: bool) {
+        match write.origin {
+            PutOrigin::Client(client) if !is_last_resort => {
+                self.start(cx, client, write.request, write.deadline)
+            }
+            _ => self.take(cx, write, is_last_resort),
         }
     }
 
@@ -325,10 +351,7 @@ impl Puts {
             origin @ PutOrigin::Forwarded { .. } if cx.now.monotonic >= write.deadline => {
                 reply(cx, origin, Err(PutError::too_late()))
             }
-            PutOrigin::Client(client) if starts_over => {
-                self.start(cx, client, write.request, write.deadline)
-            }
-            _ if starts_over => self.take(cx, write, false),
+            _ if starts_over => self.start_again(cx, write, false),
             PutOrigin::Client(client) if may_move => {
                 let primaries = other_primaries(cx, &write.request);
                 self.forward(
@@ -383,6 +406,9 @@ impl Puts {
             // Stamped now, it would count as newer than the writes that were acknowledged while it waited.
             Ok(_) if cx.now.monotonic >= write.deadline => {
                 reply(cx, write.origin, Err(PutError::too_late()))
+            }
+            Ok(route) if doubts_quorum(cx, &write.request, &route) => {
+                self.held.hold(cx, write, is_last_resort)
             }
             Ok(route) => {
                 if let Some(write) = await_disk(cx, write, &route.role, is_last_resort) {

@@ -71,6 +71,19 @@ pub fn route_here(
     }
 }
 
+/// Whether the put's quorum depends on peers that are silent, but not yet known to be lost.
+pub fn doubts_quorum(cx: &ShardContext, request: &PutRequest, route: &PutRoute) -> bool {
+    let needed = route.tracker.needed();
+    cx.view.settings().sign_of_life_ms > 0
+        && !cx.peers.doubted().is_empty()
+        && PutPlan::new(cx, request).is_ok_and(|plan| {
+            let is_lost = |node: &NodeId| cx.peers.is_unreachable(node);
+            let is_silent = |node: &NodeId| is_lost(node) || cx.peers.is_doubted(node);
+            plan.check_without(needed, is_silent).is_err()
+                && plan.check_without(needed, is_lost).is_ok()
+        })
+}
+
 /// Has the put wait for the disk, or returns it if it need not.
 pub fn await_disk(
     cx: &mut ShardContext,

@@ -364,12 +364,21 @@ impl<'a> PutPlan<'a> {
     }
 
     pub fn check_reachable(&self, needed: Needed) -> Result<(), PutError> {
+        self.check_without(needed, |node| self.cx.peers.is_unreachable(node))
+    }
+
+    /// Whether the other nodes can make the quorum.
+    pub fn check_without(
+        &self,
+        needed: Needed,
+        is_lost: impl Fn(&NodeId) -> bool,
+    ) -> Result<(), PutError> {
         let (w, pw) = (usize::from(needed.answers), usize::from(needed.primaries));
         if self.scope.list.primaries.len() < w {
             return Ok(()); // The cluster is too small, which the coordinator reports.
         }
         let me = self.cx.view.me();
-        let is_reachable = |node: &&NodeId| *node == me || !self.cx.peers.is_unreachable(node);
+        let is_reachable = |node: &&NodeId| *node == me || !is_lost(node);
         let primaries = self.counted_primaries(needed).filter(is_reachable).count();
         let fallbacks = self
             .scope

@@ -213,7 +213,7 @@ impl Relays {
                 (
                     cx.peers.is_unreachable(node),
                     !cx.can(node, Ability::Store),
-                    cx.peers.detector.is_doubted(node),
+                    cx.peers.is_doubted(node),
                 )
             });
             if let Some(home) = nodes.first().cloned() {

@@ -12,7 +12,6 @@ use crate::coordinator::request::GetError;
 use crate::coordinator::scan::query::{ScanAnswer, ScanQuery};
 use crate::coordinator::scan::round::ScanRound;
 use crate::coordinator::scan::{RoundPlan, ScanCoordinator, ScanRequest, ScanStep};
-use crate::limits::scans::SCAN_HEDGE_MS;
 use crate::machine::context::ShardContext;
 use crate::machine::context::in_flight::{InFlightKind, QueuedRequest};
 use crate::machine::effect::Effect;
@@ -217,7 +216,8 @@ fn open_round(
     let (_, read) = quorum(cx, request)?;
     let now = cx.now.monotonic;
     // The replicas that are held back need time to answer too.
-    let hedge_until = now.after(SCAN_HEDGE_MS.min(page.deadline().since(now) / 4));
+    let round_ms = cx.view.settings().fallback_after_ms;
+    let hedge_until = now.after(round_ms.min(page.deadline().since(now) / 4));
     let mut round = ScanRound::new(
         page.rest(),
         cx.wait_round(),

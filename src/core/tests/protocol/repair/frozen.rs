@@ -5,7 +5,7 @@ use rejoin_core::causality::context::Context;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{PutError, PutRequest};
 use rejoin_core::limits::SUSPECT_MS;
-use rejoin_core::limits::zones::SIGN_OF_LIFE_MS;
+use rejoin_core::limits::silences::SIGN_OF_LIFE_MS;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::names::{ClientId, Key, NodeId};

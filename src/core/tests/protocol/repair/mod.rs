@@ -22,6 +22,7 @@ mod damage;
 mod deadlines;
 #[cfg(test)]
 mod documents;
+mod doubts;
 mod empty_contexts;
 mod erasure;
 mod faults;

@@ -16,7 +16,7 @@ use rejoin_core::coordinator::request::{GetRequest, PutRequest, ReadOptions, Ttl
 use rejoin_core::coordinator::scan::ScanRequest;
 use rejoin_core::limits::TOMBSTONE_HORIZON_MS_MIN;
 use rejoin_core::limits::reads::DISK_HUNG_MS;
-use rejoin_core::limits::zones::SIGN_OF_LIFE_MS;
+use rejoin_core::limits::silences::SIGN_OF_LIFE_MS;
 use rejoin_core::limits::{DEADLINE_DEFAULT_MS, MESSAGE_LIFE_MS_MAX};
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
