@@ -35,13 +35,16 @@ class Adapter:
         threading.Thread(target=self._read, daemon=True).start()
 
     def call(self, request: Json) -> Json:
+        return self.send(request).result(TIMEOUT_S)
+
+    def send(self, request: Json) -> Future[Json]:
         assert self._process.stdin is not None
         reply: Future[Json] = Future()
         with self._writing:
             number = next(self._ids)
             self._pending[number] = reply
             print(json.dumps({"id": number, **request}), file=self._process.stdin, flush=True)
-        return reply.result(TIMEOUT_S)
+        return reply
 
     def close(self) -> None:
         self._process.kill()

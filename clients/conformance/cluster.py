@@ -68,15 +68,20 @@ class Node:
     peer_port: int
     # The port that the ring tells clients; differs from `port` if a proxy stands in front of the node.
     advertised_port: int
+    # Serves `/readyz`, if the cluster has probes.
+    probe_port: int
     process: subprocess.Popen[bytes] | None = None
 
 
 class Cluster:
     """Three nodes in a temporary folder. With `proxied`, the caller listens on each node's `advertised_port`."""
 
-    def __init__(self, *, tls: bool = False, proxied: bool = False, zones: dict[str, str] | None = None) -> None:
+    def __init__(
+        self, *, tls: bool = False, proxied: bool = False, has_probes: bool = False, zones: dict[str, str] | None = None
+    ) -> None:
         self.binary = os.environ.get("REJOIN", "rejoin")
         self.tls = tls
+        self.has_probes = has_probes
         self.zones = zones
         self.folder = Path(tempfile.mkdtemp(prefix="rejoin-clients-"))
         # What a client needs besides the URLs, under the names that the command line reads.
@@ -85,10 +90,10 @@ class Cluster:
         self.tokens: dict[str, str] = {}
         # Further lines for the configuration file of a node, by its name; set them before the `with` block.
         self.settings: dict[str, list[str]] = {}
-        ports = iter(free_ports(3 * len(NAMES)))
+        ports = iter(free_ports(4 * len(NAMES)))
         self.nodes: dict[str, Node] = {}
-        for name, port, peer_port, proxy_port in zip(NAMES, ports, ports, ports):
-            self.nodes[name] = Node(name, port, peer_port, proxy_port if proxied else port)
+        for name, port, peer_port, proxy_port, probe_port in zip(NAMES, ports, ports, ports, ports):
+            self.nodes[name] = Node(name, port, peer_port, proxy_port if proxied else port, probe_port)
 
     def __enter__(self) -> Cluster:
         try:
@@ -120,7 +125,21 @@ class Cluster:
                 )
         for name in names:
             self._await_ready_line(self.nodes[name])
-        self._await_peers()
+        self.await_peers()
+
+    def await_peers(self) -> None:
+        running = {name for name, node in self.nodes.items() if node.process is not None}
+        deadline = time.monotonic() + START_TIMEOUT_S
+        for name in running:
+            while not running - {name} <= self.peers_of(name):
+                if time.monotonic() > deadline:
+                    raise RuntimeError(f"{name} does not reach its peers:\n{self.log(name)}")
+                time.sleep(0.1)
+
+    def peers_of(self, name: str) -> set[str]:
+        """The nodes that this one reaches."""
+        peers = self._status(self.nodes[name])["peers"]
+        return {peer["node"] for peer in peers if peer["is_connected"] and not peer["is_suspected"]}
 
     def kill(self, *names: str) -> None:
         """Ends nodes with SIGKILL."""
@@ -129,6 +148,15 @@ class Cluster:
             if process is not None:
                 with process:
                     process.kill()
+
+    def stop(self, name: str) -> None:
+        """Ends a node with SIGTERM, and waits until it has exited with status 0."""
+        process = self.nodes[name].process
+        assert process is not None
+        process.terminate()
+        if process.wait(START_TIMEOUT_S) != 0:
+            raise RuntimeError(f"{name} exited with status {process.returncode}:\n{self.log(name)}")
+        self.kill(name)
 
     def send_signal(self, number: int, *names: str) -> None:
         for name in names:
@@ -142,8 +170,8 @@ class Cluster:
         values: list[dict[str, object]] = json.loads(found)["values"]
         return values
 
-    def create_bucket(self, bucket: str) -> None:
-        self._run("--server", self._url(self.nodes["n1"].port), "bucket", "create", bucket)
+    def create_bucket(self, bucket: str, *options: str) -> None:
+        self._run("--server", self._url(self.nodes["n1"].port), "bucket", "create", bucket, *options)
 
     def count_keys(self, bucket: str) -> int:
         node = next(node for node in self.nodes.values() if node.process is not None)
@@ -206,6 +234,8 @@ class Cluster:
             f'native_cache = "{NATIVE_CACHE}"',
             *self.settings.get(node.name, []),
         ]
+        if self.has_probes:
+            lines.append(f'metrics = "127.0.0.1:{node.probe_port}"')
         lines += self._security(node) if self.tls else ["insecure = true"]
         for member in self.nodes.values():
             lines += ["[[members]]", f'node = "{member.name}"', f'peer = "127.0.0.1:{member.peer_port}"']
@@ -232,19 +262,6 @@ class Cluster:
         readable, _, _ = select.select([node.process.stdout], [], [], START_TIMEOUT_S)
         if not readable or not node.process.stdout.readline():
             raise RuntimeError(f"{node.name} did not start:\n{self.log(node.name)}")
-
-    def _await_peers(self) -> None:
-        running = {name for name, node in self.nodes.items() if node.process is not None}
-        deadline = time.monotonic() + START_TIMEOUT_S
-        for name in running:
-            while not running - {name} <= self._peers_of(self.nodes[name]):
-                if time.monotonic() > deadline:
-                    raise RuntimeError(f"{name} does not reach its peers:\n{self.log(name)}")
-                time.sleep(0.1)
-
-    def _peers_of(self, node: Node) -> set[str]:
-        peers = self._status(node)["peers"]
-        return {peer["node"] for peer in peers if peer["is_connected"] and not peer["is_suspected"]}
 
     def _status(self, node: Node) -> Any:
         return json.loads(self._run("--server", self._url(node.port), "--json", "cluster", "status"))

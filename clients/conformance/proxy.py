@@ -47,7 +47,10 @@ class Proxy:
         self._trap = trap
         self._reply_trap = reply_trap
         self._silenced = threading.Event()
+        # Both ends of each open connection, and the event that silences it.
+        self._open: dict[tuple[socket.socket, socket.socket], threading.Event] = {}
         self._listener = socket.create_server(("127.0.0.1", port))
+        self.port: int = self._listener.getsockname()[1]
         threading.Thread(target=self._accept, daemon=True).start()
 
     def close(self) -> None:
@@ -60,6 +63,19 @@ class Proxy:
         silenced, self._silenced = self._silenced, threading.Event()
         silenced.set()
 
+    def cut(self) -> None:
+        """Like `silence`, but new connections carry nothing either."""
+        self._silenced.set()
+
+    def heal(self) -> None:
+        """Breaks the silent connections, which have lost bytes. New ones work."""
+        if self._silenced.is_set():
+            self._silenced = threading.Event()
+        for ends, silenced in self._open.copy().items():
+            if silenced.is_set():
+                for end in ends:
+                    _shut_down(end)
+
     def _accept(self) -> None:
         with contextlib.suppress(OSError):
             while True:
@@ -70,11 +86,12 @@ class Proxy:
         with contextlib.suppress(OSError), client, socket.create_connection(("127.0.0.1", self._node_port)) as node:
             for end in (client, node):
                 end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            silenced = self._silenced
+            silenced = self._open[client, node] = self._silenced
             replies = threading.Thread(target=_forward, args=(node, client, self._reply_trap, silenced), daemon=True)
             replies.start()
             _forward(client, node, self._trap, silenced, Frames(self._requests).feed if self._requests else bytes)
             replies.join()
+            del self._open[client, node]
 
 
 def _forward(

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import abc
 import contextlib
+import csv
 import functools
 import os
 import re
@@ -21,14 +22,14 @@ from pathlib import Path
 from typing import ClassVar
 
 from adapter_process import await_condition
-from cluster import free_ports
+from cluster import NAMES, Node, free_ports
 
 ROOT = Path(__file__).resolve().parents[2]
 UNAVAILABLE = 77
 
 
 class ReverseProxy(abc.ABC):
-    """A running proxy.
+    """A running proxy, for nodes that have probes.
 
     `settings` are further lines for its listener, and `main_settings` for the whole process. With `has_backups`, all
     requests go to the first node while that is up. `tls` is the path of a node's certificate and key, without the
@@ -40,7 +41,7 @@ class ReverseProxy(abc.ABC):
 
     def __init__(
         self,
-        node_ports: Sequence[int],
+        nodes: Sequence[Node],
         *,
         port: int | None = None,
         settings: str = "",
@@ -55,7 +56,7 @@ class ReverseProxy(abc.ABC):
         self._log = self._folder / "log"
         self._processes: list[subprocess.Popen[bytes]] = []
         try:
-            documented = self._documented(node_ports, has_backups)
+            documented = self._documented(nodes, has_backups)
             self._config.write_text(self._configure(documented, settings, main_settings, tls))
             self._start()
             await_condition(f"{self.name} to listen", self._is_listening)
@@ -79,6 +80,10 @@ class ReverseProxy(abc.ABC):
         """Its errors, and a line for each request that has ended, with the user agent and the path."""
         return self._log.read_text(errors="replace")
 
+    def uses_all_nodes(self) -> bool:
+        """Whether every node passes the proxy's health checks, if it has any."""
+        return True
+
     @abc.abstractmethod
     def reload(self) -> None:
         """Starts new workers. The old ones send GOAWAY, and finish their requests."""
@@ -89,18 +94,11 @@ class ReverseProxy(abc.ABC):
     @abc.abstractmethod
     def _start(self) -> None: ...
 
-    def _documented(self, node_ports: Sequence[int], has_backups: bool) -> str:
-        section, _ = (ROOT / "docs/proxies.md").read_text().split("## HTTP and the console")
-        config: str
-        (config,) = re.findall(rf"```{self.name}\n(.*?)```", section, re.DOTALL)
-
-        def server(line: re.Match[str]) -> str:
-            index = int(line[2]) - 1
-            if index >= len(node_ports):
-                return ""
-            return f"{line[1]}{node_ports[index]}{' backup' if has_backups and index else ''}{line[3]}"
-
-        return re.sub(r"(.*:)700(\d)(.*)", server, config).replace(":8080 ", f":{self.port} ")
+    def _documented(self, nodes: Sequence[Node], has_backups: bool) -> str:
+        config = documented_config("gRPC", self.name)
+        if has_backups:
+            config = re.sub(r"(server .*:900[23])", r"\1 backup", config)
+        return with_ports(config, self.port, [node.port for node in nodes], [node.probe_port for node in nodes])
 
     def _spawn(self, *arguments: str | Path) -> None:
         with self._log.open("ab") as log:
@@ -118,6 +116,14 @@ class HaProxy(ReverseProxy):
     name = "haproxy"
     packages = ("apt=haproxy",)
 
+    def uses_all_nodes(self) -> bool:
+        with socket.socket(socket.AF_UNIX) as admin:
+            admin.connect(str(self._folder / "admin"))
+            admin.sendall(b"show stat\n")
+            with admin.makefile() as lines:
+                rows = [row for row in csv.DictReader(lines) if row["svname"] in NAMES]
+        return [(row["status"], row["check_status"]) for row in rows] == [("UP", "L7OK")] * len(NAMES)
+
     def reload(self) -> None:
         self._spawn("-f", self._config, "-x", self._folder / "admin", "-sf", str(self._processes[-1].pid))
 
@@ -129,8 +135,8 @@ class HaProxy(ReverseProxy):
             pem = self._folder / "node.pem"
             pem.write_text(tls.with_suffix(".crt").read_text() + tls.with_suffix(".key").read_text())
             documented = documented.replace(f"{self.port} proto h2", f"{self.port} ssl crt {pem} alpn h2")
-            secured = f"ssl ca-file {tls.parent}/client-ca.crt alpn h2 check check-alpn h2"
-            documented = documented.replace("proto h2 check check-proto h2", secured)
+            secured = f"ssl ca-file {tls.parent}/client-ca.crt alpn h2 check"
+            documented = documented.replace("proto h2 check", secured)
         return f"""
             global
                 maxconn 1000
@@ -170,12 +176,28 @@ class Nginx(ReverseProxy):
                 log_format brief "$http_user_agent $request_uri $status";
                 access_log {self._log} brief;
                 {" ".join(f"{kind}_temp_path {self._folder}/{kind};" for kind in kinds)}
-                {documented.replace("location /", f"{settings} location /")}
+                {documented.replace("location / ", f"{settings} location / ")}
             }}
         """
 
 
 REVERSE_PROXIES: dict[str, type[ReverseProxy]] = {proxy.name: proxy for proxy in (HaProxy, Nginx)}
+
+
+def documented_config(heading: str, program: str) -> str:
+    """The configuration for a program in one section of the manual."""
+    section = (ROOT / "docs/proxies.md").read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    (config,) = re.findall(rf"```{program}\n(.*?)```", section, re.DOTALL)
+    return str(config)
+
+
+def with_ports(config: str, port: int, node_ports: Sequence[int], probe_ports: Sequence[int]) -> str:
+    """Replaces the manual's ports. With one node, each of the three servers is that node."""
+    ports = {"8080": port}
+    for index in range(3):
+        ports[f"700{index + 1}"] = node_ports[index % len(node_ports)]
+        ports[f"900{index + 1}"] = probe_ports[index % len(probe_ports)]
+    return re.sub(r"\b(8080|[79]00[123])\b", lambda found: str(ports[found[1]]), config)
 
 
 @functools.cache

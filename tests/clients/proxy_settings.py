@@ -127,23 +127,6 @@ def write(scene: Scene) -> None:
         scene.await_puts(300)
 
 
-def freeze(scene: Scene) -> None:
-    with scene.writing():
-        scene.await_puts()
-        with scene.frozen():
-            scene.await_puts()
-
-
-def kill(scene: Scene) -> None:
-    with scene.writing():
-        scene.await_puts()
-        scene.cluster.kill("n1")
-        try:
-            scene.await_puts()
-        finally:
-            scene.cluster.start("n1")
-
-
 def write_slowly_after_a_pause(scene: Scene) -> None:
     """The puts take far less than the proxy's timeout, but end later than that after the last traffic."""
     with scene.writing():
@@ -198,20 +181,12 @@ class Case:
     run: Callable[[Scene], None]
     settings: str = ""
     main_settings: str = ""
-    # How many puts of each writer may fail.
-    failures_max: int = 0
     must_pipeline: bool = True
     value_bytes: int = 10
 
 
 T = f"{PROXY_TIMEOUT_S}s"
 CASES = [
-    # A writer loses its put in flight, and one more if the proxy has not noticed yet.
-    Case("frozen node", HaProxy, freeze, failures_max=2),
-    Case("frozen node", Nginx, freeze, f"grpc_read_timeout {T};", failures_max=2),
-    # HAProxy answers a unary call that the node had received with REFUSED_STREAM, which no client may take for proof.
-    Case("killed node", HaProxy, kill, "option redispatch 1", failures_max=2),
-    Case("killed node", Nginx, kill, failures_max=2),
     Case("idle timeouts", HaProxy, watch_across_a_timeout, f"timeout client {T}\ntimeout server {T}"),
     Case(
         "idle timeouts",
@@ -238,7 +213,7 @@ def run_case(case: Case, cluster: Cluster, adapters: dict[str, Adapter], pipelin
     name = f"case-{CASES.index(case)}"
     clients = [Client(language, adapter, name, case.value_bytes) for language, adapter in adapters.items()]
     proxy = case.proxy(
-        [node.port for node in cluster.nodes.values()],
+        list(cluster.nodes.values()),
         port=cluster.nodes["n1"].advertised_port,
         settings=case.settings,
         main_settings=case.main_settings,
@@ -258,7 +233,7 @@ def run_case(case: Case, cluster: Cluster, adapters: dict[str, Adapter], pipelin
         unary = len(re.findall(rf"{USER_AGENTS[client.language]}.*/rejoin\.v1\.Kv/Put ", log))
         stored, failed = len(client.acknowledged), len(client.failed)
         print(f"      {client.language}: {stored} puts stored, {failed} failed, {unary} unary", flush=True)
-        if failed > case.failures_max * WRITERS:
+        if failed:
             problems.append(f"{client.language}: {failed} puts failed, such as {next(iter(client.failed.items()))}")
         if pipelining and case.must_pipeline and not 0 < unary <= stored + failed - PIPELINED_PUTS_MIN:
             problems.append(f"{client.language}: the log does not show that it began to pipeline")
@@ -284,7 +259,7 @@ def main() -> int:
     cases = [case for case in CASES if arguments.only in f"{case.proxy.name}: {case.name}"]
     if not cases:
         parser.error(f"no case has {arguments.only!r} in its name")
-    cluster = Cluster(proxied=True)
+    cluster = Cluster(proxied=True, has_probes=True)
     for node in cluster.nodes.values():
         node.advertised_port = cluster.nodes["n1"].advertised_port
     failed = 0
