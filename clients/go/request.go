@@ -115,6 +115,7 @@ func (r *request[R]) run(ctx context.Context) {
 		if !r.record(made, reply, failed) || !r.pause(ctx, failed) {
 			break
 		}
+		ctx = withoutPipeline(ctx)
 	}
 	r.mutex.Lock()
 	defer r.mutex.Unlock()

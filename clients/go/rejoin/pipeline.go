@@ -48,7 +48,7 @@ type pipeline struct {
 
 type unaryKey struct{}
 
-// withoutPipeline is for the repeat of a late read. A proxy may keep the stream at the node that is late.
+// withoutPipeline is for every attempt after the first. A proxy keeps the stream at the node that failed or is late.
 func withoutPipeline(ctx context.Context) context.Context {
 	return context.WithValue(ctx, unaryKey{}, true)
 }

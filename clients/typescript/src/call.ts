@@ -160,7 +160,8 @@ export class Call<T> {
     const link = peer.acquire(isFeed);
     try {
       if (this.#plan.effect === "write") await this.#connect(link.channel, controller?.signal);
-      const attempt = { timeoutMs: this.#attemptMs(), signal: controller?.signal, isAlone: this.#repeats > 0 };
+      const isAlone = flight !== this.#flights[0];
+      const attempt = { timeoutMs: this.#attemptMs(), signal: controller?.signal, isAlone };
       const result = await this.#send(link.channel, attempt);
       if (!flight.isOver) this.#onAnswer(flight, link);
       this.#outcome ??= { result };

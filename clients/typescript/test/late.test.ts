@@ -129,6 +129,18 @@ test("a waiting time beyond the timeout fails no read", async (t) => {
   assert.equal(await world.run(world.request({ ...READ, timeoutMs: 100 })), B);
 });
 
+test("only the first attempt may use a shared stream", async (t) => {
+  const world = simulate(t);
+  const alone: unknown[] = [];
+  const refusal = { code: Code.Unavailable, reason: "TOO_FEW_REPLICAS", metadata: { outcome: "not-stored" } };
+  await world.run(
+    world.nodes.call(READ, async (_channel, { isAlone }) => {
+      if (alone.push(isAlone) < 3) throw new NodeStatus("", refusal);
+    }),
+  );
+  assert.deepEqual(alone, [false, true, true]);
+});
+
 test("the probes of a frozen node become rare", async (t) => {
   const world = simulate(t);
   world.frozen.add(A);

@@ -41,7 +41,7 @@ pub struct NodeAttempt {
     pub line: Arc<NodeChannel>,
     /// How long the answer may take.
     pub left: Duration,
-    /// Another attempt is late. Behind a proxy, a shared stream would lead to the same node.
+    /// An earlier attempt has failed or is late. Behind a proxy, a shared stream would lead to the same node.
     is_repeat: bool,
 }
 
@@ -148,7 +148,7 @@ impl<'a> Attempts<'a> {
         while let Some(turn) = self.next_turn().await {
             let waiting_time = self.waiting_time().map(|it| it.get().min(self.left() / 2));
             let mut flight = Flight::new(waiting_time, &turn.line);
-            flying.push(start(turn, self.left(), false));
+            flying.push(start(turn, self.left(), self.count > 1));
             while !flying.is_empty() {
                 let alarm = OptionFuture::from(flight.wakes_at.map(|at| sleep_until(at.into())));
                 let (turn, outcome) = tokio::select! {

@@ -38,7 +38,7 @@ FEED_DOUBT_S = 0.5
 TICK_S = 0.1
 
 T = TypeVar("T")
-# Set in a task that repeats a late read. A shared stream may be what held the read up.
+# Set during every attempt after the first. A proxy keeps a shared stream at the node that failed or is late.
 is_repeat = ContextVar("is_repeat", default=False)
 
 

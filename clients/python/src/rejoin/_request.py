@@ -239,10 +239,13 @@ class Request(Generic[T]):
         if (left := self._deadline - time.monotonic()) <= 0:
             raise UnavailableError(f"the time was up before {node.address} was asked", "DEADLINE")
         try:
+            outer = is_repeat.set(self._attempts > 1)
             try:
                 reply = await self._send(node, left)
             except AioRpcError as error:
                 raise Failure.of_call(error).error(self._effect) from error
+            finally:
+                is_repeat.reset(outer)
         except RejoinError as error:
             # The silence of a connection that was replaced says nothing about the node.
             if link is node.link or is_answer(error):
@@ -297,7 +300,6 @@ class Request(Generic[T]):
 
     def _repeat(self, sent_at: float | None) -> None:
         async def lead(turn: int) -> T:
-            is_repeat.set(True)
             if not self._untried:
                 if self._is_refused():
                     raise self._error()
