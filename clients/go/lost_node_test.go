@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/metadata"
 )
 
 func get(ctx context.Context, bucket *Bucket) error {
@@ -62,10 +63,35 @@ func TestEveryKindOfReadPassesTwoFrozenNodes(t *testing.T) {
 
 func TestAReadPassesAFrozenNodeAlthoughAnOverloadHasRaisedItsWaitingTime(t *testing.T) {
 	ctx, bucket, nodes := fakeCluster(t)
-	bucket.cluster.waits.of(kind{"b", "Get"}).onAnswer(waitFirst, time.Hour, time.Hour)
+	bucket.cluster.waits.of(kind{"b", "Get"}).onAnswer(waitFirst, time.Hour, time.Now())
 	nodes[0].behave(freeze)
 	ctx, cancel := context.WithTimeout(ctx, 6*time.Second)
 	defer cancel()
+	must(t, get(ctx, bucket))
+}
+
+func TestAFrozenNodeDoesNotLengthenTheWaitingTime(t *testing.T) {
+	ctx, bucket, nodes := fakeCluster(t)
+	waiting := bucket.cluster.waits.of(kind{"b", "Get"})
+	waiting.onAnswer(waitFirst, time.Millisecond, time.Now())
+	before := waiting.get()
+	nodes[0].behave(freeze)
+	must(t, get(ctx, bucket))
+	if waiting.get() != before {
+		t.Errorf("%v became %v", before, waiting.get())
+	}
+}
+
+func TestACopySaysHowManyAttemptsAreInFlight(t *testing.T) {
+	ctx, bucket, nodes := fakeCluster(t)
+	for _, n := range nodes {
+		n.behave(only("Get", func(ctx context.Context, method string) error {
+			if copies := metadata.ValueFromIncomingContext(ctx, "rejoin-copies"); len(copies) == 1 && copies[0] == "2" {
+				return nil
+			}
+			return freeze(ctx, method)
+		}))
+	}
 	must(t, get(ctx, bucket))
 }
 
@@ -229,19 +255,23 @@ func TestSlowHealthyNodesGetFewerThanOneRepeatInAHundred(t *testing.T) {
 func TestTheWaitingTimeFollowsItsRule(t *testing.T) {
 	const ms = time.Millisecond
 	var w waitingTime
-	for _, step := range []struct{ began, roundTrip, overall, wanted time.Duration }{
-		{250 * ms, 512 * ms, 512 * ms, 1024 * ms},
-		{1024 * ms, ms, ms, 1023 * ms},
-		{25 * ms, 30 * ms, 30 * ms, 1023 * ms},
-		{1000 * ms, ms, 2000 * ms, 3000 * ms},
-		{1000 * ms, time.Hour, time.Hour, 6000 * ms},
+	now := time.Now()
+	for _, step := range []struct{ began, roundTrip, pause, wanted time.Duration }{
+		{250 * ms, 512 * ms, 0, 1024 * ms},
+		{1024 * ms, ms, 0, 1023 * ms},
+		{25 * ms, 30 * ms, 0, 1023 * ms},
+		{1000 * ms, 2000 * ms, 0, 3000 * ms},
+		{1000 * ms, time.Hour, 0, 6000 * ms},
+		{6000 * ms, ms, time.Minute, 1500 * ms},
+		{1500 * ms, 100 * ms, time.Hour, 200 * ms},
 	} {
-		if w.onAnswer(step.began, step.roundTrip, step.overall); w.get() != step.wanted {
+		now = now.Add(step.pause)
+		if w.onAnswer(step.began, step.roundTrip, now); w.get() != step.wanted {
 			t.Errorf("%+v gave %v", step, w.get())
 		}
 	}
 	for range 10_000 {
-		w.onAnswer(w.get(), ms, ms)
+		w.onAnswer(w.get(), ms, now)
 	}
 	if w.get() != waitMin {
 		t.Errorf("quick answers gave %v", w.get())
@@ -356,7 +386,7 @@ func TestAnIdleOrClosedClientDoesNotProbe(t *testing.T) {
 	if more := nodes[0].count("Check") - probes; more != 0 {
 		t.Errorf("the idle client sent %d probes", more)
 	}
-	bucket.cluster.waits.probes.learned.Store(int64(time.Hour))
+	bucket.cluster.waits.probes.learned = time.Hour
 	endless := frozen.probe()
 	bucket.cluster.close()
 	await(ctx, t, "the probe has ended", func() bool { return endless.running.Err() != nil })

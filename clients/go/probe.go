@@ -153,7 +153,6 @@ func (l *link) check(ctx context.Context, wait time.Duration) *Error {
 	if failure := failureOf(err); err != nil && failure.reason == "" && !slices.Contains(requestAtFault, failure.code) {
 		return unavailable("UNREACHABLE", "%s does not respond: %s", l.node.address, failure.message)
 	}
-	roundTrip := time.Since(sentAt)
-	l.node.cluster.waits.probes.onAnswer(wait, roundTrip, roundTrip)
+	l.node.cluster.waits.probes.onAnswer(wait, time.Since(sentAt), time.Now())
 	return nil
 }

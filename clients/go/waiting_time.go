@@ -7,8 +7,8 @@ package rejoin
 
 import (
 	"cmp"
+	"math"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -18,6 +18,8 @@ const (
 	waitFirst = 250 * time.Millisecond
 	// An answer in time takes this part off.
 	waitDecay = 1024
+	// With few requests, it would otherwise take hours until a stall is forgotten.
+	waitHalfLife = 30 * time.Second
 	// One stall raises the time by at most this factor, however many requests it delays.
 	waitGrowthMax = 6
 	// With that of probes.
@@ -32,29 +34,34 @@ type kind struct {
 var ringKind = kind{method: "Ring"}
 
 type waitingTime struct {
-	// A time.Duration, or 0 before the first answer.
-	learned atomic.Int64
+	mutex sync.Mutex // Guards the fields below.
+	// 0 before the first answer.
+	learned    time.Duration
+	answeredAt time.Time
 }
 
 func (w *waitingTime) get() time.Duration {
-	return cmp.Or(time.Duration(w.learned.Load()), waitFirst)
+	return w.or(waitFirst)
 }
 
-// onAnswer learns from a request that began with the waiting time began. For a repeated read, overall counts from the
-// attempt that was late first; otherwise it is the round trip.
-func (w *waitingTime) onAnswer(began, roundTrip, overall time.Duration) {
-	for {
-		old := time.Duration(w.learned.Load())
-		next := old - old/waitDecay
-		if old == 0 {
-			next = 2 * roundTrip
-		} else if overall > began {
-			next = max(old, min(overall*3/2, waitGrowthMax*began))
-		}
-		if next = max(next, waitMin); next == old || w.learned.CompareAndSwap(int64(old), int64(next)) {
-			return
-		}
+func (w *waitingTime) or(unknown time.Duration) time.Duration {
+	w.mutex.Lock()
+	defer w.mutex.Unlock()
+	return cmp.Or(w.learned, unknown)
+}
+
+// onAnswer learns from a request that began with the waiting time began.
+func (w *waitingTime) onAnswer(began, roundTrip time.Duration, now time.Time) {
+	w.mutex.Lock()
+	defer w.mutex.Unlock()
+	old, next := w.learned, 2*roundTrip
+	if old != 0 && roundTrip > began {
+		next = max(old, min(roundTrip*3/2, waitGrowthMax*began))
+	} else if old != 0 {
+		faded := float64(old) * math.Exp2(-float64(now.Sub(w.answeredAt))/float64(waitHalfLife))
+		next = min(old-old/waitDecay, max(next, time.Duration(min(faded, float64(old)))))
 	}
+	w.learned, w.answeredAt = max(next, waitMin), now
 }
 
 type waitingTimes struct {
@@ -81,5 +88,5 @@ func (w *waitingTimes) of(wanted kind) *waitingTime {
 // forProbe lets the ring stand in until a probe is answered. The first probe of a client that only reads may be the
 // one that has to find a dead connection.
 func (w *waitingTimes) forProbe() time.Duration {
-	return cmp.Or(time.Duration(w.probes.learned.Load()), min(w.of(ringKind).get(), waitFirst))
+	return w.probes.or(min(w.of(ringKind).get(), waitFirst))
 }

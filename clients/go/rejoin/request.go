@@ -14,12 +14,16 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
+
+	"google.golang.org/grpc/metadata"
 )
 
 const (
-	attemptsMax = 16
+	copiesHeader = "rejoin-copies"
+	attemptsMax  = 16
 	// The first pause between two attempts; it doubles up to the maximum.
 	backoffFirst = 10 * time.Millisecond
 	backoffMax   = 500 * time.Millisecond
@@ -66,15 +70,13 @@ type request[R any] struct {
 	leading *attempt
 	// The goroutines that make attempts.
 	running   int
-	lateSince time.Time
 	reply     R
 	failed    *Error
 	isSettled bool
 }
 
 type attempt struct {
-	link      *link
-	startedAt time.Time
+	link *link
 }
 
 // ask tries nodes until send succeeds, an error forbids another attempt, or attempts or time are used up. For a read,
@@ -180,6 +182,7 @@ func (r *request[R]) choose(ctx context.Context) (n *node, failed *Error) {
 func (r *request[R]) attempt(ctx context.Context, n *node, a *attempt) (reply R, failed *Error) {
 	r.mutex.Lock()
 	r.leading = a
+	copies := r.running - 1
 	r.mutex.Unlock()
 	if r.isLongPoll {
 		return r.poll(ctx, n)
@@ -189,8 +192,7 @@ func (r *request[R]) attempt(ctx context.Context, n *node, a *attempt) (reply R,
 		return reply, unavailable("", "the request found no room at %s, and was not sent", n.address)
 	}
 	defer a.link.leave()
-	a.startedAt = time.Now()
-	sentAt, connecting := a.startedAt, a.link.timeToConnect()
+	sentAt, connecting := time.Now(), a.link.timeToConnect()
 	r.timers.Add(1)
 	timer := time.AfterFunc(connecting+r.wait, func() {
 		defer r.timers.Done()
@@ -201,21 +203,27 @@ func (r *request[R]) attempt(ctx context.Context, n *node, a *attempt) (reply R,
 			sentAt = time.Now()
 		}
 		var err error
-		reply, err = r.send(ctx, a.link)
+		reply, err = r.send(withCopies(ctx, copies), a.link)
 		failed = errorOf(err, r.effect)
 	}
 	if timer.Stop() {
 		r.timers.Done()
 	}
 	r.cluster.onOutcome(ctx, a.link, failed)
-	if failed == nil || failed.isAnswer() && failed.Reason != overloaded {
-		r.mutex.Lock()
-		since := cmp.Or(r.lateSince, sentAt)
-		r.mutex.Unlock()
+	// A copy that wins shows that a node was silent, not how long answers take.
+	if copies == 0 && (failed == nil || failed.isAnswer() && failed.Reason != overloaded) {
 		now := time.Now()
-		r.waiting.onAnswer(r.began, now.Sub(sentAt), now.Sub(since))
+		r.waiting.onAnswer(r.began, now.Sub(sentAt), now)
 	}
 	return reply, failed
+}
+
+// withCopies says how many earlier attempts are in flight, so that the node can hold back a large reply.
+func withCopies(ctx context.Context, copies int) context.Context {
+	if copies == 0 {
+		return ctx
+	}
+	return metadata.AppendToOutgoingContext(ctx, copiesHeader, strconv.Itoa(copies))
 }
 
 // poll starts again if the node's connections are replaced, and ends if the node is left.
@@ -244,9 +252,6 @@ func (r *request[R]) onLate(ctx context.Context, a *attempt) {
 	if r.isSentAlone() {
 		return
 	}
-	r.mutex.Lock()
-	r.lateSince = cmp.Or(r.lateSince, a.startedAt)
-	r.mutex.Unlock()
 	if deadline, _ := ctx.Deadline(); r.survey == nil && !r.cluster.retries.tryRepeat() {
 		sleep(ctx, time.Until(deadline)/2)
 	}

@@ -20,6 +20,7 @@ class StandIn:
         self.name = name
         self.calls: Counter[str] = Counter()
         self.connections = 0
+        self.copies: list[str | None] = []
         self.hanging: set[str] = set()
         self.refusals: dict[str, str] = {}
         self.codes: dict[str, grpc.StatusCode] = {}
@@ -64,6 +65,8 @@ class StandIn:
 
     def _handler(self, method: str, reply: Callable[[], bytes]) -> Callable[[bytes, Any], Awaitable[bytes]]:
         async def handle(request: bytes, context: Any) -> bytes:
+            if method == "Get":
+                self.copies.append(dict(context.invocation_metadata()).get("rejoin-copies"))
             await self._arrive(method)
             if method in self.codes:
                 await context.abort(self.codes[method], "from a proxy")
@@ -125,4 +128,5 @@ async def three_nodes() -> AsyncIterator[tuple[aio.Bucket, list[StandIn]]]:
             member.liveness.on_answer(member.liveness.answered_at)
         for node in nodes:
             node.calls.clear()
+            node.copies.clear()
         yield bucket, nodes

@@ -62,6 +62,7 @@ async def test_a_late_read_still_takes_the_answer_of_its_first_node(bucket: aio.
         node.hanging = {"Get"}
     read = asyncio.create_task(bucket.get("k"))
     await until(lambda: all(node.calls["Get"] for node in nodes))
+    assert {None, "1", "2"} <= {copies for node in nodes for copies in node.copies}
     nodes[0].hanging.clear()
     assert (await read).context == b"n1"
     await until(lambda: all(node.link.slots._value == REQUESTS_MAX for node in bucket._cluster.members.values()))
@@ -137,6 +138,16 @@ async def test_without_a_budget_a_late_read_waits_half_of_its_time(bucket: aio.B
     assert (await hurried).context != b"n1"
     assert not patient.done()
     patient.cancel()
+
+
+@scenario
+async def test_a_frozen_node_does_not_lengthen_the_waiting_time(bucket: aio.Bucket, nodes: list[StandIn]) -> None:
+    waiting = bucket._cluster._waiting_times["b", "Get"]
+    waiting.on_answer(0.001, waiting.seconds)
+    before = waiting.seconds
+    nodes[0].freeze()
+    await bucket.get("k")
+    assert waiting.seconds == before
 
 
 @scenario

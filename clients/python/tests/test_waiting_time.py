@@ -26,13 +26,17 @@ class Clock(selectors.SelectSelector):
         return []
 
 
-def test_a_waiting_time_follows_the_answers() -> None:
+def test_a_waiting_time_follows_the_answers(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("time.monotonic", lambda: 0)
     time = WaitingTime()
     assert time.seconds == 0.25
     steps = [(0.512, 0.25, 1.024), (0.1, 1.024, 1.023), (2, 1.023, 3), (1.5, 1.023, 3), (100, 3, 18)]
     for round_trip, began_with, expected in steps:
         time.on_answer(round_trip, began_with)
         assert time.seconds == pytest.approx(expected)
+    monkeypatch.setattr("time.monotonic", lambda: 60)
+    time.on_answer(0.001, 18)
+    assert time.seconds == pytest.approx(4.5)
     for _ in range(10_000):
         time.on_answer(0.001, time.seconds)
     assert time.seconds == 0.025

@@ -16,6 +16,7 @@ import type { WaitingTime, WaitingTimes } from "./waiting-times.js";
 const CONNECT_MS_MAX = 2_000;
 /** The answers of a node that cannot serve for now. */
 const SICK_REASONS = ["NOT_STORED", "TOO_FEW_REPLICAS", "TOO_FEW_PRIMARIES", "STOPPING", "OUTCOME_UNKNOWN"];
+const COPIES_HEADER = "rejoin-copies";
 const SPARES_MAX = 256;
 
 /** Those of reads that have succeeded. In Node, a new one costs more than all else that a call does here. */
@@ -39,6 +40,8 @@ interface Flight {
   /** Absent if nothing could cancel it. */
   readonly controller: AbortController | undefined;
   readonly sentAt: number;
+  /** The earlier attempts that were in flight when it was sent. */
+  readonly copies: number;
   /** It has ended, or the call has left it. */
   isOver: boolean;
   error?: RejoinError;
@@ -60,8 +63,6 @@ export class Call<T> {
   #isFirstRound = true;
   #pauses = 0;
   #repeats = 0;
-  /** When the attempt was sent that was late first, if this is a read. */
-  #lateSentAt: number | undefined;
   /** The next attempt is due at once, because a connection was replaced. */
   #mustRestart = false;
   #outcome: { result: T } | { error: unknown } | undefined;
@@ -146,7 +147,7 @@ export class Call<T> {
     const { effect, longPoll, signal } = this.#plan;
     const isCancellable = effect === "read" || longPoll || signal;
     const controller = isCancellable ? (spareControllers.pop() ?? new AbortController()) : undefined;
-    const flight: Flight = { peer, controller, sentAt: performance.now(), isOver: false };
+    const flight: Flight = { peer, controller, sentAt: performance.now(), copies: this.#inFlight(), isOver: false };
     this.#untried = this.#untried.filter((url) => url !== peer.url);
     this.#mustRestart = false;
     this.#flights.push(flight);
@@ -161,7 +162,9 @@ export class Call<T> {
     try {
       if (this.#plan.effect === "write") await this.#connect(link.channel, controller?.signal);
       const isAlone = flight !== this.#flights[0];
-      const attempt = { timeoutMs: this.#attemptMs(), signal: controller?.signal, isAlone };
+      const attempt: Attempt = { timeoutMs: this.#attemptMs(), signal: controller?.signal, isAlone };
+      // The node then holds back a large reply.
+      if (flight.copies > 0 && !link.channel.isOfPage) attempt.headers = { [COPIES_HEADER]: `${flight.copies}` };
       const result = await this.#send(link.channel, attempt);
       if (!flight.isOver) this.#onAnswer(flight, link);
       this.#outcome ??= { result };
@@ -206,9 +209,10 @@ export class Call<T> {
     }
     if (effect === "read" || longPoll) flight.unlisten = flight.peer.listen((event) => this.#onEvent(flight, event));
     if (effect !== "read") return this.#until(isDone);
-    this.#lateSentAt ??= flight.sentAt;
     this.#repeats++;
-    if (!this.#fleet.retries.tryRepeat()) await this.#until(isDone, this.#leftMs() / 2);
+    // No node holds back the replies to a page, and more than two large ones would congest a slow link.
+    const isCrowded = flight.peer.channel.isOfPage && this.#inFlight() > 1;
+    if (isCrowded || !this.#fleet.retries.tryRepeat()) await this.#until(isDone, this.#leftMs() / 2);
   }
 
   /** Reacts to the node of a late read or of a feed. */
@@ -252,13 +256,14 @@ export class Call<T> {
     return this.#until(() => this.#flights.every(({ isOver }) => isOver), limitMs);
   }
 
-  #onAnswer({ peer, sentAt }: Flight, link: Link, reason = ""): void {
+  #onAnswer({ peer, sentAt, copies }: Flight, link: Link, reason = ""): void {
     peer.onAnswer(SICK_REASONS.includes(reason));
     if (reason === OVERLOADED) this.#fleet.retries.onOverloaded();
     if (this.#plan.longPoll) return;
     link.answeredAt = performance.now();
-    if (reason === OVERLOADED) return;
-    this.#time.onAnswer(link.answeredAt - (this.#lateSentAt ?? sentAt), this.#waitMs);
+    // A copy that wins shows that a node was silent, not how long answers take.
+    if (reason === OVERLOADED || copies > 0) return;
+    this.#time.onAnswer(link.answeredAt - sentAt, this.#waitMs);
     // A client that only reads sends its first probe when it is in trouble. No request is quicker than a probe.
     this.#fleet.waitingTimes.probes.guessAtMost(this.#time.ms);
   }
@@ -294,6 +299,10 @@ export class Call<T> {
     flight.isOver = true;
     flight.unlisten?.();
     flight.controller?.abort();
+  }
+
+  #inFlight(): number {
+    return this.#flights.reduce((count, { isOver }) => count + Number(!isOver), 0);
   }
 
   #leftMs(): number {

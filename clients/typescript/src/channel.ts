@@ -33,8 +33,9 @@ export type Token = string | (() => string | Promise<string>);
 export interface Attempt {
   timeoutMs: number;
   signal?: AbortSignal;
-  /** It repeats a late read, so it must not share a stream, which may be what is stuck. */
+  /** It is not the first, so it must not share a stream, which a proxy keeps at the node that failed or is late. */
   isAlone?: boolean;
+  headers?: Record<string, string>;
 }
 
 /** The reply to the request at `index` of a batch. */
@@ -60,6 +61,8 @@ export type KeyCalls = {
 };
 
 export interface Channel {
+  /** An earlier release would refuse a page's request with a header that it does not know. */
+  readonly isOfPage?: boolean;
   readonly url: string;
   readonly kv: KeyCalls;
   /** For unary and server-streaming methods. */

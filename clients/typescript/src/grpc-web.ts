@@ -27,6 +27,7 @@ const REACHABLE_MS = 1_000;
 const WATCH_SILENCE_MS_MAX = 15_000;
 
 export class GrpcWebChannel implements Channel {
+  readonly isOfPage = true;
   readonly transport: Transport;
   readonly kv: KeyCalls;
   readonly #token: Token | undefined;

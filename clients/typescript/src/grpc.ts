@@ -101,9 +101,9 @@ export class GrpcChannel implements Channel {
     this.#session.withdrawWaiting();
   }
 
-  async batchGet(requests: GetRequest[], { signal, timeoutMs }: Attempt) {
+  async batchGet(requests: GetRequest[], { signal, timeoutMs, headers }: Attempt) {
     const input = createAsyncIterable(requests);
-    return repliesOf((await this.transport.stream(Kv.method.batchGet, signal, timeoutMs, undefined, input)).message);
+    return repliesOf((await this.transport.stream(Kv.method.batchGet, signal, timeoutMs, headers, input)).message);
   }
 
   async batchPut(requests: PutRequest[], { signal, timeoutMs }: Attempt) {

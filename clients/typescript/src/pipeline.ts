@@ -35,7 +35,10 @@ export class Pipeline implements KeyCalls {
   }
 
   #method<I extends DescMessage, O extends DescMessage>(method: DescMethodUnary<I, O>, number: PipelineMethod) {
-    return async (request: MessageShape<I>, { timeoutMs, signal, isAlone }: Attempt): Promise<MessageShape<O>> => {
+    return async (
+      request: MessageShape<I>,
+      { timeoutMs, signal, isAlone, headers }: Attempt,
+    ): Promise<MessageShape<O>> => {
       const deadline = performance.now() + timeoutMs;
       const left = () => ({ timeoutMs: Math.ceil(deadline - performance.now()), signal });
       const token = await currentToken(this.#token);
@@ -51,7 +54,7 @@ export class Pipeline implements KeyCalls {
         const leftMs = left().timeoutMs;
         if (leftMs <= 0 || signal?.aborted) throw new NotSent(new Error("the request ended before it was sent"));
         return (
-          await this.#channel.transport.unary(method, signal, leftMs, undefined, request as never, withToken(token))
+          await this.#channel.transport.unary(method, signal, leftMs, headers, request as never, withToken(token))
         ).message;
       } finally {
         this.#inProgress--;

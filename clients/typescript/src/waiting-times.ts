@@ -9,11 +9,14 @@ const DECAY = 1 - 1 / 1024;
 const MARGIN = 1.5;
 /** Limits what one stall can add. */
 const GROWTH_MAX = 6;
+/** With few requests, it would otherwise take hours until a stall is forgotten. */
+const HALF_LIFE_MS = 30_000;
 const KINDS_MAX = 1_024;
 
 export class WaitingTime {
   #ms: number | undefined;
   #guessMs = FIRST_MS;
+  #answeredAt = 0;
 
   get ms(): number {
     return this.#ms ?? this.#guessMs;
@@ -21,8 +24,11 @@ export class WaitingTime {
 
   /** `beganWithMs` is the waiting time at the start of the request. */
   onAnswer(roundTripMs: number, beganWithMs: number): void {
+    const now = performance.now();
+    const fadedMs = Math.max(this.ms * 0.5 ** ((now - this.#answeredAt) / HALF_LIFE_MS), 2 * roundTripMs);
+    this.#answeredAt = now;
     if (this.#ms === undefined) this.#ms = 2 * roundTripMs;
-    else if (roundTripMs <= beganWithMs) this.#ms *= DECAY;
+    else if (roundTripMs <= beganWithMs) this.#ms = Math.min(this.#ms * DECAY, fadedMs);
     else this.#ms = Math.max(this.#ms, Math.min(MARGIN * roundTripMs, GROWTH_MAX * beganWithMs));
     this.#ms = Math.max(this.#ms, WAIT_MS_MIN);
   }

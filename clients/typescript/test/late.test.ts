@@ -75,7 +75,8 @@ function simulate(t: TestContext) {
   return world;
 }
 
-test("a waiting time follows the round trips", () => {
+test("a waiting time follows the round trips", async (t) => {
+  const run = useClock(t);
   const time = new WaitingTime();
   const after = (roundTripMs: number, beganWithMs = time.ms) => {
     time.onAnswer(roundTripMs, beganWithMs);
@@ -85,6 +86,8 @@ test("a waiting time follows the round trips", () => {
     [time.ms, after(512), after(1), after(2_000), after(1e6), after(200, 100)],
     [250, 1_024, 1_023, 3_000, 18_000, 18_000],
   );
+  await run(sleep(60_000));
+  assert.equal(after(1), 4_500);
   for (let answers = 0; answers < 10_000; answers++) after(1);
   assert.equal(time.ms, 25);
 });
@@ -127,6 +130,30 @@ test("a waiting time beyond the timeout fails no read", async (t) => {
   const world = simulate(t);
   world.frozen.add(A);
   assert.equal(await world.run(world.request({ ...READ, timeoutMs: 100 })), B);
+});
+
+test("one freeze after another does not lengthen the waiting time", async (t) => {
+  const world = simulate(t);
+  await world.warmUp(READ);
+  for (let freezes = 0; freezes < 12; freezes++) {
+    world.frozen.add(A);
+    const start = performance.now();
+    await world.run(world.request(READ));
+    assert.ok(performance.now() - start < 35, `freeze ${freezes}`);
+    world.frozen.clear();
+    await world.run(sleep(3_000).then(() => world.repeat(5, READ)));
+  }
+});
+
+test("a copy says how many attempts are in flight", async (t) => {
+  const world = simulate(t);
+  const copies: unknown[] = [];
+  await world.run(
+    world.nodes.call(READ, async (_channel, { headers, signal }) => {
+      if (copies.push(headers?.["rejoin-copies"]) < 3) await sleep(60_000, signal);
+    }),
+  );
+  assert.deepEqual(copies, [undefined, "1", "2"]);
 });
 
 test("only the first attempt may use a shared stream", async (t) => {

@@ -8,13 +8,13 @@ use crate::error::Error;
 use crate::lateness::WaitingTime;
 use crate::liveness::{feed_must_move, find_responsive};
 use crate::membership::Membership;
-use crate::node_channel::NodeChannel;
+use crate::node_channel::{EarlierAttempts, NodeChannel};
 use crate::node_health::DoubtCause;
 use crate::placement::{RouteRequest, Target};
 use crate::retry::{Judged, backoff, is_overloaded, is_wrong_cluster, lacks_quorum, needs_time};
-use futures_util::StreamExt as _;
 use futures_util::future::OptionFuture;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use rejoin_core::limits::CLIENT_ATTEMPTS_MAX;
 use rejoin_wire::pipeline::UnaryRequest;
 use std::sync::Arc;
@@ -41,13 +41,12 @@ pub struct NodeAttempt {
     pub line: Arc<NodeChannel>,
     /// How long the answer may take.
     pub left: Duration,
-    /// An earlier attempt has failed or is late. Behind a proxy, a shared stream would lead to the same node.
-    is_repeat: bool,
+    pub earlier: EarlierAttempts,
 }
 
 impl NodeAttempt {
     pub async fn call<Q: UnaryRequest>(self, message: &Q) -> Result<Q::Response, Status> {
-        self.line.call(message, self.left, !self.is_repeat).await
+        self.line.call(message, self.left, self.earlier).await
     }
 }
 
@@ -135,35 +134,41 @@ impl<'a> Attempts<'a> {
         mut accept: impl FnMut(T, Target) -> Result<U, Error>,
     ) -> Result<U, Error> {
         let membership = self.membership;
-        let start = |turn: Turn, left, is_repeat| {
+        let start = |turn: Turn, left, count: u32, in_flight: usize| {
             let line = Arc::clone(turn.feed_line.as_ref().unwrap_or(&turn.line));
             let sent = send(NodeAttempt {
                 line,
                 left,
-                is_repeat,
+                earlier: EarlierAttempts {
+                    exist: count > 1,
+                    in_flight,
+                },
             });
             finish(membership, turn, sent)
+                .map(move |(turn, outcome)| (turn, outcome, in_flight > 0))
         };
         let mut flying = FuturesUnordered::new();
         while let Some(turn) = self.next_turn().await {
             let waiting_time = self.waiting_time().map(|it| it.get().min(self.left() / 2));
             let mut flight = Flight::new(waiting_time, &turn.line);
-            flying.push(start(turn, self.left(), self.count > 1));
+            flying.push(start(turn, self.left(), self.count, 0));
             while !flying.is_empty() {
                 let alarm = OptionFuture::from(flight.wakes_at.map(|at| sleep_until(at.into())));
-                let (turn, outcome) = tokio::select! {
+                let (turn, outcome, is_copy) = tokio::select! {
                     biased;
                     Some(ended) = flying.next() => ended,
                     Some(()) = alarm => {
                         if let Some(turn) = self.on_late(&mut flight) {
-                            flying.push(start(turn, self.left(), true));
+                            flying.push(start(turn, self.left(), self.count, flying.len()));
                         }
                         continue;
                     }
                 };
+                // A copy that wins shows that a node was silent, not how long answers take.
+                let measured = (!is_copy).then_some(&flight);
                 match outcome {
                     Ok(reply) => {
-                        self.on_answer(&turn.line, &flight);
+                        self.on_answer(&turn.line, measured);
                         match accept(reply, turn.target) {
                             Ok(accepted) => return Ok(accepted),
                             Err(error) => self.last = Some((error, true)),
@@ -171,7 +176,7 @@ impl<'a> Attempts<'a> {
                     }
                     Err(status) => {
                         let judged = judge(&turn.target.url, &status);
-                        self.on_failure(&turn, &flight, &status, judged)?;
+                        self.on_failure(&turn, measured, &status, judged)?;
                     }
                 }
                 if self.pause == Pause::IfTried && self.has_untried() {
@@ -313,10 +318,10 @@ impl<'a> Attempts<'a> {
         })
     }
 
-    fn on_answer(&self, line: &NodeChannel, flight: &Flight) {
+    fn on_answer(&self, line: &NodeChannel, measured: Option<&Flight>) {
         line.on_answer();
-        if let Some(time) = self.waiting_time() {
-            time.on_answer(flight.since.elapsed(), flight.waiting_time);
+        if let Some((time, flight)) = self.waiting_time().zip(measured) {
+            time.on_answer(flight.since, Instant::now(), flight.waiting_time);
         }
     }
 
@@ -324,7 +329,7 @@ impl<'a> Attempts<'a> {
     fn on_failure(
         &mut self,
         turn: &Turn,
-        flight: &Flight,
+        measured: Option<&Flight>,
         status: &Status,
         judged: Judged,
     ) -> Result<(), Error> {
@@ -347,7 +352,7 @@ impl<'a> Attempts<'a> {
                 self.pause = Pause::Longest;
             }
         } else {
-            self.on_answer(&turn.line, flight);
+            self.on_answer(&turn.line, measured);
         }
         if !judged.may_go_on {
             return Err(judged.error);

@@ -7,14 +7,15 @@
 
 use rejoin_core::limits::CLIENT_BUCKETS_MAX;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Longer than the usual pauses of a busy machine.
 const SHORTEST: Duration = Duration::from_millis(25);
 /// Until the first answer, which may have to wait for a connection.
 const UNKNOWN: Duration = Duration::from_millis(250);
+/// With few requests, it would otherwise take hours until a pause is forgotten.
+const HALF_LIFE: Duration = Duration::from_secs(30);
 
 /// The requests of a bucket that take similar times.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,32 +29,32 @@ pub enum TimedMethod {
     Describe,
 }
 
-/// The waiting time of one kind of request, in nanoseconds; 0 before the first answer.
+/// The waiting time of one kind of request, and when its last answer came. Never held over an await.
 #[derive(Debug, Default)]
-pub struct WaitingTime(AtomicU64);
+pub struct WaitingTime(Mutex<Option<(Duration, Instant)>>);
 
 impl WaitingTime {
     pub fn get(&self) -> Duration {
-        match self.0.load(Relaxed) {
-            0 => UNKNOWN,
-            nanos => Duration::from_nanos(nanos),
-        }
+        let learnt = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        learnt.map_or(UNKNOWN, |(time, _)| time)
     }
 
     /// Learns from a request that was sent when the waiting time was `waited`.
-    pub fn on_answer(&self, round_trip: Duration, waited: Duration) {
-        let adjust = |nanos| {
-            let old = Duration::from_nanos(nanos);
-            let new = if nanos == 0 {
-                round_trip * 2
-            } else if round_trip <= waited {
-                old - old / 1024
-            } else {
-                old.max((round_trip * 3 / 2).min(waited * 6))
-            };
-            Some(new.max(SHORTEST).as_nanos() as u64)
+    pub fn on_answer(&self, sent_at: Instant, now: Instant, waited: Duration) {
+        let round_trip = now.saturating_duration_since(sent_at);
+        let mut learnt = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let new = match *learnt {
+            None => round_trip * 2,
+            Some((old, at)) if round_trip <= waited => {
+                let halvings = now
+                    .saturating_duration_since(at)
+                    .div_duration_f64(HALF_LIFE);
+                let faded = old.mul_f64((-halvings).exp2()).max(round_trip * 2);
+                faded.min(old - old / 1024)
+            }
+            Some((old, _)) => old.max((round_trip * 3 / 2).min(waited * 6)),
         };
-        let _ = self.0.fetch_update(Relaxed, Relaxed, adjust);
+        *learnt = Some((new.max(SHORTEST), now));
     }
 }
 
@@ -82,6 +83,22 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
+    fn answer(time: &WaitingTime, round_trip: Duration, waited: Duration) {
+        let sent_at = Instant::now();
+        time.on_answer(sent_at, sent_at + round_trip, waited);
+    }
+
+    #[test]
+    fn rare_answers_forget_a_pause_too() {
+        let (time, start) = (WaitingTime::default(), Instant::now());
+        time.on_answer(start, start + MS * 400, UNKNOWN);
+        let later = start + MS * 400 + HALF_LIFE * 2;
+        time.on_answer(later - MS, later, time.get());
+        assert_eq!(time.get(), MS * 200);
+        time.on_answer(later + HALF_LIFE, later + HALF_LIFE + MS * 80, time.get());
+        assert_eq!(time.get(), MS * 160);
+    }
+
     #[test]
     fn few_requests_are_late_whatever_share_of_them_is_slow() {
         for slow_one_in in [1, 2, 10, 100, 1_000] {
@@ -91,7 +108,7 @@ mod tests {
                     MS * if number % slow_one_in == 0 { 120 } else { 1 },
                     time.get(),
                 );
-                time.on_answer(round_trip, waited);
+                answer(&time, round_trip, waited);
                 round_trip > waited
             });
             let late = late.count();
@@ -103,10 +120,10 @@ mod tests {
     fn pause_has_a_bounded_effect_that_wears_off() {
         let time = WaitingTime::default();
         assert_eq!(time.get(), UNKNOWN);
-        time.on_answer(MS, UNKNOWN);
-        (0..1_000).for_each(|_| time.on_answer(MS * 60_000, SHORTEST));
+        answer(&time, MS, UNKNOWN);
+        (0..1_000).for_each(|_| answer(&time, MS * 60_000, SHORTEST));
         assert_eq!(time.get(), SHORTEST * 6);
-        (0..2_000).for_each(|_| time.on_answer(MS, time.get()));
+        (0..2_000).for_each(|_| answer(&time, MS, time.get()));
         assert_eq!(time.get(), SHORTEST);
     }
 }

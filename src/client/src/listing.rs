@@ -85,8 +85,13 @@ async fn fetch(
     asked: &proto::ListKeysRequest,
     deadline: Instant,
 ) -> Result<proto::ListKeysResponse, Error> {
-    let send = |NodeAttempt { line, left, .. }| {
-        let asked = timed(asked.clone(), left);
+    let send = |NodeAttempt {
+                    line,
+                    left,
+                    earlier,
+                }| {
+        let mut asked = timed(asked.clone(), left);
+        earlier.mention(&mut asked);
         async move { within(left, line.kv().list_keys(asked)).await }
     };
     let kind = (asked.bucket.as_str(), TimedMethod::List);

@@ -12,6 +12,7 @@ use prost::Message;
 use rejoin_core::limits::{
     CLIENT_CONNECT_MS, CLIENT_REQUESTS_PER_NODE_MAX, CLIENT_RING_BYTES_MAX, GET_BYTES_MAX,
 };
+use rejoin_wire::copies::COPIES_HEADER;
 use rejoin_wire::pipeline::UnaryRequest;
 use rejoin_wire::proto::v1::buckets_client::BucketsClient;
 use rejoin_wire::proto::v1::cluster_client::ClusterClient;
@@ -54,6 +55,25 @@ pub struct NodeConnection {
     /// None: all calls are unary.
     pipeline: Option<CallPipeline>,
     opened_at: Instant,
+}
+
+/// What became of the earlier attempts of a request.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct EarlierAttempts {
+    /// Then the call shares no stream, which a proxy keeps at the node that has failed or is late.
+    pub exist: bool,
+    pub in_flight: usize,
+}
+
+impl EarlierAttempts {
+    /// Lets the node hold back a large reply, of which a copy may be on its way.
+    pub fn mention<T>(self, request: &mut Request<T>) {
+        if self.in_flight > 0 {
+            request
+                .metadata_mut()
+                .insert(COPIES_HEADER, self.in_flight.into());
+        }
+    }
 }
 
 /// How a probe has ended.
@@ -111,18 +131,19 @@ impl NodeChannel {
         &self,
         message: &Q,
         timeout: Duration,
-        may_share_stream: bool,
+        earlier: EarlierAttempts,
     ) -> Result<Q::Response, Status> {
         let deadline = Instant::now() + timeout;
         let is_concurrent = self.places.available_permits() + 1 < CLIENT_REQUESTS_PER_NODE_MAX;
         let connection = self.connection();
         let call = async {
-            if let Some(pipeline) = connection.pipeline.as_ref().filter(|_| may_share_stream)
+            if let Some(pipeline) = connection.pipeline.as_ref().filter(|_| !earlier.exist)
                 && let Some(outcome) = pipeline.call(message, deadline, is_concurrent).await
             {
                 return outcome;
             }
             let mut request = Request::new(message.clone());
+            earlier.mention(&mut request);
             // A node refuses a timeout of zero as malformed.
             let left = deadline.saturating_duration_since(Instant::now());
             request.set_timeout(left.max(Duration::from_nanos(1)));
@@ -142,8 +163,9 @@ impl NodeChannel {
         let (sent_at, waiting_time) = (Instant::now(), self.probe_time.get());
         let end = self.race_connections(waiting_time).await;
         if end == ProbeEnd::Answered {
-            self.probe_time.on_answer(sent_at.elapsed(), waiting_time);
-            self.health().on_probe_answered(Instant::now());
+            let now = Instant::now();
+            self.probe_time.on_answer(sent_at, now, waiting_time);
+            self.health().on_probe_answered(now);
         } else {
             self.doubt(DoubtCause::Failed);
         }

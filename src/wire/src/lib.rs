@@ -9,6 +9,7 @@ pub mod activation;
 mod attestation;
 pub mod bucket;
 pub mod bucket_update;
+pub mod copies;
 pub mod feed_cursor;
 mod feed_query;
 pub mod fingerprints;

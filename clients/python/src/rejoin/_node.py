@@ -38,8 +38,10 @@ FEED_DOUBT_S = 0.5
 TICK_S = 0.1
 
 T = TypeVar("T")
-# Set during every attempt after the first. A proxy keeps a shared stream at the node that failed or is late.
-is_repeat = ContextVar("is_repeat", default=False)
+COPIES_HEADER = "rejoin-copies"
+# During every attempt after the first: how many earlier ones are in flight. Such an attempt shares no stream, which a
+# proxy keeps at the node that failed or is late.
+earlier_in_flight: ContextVar[int | None] = ContextVar("earlier_in_flight", default=None)
 
 
 class MovedError(Exception):
@@ -84,7 +86,9 @@ class Node:
     @property
     def metadata(self) -> Headers:
         """What a call that starts now must carry."""
-        return self.metadata_for(self._origin.pinned)
+        headers = self.metadata_for(self._origin.pinned)
+        # The node then holds back a large reply.
+        return (*headers, (COPIES_HEADER, str(copies))) if (copies := earlier_in_flight.get()) else headers
 
     def metadata_for(self, origin: str) -> Headers:
         return (*self._authorization, (ORIGIN_HEADER, origin)) if origin else self._authorization
@@ -145,7 +149,7 @@ class Node:
 
     async def call(self, method: Method[Reply], request: Message, timeout: float) -> Reply:
         """Makes one call that holds a slot: over the shared stream if that takes it, or else as a unary call."""
-        connection, pipeline = self.link.connection, None if is_repeat.get() else self.link.pipeline
+        connection, pipeline = self.link.connection, self.link.pipeline if earlier_in_flight.get() is None else None
         self._calls_in_progress += 1
         try:
             if pipeline and (stream := pipeline.stream(may_open=self._calls_in_progress > 1)):

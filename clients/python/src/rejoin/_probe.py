@@ -32,7 +32,7 @@ async def probe(
     wait = waiting.seconds
     timeout = CONNECTION_WAITS * wait + patience
 
-    async def check(link: Link) -> Link | RejoinError:
+    async def check(link: Link, is_rival: bool = False) -> Link | RejoinError:
         # The race ends first.
         if not await link.connection.connect(2 * timeout):
             return link.connection.unreachable()
@@ -41,6 +41,9 @@ async def probe(
             await link.connection.check_health(2 * timeout, metadata)
         except AioRpcError as error:
             failure = Failure.of_call(error)
+            # The old connection is dead even if the address now leads to another cluster.
+            if is_rival and failure.reason == WRONG_CLUSTER:
+                return link
             # Writes must still work behind a proxy that does not pass health checks on.
             if failure.reason == WRONG_CLUSTER or not failure.blames_request():
                 return UnavailableError(failure.message, failure.reason)
@@ -54,7 +57,7 @@ async def probe(
             on_late()
         if (await asyncio.wait(checks, timeout=CONNECTION_WAITS * wait - late_after))[0]:
             return checks[0].result()
-        checks.append(asyncio.create_task(check(dial())))
+        checks.append(asyncio.create_task(check(dial(), is_rival=True)))
         for ending in asyncio.as_completed(checks, timeout=patience):
             try:
                 outcome = await ending

@@ -27,7 +27,7 @@ from rejoin._errors import (
     may_try_another_node,
 )
 from rejoin._link import Link
-from rejoin._node import CONNECT_S, MovedError, Node, is_repeat
+from rejoin._node import CONNECT_S, MovedError, Node, earlier_in_flight
 from rejoin._probe import CONNECTION_WAITS
 from rejoin._routing import Route
 from rejoin._waiting_time import WAIT_S_MIN, WaitingTime
@@ -85,8 +85,6 @@ class Request(Generic[T]):
         # The nodes that have an attempt in flight.
         self._asked: list[Node] = []
         self._attempts = 0
-        # When the first late attempt began.
-        self._late_since: float | None = None
         self._late_at: list[Node] = []
         # The timer of the latest attempt.
         self._timer: asyncio.TimerHandle | None = None
@@ -216,7 +214,7 @@ class Request(Generic[T]):
             if link is not node.link:
                 raise MovedError
             sent_at = time.monotonic()
-            self._set_timer(self._wait_s * (1 << turn), self._on_due, node, link, sent_at)
+            self._set_timer(self._wait_s * (1 << turn), self._on_due, node, link)
             return await self._exchange(node, link, sent_at)
         finally:
             if turn == len(self._repeats):
@@ -225,9 +223,7 @@ class Request(Generic[T]):
             link.slots.release()
 
     async def _connect(self, node: Node, link: Link, turn: int) -> None:
-        self._set_timer(
-            CONNECTION_WAITS * self._cluster.probe_time.seconds * (1 << turn), self._on_late, node, link, None
-        )
+        self._set_timer(CONNECTION_WAITS * self._cluster.probe_time.seconds * (1 << turn), self._on_late, node, link)
         try:
             await node.connect(link.connection, min(self._deadline - time.monotonic(), CONNECT_S))
         except UnavailableError as error:
@@ -238,14 +234,18 @@ class Request(Generic[T]):
     async def _exchange(self, node: Node, link: Link, sent_at: float | None) -> T:
         if (left := self._deadline - time.monotonic()) <= 0:
             raise UnavailableError(f"the time was up before {node.address} was asked", "DEADLINE")
+        copies = max(len(self._asked) - 1, 0)
+        if copies:
+            # A copy that wins shows that a node was silent, not how long answers take.
+            sent_at = None
         try:
-            outer = is_repeat.set(self._attempts > 1)
+            outer = earlier_in_flight.set(copies if self._attempts > 1 else None)
             try:
                 reply = await self._send(node, left)
             except AioRpcError as error:
                 raise Failure.of_call(error).error(self._effect) from error
             finally:
-                is_repeat.reset(outer)
+                earlier_in_flight.reset(outer)
         except RejoinError as error:
             # The silence of a connection that was replaced says nothing about the node.
             if link is node.link or is_answer(error):
@@ -253,12 +253,12 @@ class Request(Generic[T]):
             if error._is_node_overloaded:
                 self._cluster.retries.on_overloaded()
             elif sent_at is not None and is_answer(error):
-                self._waiting.on_answer(time.monotonic() - (self._late_since or sent_at), self._wait_s)
+                self._waiting.on_answer(time.monotonic() - sent_at, self._wait_s)
             raise
         now = time.monotonic()
         node.liveness.on_answer(now)
         if sent_at is not None:
-            self._waiting.on_answer(now - (self._late_since or sent_at), self._wait_s)
+            self._waiting.on_answer(now - sent_at, self._wait_s)
         return reply
 
     def _set_timer(self, seconds: float, callback: Callable[..., None], *arguments: object) -> None:
@@ -270,14 +270,14 @@ class Request(Generic[T]):
             self._timer.cancel()
             self._timer = None
 
-    def _on_due(self, node: Node, link: Link, sent_at: float) -> None:
+    def _on_due(self, node: Node, link: Link) -> None:
         # If the event loop was blocked, the answer may only be unread, and so may those of all other requests.
         if self._timer is not None and asyncio.get_running_loop().time() > self._timer.when() + BLOCKED_S:
-            self._set_timer(WAIT_S_MIN, self._on_late, node, link, sent_at)
+            self._set_timer(WAIT_S_MIN, self._on_late, node, link)
         else:
-            self._on_late(node, link, sent_at)
+            self._on_late(node, link)
 
-    def _on_late(self, node: Node, link: Link, sent_at: float | None) -> None:
+    def _on_late(self, node: Node, link: Link) -> None:
         if link is node.link:
             node.on_late()
         if self._effect is not Effect.READ or self._attempts >= ATTEMPTS_MAX:
@@ -288,17 +288,17 @@ class Request(Generic[T]):
             self._late_at.append(node)
             node.on_new_link.add(self._on_new_link)
         if (not self._untried and self._is_refused()) or self._cluster.retries.try_repeat():
-            self._repeat(sent_at)
+            self._repeat()
         else:
-            self._set_timer((self._deadline - time.monotonic()) / 2, self._repeat, sent_at)
+            self._set_timer((self._deadline - time.monotonic()) / 2, self._repeat)
 
     def _on_new_link(self, node: Node) -> None:
         """A late attempt is lost with its connection, so the read need not sit out its doubled waiting time."""
         if self._timer is not None and self._attempts < ATTEMPTS_MAX and self._cluster.retries.try_repeat():
             self._untried[:] = dict.fromkeys([node, *self._untried])
-            self._repeat(None)
+            self._repeat()
 
-    def _repeat(self, sent_at: float | None) -> None:
+    def _repeat(self) -> None:
         async def lead(turn: int) -> T:
             if not self._untried:
                 if self._is_refused():
@@ -309,7 +309,6 @@ class Request(Generic[T]):
             return await self._lead(turn)
 
         self._stop_timer()
-        self._late_since = self._late_since or sent_at
         self._repeats.append(asyncio.create_task(lead(len(self._repeats) + 1)))
         self._repeats[-1].add_done_callback(self._on_repeat_ended)
 

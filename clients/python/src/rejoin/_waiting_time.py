@@ -5,12 +5,16 @@ Invariant: the time follows measured round trips, so that about one request in 4
 
 from __future__ import annotations
 
+import time
+
 FIRST_S = 0.25
 WAIT_S_MIN = 0.025
 # An answer in time shrinks the waiting time. A late one sets it to a multiple of its round trip, within a limit.
 DECAY = 1 - 1 / 1024
 MARGIN = 1.5
 GROWTH_MAX = 6
+# With few requests, it would otherwise take hours until a pause is forgotten.
+HALF_LIFE_S = 30
 # The waiting times of a client, with that of its probes.
 TIMES_MAX = 1024
 
@@ -23,15 +27,17 @@ class WaitingTime:
 
     def __init__(self) -> None:
         self.seconds = FIRST_S
-        self._is_measured = False
+        self._answered_at: float | None = None
 
     def on_answer(self, round_trip: float, began_with: float) -> None:
         """`began_with` is what `seconds` was when the request began."""
-        if not self._is_measured:
-            self._is_measured = True
+        now = time.monotonic()
+        answered_at, self._answered_at = self._answered_at, now
+        if answered_at is None:
             self.seconds = max(2 * round_trip, WAIT_S_MIN)
         elif round_trip < began_with:
-            self.seconds = max(self.seconds * DECAY, WAIT_S_MIN)
+            faded = max(self.seconds * 0.5 ** ((now - answered_at) / HALF_LIFE_S), 2 * round_trip)
+            self.seconds = max(min(self.seconds * DECAY, faded), WAIT_S_MIN)
         else:
             self.seconds = max(self.seconds, min(MARGIN * round_trip, GROWTH_MAX * began_with))
 

@@ -15,6 +15,7 @@ pub mod budget;
 mod coalescing;
 pub(crate) mod connection;
 pub(crate) mod connection_limit;
+mod copies;
 pub mod deadline;
 pub(crate) mod distribution;
 pub(crate) mod origin;

@@ -6,6 +6,7 @@
 
 use super::authentication::authenticate;
 use super::budget::layer::{CountedRequest, HttpResult};
+use super::copies::CopyHold;
 use super::deadline::header_ms;
 use super::request_limit::{LimitedRequest, is_grpc, not_grpc};
 use super::shutdown::{ResponseEnd, end_with_node};
@@ -105,10 +106,14 @@ where
             Ok(admitted) => admitted,
             Err(refusal) => return Box::pin(ready(Ok(refusal.into_http()))),
         };
+        let hold = CopyHold::of(&request);
         let answering = self.inner.call(request);
         Box::pin(async move {
             let response = admitted.limited.answer(answering).await?;
-            let response = admitted.counted.finish(response).await;
+            let mut response = admitted.counted.finish(response).await;
+            if let Some(hold) = hold {
+                response = response.map(|body| hold.apply(body));
+            }
             Ok(admitted.response_end.apply(response))
         })
     }
