@@ -31,9 +31,8 @@ UNAVAILABLE = 77
 class ReverseProxy(abc.ABC):
     """A running proxy, for nodes that have probes.
 
-    `settings` are further lines for its listener, and `main_settings` for the whole process. With `has_backups`, all
-    requests go to the first node while that is up. `tls` is the path of a node's certificate and key, without the
-    suffix: the proxy shows that certificate, and connects with TLS itself.
+    `settings` are further lines for its listener, and `main_settings` for the whole process. `tls` is the path of a
+    node's certificate and key, without the suffix: the proxy shows that certificate, and connects with TLS itself.
     """
 
     name: ClassVar[str]
@@ -46,7 +45,6 @@ class ReverseProxy(abc.ABC):
         port: int | None = None,
         settings: str = "",
         main_settings: str = "",
-        has_backups: bool = False,
         tls: Path | None = None,
     ) -> None:
         self.port = port or free_ports(1)[0]
@@ -56,7 +54,7 @@ class ReverseProxy(abc.ABC):
         self._log = self._folder / "log"
         self._processes: list[subprocess.Popen[bytes]] = []
         try:
-            documented = self._documented(nodes, has_backups)
+            documented = self._documented(nodes)
             self._config.write_text(self._configure(documented, settings, main_settings, tls))
             self._start()
             await_condition(f"{self.name} to listen", self._is_listening)
@@ -94,10 +92,8 @@ class ReverseProxy(abc.ABC):
     @abc.abstractmethod
     def _start(self) -> None: ...
 
-    def _documented(self, nodes: Sequence[Node], has_backups: bool) -> str:
+    def _documented(self, nodes: Sequence[Node]) -> str:
         config = documented_config("gRPC", self.name)
-        if has_backups:
-            config = re.sub(r"(server .*:900[23])", r"\1 backup", config)
         return with_ports(config, self.port, [node.port for node in nodes], [node.probe_port for node in nodes])
 
     def _spawn(self, *arguments: str | Path) -> None:

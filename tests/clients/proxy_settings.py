@@ -213,11 +213,10 @@ def run_case(case: Case, cluster: Cluster, adapters: dict[str, Adapter], pipelin
     name = f"case-{CASES.index(case)}"
     clients = [Client(language, adapter, name, case.value_bytes) for language, adapter in adapters.items()]
     proxy = case.proxy(
-        list(cluster.nodes.values()),
+        [cluster.nodes["n1"]],
         port=cluster.nodes["n1"].advertised_port,
         settings=case.settings,
         main_settings=case.main_settings,
-        has_backups=True,
     )
     problems = []
     with contextlib.closing(proxy):
