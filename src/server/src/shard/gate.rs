@@ -4,7 +4,7 @@
 //! waits here, where nothing has been stored, and can be refused while its client is still waiting. A node that merely waits, for a
 //! distant zone or a slow disk, has time for every request and holds none back. Knows nothing of what a request is.
 //!
-//! Invariant: the requests of one bucket start in the order of their arrival, and buckets that wait get equal time.
+//! Invariant: buckets that wait get equal time, and the requests of one start in the order of their arrival while the oldest has time.
 
 use rejoin_core::names::BucketName;
 use std::collections::{BTreeMap, BTreeSet};
@@ -92,11 +92,17 @@ impl<T> Gate<T> {
         line.insert(self.last_number, (limit, request));
     }
 
-    /// The request to start next, unless the slice is used up.
-    pub fn take_next(&mut self) -> Option<(GatePass, T)> {
+    /// The request to start next, unless the slice is used up. If the oldest of a bucket would hardly end in time, then so would
+    /// each one after it by its turn. The newest goes first then.
+    pub fn take_next(&mut self, has_time: impl Fn(&T) -> bool) -> Option<(GatePass, T)> {
         while !self.slice_left.is_zero() {
             let (served, bucket) = self.order.pop_first()?;
-            if let Some((number, (limit, request))) = self.lines.get_mut(&bucket)?.pop_first() {
+            let line = self.lines.get_mut(&bucket)?;
+            let next = match line.first_key_value() {
+                Some((_, (_, oldest))) if !has_time(oldest) => line.pop_last(),
+                _ => line.pop_first(),
+            };
+            if let Some((number, (limit, request))) = next {
                 self.served = served;
                 self.limits.remove(&(limit, number));
                 return Some((GatePass(bucket), request));
@@ -129,7 +135,7 @@ mod tests {
     fn turn<T>(gate: &mut Gate<T>, is_behind: bool, cost: impl Fn(&T) -> Duration) -> Vec<T> {
         gate.begin_turn(is_behind);
         let mut started = Vec::new();
-        while let Some((pass, request)) = gate.take_next() {
+        while let Some((pass, request)) = gate.take_next(|_| true) {
             gate.charge(Some(pass), cost(&request), RESERVE_MAX);
             started.push(request);
         }
@@ -150,6 +156,18 @@ mod tests {
         assert_eq!(turn(&mut gate, true, |_| SLICE / 4), [4]);
         assert_eq!(turn(&mut gate, false, |_| SLICE / 4), [5]);
         assert!(gate.is_open() && gate.lines.is_empty() && gate.order.is_empty());
+    }
+
+    #[test]
+    fn newest_request_goes_first_while_the_oldest_lacks_time() {
+        let mut gate = Gate::default();
+        (0..4).for_each(|number| gate.hold(bucket("a"), NEVER, number));
+        let mut start = |has_time: bool| {
+            let (pass, request) = gate.take_next(|_| has_time).unwrap();
+            gate.charge(Some(pass), Duration::ZERO, RESERVE_MAX);
+            request
+        };
+        assert_eq!([false, false, true, false].map(&mut start), [3, 2, 0, 1]);
     }
 
     #[test]

@@ -50,6 +50,8 @@ use tokio::sync::mpsc;
 
 /// Inputs taken before the effects are carried out.
 const TURN_MAX: usize = 256;
+/// A request is likely to end in time if it has so many times the usual time left. That omits its way to the shard and back.
+const TIME_MARGIN: u32 = 3;
 
 /// What a shard needs to carry out effects.
 pub struct ShardIo {
@@ -229,7 +231,10 @@ impl Shard {
         self.is_behind = matches!(end, TurnEnd::Long) && !inbox.is_empty();
         if self.gate.waiting() > 0 {
             self.turn_away(now);
-            while let Some((pass, input)) = self.gate.take_next() {
+            let needed = self.time_needed();
+            let has_time =
+                |input: &Input| NewRequest::new(input).is_some_and(|it| it.left() > needed);
+            while let Some((pass, input)) = self.gate.take_next(has_time) {
                 self.start(input, Some(pass), self.clock.uptime());
             }
             end = TurnEnd::Long;
@@ -245,11 +250,18 @@ impl Shard {
     /// Starts a new request, unless it has waited at the gate and its client has given up.
     fn start(&mut self, input: Input, pass: Option<GatePass>, now: Duration) {
         let request = NewRequest::new(&input);
-        let reserve = request.as_ref().map_or(RESERVE_MAX, NewRequest::reserve);
+        let needed = self.time_needed();
+        let reserve = request
+            .as_ref()
+            .map_or(RESERVE_MAX, |it| it.urgent_reserve(needed));
         if pass.is_none() || !request.is_some_and(|request| request.is_abandoned) {
             self.take(input);
         }
         self.gate.charge(pass, self.clock.uptime() - now, reserve);
+    }
+
+    fn time_needed(&self) -> Duration {
+        self.clients.usual_time() * TIME_MARGIN
     }
 
     fn hold(&mut self, input: Input, now: Duration) {
@@ -353,7 +365,7 @@ impl Shard {
                 reply,
                 trace,
             } => {
-                let client = self.clients.add(reply);
+                let client = self.clients.add_timed(reply);
                 self.traced.begin(client, trace);
                 let event = Event::Get {
                     client,
@@ -369,7 +381,7 @@ impl Shard {
                 reply,
                 trace,
             } => {
-                let client = self.clients.add(reply);
+                let client = self.clients.add_timed(reply);
                 self.traced.begin(client, trace);
                 // The put is stamped with `now`. Read after the timeout, it could lie beyond a pause that the timeout has missed.
                 let now = self.clock.now();

@@ -87,9 +87,24 @@ impl<'a> NewRequest<'a> {
         RESERVE_MAX.min(Duration::from_millis(self.timeout_ms) / 2)
     }
 
+    /// The reserve by which the gate charges it. If its timeout is less than requests need now, too many are in progress, and this falls
+    /// steeply. A thread with time to spare makes up for that with more turns.
+    pub fn urgent_reserve(&self, needed: Duration) -> Duration {
+        let timeout = Duration::from_millis(self.timeout_ms);
+        if timeout >= needed {
+            return self.reserve();
+        }
+        self.reserve()
+            .mul_f64(timeout.div_duration_f64(needed).powi(4))
+    }
+
     /// How much longer it may wait to be started.
     pub fn patience(&self) -> Duration {
-        Duration::from_millis(self.timeout_ms).saturating_sub(self.reserve() + self.since.elapsed())
+        self.left().saturating_sub(self.reserve())
+    }
+
+    pub fn left(&self) -> Duration {
+        Duration::from_millis(self.timeout_ms).saturating_sub(self.since.elapsed())
     }
 
     pub fn has_expired(&self) -> bool {
