@@ -1,6 +1,6 @@
 """Formats figures, and writes them between the comments `figures: NAME` and `/figures` of the manual.
 
-Invariant: all tables in the pages are of the machine, versions and build that the block `setup` states.
+Invariant: writing one table changes no other.
 """
 
 import re
@@ -43,16 +43,14 @@ def read() -> Blocks:
     return {name: text.strip() for page in PAGES for name, text in BLOCK.findall(page.read_text())}
 
 
-def write(setup: str, blocks: Blocks) -> None:
-    """Empties the other tables if their setup was another."""
+def write(blocks: Blocks) -> None:
     old = read()
     if missing := blocks.keys() - old.keys():
         raise SystemExit(f"no page has a place for {', '.join(missing)}")
-    new = (old if old["setup"] == setup else {"setup": setup}) | blocks
-
-    def block(match: re.Match[str]) -> str:
-        text = f"\n{new[match[1]]}\n\n" if new.get(match[1]) else ""
-        return f"<!-- figures: {match[1]} -->\n{text}<!-- /figures -->"
-
+    new = old | blocks
     for page in PAGES:
-        page.write_text(BLOCK.sub(block, page.read_text()))
+        page.write_text(BLOCK.sub(lambda match: block(match[1], new[match[1]]), page.read_text()))
+
+
+def block(name: str, text: str) -> str:
+    return f"<!-- figures: {name} -->\n\n{text}\n\n<!-- /figures -->"

@@ -4,6 +4,8 @@ import json
 from dataclasses import dataclass
 
 CLIENTS = 64
+# The separate clients that share a load at a fixed rate.
+APPLICATIONS = 4
 VALUE_BYTES = 1024
 
 
@@ -14,7 +16,8 @@ class Plan:
     seconds: float = 1.2
     rate: int = 500
     # MongoDB begins an election after 10 s of silence.
-    fault_seconds: float = 20
+    fault_seconds: float = 15
+    fault_runs: int = 5
     feature_rounds: int = 3
     feed_keys: int = 50_000
     set_members: tuple[int, ...] = (10_000, 100_000)
@@ -29,6 +32,7 @@ TRIAL = Plan(
     seconds=0.3,
     rate=50,
     fault_seconds=3,
+    fault_runs=1,
     feature_rounds=1,
     feed_keys=200,
     set_members=(100,),

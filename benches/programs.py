@@ -1,5 +1,6 @@
 """Builds or installs the programs that benches/figures runs, unless the environment names them."""
 
+import functools
 import json
 import os
 import re
@@ -10,8 +11,8 @@ from pathlib import Path
 
 from pages import ROOT
 
-PREVIOUS = "0.3.0"
-PREVIOUS_COMMIT = "d10366e"
+PREVIOUS = "0.4.0"
+PREVIOUS_COMMIT = "5071c5f3"
 BUILD = "--release --features jemalloc"
 CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache"))
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", CACHE / "rejoin/target")).absolute()
@@ -23,14 +24,16 @@ class Programs:
         self.mongod = named("MONGOD") or output(ROOT / ".ci/install", "mongod", "conda=mongodb=8.3.7")
         self.load = output(ROOT / "benches/go_load/build")
         self.rejoin = named("REJOIN") or build(ROOT, TARGET)
-        self.previous = named("REJOIN_PREVIOUS") or build_previous()
 
-    def versions(self) -> str:
+    @functools.cached_property
+    def previous(self) -> str:
+        return named("REJOIN_PREVIOUS") or build_previous()
+
+    def other_stores(self) -> str:
         clients = json.loads(output(self.load, '{"mode": "versions"}'))
         return (
-            f"Rejoin {version(self.rejoin)} and {version(self.previous)}; "
-            f"etcd {version(self.etcd)} with the Go client {clients['etcd']}; "
-            f"MongoDB {version(self.mongod)} with the Go driver {clients['MongoDB']}"
+            f"etcd {version(self.etcd)} with the Go client {clients['etcd']}, "
+            f"and MongoDB {version(self.mongod)} with the Go driver {clients['MongoDB']}"
         )
 
 

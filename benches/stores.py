@@ -26,6 +26,17 @@ class Store:
     network: Network
     processes: list[subprocess.Popen[bytes]]
 
+    def restart(self, stack: contextlib.ExitStack, node: int) -> None:
+        """Stops a node of Rejoin in good order, and returns when it is ready again."""
+        old = self.processes[node]
+        old.terminate()
+        old.wait()
+        new = stack.enter_context(subprocess.Popen(old.args, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL))
+        stack.callback(new.kill)
+        self.processes[node] = new
+        if not (new.stdout and new.stdout.readline()):
+            raise SystemExit(f"a node of {self.name} did not start again")
+
     def load(self, programs: Programs, mode: str, **options: float) -> Generator[Any, None, None]:
         """Yields what benches/go_load reports, as it comes."""
         job = {

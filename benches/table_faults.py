@@ -8,16 +8,18 @@ import enum
 import math
 import signal
 import sys
+import time
 from collections import Counter
 from dataclasses import dataclass
 from pathlib import Path
+from statistics import median
 
 import stores
 from local_cluster import PORT
 from machine import stat
-from networks import RoutedNetwork
+from networks import NODES, RoutedNetwork
 from pages import Blocks, Row, table
-from plan import Plan
+from plan import APPLICATIONS, Plan
 from programs import Programs
 
 STORES = ("Rejoin", "etcd", "MongoDB")
@@ -26,6 +28,8 @@ DEADLINE_S = 5
 # How long an election may go on after the load has ended.
 ELECTION_S = 60
 NO_LEADER = -1
+# Between two restarts: longer than a node takes to connect to its peers.
+RESTART_PAUSE_S = 3
 
 
 class Fault(enum.Enum):
@@ -33,6 +37,7 @@ class Fault(enum.Enum):
     KILL = "killed"
     FREEZE = "frozen"
     CUT = "cut off"
+    RESTART = "restarted, as is each other in turn"
 
 
 @dataclass
@@ -49,7 +54,8 @@ def run(programs: Programs, plan: Plan, name: str, fault: Fault) -> list[Sample]
         store = stores.start(stack, programs, name, network)
         sizes = {"keys": plan.keys, "rate": plan.rate, "seconds": plan.fault_seconds}
         election = 0 if fault is Fault.NONE else ELECTION_S
-        load = store.load(programs, "schedule", deadline=DEADLINE_S, election=election, **sizes)
+        options = {"deadline": DEADLINE_S, "election": election, "applications": APPLICATIONS, "readers": True}
+        load = store.load(programs, "schedule", **options, **sizes)
         stack.callback(load.close)
         leader = next(load)
         if leader == NO_LEADER and name != "Rejoin":
@@ -63,6 +69,10 @@ def run(programs: Programs, plan: Plan, name: str, fault: Fault) -> list[Sample]
                 victim.send_signal(signal.SIGSTOP)
             case Fault.CUT:
                 network.cut(node)
+            case Fault.RESTART:
+                for node in range(NODES):
+                    store.restart(stack, node)
+                    time.sleep(RESTART_PAUSE_S)
         samples, successor = load
 
         ended = [process for process in store.processes if process.poll() is not None]
@@ -77,6 +87,14 @@ def run(programs: Programs, plan: Plan, name: str, fault: Fault) -> list[Sample]
     return [Sample(**sample) for sample in samples]
 
 
+def pooled(runs: list[list[Sample]]) -> list[Sample]:
+    return [sample for samples in runs for sample in samples]
+
+
+def of_kind(samples: list[Sample], *kinds: str) -> list[Sample]:
+    return [sample for sample in samples if sample.kind in kinds]
+
+
 def percentile(samples: list[Sample], per_mille: int) -> str:
     ordered = sorted(math.inf if sample.error else sample.seconds * 1e3 for sample in samples)
     ms = ordered[math.ceil(len(ordered) * per_mille / 1000) - 1]
@@ -87,37 +105,53 @@ def failed(samples: list[Sample]) -> list[Sample]:
     return [sample for sample in samples if sample.error]
 
 
-def summary(samples: list[Sample]) -> str:
+def failures(runs: list[list[Sample]], *kinds: str) -> str:
+    """The median of the runs, and their range."""
+    counts = [len(failed(of_kind(samples, *kinds))) for samples in runs]
+    spread = f" ({min(counts):,} to {max(counts):,})" if min(counts) < max(counts) else ""
+    return f"{median(counts):,.0f}{spread}"
+
+
+def summary(runs: list[list[Sample]]) -> str:
     """The failures, and the highest percentile that does not fall among them."""
-    failures = f"{len(failed(samples)):,} failed"
+    text = f"{failures(runs, *KINDS)} failed"
     for per_mille in (999, 990):
-        if (ms := percentile(samples, per_mille)) != "failed":
-            return f"{failures}; p{per_mille / 10:g} {ms} ms"
-    return failures
+        if (ms := percentile(of_kind(pooled(runs), *KINDS), per_mille)) != "failed":
+            return f"{text}; p{per_mille / 10:g} {ms} ms"
+    return text
 
 
 def log(case: str, samples: list[Sample]) -> None:
-    print(f"{case}: {summary(samples)}", file=sys.stderr)
-    if failures := failed(samples):
-        print(f"  due from {failures[0].due:.2f} to {failures[-1].due:.2f} s", file=sys.stderr)
-    for error, count in Counter(f"{sample.kind}: {sample.error[:160]}" for sample in failures).most_common(3):
+    print(f"{case}: {summary([samples])}", file=sys.stderr)
+    if lost := sorted(sample.due for sample in failed(samples)):
+        print(f"  due from {lost[0]:.2f} to {lost[-1]:.2f} s", file=sys.stderr)
+    for error, count in Counter(f"{sample.kind}: {sample.error[:160]}" for sample in failed(samples)).most_common(3):
         print(f"  {count} of {error}", file=sys.stderr)
 
 
-def measure(programs: Programs, plan: Plan) -> Blocks:
+def measure(programs: Programs, plan: Plan, names: tuple[str, ...] = STORES) -> Blocks:
+    cells = [(fault, name) for fault in Fault for name in names if name == "Rejoin" or fault is not Fault.RESTART]
+    runs: dict[tuple[Fault, str], list[list[Sample]]] = {cell: [] for cell in cells}
+    for fault, name in cells * plan.fault_runs:
+        runs[fault, name].append(run(programs, plan, name, fault))
+        log(f"{name}, {fault.value}", runs[fault, name][-1])
     rows: list[Row] = []
-    headlines = {fault: [fault.value] for fault in Fault}
-    for fault in Fault:
-        for name in STORES:
-            samples = run(programs, plan, name, fault)
-            log(f"{name}, {fault.value}", samples)
-            kinds = [[sample for sample in samples if sample.kind == kind] for kind in KINDS]
-            latencies = [percentile(samples, per_mille) for per_mille in (500, 990, 999)]
-            latencies += [percentile(kind, 999) for kind in kinds]
-            rows.append([fault.value, name, *latencies, *(len(failed(kind)) for kind in kinds)])
-            headlines[fault].append(summary(samples))
-    head = ["A node is", "Store", "p50, ms", "p99", "p99.9", "p99.9 of gets", "of puts", "Failed gets", "Failed puts"]
+    readers: list[Row] = []
+    for (fault, name), own in runs.items():
+        samples = pooled(own)
+        latencies = [percentile(of_kind(samples, *KINDS), per_mille) for per_mille in (500, 990)]
+        latencies += [percentile(of_kind(samples, kind), 999) for kind in KINDS]
+        rows.append([fault.value, name, *latencies, *(failures(own, kind) for kind in KINDS)])
+        if name == "Rejoin":
+            scans, marks = of_kind(samples, "scan"), of_kind(samples, "feed")
+            readers.append([fault.value, percentile(scans, 999), failures(own, "scan"), percentile(marks, 1000)])
+    head = ["A node is", "Store", "p50, ms", "p99", "p99.9 of gets", "of puts", "Failed gets", "Failed puts"]
+    readers_head = ["A node is", "p99.9 of scans, ms", "Failed scans", "Latest change in a feed, ms"]
+    corner = f"Of {plan.rate * plan.fault_seconds:,.0f} requests, when a node is"
+    losses = [fault for fault in Fault if fault is not Fault.RESTART]
+    headlines = [[fault.value, *(summary(runs[fault, name]) for name in names)] for fault in losses]
     return {
         "faults": table(head, rows),
-        "faults-headline": table([f"Of {len(samples):,} requests, when a node is", *STORES], headlines.values()),
+        "faults-readers": table(readers_head, readers),
+        "faults-headline": table([corner, *names], headlines),
     }

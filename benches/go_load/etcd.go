@@ -10,17 +10,19 @@ import (
 )
 
 type etcdStore struct {
-	client *clientv3.Client
+	clients []*clientv3.Client
 }
 
-func connectEtcd(_ context.Context, nodes []string) (store, error) {
-	client, err := clientv3.New(clientv3.Config{Endpoints: nodes, Logger: zap.NewNop()})
-	return etcdStore{client}, err
+func connectEtcd(_ context.Context, nodes []string, count int) (store, error) {
+	clients, err := connectEach(count, func() (*clientv3.Client, error) {
+		return clientv3.New(clientv3.Config{Endpoints: nodes, Logger: zap.NewNop()})
+	})
+	return etcdStore{clients}, err
 }
 
 func (s etcdStore) prepare(ctx context.Context) error {
-	for _, node := range s.client.Endpoints() {
-		if _, err := s.client.Status(ctx, node); err != nil {
+	for _, node := range s.clients[0].Endpoints() {
+		if _, err := s.clients[0].Status(ctx, node); err != nil {
 			return err
 		}
 	}
@@ -28,7 +30,7 @@ func (s etcdStore) prepare(ctx context.Context) error {
 }
 
 func (s etcdStore) get(ctx context.Context, key string) ([]byte, error) {
-	reply, err := s.client.Get(ctx, key)
+	reply, err := anyOf(s.clients).Get(ctx, key)
 	if err != nil || len(reply.Kvs) == 0 {
 		return nil, err
 	}
@@ -36,11 +38,11 @@ func (s etcdStore) get(ctx context.Context, key string) ([]byte, error) {
 }
 
 func (s etcdStore) put(ctx context.Context, key string, value []byte) error {
-	_, err := s.client.Put(ctx, key, string(value))
+	_, err := anyOf(s.clients).Put(ctx, key, string(value))
 	return err
 }
 
 func (s etcdStore) isLeader(ctx context.Context, node string) bool {
-	status, err := s.client.Status(ctx, node)
+	status, err := s.clients[0].Status(ctx, node)
 	return err == nil && status.Leader == status.Header.MemberId
 }

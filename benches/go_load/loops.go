@@ -33,9 +33,8 @@ func (j *job) closedLoop(operation func(ctx context.Context, number int) error) 
 }
 
 // openLoop warms up for a second. A second into the measurement it reports the leader, which is the cue for a fault.
-// At the end it reports the samples, and which other node leads by then. The deadline bounds the requests in flight.
+// At the end it reports the samples, and which other node leads by then.
 func (j *job) openLoop() {
-	samples := make([]sample, j.Rate+int(j.Seconds*float64(j.Rate)))
 	start := time.Now().Add(time.Second)
 	leader := make(chan int)
 	time.AfterFunc(2*time.Second, func() {
@@ -43,22 +42,45 @@ func (j *job) openLoop() {
 		report(index)
 		leader <- index
 	})
+	others := make(chan []sample, 1)
+	if store, isRejoin := j.store.(*rejoinStore); isRejoin && j.Readers {
+		go func() { others <- store.readBeside(j, start) }()
+	} else {
+		others <- nil
+	}
+	samples := j.schedule(start, j.Rate, func(ctx context.Context, number int) (string, error) {
+		if number%2 == 0 {
+			return "get", j.get(ctx, rand.N(j.Keys))
+		}
+		return "put", j.put(ctx, number/2%j.Keys)
+	})
+	samples = append(samples, <-others...)
+	former := <-leader
+	successor := j.leader(former)
+	for end := time.Now().Add(duration(j.Election)); former != noLeader && successor == noLeader && time.Now().Before(end); {
+		time.Sleep(startPause)
+		successor = j.leader(former)
+	}
+	report(samples)
+	report(successor)
+}
+
+// schedule sends requests at a fixed rate from a second before the start, and returns the samples from the start on.
+// The deadline bounds the requests in flight.
+func (j *job) schedule(start time.Time, rate int, send func(ctx context.Context, number int) (string, error)) []sample {
+	samples := make([]sample, rate+int(j.Seconds*float64(rate)))
 	var requests sync.WaitGroup
 	for number := range samples {
 		s := &samples[number]
-		s.Due = float64(number-j.Rate) / float64(j.Rate)
+		s.Due = float64(number-rate) / float64(rate)
 		due := start.Add(duration(s.Due))
 		time.Sleep(time.Until(due))
 		requests.Add(1)
 		go func() {
 			defer requests.Done()
-			err := j.request(due, func(ctx context.Context) error {
-				if number%2 == 0 {
-					s.Kind = "get"
-					return j.get(ctx, rand.N(j.Keys))
-				}
-				s.Kind = "put"
-				return j.put(ctx, number/2%j.Keys)
+			err := j.request(due, func(ctx context.Context) (err error) {
+				s.Kind, err = send(ctx, number)
+				return err
 			})
 			s.Seconds = time.Since(due).Seconds()
 			if err != nil {
@@ -67,14 +89,7 @@ func (j *job) openLoop() {
 		}()
 	}
 	requests.Wait()
-	former := <-leader
-	successor := j.leader(former)
-	for end := time.Now().Add(duration(j.Election)); former != noLeader && successor == noLeader && time.Now().Before(end); {
-		time.Sleep(startPause)
-		successor = j.leader(former)
-	}
-	report(samples[j.Rate:])
-	report(successor)
+	return samples[rate:]
 }
 
 func (j *job) eachClient(work func(client int)) {

@@ -40,6 +40,10 @@ type job struct {
 	Keys, Clients, Rate int
 	Seconds, Deadline   float64
 	WarmUp, Election    float64
+	// Applications is the number of separate clients, which share the requests; by default one.
+	Applications int
+	// Readers adds scans and a change feed to Rejoin's schedule.
+	Readers bool
 
 	store store
 }
@@ -54,11 +58,11 @@ func main() {
 		report(map[string]string{"etcd": etcdversion.Version, "MongoDB": mongoversion.Driver})
 		return
 	}
-	connect := map[string]func(context.Context, []string) (store, error){
+	connect := map[string]func(context.Context, []string, int) (store, error){
 		"Rejoin": connectRejoin, "etcd": connectEtcd, "MongoDB": connectMongo,
 	}[j.Store]
 	j.patiently(func(ctx context.Context) (err error) {
-		j.store, err = connect(ctx, j.Nodes)
+		j.store, err = connect(ctx, j.Nodes, max(j.Applications, 1))
 		return err
 	})
 	// Keys differ between runs of the mode "insert".
@@ -128,6 +132,22 @@ func (j *job) request(due time.Time, send func(context.Context) error) error {
 	ctx, cancel := context.WithDeadline(context.Background(), due.Add(duration(j.Deadline)))
 	defer cancel()
 	return send(ctx)
+}
+
+// connectEach makes so many separate clients.
+func connectEach[T any](count int, connect func() (T, error)) ([]T, error) {
+	clients := make([]T, count)
+	for index := range clients {
+		var err error
+		if clients[index], err = connect(); err != nil {
+			return nil, err
+		}
+	}
+	return clients, nil
+}
+
+func anyOf[T any](clients []T) T {
+	return clients[rand.N(len(clients))]
 }
 
 func keyName(key int) string {

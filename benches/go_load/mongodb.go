@@ -15,8 +15,8 @@ import (
 )
 
 type mongoStore struct {
-	nodes      []string
-	collection *mongo.Collection
+	nodes       []string
+	collections []*mongo.Collection
 }
 
 type document struct {
@@ -30,12 +30,15 @@ type role struct {
 	Secondary         bool
 }
 
-func connectMongo(ctx context.Context, nodes []string) (store, error) {
-	client, err := mongo.Connect(ctx, options.Client().SetHosts(nodes).SetReplicaSet("load"))
-	if err != nil {
-		return nil, err
-	}
-	return mongoStore{nodes, client.Database("load").Collection("load")}, nil
+func connectMongo(ctx context.Context, nodes []string, count int) (store, error) {
+	collections, err := connectEach(count, func() (*mongo.Collection, error) {
+		client, err := mongo.Connect(ctx, options.Client().SetHosts(nodes).SetReplicaSet("load"))
+		if err != nil {
+			return nil, err
+		}
+		return client.Database("load").Collection("load"), nil
+	})
+	return mongoStore{nodes, collections}, err
 }
 
 func (s mongoStore) prepare(ctx context.Context) error {
@@ -55,18 +58,18 @@ func (s mongoStore) prepare(ctx context.Context) error {
 		return err
 	}
 	everywhere := options.Collection().SetWriteConcern(&writeconcern.WriteConcern{W: len(s.nodes)})
-	_, err := s.collection.Database().Collection("ready", everywhere).InsertOne(ctx, bson.M{})
+	_, err := s.collections[0].Database().Collection("ready", everywhere).InsertOne(ctx, bson.M{})
 	return err
 }
 
 func (s mongoStore) get(ctx context.Context, key string) ([]byte, error) {
 	var found document
-	err := s.collection.FindOne(ctx, bson.M{"_id": key}).Decode(&found)
+	err := anyOf(s.collections).FindOne(ctx, bson.M{"_id": key}).Decode(&found)
 	return found.Value, err
 }
 
 func (s mongoStore) put(ctx context.Context, key string, value []byte) error {
-	_, err := s.collection.ReplaceOne(ctx, bson.M{"_id": key}, document{value, rand.Int64()}, options.Replace().SetUpsert(true))
+	_, err := anyOf(s.collections).ReplaceOne(ctx, bson.M{"_id": key}, document{value, rand.Int64()}, options.Replace().SetUpsert(true))
 	return err
 }
 

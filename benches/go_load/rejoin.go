@@ -6,17 +6,21 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"rejoin"
+	"rejoin/rejoinpb"
 )
 
 type rejoinStore struct {
-	client   *rejoin.Client
+	clients  []*rejoin.Client
 	contexts sync.Map
 }
 
 // A client that connects while the cluster starts would avoid a late node, or lack its address, and so miss its fault.
-func connectRejoin(ctx context.Context, nodes []string) (store, error) {
+func connectRejoin(ctx context.Context, nodes []string, count int) (store, error) {
 	addresses := map[string]string{}
 	for index, node := range nodes {
 		probe, err := rejoin.Connect(ctx, rejoin.Config{Nodes: []string{node}})
@@ -26,19 +30,24 @@ func connectRejoin(ctx context.Context, nodes []string) (store, error) {
 		probe.Close()
 		addresses[fmt.Sprintf("n%d", index)] = node
 	}
-	client, err := rejoin.Connect(ctx, rejoin.Config{Nodes: nodes, Addresses: addresses})
-	return &rejoinStore{client: client}, err
+	clients, err := connectEach(count, func() (*rejoin.Client, error) {
+		return rejoin.Connect(ctx, rejoin.Config{Nodes: nodes, Addresses: addresses})
+	})
+	return &rejoinStore{clients: clients}, err
 }
 
 func (s *rejoinStore) prepare(ctx context.Context) error {
-	if err := s.client.CreateBucket(ctx, "load", nil); rejoin.Reason(err) != "BUCKET_EXISTS" {
-		return err
+	withFeed := &rejoinpb.Properties{ChangesMs: proto.Uint64(uint64(time.Hour.Milliseconds()))}
+	for bucket, properties := range map[string]*rejoinpb.Properties{"load": nil, "marks": withFeed} {
+		if err := s.clients[0].CreateBucket(ctx, bucket, properties); err != nil && rejoin.Reason(err) != "BUCKET_EXISTS" {
+			return err
+		}
 	}
 	return nil
 }
 
 func (s *rejoinStore) get(ctx context.Context, key string) ([]byte, error) {
-	read, err := s.client.Bucket("load").Get(ctx, key)
+	read, err := anyOf(s.clients).Bucket("load").Get(ctx, key)
 	if err != nil || len(read.Values) == 0 {
 		return nil, err
 	}
@@ -50,7 +59,7 @@ func (s *rejoinStore) put(ctx context.Context, key string, value []byte) error {
 	if last, found := s.contexts.Load(key); found {
 		options = append(options, rejoin.WithCausalContext(last.(rejoin.CausalContext)))
 	}
-	written, err := s.client.Bucket("load").Put(ctx, key, value, options...)
+	written, err := anyOf(s.clients).Bucket("load").Put(ctx, key, value, options...)
 	if err == nil {
 		s.contexts.Store(key, written.Context)
 	}

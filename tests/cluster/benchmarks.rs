@@ -82,7 +82,17 @@ async fn every_style_of_call_makes_the_operations_that_it_reports_and_no_conflic
         let gets = number(&report["get"]["count"]);
         assert_eq!(report["operations"], 200, "{options}");
         assert!(puts.contains(&(200 - gets)), "{options}: {report}");
-        assert_eq!(total(&nodes, "gets").await - gets_before, gets, "{options}");
+        // The library sends a late get to a second node.
+        let served_max = if calls == "library" {
+            2 * gets - 1
+        } else {
+            gets
+        };
+        let served = total(&nodes, "gets").await - gets_before;
+        assert!(
+            (gets..=served_max).contains(&served),
+            "{options}: {served} for {gets}"
+        );
         assert_eq!(report["versions_per_get"]["1"].as_u64().unwrap_or(0), gets);
         assert_eq!(report["servers"]["processes"], 3);
         assert!(report["servers"]["context_switches_per_operation"].as_f64() > Some(0.0));
