@@ -359,12 +359,13 @@ impl<'a> Attempts<'a> {
         }
         // The word of a node that answered says more than the silence of another.
         let is_answer = !judged.is_node_unwell;
-        let keeps_last = self.last.as_ref().is_some_and(|(last, was_answer)| {
-            match matches!(last, Error::Refused { .. }) {
-                true => self.believes_refusal,
-                false => *was_answer && !is_answer,
-            }
-        });
+        let keeps_last = self
+            .last
+            .as_ref()
+            .is_some_and(|(last, was_answer)| match last {
+                Error::Refused { .. } => self.believes_refusal,
+                _ => *was_answer && !is_answer,
+            });
         if !keeps_last {
             self.last = Some((judged.error, is_answer));
         }

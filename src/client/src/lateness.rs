@@ -90,7 +90,8 @@ mod tests {
 
     #[test]
     fn rare_answers_forget_a_pause_too() {
-        let (time, start) = (WaitingTime::default(), Instant::now());
+        let time = WaitingTime::default();
+        let start = Instant::now();
         time.on_answer(start, start + MS * 400, UNKNOWN);
         let later = start + MS * 400 + HALF_LIFE * 2;
         time.on_answer(later - MS, later, time.get());
@@ -104,10 +105,8 @@ mod tests {
         for slow_one_in in [1, 2, 10, 100, 1_000] {
             let time = WaitingTime::default();
             let late = (1..=100_000).filter(|number| {
-                let (round_trip, waited) = (
-                    MS * if number % slow_one_in == 0 { 120 } else { 1 },
-                    time.get(),
-                );
+                let round_trip = MS * if number % slow_one_in == 0 { 120 } else { 1 };
+                let waited = time.get();
                 answer(&time, round_trip, waited);
                 round_trip > waited
             });

@@ -160,7 +160,8 @@ impl NodeChannel {
         if self.is_alive() {
             return ProbeEnd::Answered;
         }
-        let (sent_at, waiting_time) = (Instant::now(), self.probe_time.get());
+        let sent_at = Instant::now();
+        let waiting_time = self.probe_time.get();
         let end = self.race_connections(waiting_time).await;
         if end == ProbeEnd::Answered {
             let now = Instant::now();

@@ -72,7 +72,8 @@ mod tests {
 
     #[test]
     fn late_reads_are_not_repeated_just_after_an_overload() {
-        let (budget, now) = (RetryBudget::default(), Instant::now());
+        let budget = RetryBudget::default();
+        let now = Instant::now();
         assert!(budget.may_repeat(now) && budget.on_overloaded(now));
         assert!(!budget.may_repeat(now + OVERLOAD_LASTS / 2));
         assert!(budget.may_repeat(now + OVERLOAD_LASTS));

@@ -587,7 +587,8 @@ impl Router {
     }
 
     fn watch_silences(&mut self, cx: &mut ShardContext) {
-        let (now, round_ms) = (cx.now.monotonic, cx.view.settings().fallback_after_ms);
+        let now = cx.now.monotonic;
+        let round_ms = cx.view.settings().fallback_after_ms;
         for (peer, step) in cx.peers.silences.on_time(now, round_ms) {
             match step {
                 SilenceStep::Ping => cx.ping(&peer),

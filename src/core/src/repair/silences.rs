@@ -163,7 +163,8 @@ mod tests {
         }
 
         fn ping(&mut self) {
-            let (count, now) = (self.now, Millis(self.now));
+            let count = self.now;
+            let now = Millis(self.now);
             let id = RequestId { life: 1, count };
             self.silences.on_pinged(&self.peer, id, now);
             self.pongs

@@ -248,9 +248,10 @@ impl Plan {
                 true => 1 + self.seed % 5,
                 false => 0,
             },
-            sign_of_life_ms: match self.seed >= fresh(0) && self.seed % 3 == 1 {
-                true => SIGN_OF_LIFE_MS,
-                false => self.settings.sign_of_life_ms,
+            sign_of_life_ms: if self.seed >= fresh(0) && self.seed % 3 == 1 {
+                SIGN_OF_LIFE_MS
+            } else {
+                self.settings.sign_of_life_ms
             },
             first_contact_ms: match self.tells_of_connections {
                 true => FIRST_CONTACT_MS,
