@@ -1,7 +1,7 @@
 //! Makes the scans and listings of a whole bucket take turns while another bucket is in use.
 //!
 //! One page reads every partition, on every node, so a dozen at once would put a dozen pages ahead of each small request.
-//! After a page, its turn rests for as long as the page took, so that most small requests meet none. A single reader is never held up.
+//! After a page, its turn rests for a multiple of the time that the page took, so that most small requests meet none. A single reader is never held up.
 //!
 //! Invariant: no page fails here. One that has waited for its turn too long starts without it.
 
@@ -15,6 +15,8 @@ use tokio::time::Instant;
 
 /// For so long after a request, its bucket counts as in use.
 const IN_USE: Duration = Duration::from_secs(1);
+/// That multiple. Every node has turns of its own, and the pages of each keep all nodes busy.
+const REST_TIMES: u32 = 3;
 /// A page waits for at most its timeout divided by this number.
 const PATIENCE_PARTS: u32 = 4;
 
@@ -114,7 +116,8 @@ impl Drop for BulkPage<'_> {
         if let Some(lane) = lanes.get_mut(&self.bucket) {
             lane.pages -= 1;
             if let Some((_, since)) = &self.turn {
-                lane.rests.push_back(Instant::now() + since.elapsed());
+                lane.rests
+                    .push_back(Instant::now() + since.elapsed() * REST_TIMES);
             }
             if lane.pages == 0 {
                 lanes.remove(&self.bucket);

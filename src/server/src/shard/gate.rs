@@ -17,8 +17,7 @@ pub const RESERVE_MAX: Duration = Duration::from_secs(1);
 
 /// The requests that a shard has not started yet. Times are those of the shard's clock.
 pub struct Gate<T> {
-    /// The requests of each bucket, by their number, with the time at which each is given up.
-    lines: BTreeMap<BucketName, BTreeMap<u64, (Duration, T)>>,
+    lines: BTreeMap<BucketName, GateLine<T>>,
     /// The bucket of each line, by the time that its requests have taken. Lacks the one that is being served.
     order: BTreeSet<(Duration, BucketName)>,
     /// That time for the line that was served last. A new line begins there, so an idle bucket saves up nothing.
@@ -28,6 +27,23 @@ pub struct Gate<T> {
     last_number: u64,
     /// What is left of this turn's slice.
     slice_left: Duration,
+}
+
+/// The waiting requests of one bucket. It ends when it is empty.
+struct GateLine<T> {
+    /// By their number.
+    requests: BTreeMap<u64, HeldRequest<T>>,
+    started: u32,
+    /// The time between two starts, while the last request waited that was given up. Zero until one is.
+    pace: Duration,
+}
+
+struct HeldRequest<T> {
+    request: T,
+    since: Duration,
+    limit: Duration,
+    /// What its line had started when it came.
+    started_before: u32,
 }
 
 /// A bucket's right to start one request. Give it back to [`Gate::charge`].
@@ -80,16 +96,33 @@ impl<T> Gate<T> {
         }
     }
 
-    /// Has a request wait, until `limit` at the latest.
-    pub fn hold(&mut self, bucket: BucketName, limit: Duration, request: T) {
+    /// Whether a request that can wait so long would be started well before that. Refusing the others at once is cheaper than later.
+    pub fn has_room(&self, bucket: &BucketName, patience: Duration) -> bool {
+        let wait = |line: &GateLine<T>| line.pace.saturating_mul(line.requests.len() as u32);
+        self.lines.get(bucket).map_or(Duration::ZERO, wait) <= patience / 2
+    }
+
+    /// Has a request wait, for its patience at most.
+    pub fn hold(&mut self, bucket: BucketName, now: Duration, patience: Duration, request: T) {
         self.last_number += 1;
+        let limit = now.saturating_add(patience);
         self.limits
             .insert((limit, self.last_number), bucket.clone());
         let line = self.lines.entry(bucket).or_insert_with_key(|bucket| {
             self.order.insert((self.served, bucket.clone()));
-            BTreeMap::new()
+            GateLine {
+                requests: BTreeMap::new(),
+                started: 0,
+                pace: Duration::ZERO,
+            }
         });
-        line.insert(self.last_number, (limit, request));
+        let held = HeldRequest {
+            request,
+            since: now,
+            limit,
+            started_before: line.started,
+        };
+        line.requests.insert(self.last_number, held);
     }
 
     /// The request to start next, unless the slice is used up. If the oldest of a bucket would hardly end in time, then so would
@@ -98,14 +131,15 @@ impl<T> Gate<T> {
         while !self.slice_left.is_zero() {
             let (served, bucket) = self.order.pop_first()?;
             let line = self.lines.get_mut(&bucket)?;
-            let next = match line.first_key_value() {
-                Some((_, (_, oldest))) if !has_time(oldest) => line.pop_last(),
-                _ => line.pop_first(),
+            let next = match line.requests.first_key_value() {
+                Some((_, oldest)) if !has_time(&oldest.request) => line.requests.pop_last(),
+                _ => line.requests.pop_first(),
             };
-            if let Some((number, (limit, request))) = next {
+            if let Some((number, held)) = next {
+                line.started = line.started.wrapping_add(1);
                 self.served = served;
-                self.limits.remove(&(limit, number));
-                return Some((GatePass(bucket), request));
+                self.limits.remove(&(held.limit, number));
+                return Some((GatePass(bucket), held.request));
             }
             self.lines.remove(&bucket);
         }
@@ -116,8 +150,11 @@ impl<T> Gate<T> {
     pub fn take_late(&mut self, now: Duration) -> Option<T> {
         let first = self.limits.first_entry().filter(|it| it.key().0 <= now)?;
         let ((_, number), bucket) = first.remove_entry();
-        let (_, request) = self.lines.get_mut(&bucket)?.remove(&number)?;
-        Some(request)
+        let line = self.lines.get_mut(&bucket)?;
+        let held = line.requests.remove(&number)?;
+        let started = line.started.wrapping_sub(held.started_before);
+        line.pace = (held.limit - held.since) / started.max(1);
+        Some(held.request)
     }
 }
 
@@ -149,7 +186,7 @@ mod tests {
         assert!(gate.is_open());
         gate.charge(None, SLICE / 8, RESERVE_MAX / 4);
         assert!(!gate.is_open());
-        (0..6).for_each(|number| gate.hold(bucket("a"), NEVER, number));
+        (0..6).for_each(|number| gate.hold(bucket("a"), Duration::ZERO, NEVER, number));
         gate.begin_turn(false);
         assert!(!gate.is_open(), "a new request would overtake them");
         assert_eq!(turn(&mut gate, false, |_| SLICE / 4), [0, 1, 2, 3]);
@@ -161,7 +198,7 @@ mod tests {
     #[test]
     fn newest_request_goes_first_while_the_oldest_lacks_time() {
         let mut gate = Gate::default();
-        (0..4).for_each(|number| gate.hold(bucket("a"), NEVER, number));
+        (0..4).for_each(|number| gate.hold(bucket("a"), Duration::ZERO, NEVER, number));
         let mut start = |has_time: bool| {
             let (pass, request) = gate.take_next(|_| has_time).unwrap();
             gate.charge(Some(pass), Duration::ZERO, RESERVE_MAX);
@@ -174,7 +211,7 @@ mod tests {
     fn buckets_get_equal_time_whatever_their_requests_cost() {
         let mut gate = Gate::default();
         for (name, cost) in [("costly", SLICE * 5), ("cheap", SLICE / 10)] {
-            (0..1_000).for_each(|_| gate.hold(bucket(name), NEVER, cost));
+            (0..1_000).for_each(|_| gate.hold(bucket(name), Duration::ZERO, NEVER, cost));
         }
         let started: Vec<_> = (0..60)
             .flat_map(|_| turn(&mut gate, false, |cost| *cost))
@@ -185,7 +222,7 @@ mod tests {
         };
         assert!(time(true).abs_diff(time(false)) <= SLICE * 5);
 
-        gate.hold(bucket("quiet"), NEVER, Duration::ZERO);
+        gate.hold(bucket("quiet"), Duration::ZERO, NEVER, Duration::ZERO);
         let next: Vec<_> = (0..2)
             .flat_map(|_| turn(&mut gate, false, |cost| *cost))
             .collect();
@@ -197,12 +234,32 @@ mod tests {
         let mut gate = Gate::default();
         let ms = Duration::from_millis;
         for limit in [900, 100, 500] {
-            gate.hold(bucket("a"), ms(limit), limit);
+            gate.hold(bucket("a"), Duration::ZERO, ms(limit), limit);
         }
         assert_eq!(gate.take_late(ms(99)), None);
         assert_eq!(gate.take_late(ms(100)), Some(100));
         assert_eq!(gate.take_late(ms(100)), None);
         assert_eq!(turn(&mut gate, false, |_| Duration::ZERO), [900, 500]);
         assert_eq!(gate.waiting(), 0);
+    }
+
+    #[test]
+    fn line_that_has_given_a_request_up_takes_only_those_that_it_can_start_in_time() {
+        let mut gate = Gate::default();
+        let ms = Duration::from_millis;
+        gate.hold(bucket("a"), ms(0), ms(100), ());
+        (0..30).for_each(|_| gate.hold(bucket("a"), ms(0), NEVER, ()));
+        for _ in 0..10 {
+            let (pass, ()) = gate.take_next(|_| false).unwrap();
+            gate.charge(Some(pass), Duration::ZERO, RESERVE_MAX);
+        }
+        assert!(gate.has_room(&bucket("a"), ms(1)));
+        assert!(gate.take_late(ms(100)).is_some());
+
+        assert!(!gate.has_room(&bucket("a"), ms(399)), "20 wait, 10 ms each");
+        assert!(gate.has_room(&bucket("a"), ms(400)));
+        assert!(gate.has_room(&bucket("b"), ms(1)));
+        turn(&mut gate, false, |_| Duration::ZERO);
+        assert!(gate.has_room(&bucket("a"), ms(1)));
     }
 }

@@ -265,10 +265,13 @@ impl Shard {
     }
 
     fn hold(&mut self, input: Input, now: Duration) {
-        match NewRequest::new(&input) {
-            Some(request) if self.gate.waiting() < INBOX_MAX => {
-                self.gate
-                    .hold(request.bucket(), now + request.patience(), input);
+        let line = NewRequest::new(&input).map(|it| (it.bucket(), it.patience(), it.has_expired()));
+        match line {
+            Some((_, _, true)) => self.take(input), // The machine refuses it, and names the deadline.
+            Some((bucket, patience, _))
+                if self.gate.waiting() < INBOX_MAX && self.gate.has_room(&bucket, patience) =>
+            {
+                self.gate.hold(bucket, now, patience, input)
             }
             _ => self.refuse(input),
         }
