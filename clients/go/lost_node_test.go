@@ -257,7 +257,10 @@ func TestTheWaitingTimeFollowsItsRule(t *testing.T) {
 	var w waitingTime
 	now := time.Now()
 	for _, step := range []struct{ began, roundTrip, pause, wanted time.Duration }{
-		{250 * ms, 512 * ms, 0, 1024 * ms},
+		{250 * ms, 1000 * ms, 0, 2000 * ms},
+		{2000 * ms, 512 * ms, 0, 1024 * ms},
+		{1024 * ms, 900 * ms, 0, 1024 * ms},
+		{1024 * ms, 900 * ms, 0, 1024 * ms},
 		{1024 * ms, ms, 0, 1023 * ms},
 		{25 * ms, 30 * ms, 0, 1023 * ms},
 		{1000 * ms, 2000 * ms, 0, 3000 * ms},

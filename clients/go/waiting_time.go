@@ -16,6 +16,8 @@ const (
 	waitMin = 25 * time.Millisecond
 	// Before the first answer.
 	waitFirst = 250 * time.Millisecond
+	// The very first answer often meets cold caches, so each of the first few may lower the time at once.
+	waitFirstAnswers = 4
 	// An answer in time takes this part off.
 	waitDecay = 1024
 	// With few requests, it would otherwise take hours until a stall is forgotten.
@@ -38,6 +40,7 @@ type waitingTime struct {
 	// 0 before the first answer.
 	learned    time.Duration
 	answeredAt time.Time
+	answers    int
 }
 
 func (w *waitingTime) get() time.Duration {
@@ -57,11 +60,14 @@ func (w *waitingTime) onAnswer(began, roundTrip time.Duration, now time.Time) {
 	old, next := w.learned, 2*roundTrip
 	if old != 0 && roundTrip > began {
 		next = max(old, min(roundTrip*3/2, waitGrowthMax*began))
+	} else if old != 0 && w.answers < waitFirstAnswers {
+		next = min(old, next)
 	} else if old != 0 {
 		faded := float64(old) * math.Exp2(-float64(now.Sub(w.answeredAt))/float64(waitHalfLife))
 		next = min(old-old/waitDecay, max(next, time.Duration(min(faded, float64(old)))))
 	}
 	w.learned, w.answeredAt = max(next, waitMin), now
+	w.answers = min(w.answers+1, waitFirstAnswers)
 }
 
 type waitingTimes struct {

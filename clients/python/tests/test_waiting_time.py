@@ -30,7 +30,8 @@ def test_a_waiting_time_follows_the_answers(monkeypatch: pytest.MonkeyPatch) -> 
     monkeypatch.setattr("time.monotonic", lambda: 0)
     time = WaitingTime()
     assert time.seconds == 0.25
-    steps = [(0.512, 0.25, 1.024), (0.1, 1.024, 1.023), (2, 1.023, 3), (1.5, 1.023, 3), (100, 3, 18)]
+    steps = [(1, 0.25, 2), (0.512, 2, 1.024), (0.9, 1.024, 1.024), (0.9, 1.024, 1.024)]
+    steps += [(0.1, 1.024, 1.023), (2, 1.023, 3), (1.5, 1.023, 3), (100, 3, 18)]
     for round_trip, began_with, expected in steps:
         time.on_answer(round_trip, began_with)
         assert time.seconds == pytest.approx(expected)

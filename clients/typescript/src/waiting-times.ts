@@ -4,6 +4,8 @@
 
 const FIRST_MS = 250;
 const WAIT_MS_MIN = 25;
+/** The very first answer often meets cold caches, so each of the first few may lower the time at once. */
+const FIRST_ANSWERS = 4;
 /** What an answer in time leaves of the waiting time. */
 const DECAY = 1 - 1 / 1024;
 const MARGIN = 1.5;
@@ -17,6 +19,7 @@ export class WaitingTime {
   #ms: number | undefined;
   #guessMs = FIRST_MS;
   #answeredAt = 0;
+  #answers = 0;
 
   get ms(): number {
     return this.#ms ?? this.#guessMs;
@@ -27,8 +30,10 @@ export class WaitingTime {
     const now = performance.now();
     const fadedMs = Math.max(this.ms * 0.5 ** ((now - this.#answeredAt) / HALF_LIFE_MS), 2 * roundTripMs);
     this.#answeredAt = now;
+    const isEarly = ++this.#answers <= FIRST_ANSWERS;
+    const leftMs = isEarly ? Math.min(this.ms, 2 * roundTripMs) : Math.min(this.ms * DECAY, fadedMs);
     if (this.#ms === undefined) this.#ms = 2 * roundTripMs;
-    else if (roundTripMs <= beganWithMs) this.#ms = Math.min(this.#ms * DECAY, fadedMs);
+    else if (roundTripMs <= beganWithMs) this.#ms = leftMs;
     else this.#ms = Math.max(this.#ms, Math.min(MARGIN * roundTripMs, GROWTH_MAX * beganWithMs));
     this.#ms = Math.max(this.#ms, WAIT_MS_MIN);
   }

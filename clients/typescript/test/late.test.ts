@@ -82,10 +82,8 @@ test("a waiting time follows the round trips", async (t) => {
     time.onAnswer(roundTripMs, beganWithMs);
     return time.ms;
   };
-  assert.deepEqual(
-    [time.ms, after(512), after(1), after(2_000), after(1e6), after(200, 100)],
-    [250, 1_024, 1_023, 3_000, 18_000, 18_000],
-  );
+  assert.deepEqual([time.ms, after(1_000), after(512), after(900), after(900)], [250, 2_000, 1_024, 1_024, 1_024]);
+  assert.deepEqual([after(1), after(2_000), after(1e6), after(200, 100)], [1_023, 3_000, 18_000, 18_000]);
   await run(sleep(60_000));
   assert.equal(after(1), 4_500);
   for (let answers = 0; answers < 10_000; answers++) after(1);

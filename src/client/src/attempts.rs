@@ -12,12 +12,14 @@ use crate::node_channel::{EarlierAttempts, NodeChannel};
 use crate::node_health::DoubtCause;
 use crate::placement::{RouteRequest, Target};
 use crate::retry::{Judged, backoff, is_overloaded, is_wrong_cluster, lacks_quorum, needs_time};
+use futures_util::FutureExt as _;
 use futures_util::future::OptionFuture;
-use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt as _, StreamExt as _};
 use rejoin_core::limits::CLIENT_ATTEMPTS_MAX;
 use rejoin_wire::pipeline::UnaryRequest;
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{sleep, sleep_until, timeout};
@@ -144,10 +146,10 @@ impl<'a> Attempts<'a> {
                     in_flight,
                 },
             });
-            finish(membership, turn, sent)
-                .map(move |(turn, outcome)| (turn, outcome, in_flight > 0))
+            let ending = finish(membership, turn, sent);
+            Box::pin(ending.map(move |(turn, outcome)| (turn, outcome, in_flight > 0)))
         };
-        let mut flying = FuturesUnordered::new();
+        let mut flying = Vec::new();
         while let Some(turn) = self.next_turn().await {
             let waiting_time = self.waiting_time().map(|it| it.get().min(self.left() / 2));
             let mut flight = Flight::new(waiting_time, &turn.line);
@@ -156,7 +158,7 @@ impl<'a> Attempts<'a> {
                 let alarm = OptionFuture::from(flight.wakes_at.map(|at| sleep_until(at.into())));
                 let (turn, outcome, is_copy) = tokio::select! {
                     biased;
-                    Some(ended) = flying.next() => ended,
+                    ended = take_first_ended(&mut flying) => ended,
                     Some(()) = alarm => {
                         if let Some(turn) = self.on_late(&mut flight) {
                             flying.push(start(turn, self.left(), self.count, flying.len()));
@@ -393,6 +395,20 @@ impl Flight {
         self.is_repeat_free = true;
         self.wakes_at = Some(Instant::now());
     }
+}
+
+/// There is usually one future, which `FuturesUnordered` would make more costly.
+async fn take_first_ended<F: Future>(flying: &mut Vec<Pin<Box<F>>>) -> F::Output {
+    poll_fn(|cx| {
+        for index in 0..flying.len() {
+            if let Poll::Ready(output) = flying[index].as_mut().poll(cx) {
+                drop(flying.swap_remove(index));
+                return Poll::Ready(output);
+            }
+        }
+        Poll::Pending
+    })
+    .await
 }
 
 /// Waits for the end of an attempt. A feed's ends early if its node has fallen silent.

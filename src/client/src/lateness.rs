@@ -16,6 +16,8 @@ const SHORTEST: Duration = Duration::from_millis(25);
 const UNKNOWN: Duration = Duration::from_millis(250);
 /// With few requests, it would otherwise take hours until a pause is forgotten.
 const HALF_LIFE: Duration = Duration::from_secs(30);
+/// The very first answer often meets cold caches, so each of the first few may lower the time at once.
+const FIRST_ANSWERS: u32 = 4;
 
 /// The requests of a bucket that take similar times.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,14 +31,14 @@ pub enum TimedMethod {
     Describe,
 }
 
-/// The waiting time of one kind of request, and when its last answer came. Never held over an await.
+/// The waiting time of one kind of request, when its last answer came, and how many have. Never held over an await.
 #[derive(Debug, Default)]
-pub struct WaitingTime(Mutex<Option<(Duration, Instant)>>);
+pub struct WaitingTime(Mutex<Option<(Duration, Instant, u32)>>);
 
 impl WaitingTime {
     pub fn get(&self) -> Duration {
         let learnt = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        learnt.map_or(UNKNOWN, |(time, _)| time)
+        learnt.map_or(UNKNOWN, |(time, ..)| time)
     }
 
     /// Learns from a request that was sent when the waiting time was `waited`.
@@ -45,16 +47,18 @@ impl WaitingTime {
         let mut learnt = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let new = match *learnt {
             None => round_trip * 2,
-            Some((old, at)) if round_trip <= waited => {
+            Some((old, _, ..FIRST_ANSWERS)) if round_trip <= waited => old.min(round_trip * 2),
+            Some((old, at, _)) if round_trip <= waited => {
                 let halvings = now
                     .saturating_duration_since(at)
                     .div_duration_f64(HALF_LIFE);
                 let faded = old.mul_f64((-halvings).exp2()).max(round_trip * 2);
                 faded.min(old - old / 1024)
             }
-            Some((old, _)) => old.max((round_trip * 3 / 2).min(waited * 6)),
+            Some((old, ..)) => old.max((round_trip * 3 / 2).min(waited * 6)),
         };
-        *learnt = Some((new.max(SHORTEST), now));
+        let answers = learnt.map_or(0, |(.., count)| count).saturating_add(1);
+        *learnt = Some((new.max(SHORTEST), now, answers));
     }
 }
 
@@ -89,10 +93,18 @@ mod tests {
     }
 
     #[test]
+    fn slow_first_answer_is_forgotten_at_once() {
+        let time = WaitingTime::default();
+        answer(&time, MS * 60, UNKNOWN);
+        answer(&time, MS * 15, time.get());
+        assert_eq!(time.get(), MS * 30);
+    }
+
+    #[test]
     fn rare_answers_forget_a_pause_too() {
         let time = WaitingTime::default();
         let start = Instant::now();
-        time.on_answer(start, start + MS * 400, UNKNOWN);
+        (0..FIRST_ANSWERS).for_each(|_| time.on_answer(start, start + MS * 400, MS * 800));
         let later = start + MS * 400 + HALF_LIFE * 2;
         time.on_answer(later - MS, later, time.get());
         assert_eq!(time.get(), MS * 200);

@@ -9,6 +9,8 @@ import time
 
 FIRST_S = 0.25
 WAIT_S_MIN = 0.025
+# The very first answer often meets cold caches, so each of the first few may lower the time at once.
+FIRST_ANSWERS = 4
 # An answer in time shrinks the waiting time. A late one sets it to a multiple of its round trip, within a limit.
 DECAY = 1 - 1 / 1024
 MARGIN = 1.5
@@ -28,13 +30,17 @@ class WaitingTime:
     def __init__(self) -> None:
         self.seconds = FIRST_S
         self._answered_at: float | None = None
+        self._answers = 0
 
     def on_answer(self, round_trip: float, began_with: float) -> None:
         """`began_with` is what `seconds` was when the request began."""
         now = time.monotonic()
         answered_at, self._answered_at = self._answered_at, now
+        self._answers += 1
         if answered_at is None:
             self.seconds = max(2 * round_trip, WAIT_S_MIN)
+        elif round_trip < began_with and self._answers <= FIRST_ANSWERS:
+            self.seconds = max(min(self.seconds, 2 * round_trip), WAIT_S_MIN)
         elif round_trip < began_with:
             faded = max(self.seconds * 0.5 ** ((now - answered_at) / HALF_LIFE_S), 2 * round_trip)
             self.seconds = max(min(self.seconds * DECAY, faded), WAIT_S_MIN)
