@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -94,6 +95,27 @@ func TestAPutWithAnIDIsStoredOnce(t *testing.T) {
 	batched := bucket.BatchPut(ctx, []Item{{"k", []byte("v"), []WriteOption{id}}})[0]
 	expect(t, "true")(batched.Answer.IsReplayed, batched.Err)
 	expect(t, "REQUEST_ID_REUSED")(bucket.Put(ctx, "k", []byte("other"), id))
+}
+
+func TestAnIncrementThatIsRepeatedNeedlesslyCountsOnce(t *testing.T) {
+	const increments = 40
+	ctx, client, bucket := newBucket(t, &rejoinpb.Properties{Type: "counter"})
+	await(ctx, t, "the ring offers tokens", client.cluster.usesWriteTokens)
+	operation := []byte(`{"increment":1}`)
+	for number := range increments {
+		setWriteWait(bucket, 200*time.Microsecond)
+		var applied Result[Applied]
+		if number%2 == 0 {
+			applied.Answer, applied.Err = bucket.Apply(ctx, "k", operation)
+		} else {
+			applied = bucket.BatchApply(ctx, []Item{{Key: "k", Value: operation}})[0]
+		}
+		expect(t, fmt.Sprint(number+1, false))(fmt.Sprintf("%s %t", applied.Answer.View, applied.Answer.IsReplayed), applied.Err)
+	}
+	expect(t, fmt.Sprint(increments))(client.Counter(bucket.name).Get(ctx, "k", WithR(3)))
+	if spendAll(&client.cluster.retries) == retryReserve {
+		t.Error("no increment was repeated")
+	}
 }
 
 func TestAHandleSendsTheBytesOfEarlierReleases(t *testing.T) {

@@ -1,7 +1,6 @@
 // Many gets, puts or operations over one stream, with the retry rules applied to each item.
 //
-// Invariant: an item is sent again only if its own error allows; an unanswered put has the outcome that ended its
-// stream.
+// Invariant: an item is sent again only if its ledger allows; an unanswered item has the outcome that ended its stream.
 
 package rejoin
 
@@ -51,13 +50,11 @@ func (b *Bucket) BatchGetWith(ctx context.Context, keys []string, options ...Get
 		open: func(ctx context.Context, l *link) (stream[*rejoinpb.GetRequest, *rejoinpb.BatchGetResponse], error) {
 			return l.kv.BatchGet(ctx)
 		},
-		answer: func(request *rejoinpb.GetRequest, reply *rejoinpb.BatchGetResponse) (Read, bool) {
-			if reply.GetResponse() == nil {
-				return Read{}, false
-			}
+		isAnswer: func(reply *rejoinpb.BatchGetResponse) bool { return reply.GetResponse() != nil },
+		answer: func(request *rejoinpb.GetRequest, reply *rejoinpb.BatchGetResponse) Read {
 			b.onReply(string(request.Key), reply.GetResponse())
 			b.onRead(ctx, string(request.Key), reply.GetResponse())
-			return readOf(reply.GetResponse()), true
+			return readOf(reply.GetResponse())
 		},
 	}.run(ctx, b.cluster, requests)
 }
@@ -76,22 +73,15 @@ func (b *Bucket) BatchPut(ctx context.Context, items []Item) []Result[Written] {
 		open: func(ctx context.Context, l *link) (stream[*rejoinpb.PutRequest, *rejoinpb.BatchPutResponse], error) {
 			return l.kv.BatchPut(ctx)
 		},
-		answer: func(request *rejoinpb.PutRequest, reply *rejoinpb.BatchPutResponse) (Written, bool) {
-			if reply.GetResponse() == nil {
-				return Written{}, false
-			}
+		isAnswer: func(reply *rejoinpb.BatchPutResponse) bool { return reply.GetResponse() != nil },
+		answer: func(request *rejoinpb.PutRequest, reply *rejoinpb.BatchPutResponse) Written {
 			b.onReply(string(request.Key), reply.GetResponse())
 			b.keep(string(request.Key), reply.GetResponse().Context, request.Value)
-			return writtenOf(reply.GetResponse()), true
+			return writtenOf(reply.GetResponse())
 		},
 	}
-	_, results := runWrites(ctx, b.cluster, puts, items, b.putRequest)
+	_, results := runWrites(ctx, b, puts, items, b.putRequest)
 	return results
-}
-
-type writeRequest interface {
-	proto.Message
-	GetWriteZones() uint32
 }
 
 type writeAnswer interface{ zones() []string }
@@ -101,7 +91,7 @@ func (a Applied) zones() []string { return a.Zones }
 
 // runWrites returns the request and the result of each item. An item that build refuses is not sent.
 func runWrites[Request writeRequest, Reply itemReply, Answer writeAnswer](
-	ctx context.Context, c *cluster, b batch[Request, Reply, Answer], items []Item, build func(Item) (Request, error),
+	ctx context.Context, bucket *Bucket, b batch[Request, Reply, Answer], items []Item, build func(Item) (Request, error),
 ) ([]Request, []Result[Answer]) {
 	requests := make([]Request, len(items))
 	results := make([]Result[Answer], len(items))
@@ -112,7 +102,11 @@ func runWrites[Request writeRequest, Reply itemReply, Answer writeAnswer](
 			valid, indexes = append(valid, requests[index]), append(indexes, index)
 		}
 	}
-	for position, result := range b.run(ctx, c, valid) {
+	if len(valid) > 0 && bucket.cluster.usesWriteTokens() {
+		found := bucket.description(ctx)
+		b.scope = func(request Request) tokenScope { return bucket.tokenScope(found, request) }
+	}
+	for position, result := range b.run(ctx, bucket.cluster, valid) {
 		if failed := checkZones(valid[position].GetWriteZones(), result.Answer.zones()); result.Err == nil && failed != nil {
 			result = Result[Answer]{Err: failed}
 		}
@@ -150,71 +144,37 @@ type itemReply interface {
 type batch[Request proto.Message, Reply itemReply, Answer any] struct {
 	call
 	open func(context.Context, *link) (stream[Request, Reply], error)
-	// answer reports false if the reply is an error.
-	answer func(Request, Reply) (Answer, bool)
-}
-
-type batchItem[Request, Answer any] struct {
-	request Request
-	result  Result[Answer]
-	// No further node may be tried.
-	isSettled bool
-}
-
-// batchPart is the items of one request. The attempts of a late read share it, and an item keeps its first result.
-type batchPart[Request, Answer any] struct {
-	mutex sync.Mutex // Guards the results of the items.
-	items []*batchItem[Request, Answer]
-}
-
-func (i *batchItem[Request, Answer]) fail(err *Error) {
-	if !i.isSettled {
-		i.result.Err, i.isSettled = err, !err.allowsAnotherNode()
-	}
-}
-
-func (p *batchPart[Request, Answer]) pending() []*batchItem[Request, Answer] {
-	p.mutex.Lock()
-	defer p.mutex.Unlock()
-	return slices.DeleteFunc(slices.Clone(p.items), func(item *batchItem[Request, Answer]) bool { return item.isSettled })
-}
-
-// conclude fails the unanswered items of an attempt, and returns the error that stands for all that it has sent.
-func (p *batchPart[Request, Answer]) conclude(
-	sent []*batchItem[Request, Answer], unanswered map[uint64]*batchItem[Request, Answer], ending *Error,
-) error {
-	p.mutex.Lock()
-	defer p.mutex.Unlock()
-	var concluded error
-	for _, item := range unanswered {
-		item.fail(ending)
-		concluded = ending
-	}
-	for _, item := range sent {
-		if !item.isSettled {
-			return item.result.Err
-		}
-		if concluded == nil && slices.Contains(doubtfulReasons, Reason(item.result.Err)) {
-			concluded = item.result.Err
-		}
-	}
-	return concluded
+	// isAnswer is false if the reply is an error.
+	isAnswer func(Reply) bool
+	// answer runs once for an item, and for one item at a time.
+	answer func(Request, Reply) Answer
+	// Without it, no item has a token.
+	scope func(Request) tokenScope
 }
 
 func (b batch[Request, Reply, Answer]) run(ctx context.Context, c *cluster, requests []Request) []Result[Answer] {
 	results := make([]Result[Answer], 0, len(requests))
-	for _, requests := range partsOf(requests) {
-		part := &batchPart[Request, Answer]{}
-		for _, request := range requests {
-			part.items = append(part.items, &batchItem[Request, Answer]{request: request})
+	for _, part := range partsOf(requests) {
+		results = append(results, b.runPart(ctx, c, part)...)
+	}
+	return results
+}
+
+func (b batch[Request, Reply, Answer]) runPart(ctx context.Context, c *cluster, requests []Request) []Result[Answer] {
+	results, entries := make([]Result[Answer], len(requests)), make([]*entry, len(requests))
+	for index, request := range requests {
+		entries[index] = &entry{}
+		if b.effect == writes {
+			entries[index].sizeBytes = proto.Size(request)
 		}
-		err := c.do(ctx, b.call, func(ctx context.Context, l *link) error { return b.exchange(ctx, l, part) })
-		for _, item := range part.items {
-			if !item.isSettled && item.result.Err == nil {
-				item.result.Err = err // It was never sent.
-			}
-			results = append(results, item.result)
+		if b.scope != nil {
+			entries[index].scope = b.scope(request)
 		}
+	}
+	b.ledger = newLedger(c, b.effect, entries...)
+	err := c.do(ctx, b.call, func(ctx context.Context, l *link) error { return b.exchange(ctx, l, requests, results) })
+	for index, item := range entries {
+		results[index].Err = item.result(err)
 	}
 	return results
 }
@@ -233,59 +193,43 @@ func partsOf[Request proto.Message](requests []Request) [][]Request {
 	return parts
 }
 
-// exchange sends the pending items over one stream, and leaves a result in each.
-func (b batch[Request, Reply, Answer]) exchange(ctx context.Context, l *link, part *batchPart[Request, Answer]) error {
-	ctx, cancel := context.WithCancel(ctx)
+// exchange sends the items that the ledger allows over one stream, and keeps their answers.
+func (b batch[Request, Reply, Answer]) exchange(ctx context.Context, l *link, requests []Request, results []Result[Answer]) error {
 	var sending sync.WaitGroup
 	defer sending.Wait()
-	defer cancel()
-	requests, unanswered := []Request{}, map[uint64]*batchItem[Request, Answer]{}
-	items := part.pending()
-	for index, item := range items {
-		requests, unanswered[uint64(index)] = append(requests, item.request), item
+	ctx, carried := b.ledger.begin(ctx, l.node)
+	if len(carried.flights) == 0 {
+		return carried.end(nil)
+	}
+	sent, unanswered := make([]Request, len(carried.flights)), map[uint64]*flight{}
+	for position := range carried.flights {
+		item := &carried.flights[position]
+		sent[position], unanswered[uint64(position)] = withToken(requests[item.index], item), item
 	}
 	stream, err := b.open(ctx, l)
-	if err == nil {
-		if rpc, ok := stream.(grpc.ClientStream); ok {
-			rpc.Context() // Documented to turn off gRPC's own retries; see sendOnce.
-		}
-		sending.Add(1)
-		go func() {
-			defer sending.Done()
-			sendAll(stream, requests)
-		}()
-		err = b.receive(stream, part, unanswered)
+	if err != nil {
+		return carried.end(err)
 	}
-	return part.conclude(items, unanswered, errorOf(err, b.effect))
-}
-
-// receive removes each item that is answered, and returns the error that ends the stream.
-func (b batch[Request, Reply, Answer]) receive(
-	stream stream[Request, Reply], part *batchPart[Request, Answer], unanswered map[uint64]*batchItem[Request, Answer],
-) error {
+	if rpc, ok := stream.(grpc.ClientStream); ok {
+		rpc.Context() // Documented to turn off gRPC's own retries; see sendOnce.
+	}
+	sending.Add(1)
+	go func() {
+		defer sending.Done()
+		sendAll(stream, sent)
+	}()
 	for {
 		reply, err := stream.Recv()
 		if err != nil {
-			return err
+			return carried.end(err)
 		}
-		item := unanswered[reply.GetIndex()]
-		if item == nil {
-			continue
+		switch item := unanswered[reply.GetIndex()]; {
+		case item == nil:
+		case b.isAnswer(reply):
+			item.succeed(func() { results[item.index].Answer = b.answer(requests[item.index], reply) })
+		default:
+			item.fail(failureOfItem(reply.GetError()))
 		}
 		delete(unanswered, reply.GetIndex())
-		part.mutex.Lock()
-		b.settle(item, reply)
-		part.mutex.Unlock()
-	}
-}
-
-func (b batch[Request, Reply, Answer]) settle(item *batchItem[Request, Answer], reply Reply) {
-	if item.isSettled {
-		return
-	}
-	if answer, ok := b.answer(item.request, reply); ok {
-		item.result, item.isSettled = Result[Answer]{Answer: answer}, true
-	} else {
-		item.fail(failureOfItem(reply.GetError()).classify(b.effect))
 	}
 }

@@ -42,13 +42,14 @@ func (b *Bucket) Query(ctx context.Context, key string, query []byte, options ..
 
 func (b *Bucket) get(ctx context.Context, key string, options []GetOption) (*rejoinpb.GetResponse, error) {
 	request := b.getRequest(key, options)
-	reply, err := callKey(ctx, b, reads, "Get", key, func(ctx context.Context, l *link) (*rejoinpb.GetResponse, error) {
+	reply, err := askNear(ctx, b, "Get", key, func(ctx context.Context, l *link) (*rejoinpb.GetResponse, error) {
 		return l.kv.Get(ctx, request)
 	})
 	if reply.GetIsView() {
 		b.cluster.descriptions.onView(b.name)
 	}
 	if err == nil {
+		b.onReply(key, reply)
 		b.onRead(ctx, key, reply)
 	}
 	return reply, err
@@ -94,12 +95,14 @@ func (b *Bucket) Put(ctx context.Context, key string, value []byte, options ...W
 
 func (b *Bucket) put(ctx context.Context, request *rejoinpb.PutRequest) (Written, error) {
 	key := string(request.Key)
-	reply, err := callKey(ctx, b, writes, "Put", key, func(ctx context.Context, l *link) (*rejoinpb.PutResponse, error) {
+	send := func(ctx context.Context, l *link, request *rejoinpb.PutRequest) (*rejoinpb.PutResponse, error) {
 		return l.kv.Put(ctx, request)
-	})
+	}
+	reply, _, err := write[*rejoinpb.PutRequest, *rejoinpb.PutResponse]{method: "Put", request: request, send: send}.run(ctx, b)
 	if err != nil {
 		return Written{}, err
 	}
+	b.onReply(key, reply)
 	b.keep(key, reply.Context, request.Value)
 	if failed := checkZones(request.GetWriteZones(), reply.Zones); failed != nil {
 		return Written{}, failed
@@ -125,12 +128,14 @@ func (b *Bucket) delete(ctx context.Context, key string, force bool, options []W
 		return Written{}, err
 	}
 	request.Force = force
-	reply, err := callKey(ctx, b, writes, "Delete", key, func(ctx context.Context, l *link) (*rejoinpb.DeleteResponse, error) {
+	send := func(ctx context.Context, l *link, request *rejoinpb.DeleteRequest) (*rejoinpb.DeleteResponse, error) {
 		return l.kv.Delete(ctx, request)
-	})
+	}
+	reply, _, err := write[*rejoinpb.DeleteRequest, *rejoinpb.DeleteResponse]{method: "Delete", request: request, send: send}.run(ctx, b)
 	if err != nil {
 		return Written{}, err
 	}
+	b.onReply(key, reply)
 	if failed := checkZones(request.GetWriteZones(), reply.Zones); failed != nil {
 		return Written{}, failed
 	}
@@ -189,24 +194,9 @@ func (b *Bucket) onReply(key string, reply keyReply) {
 	}
 }
 
-// askNear sends a request to the key's owners by rank, so an ordered write goes straight to the first primary.
-func askNear[R any](
-	ctx context.Context, b *Bucket, effect effect, method, key string, send func(context.Context, *link) (R, error),
-) (R, error) {
+// askNear sends a read to the key's owners by rank.
+func askNear[R any](ctx context.Context, b *Bucket, method, key string, send func(context.Context, *link) (R, error)) (R, error) {
 	ctx, cancel := context.WithTimeout(ctx, b.cluster.config.Timeout)
 	defer cancel()
-	found := b.description(ctx)
-	to := route{b.name, found.placedAs(key), found.isPerZone}
-	return ask(ctx, b.cluster, call{effect: effect, kind: kind{b.name, method}, route: to}, send)
-}
-
-// callKey sends a request for one key, to its replicas first.
-func callKey[R keyReply](
-	ctx context.Context, b *Bucket, effect effect, method, key string, send func(context.Context, *link) (R, error),
-) (R, error) {
-	reply, err := askNear(ctx, b, effect, method, key, send)
-	if err == nil {
-		b.onReply(key, reply)
-	}
-	return reply, err
+	return ask(ctx, b.cluster, call{effect: reads, kind: kind{b.name, method}, route: b.routeOf(b.description(ctx), key)}, send)
 }

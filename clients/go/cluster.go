@@ -32,6 +32,7 @@ const (
 type ring struct {
 	hash    uint64
 	routing routing
+	tokens  tokenSource
 	members map[string]*node
 	// The connection of each member whose address is known. Members that share an address share a connection.
 	addressed []*node
@@ -249,6 +250,7 @@ func (c *cluster) take(told toldRing, origin string) (err error) {
 			fresh.addressed = append(fresh.addressed, fresh.members[member.Node])
 		}
 	}
+	fresh.tokens = newTokenSource(told.RingResponse, fresh.members, c.config.Zone)
 	c.origin.set(origin) // First, so that no request goes to an advertised address without it.
 	c.ring.Store(fresh)
 	c.retireOthers(fresh)
@@ -298,8 +300,15 @@ func doubled(first time.Duration, times int, limit time.Duration) time.Duration 
 
 // sleep reports whether the pause passed before ctx ended.
 func sleep(ctx context.Context, pause time.Duration) bool {
+	return sleepUnless(ctx, pause, nil)
+}
+
+// sleepUnless is sleep, which the event cuts short too.
+func sleepUnless(ctx context.Context, pause time.Duration, event <-chan struct{}) bool {
 	select {
 	case <-ctx.Done():
+		return false
+	case <-event:
 		return false
 	case <-time.After(pause):
 		return true

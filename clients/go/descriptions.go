@@ -1,4 +1,4 @@
-// What a client remembers of each bucket's description: how its keys are placed, and whether it has a type.
+// What a client remembers of each bucket's description: how its keys are placed, its quorum, and whether it has a type.
 //
 // A description gets stale when its bucket moves to per-zone replicas, or is removed and created again.
 //
@@ -7,6 +7,7 @@
 package rejoin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -31,7 +32,11 @@ type description struct {
 	isPerZone        bool
 	isKnown          bool
 	mergesEdits      bool
-	until            time.Time
+	// In the cluster, or in each zone.
+	replicas int
+	w        uint32
+	quorum   rejoinpb.Quorum
+	until    time.Time
 }
 
 func (d description) mayMergeEdits() bool {
@@ -44,6 +49,10 @@ func (d description) placedAs(key string) string {
 		key, _, _ = strings.Cut(key, d.separator)
 	}
 	return key
+}
+
+func (b *Bucket) routeOf(found description, key string) route {
+	return route{b.name, found.placedAs(key), found.isPerZone}
 }
 
 type descriptions struct {
@@ -115,6 +124,9 @@ func (b *Bucket) describe(ctx context.Context) description {
 		isPerZone:   properties.GetReplicasPerZone() > 0,
 		isKnown:     err == nil,
 		mergesEdits: properties.GetEdits(),
+		replicas:    int(cmp.Or(properties.GetReplicasPerZone(), properties.GetN())),
+		w:           properties.GetW(),
+		quorum:      properties.GetQuorum(),
 		until:       time.Now().Add(descriptionLifetime),
 	}
 	b.cluster.descriptions.remember(b.name, found)

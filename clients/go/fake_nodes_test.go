@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"path"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -22,6 +23,8 @@ type fakeNode struct {
 	net.Listener
 	name string
 	ring *rejoinpb.RingResponse
+	// If set, it answers in the node's place wherever tokens matter.
+	tokens *fakeTokens
 	// Connections with a number up to silenced carry nothing.
 	accepted, silenced atomic.Int32
 
@@ -34,13 +37,17 @@ type fakeNode struct {
 // fakeCluster returns a client that tries the nodes in their order for every key of the bucket. Its timeout is far
 // beyond the end of the context, so a request that waits for a part of it fails.
 func fakeCluster(t *testing.T) (context.Context, *Bucket, []*fakeNode) {
+	return fakeClusterWith(t, nil)
+}
+
+func fakeClusterWith(t *testing.T, tokens *fakeTokens) (context.Context, *Bucket, []*fakeNode) {
 	ring := &rejoinpb.RingResponse{Partitions: []*rejoinpb.Owners{{Nodes: []string{"n1", "n2", "n3"}}}}
 	var nodes []*fakeNode
 	for _, name := range ring.Partitions[0].Nodes {
 		listener, err := net.Listen("tcp", "127.0.0.1:0")
 		must(t, err)
 		ring.Members = append(ring.Members, &rejoinpb.Member{Node: name, Address: listener.Addr().String()})
-		nodes = append(nodes, &fakeNode{Listener: listener, name: name, ring: ring, calls: map[string]int{}})
+		nodes = append(nodes, &fakeNode{Listener: listener, name: name, ring: ring, tokens: tokens, calls: map[string]int{}})
 	}
 	for _, n := range nodes {
 		server := grpc.NewServer(grpc.UnknownServiceHandler(n.serve))
@@ -68,7 +75,8 @@ func (n *fakeNode) serve(_ any, stream grpc.ServerStream) error {
 	if method == "Calls" {
 		return fmt.Errorf("%s shares no streams", n.name)
 	}
-	if err := stream.RecvMsg(&emptypb.Empty{}); err != nil {
+	first := &emptypb.Empty{}
+	if err := stream.RecvMsg(first); err != nil {
 		return err
 	}
 	n.mutex.Lock()
@@ -79,6 +87,9 @@ func (n *fakeNode) serve(_ any, stream grpc.ServerStream) error {
 		if err := behaviour(stream.Context(), method); err != nil {
 			return err
 		}
+	}
+	if n.tokens != nil && slices.Contains(tokenMethods, method) {
+		return n.tokens.serve(n, method, first, stream)
 	}
 	switch method {
 	case "Ring":

@@ -109,7 +109,7 @@ func TestAFrozenNodeGoesLastUntilItAnswersAProbe(t *testing.T) {
 	await(ctx, t, "the node is used again", func() bool { return put(ctx, bucket) == nil && nodes[0].count("Put") > 0 })
 }
 
-func TestALateWriteIsNotRepeatedAndThoseThatWaitForRoomMoveOn(t *testing.T) {
+func TestALateWriteWithoutATokenIsNotRepeatedAndThoseThatWaitForRoomMoveOn(t *testing.T) {
 	const puts = 3 * requestsMax
 	ctx, bucket, nodes := fakeCluster(t)
 	thawed := make(chan struct{})

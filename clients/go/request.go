@@ -1,10 +1,11 @@
-// The attempts of one request: one node after another, and one more at the same time whenever a read is late.
+// The attempts of one request: one node after another, and one more at the same time whenever a read, or a write with a
+// token, is late.
 //
-// The caller's goroutine makes the attempts. If one of a read is late, the goroutine of its timer takes the lead and
-// makes the further ones. Only the goroutine in the lead starts attempts.
+// The caller's goroutine makes the attempts. If such a one is late, the goroutine of its timer takes the lead and makes
+// the further ones. Only the goroutine in the lead starts attempts.
 //
-// Invariant: a request ends by its deadline, and all its attempts end before it does. A write is in flight at one node
-// at a time, and is repeated only if its error allows.
+// Invariant: a request ends by its deadline, and all its attempts end before it does. A write without a token is in
+// flight at one node at a time, and is repeated only if its error allows.
 
 package rejoin
 
@@ -41,9 +42,11 @@ type call struct {
 	isUpload bool
 	// If there are any, only these nodes are asked: each once, without pauses, and whatever the others have refused.
 	survey []*node
+	// For a put, a delete, an operation or a batch. It has the results, and says when the request is over.
+	ledger *ledger
 }
 
-// isSentAlone says that a late attempt is waited for, so that it pays to probe the node first.
+// isSentAlone says that a late attempt is waited for unless it has a token, so that it pays to probe the node first.
 func (c call) isSentAlone() bool {
 	return c.effect == writes || c.isUpload
 }
@@ -61,7 +64,12 @@ type request[R any] struct {
 	// These belong to the goroutine in the lead.
 	untried          []*node
 	rounds, attempts int
+	hasOneAddress    bool
 	wait             time.Duration
+	// When the latest attempt is late.
+	lateAt time.Time
+	// The node that gets the next attempt, which is not counted, in place of an untried one.
+	fallback *node
 
 	mutex sync.Mutex // Guards the fields below.
 	// The attempt that has the lead, while it is in flight.
@@ -75,6 +83,8 @@ type request[R any] struct {
 
 type attempt struct {
 	link *link
+	// It has got as far as the ledger, if there is one.
+	isLoaded bool
 }
 
 // ask tries nodes until send succeeds, an error forbids another attempt, or attempts or time are used up. For a read,
@@ -114,7 +124,7 @@ func (r *request[R]) run(ctx context.Context) {
 			made = &attempt{}
 			reply, failed = r.attempt(ctx, n, made)
 		}
-		if !r.record(made, reply, failed) || !r.pause(ctx, failed) {
+		if !r.record(made, reply, failed) || !r.awaitTurn(ctx, failed) {
 			break
 		}
 		ctx = withoutPipeline(ctx)
@@ -129,6 +139,8 @@ func (r *request[R]) run(ctx context.Context) {
 // plan puts the untried nodes in order, and reports whether there is another attempt.
 func (r *request[R]) plan() bool {
 	switch {
+	case r.fallback != nil:
+		return true
 	case r.isSpent():
 		return false
 	case len(r.untried) > 0:
@@ -138,6 +150,7 @@ func (r *request[R]) plan() bool {
 		return true
 	default:
 		r.untried = r.cluster.candidates(r.route)
+		r.hasOneAddress = len(r.untried) == 1
 		r.rounds++
 	}
 	if r.survey == nil {
@@ -145,7 +158,25 @@ func (r *request[R]) plan() bool {
 			n.probeIfDue()
 		}
 	}
+	if r.rounds > 1 {
+		r.preferIdle()
+	}
 	return true
+}
+
+// preferIdle puts the nodes that have the write in flight last, and leaves them out if a trusted node has not.
+func (r *request[R]) preferIdle() {
+	var idle, busy []*node
+	for _, n := range r.untried {
+		if r.ledger.hasWriteAt(n) {
+			busy = append(busy, n)
+		} else {
+			idle = append(idle, n)
+		}
+	}
+	if r.untried = idle; len(idle) == 0 || idle[0].liveness.isDoubted.Load() {
+		r.untried = append(idle, busy...)
+	}
 }
 
 func (r *request[R]) isSpent() bool {
@@ -159,14 +190,18 @@ func (r *request[R]) isSpent() bool {
 	r.mutex.Lock()
 	defer r.mutex.Unlock()
 	// A bucket that is missing after every node was asked does not exist.
-	return r.attempts >= attemptsMax || r.failed != nil && r.failed.Class == ErrRefused
+	return r.attempts >= attemptsMax || r.failed != nil && r.failed.Class == ErrRefused && !r.ledger.hasUnsettledWrite()
 }
 
 // choose takes a node from the untried ones.
 func (r *request[R]) choose(ctx context.Context) (n *node, failed *Error) {
+	r.lateAt = time.Now().Add(r.wait)
+	if n, r.fallback = r.fallback, nil; n != nil {
+		return n, nil
+	}
 	r.attempts++
 	index := 0
-	if r.isSentAlone() {
+	if r.needsProbe() {
 		if index, failed = firstResponsive(ctx, r.untried); failed != nil {
 			r.untried = nil
 			return nil, failed
@@ -175,6 +210,11 @@ func (r *request[R]) choose(ctx context.Context) (n *node, failed *Error) {
 	n = r.untried[index]
 	r.untried = slices.Delete(r.untried, index, index+1)
 	return n, nil
+}
+
+// needsProbe is false for a write with a token that is overdue already, or that has nowhere else to go.
+func (r *request[R]) needsProbe() bool {
+	return r.isSentAlone() && !((r.hasOneAddress || r.ledger.hasUnknown()) && r.ledger.hasOnlyTokens(r.untried[0]))
 }
 
 func (r *request[R]) attempt(ctx context.Context, n *node, a *attempt) (reply R, failed *Error) {
@@ -191,8 +231,10 @@ func (r *request[R]) attempt(ctx context.Context, n *node, a *attempt) (reply R,
 	}
 	defer a.link.leave()
 	sentAt, connecting := time.Now(), a.link.timeToConnect()
+	patience := connecting + r.wait + r.ledger.extraWait()
+	r.lateAt = sentAt.Add(patience)
 	r.timers.Add(1)
-	timer := time.AfterFunc(connecting+r.wait, func() {
+	timer := time.AfterFunc(patience, func() {
 		defer r.timers.Done()
 		r.onLate(ctx, a)
 	})
@@ -201,13 +243,21 @@ func (r *request[R]) attempt(ctx context.Context, n *node, a *attempt) (reply R,
 			sentAt = time.Now()
 		}
 		var err error
-		reply, err = r.send(withCopies(ctx, copies), a.link)
-		failed = errorOf(err, r.effect)
+		reply, err = r.send(r.withCopies(ctx, copies), a.link)
+		failed, a.isLoaded = errorOf(err, r.effect), true
 	}
 	if timer.Stop() {
 		r.timers.Done()
 	}
-	r.cluster.onOutcome(ctx, a.link, failed)
+	switch {
+	case failed == errSuperseded:
+	// The cause may be another node, and the next write can be repeated too.
+	case failed != nil && failed.Reason == outcomeUnknown && r.ledger.hasToken(n):
+		n.doubt(a.link, lateness)
+		n.probeIfDue()
+	default:
+		r.cluster.onOutcome(ctx, a.link, failed)
+	}
 	// A copy that wins shows that a node was silent, not how long answers take.
 	if copies == 0 && (failed == nil || failed.isAnswer() && failed.Reason != overloaded) {
 		now := time.Now()
@@ -217,8 +267,8 @@ func (r *request[R]) attempt(ctx context.Context, n *node, a *attempt) (reply R,
 }
 
 // withCopies says how many earlier attempts are in flight, so that the node can hold back a large reply.
-func withCopies(ctx context.Context, copies int) context.Context {
-	if copies == 0 {
+func (c call) withCopies(ctx context.Context, copies int) context.Context {
+	if copies == 0 || c.effect == writes {
 		return ctx
 	}
 	return metadata.AppendToOutgoingContext(ctx, copiesHeader, strconv.Itoa(copies))
@@ -247,11 +297,15 @@ func (r *request[R]) onLate(ctx context.Context, a *attempt) {
 	if r.survey == nil {
 		a.link.node.probeIfDue()
 	}
-	if r.isSentAlone() {
+	if r.ledger.isOver() {
+		r.end() // Only the end of a stream is missing.
 		return
 	}
-	if deadline, _ := ctx.Deadline(); r.survey == nil && !r.cluster.retries.tryRepeat() {
-		sleep(ctx, time.Until(deadline)/2)
+	if r.isSentAlone() && !r.ledger.hasToken(a.link.node) {
+		return
+	}
+	if r.survey == nil {
+		r.payForRepeat(ctx, nil)
 	}
 	r.mutex.Lock()
 	takesLead := r.leading == a
@@ -268,6 +322,12 @@ func (r *request[R]) onLate(ctx context.Context, a *attempt) {
 	}
 }
 
+// payForRepeat waits for half of the remaining time if the budget does not pay. It reports whether the repeat is due.
+func (r *request[R]) payForRepeat(ctx context.Context, landing <-chan struct{}) bool {
+	deadline, _ := ctx.Deadline()
+	return r.cluster.retries.tryRepeat() || sleepUnless(ctx, time.Until(deadline)/2, landing)
+}
+
 // record keeps the outcome of an attempt, which is nil if no node responded. It reports whether its goroutine goes on.
 func (r *request[R]) record(a *attempt, reply R, failed *Error) bool {
 	r.mutex.Lock()
@@ -278,16 +338,17 @@ func (r *request[R]) record(a *attempt, reply R, failed *Error) bool {
 	}
 	switch {
 	case r.isSettled:
+	case r.ledger != nil && a != nil && a.isLoaded:
+		r.isSettled = r.ledger.isOver()
+		if failed != nil && failed != errSuperseded && failed.allowsAnotherNode() {
+			r.keep(failed)
+		}
 	case failed == nil:
 		r.reply, r.failed, r.isSettled = reply, nil, true
 	case !failed.allowsAnotherNode() && r.survey == nil:
 		r.failed, r.isSettled = failed, true
-	case r.failed == nil:
-		r.failed = failed
-	// The word of a node that answered says more than the silence of another.
-	case r.failed.isAnswer() && !failed.isAnswer():
-	case r.failed.Class != ErrRefused && r.failed.Reason != "NO_WHOLE_REPLICA":
-		r.failed = failed
+	default:
+		r.keep(failed)
 	}
 	if r.isSettled {
 		r.end()
@@ -295,7 +356,44 @@ func (r *request[R]) record(a *attempt, reply R, failed *Error) bool {
 	return hasLead && !r.isSettled
 }
 
-// pause waits as long as the next attempt has to, and reports whether there is one.
+// keep needs the mutex.
+func (r *request[R]) keep(failed *Error) {
+	switch {
+	case r.failed == nil:
+		r.failed = failed
+	// The word of a node that answered says more than the silence of another.
+	case r.failed.isAnswer() && !failed.isAnswer():
+	case r.failed.Class != ErrRefused && r.failed.Reason != "NO_WHOLE_REPLICA":
+		r.failed = failed
+	}
+}
+
+// awaitTurn waits as long as the next attempt has to, and reports whether there is one.
+func (r *request[R]) awaitTurn(ctx context.Context, failed *Error) bool {
+	if r.ledger == nil {
+		return r.pause(ctx, failed)
+	}
+	if landing := r.ledger.nextLanding(); landing != nil {
+		mayRepeat := !r.isSpent() && r.ledger.hasToken(nil)
+		if mayRepeat && sleepUnless(ctx, time.Until(r.lateAt), landing) && r.payForRepeat(ctx, landing) {
+			r.wait *= 2
+			return true
+		}
+		select {
+		case <-landing:
+			failed = nil
+		case <-ctx.Done():
+			return false
+		}
+	}
+	var latest *Error
+	if latest, r.fallback = r.ledger.next(); failed == nil || failed == errSuperseded {
+		failed = latest
+	}
+	return r.fallback != nil || r.pause(ctx, failed)
+}
+
+// pause is awaitTurn for a request that need not wait for another attempt.
 func (r *request[R]) pause(ctx context.Context, failed *Error) bool {
 	if r.isSpent() {
 		return false

@@ -1,4 +1,4 @@
-// Limits how often a client repeats a late read, or a request after OVERLOADED, so that it does not multiply an overload.
+// Limits how often a client repeats a request that is late or has met OVERLOADED, so that it does not multiply an overload.
 //
 // Invariant: beyond a reserve, there is at most one quick retry for ten requests.
 
@@ -37,7 +37,7 @@ func (b *retryBudget) onOverloaded() {
 	b.overloadedAt = time.Now()
 }
 
-// tryRepeat pays for the repeat of a late read, unless the cluster is overloaded.
+// tryRepeat pays for the repeat of a late request, unless the cluster is overloaded.
 func (b *retryBudget) tryRepeat() bool {
 	b.mutex.Lock()
 	isOverloaded := time.Since(b.overloadedAt) < overloadMemory

@@ -2,8 +2,8 @@
 
 // Operations on the keys of a bucket that has a type.
 //
-// Invariant: an operation whose outcome is unknown is sent again only in an exact bucket. Elsewhere the next
-// coordinator may not have its receipt, and would apply it a second time.
+// Invariant: an operation without a token whose outcome is unknown is sent again only in an exact bucket. Elsewhere the
+// next coordinator may not have its receipt, and would apply it a second time.
 
 package rejoin
 
@@ -73,9 +73,10 @@ func (b *Bucket) apply(ctx context.Context, request *rejoinpb.ApplyRequest) (*re
 	ctx, cancel := context.WithTimeout(ctx, b.cluster.config.Timeout)
 	defer cancel()
 	isExact := b.description(ctx).isExact
-	send := func(ctx context.Context, l *link) (*rejoinpb.ApplyResponse, error) {
+	operation := write[*rejoinpb.ApplyRequest, *rejoinpb.ApplyResponse]{method: "Apply", request: request}
+	operation.send = func(ctx context.Context, l *link, request *rejoinpb.ApplyRequest) (*rejoinpb.ApplyResponse, error) {
 		// Where a retry is safe, a node that hangs must leave time for it.
-		if deadline, _ := ctx.Deadline(); isExact {
+		if deadline, _ := ctx.Deadline(); isExact && len(request.WriteToken) == 0 {
 			var cancel context.CancelFunc
 			ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
 			defer cancel()
@@ -84,7 +85,7 @@ func (b *Bucket) apply(ctx context.Context, request *rejoinpb.ApplyRequest) (*re
 	}
 	var unknown error
 	for attempt := range attemptsMax {
-		reply, err := askNear(ctx, b, writes, "Apply", string(request.Key), send)
+		reply, hadToken, err := operation.run(ctx, b)
 		if err == nil {
 			if failed := cmp.Or(checkZones(request.GetWriteZones(), reply.Zones), checkCondition(request, reply)); failed != nil {
 				return nil, &UnknownApplyError{request.RequestId, failed}
@@ -97,9 +98,9 @@ func (b *Bucket) apply(ctx context.Context, request *rejoinpb.ApplyRequest) (*re
 			}
 			break // That this attempt stored nothing says nothing of an earlier one.
 		}
-		unknown = err
+		unknown, operation.isPlain = err, true
 		// A remembered description may be that of an earlier bucket of this name.
-		if !b.describe(ctx).isExact {
+		if hadToken || !b.describe(ctx).isExact {
 			break
 		}
 		sleep(ctx, doubled(backoffFirst, attempt, backoffMax))
@@ -108,7 +109,7 @@ func (b *Bucket) apply(ctx context.Context, request *rejoinpb.ApplyRequest) (*re
 }
 
 // BatchApply applies many operations, as [Bucket.BatchPut] stores values. The Value of an item is its operation. One
-// whose outcome is unknown is not sent again, and fails with an [UnknownApplyError].
+// whose outcome stays unknown fails with an [UnknownApplyError].
 func (b *Bucket) BatchApply(ctx context.Context, items []Item) []Result[Applied] {
 	unchecked := map[*rejoinpb.ApplyRequest]*Error{}
 	operations := batch[*rejoinpb.ApplyRequest, *rejoinpb.BatchApplyResponse, Applied]{
@@ -116,17 +117,15 @@ func (b *Bucket) BatchApply(ctx context.Context, items []Item) []Result[Applied]
 		open: func(ctx context.Context, l *link) (stream[*rejoinpb.ApplyRequest, *rejoinpb.BatchApplyResponse], error) {
 			return l.kv.BatchApply(ctx)
 		},
-		answer: func(request *rejoinpb.ApplyRequest, reply *rejoinpb.BatchApplyResponse) (Applied, bool) {
-			if reply.GetResponse() == nil {
-				return Applied{}, false
-			}
+		isAnswer: func(reply *rejoinpb.BatchApplyResponse) bool { return reply.GetResponse() != nil },
+		answer: func(request *rejoinpb.ApplyRequest, reply *rejoinpb.BatchApplyResponse) Applied {
 			if failed := checkCondition(request, reply.GetResponse()); failed != nil {
 				unchecked[request] = failed
 			}
-			return b.onApplied(request, reply.GetResponse()), true
+			return b.onApplied(request, reply.GetResponse())
 		},
 	}
-	requests, results := runWrites(ctx, b.cluster, operations, items, b.applyRequest)
+	requests, results := runWrites(ctx, b, operations, items, b.applyRequest)
 	for index, result := range results {
 		if failed := unchecked[requests[index]]; failed != nil {
 			results[index] = Result[Applied]{Err: &UnknownApplyError{requests[index].RequestId, failed}}

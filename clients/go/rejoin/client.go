@@ -51,6 +51,9 @@ type Config struct {
 	DisablePipelining bool
 	// Zone is the zone whose nodes are tried first; $REJOIN_ZONE by default.
 	Zone string
+	// DisableWriteTokens sends writes without the tokens that make them safe to repeat. A write whose node is lost then
+	// ends with ErrUnknownOutcome.
+	DisableWriteTokens bool
 }
 
 func (c Config) check() error {

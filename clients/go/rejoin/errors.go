@@ -24,8 +24,8 @@ var (
 	ErrRefused = errors.New("the request was refused")
 	// ErrUnavailable means that no node could serve the request in time.
 	ErrUnavailable = errors.New("nothing was stored, a retry is safe")
-	// ErrUnknownOutcome means that the write may be stored, now or later. It was not sent again, because that would
-	// be a second write.
+	// ErrUnknownOutcome means that the write may be stored, now or later. Either no repeat with its write token found
+	// out in time, or it had no token, and a repeat would have been a second write.
 	ErrUnknownOutcome = errors.New("the write may be stored: get the key before writing it again")
 	// ErrSiblings means that one value was asked for, and the key has several. Nothing was stored.
 	ErrSiblings = errors.New("use Read.Values, pass a merge function, or bind a resolver to the bucket")
@@ -34,7 +34,20 @@ var (
 // The reason of a node that belongs to another cluster than the client's. It counts as one that cannot be reached.
 const wrongCluster = "WRONG_CLUSTER"
 
-const overloaded = "OVERLOADED"
+const (
+	overloaded     = "OVERLOADED"
+	outcomeUnknown = "OUTCOME_UNKNOWN"
+	tokenUnusable  = "TOKEN_UNUSABLE"
+)
+
+// What a node can prove of a write that has failed.
+const (
+	notStored = "not-stored"
+	// No attempt with this token is or will be stored.
+	tokenSpent = "spent"
+	// This attempt has stored nothing, but another with its token may.
+	tokenUnused = "unused"
+)
 
 // Error is a failed request.
 type Error struct {
@@ -126,8 +139,8 @@ func (u unsent) GRPCStatus() *status.Status {
 
 // failure is how an attempt ended. Its reason is empty unless a node gave it, and its outcome unless there is proof.
 type failure struct {
-	code                     codes.Code
-	message, reason, outcome string
+	code                                 codes.Code
+	message, reason, outcome, writeToken string
 }
 
 func failureOf(err error) failure {
@@ -135,11 +148,11 @@ func failureOf(err error) failure {
 	for _, detail := range ended.Details() {
 		// What something else says, such as a proxy, proves nothing.
 		if info, ok := detail.(*errdetails.ErrorInfo); ok && info.Domain == "rejoin" {
-			return failure{ended.Code(), ended.Message(), info.Reason, info.Metadata["outcome"]}
+			return failure{ended.Code(), ended.Message(), info.Reason, info.Metadata["outcome"], info.Metadata["write_token"]}
 		}
 	}
 	if errors.As(err, &unsent{}) || ended.Code() == codes.Unavailable && slices.Contains(leftOutMessages, ended.Message()) {
-		return failure{code: ended.Code(), message: ended.Message(), outcome: "not-stored"}
+		return failure{code: ended.Code(), message: ended.Message(), outcome: notStored}
 	}
 	return failure{code: ended.Code(), message: ended.Message()}
 }
@@ -157,13 +170,13 @@ func errorOf(err error, effect effect) *Error {
 }
 
 func failureOfItem(item *rejoinpb.ItemError) failure {
-	return failure{codes.Code(item.GetCode()), item.GetMessage(), item.GetReason(), item.GetOutcome()}
+	return failure{codes.Code(item.GetCode()), item.GetMessage(), item.GetReason(), item.GetOutcome(), item.GetWriteToken()}
 }
 
 func (f failure) classify(effect effect) *Error {
 	class := ErrUnavailable
 	switch {
-	case f.outcome == "not-stored":
+	case f.outcome == notStored:
 		if !slices.Contains(transientCodes, f.code) && !slices.Contains(transientReasons, f.reason) {
 			class = ErrRefused
 		}

@@ -24,7 +24,7 @@ const (
 )
 
 // The answers of a node that cannot serve requests.
-var doubtfulReasons = []string{"NOT_STORED", "TOO_FEW_REPLICAS", "TOO_FEW_PRIMARIES", "STOPPING", "OUTCOME_UNKNOWN"}
+var doubtfulReasons = []string{"NOT_STORED", "TOO_FEW_REPLICAS", "TOO_FEW_PRIMARIES", "STOPPING", outcomeUnknown}
 
 // cause is why a node is doubted.
 type cause int

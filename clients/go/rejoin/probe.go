@@ -2,7 +2,7 @@
 
 // Probes, which tell a frozen node or a dead connection from one that responds.
 //
-// A write that a frozen node has received cannot go to another, so a node that has been quiet is probed first.
+// A write without a token that a frozen node has received cannot go to another, so a quiet node is probed first.
 //
 // Invariant: a node has one probe at a time, and only a request or a feed starts one.
 

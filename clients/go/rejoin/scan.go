@@ -63,7 +63,7 @@ func (b *Bucket) scan(ctx context.Context, within Range, options []GetOption, is
 			pageSize := uint32(min(uint64(cmp.Or(within.PageSize, scanPageSize)), left))
 			request.PageSize = &pageSize
 			send := func(ctx context.Context, l *link) (*rejoinpb.ScanResponse, error) { return l.kv.Scan(ctx, request) }
-			page, err := askNear(ctx, b, reads, "Scan", cmp.Or(within.Prefix, within.Start), send)
+			page, err := askNear(ctx, b, "Scan", cmp.Or(within.Prefix, within.Start), send)
 			if err != nil {
 				yield(Entry{}, err)
 				return

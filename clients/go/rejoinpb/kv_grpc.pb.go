@@ -27,18 +27,19 @@ import (
 const _ = grpc.SupportPackageIsVersion8
 
 const (
-	Kv_Get_FullMethodName        = "/rejoin.v1.Kv/Get"
-	Kv_Put_FullMethodName        = "/rejoin.v1.Kv/Put"
-	Kv_Apply_FullMethodName      = "/rejoin.v1.Kv/Apply"
-	Kv_Preview_FullMethodName    = "/rejoin.v1.Kv/Preview"
-	Kv_Delete_FullMethodName     = "/rejoin.v1.Kv/Delete"
-	Kv_ListKeys_FullMethodName   = "/rejoin.v1.Kv/ListKeys"
-	Kv_Scan_FullMethodName       = "/rejoin.v1.Kv/Scan"
-	Kv_BatchGet_FullMethodName   = "/rejoin.v1.Kv/BatchGet"
-	Kv_BatchPut_FullMethodName   = "/rejoin.v1.Kv/BatchPut"
-	Kv_BatchApply_FullMethodName = "/rejoin.v1.Kv/BatchApply"
-	Kv_Changes_FullMethodName    = "/rejoin.v1.Kv/Changes"
-	Kv_Watch_FullMethodName      = "/rejoin.v1.Kv/Watch"
+	Kv_Get_FullMethodName             = "/rejoin.v1.Kv/Get"
+	Kv_Put_FullMethodName             = "/rejoin.v1.Kv/Put"
+	Kv_Apply_FullMethodName           = "/rejoin.v1.Kv/Apply"
+	Kv_IssueWriteToken_FullMethodName = "/rejoin.v1.Kv/IssueWriteToken"
+	Kv_Preview_FullMethodName         = "/rejoin.v1.Kv/Preview"
+	Kv_Delete_FullMethodName          = "/rejoin.v1.Kv/Delete"
+	Kv_ListKeys_FullMethodName        = "/rejoin.v1.Kv/ListKeys"
+	Kv_Scan_FullMethodName            = "/rejoin.v1.Kv/Scan"
+	Kv_BatchGet_FullMethodName        = "/rejoin.v1.Kv/BatchGet"
+	Kv_BatchPut_FullMethodName        = "/rejoin.v1.Kv/BatchPut"
+	Kv_BatchApply_FullMethodName      = "/rejoin.v1.Kv/BatchApply"
+	Kv_Changes_FullMethodName         = "/rejoin.v1.Kv/Changes"
+	Kv_Watch_FullMethodName           = "/rejoin.v1.Kv/Watch"
 )
 
 // KvClient is the client API for Kv service.
@@ -52,6 +53,9 @@ type KvClient interface {
 	// Applies an operation to a key of a bucket that has a type, such as `{"increment": 1}` to a counter. It needs no context, and
 	// loses no concurrent operation.
 	Apply(ctx context.Context, in *ApplyRequest, opts ...grpc.CallOption) (*ApplyResponse, error)
+	// A token for one write of a key, with which the write can be repeated at any node and is stored at most once. Stores nothing,
+	// and asks no other node. Needs all nodes on 0.5.0 or later. See docs/reference/write-tokens.md.
+	IssueWriteToken(ctx context.Context, in *IssueWriteTokenRequest, opts ...grpc.CallOption) (*IssueWriteTokenResponse, error)
 	// What a put would do to the versions on R replicas now: its validation, its merge, its siblings. Stores nothing. Needs the
 	// roles `write` and `read`. The put itself merges with what its coordinator holds then, which may be more or less.
 	Preview(ctx context.Context, in *PutRequest, opts ...grpc.CallOption) (*PreviewResponse, error)
@@ -125,6 +129,16 @@ func (c *kvClient) Apply(ctx context.Context, in *ApplyRequest, opts ...grpc.Cal
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ApplyResponse)
 	err := c.cc.Invoke(ctx, Kv_Apply_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *kvClient) IssueWriteToken(ctx context.Context, in *IssueWriteTokenRequest, opts ...grpc.CallOption) (*IssueWriteTokenResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(IssueWriteTokenResponse)
+	err := c.cc.Invoke(ctx, Kv_IssueWriteToken_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -321,6 +335,9 @@ type KvServer interface {
 	// Applies an operation to a key of a bucket that has a type, such as `{"increment": 1}` to a counter. It needs no context, and
 	// loses no concurrent operation.
 	Apply(context.Context, *ApplyRequest) (*ApplyResponse, error)
+	// A token for one write of a key, with which the write can be repeated at any node and is stored at most once. Stores nothing,
+	// and asks no other node. Needs all nodes on 0.5.0 or later. See docs/reference/write-tokens.md.
+	IssueWriteToken(context.Context, *IssueWriteTokenRequest) (*IssueWriteTokenResponse, error)
 	// What a put would do to the versions on R replicas now: its validation, its merge, its siblings. Stores nothing. Needs the
 	// roles `write` and `read`. The put itself merges with what its coordinator holds then, which may be more or less.
 	Preview(context.Context, *PutRequest) (*PreviewResponse, error)
@@ -375,6 +392,9 @@ func (UnimplementedKvServer) Put(context.Context, *PutRequest) (*PutResponse, er
 }
 func (UnimplementedKvServer) Apply(context.Context, *ApplyRequest) (*ApplyResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Apply not implemented")
+}
+func (UnimplementedKvServer) IssueWriteToken(context.Context, *IssueWriteTokenRequest) (*IssueWriteTokenResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method IssueWriteToken not implemented")
 }
 func (UnimplementedKvServer) Preview(context.Context, *PutRequest) (*PreviewResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Preview not implemented")
@@ -466,6 +486,24 @@ func _Kv_Apply_Handler(srv interface{}, ctx context.Context, dec func(interface{
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(KvServer).Apply(ctx, req.(*ApplyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Kv_IssueWriteToken_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(IssueWriteTokenRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KvServer).IssueWriteToken(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Kv_IssueWriteToken_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KvServer).IssueWriteToken(ctx, req.(*IssueWriteTokenRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -677,6 +715,10 @@ var Kv_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Apply",
 			Handler:    _Kv_Apply_Handler,
+		},
+		{
+			MethodName: "IssueWriteToken",
+			Handler:    _Kv_IssueWriteToken_Handler,
 		},
 		{
 			MethodName: "Preview",

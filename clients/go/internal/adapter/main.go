@@ -70,6 +70,7 @@ type request struct {
 	Separator                                                 string `json:"collection_separator"`
 	RequireFirstPrimary                                       bool   `json:"require_first_primary"`
 	OmitValue                                                 bool   `json:"omit_value"`
+	WriteTokens                                               *bool  `json:"write_tokens"`
 	Zone, Quorum                                              string
 	WriteZones                                                *uint32 `json:"write_zones"`
 	ReplicasPerZone                                           *uint32 `json:"replicas_per_zone"`
@@ -156,6 +157,7 @@ func serve(r request) reply {
 func connect(r request) error {
 	config := rejoin.Config{Nodes: r.Nodes, Token: r.Token, Zone: r.Zone, Timeout: r.TimeoutMs * time.Millisecond}
 	config.DisablePipelining = r.Pipelining != nil && !*r.Pipelining
+	config.DisableWriteTokens = r.WriteTokens != nil && !*r.WriteTokens
 	if r.CAFile != "" {
 		pem, err := os.ReadFile(r.CAFile)
 		if err != nil {
