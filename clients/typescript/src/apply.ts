@@ -1,14 +1,17 @@
 // Sends an operation to a key of a bucket that has a type.
 //
-// Invariant: an operation whose outcome is unknown is sent again only in an `exact` bucket. Elsewhere the next
-// coordinator may not have its receipt, and would apply it a second time.
+// Invariant: after the unknown outcome of an attempt without a token, an operation is sent again only in an `exact`
+// bucket. Elsewhere the next coordinator may not have its receipt, and would apply it a second time.
 
-import type { Descriptions } from "./descriptions.js";
+import { sizeOf } from "./batch.js";
+import { type Descriptions, routeOf } from "./descriptions.js";
 import { UnknownOutcomeError } from "./errors.js";
 import type { ApplyRequest, ApplyResponse } from "./gen/rejoin/v1/kv_pb.js";
 import { type Deadline, type Nodes, sleep } from "./nodes.js";
 import { ATTEMPTS_MAX, backoffMs } from "./retry.js";
+import { issueFor, sendWrite } from "./send-write.js";
 import { type Key, textOrBytes } from "./values.js";
+import { Write } from "./write-state.js";
 
 /** Text, so that it can travel in JSON or as an `Idempotency-Key`. */
 export function randomRequestId(): Key {
@@ -26,23 +29,27 @@ export async function sendOperation(
   request: ApplyRequest,
   { nodes, descriptions, deadline }: { nodes: Nodes; descriptions: Descriptions; deadline: Deadline },
 ): Promise<ApplyResponse> {
-  // Where a retry is safe, a node that hangs must leave time for it.
-  const share = (await descriptions.get(request.bucket, deadline)).isExact ? 0.5 : 1;
-  const route = await descriptions.route(request.bucket, request.key, deadline);
+  const description = await descriptions.get(request.bucket, deadline);
+  // Where a retry without a token is safe, a node that hangs must leave time for it.
+  const share = description.isExact ? 0.5 : 1;
+  const route = routeOf(request.bucket, request.key, description);
   const kind = `apply ${request.bucket}`;
   let unknown: UnknownOutcomeError | undefined;
   for (let attempts = 1; attempts <= ATTEMPTS_MAX; attempts++) {
+    // A token cannot stand in for an earlier attempt that had none.
+    const write = new Write(sizeOf(request), unknown ? undefined : issueFor(nodes, request, description));
     try {
-      return await nodes.call(
-        { ...deadline.left(), ...route, effect: "write", kind },
-        ({ kv }, { timeoutMs, signal }) => kv.apply(request, { timeoutMs: Math.ceil(timeoutMs * share), signal }),
-      );
+      return await sendWrite(nodes, { ...deadline.left(), ...route, kind }, write, ({ kv }, fields, attempt) => {
+        const timeoutMs = Math.ceil(attempt.timeoutMs * (fields.writeToken.length > 0 ? 1 : share));
+        return kv.apply({ ...request, ...fields }, { ...attempt, timeoutMs });
+      });
     } catch (error) {
       // That this attempt stored nothing says nothing of an earlier one.
       if (!(error instanceof UnknownOutcomeError)) throw unknown ?? error;
       unknown = error;
       unknown.requestId = textOrBytes(request.requestId);
     }
+    if (write.hasToken) break;
     // A remembered description may be that of an earlier bucket of this name.
     const current = await descriptions.fetch(request.bucket, deadline).catch(() => undefined);
     if (!current?.isExact) break;

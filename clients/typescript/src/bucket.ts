@@ -5,17 +5,18 @@
 import { create } from "@bufbuild/protobuf";
 import { createClient } from "@connectrpc/connect";
 import { conditionError, randomRequestId, sendOperation } from "./apply.js";
-import { type BatchResult, runBatch } from "./batch.js";
+import { type Batch, type BatchResult, runBatch, sizeOf } from "./batch.js";
 import { type ChangePage, type ChangesOptions, changePages } from "./changes.js";
 import type { Attempt, Channel } from "./channel.js";
 import { bytes, type Codec } from "./codec.js";
-import { Descriptions } from "./descriptions.js";
+import { Descriptions, routeOf } from "./descriptions.js";
 import { OpenDocument } from "./document.js";
 import { RefusedError, RejoinError, UnknownOutcomeError } from "./errors.js";
 import * as kv from "./gen/rejoin/v1/kv_pb.js";
 import { type Deadline, type Nodes, type RequestOptions, sleep } from "./nodes.js";
 import { downloadResolver, type ResolverModule } from "./plugins.js";
 import { Base } from "./save.js";
+import { issueFor, sendWrite } from "./send-write.js";
 import type { SessionContexts } from "./session.js";
 import type { Applied, Context, Deleted, Entry, Key, Listing, Read, ReadView, Stored } from "./values.js";
 import {
@@ -35,6 +36,7 @@ import {
   versionsOf,
 } from "./values.js";
 import { Watch } from "./watch.js";
+import { Write } from "./write-state.js";
 
 /** Conditional puts before an update may drop its condition, so that a slow machine is not taken for endless contention. */
 const UPDATE_CONDITIONAL_PUTS_MIN = 32;
@@ -342,8 +344,8 @@ export class Bucket<T> {
   }
 
   async #put(request: kv.PutRequest, deadline: Deadline): Promise<Stored<T>> {
-    const response = await this.#call("put", request.key, deadline, (channel, attempt) =>
-      channel.kv.put(request, attempt),
+    const response = await this.#write("put", request, deadline, ({ kv }, stamped, attempt) =>
+      kv.put(stamped, attempt),
     );
     const stored = this.#remember(request.key, storedOf(response, this.#codec), [request.value], request.value);
     checkZones(request, response);
@@ -353,8 +355,8 @@ export class Bucket<T> {
   /** Deletes the versions that the context covers. Without a context: all that a majority of replicas holds. */
   async delete(key: Key, options: DeleteOptions & ForceOption = {}): Promise<Deleted> {
     const request = create(kv.DeleteRequestSchema, { ...this.#writeFields(key, options), force: options.force });
-    const response = await this.#call("delete", request.key, this.#nodes.deadline(options), (channel, attempt) =>
-      channel.kv.delete(request, attempt),
+    const response = await this.#write("delete", request, this.#nodes.deadline(options), ({ kv }, stamped, attempt) =>
+      kv.delete(stamped, attempt),
     );
     const written = this.#remember(request.key, deletedOf(response));
     checkZones(request, response);
@@ -365,8 +367,8 @@ export class Bucket<T> {
    * Applies an operation in the format of the bucket's type, such as `{ increment: 1 }`. An object becomes JSON; text
    * and bytes go as they are. The codec decodes the view.
    *
-   * After an unknown outcome it is sent again only if the bucket is `exact`; otherwise
-   * `UnknownOutcomeError` has its `requestId`.
+   * After an unknown outcome it is sent again if it has a write token, or if the bucket is `exact`. If the outcome
+   * stays unknown, `UnknownOutcomeError` has its `requestId`.
    */
   async apply(key: Key, operation: object | string | Uint8Array, options: ApplyOptions = {}): Promise<Applied<T>> {
     const request = this.#applyRequest({ ...options, key, operation });
@@ -560,8 +562,7 @@ export class Bucket<T> {
     if (this.#session && (await this.#mergesEdits(this.#nodes.deadline(options)))) {
       return this.#saveEach(listed, requests, options);
     }
-    const plan = { ...options, effect: "write", kind: `batchPut ${this.name}` } as const;
-    const results = await runBatch(this.#nodes, plan, {
+    const results = await this.#writeBatch("batchPut", options, {
       requests,
       send: (channel, ...rest) => channel.batchPut(...rest),
     });
@@ -593,16 +594,15 @@ export class Bucket<T> {
   }
 
   /**
-   * Applies many operations, as `batchPut` stores values. One whose outcome is unknown is not sent again, and its error
-   * has its `requestId`.
+   * Applies many operations, as `batchPut` stores values. One whose outcome is unknown is sent again only if it has a
+   * write token. If the outcome stays unknown, its error has its `requestId`.
    */
   async batchApply(
     items: Iterable<ApplyItem>,
     options: WriteOptions & OmitValueOption = {},
   ): Promise<BatchResult<Applied<T>>[]> {
     const requests = Array.from(items, (item) => this.#applyRequest({ ...options, ...item }));
-    const plan = { ...options, effect: "write", kind: `batchApply ${this.name}` } as const;
-    const results = await runBatch(this.#nodes, plan, {
+    const results = await this.#writeBatch("batchApply", options, {
       requests,
       send: (channel, ...rest) => channel.batchApply(...rest),
     });
@@ -627,14 +627,47 @@ export class Bucket<T> {
   }
 
   async #call<Response>(
-    method: "get" | "scan" | "put" | "delete",
+    method: "get" | "scan",
     key: Uint8Array,
     deadline: Deadline,
     send: (channel: Channel, attempt: Attempt) => Promise<Response>,
   ): Promise<Response> {
     const route = await this.#descriptions.route(this.name, key, deadline);
-    const effect = method === "get" || method === "scan" ? "read" : "write";
-    return this.#nodes.call({ ...deadline.left(), ...route, effect, kind: `${method} ${this.name}` }, send);
+    return this.#nodes.call({ ...deadline.left(), ...route, effect: "read", kind: `${method} ${this.name}` }, send);
+  }
+
+  async #write<Request extends kv.PutRequest | kv.DeleteRequest, Response extends { ringHash: bigint }>(
+    method: "put" | "delete",
+    request: Request,
+    deadline: Deadline,
+    send: (channel: Channel, request: Request, attempt: Attempt) => Promise<Response>,
+  ): Promise<Response> {
+    const description = await this.#descriptions.forWrite(this.name, deadline);
+    const plan = {
+      ...deadline.left(),
+      ...routeOf(this.name, request.key, description),
+      kind: `${method} ${this.name}`,
+    };
+    const write = new Write(sizeOf(request), issueFor(this.#nodes, request, description));
+    return sendWrite(this.#nodes, plan, write, (channel, fields, attempt) =>
+      send(channel, { ...request, ...fields }, attempt),
+    );
+  }
+
+  async #writeBatch<Request extends kv.PutRequest | kv.ApplyRequest, Response extends { ringHash: bigint }>(
+    method: "batchPut" | "batchApply",
+    options: RequestOptions,
+    batch: Batch<Request, Response>,
+  ): Promise<BatchResult<Response>[]> {
+    const nodes = this.#nodes;
+    const needsTokens = nodes.hasTokens && batch.requests.length > 0;
+    const description = needsTokens ? await this.#descriptions.get(this.name, nodes.deadline(options)) : undefined;
+    const plan = { ...options, effect: "write", kind: `${method} ${this.name}` } as const;
+    return runBatch(nodes, plan, {
+      ...batch,
+      issueFor: (request) => description && issueFor(nodes, request, description),
+      onResponse: ({ ringHash }) => nodes.onRingHash(ringHash),
+    });
   }
 
   #typedRefusal(): RefusedError {

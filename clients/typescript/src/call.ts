@@ -1,7 +1,7 @@
 // How one request goes from node to node until it has an answer.
 //
-// Invariant: a call ends by its deadline, and only a read is in flight at several nodes. A doubted node is tried last,
-// but never excluded.
+// Invariant: a call ends by its deadline, and only a read or a write with a token is in flight at several nodes. A
+// doubted node is tried last, but never excluded.
 
 import { Alarm } from "./alarm.js";
 import type { Attempt, Channel } from "./channel.js";
@@ -9,20 +9,34 @@ import { RefusedError, type RejoinError, UnavailableError } from "./errors.js";
 import type { CallPlan, Deadline } from "./nodes.js";
 import type { Link, Peer, PeerEvent, Probe } from "./peer.js";
 import type { RetryBudget } from "./retry-budget.js";
-import { ATTEMPTS_MAX, backoffMs, judge, NO_SUCH_BUCKET, NotSent, OVERLOADED, WRONG_CLUSTER } from "./retry.js";
+import {
+  ATTEMPTS_MAX,
+  backoffMs,
+  judge,
+  NO_SUCH_BUCKET,
+  NotSent,
+  OVERLOADED,
+  type Verdict,
+  WRONG_CLUSTER,
+} from "./retry.js";
 import type { WaitingTime, WaitingTimes } from "./waiting-times.js";
+import type { Stamp, Write } from "./write-state.js";
 
 /** The longest wait for a connection. */
 const CONNECT_MS_MAX = 2_000;
+const OUTCOME_UNKNOWN = "OUTCOME_UNKNOWN";
 /** The answers of a node that cannot serve for now. */
-const SICK_REASONS = ["NOT_STORED", "TOO_FEW_REPLICAS", "TOO_FEW_PRIMARIES", "STOPPING", "OUTCOME_UNKNOWN"];
+const SICK_REASONS = ["NOT_STORED", "TOO_FEW_REPLICAS", "TOO_FEW_PRIMARIES", "STOPPING", OUTCOME_UNKNOWN];
+/** Added to the waiting time of a write, so that its copies do not starve each other on a slow link. */
+const WRITE_MS_PER_BYTE = 2 / 1_000;
 const COPIES_HEADER = "rejoin-copies";
 const SPARES_MAX = 256;
 
-/** Those of reads that have succeeded. In Node, a new one costs more than all else that a call does here. */
+/** Those of repeatable attempts that have succeeded. In Node, a new one costs more than all else that a call does here. */
 const spareControllers: AbortController[] = [];
 
-export type Send<T> = (channel: Channel, attempt: Attempt) => Promise<T>;
+/** `stamps` names the writes of the plan that this attempt must carry, and their tokens. */
+export type Send<T> = (channel: Channel, attempt: Attempt, stamps: readonly Stamp[]) => Promise<T>;
 
 /** What the calls of a client share. */
 export interface Fleet {
@@ -32,11 +46,18 @@ export interface Fleet {
   isDoubted(url: string): boolean;
   probeIfDue(urls: readonly string[]): void;
   onForeign(url: string): void;
+  onStaleRing(): void;
 }
 
 /** One attempt. */
 interface Flight {
   readonly peer: Peer;
+  readonly channel: Channel;
+  readonly stamps: readonly Stamp[];
+  /** Another attempt may be sent beside it. */
+  readonly isRepeatable: boolean;
+  /** It follows one whose token the node could not use. */
+  readonly isFallback: boolean;
   /** Absent if nothing could cancel it. */
   readonly controller: AbortController | undefined;
   readonly sentAt: number;
@@ -54,6 +75,7 @@ export class Call<T> {
   readonly #deadline: Deadline;
   readonly #urls: readonly string[];
   readonly #send: Send<T>;
+  readonly #writes: readonly Write[] | undefined;
   readonly #time: WaitingTime;
   readonly #waitMs: number;
   readonly #flights: Flight[] = [];
@@ -65,6 +87,9 @@ export class Call<T> {
   #repeats = 0;
   /** The next attempt is due at once, because a connection was replaced. */
   #mustRestart = false;
+  /** The node that could not use a token, and so gets the next attempt at once. */
+  #fallback: Peer | undefined;
+  #lastFailed: Flight | undefined;
   #outcome: { result: T } | { error: unknown } | undefined;
   #lastError: RejoinError | undefined;
   #recheck = () => {};
@@ -76,28 +101,33 @@ export class Call<T> {
     this.#urls = urls;
     this.#untried = urls;
     this.#send = send;
+    this.#writes = plan.writes;
     this.#time = fleet.waitingTimes.of(plan.kind ?? "");
     // After an overload, the waiting time can exceed the timeout.
     this.#waitMs = Math.min(this.#time.ms, this.#leftMs() / 2);
   }
 
   async run(): Promise<T> {
-    const { signal, effect, longPoll, onceAt } = this.#plan;
+    const { signal, onceAt } = this.#plan;
     const abort = () => this.#onAbort();
     signal?.addEventListener("abort", abort);
     try {
       for (let left = onceAt?.length ?? ATTEMPTS_MAX; left > 0 && !this.#deadline.hasPassed; left--) {
         signal?.throwIfAborted();
-        let peer: Peer | undefined = this.#fleet.peer(this.#next());
-        // What cannot be sent to two nodes at a time must not go to a frozen one.
-        if (effect !== "read" && !longPoll && !peer.isResponsive) peer = await this.#firstResponsive();
+        let peer: Peer | undefined = this.#fleet.peer(this.#fallback?.url ?? this.#next());
+        if (this.#needsProbe(peer)) peer = await this.#firstResponsive();
+        if (this.#isBlocked()) await this.#until(() => !this.#isBlocked());
         signal?.throwIfAborted();
-        if (this.#deadline.hasPassed) break;
+        if (this.#deadline.hasPassed || this.#outcome || this.#areWritesOver()) break;
+        peer = this.#fallback ?? peer;
         const flight = peer && this.#launch(peer);
         if (flight) await this.#follow(flight);
-        if (this.#outcome || !(await this.#prepareNext(flight, left > 1))) break;
+        if (this.#outcome) break;
+        // Both attempts at that node count as one.
+        if (this.#fallback) left++;
+        else if (!(await this.#prepareNext(flight, left > 1))) break;
       }
-      if (!this.#outcome) await this.#awaitLateReads();
+      if (!this.#outcome) await this.#awaitLateAttempts();
       if (this.#outcome && "result" in this.#outcome) return this.#outcome.result;
       if (this.#outcome) throw this.#outcome.error;
       const message = "the time was up before a node was asked";
@@ -110,32 +140,67 @@ export class Call<T> {
 
   #next(): string {
     const [first = ""] = this.#untried;
+    if (this.#writes && this.#flights.length > 0) return this.#ranked()[0] ?? first;
     return this.#untried.find((url) => !this.#fleet.isDoubted(url)) ?? first;
+  }
+
+  /** The untried addresses. Those that have an attempt in flight on their present connection go after the doubted. */
+  #ranked(): string[] {
+    const busy = this.#flights.filter(({ isOver, peer, channel }) => !isOver && channel === peer.channel);
+    const rank = (url: string) =>
+      Number(this.#fleet.isDoubted(url)) + 2 * Number(busy.some(({ peer }) => peer.url === url));
+    return [...this.#untried].sort((a, b) => rank(a) - rank(b));
+  }
+
+  /** A write must not go to a frozen node, unless it has a token and either no other way or nothing to lose. */
+  #needsProbe(peer: Peer): boolean {
+    const { effect, longPoll } = this.#plan;
+    if (effect === "read" || longPoll || this.#fallback || peer.isResponsive) return false;
+    const isExempt = (write: Write) =>
+      !write.canBegin ||
+      write.hasUnknownOutcome ||
+      (this.#urls.length === 1 && write.nextToken(peer.channel).length > 0);
+    return !this.#writes?.every(isExempt);
+  }
+
+  /** All that is left of a batch is in flight without a token. */
+  #isBlocked(): boolean {
+    return this.#writes?.some(({ canBegin }) => canBegin) === false && !this.#areWritesOver();
+  }
+
+  #areWritesOver(): boolean {
+    return this.#writes?.every(({ isOver }) => isOver) ?? false;
+  }
+
+  /** Whether the last answer was a refusal, and no attempt can still be stored. */
+  #isRefused(): boolean {
+    const isSettled = this.#writes?.every(({ isOver, isSettled }) => isOver || isSettled) ?? true;
+    return this.#lastError instanceof RefusedError && isSettled;
   }
 
   /** Probes one more node whenever a probe is late or fails. If none answers, the round is over. */
   async #firstResponsive(): Promise<Peer | undefined> {
     const asked: { peer: Peer; probe?: Probe; unlisten(): void }[] = [];
     const found = () => asked.find(({ peer }) => peer.isResponsive)?.peer;
-    const until = (isDone: () => boolean) => this.#until(() => Boolean(found()) || isDone(), this.#leftMs());
-    const rank = (url: string) => Number(this.#fleet.isDoubted(url));
-    const untried = [...this.#untried].sort((a, b) => rank(a) - rank(b));
+    const until = (isDone: () => boolean) =>
+      this.#until(() => Boolean(found() ?? this.#fallback) || isDone(), this.#leftMs());
+    const untried = this.#ranked();
     try {
       for (const url of untried) {
         const peer = this.#fleet.peer(url);
         const probe = peer.isResponsive ? undefined : peer.probe();
         asked.push({ peer, probe, unlisten: peer.listen(() => this.#recheck()) });
         await until(() => !probe || probe.isLate || probe.hasEnded);
-        if (found() || this.#outcome || this.#deadline.hasPassed) break;
+        if (found() || this.#fallback || this.#outcome || this.#deadline.hasPassed) break;
       }
       // A node that has been tried is a better hope than a silent one, unless it has refused.
-      if (untried.length === this.#urls.length || this.#lastError instanceof RefusedError) {
+      if (untried.length === this.#urls.length || this.#isRefused()) {
         await until(() => asked.every(({ probe }) => !probe || probe.hasEnded));
       }
     } finally {
       for (const { unlisten } of asked) unlisten();
     }
-    const peer = found();
+    const peer = this.#fallback ?? found();
     if (peer) return peer;
     const cause = new NotSent(asked[0]?.probe?.failure ?? "a probe got no answer");
     this.#lastError ??= judge(cause, this.#plan.effect, this.#next()).error;
@@ -145,11 +210,25 @@ export class Call<T> {
 
   #launch(peer: Peer): Flight {
     const { effect, longPoll, signal } = this.#plan;
-    const isCancellable = effect === "read" || longPoll || signal;
+    const { channel } = peer;
+    const stamps = this.#writes?.filter(({ canBegin }) => canBegin).map((write) => write.begin(channel)) ?? [];
+    const isRepeatable = effect === "read" || stamps.some(({ write }) => write.hasToken);
+    const isCancellable = isRepeatable || longPoll || signal;
     const controller = isCancellable ? (spareControllers.pop() ?? new AbortController()) : undefined;
-    const flight: Flight = { peer, controller, sentAt: performance.now(), copies: this.#inFlight(), isOver: false };
+    const flight: Flight = {
+      peer,
+      channel,
+      stamps,
+      isRepeatable,
+      controller,
+      isFallback: this.#fallback !== undefined,
+      sentAt: performance.now(),
+      copies: this.#inFlight(),
+      isOver: false,
+    };
     this.#untried = this.#untried.filter((url) => url !== peer.url);
     this.#mustRestart = false;
+    this.#fallback = undefined;
     this.#flights.push(flight);
     void this.#fly(flight);
     return flight;
@@ -164,11 +243,13 @@ export class Call<T> {
       const isAlone = flight !== this.#flights[0];
       const attempt: Attempt = { timeoutMs: this.#attemptMs(), signal: controller?.signal, isAlone };
       // The node then holds back a large reply.
-      if (flight.copies > 0 && !link.channel.isOfPage) attempt.headers = { [COPIES_HEADER]: `${flight.copies}` };
-      const result = await this.#send(link.channel, attempt);
+      const isCopy = this.#plan.effect === "read" && flight.copies > 0;
+      if (isCopy && !link.channel.isOfPage) attempt.headers = { [COPIES_HEADER]: `${flight.copies}` };
+      const result = await this.#send(link.channel, attempt, flight.stamps);
       if (!flight.isOver) this.#onAnswer(flight, link);
-      this.#outcome ??= { result };
-      const isSpare = this.#plan.effect === "read" && controller && !controller.signal.aborted;
+      // Another attempt may still carry a part of a batch.
+      if (!this.#writes || this.#areWritesOver()) this.#outcome ??= { result };
+      const isSpare = flight.isRepeatable && controller && !controller.signal.aborted;
       if (isSpare && spareControllers.length < SPARES_MAX) spareControllers.push(controller);
     } catch (cause) {
       if (!flight.isOver) this.#onFailure(flight, link, cause);
@@ -176,6 +257,7 @@ export class Call<T> {
       flight.isOver = true;
       flight.unlisten?.();
       peer.release(link, isFeed);
+      if (this.#writes) this.#leaveNeedless();
       this.#recheck();
     }
   }
@@ -200,22 +282,27 @@ export class Call<T> {
 
   /** Waits until the call has ended, or may make another attempt. */
   async #follow(flight: Flight): Promise<void> {
-    const { effect, longPoll, onceAt } = this.#plan;
-    const isDone = () => flight.isOver || this.#mustRestart;
+    const { longPoll, onceAt } = this.#plan;
+    // A write that is in flight elsewhere goes on only when this attempt is late, or would have been.
+    const hasEnded = () => (this.#writes ? this.#inFlight() === 0 : flight.isOver);
+    const isDone = () => hasEnded() || this.#mustRestart || this.#fallback !== undefined;
     if (!longPoll) {
-      await this.#until(isDone, this.#waitMs * (onceAt ? 1 : 2 ** this.#repeats));
+      const sizeBytes = flight.stamps.reduce((sum, { write }) => sum + write.sizeBytes, 0);
+      await this.#until(isDone, this.#waitMs * (onceAt ? 1 : 2 ** this.#repeats) + sizeBytes * WRITE_MS_PER_BYTE);
       if (this.#outcome || isDone()) return;
-      flight.peer.doubt({ isLate: true });
+      if (!flight.isOver) flight.peer.doubt({ isLate: true });
     }
-    if (effect === "read" || longPoll) flight.unlisten = flight.peer.listen((event) => this.#onEvent(flight, event));
-    if (effect !== "read") return this.#until(isDone);
+    if ((flight.isRepeatable || longPoll) && !flight.isOver) {
+      flight.unlisten = flight.peer.listen((event) => this.#onEvent(flight, event));
+    }
+    if (!flight.isRepeatable) return this.#until(() => isDone() || flight.isOver);
     this.#repeats++;
     // No node holds back the replies to a page, and more than two large ones would congest a slow link.
     const isCrowded = flight.peer.channel.isOfPage && this.#inFlight() > 1;
     if (isCrowded || !this.#fleet.retries.tryRepeat()) await this.#until(isDone, this.#leftMs() / 2);
   }
 
-  /** Reacts to the node of a late read or of a feed. */
+  /** Reacts to the node of a late attempt or of a feed. */
   #onEvent(flight: Flight, event: PeerEvent): void {
     const { longPoll, onceAt } = this.#plan;
     if (event === "replaced" && !onceAt) {
@@ -236,12 +323,13 @@ export class Call<T> {
   async #prepareNext(flight: Flight | undefined, hasAttempts: boolean): Promise<boolean> {
     if (!hasAttempts) return false;
     if (this.#untried.length === 0) {
-      if (this.#lastError instanceof RefusedError) return false;
+      if (this.#isRefused()) return false;
       this.#untried = this.#urls;
       this.#isFirstRound = false;
     }
-    const reason = flight?.error?.reason;
-    if (flight && !flight.error) return true;
+    if (flight && (this.#writes ? this.#inFlight() > 0 : !flight.error)) return true;
+    // The attempts of a write may end in any order.
+    const reason = (flight && this.#writes ? this.#lastFailed : flight)?.error?.reason;
     if (this.#plan.onceAt || (this.#isFirstRound && reason !== OVERLOADED && reason !== NO_SUCH_BUCKET)) return true;
     const isUnpaid = reason === OVERLOADED && !this.#fleet.retries.trySpend();
     const pauseMs = backoffMs(isUnpaid ? ATTEMPTS_MAX : ++this.#pauses);
@@ -251,13 +339,13 @@ export class Call<T> {
   }
 
   /** After a refusal, a late node may still know the bucket, but is not worth all the time. */
-  #awaitLateReads(): Promise<void> {
-    const limitMs = this.#lastError instanceof RefusedError ? this.#leftMs() / 2 : undefined;
-    return this.#until(() => this.#flights.every(({ isOver }) => isOver), limitMs);
+  #awaitLateAttempts(): Promise<void> {
+    const limitMs = this.#isRefused() ? this.#leftMs() / 2 : undefined;
+    return this.#until(() => this.#inFlight() === 0 || this.#areWritesOver(), limitMs);
   }
 
-  #onAnswer({ peer, sentAt, copies }: Flight, link: Link, reason = ""): void {
-    peer.onAnswer(SICK_REASONS.includes(reason));
+  #onAnswer({ peer, sentAt, copies, isRepeatable }: Flight, link: Link, reason = ""): void {
+    peer.onAnswer(SICK_REASONS.includes(reason), { isLate: isRepeatable && reason === OUTCOME_UNKNOWN });
     if (reason === OVERLOADED) this.#fleet.retries.onOverloaded();
     if (this.#plan.longPoll) return;
     link.answeredAt = performance.now();
@@ -269,9 +357,10 @@ export class Call<T> {
   }
 
   #onFailure(flight: Flight, link: Link, cause: unknown): void {
-    const { effect, signal } = this.#plan;
-    const { error, mayRetry, isNodeDown } = judge(cause, effect, link.channel.url);
+    const { signal } = this.#plan;
+    const { error, mayRetry, isNodeDown } = this.#judge(flight, cause);
     flight.error = error;
+    this.#lastFailed = flight;
     if (signal?.aborted) {
       this.#outcome ??= { error: error.outcome === "unknown" ? error : signal.reason };
       return;
@@ -283,6 +372,18 @@ export class Call<T> {
     if (!mayRetry) this.#outcome ??= { error };
     // The answer of one node says more than the silence of the next.
     if (!isNodeDown || !this.#lastError) this.#lastError = error;
+    if (!this.#writes?.some(({ skipsToken }) => skipsToken)) return;
+    this.#fleet.onStaleRing();
+    // Other items of a batch may call for a pause or another node.
+    if (!isNodeDown && !flight.isFallback && error.reason !== OVERLOADED) this.#fallback = flight.peer;
+  }
+
+  /** The cause is also the end of each write that the attempt has left unanswered. */
+  #judge({ stamps, peer }: Flight, cause: unknown): Verdict {
+    let verdict: Verdict | undefined;
+    for (const stamp of stamps) verdict = stamp.write.onFailure(stamp, cause, peer.url);
+    if (!verdict) return judge(cause, this.#plan.effect, peer.url);
+    return { ...verdict, mayRetry: !this.#areWritesOver() };
   }
 
   /** An attempt in flight reports its own end, because a write's outcome may then be unknown. */
@@ -292,6 +393,13 @@ export class Call<T> {
     for (const { controller } of flying) controller?.abort(reason);
     if (flying.length === 0) this.#outcome ??= { error: reason };
     this.#recheck();
+  }
+
+  /** Cancels the attempts whose tokens are spent, or whose writes have been answered by others. */
+  #leaveNeedless(): void {
+    for (const flight of this.#flights) {
+      if (!flight.isOver && !flight.stamps.some((stamp) => stamp.write.awaits(stamp))) this.#leave(flight);
+    }
   }
 
   #leave(flight: Flight): void {

@@ -8,6 +8,7 @@ import { createClient } from "@connectrpc/connect";
 import { text } from "./codec.js";
 import { RefusedError, RejoinError } from "./errors.js";
 import { Buckets } from "./gen/rejoin/v1/buckets_pb.js";
+import type { Quorum } from "./gen/rejoin/v1/kv_pb.js";
 import type { Deadline, Nodes } from "./nodes.js";
 import { NO_SUCH_BUCKET } from "./retry.js";
 import type { Route } from "./routing.js";
@@ -24,6 +25,10 @@ export interface Description {
   isExact: boolean;
   isPerZone: boolean;
   mergesEdits?: boolean;
+  /** In the cluster, or in each zone. */
+  replicas?: number;
+  w?: number;
+  quorum?: Quorum;
 }
 
 /** Stands for a bucket that could not be described. */
@@ -52,12 +57,16 @@ export class Descriptions {
         ({ transport }, attempt) => createClient(Buckets, transport).describe({ bucket }, attempt),
       );
       const { collectionSeparator = "", type, exact = false, replicasPerZone = 0 } = described.bucket?.properties ?? {};
+      const { n, w, quorum } = described.bucket?.properties ?? {};
       description = {
         separator: text.encode(collectionSeparator),
         isTyped: Boolean(type),
         isExact: exact,
         isPerZone: replicasPerZone > 0,
         mergesEdits: described.bucket?.properties?.edits ?? false,
+        replicas: replicasPerZone || n,
+        w,
+        quorum,
       };
     } catch (error) {
       if (!(error instanceof RejoinError)) throw error;
@@ -93,11 +102,19 @@ export class Descriptions {
     if (known) known.isTyped = true;
   }
 
-  /** Where the ring places a key: by its part before the bucket's first separator. */
   async route(bucket: string, key: Uint8Array, deadline: Deadline): Promise<Route> {
-    const { separator, isPerZone } = this.#nodes.isRouting ? await this.get(bucket, deadline) : UNKNOWN;
-    if (separator.length === 0) return { bucket, key, isPerZone };
-    const end = key.findIndex((_, start) => separator.every((byte, offset) => key[start + offset] === byte));
-    return { bucket, key: end < 0 ? key : key.subarray(0, end), isPerZone };
+    return routeOf(bucket, key, this.#nodes.isRouting ? await this.get(bucket, deadline) : UNKNOWN);
   }
+
+  /** Asks no node unless the route or the token of a write depends on it. */
+  async forWrite(bucket: string, deadline: Deadline): Promise<Description> {
+    return this.#nodes.isRouting || this.#nodes.hasTokens ? this.get(bucket, deadline) : UNKNOWN;
+  }
+}
+
+/** Where the ring places a key: by its part before the bucket's first separator. */
+export function routeOf(bucket: string, key: Uint8Array, { separator, isPerZone }: Description): Route {
+  if (separator.length === 0) return { bucket, key, isPerZone };
+  const end = key.findIndex((_, start) => separator.every((byte, offset) => key[start + offset] === byte));
+  return { bucket, key: end < 0 ? key : key.subarray(0, end), isPerZone };
 }

@@ -2,11 +2,14 @@
 
 import { fromJsonString } from "@bufbuild/protobuf";
 import { createClient, type Transport } from "@connectrpc/connect";
+import { createAsyncIterable } from "@connectrpc/connect/protocol";
 import { createGrpcWebTransport } from "@connectrpc/connect-web";
 import {
   type Attempt,
   authorize,
   authorizer,
+  type BatchReplies,
+  type BatchReply,
   type Channel,
   type KeyCalls,
   type Token,
@@ -71,26 +74,18 @@ export class GrpcWebChannel implements Channel {
   }
 
   async batchPut(requests: PutRequest[], attempt: Attempt) {
-    // A line of the HTTP API's batch cannot carry a condition.
-    if (requests.some(({ condition }) => condition)) return this.#putEach(requests, attempt);
+    // A line of the HTTP API's batch cannot carry a write token, or the condition of a put.
+    if (requests.some(({ condition, writeToken }) => condition || writeToken.length > 0)) {
+      return repliesOf(requests.map((request) => this.kv.put(request, attempt)));
+    }
     const { path, body } = encodeBatchPut(requests);
     return decodePutReplies(await this.#post(path, body, attempt));
   }
 
-  /** A put that fails without a node's status gets no reply, which makes its outcome unknown. */
-  async *#putEach(requests: PutRequest[], attempt: Attempt) {
-    const outcomes = await Promise.allSettled(requests.map((request) => this.kv.put(request, attempt)));
-    for (const [index, outcome] of outcomes.entries()) {
-      if (outcome.status === "fulfilled") {
-        yield { index, response: outcome.value };
-        continue;
-      }
-      const error = statusOf(outcome.reason);
-      if (error) yield { index, error };
-    }
-  }
-
   async batchApply(requests: ApplyRequest[], attempt: Attempt) {
+    if (requests.some(({ writeToken }) => writeToken.length > 0)) {
+      return repliesOf(requests.map((request) => this.kv.apply(request, attempt)));
+    }
     const { path, body } = encodeBatchApply(requests);
     return decodeApplyReplies(await this.#post(path, body, attempt));
   }
@@ -144,4 +139,14 @@ export class GrpcWebChannel implements Channel {
       request.abort();
     }
   }
+}
+
+/** A write that fails without a node's status gets no reply, which makes its outcome unknown. */
+async function repliesOf<Response>(writes: Promise<Response>[]): BatchReplies<Response> {
+  const replies = (await Promise.allSettled(writes)).flatMap((outcome, index): BatchReply<Response>[] => {
+    if (outcome.status === "fulfilled") return [{ index, response: outcome.value }];
+    const error = statusOf(outcome.reason);
+    return error ? [{ index, error }] : [];
+  });
+  return createAsyncIterable(replies);
 }

@@ -188,8 +188,9 @@ async function* repliesOf<Response>(
   }
 }
 
-function statusOfItem({ code, message, reason, outcome }: ItemError): NodeStatus {
-  return new NodeStatus(message, { code: code as Code, reason, metadata: { outcome } });
+function statusOfItem({ code, message, reason, outcome, writeToken }: ItemError): NodeStatus {
+  const metadata = { outcome, ...(writeToken && { write_token: writeToken }) };
+  return new NodeStatus(message, { code: code as Code, reason, metadata });
 }
 
 async function* partsOf({ content, scriptName }: Upload) {

@@ -16,12 +16,14 @@ import { Peer } from "./peer.js";
 import { RetryBudget } from "./retry-budget.js";
 import { type Effect, judge, type Verdict, WRONG_CLUSTER } from "./retry.js";
 import { type Route, Routing, spread } from "./routing.js";
+import { type Placement, TokenIssuer } from "./token-issuer.js";
 import { WaitingTimes } from "./waiting-times.js";
+import type { Write } from "./write-state.js";
 
 const TIMEOUT_MS_DEFAULT = 5_000;
 /** How old the list of members may become while the client is used (Dynamo 6.4). */
 const REFRESH_MS = 10_000;
-/** The shortest interval between two refreshes, while addresses lead to another cluster. */
+/** The shortest interval between two refreshes, while the ring seems stale or addresses lead to another cluster. */
 const REFRESH_MS_MIN = 500;
 /** The longest deadline of a get or a put: so long may requests to a former member go on. */
 const DRAIN_MS = 10_000;
@@ -42,6 +44,8 @@ export interface ClusterOptions {
   token?: Token;
   /** Allows sending the token over `http://` to addresses other than loopback. */
   plainText?: "private-network";
+  /** Gives each write a token, with which it is repeated if it is late or its connection breaks. Default: true. */
+  writeTokens?: boolean;
 }
 
 export interface RequestOptions {
@@ -60,6 +64,8 @@ export interface CallPlan extends RequestOptions, Partial<Route> {
   onceAt?: readonly string[];
   /** The node may hold its answer back, so silence is no sign of trouble. `extraMs` is added to the timeout. */
   longPoll?: { extraMs: number };
+  /** The writes that the call carries, if they may have tokens. `send` reports those that it has an answer to. */
+  writes?: readonly Write[];
 }
 
 /** The end of a request that makes several calls. */
@@ -108,6 +114,9 @@ export class Nodes implements Fleet {
   #members: string[];
   #roster: Roster = { names: [], urls: [], count: 0 };
   #routing: Routing | undefined;
+  #issuer: TokenIssuer | undefined;
+  /** Absent until a ring has been downloaded. */
+  #ringHash: bigint | undefined;
   /** By member; empty if it is not known. */
   #addresses = new Map<string, string>();
   #refreshedAt = performance.now();
@@ -131,6 +140,18 @@ export class Nodes implements Fleet {
   /** Whether requests go to the owners of their keys. */
   get isRouting(): boolean {
     return this.#routing !== undefined;
+  }
+
+  /** Whether writes can have tokens. */
+  get hasTokens(): boolean {
+    return this.#issuer !== undefined;
+  }
+
+  /** A new token for a write that goes to this address first. */
+  issueToken(placement: Placement, url: string): Uint8Array | undefined {
+    const members = placement.isLocal ? this.#routing?.order(placement) : undefined;
+    const asked = members?.find((node) => this.#addresses.get(node) === url);
+    return this.#issuer?.issue(placement, asked);
   }
 
   deadline({ timeoutMs, signal }: RequestOptions, extraMs = 0): Deadline {
@@ -178,7 +199,16 @@ export class Nodes implements Fleet {
 
   /** Refreshes an old list of members in the background. After a failure the old list stays in use. */
   refreshIfOld(): void {
-    if (this.#options.discover !== false) this.#refreshIfOlder(REFRESH_MS);
+    if (this.#followsRing) this.#refreshIfOlder(REFRESH_MS);
+  }
+
+  /** Takes the `ringHash` of a reply, which also differs if the write's token names an old process. */
+  onRingHash(hash: bigint): void {
+    if (hash && hash !== this.#ringHash) this.onStaleRing();
+  }
+
+  onStaleRing(): void {
+    if (this.#followsRing) this.#refreshIfOlder(REFRESH_MS_MIN);
   }
 
   /** Doubts an address that leads to another cluster, and checks whether the client's own is still there. */
@@ -204,6 +234,11 @@ export class Nodes implements Fleet {
     this.#closed.abort(new RefusedError({ reason: "CLOSED", message: "the client is closed; connect again" }));
     for (const close of this.#closers) close(this.#closed.signal.reason);
     for (const peer of this.#peers.values()) peer.close();
+  }
+
+  /** Without discovery, only tokens need a current ring. */
+  get #followsRing(): boolean {
+    return this.#options.discover !== false || (this.#options.writeTokens !== false && this.#ringHash !== undefined);
   }
 
   #refreshIfOlder(ageMs: number): void {
@@ -261,6 +296,8 @@ export class Nodes implements Fleet {
   #take(asked: string, ring: RingResponse): void {
     // A member of an earlier release names no origin.
     this.#origin.pinned = ring.origin || this.#origin.pinned;
+    this.#ringHash = ring.ringHash;
+    this.#issuer = ring.tokenTimeMs && this.#options.writeTokens !== false ? new TokenIssuer(ring) : undefined;
     // The scheme is the seeds', so a node cannot make a TLS client send its token in plain text.
     const scheme = new URL(asked).protocol;
     const members = ring.members.map(({ node, address }) => ({ node, url: address && `${scheme}//${address}` }));

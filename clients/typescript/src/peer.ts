@@ -98,10 +98,10 @@ export class Peer {
     if (--link.calls === 0 && this.#replaced.delete(link)) link.channel.close();
   }
 
-  /** Records the answer to a request. `isSick`: it says that the node cannot serve. */
-  onAnswer(isSick: boolean): void {
+  /** Records the answer to a request. `isSick`: it says that the node cannot serve. `isLate`: probe it as a late one. */
+  onAnswer(isSick: boolean, { isLate = false } = {}): void {
     this.#answeredAt = performance.now();
-    if (isSick) this.doubt();
+    if (isSick) this.doubt({ isLate });
     else this.trust();
   }
 

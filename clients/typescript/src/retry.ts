@@ -2,7 +2,8 @@
 //
 // Sends nothing and keeps no time.
 //
-// Invariant: a write is repeated only if a node said `not-stored`, or the request provably reached no handler.
+// Invariant: a verdict lets a write be repeated only if a node said `not-stored`, or the request provably reached no
+// handler. What a token allows beyond that is in `write-state.ts`.
 
 import { BinaryReader, WireType } from "@bufbuild/protobuf/wire";
 import { Code, ConnectError } from "@connectrpc/connect";
@@ -21,6 +22,8 @@ const TRANSIENT_REASONS = [OVERLOADED, "DISK_FULL", "UNREAD_ANSWERS", "TOO_MANY_
 export const NO_SUCH_BUCKET = "NO_SUCH_BUCKET";
 /** The node belongs to another cluster than the client's. */
 export const WRONG_CLUSTER = "WRONG_CLUSTER";
+/** The node cannot use the write's token, but may take the write without one. */
+export const TOKEN_UNUSABLE = "TOKEN_UNUSABLE";
 
 /** Whether sending a request twice differs from sending it once. */
 export type Effect = "idempotent" | "write";

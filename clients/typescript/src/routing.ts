@@ -52,7 +52,7 @@ export function spread(nodes: string[], key: Uint8Array | undefined, countMax = 
     .map((_, step) => nodes[(start + Math.floor((step * nodes.length) / count)) % nodes.length] as string);
 }
 
-function partitionOf(bucket: string, key: Uint8Array, partitions: number): number {
+export function partitionOf(bucket: string, key: Uint8Array, partitions: number): number {
   const digest = md5
     .create()
     .update(text.encode(`${bucket}\0`))

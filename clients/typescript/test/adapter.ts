@@ -32,9 +32,9 @@ const documents = new Map<string, grpc.OpenDocument<Request>>();
 const watches = new Map<string, AsyncIterator<WatchEvent | FeedEvent>>();
 
 const operations: Record<string, (request: Request) => Promise<object | void>> = {
-  async connect({ client, nodes, timeout_ms: timeoutMs, ca_file: caFile, token, pipelining, zone }) {
+  async connect({ client, nodes, timeout_ms: timeoutMs, ca_file: caFile, token, pipelining, zone, ...rest }) {
     const ca = caFile && (await readFile(caFile));
-    const options = { nodes, timeoutMs, token, zone };
+    const options = { nodes, timeoutMs, token, zone, writeTokens: rest.write_tokens };
     const isWeb = process.argv[2] === "grpc-web";
     clients.set(
       client,

@@ -175,7 +175,7 @@ test("the probes of a frozen node become rare", async (t) => {
   assert.ok(world.probed.length >= 12 && world.probed.length <= 18, `${world.probed.length} probes`);
 });
 
-test("a late write is not sent again, and the next one goes elsewhere", async (t) => {
+test("a late write without a token is not sent again, and the next one goes elsewhere", async (t) => {
   const world = simulate(t);
   await world.warmUp(WRITE);
   world.frozen.add(A);

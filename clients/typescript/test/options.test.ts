@@ -2,8 +2,10 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { create } from "@bufbuild/protobuf";
 import { Bucket, type WriteOptions } from "../src/bucket.js";
 import { text } from "../src/codec.js";
+import { ApplyRequestSchema, PutRequestSchema } from "../src/gen/rejoin/v1/kv_pb.js";
 import { GrpcWebChannel } from "../src/grpc-web.js";
 import { Nodes, type RequestOptions } from "../src/nodes.js";
 
@@ -37,4 +39,20 @@ test("batches over HTTP send every option of a write", async (t) => {
     const sent = lines.map((line) => line[field]);
     assert.deepEqual(sent, [value, value], field);
   }
+});
+
+test("items with a write token do not go as JSON, which has no field for it", async () => {
+  const sent: [string, boolean][] = [];
+  const record: typeof fetch = async (url, init) => {
+    sent.push([new URL(String(url)).pathname, (await new Response(init?.body).text()).includes("the token")]);
+    return new Response(null, { status: 503 });
+  };
+  const channel = new GrpcWebChannel("http://unused.invalid", { fetch: record });
+  const fields = { bucket: "b", writeToken: text.encode("the token") };
+  await channel.batchPut([create(PutRequestSchema, fields)], { timeoutMs: 60_000 });
+  await channel.batchApply([create(ApplyRequestSchema, fields)], { timeoutMs: 60_000 });
+  assert.deepEqual(sent, [
+    ["/rejoin.v1.Kv/Put", true],
+    ["/rejoin.v1.Kv/Apply", true],
+  ]);
 });

@@ -5,12 +5,14 @@ import { once } from "node:events";
 import { constants, createServer, type ServerHttp2Stream } from "node:http2";
 import type { AddressInfo } from "node:net";
 import { test, type TestContext } from "node:test";
+import { create, toBinary } from "@bufbuild/protobuf";
 import { Code, createClient } from "@connectrpc/connect";
 import { runBatch } from "../src/batch.js";
 import { Bucket } from "../src/bucket.js";
 import type { BatchReply } from "../src/channel.js";
 import { text } from "../src/codec.js";
 import { Buckets } from "../src/gen/rejoin/v1/buckets_pb.js";
+import { BatchPutResponseSchema } from "../src/gen/rejoin/v1/kv_pb.js";
 import { GrpcChannel } from "../src/grpc.js";
 import { Nodes } from "../src/nodes.js";
 import { RetryBudget } from "../src/retry-budget.js";
@@ -190,16 +192,32 @@ test("a batch sends again only the puts that are known not to be stored", async 
 test("the unanswered puts of a broken batch have an unknown outcome, whatever broke it", async (t) => {
   const { nodes } = await serve(t);
   const requests = ["stored", "overloaded", "unanswered"].map((name) => ({ key: text.encode(name) }));
-  async function* replies(): AsyncIterable<BatchReply<string>> {
+  const sent: string[][] = [];
+  async function* replies(keys: string[]): AsyncIterable<BatchReply<string>> {
+    const isFirst = sent.push(keys) === 1;
     yield { index: 0, response: "" };
+    if (!isFirst) return;
     yield { index: 1, error: OVERLOADED };
     throw OVERLOADED;
   }
-  const results = await runBatch(nodes, { effect: "write" }, { requests, send: async () => replies() });
+  const results = await runBatch(
+    nodes,
+    { effect: "write" },
+    { requests, send: async (_, group) => replies(group.map(({ key }) => text.decode(key))) },
+  );
+  assert.deepEqual(sent, [["stored", "overloaded", "unanswered"], ["overloaded"]]);
   assert.deepEqual(
     results.map((item) => (item.ok ? "stored" : item.error.outcome)),
-    ["stored", "not-stored", "unknown"],
+    ["stored", "stored", "unknown"],
   );
+});
+
+test("the error of a batch's item names the fate of its token", async (t) => {
+  const value = { code: Code.Aborted, reason: "CONDITION_FAILED", outcome: "not-stored", writeToken: "spent" };
+  const reply = toBinary(BatchPutResponseSchema, create(BatchPutResponseSchema, { outcome: { case: "error", value } }));
+  const { bucket } = await serve(t, (stream) => answer(stream, [...reply]));
+  const [item] = await bucket.batchPut([{ key: "k", value: "v" }]);
+  assert.deepEqual(item?.ok || item?.error.metadata, { outcome: "not-stored", write_token: "spent" });
 });
 
 test("the reserve of retries is bounded, and ten requests earn one", () => {

@@ -19,7 +19,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file rejoin/v1/kv.proto.
  */
 export const file_rejoin_v1_kv: GenFile = /*@__PURE__*/
-  fileDesc("ChJyZWpvaW4vdjEva3YucHJvdG8SCXJlam9pbi52MSK8AQoKR2V0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg4KAXIYAyABKA1IAIgBARIVCg13aXRoX3NpYmxpbmdzGAQgASgIEg8KAnByGAUgASgNSAGIAQESCwoDcmF3GAYgASgIEhIKBXF1ZXJ5GAcgASgMSAKIAQESIQoGcXVvcnVtGB4gASgOMhEucmVqb2luLnYxLlF1b3J1bUIECgJfckIFCgNfcHJCCAoGX3F1ZXJ5ItQBCgVWYWx1ZRINCgV2YWx1ZRgBIAEoDBIUCgxjb250ZW50X3R5cGUYAiABKAkSMAoIbWV0YWRhdGEYAyADKAsyHi5yZWpvaW4udjEuVmFsdWUuTWV0YWRhdGFFbnRyeRIVCg13cml0dGVuX2F0X21zGAQgASgEEhoKDWV4cGlyZXNfYXRfbXMYBSABKARIAIgBARovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCEAoOX2V4cGlyZXNfYXRfbXMiXQoHU2libGluZxILCgNkb3QYASABKAkSHwoFdmFsdWUYAiABKAsyEC5yZWpvaW4udjEuVmFsdWUSEQoJdG9tYnN0b25lGAMgASgIEhEKCW1lcmdlZF9ieRgEIAEoCSJjCghSZXNvbHZlZBIpCgpyZXNvbHV0aW9uGAEgASgOMhUucmVqb2luLnYxLlJlc29sdXRpb24SDgoGcGx1Z2luGAIgASgJEgwKBGZ1ZWwYAyABKAQSDgoGcmVhc29uGAQgASgJIt4CCgtHZXRSZXNwb25zZRIgCgZ2YWx1ZXMYASADKAsyEC5yZWpvaW4udjEuVmFsdWUSDwoHY29udGV4dBgCIAEoDBIlCghyZXNvbHZlZBgDIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIkCghzaWJsaW5ncxgEIAMoCzISLnJlam9pbi52MS5TaWJsaW5nEhkKEXJlcGxpY2FzX2Fuc3dlcmVkGAUgASgNEhoKEnByaW1hcmllc19hbnN3ZXJlZBgGIAEoDRIRCglyaW5nX2hhc2gYFCABKAYSFQoIYW5jZXN0b3IYFSABKAxIAIgBARIPCgdpc192aWV3GBYgASgIEhcKD2lzX3F1ZXJ5X2Fuc3dlchgXIAEoCBINCgV6b25lcxgeIAMoCRIWCg5pc191bmNvbmZpcm1lZBgfIAEoCBIQCgh3YXJuaW5ncxggIAMoCUILCglfYW5jZXN0b3IiygQKClB1dFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBINCgV2YWx1ZRgDIAEoDBIPCgdjb250ZXh0GAQgASgMEhQKDGNvbnRlbnRfdHlwZRgFIAEoCRI1CghtZXRhZGF0YRgGIAMoCzIjLnJlam9pbi52MS5QdXRSZXF1ZXN0Lk1ldGFkYXRhRW50cnkSDgoBdxgHIAEoDUgAiAEBEhsKA2FjaxgIIAEoDjIOLnJlam9pbi52MS5BY2sSDwoCcHcYCSABKA1IAYgBARITCgZ0dGxfbXMYCiABKARIAogBARInCgljb25kaXRpb24YCyABKA4yFC5yZWpvaW4udjEuQ29uZGl0aW9uEg8KAmR3GBQgASgNSAOIAQESGgoNZXhwaXJlc19hdF9tcxgVIAEoBEgEiAEBEhIKCnJlcXVlc3RfaWQYFiABKAwSHQoVcmVxdWlyZV9maXJzdF9wcmltYXJ5GBcgASgIEhIKCm9taXRfdmFsdWUYGCABKAgSEwoLa2VlcF9leHBpcnkYGSABKAgSIQoGcXVvcnVtGB4gASgOMhEucmVqb2luLnYxLlF1b3J1bRIYCgt3cml0ZV96b25lcxgfIAEoDUgFiAEBGi8KDU1ldGFkYXRhRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIECgJfd0IFCgNfcHdCCQoHX3R0bF9tc0IFCgNfZHdCEAoOX2V4cGlyZXNfYXRfbXNCDgoMX3dyaXRlX3pvbmVzIrICCgtQdXRSZXNwb25zZRIPCgdjb250ZXh0GAEgASgMEhAKCHNpYmxpbmdzGAIgASgNEiUKCHJlc29sdmVkGAMgASgLMhMucmVqb2luLnYxLlJlc29sdmVkEhkKEXJlcGxpY2FzX2Fuc3dlcmVkGAQgASgNEhoKEnByaW1hcmllc19hbnN3ZXJlZBgFIAEoDRITCgtjb29yZGluYXRvchgGIAEoCRILCgNkb3QYByABKAkSIAoGbWVyZ2VkGAggASgLMhAucmVqb2luLnYxLlZhbHVlEhEKCXJpbmdfaGFzaBgUIAEoBhIQCgh3YXJuaW5ncxgJIAMoCRIYChBkdXJhYmxlX2Fuc3dlcmVkGBUgASgNEhAKCHJlcGxheWVkGBYgASgIEg0KBXpvbmVzGB4gAygJIo8DCgxBcHBseVJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIRCglvcGVyYXRpb24YAyABKAwSEgoKcmVxdWVzdF9pZBgEIAEoDBIOCgF3GAUgASgNSACIAQESGwoDYWNrGAYgASgOMg4ucmVqb2luLnYxLkFjaxIPCgJwdxgHIAEoDUgBiAEBEg8KAmR3GAggASgNSAKIAQESEwoGdHRsX21zGAkgASgESAOIAQESHQoVcmVxdWlyZV9maXJzdF9wcmltYXJ5GAogASgIEhIKCm9taXRfdmFsdWUYCyABKAgSJwoJY29uZGl0aW9uGAwgASgOMhQucmVqb2luLnYxLkNvbmRpdGlvbhIPCgdjb250ZXh0GA0gASgMEiEKBnF1b3J1bRgeIAEoDjIRLnJlam9pbi52MS5RdW9ydW0SGAoLd3JpdGVfem9uZXMYHyABKA1IBIgBAUIECgJfd0IFCgNfcHdCBQoDX2R3QgkKB190dGxfbXNCDgoMX3dyaXRlX3pvbmVzItUCCg1BcHBseVJlc3BvbnNlEh4KBHZpZXcYASABKAsyEC5yZWpvaW4udjEuVmFsdWUSDwoHY29udGV4dBgCIAEoDBIQCghyZXBsYXllZBgDIAEoCBIZChFyZXBsaWNhc19hbnN3ZXJlZBgEIAEoDRIaChJwcmltYXJpZXNfYW5zd2VyZWQYBSABKA0SEwoLY29vcmRpbmF0b3IYBiABKAkSCwoDZG90GAcgASgJEhAKCHdhcm5pbmdzGAkgAygJEhQKB2NoYW5nZWQYCiABKAhIAIgBARIVCg12aWV3X2lzX2xhdGVyGAsgASgIEhAKCHNpYmxpbmdzGAwgASgNEg8KB2lzX3NhdmUYDSABKAgSEQoJcmluZ19oYXNoGBQgASgGEhgKEGR1cmFibGVfYW5zd2VyZWQYFSABKA0SDQoFem9uZXMYHiADKAlCCgoIX2NoYW5nZWQilQEKD1ByZXZpZXdSZXNwb25zZRIVCg1pc19jb25jdXJyZW50GAEgASgIEhAKCHNpYmxpbmdzGAIgASgNEiUKCHJlc29sdmVkGAMgASgLMhMucmVqb2luLnYxLlJlc29sdmVkEiAKBm1lcmdlZBgEIAEoCzIQLnJlam9pbi52MS5WYWx1ZRIQCgh3YXJuaW5ncxgFIAMoCSLEAgoNRGVsZXRlUmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg8KB2NvbnRleHQYAyABKAwSDgoBdxgEIAEoDUgAiAEBEhsKA2FjaxgFIAEoDjIOLnJlam9pbi52MS5BY2sSDwoCcHcYBiABKA1IAYgBARIPCgJkdxgUIAEoDUgCiAEBEicKCWNvbmRpdGlvbhgVIAEoDjIULnJlam9pbi52MS5Db25kaXRpb24SHQoVcmVxdWlyZV9maXJzdF9wcmltYXJ5GBYgASgIEg0KBWZvcmNlGBcgASgIEiEKBnF1b3J1bRgeIAEoDjIRLnJlam9pbi52MS5RdW9ydW0SGAoLd3JpdGVfem9uZXMYHyABKA1IA4gBAUIECgJfd0IFCgNfcHdCBQoDX2R3Qg4KDF93cml0ZV96b25lcyLtAQoORGVsZXRlUmVzcG9uc2USDwoHY29udGV4dBgBIAEoDBIQCghzaWJsaW5ncxgCIAEoDRIZChFyZXBsaWNhc19hbnN3ZXJlZBgDIAEoDRIaChJwcmltYXJpZXNfYW5zd2VyZWQYBCABKA0SEwoLY29vcmRpbmF0b3IYBSABKAkSCwoDZG90GAYgASgJEhEKCXN1cnZpdm9ycxgHIAEoDRIQCgh3YXJuaW5ncxgIIAMoCRIRCglyaW5nX2hhc2gYFCABKAYSGAoQZHVyYWJsZV9hbnN3ZXJlZBgVIAEoDRINCgV6b25lcxgeIAMoCSKCAQoPTGlzdEtleXNSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIOCgZwcmVmaXgYAiABKAwSFgoJcGFnZV9zaXplGAMgASgNSACIAQESEgoKcGFnZV90b2tlbhgEIAEoDBIVCg1hbGxvd19wYXJ0aWFsGAUgASgIQgwKCl9wYWdlX3NpemUiTQoQTGlzdEtleXNSZXNwb25zZRIMCgRrZXlzGAEgAygMEhcKD25leHRfcGFnZV90b2tlbhgCIAEoDBISCgppc19wYXJ0aWFsGAMgASgIIrsCCgtTY2FuUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcHJlZml4GAIgASgMEg0KBXN0YXJ0GAMgASgMEgsKA2VuZBgEIAEoDBISCgpkZXNjZW5kaW5nGAUgASgIEhYKCXBhZ2Vfc2l6ZRgGIAEoDUgAiAEBEhIKCnBhZ2VfdG9rZW4YByABKAwSEQoJa2V5c19vbmx5GAggASgIEgsKA3JhdxgJIAEoCBIOCgFyGAogASgNSAGIAQESDwoCcHIYCyABKA1IAogBARIhCgZxdW9ydW0YHiABKA4yES5yZWpvaW4udjEuUXVvcnVtEhUKDWFsbG93X3BhcnRpYWwYHyABKAgSGgoSYWxsb3dfZmFpbGVkX3ZpZXdzGAwgASgIQgwKCl9wYWdlX3NpemVCBAoCX3JCBQoDX3ByInIKDFNjYW5SZXNwb25zZRIiCgVpdGVtcxgBIAMoCzITLnJlam9pbi52MS5TY2FuSXRlbRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAwSEQoJcmluZ19oYXNoGBQgASgGEhIKCmlzX3BhcnRpYWwYAyABKAgikQEKCFNjYW5JdGVtEgsKA2tleRgBIAEoDBIgCgZ2YWx1ZXMYAiADKAsyEC5yZWpvaW4udjEuVmFsdWUSDwoHY29udGV4dBgDIAEoDBIlCghyZXNvbHZlZBgEIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIPCgdpc192aWV3GAUgASgIEg0KBWVycm9yGAYgASgJIrsBCg5DaGFuZ2VzUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGY3Vyc29yGAIgASgMEhYKCXBhZ2Vfc2l6ZRgDIAEoDUgAiAEBEg8KB3dhaXRfbXMYBCABKA0SDQoFc2xpY2UYBSABKA0SDgoGc2xpY2VzGAYgASgNEgsKA3JhdxgHIAEoCBIXCgpjb2xsZWN0aW9uGAggASgMSAGIAQFCDAoKX3BhZ2Vfc2l6ZUINCgtfY29sbGVjdGlvbiKVAQoPQ2hhbmdlc1Jlc3BvbnNlEiYKB2NoYW5nZXMYASADKAsyFS5yZWpvaW4udjEuRmVlZENoYW5nZRIOCgZjdXJzb3IYAiABKAwSEQoJY2F1Z2h0X3VwGAMgASgIEg4KBnJlc2V0cxgEIAMoDRITCgtyZXNldHNfZG9uZRgFIAMoDRISCgpjb2xsZWN0aW9uGAYgASgMIuEBCgpGZWVkQ2hhbmdlEgsKA2tleRgBIAEoDBIRCglwYXJ0aXRpb24YAiABKA0SDwoHZGVsZXRlZBgDIAEoCBIgCgZ2YWx1ZXMYBCADKAsyEC5yZWpvaW4udjEuVmFsdWUSDwoHY29udGV4dBgFIAEoDBIlCghyZXNvbHZlZBgGIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIPCgdpc192aWV3GAcgASgIEg0KBWVycm9yGAggASgJEhgKC3N0YWxlX2F0X21zGAkgASgESACIAQFCDgoMX3N0YWxlX2F0X21zIoMBChJCYXRjaEFwcGx5UmVzcG9uc2USDQoFaW5kZXgYASABKAQSLAoIcmVzcG9uc2UYAiABKAsyGC5yZWpvaW4udjEuQXBwbHlSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAQgkKB291dGNvbWUifwoQQmF0Y2hHZXRSZXNwb25zZRINCgVpbmRleBgBIAEoBBIqCghyZXNwb25zZRgCIAEoCzIWLnJlam9pbi52MS5HZXRSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAQgkKB291dGNvbWUifwoQQmF0Y2hQdXRSZXNwb25zZRINCgVpbmRleBgBIAEoBBIqCghyZXNwb25zZRgCIAEoCzIWLnJlam9pbi52MS5QdXRSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAQgkKB291dGNvbWUigAEKDUJhdGNoR2V0UmVwbHkSDQoFaW5kZXgYASABKAQSKgoIcmVzcG9uc2UYAiABKAsyFi5yZWpvaW4udjEuR2V0UmVzcG9uc2VIABIlCgVlcnJvchgDIAEoCzIULnJlam9pbi52MS5JdGVtRXJyb3JIADoCGAFCCQoHb3V0Y29tZSKAAQoNQmF0Y2hQdXRSZXBseRINCgVpbmRleBgBIAEoBBIqCghyZXNwb25zZRgCIAEoCzIWLnJlam9pbi52MS5QdXRSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAOgIYAUIJCgdvdXRjb21lIksKCUl0ZW1FcnJvchIMCgRjb2RlGAEgASgFEg8KB21lc3NhZ2UYAiABKAkSDgoGcmVhc29uGAMgASgJEg8KB291dGNvbWUYBCABKAkiQAoMV2F0Y2hSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIQCghwb3NpdGlvbhgCIAEoDBIOCgZwcmVmaXgYAyABKAwinQEKDVdhdGNoUmVzcG9uc2USEAoIcG9zaXRpb24YASABKAwSJQoHcmVhY2hlZBgCIAEoCzISLnJlam9pbi52MS5SZWFjaGVkSAASJQoHY2hhbmdlZBgDIAEoCzISLnJlam9pbi52MS5DaGFuZ2VkSAASIwoGcmVzeW5jGAQgASgLMhEucmVqb2luLnYxLlJlc3luY0gAQgcKBWV2ZW50IgkKB1JlYWNoZWQijQEKB0NoYW5nZWQSCwoDa2V5GAEgASgMEgwKBGRvdHMYAiADKAkSEAoIc3RhbmRpbmcYAyABKA0SDwoHaXNfbGl2ZRgEIAEoCBIaCg1saXZlX3VudGlsX21zGAUgASgESACIAQESFgoOdW5zZXR0bGVkX2RvdHMYBiADKAlCEAoOX2xpdmVfdW50aWxfbXMiCAoGUmVzeW5jKkUKBlF1b3J1bRIWChJRVU9SVU1fVU5TUEVDSUZJRUQQABIRCg1RVU9SVU1fR0xPQkFMEAESEAoMUVVPUlVNX0xPQ0FMEAIqbwoKUmVzb2x1dGlvbhIaChZSRVNPTFVUSU9OX1VOU1BFQ0lGSUVEEAASFQoRUkVTT0xVVElPTl9TSU5HTEUQARIVChFSRVNPTFVUSU9OX01FUkdFRBACEhcKE1JFU09MVVRJT05fU0lCTElOR1MQAyo9CgNBY2sSEwoPQUNLX1VOU1BFQ0lGSUVEEAASEAoMQUNLX0JVRkZFUkVEEAESDwoLQUNLX0RVUkFCTEUQAipzCglDb25kaXRpb24SGQoVQ09ORElUSU9OX1VOU1BFQ0lGSUVEEAASFwoTQ09ORElUSU9OX0lGX0FCU0VOVBABEhgKFENPTkRJVElPTl9JRl9DT05URVhUEAISGAoUQ09ORElUSU9OX0lGX1BSRVNFTlQQAzLcBgoCS3YSPAoDR2V0EhUucmVqb2luLnYxLkdldFJlcXVlc3QaFi5yZWpvaW4udjEuR2V0UmVzcG9uc2UiBurgGAIYARI8CgNQdXQSFS5yZWpvaW4udjEuUHV0UmVxdWVzdBoWLnJlam9pbi52MS5QdXRSZXNwb25zZSIG6uAYAhgCEkIKBUFwcGx5EhcucmVqb2luLnYxLkFwcGx5UmVxdWVzdBoYLnJlam9pbi52MS5BcHBseVJlc3BvbnNlIgbq4BgCGAISRwoHUHJldmlldxIVLnJlam9pbi52MS5QdXRSZXF1ZXN0GhoucmVqb2luLnYxLlByZXZpZXdSZXNwb25zZSIJ6uAYBTIBAhgBEkUKBkRlbGV0ZRIYLnJlam9pbi52MS5EZWxldGVSZXF1ZXN0GhkucmVqb2luLnYxLkRlbGV0ZVJlc3BvbnNlIgbq4BgCGAISSwoITGlzdEtleXMSGi5yZWpvaW4udjEuTGlzdEtleXNSZXF1ZXN0GhsucmVqb2luLnYxLkxpc3RLZXlzUmVzcG9uc2UiBurgGAIYARI/CgRTY2FuEhYucmVqb2luLnYxLlNjYW5SZXF1ZXN0GhcucmVqb2luLnYxLlNjYW5SZXNwb25zZSIG6uAYAhgBEkoKCEJhdGNoR2V0EhUucmVqb2luLnYxLkdldFJlcXVlc3QaGy5yZWpvaW4udjEuQmF0Y2hHZXRSZXNwb25zZSIG6uAYAhgBKAEwARJKCghCYXRjaFB1dBIVLnJlam9pbi52MS5QdXRSZXF1ZXN0GhsucmVqb2luLnYxLkJhdGNoUHV0UmVzcG9uc2UiBurgGAIYAigBMAESUAoKQmF0Y2hBcHBseRIXLnJlam9pbi52MS5BcHBseVJlcXVlc3QaHS5yZWpvaW4udjEuQmF0Y2hBcHBseVJlc3BvbnNlIgbq4BgCGAIoATABEkgKB0NoYW5nZXMSGS5yZWpvaW4udjEuQ2hhbmdlc1JlcXVlc3QaGi5yZWpvaW4udjEuQ2hhbmdlc1Jlc3BvbnNlIgbq4BgCGAESRAoFV2F0Y2gSFy5yZWpvaW4udjEuV2F0Y2hSZXF1ZXN0GhgucmVqb2luLnYxLldhdGNoUmVzcG9uc2UiBurgGAIYATABYgZwcm90bzM", [file_rejoin_v1_access]);
+  fileDesc("ChJyZWpvaW4vdjEva3YucHJvdG8SCXJlam9pbi52MSK8AQoKR2V0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg4KAXIYAyABKA1IAIgBARIVCg13aXRoX3NpYmxpbmdzGAQgASgIEg8KAnByGAUgASgNSAGIAQESCwoDcmF3GAYgASgIEhIKBXF1ZXJ5GAcgASgMSAKIAQESIQoGcXVvcnVtGB4gASgOMhEucmVqb2luLnYxLlF1b3J1bUIECgJfckIFCgNfcHJCCAoGX3F1ZXJ5ItQBCgVWYWx1ZRINCgV2YWx1ZRgBIAEoDBIUCgxjb250ZW50X3R5cGUYAiABKAkSMAoIbWV0YWRhdGEYAyADKAsyHi5yZWpvaW4udjEuVmFsdWUuTWV0YWRhdGFFbnRyeRIVCg13cml0dGVuX2F0X21zGAQgASgEEhoKDWV4cGlyZXNfYXRfbXMYBSABKARIAIgBARovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCEAoOX2V4cGlyZXNfYXRfbXMiXQoHU2libGluZxILCgNkb3QYASABKAkSHwoFdmFsdWUYAiABKAsyEC5yZWpvaW4udjEuVmFsdWUSEQoJdG9tYnN0b25lGAMgASgIEhEKCW1lcmdlZF9ieRgEIAEoCSJjCghSZXNvbHZlZBIpCgpyZXNvbHV0aW9uGAEgASgOMhUucmVqb2luLnYxLlJlc29sdXRpb24SDgoGcGx1Z2luGAIgASgJEgwKBGZ1ZWwYAyABKAQSDgoGcmVhc29uGAQgASgJIt4CCgtHZXRSZXNwb25zZRIgCgZ2YWx1ZXMYASADKAsyEC5yZWpvaW4udjEuVmFsdWUSDwoHY29udGV4dBgCIAEoDBIlCghyZXNvbHZlZBgDIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIkCghzaWJsaW5ncxgEIAMoCzISLnJlam9pbi52MS5TaWJsaW5nEhkKEXJlcGxpY2FzX2Fuc3dlcmVkGAUgASgNEhoKEnByaW1hcmllc19hbnN3ZXJlZBgGIAEoDRIRCglyaW5nX2hhc2gYFCABKAYSFQoIYW5jZXN0b3IYFSABKAxIAIgBARIPCgdpc192aWV3GBYgASgIEhcKD2lzX3F1ZXJ5X2Fuc3dlchgXIAEoCBINCgV6b25lcxgeIAMoCRIWCg5pc191bmNvbmZpcm1lZBgfIAEoCBIQCgh3YXJuaW5ncxggIAMoCUILCglfYW5jZXN0b3Ii+AQKClB1dFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBINCgV2YWx1ZRgDIAEoDBIPCgdjb250ZXh0GAQgASgMEhQKDGNvbnRlbnRfdHlwZRgFIAEoCRI1CghtZXRhZGF0YRgGIAMoCzIjLnJlam9pbi52MS5QdXRSZXF1ZXN0Lk1ldGFkYXRhRW50cnkSDgoBdxgHIAEoDUgAiAEBEhsKA2FjaxgIIAEoDjIOLnJlam9pbi52MS5BY2sSDwoCcHcYCSABKA1IAYgBARITCgZ0dGxfbXMYCiABKARIAogBARInCgljb25kaXRpb24YCyABKA4yFC5yZWpvaW4udjEuQ29uZGl0aW9uEg8KAmR3GBQgASgNSAOIAQESGgoNZXhwaXJlc19hdF9tcxgVIAEoBEgEiAEBEhIKCnJlcXVlc3RfaWQYFiABKAwSHQoVcmVxdWlyZV9maXJzdF9wcmltYXJ5GBcgASgIEhIKCm9taXRfdmFsdWUYGCABKAgSEwoLa2VlcF9leHBpcnkYGSABKAgSIQoGcXVvcnVtGB4gASgOMhEucmVqb2luLnYxLlF1b3J1bRIYCgt3cml0ZV96b25lcxgfIAEoDUgFiAEBEhMKC3dyaXRlX3Rva2VuGCAgASgMEhcKD2lzX3NvbGVfYXR0ZW1wdBghIAEoCBovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCBAoCX3dCBQoDX3B3QgkKB190dGxfbXNCBQoDX2R3QhAKDl9leHBpcmVzX2F0X21zQg4KDF93cml0ZV96b25lcyJYChZJc3N1ZVdyaXRlVG9rZW5SZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSIQoGcXVvcnVtGAMgASgOMhEucmVqb2luLnYxLlF1b3J1bSIuChdJc3N1ZVdyaXRlVG9rZW5SZXNwb25zZRITCgt3cml0ZV90b2tlbhgBIAEoDCKyAgoLUHV0UmVzcG9uc2USDwoHY29udGV4dBgBIAEoDBIQCghzaWJsaW5ncxgCIAEoDRIlCghyZXNvbHZlZBgDIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIZChFyZXBsaWNhc19hbnN3ZXJlZBgEIAEoDRIaChJwcmltYXJpZXNfYW5zd2VyZWQYBSABKA0SEwoLY29vcmRpbmF0b3IYBiABKAkSCwoDZG90GAcgASgJEiAKBm1lcmdlZBgIIAEoCzIQLnJlam9pbi52MS5WYWx1ZRIRCglyaW5nX2hhc2gYFCABKAYSEAoId2FybmluZ3MYCSADKAkSGAoQZHVyYWJsZV9hbnN3ZXJlZBgVIAEoDRIQCghyZXBsYXllZBgWIAEoCBINCgV6b25lcxgeIAMoCSK9AwoMQXBwbHlSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSEQoJb3BlcmF0aW9uGAMgASgMEhIKCnJlcXVlc3RfaWQYBCABKAwSDgoBdxgFIAEoDUgAiAEBEhsKA2FjaxgGIAEoDjIOLnJlam9pbi52MS5BY2sSDwoCcHcYByABKA1IAYgBARIPCgJkdxgIIAEoDUgCiAEBEhMKBnR0bF9tcxgJIAEoBEgDiAEBEh0KFXJlcXVpcmVfZmlyc3RfcHJpbWFyeRgKIAEoCBISCgpvbWl0X3ZhbHVlGAsgASgIEicKCWNvbmRpdGlvbhgMIAEoDjIULnJlam9pbi52MS5Db25kaXRpb24SDwoHY29udGV4dBgNIAEoDBIhCgZxdW9ydW0YHiABKA4yES5yZWpvaW4udjEuUXVvcnVtEhgKC3dyaXRlX3pvbmVzGB8gASgNSASIAQESEwoLd3JpdGVfdG9rZW4YICABKAwSFwoPaXNfc29sZV9hdHRlbXB0GCEgASgIQgQKAl93QgUKA19wd0IFCgNfZHdCCQoHX3R0bF9tc0IOCgxfd3JpdGVfem9uZXMi1QIKDUFwcGx5UmVzcG9uc2USHgoEdmlldxgBIAEoCzIQLnJlam9pbi52MS5WYWx1ZRIPCgdjb250ZXh0GAIgASgMEhAKCHJlcGxheWVkGAMgASgIEhkKEXJlcGxpY2FzX2Fuc3dlcmVkGAQgASgNEhoKEnByaW1hcmllc19hbnN3ZXJlZBgFIAEoDRITCgtjb29yZGluYXRvchgGIAEoCRILCgNkb3QYByABKAkSEAoId2FybmluZ3MYCSADKAkSFAoHY2hhbmdlZBgKIAEoCEgAiAEBEhUKDXZpZXdfaXNfbGF0ZXIYCyABKAgSEAoIc2libGluZ3MYDCABKA0SDwoHaXNfc2F2ZRgNIAEoCBIRCglyaW5nX2hhc2gYFCABKAYSGAoQZHVyYWJsZV9hbnN3ZXJlZBgVIAEoDRINCgV6b25lcxgeIAMoCUIKCghfY2hhbmdlZCKVAQoPUHJldmlld1Jlc3BvbnNlEhUKDWlzX2NvbmN1cnJlbnQYASABKAgSEAoIc2libGluZ3MYAiABKA0SJQoIcmVzb2x2ZWQYAyABKAsyEy5yZWpvaW4udjEuUmVzb2x2ZWQSIAoGbWVyZ2VkGAQgASgLMhAucmVqb2luLnYxLlZhbHVlEhAKCHdhcm5pbmdzGAUgAygJIvICCg1EZWxldGVSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSDwoHY29udGV4dBgDIAEoDBIOCgF3GAQgASgNSACIAQESGwoDYWNrGAUgASgOMg4ucmVqb2luLnYxLkFjaxIPCgJwdxgGIAEoDUgBiAEBEg8KAmR3GBQgASgNSAKIAQESJwoJY29uZGl0aW9uGBUgASgOMhQucmVqb2luLnYxLkNvbmRpdGlvbhIdChVyZXF1aXJlX2ZpcnN0X3ByaW1hcnkYFiABKAgSDQoFZm9yY2UYFyABKAgSIQoGcXVvcnVtGB4gASgOMhEucmVqb2luLnYxLlF1b3J1bRIYCgt3cml0ZV96b25lcxgfIAEoDUgDiAEBEhMKC3dyaXRlX3Rva2VuGCAgASgMEhcKD2lzX3NvbGVfYXR0ZW1wdBghIAEoCEIECgJfd0IFCgNfcHdCBQoDX2R3Qg4KDF93cml0ZV96b25lcyLtAQoORGVsZXRlUmVzcG9uc2USDwoHY29udGV4dBgBIAEoDBIQCghzaWJsaW5ncxgCIAEoDRIZChFyZXBsaWNhc19hbnN3ZXJlZBgDIAEoDRIaChJwcmltYXJpZXNfYW5zd2VyZWQYBCABKA0SEwoLY29vcmRpbmF0b3IYBSABKAkSCwoDZG90GAYgASgJEhEKCXN1cnZpdm9ycxgHIAEoDRIQCgh3YXJuaW5ncxgIIAMoCRIRCglyaW5nX2hhc2gYFCABKAYSGAoQZHVyYWJsZV9hbnN3ZXJlZBgVIAEoDRINCgV6b25lcxgeIAMoCSKCAQoPTGlzdEtleXNSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIOCgZwcmVmaXgYAiABKAwSFgoJcGFnZV9zaXplGAMgASgNSACIAQESEgoKcGFnZV90b2tlbhgEIAEoDBIVCg1hbGxvd19wYXJ0aWFsGAUgASgIQgwKCl9wYWdlX3NpemUiTQoQTGlzdEtleXNSZXNwb25zZRIMCgRrZXlzGAEgAygMEhcKD25leHRfcGFnZV90b2tlbhgCIAEoDBISCgppc19wYXJ0aWFsGAMgASgIIrsCCgtTY2FuUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcHJlZml4GAIgASgMEg0KBXN0YXJ0GAMgASgMEgsKA2VuZBgEIAEoDBISCgpkZXNjZW5kaW5nGAUgASgIEhYKCXBhZ2Vfc2l6ZRgGIAEoDUgAiAEBEhIKCnBhZ2VfdG9rZW4YByABKAwSEQoJa2V5c19vbmx5GAggASgIEgsKA3JhdxgJIAEoCBIOCgFyGAogASgNSAGIAQESDwoCcHIYCyABKA1IAogBARIhCgZxdW9ydW0YHiABKA4yES5yZWpvaW4udjEuUXVvcnVtEhUKDWFsbG93X3BhcnRpYWwYHyABKAgSGgoSYWxsb3dfZmFpbGVkX3ZpZXdzGAwgASgIQgwKCl9wYWdlX3NpemVCBAoCX3JCBQoDX3ByInIKDFNjYW5SZXNwb25zZRIiCgVpdGVtcxgBIAMoCzITLnJlam9pbi52MS5TY2FuSXRlbRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAwSEQoJcmluZ19oYXNoGBQgASgGEhIKCmlzX3BhcnRpYWwYAyABKAgikQEKCFNjYW5JdGVtEgsKA2tleRgBIAEoDBIgCgZ2YWx1ZXMYAiADKAsyEC5yZWpvaW4udjEuVmFsdWUSDwoHY29udGV4dBgDIAEoDBIlCghyZXNvbHZlZBgEIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIPCgdpc192aWV3GAUgASgIEg0KBWVycm9yGAYgASgJIrsBCg5DaGFuZ2VzUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGY3Vyc29yGAIgASgMEhYKCXBhZ2Vfc2l6ZRgDIAEoDUgAiAEBEg8KB3dhaXRfbXMYBCABKA0SDQoFc2xpY2UYBSABKA0SDgoGc2xpY2VzGAYgASgNEgsKA3JhdxgHIAEoCBIXCgpjb2xsZWN0aW9uGAggASgMSAGIAQFCDAoKX3BhZ2Vfc2l6ZUINCgtfY29sbGVjdGlvbiKVAQoPQ2hhbmdlc1Jlc3BvbnNlEiYKB2NoYW5nZXMYASADKAsyFS5yZWpvaW4udjEuRmVlZENoYW5nZRIOCgZjdXJzb3IYAiABKAwSEQoJY2F1Z2h0X3VwGAMgASgIEg4KBnJlc2V0cxgEIAMoDRITCgtyZXNldHNfZG9uZRgFIAMoDRISCgpjb2xsZWN0aW9uGAYgASgMIuEBCgpGZWVkQ2hhbmdlEgsKA2tleRgBIAEoDBIRCglwYXJ0aXRpb24YAiABKA0SDwoHZGVsZXRlZBgDIAEoCBIgCgZ2YWx1ZXMYBCADKAsyEC5yZWpvaW4udjEuVmFsdWUSDwoHY29udGV4dBgFIAEoDBIlCghyZXNvbHZlZBgGIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIPCgdpc192aWV3GAcgASgIEg0KBWVycm9yGAggASgJEhgKC3N0YWxlX2F0X21zGAkgASgESACIAQFCDgoMX3N0YWxlX2F0X21zIoMBChJCYXRjaEFwcGx5UmVzcG9uc2USDQoFaW5kZXgYASABKAQSLAoIcmVzcG9uc2UYAiABKAsyGC5yZWpvaW4udjEuQXBwbHlSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAQgkKB291dGNvbWUifwoQQmF0Y2hHZXRSZXNwb25zZRINCgVpbmRleBgBIAEoBBIqCghyZXNwb25zZRgCIAEoCzIWLnJlam9pbi52MS5HZXRSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAQgkKB291dGNvbWUifwoQQmF0Y2hQdXRSZXNwb25zZRINCgVpbmRleBgBIAEoBBIqCghyZXNwb25zZRgCIAEoCzIWLnJlam9pbi52MS5QdXRSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAQgkKB291dGNvbWUigAEKDUJhdGNoR2V0UmVwbHkSDQoFaW5kZXgYASABKAQSKgoIcmVzcG9uc2UYAiABKAsyFi5yZWpvaW4udjEuR2V0UmVzcG9uc2VIABIlCgVlcnJvchgDIAEoCzIULnJlam9pbi52MS5JdGVtRXJyb3JIADoCGAFCCQoHb3V0Y29tZSKAAQoNQmF0Y2hQdXRSZXBseRINCgVpbmRleBgBIAEoBBIqCghyZXNwb25zZRgCIAEoCzIWLnJlam9pbi52MS5QdXRSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAOgIYAUIJCgdvdXRjb21lImAKCUl0ZW1FcnJvchIMCgRjb2RlGAEgASgFEg8KB21lc3NhZ2UYAiABKAkSDgoGcmVhc29uGAMgASgJEg8KB291dGNvbWUYBCABKAkSEwoLd3JpdGVfdG9rZW4YBSABKAkiQAoMV2F0Y2hSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIQCghwb3NpdGlvbhgCIAEoDBIOCgZwcmVmaXgYAyABKAwinQEKDVdhdGNoUmVzcG9uc2USEAoIcG9zaXRpb24YASABKAwSJQoHcmVhY2hlZBgCIAEoCzISLnJlam9pbi52MS5SZWFjaGVkSAASJQoHY2hhbmdlZBgDIAEoCzISLnJlam9pbi52MS5DaGFuZ2VkSAASIwoGcmVzeW5jGAQgASgLMhEucmVqb2luLnYxLlJlc3luY0gAQgcKBWV2ZW50IgkKB1JlYWNoZWQijQEKB0NoYW5nZWQSCwoDa2V5GAEgASgMEgwKBGRvdHMYAiADKAkSEAoIc3RhbmRpbmcYAyABKA0SDwoHaXNfbGl2ZRgEIAEoCBIaCg1saXZlX3VudGlsX21zGAUgASgESACIAQESFgoOdW5zZXR0bGVkX2RvdHMYBiADKAlCEAoOX2xpdmVfdW50aWxfbXMiCAoGUmVzeW5jKkUKBlF1b3J1bRIWChJRVU9SVU1fVU5TUEVDSUZJRUQQABIRCg1RVU9SVU1fR0xPQkFMEAESEAoMUVVPUlVNX0xPQ0FMEAIqbwoKUmVzb2x1dGlvbhIaChZSRVNPTFVUSU9OX1VOU1BFQ0lGSUVEEAASFQoRUkVTT0xVVElPTl9TSU5HTEUQARIVChFSRVNPTFVUSU9OX01FUkdFRBACEhcKE1JFU09MVVRJT05fU0lCTElOR1MQAyo9CgNBY2sSEwoPQUNLX1VOU1BFQ0lGSUVEEAASEAoMQUNLX0JVRkZFUkVEEAESDwoLQUNLX0RVUkFCTEUQAipzCglDb25kaXRpb24SGQoVQ09ORElUSU9OX1VOU1BFQ0lGSUVEEAASFwoTQ09ORElUSU9OX0lGX0FCU0VOVBABEhgKFENPTkRJVElPTl9JRl9DT05URVhUEAISGAoUQ09ORElUSU9OX0lGX1BSRVNFTlQQAzK+BwoCS3YSPAoDR2V0EhUucmVqb2luLnYxLkdldFJlcXVlc3QaFi5yZWpvaW4udjEuR2V0UmVzcG9uc2UiBurgGAIYARI8CgNQdXQSFS5yZWpvaW4udjEuUHV0UmVxdWVzdBoWLnJlam9pbi52MS5QdXRSZXNwb25zZSIG6uAYAhgCEkIKBUFwcGx5EhcucmVqb2luLnYxLkFwcGx5UmVxdWVzdBoYLnJlam9pbi52MS5BcHBseVJlc3BvbnNlIgbq4BgCGAISYAoPSXNzdWVXcml0ZVRva2VuEiEucmVqb2luLnYxLklzc3VlV3JpdGVUb2tlblJlcXVlc3QaIi5yZWpvaW4udjEuSXNzdWVXcml0ZVRva2VuUmVzcG9uc2UiBurgGAIYAhJHCgdQcmV2aWV3EhUucmVqb2luLnYxLlB1dFJlcXVlc3QaGi5yZWpvaW4udjEuUHJldmlld1Jlc3BvbnNlIgnq4BgFMgECGAESRQoGRGVsZXRlEhgucmVqb2luLnYxLkRlbGV0ZVJlcXVlc3QaGS5yZWpvaW4udjEuRGVsZXRlUmVzcG9uc2UiBurgGAIYAhJLCghMaXN0S2V5cxIaLnJlam9pbi52MS5MaXN0S2V5c1JlcXVlc3QaGy5yZWpvaW4udjEuTGlzdEtleXNSZXNwb25zZSIG6uAYAhgBEj8KBFNjYW4SFi5yZWpvaW4udjEuU2NhblJlcXVlc3QaFy5yZWpvaW4udjEuU2NhblJlc3BvbnNlIgbq4BgCGAESSgoIQmF0Y2hHZXQSFS5yZWpvaW4udjEuR2V0UmVxdWVzdBobLnJlam9pbi52MS5CYXRjaEdldFJlc3BvbnNlIgbq4BgCGAEoATABEkoKCEJhdGNoUHV0EhUucmVqb2luLnYxLlB1dFJlcXVlc3QaGy5yZWpvaW4udjEuQmF0Y2hQdXRSZXNwb25zZSIG6uAYAhgCKAEwARJQCgpCYXRjaEFwcGx5EhcucmVqb2luLnYxLkFwcGx5UmVxdWVzdBodLnJlam9pbi52MS5CYXRjaEFwcGx5UmVzcG9uc2UiBurgGAIYAigBMAESSAoHQ2hhbmdlcxIZLnJlam9pbi52MS5DaGFuZ2VzUmVxdWVzdBoaLnJlam9pbi52MS5DaGFuZ2VzUmVzcG9uc2UiBurgGAIYARJECgVXYXRjaBIXLnJlam9pbi52MS5XYXRjaFJlcXVlc3QaGC5yZWpvaW4udjEuV2F0Y2hSZXNwb25zZSIG6uAYAhgBMAFiBnByb3RvMw", [file_rejoin_v1_access]);
 
 /**
  * @generated from message rejoin.v1.GetRequest
@@ -439,6 +439,20 @@ export type PutRequest = Message<"rejoin.v1.PutRequest"> & {
    * @generated from field: optional uint32 write_zones = 31;
    */
   writeZones?: number | undefined;
+
+  /**
+   * From `IssueWriteToken`. Of all requests with this token, at most one is stored, and the others get its result. Empty: none.
+   *
+   * @generated from field: bytes write_token = 32;
+   */
+  writeToken: Uint8Array;
+
+  /**
+   * No earlier request with this token can be stored. Leave it unset if a retry policy or a proxy may repeat this one.
+   *
+   * @generated from field: bool is_sole_attempt = 33;
+   */
+  isSoleAttempt: boolean;
 };
 
 /**
@@ -447,6 +461,54 @@ export type PutRequest = Message<"rejoin.v1.PutRequest"> & {
  */
 export const PutRequestSchema: GenMessage<PutRequest> = /*@__PURE__*/
   messageDesc(file_rejoin_v1_kv, 5);
+
+/**
+ * @generated from message rejoin.v1.IssueWriteTokenRequest
+ */
+export type IssueWriteTokenRequest = Message<"rejoin.v1.IssueWriteTokenRequest"> & {
+  /**
+   * @generated from field: string bucket = 1;
+   */
+  bucket: string;
+
+  /**
+   * @generated from field: bytes key = 2;
+   */
+  key: Uint8Array;
+
+  /**
+   * As the write will have it.
+   *
+   * @generated from field: rejoin.v1.Quorum quorum = 3;
+   */
+  quorum: Quorum;
+};
+
+/**
+ * Describes the message rejoin.v1.IssueWriteTokenRequest.
+ * Use `create(IssueWriteTokenRequestSchema)` to create a new message.
+ */
+export const IssueWriteTokenRequestSchema: GenMessage<IssueWriteTokenRequest> = /*@__PURE__*/
+  messageDesc(file_rejoin_v1_kv, 6);
+
+/**
+ * @generated from message rejoin.v1.IssueWriteTokenResponse
+ */
+export type IssueWriteTokenResponse = Message<"rejoin.v1.IssueWriteTokenResponse"> & {
+  /**
+   * 40 bytes. Use it at once, and for one write only.
+   *
+   * @generated from field: bytes write_token = 1;
+   */
+  writeToken: Uint8Array;
+};
+
+/**
+ * Describes the message rejoin.v1.IssueWriteTokenResponse.
+ * Use `create(IssueWriteTokenResponseSchema)` to create a new message.
+ */
+export const IssueWriteTokenResponseSchema: GenMessage<IssueWriteTokenResponse> = /*@__PURE__*/
+  messageDesc(file_rejoin_v1_kv, 7);
 
 /**
  * @generated from message rejoin.v1.PutResponse
@@ -546,7 +608,7 @@ export type PutResponse = Message<"rejoin.v1.PutResponse"> & {
  * Use `create(PutResponseSchema)` to create a new message.
  */
 export const PutResponseSchema: GenMessage<PutResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 6);
+  messageDesc(file_rejoin_v1_kv, 8);
 
 /**
  * @generated from message rejoin.v1.ApplyRequest
@@ -636,7 +698,7 @@ export type ApplyRequest = Message<"rejoin.v1.ApplyRequest"> & {
   context: Uint8Array;
 
   /**
-   * These two as in PutRequest.
+   * These four as in PutRequest.
    *
    * @generated from field: rejoin.v1.Quorum quorum = 30;
    */
@@ -646,6 +708,16 @@ export type ApplyRequest = Message<"rejoin.v1.ApplyRequest"> & {
    * @generated from field: optional uint32 write_zones = 31;
    */
   writeZones?: number | undefined;
+
+  /**
+   * @generated from field: bytes write_token = 32;
+   */
+  writeToken: Uint8Array;
+
+  /**
+   * @generated from field: bool is_sole_attempt = 33;
+   */
+  isSoleAttempt: boolean;
 };
 
 /**
@@ -653,7 +725,7 @@ export type ApplyRequest = Message<"rejoin.v1.ApplyRequest"> & {
  * Use `create(ApplyRequestSchema)` to create a new message.
  */
 export const ApplyRequestSchema: GenMessage<ApplyRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 7);
+  messageDesc(file_rejoin_v1_kv, 9);
 
 /**
  * @generated from message rejoin.v1.ApplyResponse
@@ -760,7 +832,7 @@ export type ApplyResponse = Message<"rejoin.v1.ApplyResponse"> & {
  * Use `create(ApplyResponseSchema)` to create a new message.
  */
 export const ApplyResponseSchema: GenMessage<ApplyResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 8);
+  messageDesc(file_rejoin_v1_kv, 10);
 
 /**
  * @generated from message rejoin.v1.PreviewResponse
@@ -807,7 +879,7 @@ export type PreviewResponse = Message<"rejoin.v1.PreviewResponse"> & {
  * Use `create(PreviewResponseSchema)` to create a new message.
  */
 export const PreviewResponseSchema: GenMessage<PreviewResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 9);
+  messageDesc(file_rejoin_v1_kv, 11);
 
 /**
  * @generated from message rejoin.v1.DeleteRequest
@@ -875,7 +947,7 @@ export type DeleteRequest = Message<"rejoin.v1.DeleteRequest"> & {
   force: boolean;
 
   /**
-   * These two as in PutRequest.
+   * These four as in PutRequest.
    *
    * @generated from field: rejoin.v1.Quorum quorum = 30;
    */
@@ -885,6 +957,16 @@ export type DeleteRequest = Message<"rejoin.v1.DeleteRequest"> & {
    * @generated from field: optional uint32 write_zones = 31;
    */
   writeZones?: number | undefined;
+
+  /**
+   * @generated from field: bytes write_token = 32;
+   */
+  writeToken: Uint8Array;
+
+  /**
+   * @generated from field: bool is_sole_attempt = 33;
+   */
+  isSoleAttempt: boolean;
 };
 
 /**
@@ -892,7 +974,7 @@ export type DeleteRequest = Message<"rejoin.v1.DeleteRequest"> & {
  * Use `create(DeleteRequestSchema)` to create a new message.
  */
 export const DeleteRequestSchema: GenMessage<DeleteRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 10);
+  messageDesc(file_rejoin_v1_kv, 12);
 
 /**
  * @generated from message rejoin.v1.DeleteResponse
@@ -972,7 +1054,7 @@ export type DeleteResponse = Message<"rejoin.v1.DeleteResponse"> & {
  * Use `create(DeleteResponseSchema)` to create a new message.
  */
 export const DeleteResponseSchema: GenMessage<DeleteResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 11);
+  messageDesc(file_rejoin_v1_kv, 13);
 
 /**
  * @generated from message rejoin.v1.ListKeysRequest
@@ -1017,7 +1099,7 @@ export type ListKeysRequest = Message<"rejoin.v1.ListKeysRequest"> & {
  * Use `create(ListKeysRequestSchema)` to create a new message.
  */
 export const ListKeysRequestSchema: GenMessage<ListKeysRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 12);
+  messageDesc(file_rejoin_v1_kv, 14);
 
 /**
  * @generated from message rejoin.v1.ListKeysResponse
@@ -1050,7 +1132,7 @@ export type ListKeysResponse = Message<"rejoin.v1.ListKeysResponse"> & {
  * Use `create(ListKeysResponseSchema)` to create a new message.
  */
 export const ListKeysResponseSchema: GenMessage<ListKeysResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 13);
+  messageDesc(file_rejoin_v1_kv, 15);
 
 /**
  * @generated from message rejoin.v1.ScanRequest
@@ -1154,7 +1236,7 @@ export type ScanRequest = Message<"rejoin.v1.ScanRequest"> & {
  * Use `create(ScanRequestSchema)` to create a new message.
  */
 export const ScanRequestSchema: GenMessage<ScanRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 14);
+  messageDesc(file_rejoin_v1_kv, 16);
 
 /**
  * @generated from message rejoin.v1.ScanResponse
@@ -1194,7 +1276,7 @@ export type ScanResponse = Message<"rejoin.v1.ScanResponse"> & {
  * Use `create(ScanResponseSchema)` to create a new message.
  */
 export const ScanResponseSchema: GenMessage<ScanResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 15);
+  messageDesc(file_rejoin_v1_kv, 17);
 
 /**
  * A key that has a value. The other fields are as in GetResponse.
@@ -1240,7 +1322,7 @@ export type ScanItem = Message<"rejoin.v1.ScanItem"> & {
  * Use `create(ScanItemSchema)` to create a new message.
  */
 export const ScanItemSchema: GenMessage<ScanItem> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 16);
+  messageDesc(file_rejoin_v1_kv, 18);
 
 /**
  * @generated from message rejoin.v1.ChangesRequest
@@ -1306,7 +1388,7 @@ export type ChangesRequest = Message<"rejoin.v1.ChangesRequest"> & {
  * Use `create(ChangesRequestSchema)` to create a new message.
  */
 export const ChangesRequestSchema: GenMessage<ChangesRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 17);
+  messageDesc(file_rejoin_v1_kv, 19);
 
 /**
  * Apply `resets`, `changes` and `resets_done` in this order, and then save the cursor.
@@ -1358,7 +1440,7 @@ export type ChangesResponse = Message<"rejoin.v1.ChangesResponse"> & {
  * Use `create(ChangesResponseSchema)` to create a new message.
  */
 export const ChangesResponseSchema: GenMessage<ChangesResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 18);
+  messageDesc(file_rejoin_v1_kv, 20);
 
 /**
  * The present state of one key.
@@ -1426,7 +1508,7 @@ export type FeedChange = Message<"rejoin.v1.FeedChange"> & {
  * Use `create(FeedChangeSchema)` to create a new message.
  */
 export const FeedChangeSchema: GenMessage<FeedChange> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 19);
+  messageDesc(file_rejoin_v1_kv, 21);
 
 /**
  * @generated from message rejoin.v1.BatchApplyResponse
@@ -1462,7 +1544,7 @@ export type BatchApplyResponse = Message<"rejoin.v1.BatchApplyResponse"> & {
  * Use `create(BatchApplyResponseSchema)` to create a new message.
  */
 export const BatchApplyResponseSchema: GenMessage<BatchApplyResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 20);
+  messageDesc(file_rejoin_v1_kv, 22);
 
 /**
  * @generated from message rejoin.v1.BatchGetResponse
@@ -1498,7 +1580,7 @@ export type BatchGetResponse = Message<"rejoin.v1.BatchGetResponse"> & {
  * Use `create(BatchGetResponseSchema)` to create a new message.
  */
 export const BatchGetResponseSchema: GenMessage<BatchGetResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 21);
+  messageDesc(file_rejoin_v1_kv, 23);
 
 /**
  * @generated from message rejoin.v1.BatchPutResponse
@@ -1534,7 +1616,7 @@ export type BatchPutResponse = Message<"rejoin.v1.BatchPutResponse"> & {
  * Use `create(BatchPutResponseSchema)` to create a new message.
  */
 export const BatchPutResponseSchema: GenMessage<BatchPutResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 22);
+  messageDesc(file_rejoin_v1_kv, 24);
 
 /**
  * Deprecated: use `BatchGetResponse`, which has the same encoding.
@@ -1573,7 +1655,7 @@ export type BatchGetReply = Message<"rejoin.v1.BatchGetReply"> & {
  * @deprecated
  */
 export const BatchGetReplySchema: GenMessage<BatchGetReply> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 23);
+  messageDesc(file_rejoin_v1_kv, 25);
 
 /**
  * Deprecated: use `BatchPutResponse`, which has the same encoding.
@@ -1612,7 +1694,7 @@ export type BatchPutReply = Message<"rejoin.v1.BatchPutReply"> & {
  * @deprecated
  */
 export const BatchPutReplySchema: GenMessage<BatchPutReply> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 24);
+  messageDesc(file_rejoin_v1_kv, 26);
 
 /**
  * The status that the request alone would have ended with.
@@ -1645,6 +1727,14 @@ export type ItemError = Message<"rejoin.v1.ItemError"> & {
    * @generated from field: string outcome = 4;
    */
   outcome: string;
+
+  /**
+   * For a write with a token, as in the metadata of its ErrorInfo. `spent`: no request with this token is or will be stored.
+   * `unused`: this request has stored nothing, but another with its token may. Otherwise empty.
+   *
+   * @generated from field: string write_token = 5;
+   */
+  writeToken: string;
 };
 
 /**
@@ -1652,7 +1742,7 @@ export type ItemError = Message<"rejoin.v1.ItemError"> & {
  * Use `create(ItemErrorSchema)` to create a new message.
  */
 export const ItemErrorSchema: GenMessage<ItemError> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 25);
+  messageDesc(file_rejoin_v1_kv, 27);
 
 /**
  * @generated from message rejoin.v1.WatchRequest
@@ -1684,7 +1774,7 @@ export type WatchRequest = Message<"rejoin.v1.WatchRequest"> & {
  * Use `create(WatchRequestSchema)` to create a new message.
  */
 export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 26);
+  messageDesc(file_rejoin_v1_kv, 28);
 
 /**
  * @generated from message rejoin.v1.WatchResponse
@@ -1726,7 +1816,7 @@ export type WatchResponse = Message<"rejoin.v1.WatchResponse"> & {
  * Use `create(WatchResponseSchema)` to create a new message.
  */
 export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 27);
+  messageDesc(file_rejoin_v1_kv, 29);
 
 /**
  * All changes of this bucket up to the position have been sent. The first event of a stream, and one from time to time while only
@@ -1742,7 +1832,7 @@ export type Reached = Message<"rejoin.v1.Reached"> & {
  * Use `create(ReachedSchema)` to create a new message.
  */
 export const ReachedSchema: GenMessage<Reached> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 28);
+  messageDesc(file_rejoin_v1_kv, 30);
 
 /**
  * This node's copy of a key changed.
@@ -1798,7 +1888,7 @@ export type Changed = Message<"rejoin.v1.Changed"> & {
  * Use `create(ChangedSchema)` to create a new message.
  */
 export const ChangedSchema: GenMessage<Changed> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 29);
+  messageDesc(file_rejoin_v1_kv, 31);
 
 /**
  * Unknown changes were missed: list the keys. Later changes are reported.
@@ -1813,7 +1903,7 @@ export type Resync = Message<"rejoin.v1.Resync"> & {
  * Use `create(ResyncSchema)` to create a new message.
  */
 export const ResyncSchema: GenMessage<Resync> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 30);
+  messageDesc(file_rejoin_v1_kv, 32);
 
 /**
  * Which replicas count towards R and W. See docs/zones.md.
@@ -2008,6 +2098,17 @@ export const Kv: GenService<{
     methodKind: "unary";
     input: typeof ApplyRequestSchema;
     output: typeof ApplyResponseSchema;
+  },
+  /**
+   * A token for one write of a key, with which the write can be repeated at any node and is stored at most once. Stores nothing,
+   * and asks no other node. Needs all nodes on 0.5.0 or later. See docs/reference/write-tokens.md.
+   *
+   * @generated from rpc rejoin.v1.Kv.IssueWriteToken
+   */
+  issueWriteToken: {
+    methodKind: "unary";
+    input: typeof IssueWriteTokenRequestSchema;
+    output: typeof IssueWriteTokenResponseSchema;
   },
   /**
    * What a put would do to the versions on R replicas now: its validation, its merge, its siblings. Stores nothing. Needs the
