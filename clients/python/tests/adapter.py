@@ -92,7 +92,7 @@ def serve(request: Json) -> Json:
             tls = rejoin.Tls(request["ca_file"]) if "ca_file" in request else None
             timeout = request["timeout_ms"] / 1000
             client = rejoin.connect(
-                request["nodes"], tls=tls, timeout=timeout, **given(request, "token pipelining zone")
+                request["nodes"], tls=tls, timeout=timeout, **given(request, "token pipelining zone write_tokens")
             )
             clients[request["client"]], sessions[request["client"]] = client, defaultdict(client.session)
             return {}

@@ -4,13 +4,35 @@ import asyncio
 import contextlib
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable
+from dataclasses import dataclass, field
 from typing import Any
 
 import grpc
 from google.rpc import error_details_pb2, status_pb2
 
 from rejoin import aio
+from rejoin._errors import CODES
 from rejoin.v1 import buckets_pb2, cluster_pb2, kv_pb2
+
+
+@dataclass
+class Attempt:
+    """A write that has reached a node, and waits for the test to end it."""
+
+    node: str
+    request: kv_pb2.PutRequest | kv_pb2.DeleteRequest | kv_pb2.ApplyRequest
+    headers: dict[str, str]
+    timeout: float
+    ending: asyncio.Future[kv_pb2.ItemError | None] = field(default_factory=asyncio.Future)
+
+    def succeed(self) -> None:
+        self.ending.set_result(None)
+
+    def fail(self, reason: str, outcome: str = "not-stored", write_token: str = "") -> None:
+        """Without a reason, the connection seems to have broken."""
+        code = {"CONDITION_FAILED": 9, "NO_SUCH_BUCKET": 5}.get(reason, 14)
+        error = kv_pb2.ItemError(code=code, reason=reason, outcome=reason and outcome, write_token=write_token)
+        self.ending.set_result(error)
 
 
 class StandIn:
@@ -25,7 +47,10 @@ class StandIn:
         self.refusals: dict[str, str] = {}
         self.codes: dict[str, grpc.StatusCode] = {}
         self.delay: Callable[[], float] = lambda: 0
-        self._ring = ring
+        self.properties = buckets_pb2.Properties()
+        self.ring = ring
+        # If set, writes go here and are not answered.
+        self.attempts: asyncio.Queue[Attempt] | None = None
         self._silenced = 0
 
     def freeze(self) -> None:
@@ -39,11 +64,15 @@ class StandIn:
         server = grpc.aio.server()
         ring = cluster_pb2.RingResponse(node=self.name)
         replies: dict[str, Callable[[], bytes]] = {
-            "rejoin.v1.Cluster/Ring": lambda: self._ring.SerializeToString() + ring.SerializeToString(),
-            "rejoin.v1.Buckets/Describe": buckets_pb2.DescribeBucketResponse().SerializeToString,
+            "rejoin.v1.Cluster/Ring": lambda: self.ring.SerializeToString() + ring.SerializeToString(),
+            "rejoin.v1.Buckets/Describe": lambda: buckets_pb2.DescribeBucketResponse(
+                bucket=buckets_pb2.Bucket(properties=self.properties)
+            ).SerializeToString(),
             "grpc.health.v1.Health/Check": bytes,
             "rejoin.v1.Kv/Get": kv_pb2.GetResponse(context=self.name.encode()).SerializeToString,
             "rejoin.v1.Kv/Put": kv_pb2.PutResponse(context=self.name.encode()).SerializeToString,
+            "rejoin.v1.Kv/Delete": kv_pb2.DeleteResponse(context=self.name.encode()).SerializeToString,
+            "rejoin.v1.Kv/Apply": kv_pb2.ApplyResponse(context=self.name.encode()).SerializeToString,
             "rejoin.v1.Kv/Changes": kv_pb2.ChangesResponse(
                 cursor=self.name.encode(), collection=b"c"
             ).SerializeToString,
@@ -53,6 +82,8 @@ class StandIn:
             handlers: dict[str, Any] = {method: grpc.unary_unary_rpc_method_handler(self._handler(method, reply))}
             server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler(service, handlers)])
         handlers = {"Watch": grpc.unary_stream_rpc_method_handler(self._watch)}
+        for method in ("Put", "Apply"):
+            handlers[f"Batch{method}"] = grpc.stream_stream_rpc_method_handler(self._batch_handler(method))
         server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("rejoin.v1.Kv", handlers)])
         self._port = server.add_insecure_port("127.0.0.1:0")
         await server.start()
@@ -71,16 +102,47 @@ class StandIn:
             if method in self.codes:
                 await context.abort(self.codes[method], "from a proxy")
             if reason := self.refusals.get(method):
-                status = status_pb2.Status()
-                info = error_details_pb2.ErrorInfo(reason=reason, domain="rejoin", metadata={"outcome": "not-stored"})
-                status.details.add().Pack(info)
-                code = grpc.StatusCode.NOT_FOUND if reason == "NO_SUCH_BUCKET" else grpc.StatusCode.UNAVAILABLE
-                await context.abort(code, "refused", (("grpc-status-details-bin", status.SerializeToString()),))
+                code = 5 if reason == "NO_SUCH_BUCKET" else 14
+                await _abort(context, kv_pb2.ItemError(code=code, reason=reason, outcome="not-stored"))
+            if self.attempts is not None and method in ("Put", "Delete", "Apply"):
+                if error := await self._hand_over(method, request, context):
+                    await _abort(context, error)
+                # The field has the same number in all three replies.
+                return reply() + kv_pb2.PutResponse(ring_hash=self.ring.ring_hash).SerializeToString()
             if method == "Get":
                 await asyncio.sleep(self.delay())
             return reply()
 
         return handle
+
+    def _batch_handler(self, method: str) -> Callable[[AsyncIterator[bytes], Any], AsyncIterator[bytes]]:
+        async def handle(requests: AsyncIterator[bytes], context: Any) -> AsyncIterator[bytes]:
+            items = [request async for request in requests]
+            endings = {self._hand_over(method, item, context): index for index, item in enumerate(items)}
+            try:
+                while endings:
+                    done, _ = await asyncio.wait(endings, return_when=asyncio.FIRST_COMPLETED)
+                    for ending in sorted(done, key=endings.__getitem__):
+                        error = ending.result()
+                        if error and not error.reason:
+                            await _abort(context, error)
+                        response = {"context": self.name.encode(), "ring_hash": self.ring.ring_hash}
+                        outcome = {"error": error} if error else {"response": response}
+                        reply = getattr(kv_pb2, f"Batch{method}Response")(index=endings.pop(ending), **outcome)
+                        yield reply.SerializeToString()
+                await self._arrive("end of batch")
+            finally:
+                for ending in endings:
+                    ending.cancel()
+
+        return handle
+
+    def _hand_over(self, method: str, request: bytes, context: Any) -> asyncio.Future[kv_pb2.ItemError | None]:
+        assert self.attempts is not None
+        decoded = getattr(kv_pb2, f"{method}Request").FromString(request)
+        attempt = Attempt(self.name, decoded, dict(context.invocation_metadata()), context.time_remaining())
+        self.attempts.put_nowait(attempt)
+        return attempt.ending
 
     async def _watch(self, request: bytes, context: object) -> AsyncIterator[bytes]:
         await self._arrive("Watch")
@@ -105,21 +167,29 @@ class StandIn:
             await asyncio.gather(copy(reader, requests), copy(replies, writer))
 
 
+async def _abort(context: Any, error: kv_pb2.ItemError) -> None:
+    status = status_pb2.Status()
+    if error.reason:
+        metadata = {"outcome": error.outcome} | ({"write_token": error.write_token} if error.write_token else {})
+        status.details.add().Pack(error_details_pb2.ErrorInfo(reason=error.reason, domain="rejoin", metadata=metadata))
+    await context.abort(CODES[error.code], "refused", (("grpc-status-details-bin", status.SerializeToString()),))
+
+
 async def until(condition: Callable[[], object]) -> None:
     while not condition():
         await asyncio.sleep(0.01)
 
 
 @contextlib.asynccontextmanager
-async def three_nodes() -> AsyncIterator[tuple[aio.Bucket, list[StandIn]]]:
+async def three_nodes(token_time_ms: int = 0, **options: Any) -> AsyncIterator[tuple[aio.Bucket, list[StandIn]]]:
     """A bucket whose keys all belong to n1, n2 and n3, in this order. Its client has probed each."""
-    ring = cluster_pb2.RingResponse(origin="1")
+    ring = cluster_pb2.RingResponse(origin="1", token_time_ms=token_time_ms)
     nodes = [StandIn(name, ring) for name in ("n1", "n2", "n3")]
     ring.partitions.add(nodes=[node.name for node in nodes])
     async with asyncio.timeout(120), contextlib.AsyncExitStack() as stack:
-        for node in nodes:
-            ring.members.add(node=node.name, address=await stack.enter_async_context(node.serving()))
-        client = await stack.enter_async_context(await aio.connect(ring.members[0].address, timeout=600))
+        for process, node in enumerate(nodes, start=1):
+            ring.members.add(node=node.name, address=await stack.enter_async_context(node.serving()), process=process)
+        client = await stack.enter_async_context(await aio.connect(ring.members[0].address, timeout=600, **options))
         bucket = client.bucket("b")
         await bucket.get("k")
         for member in bucket._cluster.members.values():

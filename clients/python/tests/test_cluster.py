@@ -6,7 +6,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import AsyncIterator, Callable, Coroutine
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
 from datetime import timedelta
@@ -141,14 +141,14 @@ async def test_a_batch_may_be_longer_than_one_stream_takes() -> None:
 async def test_a_node_whose_batch_broke_off_is_doubted() -> None:
     asked = []
 
-    async def breaks(node: Any, *_: object) -> AsyncIterator[tuple[int, str]]:
+    async def breaks(node: Any, *_: object) -> AsyncGenerator[tuple[int, str], None]:
         asked.append(node)
         yield 0, "stored"
         raise AioRpcError(StatusCode.UNAVAILABLE, Metadata(), Metadata(), "the connection broke")
 
     async with new_bucket() as bucket:
-        first, second = await _batch.run(
-            bucket._cluster, Effect.WRITE, breaks, ("", ""), [kv_pb2.PutRequest()] * 2, None
+        first, second = await _batch.write(
+            bucket._cluster, breaks, ("", ""), [kv_pb2.PutRequest(), kv_pb2.PutRequest()], _bucket._no_token, None
         )
         assert first == "stored"
         assert isinstance(second, rejoin.UnknownOutcomeError)

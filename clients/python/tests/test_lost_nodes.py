@@ -111,6 +111,19 @@ async def test_requests_that_wait_for_room_leave_a_doubted_node(bucket: aio.Buck
 
 
 @scenario
+async def test_a_write_whose_probe_is_stuck_at_a_full_node_says_so(bucket: aio.Bucket, nodes: list[StandIn]) -> None:
+    for node in nodes:
+        node.freeze()
+    expire_signs_of_life(bucket)
+    with pytest.raises(rejoin.UnavailableError, match="UNREACHABLE"):
+        await bucket.put("k", "v", timeout=0.5)
+    for _ in range(REQUESTS_MAX):
+        await bucket._cluster.members["n1"].link.slots.acquire()
+    with pytest.raises(rejoin.UnavailableError, match="OVERLOADED"):
+        await bucket.put("k", "v", timeout=0.5)
+
+
+@scenario
 async def test_a_node_without_a_quorum_goes_last(bucket: aio.Bucket, nodes: list[StandIn]) -> None:
     nodes[0].refusals = {"Put": "TOO_FEW_REPLICAS"}
     while not nodes[0].calls["Put"]:

@@ -8,8 +8,10 @@ from unittest import mock
 from uuid import uuid4
 
 import pytest
+from grpc import StatusCode
 
 import rejoin
+from rejoin._errors import call_error
 from rejoin._node import Node
 from rejoin.v1 import kv_pb2
 
@@ -84,6 +86,23 @@ def test_a_put_with_an_id_is_stored_once(db: rejoin.Client) -> None:
     assert isinstance(batched, rejoin.Written) and batched.is_replayed
     assert refusal(lambda: notes.put("k", "other", request_id="one")) == "REQUEST_ID_REUSED"
     assert notes.get("k").value == b"v"
+
+
+def test_an_operation_whose_reply_is_lost_is_repeated_and_counts_once(db: rejoin.Client) -> None:
+    counts = db.counter(create(db, type="counter"))
+    call = Node.call
+    losses = [call_error(StatusCode.UNAVAILABLE, "the connection broke")]
+
+    async def lose_one_reply(*arguments: Any) -> object:
+        reply = await call(*arguments)
+        if losses:
+            raise losses.pop()
+        return reply
+
+    with mock.patch.object(Node, "call", lose_one_reply):
+        applied = counts.apply_detailed("k", {"increment": 5})
+    assert not losses
+    assert (applied.view, applied.is_replayed, counts.get("k", r=3)) == (5, False, 5)
 
 
 def test_a_node_checks_the_scope_of_request_ids(db: rejoin.Client) -> None:

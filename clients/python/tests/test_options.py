@@ -36,7 +36,9 @@ def recording_bucket(sent: list[Any]) -> aio.Bucket:
         yield kv_pb2.BatchPutResponse(error=kv_pb2.ItemError(code=3, outcome="not-stored"))
 
     node = mock.Mock(call=call, kv=mock.Mock(BatchPut=batch, BatchApply=batch))
-    cluster = mock.Mock(timeout=10, call=lambda _effect, send, *_: send(node, 10))
+    cluster = mock.Mock(timeout=10, call=lambda _, send, *__: send(node, 10))
+    cluster.write = cluster.call
+    cluster.tokens.issue.return_value = b""
     descriptions = mock.Mock(
         get=mock.AsyncMock(return_value=Description()), is_typed=mock.AsyncMock(return_value=False)
     )

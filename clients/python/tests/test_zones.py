@@ -27,7 +27,8 @@ def bucket_acknowledged_by(zones: list[str]) -> aio.Bucket:
     node = mock.Mock(call=answer)
     node.kv.BatchPut = lambda *_, **__: only(kv_pb2.BatchPutResponse(response=put))
     node.kv.BatchApply = lambda *_, **__: only(kv_pb2.BatchApplyResponse(response=applied))
-    cluster = mock.Mock(timeout=10, call=lambda _effect, send, *_: send(node, 10))
+    cluster = mock.Mock(timeout=10, write=lambda _writes, send, *_: send(node, 10))
+    cluster.tokens.issue.return_value = b""
     describe = mock.AsyncMock(return_value=Description())
     return aio.Bucket(cluster, mock.Mock(get=describe, fetch=describe), "notes", None)
 

@@ -1,7 +1,7 @@
 """The requests of one bucket (Dynamo 4.1).
 
-Invariant: a write is sent a second time only if the first attempt stored nothing, or if it is an operation in an
-`exact` bucket.
+Invariant: a write is sent a second time only with the token of the first attempt, if that attempt stored nothing, or if
+it is an operation in an `exact` bucket.
 """
 
 from __future__ import annotations
@@ -12,14 +12,17 @@ import logging
 import os
 import random
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, TypeVar, Unpack
+from typing import Any, TypeVar, Unpack, cast
+
+from google.protobuf.message import Message
+from grpc.aio import AioRpcError
 
 from rejoin import _batch, _changes, _pipeline
 from rejoin._cluster import Cluster
 from rejoin._contexts import Contexts
-from rejoin._descriptions import Descriptions
+from rejoin._descriptions import Description, Descriptions
 from rejoin._document import Document
 from rejoin._errors import (
     Effect,
@@ -41,9 +44,11 @@ from rejoin._options import (
     item_fields,
     request_fields,
 )
+from rejoin._pipeline import Method, Reply
 from rejoin._request import ATTEMPTS_MAX, Send, backoff
 from rejoin._routing import Route
 from rejoin._saves import Base
+from rejoin._tokens import AnyWrite
 from rejoin._values import (
     CONDITIONS,
     Applied,
@@ -59,6 +64,7 @@ from rejoin._values import (
     kept_attributes,
 )
 from rejoin._watch import Watch
+from rejoin._write import CANCELLED, Write, WriteMessage
 from rejoin.v1 import kv_pb2
 
 # Conditional puts before an update may drop its condition, so that a slow machine is not taken for endless contention.
@@ -73,7 +79,7 @@ SCAN_PAGE_SIZE = 100
 BATCH_SAVES_MAX = 32
 
 _T = TypeVar("_T")
-_Request = TypeVar("_Request", kv_pb2.GetRequest, kv_pb2.PutRequest, kv_pb2.ApplyRequest)
+_Request = TypeVar("_Request", bound=Message)
 
 
 class Bucket:
@@ -115,7 +121,7 @@ class Bucket:
         async def send(node: Node, timeout: float) -> kv_pb2.GetResponse:
             return await node.call(_pipeline.GET, request, timeout)
 
-        reply = await self._call(Effect.READ, send, "Get", request.key, self._deadline(timeout))
+        reply = await self._read(send, "Get", request.key, self._deadline(timeout))
         if reply.is_view:
             self._descriptions.on_view(self.name)
         self._on_read(request.key, reply)
@@ -205,10 +211,7 @@ class Bucket:
         return Written._of_save(reply)
 
     async def _put(self, request: kv_pb2.PutRequest, deadline: float) -> Written:
-        async def send(node: Node, timeout: float) -> kv_pb2.PutResponse:
-            return await node.call(_pipeline.PUT, request, timeout)
-
-        reply = await self._call(Effect.WRITE, send, "Put", request.key, deadline)
+        reply = await self._write(_pipeline.PUT, request, deadline)
         self._on_reply(request.key, reply, [request.value])
         _check_zones(request.write_zones, reply.zones)
         return Written._of(reply)
@@ -220,11 +223,7 @@ class Bucket:
         validator. The other arguments are those of `put`.
         """
         request = kv_pb2.DeleteRequest(**self._addressed(key, request_fields(options, DeleteOptions)))
-
-        async def send(node: Node, timeout: float) -> kv_pb2.DeleteResponse:
-            return await node.call(_pipeline.DELETE, request, timeout)
-
-        reply = await self._call(Effect.WRITE, send, "Delete", request.key, self._deadline(options.get("timeout")))
+        reply = await self._write(_pipeline.DELETE, request, self._deadline(options.get("timeout")))
         self._on_reply(request.key, reply)
         _check_zones(request.write_zones, reply.zones)
         return Written._of_delete(reply)
@@ -234,7 +233,7 @@ class Bucket:
     ) -> Applied:
         """Applies an operation in the format of the bucket's type, such as `{"increment": 1}`. A mapping becomes JSON.
 
-        After an unknown outcome it is sent again only if the bucket is `exact`; otherwise
+        After an unknown outcome it is sent again if it has a write token, or if the bucket is `exact`.
         `UnknownOutcomeError` has its `request_id`.
         """
         request = self._apply_request(key, operation, request_fields(options, ApplyOptions))
@@ -261,16 +260,14 @@ class Bucket:
         return Applied._of(reply)
 
     async def _apply(self, request: kv_pb2.ApplyRequest, deadline: float) -> kv_pb2.ApplyResponse:
-        # Where a retry is safe, a node that hangs must leave time for it.
-        share = 0.5 if (await self._descriptions.get(self.name, deadline)).is_exact else 1
-
-        async def send(node: Node, timeout: float) -> kv_pb2.ApplyResponse:
-            return await node.call(_pipeline.APPLY, request, timeout * share)
-
         unknown: UnknownOutcomeError | None = None
         for attempt in range(ATTEMPTS_MAX):
+            description = await self._descriptions.get(self.name, deadline)
+            # A token would not cover the attempt whose outcome is unknown.
+            write: Write[kv_pb2.ApplyRequest, kv_pb2.ApplyResponse]
+            write = Write(request, self._issuer(description) if unknown is None else _no_token)
             try:
-                reply = await self._call(Effect.WRITE, send, "Apply", request.key, deadline)
+                reply = await self._send(_pipeline.APPLY, write, description, deadline, description.is_exact)
                 _check_zones(request.write_zones, reply.zones)
                 return reply
             except UnknownOutcomeError as error:
@@ -282,7 +279,7 @@ class Bucket:
                     raise
                 break
             # A remembered description may be that of an earlier bucket of this name.
-            if not (await self._descriptions.fetch(self.name, deadline)).is_exact:
+            if write.token or not (await self._descriptions.fetch(self.name, deadline)).is_exact:
                 break
             await asyncio.sleep(min(backoff(attempt), deadline - time.monotonic()))
         assert unknown is not None
@@ -400,7 +397,7 @@ class Bucket:
                 if limit is not None:
                     request.page_size = min(request.page_size, limit)
                 key = request.prefix or request.start
-                page = await self._call(Effect.READ, send, "Scan", key, self._deadline(timeout))
+                page = await self._read(send, "Scan", key, self._deadline(timeout))
                 self._cluster.on_ring_hash(page.ring_hash)
                 items = page.items[:limit]
                 yield (Entry(item.key, Read._of(item), item.error or None) for item in items), page.is_partial
@@ -478,7 +475,7 @@ class Bucket:
             return Read._of(reply)
 
         requests = [kv_pb2.GetRequest(bucket=self.name, key=as_bytes(key), quorum=as_quorum(quorum)) for key in keys]
-        return await self._run_batch(Effect.READ, "BatchGet", requests, answer, timeout)
+        return await _batch.read(self._cluster, _stream("BatchGet", answer), (self.name, "BatchGet"), requests, timeout)
 
     async def batch_put(self, items: Iterable[Item], **options: Unpack[WriteOptions]) -> list[Written | RejoinError]:
         """Many independent puts over one stream: a result or an error for each item, in order.
@@ -487,9 +484,10 @@ class Bucket:
         options apply to each item that does not set its own.
         """
 
-        def answer(request: kv_pb2.PutRequest, reply: kv_pb2.PutResponse) -> Written | Failure:
+        def answer(request: kv_pb2.PutRequest, reply: kv_pb2.PutResponse) -> Written | RejoinError:
             self._on_reply(request.key, reply, [request.value])
-            return zones_failure(request.write_zones, reply.zones) or Written._of(reply)
+            failure = zones_failure(request.write_zones, reply.zones)
+            return failure.error(Effect.WRITE) if failure else Written._of(reply)
 
         shared = request_fields(options, WriteOptions)
         timeout = options.get("timeout")
@@ -499,7 +497,7 @@ class Bucket:
             return [self._typed_refusal() for _ in requests]
         if self._is_session and (await self._descriptions.get(self.name, self._deadline(timeout))).merges_edits:
             return await self._save_each(items, requests, timeout)
-        return await self._run_batch(Effect.WRITE, "BatchPut", requests, answer, timeout)
+        return await self._write_batch("BatchPut", requests, answer, timeout)
 
     async def _save_each(
         self, items: list[Item], requests: list[kv_pb2.PutRequest], timeout: float | None
@@ -521,17 +519,17 @@ class Bucket:
     ) -> list[Applied | RejoinError]:
         """Many independent operations, made in any order, as `batch_put` makes puts.
 
-        One whose outcome is unknown is not sent again, and its error has its `request_id`.
+        After an unknown outcome, one is sent again only if it has a write token. Its error has its `request_id`.
         """
 
-        def answer(request: kv_pb2.ApplyRequest, reply: kv_pb2.ApplyResponse) -> Applied | Failure:
+        def answer(request: kv_pb2.ApplyRequest, reply: kv_pb2.ApplyResponse) -> Applied | RejoinError:
             failure = zones_failure(request.write_zones, reply.zones) or condition_failure(request, reply)
-            return failure or self._on_applied(request, reply)
+            return failure.error(Effect.WRITE) if failure else self._on_applied(request, reply)
 
         shared = request_fields(options, WriteOptions)
         timeout = options.get("timeout")
         requests = [self._apply_request(item.key, item.operation, shared | item_fields(item)) for item in operations]
-        results = await self._run_batch(Effect.WRITE, "BatchApply", requests, answer, timeout)
+        results = await self._write_batch("BatchApply", requests, answer, timeout)
         for index, result in enumerate(results):
             if isinstance(result, UnknownOutcomeError):
                 # Several items may share the error of their stream.
@@ -539,24 +537,17 @@ class Bucket:
                 own.request_id = requests[index].request_id
         return results
 
-    async def _run_batch(
+    async def _write_batch(
         self,
-        effect: Effect,
         method: str,
-        requests: Sequence[_Request],
-        answer: Callable[[_Request, Any], _T | Failure],
+        requests: Sequence[WriteMessage],
+        answer: Callable[[WriteMessage, Any], _T | RejoinError],
         timeout: float | None,
     ) -> list[_T | RejoinError]:
-        async def stream(
-            node: Node, part: Sequence[_Request], timeout: float
-        ) -> AsyncIterator[tuple[int, _T | Failure]]:
-            async for reply in getattr(node.kv, method)(iter(part), timeout=timeout, metadata=node.metadata):
-                if reply.HasField("response"):
-                    yield reply.index, answer(part[reply.index], reply.response)
-                else:
-                    yield reply.index, Failure.of_item(reply.error)
-
-        return await _batch.run(self._cluster, effect, stream, (self.name, method), requests, timeout)
+        issue: Callable[[AnyWrite, Node], bytes] = _no_token
+        if requests and self._cluster.tokens.are_supported:
+            issue = self._issuer(await self._descriptions.get(self.name, self._deadline(timeout)))
+        return await _batch.write(self._cluster, _stream(method, answer), (self.name, method), requests, issue, timeout)
 
     async def watch(self, prefix: str | bytes = b"") -> Watch:
         """The changes of the keys with this prefix at all nodes, from now on."""
@@ -567,11 +558,51 @@ class Bucket:
     def _deadline(self, timeout: float | None) -> float:
         return time.monotonic() + (self._cluster.timeout if timeout is None else timeout)
 
-    async def _call(self, effect: Effect, send: Send[_T], method: str, key: bytes, deadline: float) -> _T:
-        """Sends a request to the key's owners by rank, so an ordered write goes straight to the first primary."""
+    def _route(self, key: bytes, description: Description) -> Route:
+        """Leads to the key's owners by rank, so an ordered write goes straight to the first primary."""
+        return Route(self.name, description.placed_as(key), description.is_per_zone)
+
+    async def _read(self, send: Send[_T], method: str, key: bytes, deadline: float) -> _T:
+        route = self._route(key, await self._descriptions.get(self.name, deadline))
+        return await self._cluster.call(Effect.READ, send, (self.name, method), deadline - time.monotonic(), route)
+
+    async def _write(self, method: Method[Reply], request: AnyWrite, deadline: float) -> Reply:
         description = await self._descriptions.get(self.name, deadline)
-        route = Route(self.name, description.placed_as(key), description.is_per_zone)
-        return await self._cluster.call(effect, send, (self.name, method), deadline - time.monotonic(), route)
+        return await self._send(method, Write(request, self._issuer(description)), description, deadline)
+
+    async def _send(
+        self,
+        method: Method[Reply],
+        write: Write[WriteMessage, Reply],
+        description: Description,
+        deadline: float,
+        is_retried: bool = False,
+    ) -> Reply:
+        """`is_retried`: the caller repeats an attempt without a token, so a node that hangs must leave it time."""
+
+        async def send(node: Node, timeout: float) -> None:
+            attempt = write.begin(node)
+            share = 0.5 if is_retried and not write.token else 1
+            try:
+                write.on_success(await node.call(method, attempt, timeout * share))
+            except AioRpcError as error:
+                raise write.on_failure(attempt, node, Failure.of_call(error)) from error
+            except BaseException as error:
+                write.on_failure(attempt, node, error if isinstance(error, RejoinError) else CANCELLED)
+                raise
+
+        route = self._route(write.request.key, description)
+        try:
+            await self._cluster.write([write], send, (self.name, method.name), deadline - time.monotonic(), route)
+            outcome = write.result
+        except RejoinError as error:
+            outcome = write.outcome(error)
+        if isinstance(outcome, RejoinError):
+            raise outcome
+        return cast(Reply, outcome)
+
+    def _issuer(self, description: Description) -> Callable[[AnyWrite, Node], bytes]:
+        return lambda request, node: self._cluster.tokens.issue(request, description, node.address)
 
     def _typed_refusal(self) -> RefusedError:
         message = f"the bucket {self.name} has a type, and a view cannot be put back; change its keys with `apply`"
@@ -596,6 +627,28 @@ class Bucket:
         self._cluster.on_ring_hash(reply.ring_hash)
         is_kept = self._is_session and self._descriptions.may_merge_edits(self.name)
         self._contexts.put(self.name, key, reply.context, list(documents) if is_kept and documents else None)
+
+
+def _stream(method: str, answer: Callable[[_Request, Any], _T]) -> _batch.Stream[_Request, _T]:
+    async def stream(
+        node: Node, part: Sequence[_Request], timeout: float
+    ) -> AsyncGenerator[tuple[int, _T | Failure], None]:
+        call = getattr(node.kv, method)(iter(part), timeout=timeout, metadata=node.metadata)
+        try:
+            async for reply in call:
+                if reply.HasField("response"):
+                    yield reply.index, answer(part[reply.index], reply.response)
+                else:
+                    yield reply.index, Failure.of_item(reply.error)
+        except GeneratorExit:
+            call.cancel()
+            raise
+
+    return stream
+
+
+def _no_token(request: AnyWrite, node: Node) -> bytes:
+    return b""
 
 
 def _check_zones(wanted: int, zones: Sequence[str]) -> None:

@@ -14,7 +14,7 @@ import itertools
 import logging
 import random
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from rejoin import _fork
 from rejoin._connection import Security
@@ -25,7 +25,10 @@ from rejoin._origin import Origin
 from rejoin._request import Request, Send, is_doubted
 from rejoin._retry_budget import RetryBudget
 from rejoin._routing import Route, Routing
+from rejoin._tokens import Tokens
 from rejoin._waiting_time import Kind, WaitingTime, WaitingTimes
+from rejoin._write import Write
+from rejoin._write_request import WriteRequest
 from rejoin.v1 import cluster_pb2
 
 # The interval between two downloads of the ring, and the shortest one when the ring seems stale.
@@ -51,6 +54,7 @@ class Cluster:
         pipelining: bool,
         timeout: float,
         zone: str,
+        write_tokens: bool = True,
     ) -> None:
         self.timeout = timeout
         self.members: dict[str, Node] = {}
@@ -69,6 +73,8 @@ class Cluster:
         self._ring = cluster_pb2.RingResponse()
         self._zone = zone
         self._routing = Routing(self._ring, zone)
+        self._wants_tokens = write_tokens
+        self.tokens = Tokens(self._ring, self._routing, {})
         self._stale = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
         self._generation = _fork.generation()
@@ -115,6 +121,9 @@ class Cluster:
         if ring_hash not in (0, self._ring.ring_hash):
             self._stale.set()
 
+    def on_stale_ring(self) -> None:
+        self._stale.set()
+
     def on_error(self, node: Node, error: RejoinError) -> None:
         """Hears of the failures at all nodes. A broken call, or a node of another cluster, hints at a new ring."""
         if error.reason in ("", WRONG_CLUSTER):
@@ -139,16 +148,34 @@ class Cluster:
         self, effect: Effect, send: Send[T], kind: Kind, timeout: float | None = None, route: Route | None = None
     ) -> T:
         """Makes one request, with all its attempts."""
+        nodes = self._begin(route)
+        timeout = self.timeout if timeout is None else timeout
+        return await Request(self, effect, send, self._waiting_times[kind], timeout, nodes, route).run()
+
+    async def write(
+        self,
+        writes: Sequence[Write[Any, Any]],
+        send: Send[None],
+        kind: Kind,
+        timeout: float | None = None,
+        route: Route | None = None,
+    ) -> None:
+        """Makes all attempts of writes that travel together. After an error, ask each for its `outcome`."""
+        nodes = self._begin(route)
+        timeout = self.timeout if timeout is None else timeout
+        await WriteRequest(self, send, self._waiting_times[kind], timeout, nodes, route, writes).run()
+
+    def _begin(self, route: Route | None) -> list[Node]:
+        """Counts a new request, and returns its candidates."""
         self.follow_fork()
         if self.is_closed:
             raise RuntimeError("the client is closed")
         self.retries.on_request()
-        timeout = self.timeout if timeout is None else timeout
         nodes = self.candidates(route)
         # Requests start the probes, so an idle client sends none.
         for node in itertools.takewhile(is_doubted, reversed(nodes)):
             node.probe_if_due()
-        return await Request(self, effect, send, self._waiting_times[kind], timeout, nodes, route).run()
+        return nodes
 
     async def _keep_fresh(self) -> None:
         while True:
@@ -210,6 +237,8 @@ class Cluster:
             member.node: self._node(self._addresses.get(member.node) or member.address or asked.address)
             for member in self._ring.members
         }
+        if self._wants_tokens:
+            self.tokens = Tokens(ring, self._routing, {name: node.address for name, node in self.members.items()})
         used = {node.address for node in self.members.values()}.union(self._seeds)
         for address in self._nodes.keys() - used:
             self._retire(self._nodes.pop(address))

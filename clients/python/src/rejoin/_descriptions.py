@@ -1,8 +1,8 @@
-"""What a client remembers of each bucket's description: how its keys are placed, and whether it has a type.
+"""What a client remembers of each bucket's description: how its keys are placed and written, and its type.
 
 A description gets stale when its bucket moves to per-zone replicas, or is removed and created again.
 
-Invariant: a missing or stale description never fails a request. It is only sent to a node that has to forward it.
+Invariant: a missing or stale description never fails a request. It is only forwarded, or sent without a write token.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from rejoin._cluster import Cluster
 from rejoin._errors import NO_SUCH_BUCKET, Effect, RefusedError, UnavailableError
 from rejoin._node import Node
-from rejoin.v1 import buckets_pb2
+from rejoin.v1 import buckets_pb2, kv_pb2
 
 BUCKETS_MAX = 256
 # How long requests may be misrouted after the placement of a bucket has changed.
@@ -29,8 +29,15 @@ class Description:
     separator: bytes = b""
     is_typed: bool = False
     is_exact: bool = False
-    is_per_zone: bool = False
+    replicas_per_zone: int = 0
     merges_edits: bool | None = None
+    n: int | None = None
+    w: int | None = None
+    quorum: kv_pb2.Quorum.ValueType = kv_pb2.QUORUM_UNSPECIFIED
+
+    @property
+    def is_per_zone(self) -> bool:
+        return self.replicas_per_zone > 0
 
     def placed_as(self, key: bytes) -> bytes:
         """The part of a key by which the ring places it."""
@@ -62,8 +69,11 @@ class Descriptions:
                 found.collection_separator.encode(),
                 bool(found.type),
                 found.exact,
-                found.replicas_per_zone > 0,
+                found.replicas_per_zone,
                 found.edits,
+                found.n,
+                found.w,
+                found.quorum,
             )
         except UnavailableError:
             old, _ = self._known.get(bucket, (Description(), 0.0))

@@ -2,7 +2,7 @@
 
 Sends nothing and keeps no time.
 
-Invariant: a write gets an error other than `UnknownOutcomeError` only with proof that it stored nothing.
+Invariant: an attempt to write gets an error other than `UnknownOutcomeError` only with proof that it stored nothing.
 """
 
 from __future__ import annotations
@@ -22,6 +22,8 @@ from rejoin.v1 import kv_pb2
 NO_SUCH_BUCKET = "NO_SUCH_BUCKET"
 # The node belongs to another cluster than the client's, and counts as one that cannot be reached.
 WRONG_CLUSTER = "WRONG_CLUSTER"
+# The node is healthy, and may take the write without a token.
+TOKEN_UNUSABLE = "TOKEN_UNUSABLE"
 
 CODES = {code.value[0]: code for code in StatusCode}
 _TRANSIENT_CODES = {StatusCode.UNAVAILABLE, StatusCode.DEADLINE_EXCEEDED}
@@ -65,7 +67,7 @@ class UnavailableError(RejoinError):
 
 
 class UnknownOutcomeError(RejoinError):
-    """The write may be stored, now or later. It was not sent again, because that would be a second write."""
+    """The write may be stored, now or later. Sending it again as a new request would be a second write."""
 
     _advice = "; the write may be stored: get the key before writing it again"
 
@@ -91,27 +93,30 @@ class Effect(enum.Enum):
 
 @dataclass(frozen=True)
 class Failure:
-    """How an attempt ended. `reason` and `outcome` are empty unless a node gave them."""
+    """How an attempt ended. `reason`, `outcome` and `write_token` are empty unless a node gave them."""
 
     code: StatusCode
     message: str
     reason: str = ""
     outcome: str = ""
+    write_token: str = ""
 
     @classmethod
     def of_call(cls, error: AioRpcError) -> Failure:
         info = _error_info(error)
-        return cls(error.code(), error.details() or error.code().name, info.reason, info.metadata.get("outcome", ""))
+        outcome, write_token = info.metadata.get("outcome", ""), info.metadata.get("write_token", "")
+        return cls(error.code(), error.details() or error.code().name, info.reason, outcome, write_token)
 
     @classmethod
     def of_item(cls, error: kv_pb2.ItemError) -> Failure:
-        return cls(CODES.get(error.code, StatusCode.UNKNOWN), error.message, error.reason, error.outcome)
+        code = CODES.get(error.code, StatusCode.UNKNOWN)
+        return cls(code, error.message, error.reason, error.outcome, error.write_token)
 
     def blames_request(self) -> bool:
         return self.code in _REQUEST_AT_FAULT
 
     def error(self, effect: Effect) -> RejoinError:
-        if self.outcome == "not-stored":
+        if self.outcome == "not-stored" or self.write_token:
             is_refused = self.code not in _TRANSIENT_CODES and self.reason not in _TRANSIENT_REASONS
         elif effect is Effect.WRITE:
             return UnknownOutcomeError(self.message, self.reason)

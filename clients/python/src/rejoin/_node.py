@@ -39,8 +39,8 @@ TICK_S = 0.1
 
 T = TypeVar("T")
 COPIES_HEADER = "rejoin-copies"
-# During every attempt after the first: how many earlier ones are in flight. Such an attempt shares no stream, which a
-# proxy keeps at the node that failed or is late.
+# During every attempt after the first: how many earlier ones are in flight, or 0 for a write. Such an attempt shares no
+# stream, which a proxy keeps at the node that failed or is late.
 earlier_in_flight: ContextVar[int | None] = ContextVar("earlier_in_flight", default=None)
 
 
@@ -131,7 +131,10 @@ class Node:
         except TimeoutError:
             if time.monotonic() < deadline:
                 raise MovedError from None
-            raise UnavailableError(f"{REQUESTS_MAX} requests are in flight at {self.address}", "OVERLOADED") from None
+            raise self.no_room() from None
+
+    def no_room(self) -> UnavailableError:
+        return UnavailableError(f"{REQUESTS_MAX} requests are in flight at {self.address}", "OVERLOADED")
 
     def check_usable(self) -> None:
         if self._exposes_token:

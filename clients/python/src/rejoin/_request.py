@@ -3,8 +3,10 @@
 The caller's task makes the attempts until one is late. Then a new task takes the lead: it makes the further attempts,
 while the earlier tasks only await their own. The first result ends them all.
 
-Invariant: a request ends by its deadline. A write is in flight at one node at a time, and is repeated only if its
-error allows.
+`_write_request` extends this to the writes of keys.
+
+Invariant: a request ends by its deadline. Any other write is in flight at one node at a time, and is repeated only if
+its error allows.
 """
 
 from __future__ import annotations
@@ -18,6 +20,7 @@ from typing import TYPE_CHECKING, Generic, TypeVar
 from grpc.aio import AioRpcError
 
 from rejoin._errors import (
+    NO_SUCH_BUCKET,
     Effect,
     Failure,
     RefusedError,
@@ -52,7 +55,7 @@ def backoff(attempt: int) -> float:
     return min(BACKOFF_S * (1 << min(attempt, 16)), BACKOFF_S_MAX) * random.uniform(0.5, 1)
 
 
-class _GivenUpError(Exception):
+class GivenUpError(Exception):
     """A task makes no further attempt. Those of other tasks may still succeed."""
 
 
@@ -77,6 +80,8 @@ class Request(Generic[T]):
         self._waiting = waiting
         # After an overload, the waiting time can exceed the timeout.
         self._wait_s = min(waiting.seconds, timeout / 2)
+        # What the size of the latest attempt adds to that.
+        self._extra_s = 0.0
         self._deadline = time.monotonic() + timeout
         self._route = route
         self._has_one_round = has_one_round
@@ -85,6 +90,8 @@ class Request(Generic[T]):
         # The nodes that have an attempt in flight.
         self._asked: list[Node] = []
         self._attempts = 0
+        # The latest node that had no room for the request.
+        self._full: Node | None = None
         self._late_at: list[Node] = []
         # The timer of the latest attempt.
         self._timer: asyncio.TimerHandle | None = None
@@ -98,7 +105,7 @@ class Request(Generic[T]):
             async with asyncio.timeout(None) as self._scope:
                 try:
                     return await self._lead(0)
-                except _GivenUpError:
+                except GivenUpError:
                     while pending := [task for task in self._repeats if not task.done()]:
                         await asyncio.wait(pending)
                     # The callback of a task that has only just ended is still to come.
@@ -124,10 +131,7 @@ class Request(Generic[T]):
                 raise RuntimeError("the client is closed")
             self._attempts += 1
             try:
-                if self._effect in (Effect.WRITE, Effect.UPLOAD) and not self._untried[0].liveness.is_responsive():
-                    node = await self._take_responsive()
-                else:
-                    node = self._untried.pop(0)
+                node = await self._take_node()
                 return await self._attempt(node, turn)
             except MovedError:
                 self._attempts -= 1
@@ -135,13 +139,17 @@ class Request(Generic[T]):
                     break
                 self._untried[:] = dict.fromkeys([node, *self._alternatives()])
             except RejoinError as error:
-                self.errors.append(error)
-                if not may_try_another_node(error):
-                    raise
-                if turn < len(self._repeats) or not await self._prepare_retry(error):
+                if not await self._go_on(error, turn):
                     break
             self._untried.sort(key=is_doubted)
-        raise _GivenUpError
+        raise GivenUpError
+
+    async def _go_on(self, error: RejoinError, turn: int) -> bool:
+        """Whether the task whose attempt has failed makes another. Raises an error that ends the request."""
+        self.errors.append(error)
+        if not may_try_another_node(error):
+            raise error
+        return turn == len(self._repeats) and await self._prepare_retry(error)
 
     async def _prepare_retry(self, error: RejoinError) -> bool:
         """Makes the pause, if any. Returns whether there is a node to try."""
@@ -157,12 +165,21 @@ class Request(Generic[T]):
             pause = backoff(ATTEMPTS_MAX)
             if time.monotonic() + pause >= self._deadline:
                 return False
-        elif self._is_first_round and not error._is_node_overloaded and not isinstance(error, RefusedError):
+        elif self._is_first_round and not error._is_node_overloaded and error.reason != NO_SUCH_BUCKET:
             return True
         else:
             pause = backoff(self._attempts - 1)
         await asyncio.sleep(min(pause, self._deadline - time.monotonic()))
         return True
+
+    async def _take_node(self) -> Node:
+        if not self._untried[0].liveness.is_responsive() and self._needs_probe(self._untried[0]):
+            return await self._take_responsive()
+        return self._untried.pop(0)
+
+    def _needs_probe(self, node: Node) -> bool:
+        """Whether a node that has not answered lately must do so before it gets the request."""
+        return self._effect in (Effect.WRITE, Effect.UPLOAD)
 
     async def _take_responsive(self) -> Node:
         """Removes the first node that answers a probe from the list, or one whose probe fails and raises its error."""
@@ -173,6 +190,8 @@ class Request(Generic[T]):
                 if node.liveness.is_responsive():
                     self._untried.remove(node)
                     return node
+                if node.link.slots.locked():
+                    self._full = node
             probes = {node.probe(): node for node in nodes}
             wait = min(left, self._cluster.probe_time.seconds)
             ended, _ = await asyncio.wait(probes, timeout=wait, return_when=asyncio.FIRST_COMPLETED)
@@ -184,14 +203,21 @@ class Request(Generic[T]):
                         raise UnavailableError(outcome.message, outcome.reason)
                     return probes[probe]
             last = nodes[-1]
-            if count >= len(self._untried) and is_doubted(last) and self._is_refused():
+            if count >= len(self._untried) and is_doubted(last) and (self._is_refused() or self._has_better()):
                 break
             # A probe that must first connect takes longer to be late.
             if is_doubted(last) or last.link.connection.is_ready():
                 count += 1
         address = self._untried[0].address
         self._untried.clear()
+        # The time has gone on waiting for room, or the probe was stuck behind the client's own requests.
+        if left <= 0 and self._full is not None:
+            raise self._full.no_room()
         raise UnavailableError(f"{address} does not respond", "UNREACHABLE")
+
+    def _has_better(self) -> bool:
+        """Whether a node that has answered deserves another attempt before the untried ones, which are all silent."""
+        return any(map(is_answer, self.errors)) and len(self._untried) < len(self._cluster.candidates(self._route))
 
     async def _attempt(self, node: Node, turn: int) -> T:
         node.check_usable()
@@ -201,6 +227,7 @@ class Request(Generic[T]):
             async with node.following(self._has_alternative):
                 return await self._exchange(node, link, None)
         if link.slots.locked():
+            self._full = node
             # What is sent just before its deadline only times out.
             await node.wait_for_slot((self._deadline - time.monotonic()) / 2, self._has_alternative)
         else:
@@ -210,11 +237,11 @@ class Request(Generic[T]):
             if not link.connection.is_ready():
                 await self._connect(node, link, turn)
                 if turn < len(self._repeats):
-                    raise _GivenUpError
+                    raise GivenUpError
             if link is not node.link:
                 raise MovedError
             sent_at = time.monotonic()
-            self._set_timer(self._wait_s * (1 << turn), self._on_due, node, link)
+            self._set_timer(self._late_after(turn), self._on_due, node, link)
             return await self._exchange(node, link, sent_at)
         finally:
             if turn == len(self._repeats):
@@ -238,8 +265,9 @@ class Request(Generic[T]):
         if copies:
             # A copy that wins shows that a node was silent, not how long answers take.
             sent_at = None
+        announced = 0 if self._effect is Effect.WRITE else copies
         try:
-            outer = earlier_in_flight.set(copies if self._attempts > 1 else None)
+            outer = earlier_in_flight.set(announced if self._attempts > 1 else None)
             try:
                 reply = await self._send(node, left)
             except AioRpcError as error:
@@ -253,13 +281,16 @@ class Request(Generic[T]):
             if error._is_node_overloaded:
                 self._cluster.retries.on_overloaded()
             elif sent_at is not None and is_answer(error):
-                self._waiting.on_answer(time.monotonic() - sent_at, self._wait_s)
+                self._waiting.on_answer(time.monotonic() - sent_at, self._late_after(0))
             raise
         now = time.monotonic()
         node.liveness.on_answer(now)
         if sent_at is not None:
-            self._waiting.on_answer(now - sent_at, self._wait_s)
+            self._waiting.on_answer(now - sent_at, self._late_after(0))
         return reply
+
+    def _late_after(self, turn: int) -> float:
+        return self._wait_s * (1 << turn) + self._extra_s
 
     def _set_timer(self, seconds: float, callback: Callable[..., None], *arguments: object) -> None:
         self._stop_timer()
@@ -280,21 +311,29 @@ class Request(Generic[T]):
     def _on_late(self, node: Node, link: Link) -> None:
         if link is node.link:
             node.on_late()
-        if self._effect is not Effect.READ or self._attempts >= ATTEMPTS_MAX:
+        if not self._may_repeat(node) or self._attempts >= ATTEMPTS_MAX:
             return
         if not self._untried and self._has_one_round:
             return
         if not self._has_one_round:
             self._late_at.append(node)
             node.on_new_link.add(self._on_new_link)
+        self._repeat_if_paid()
+
+    def _may_repeat(self, node: Node) -> bool:
+        """Whether another attempt may begin while that at this node is in flight."""
+        return self._effect is Effect.READ
+
+    def _repeat_if_paid(self) -> None:
         if (not self._untried and self._is_refused()) or self._cluster.retries.try_repeat():
             self._repeat()
         else:
             self._set_timer((self._deadline - time.monotonic()) / 2, self._repeat)
 
     def _on_new_link(self, node: Node) -> None:
-        """A late attempt is lost with its connection, so the read need not sit out its doubled waiting time."""
-        if self._timer is not None and self._attempts < ATTEMPTS_MAX and self._cluster.retries.try_repeat():
+        """A late attempt is lost with its connection, so the request need not sit out its doubled waiting time."""
+        may_repeat = self._timer is not None and self._attempts < ATTEMPTS_MAX and self._may_repeat(node)
+        if may_repeat and self._cluster.retries.try_repeat():
             self._untried[:] = dict.fromkeys([node, *self._untried])
             self._repeat()
 
@@ -313,7 +352,7 @@ class Request(Generic[T]):
         self._repeats[-1].add_done_callback(self._on_repeat_ended)
 
     def _on_repeat_ended(self, task: asyncio.Task[T]) -> None:
-        if task.cancelled() or isinstance(task.exception(), _GivenUpError):
+        if task.cancelled() or isinstance(task.exception(), GivenUpError):
             return
         if self._winner is None and self._scope is not None:
             self._winner = task

@@ -1,4 +1,4 @@
-"""Limits the repeats of late reads, and quick retries after `OVERLOADED`, so that they do not multiply an overload.
+"""Limits the repeats of late requests, and quick retries after `OVERLOADED`, so that they do not multiply an overload.
 
 Invariant: beyond a reserve, there is at most one quick retry for ten requests.
 """
@@ -30,7 +30,7 @@ class RetryBudget:
         self._overloaded_at = time.monotonic()
 
     def try_repeat(self) -> bool:
-        """Pays for the repeat of a late read, if it may go out now."""
+        """Pays for the repeat of a late request, if it may go out now."""
         return time.monotonic() >= self._overloaded_at + OVERLOAD_S and self.try_spend()
 
     def try_spend(self) -> bool:

@@ -66,6 +66,7 @@ async def connect(
     plain_text: Literal["private-network"] | None = None,
     pipelining: bool = True,
     zone: str | None = None,
+    write_tokens: bool = True,
 ) -> Client:
     """Learns the cluster's members from the first of these nodes that answers.
 
@@ -78,6 +79,8 @@ async def connect(
         plain_text: Allows sending the token without TLS to other addresses than loopback.
         pipelining: Lets concurrent requests to a node share a stream, which takes less CPU.
         zone: Nodes of this zone are tried first. The default is `$REJOIN_ZONE`; an empty string is no zone.
+        write_tokens: Gives each write a token with which it is stored at most once, so that a late or broken one can
+            be repeated.
     """
     urls = [url.strip() for url in (nodes.split(",") if isinstance(nodes, str) else nodes)]
     if not urls or not all(urls):
@@ -89,7 +92,7 @@ async def connect(
     seeds = [_address(url, tls) for url in random.sample(urls, len(urls))]
     addresses = {name: _address(url, tls) for name, url in (addresses or {}).items()}
     zone = os.environ.get("REJOIN_ZONE", "") if zone is None else zone
-    cluster = Cluster(seeds, addresses, security, pipelining, timeout, zone)
+    cluster = Cluster(seeds, addresses, security, pipelining, timeout, zone, write_tokens)
     try:
         await cluster.start()
     except BaseException:

@@ -490,6 +490,7 @@ class RingResponse(_message.Message):
     PARTITION_COUNT_FIELD_NUMBER: _builtins.int
     NODE_FIELD_NUMBER: _builtins.int
     ORIGIN_FIELD_NUMBER: _builtins.int
+    TOKEN_TIME_MS_FIELD_NUMBER: _builtins.int
     ring_hash: _builtins.int
     """Equal to the `ring_hash` in the replies to gets and puts while the client is up to date."""
     partition_count: _builtins.int
@@ -499,6 +500,10 @@ class RingResponse(_message.Message):
     """Identifies the cluster. If a request has this text in its metadata `rejoin-origin`, a node of any other cluster refuses it
     with WRONG_CLUSTER. Nodes of one cluster may return different texts, so do not compare them. Empty before 0.5.0, and if all
     members keep their data in memory.
+    """
+    token_time_ms: _builtins.int
+    """The node's wall clock, in milliseconds since 1970, from which clients count the time in their write tokens. 0: not all members
+    know write tokens, so send none.
     """
     @_builtins.property
     def members(self) -> _containers.RepeatedCompositeFieldContainer[Global___Member]: ...
@@ -515,10 +520,11 @@ class RingResponse(_message.Message):
         partition_count: _builtins.int = ...,
         node: _builtins.str = ...,
         origin: _builtins.str = ...,
+        token_time_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["members", b"members", "node", b"node", "origin", b"origin", "partition_count", b"partition_count", "partitions", b"partitions", "ring_hash", b"ring_hash"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["members", b"members", "node", b"node", "origin", b"origin", "partition_count", b"partition_count", "partitions", b"partitions", "ring_hash", b"ring_hash", "token_time_ms", b"token_time_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -532,11 +538,14 @@ class Member(_message.Message):
     WEIGHT_FIELD_NUMBER: _builtins.int
     ZONE_FIELD_NUMBER: _builtins.int
     ADDRESS_FIELD_NUMBER: _builtins.int
+    PROCESS_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     weight: _builtins.int
     zone: _builtins.str
     address: _builtins.str
     """The address of its client listener, `host:port`; empty unless the configuration of the queried node tells it."""
+    process: _builtins.int
+    """Only in a ring: names the node's process in write tokens, and changes with each start. 0: unknown."""
     def __init__(
         self,
         *,
@@ -544,10 +553,11 @@ class Member(_message.Message):
         weight: _builtins.int = ...,
         zone: _builtins.str = ...,
         address: _builtins.str = ...,
+        process: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "node", b"node", "weight", b"weight", "zone", b"zone"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "node", b"node", "process", b"process", "weight", b"weight", "zone", b"zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -449,6 +449,8 @@ class PutRequest(_message.Message):
     KEEP_EXPIRY_FIELD_NUMBER: _builtins.int
     QUORUM_FIELD_NUMBER: _builtins.int
     WRITE_ZONES_FIELD_NUMBER: _builtins.int
+    WRITE_TOKEN_FIELD_NUMBER: _builtins.int
+    IS_SOLE_ATTEMPT_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.bytes
     value: _builtins.bytes
@@ -494,6 +496,10 @@ class PutRequest(_message.Message):
     """In place of the bucket's."""
     write_zones: _builtins.int
     """How many zones must acknowledge, in place of the bucket's `write_zones`; 0: any."""
+    write_token: _builtins.bytes
+    """From `IssueWriteToken`. Of all requests with this token, at most one is stored, and the others get its result. Empty: none."""
+    is_sole_attempt: _builtins.bool
+    """No earlier request with this token can be stored. Leave it unset if a retry policy or a proxy may repeat this one."""
     @_builtins.property
     def metadata(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     def __init__(
@@ -518,10 +524,12 @@ class PutRequest(_message.Message):
         keep_expiry: _builtins.bool = ...,
         quorum: Global___Quorum.ValueType = ...,
         write_zones: _builtins.int | None = ...,
+        write_token: _builtins.bytes = ...,
+        is_sole_attempt: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_expires_at_ms", b"_expires_at_ms", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "_write_zones", b"_write_zones", "dw", b"dw", "expires_at_ms", b"expires_at_ms", "pw", b"pw", "ttl_ms", b"ttl_ms", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_expires_at_ms", b"_expires_at_ms", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "_write_zones", b"_write_zones", "ack", b"ack", "bucket", b"bucket", "condition", b"condition", "content_type", b"content_type", "context", b"context", "dw", b"dw", "expires_at_ms", b"expires_at_ms", "keep_expiry", b"keep_expiry", "key", b"key", "metadata", b"metadata", "omit_value", b"omit_value", "pw", b"pw", "quorum", b"quorum", "request_id", b"request_id", "require_first_primary", b"require_first_primary", "ttl_ms", b"ttl_ms", "value", b"value", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_expires_at_ms", b"_expires_at_ms", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "_write_zones", b"_write_zones", "ack", b"ack", "bucket", b"bucket", "condition", b"condition", "content_type", b"content_type", "context", b"context", "dw", b"dw", "expires_at_ms", b"expires_at_ms", "is_sole_attempt", b"is_sole_attempt", "keep_expiry", b"keep_expiry", "key", b"key", "metadata", b"metadata", "omit_value", b"omit_value", "pw", b"pw", "quorum", b"quorum", "request_id", b"request_id", "require_first_primary", b"require_first_primary", "ttl_ms", b"ttl_ms", "value", b"value", "w", b"w", "write_token", b"write_token", "write_zones", b"write_zones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__dw: _TypeAlias = _typing.Literal["dw"]  # noqa: Y015
     _WhichOneofArgType__dw: _TypeAlias = _typing.Literal["_dw", b"_dw"]  # noqa: Y015
@@ -549,6 +557,52 @@ class PutRequest(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__write_zones) -> _WhichOneofReturnType__write_zones | None: ...
 
 Global___PutRequest: _TypeAlias = PutRequest  # noqa: Y015
+
+@_typing.final
+class IssueWriteTokenRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    KEY_FIELD_NUMBER: _builtins.int
+    QUORUM_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    key: _builtins.bytes
+    quorum: Global___Quorum.ValueType
+    """As the write will have it."""
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        key: _builtins.bytes = ...,
+        quorum: Global___Quorum.ValueType = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "key", b"key", "quorum", b"quorum"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___IssueWriteTokenRequest: _TypeAlias = IssueWriteTokenRequest  # noqa: Y015
+
+@_typing.final
+class IssueWriteTokenResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    WRITE_TOKEN_FIELD_NUMBER: _builtins.int
+    write_token: _builtins.bytes
+    """40 bytes. Use it at once, and for one write only."""
+    def __init__(
+        self,
+        *,
+        write_token: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["write_token", b"write_token"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___IssueWriteTokenResponse: _TypeAlias = IssueWriteTokenResponse  # noqa: Y015
 
 @_typing.final
 class PutResponse(_message.Message):
@@ -648,6 +702,8 @@ class ApplyRequest(_message.Message):
     CONTEXT_FIELD_NUMBER: _builtins.int
     QUORUM_FIELD_NUMBER: _builtins.int
     WRITE_ZONES_FIELD_NUMBER: _builtins.int
+    WRITE_TOKEN_FIELD_NUMBER: _builtins.int
+    IS_SOLE_ATTEMPT_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.bytes
     operation: _builtins.bytes
@@ -674,8 +730,10 @@ class ApplyRequest(_message.Message):
     context: _builtins.bytes
     """For CONDITION_IF_CONTEXT, or the one that came with the `from` of a save. Otherwise ignored."""
     quorum: Global___Quorum.ValueType
-    """These two as in PutRequest."""
+    """These four as in PutRequest."""
     write_zones: _builtins.int
+    write_token: _builtins.bytes
+    is_sole_attempt: _builtins.bool
     def __init__(
         self,
         *,
@@ -694,10 +752,12 @@ class ApplyRequest(_message.Message):
         context: _builtins.bytes = ...,
         quorum: Global___Quorum.ValueType = ...,
         write_zones: _builtins.int | None = ...,
+        write_token: _builtins.bytes = ...,
+        is_sole_attempt: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "_write_zones", b"_write_zones", "dw", b"dw", "pw", b"pw", "ttl_ms", b"ttl_ms", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "_write_zones", b"_write_zones", "ack", b"ack", "bucket", b"bucket", "condition", b"condition", "context", b"context", "dw", b"dw", "key", b"key", "omit_value", b"omit_value", "operation", b"operation", "pw", b"pw", "quorum", b"quorum", "request_id", b"request_id", "require_first_primary", b"require_first_primary", "ttl_ms", b"ttl_ms", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "_write_zones", b"_write_zones", "ack", b"ack", "bucket", b"bucket", "condition", b"condition", "context", b"context", "dw", b"dw", "is_sole_attempt", b"is_sole_attempt", "key", b"key", "omit_value", b"omit_value", "operation", b"operation", "pw", b"pw", "quorum", b"quorum", "request_id", b"request_id", "require_first_primary", b"require_first_primary", "ttl_ms", b"ttl_ms", "w", b"w", "write_token", b"write_token", "write_zones", b"write_zones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__dw: _TypeAlias = _typing.Literal["dw"]  # noqa: Y015
     _WhichOneofArgType__dw: _TypeAlias = _typing.Literal["_dw", b"_dw"]  # noqa: Y015
@@ -861,6 +921,8 @@ class DeleteRequest(_message.Message):
     FORCE_FIELD_NUMBER: _builtins.int
     QUORUM_FIELD_NUMBER: _builtins.int
     WRITE_ZONES_FIELD_NUMBER: _builtins.int
+    WRITE_TOKEN_FIELD_NUMBER: _builtins.int
+    IS_SOLE_ATTEMPT_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.bytes
     context: _builtins.bytes
@@ -879,8 +941,10 @@ class DeleteRequest(_message.Message):
     queried node is older, it makes an ordinary delete.
     """
     quorum: Global___Quorum.ValueType
-    """These two as in PutRequest."""
+    """These four as in PutRequest."""
     write_zones: _builtins.int
+    write_token: _builtins.bytes
+    is_sole_attempt: _builtins.bool
     def __init__(
         self,
         *,
@@ -896,10 +960,12 @@ class DeleteRequest(_message.Message):
         force: _builtins.bool = ...,
         quorum: Global___Quorum.ValueType = ...,
         write_zones: _builtins.int | None = ...,
+        write_token: _builtins.bytes = ...,
+        is_sole_attempt: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_w", b"_w", "_write_zones", b"_write_zones", "dw", b"dw", "pw", b"pw", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_w", b"_w", "_write_zones", b"_write_zones", "ack", b"ack", "bucket", b"bucket", "condition", b"condition", "context", b"context", "dw", b"dw", "force", b"force", "key", b"key", "pw", b"pw", "quorum", b"quorum", "require_first_primary", b"require_first_primary", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_w", b"_w", "_write_zones", b"_write_zones", "ack", b"ack", "bucket", b"bucket", "condition", b"condition", "context", b"context", "dw", b"dw", "force", b"force", "is_sole_attempt", b"is_sole_attempt", "key", b"key", "pw", b"pw", "quorum", b"quorum", "require_first_primary", b"require_first_primary", "w", b"w", "write_token", b"write_token", "write_zones", b"write_zones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__dw: _TypeAlias = _typing.Literal["dw"]  # noqa: Y015
     _WhichOneofArgType__dw: _TypeAlias = _typing.Literal["_dw", b"_dw"]  # noqa: Y015
@@ -1520,6 +1586,7 @@ class ItemError(_message.Message):
     MESSAGE_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
     OUTCOME_FIELD_NUMBER: _builtins.int
+    WRITE_TOKEN_FIELD_NUMBER: _builtins.int
     code: _builtins.int
     """A google.rpc.Code."""
     message: _builtins.str
@@ -1527,6 +1594,10 @@ class ItemError(_message.Message):
     """The reason in its google.rpc.ErrorInfo."""
     outcome: _builtins.str
     """Whether a write may be stored: `not-stored` or `unknown`."""
+    write_token: _builtins.str
+    """For a write with a token, as in the metadata of its ErrorInfo. `spent`: no request with this token is or will be stored.
+    `unused`: this request has stored nothing, but another with its token may. Otherwise empty.
+    """
     def __init__(
         self,
         *,
@@ -1534,10 +1605,11 @@ class ItemError(_message.Message):
         message: _builtins.str = ...,
         reason: _builtins.str = ...,
         outcome: _builtins.str = ...,
+        write_token: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["code", b"code", "message", b"message", "outcome", b"outcome", "reason", b"reason"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["code", b"code", "message", b"message", "outcome", b"outcome", "reason", b"reason", "write_token", b"write_token"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -29,6 +29,11 @@ class KvStub(object):
                 request_serializer=rejoin_dot_v1_dot_kv__pb2.ApplyRequest.SerializeToString,
                 response_deserializer=rejoin_dot_v1_dot_kv__pb2.ApplyResponse.FromString,
                 )
+        self.IssueWriteToken = channel.unary_unary(
+                '/rejoin.v1.Kv/IssueWriteToken',
+                request_serializer=rejoin_dot_v1_dot_kv__pb2.IssueWriteTokenRequest.SerializeToString,
+                response_deserializer=rejoin_dot_v1_dot_kv__pb2.IssueWriteTokenResponse.FromString,
+                )
         self.Preview = channel.unary_unary(
                 '/rejoin.v1.Kv/Preview',
                 request_serializer=rejoin_dot_v1_dot_kv__pb2.PutRequest.SerializeToString,
@@ -96,6 +101,14 @@ class KvServicer(object):
     def Apply(self, request, context):
         """Applies an operation to a key of a bucket that has a type, such as `{"increment": 1}` to a counter. It needs no context, and
         loses no concurrent operation.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def IssueWriteToken(self, request, context):
+        """A token for one write of a key, with which the write can be repeated at any node and is stored at most once. Stores nothing,
+        and asks no other node. Needs all nodes on 0.5.0 or later. See docs/reference/write-tokens.md.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -203,6 +216,11 @@ def add_KvServicer_to_server(servicer, server):
                     request_deserializer=rejoin_dot_v1_dot_kv__pb2.ApplyRequest.FromString,
                     response_serializer=rejoin_dot_v1_dot_kv__pb2.ApplyResponse.SerializeToString,
             ),
+            'IssueWriteToken': grpc.unary_unary_rpc_method_handler(
+                    servicer.IssueWriteToken,
+                    request_deserializer=rejoin_dot_v1_dot_kv__pb2.IssueWriteTokenRequest.FromString,
+                    response_serializer=rejoin_dot_v1_dot_kv__pb2.IssueWriteTokenResponse.SerializeToString,
+            ),
             'Preview': grpc.unary_unary_rpc_method_handler(
                     servicer.Preview,
                     request_deserializer=rejoin_dot_v1_dot_kv__pb2.PutRequest.FromString,
@@ -306,6 +324,23 @@ class Kv(object):
         return grpc.experimental.unary_unary(request, target, '/rejoin.v1.Kv/Apply',
             rejoin_dot_v1_dot_kv__pb2.ApplyRequest.SerializeToString,
             rejoin_dot_v1_dot_kv__pb2.ApplyResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def IssueWriteToken(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/rejoin.v1.Kv/IssueWriteToken',
+            rejoin_dot_v1_dot_kv__pb2.IssueWriteTokenRequest.SerializeToString,
+            rejoin_dot_v1_dot_kv__pb2.IssueWriteTokenResponse.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
 

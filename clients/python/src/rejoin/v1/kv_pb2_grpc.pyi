@@ -46,6 +46,10 @@ class KvStub:
     """Applies an operation to a key of a bucket that has a type, such as `{"increment": 1}` to a counter. It needs no context, and
     loses no concurrent operation.
     """
+    IssueWriteToken: _grpc.UnaryUnaryMultiCallable[_kv_pb2.IssueWriteTokenRequest, _kv_pb2.IssueWriteTokenResponse]
+    """A token for one write of a key, with which the write can be repeated at any node and is stored at most once. Stores nothing,
+    and asks no other node. Needs all nodes on 0.5.0 or later. See docs/reference/write-tokens.md.
+    """
     Preview: _grpc.UnaryUnaryMultiCallable[_kv_pb2.PutRequest, _kv_pb2.PreviewResponse]
     """What a put would do to the versions on R replicas now: its validation, its merge, its siblings. Stores nothing. Needs the
     roles `write` and `read`. The put itself merges with what its coordinator holds then, which may be more or less.
@@ -103,6 +107,10 @@ class KvAsyncStub(KvStub):
     Apply: _aio.UnaryUnaryMultiCallable[_kv_pb2.ApplyRequest, _kv_pb2.ApplyResponse]  # type: ignore[assignment]
     """Applies an operation to a key of a bucket that has a type, such as `{"increment": 1}` to a counter. It needs no context, and
     loses no concurrent operation.
+    """
+    IssueWriteToken: _aio.UnaryUnaryMultiCallable[_kv_pb2.IssueWriteTokenRequest, _kv_pb2.IssueWriteTokenResponse]  # type: ignore[assignment]
+    """A token for one write of a key, with which the write can be repeated at any node and is stored at most once. Stores nothing,
+    and asks no other node. Needs all nodes on 0.5.0 or later. See docs/reference/write-tokens.md.
     """
     Preview: _aio.UnaryUnaryMultiCallable[_kv_pb2.PutRequest, _kv_pb2.PreviewResponse]  # type: ignore[assignment]
     """What a put would do to the versions on R replicas now: its validation, its merge, its siblings. Stores nothing. Needs the
@@ -176,6 +184,16 @@ class KvServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_kv_pb2.ApplyResponse, _abc.Awaitable[_kv_pb2.ApplyResponse]]:
         """Applies an operation to a key of a bucket that has a type, such as `{"increment": 1}` to a counter. It needs no context, and
         loses no concurrent operation.
+        """
+
+    @_abc_1.abstractmethod
+    def IssueWriteToken(
+        self,
+        request: _kv_pb2.IssueWriteTokenRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_kv_pb2.IssueWriteTokenResponse, _abc.Awaitable[_kv_pb2.IssueWriteTokenResponse]]:
+        """A token for one write of a key, with which the write can be repeated at any node and is stored at most once. Stores nothing,
+        and asks no other node. Needs all nodes on 0.5.0 or later. See docs/reference/write-tokens.md.
         """
 
     @_abc_1.abstractmethod
