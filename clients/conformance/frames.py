@@ -1,4 +1,4 @@
-"""Follows the HTTP/2 frames that clients send in plain text, for a proxy that counts or buffers requests.
+"""Follows HTTP/2 frames in plain text, for a proxy that counts or buffers requests, or waits for an answer.
 
 Invariant: the frames of each stream are passed on whole, and in their order.
 """
@@ -10,8 +10,18 @@ from dataclasses import dataclass
 
 PREFACE_BYTES = 24
 HEADER_BYTES = 9
-DATA, HEADERS = 0, 1
+DATA, HEADERS, CONTINUATION = 0, 1, 9
 END_STREAM = 1
+
+
+def has_answer(chunk: bytes) -> bool:
+    """Whether these bytes from a node have a body, the end of a call, or anything that is not HTTP/2."""
+    while len(chunk) >= HEADER_BYTES:
+        kind, flags = chunk[3], chunk[4]
+        if kind == DATA or (kind == HEADERS and flags & END_STREAM) or kind > CONTINUATION:
+            return True
+        chunk = chunk[HEADER_BYTES + int.from_bytes(chunk[:3], "big") :]
+    return False
 
 
 @dataclass

@@ -1,4 +1,4 @@
-"""A TCP proxy in front of a node, which breaks the connection when a chosen request or reply passes, or lets it go silent.
+"""A TCP proxy in front of a node, which breaks the connection at a chosen request or reply, or lets it go silent.
 
 It looks for a marker in the bytes, so it serves every client that speaks plain text.
 
@@ -8,34 +8,44 @@ Invariant: what is cut has been sent, and is not received. The client cannot tel
 from __future__ import annotations
 
 import contextlib
+import functools
 import socket
 import threading
 from collections.abc import Callable
 
-from frames import Frames, Requests
+from frames import Frames, Requests, has_answer
 
 CHUNK_BYTES = 64 * 1024
 
 
 class Trap:
-    """Counts the messages that contain a marker, at all proxies together. The first one is cut."""
+    """Counts the messages that contain a marker, at all proxies together. The first one is cut, or its answer."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self.marker = b""
         self.sent = 0
+        self._awaits_answer = False
+        # The connection of the first message.
+        self._caught: socket.socket | None = None
 
-    def arm(self, marker: bytes) -> None:
+    def arm(self, marker: bytes, *, awaits_answer: bool = False) -> None:
         with self._lock:
-            self.marker, self.sent = marker, 0
+            self.marker, self.sent, self._awaits_answer, self._caught = marker, 0, awaits_answer, None
 
-    def cuts(self, before: bytes, chunk: bytes) -> bool:
+    def cuts(self, connection: socket.socket, before: bytes, chunk: bytes) -> bool:
         """Whether to break the connection now. `before` is the previous chunk, in which a marker may begin."""
         with self._lock:
             if not self.marker or self.marker not in before[1 - len(self.marker) :] + chunk:
                 return False
             self.sent += 1
-            return self.sent == 1
+            if self.sent == 1:
+                self._caught = connection
+            return self.sent == 1 and not self._awaits_answer
+
+    def cuts_answer(self, connection: socket.socket, chunk: bytes) -> bool:
+        """The same for bytes that travel the other way."""
+        return connection is self._caught and has_answer(chunk)
 
 
 class Proxy:
@@ -87,23 +97,27 @@ class Proxy:
             for end in (client, node):
                 end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             silenced = self._open[client, node] = self._silenced
-            replies = threading.Thread(target=_forward, args=(node, client, self._reply_trap, silenced), daemon=True)
+            cuts_request, cuts_reply = (functools.partial(cuts, client) for cuts in (self._trap.cuts, self._cuts_reply))
+            replies = threading.Thread(target=_forward, args=(node, client, cuts_reply, silenced), daemon=True)
             replies.start()
-            _forward(client, node, self._trap, silenced, Frames(self._requests).feed if self._requests else bytes)
+            _forward(client, node, cuts_request, silenced, Frames(self._requests).feed if self._requests else bytes)
             replies.join()
             del self._open[client, node]
+
+    def _cuts_reply(self, client: socket.socket, before: bytes, chunk: bytes) -> bool:
+        return self._reply_trap.cuts(client, before, chunk) or self._trap.cuts_answer(client, chunk)
 
 
 def _forward(
     source: socket.socket,
     sink: socket.socket,
-    trap: Trap,
+    cuts: Callable[[bytes, bytes], bool],
     silenced: threading.Event,
     passed: Callable[[bytes], bytes] = bytes,
 ) -> None:
     before = b""
     with contextlib.suppress(OSError):
-        while (chunk := source.recv(CHUNK_BYTES)) and not trap.cuts(before, chunk):
+        while (chunk := source.recv(CHUNK_BYTES)) and not cuts(before, chunk):
             if not silenced.is_set():
                 sink.sendall(passed(chunk))
             before = chunk
