@@ -24,6 +24,8 @@ from programs import Programs
 
 STORES = ("Rejoin", "etcd", "MongoDB")
 KINDS = ("get", "put")
+# Only Rejoin gets these.
+OTHER_KINDS = ("increment", "delete", "scan")
 DEADLINE_S = 5
 # How long an election may go on after the load has ended.
 ELECTION_S = 60
@@ -54,7 +56,7 @@ def run(programs: Programs, plan: Plan, name: str, fault: Fault) -> list[Sample]
         store = stores.start(stack, programs, name, network)
         sizes = {"keys": plan.keys, "rate": plan.rate, "seconds": plan.fault_seconds}
         election = 0 if fault is Fault.NONE else ELECTION_S
-        options = {"deadline": DEADLINE_S, "election": election, "applications": APPLICATIONS, "readers": True}
+        options = {"deadline": DEADLINE_S, "election": election, "applications": APPLICATIONS, "allKinds": True}
         load = store.load(programs, "schedule", **options, **sizes)
         stack.callback(load.close)
         leader = next(load)
@@ -136,22 +138,24 @@ def measure(programs: Programs, plan: Plan, names: tuple[str, ...] = STORES) -> 
         runs[fault, name].append(run(programs, plan, name, fault))
         log(f"{name}, {fault.value}", runs[fault, name][-1])
     rows: list[Row] = []
-    readers: list[Row] = []
+    others: list[Row] = []
     for (fault, name), own in runs.items():
         samples = pooled(own)
         latencies = [percentile(of_kind(samples, *KINDS), per_mille) for per_mille in (500, 990)]
         latencies += [percentile(of_kind(samples, kind), 999) for kind in KINDS]
         rows.append([fault.value, name, *latencies, *(failures(own, kind) for kind in KINDS)])
         if name == "Rejoin":
-            scans, marks = of_kind(samples, "scan"), of_kind(samples, "feed")
-            readers.append([fault.value, percentile(scans, 999), failures(own, "scan"), percentile(marks, 1000)])
+            slowest = [percentile(of_kind(samples, kind), 999) for kind in OTHER_KINDS]
+            counts = [failures(own, kind) for kind in OTHER_KINDS]
+            others.append([fault.value, *slowest, *counts, percentile(of_kind(samples, "feed"), 1000)])
     head = ["A node is", "Store", "p50, ms", "p99", "p99.9 of gets", "of puts", "Failed gets", "Failed puts"]
-    readers_head = ["A node is", "p99.9 of scans, ms", "Failed scans", "Latest change in a feed, ms"]
+    others_head = ["A node is", "p99.9 of increments, ms", "of deletes", "of scans"]
+    others_head += [*(f"Failed {kind}s" for kind in OTHER_KINDS), "Latest change in a feed, ms"]
     corner = f"Of {plan.rate * plan.fault_seconds:,.0f} requests, when a node is"
     losses = [fault for fault in Fault if fault is not Fault.RESTART]
     headlines = [[fault.value, *(summary(runs[fault, name]) for name in names)] for fault in losses]
     return {
         "faults": table(head, rows),
-        "faults-readers": table(readers_head, readers),
+        "faults-readers": table(others_head, others),
         "faults-headline": table([corner, *names], headlines),
     }

@@ -35,6 +35,11 @@ func (j *job) closedLoop(operation func(ctx context.Context, number int) error) 
 // openLoop warms up for a second. A second into the measurement it reports the leader, which is the cue for a fault.
 // At the end it reports the samples, and which other node leads by then.
 func (j *job) openLoop() {
+	var extras []func(*job, time.Time) []sample
+	if store, isRejoin := j.store.(*rejoinStore); isRejoin && j.AllKinds {
+		j.patiently(store.prepareCounters)
+		extras = append(extras, store.readBeside, store.writeBeside)
+	}
 	start := time.Now().Add(time.Second)
 	leader := make(chan int)
 	time.AfterFunc(2*time.Second, func() {
@@ -42,11 +47,9 @@ func (j *job) openLoop() {
 		report(index)
 		leader <- index
 	})
-	others := make(chan []sample, 1)
-	if store, isRejoin := j.store.(*rejoinStore); isRejoin && j.Readers {
-		go func() { others <- store.readBeside(j, start) }()
-	} else {
-		others <- nil
+	others := make(chan []sample)
+	for _, extra := range extras {
+		go func() { others <- extra(j, start) }()
 	}
 	samples := j.schedule(start, j.Rate, func(ctx context.Context, number int) (string, error) {
 		if number%2 == 0 {
@@ -54,7 +57,9 @@ func (j *job) openLoop() {
 		}
 		return "put", j.put(ctx, number/2%j.Keys)
 	})
-	samples = append(samples, <-others...)
+	for range extras {
+		samples = append(samples, <-others...)
+	}
 	former := <-leader
 	successor := j.leader(former)
 	for end := time.Now().Add(duration(j.Election)); former != noLeader && successor == noLeader && time.Now().Before(end); {

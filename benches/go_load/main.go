@@ -42,8 +42,8 @@ type job struct {
 	WarmUp, Election    float64
 	// Applications is the number of separate clients, which share the requests; by default one.
 	Applications int
-	// Readers adds scans and a change feed to Rejoin's schedule.
-	Readers bool
+	// AllKinds adds scans, a change feed, increments and deletes to Rejoin's schedule.
+	AllKinds bool
 
 	store store
 }

@@ -1,4 +1,4 @@
-// What only Rejoin's load has beside its gets and puts: scans, and a consumer of the change feed.
+// What only Rejoin's load reads beside its gets: scans, and a consumer of the change feed.
 
 package main
 
