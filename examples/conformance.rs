@@ -71,6 +71,7 @@ struct Request {
     end: String,
     reverse: bool,
     pipelining: Option<bool>,
+    write_tokens: Option<bool>,
     keys_only: bool,
     allow_failed_views: bool,
     limit: Option<u64>,
@@ -110,6 +111,7 @@ impl Adapter {
                 routing.pipelining = request.pipelining.unwrap_or(routing.pipelining);
                 let client =
                     Client::with_routing(&request.nodes, request.options()?, routing).await?;
+                let client = client.write_tokens(request.write_tokens.unwrap_or(true));
                 let mut clients = self.clients.lock().await;
                 clients.insert(request.client.clone(), client);
             }

@@ -7,6 +7,7 @@ use rejoin_core::causality::context::Context;
 use rejoin_core::causality::dot::{Actor, Dot, Incarnation};
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
+use rejoin_core::coordinator::put::offer::{Offer, RefusalCause};
 use rejoin_core::coordinator::replica_slot::Standing;
 use rejoin_core::coordinator::request::{
     PutError, PutReply, PutRequest, Resolved, Ttl, WriteOptions,
@@ -214,6 +215,7 @@ pub fn messages() -> Vec<Message> {
         changed: None,
         view: None,
         is_replayed: false,
+        is_token_stale: false,
         dot: replaced().dot,
         context: context(),
         siblings: 1,
@@ -269,6 +271,18 @@ pub fn messages() -> Vec<Message> {
             is_new: true,
             passes_on: false,
             is_from_hint: false,
+            offer: Some(Box::new(Offer {
+                deciders: [1, 2, 3],
+                claims: Vec::new(),
+                after: None,
+                is_ordered: true,
+                reports_early: true,
+                round: 1,
+            })),
+        },
+        Message::OfferReply {
+            request_id,
+            refusal: Some(Box::new(RefusalCause::Outdated.into())),
         },
         Message::WriteReply {
             request_id,

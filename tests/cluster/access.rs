@@ -79,6 +79,10 @@ const WRITTEN: &[(&str, &[Kind])] = &[
     ("/rejoin.v1.Kv/Put", &[Kind::Writer, Kind::Admin]),
     ("/rejoin.v1.Kv/BatchPut", &[Kind::Writer, Kind::Admin]),
     ("/rejoin.v1.Kv/Delete", &[Kind::Writer, Kind::Admin]),
+    (
+        "/rejoin.v1.Kv/IssueWriteToken",
+        &[Kind::Writer, Kind::Admin],
+    ),
     ("/rejoin.v1.Plugins/Activate", &[Kind::Author, Kind::Admin]),
     ("/rejoin.v1.Plugins/Rollback", &[Kind::Author, Kind::Admin]),
     (

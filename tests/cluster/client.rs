@@ -112,7 +112,8 @@ async fn s6_4_requests_go_straight_to_a_node_that_keeps_the_key() {
     let settings = [("REJOIN_FALLBACK_AFTER", "5s")];
     let (harness, nodes) = notes_with(5, proto::Properties::default(), &settings).await;
     let addresses = addresses(&harness);
-    let bucket = client(&harness).await.bucket("notes");
+    // With a token, a put that a busy machine makes late is repeated at another primary.
+    let bucket = client(&harness).await.write_tokens(false).bucket("notes");
     let mut coordinators = BTreeSet::new();
     for number in 0..40 {
         let key = format!("key-{number}");
@@ -209,7 +210,7 @@ async fn a_put_cut_off_on_its_way_is_an_unknown_outcome_and_is_not_sent_again() 
     let (harness, nodes) = notes(3, proto::Properties::default()).await;
     let link = link_to(&harness, 0).await;
     let client = client_of_one(&harness, link.address().to_string()).await;
-    let bucket = client.bucket("notes");
+    let bucket = client.write_tokens(false).bucket("notes");
     harness.pause(1).await;
     harness.pause(2).await;
     let put = bucket

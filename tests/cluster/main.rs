@@ -158,6 +158,7 @@ mod validated_writes;
 mod validating;
 mod versions;
 mod warnings;
+mod write_tokens;
 mod written_plugins;
 mod wrong_folders;
 mod zones;

@@ -26,6 +26,10 @@ async fn start(nodes: usize) -> Harness {
 
 /// The bucket, for a client that finds each node at the address that `url` gives for its place.
 async fn connect(harness: &Harness, pipelining: bool, url: impl Fn(usize) -> String) -> Bucket {
+    client(harness, pipelining, url).await.bucket("notes")
+}
+
+async fn client(harness: &Harness, pipelining: bool, url: impl Fn(usize) -> String) -> Client {
     let names = harness.cluster.names().enumerate();
     let options = Options {
         addresses: names
@@ -41,7 +45,6 @@ async fn connect(harness: &Harness, pipelining: bool, url: impl Fn(usize) -> Str
     Client::with_routing([url(0)], options, routing)
         .await
         .unwrap()
-        .bucket("notes")
 }
 
 async fn pipelined(harness: &Harness) -> f64 {
@@ -162,7 +165,8 @@ async fn put_on_a_stream_that_breaks_is_unknown_and_is_not_sent_again() {
             .parse()
             .unwrap(),
     );
-    let notes = connect(&harness, true, |_| link.address().to_string()).await;
+    let client = client(&harness, true, |_| link.address().to_string()).await;
+    let notes = client.write_tokens(false).bucket("notes");
     open_stream(&harness, &notes).await;
     let before = pipelined(&harness).await;
     harness.pause(2).await;

@@ -1,7 +1,7 @@
 //! Operations on the keys of a bucket that has a type.
 //!
-//! Invariant: an operation whose outcome is unknown is sent again only in an `exact` bucket. Elsewhere the next coordinator may
-//! not have its receipt, and would apply it a second time.
+//! Invariant: an operation whose outcome is unknown is sent again only with its write token, or in an `exact` bucket if it had none.
+//! Elsewhere the next coordinator may not have its receipt, and would apply it a second time.
 
 use crate::attempts::NodeAttempt;
 use crate::bucket::{Bucket, ttl_ms};
@@ -17,6 +17,7 @@ use futures_util::future::BoxFuture;
 use rejoin_core::limits::{CLIENT_ATTEMPTS_MAX, CLIENT_REQUESTS_PER_NODE_MAX};
 use rejoin_wire::proto::v1 as proto;
 use std::future::IntoFuture;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 /// An operation; await it to send it. `V` is the form in which its answer has the view.
@@ -208,16 +209,22 @@ pub(crate) async fn send(
     let membership = &bucket.fresh.membership;
     let description = bucket.description(end).await;
     let route = WriteRoute::Ordered(description.placed_as(&key));
-    // Where a retry is safe, a node that hangs must leave time for it.
+    let mut terms = bucket.token_terms(request, &description);
+    let has_token = AtomicBool::new(false);
+    // Where a retry without a token is safe, a node that hangs must leave time for it.
     let shares: u32 = if description.is_exact { 2 } else { 1 };
     let attempt = |mut attempt: NodeAttempt| {
-        attempt.left /= shares;
-        attempt.call(request)
+        has_token.store(attempt.token.is_some(), Relaxed);
+        if attempt.token.is_none() {
+            attempt.left /= shares;
+        }
+        attempt.write(request)
     };
     let mut unknown = None;
     let mut round = 0;
     loop {
-        let error = match calls::write(membership, TimedMethod::Apply, &route, end, &attempt).await
+        let error = match calls::write(membership, TimedMethod::Apply, &route, terms, end, &attempt)
+            .await
         {
             Ok((reply, target)) => {
                 calls::on_written(
@@ -246,7 +253,8 @@ pub(crate) async fn send(
         }
         round += 1;
         // A remembered description may be that of an earlier bucket of this name.
-        if round == CLIENT_ATTEMPTS_MAX
+        if has_token.load(Relaxed)
+            || round == CLIENT_ATTEMPTS_MAX
             || !bucket
                 .descriptions
                 .fetch(membership, &bucket.name, end)
@@ -256,6 +264,7 @@ pub(crate) async fn send(
             return Err(error);
         }
         unknown = Some(error);
+        terms = None; // A token would not cover the attempt that may be stored.
         let pause = backoff(round, rand::random());
         tokio::time::sleep(pause.min(end.saturating_duration_since(Instant::now()))).await;
     }

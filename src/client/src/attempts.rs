@@ -1,8 +1,9 @@
 //! Takes one request from node to node, until one answers or its time is up (Dynamo 5, 6.4).
 //!
-//! `retry` classifies failures, `lateness` says when an attempt is late, and `placement` lists the candidate nodes.
+//! `retry` classifies failures, `lateness` says when an attempt is late, `placement` lists the candidate nodes, and `settlement`
+//! has the rules for write tokens.
 //!
-//! Invariant: a request ends by its deadline, and only a read is in flight at two nodes at a time.
+//! Invariant: a request ends by its deadline, and only a read or a write with a token is in flight at two nodes at a time.
 
 use crate::error::Error;
 use crate::lateness::WaitingTime;
@@ -11,9 +12,13 @@ use crate::membership::Membership;
 use crate::node_channel::{EarlierAttempts, NodeChannel};
 use crate::node_health::DoubtCause;
 use crate::placement::{RouteRequest, Target};
-use crate::retry::{Judged, backoff, is_overloaded, is_wrong_cluster, lacks_quorum, needs_time};
+use crate::retry::{
+    Judged, backoff, is_outcome_unknown, is_overloaded, is_wrong_cluster, lacks_quorum, needs_time,
+};
+use crate::settlement::{Sequel, Settlement};
+use crate::write_token::{AttemptToken, TokenCarrier, TokenTerms};
 use futures_util::FutureExt as _;
-use futures_util::future::OptionFuture;
+use futures_util::future::{BoxFuture, OptionFuture};
 use rejoin_core::limits::CLIENT_ATTEMPTS_MAX;
 use rejoin_wire::pipeline::UnaryRequest;
 use std::future::poll_fn;
@@ -30,8 +35,8 @@ use tonic::Status;
 pub enum Pace {
     /// The node is doubted, and the next one is asked too.
     Read(Arc<WaitingTime>),
-    /// The node is doubted.
-    Write(Arc<WaitingTime>),
+    /// The node is doubted. If the attempt has a token, the next one is asked too.
+    Write(Arc<WaitingTime>, Option<TokenTerms>),
     /// The node may hold it back. It travels on the connections of feeds, where it takes no room from gets and puts.
     Feed,
     /// Nothing: the work may take any time.
@@ -44,10 +49,18 @@ pub struct NodeAttempt {
     /// How long the answer may take.
     pub left: Duration,
     pub earlier: EarlierAttempts,
+    pub token: Option<AttemptToken>,
 }
 
 impl NodeAttempt {
     pub async fn call<Q: UnaryRequest>(self, message: &Q) -> Result<Q::Response, Status> {
+        self.line.call(message, self.left, self.earlier).await
+    }
+
+    /// Like `call`, with the attempt's token.
+    pub async fn write<Q: TokenCarrier>(self, message: &Q) -> Result<Q::Response, Status> {
+        let with_token = self.token.map(|token| message.with_token(token));
+        let message = with_token.as_ref().unwrap_or(message);
         self.line.call(message, self.left, self.earlier).await
     }
 }
@@ -62,6 +75,8 @@ pub struct Attempts<'a> {
     believes_refusal: bool,
     /// The nodes that are left of this round.
     candidates: Vec<Target>,
+    has_one_address: bool,
+    settlement: Settlement,
     rounds: u32,
     count: u32,
     pause: Pause,
@@ -72,6 +87,7 @@ pub struct Attempts<'a> {
 /// What precedes the next attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Pause {
+    Skipped,
     /// A pause, unless the node has not been tried yet.
     IfTried,
     Growing,
@@ -86,6 +102,9 @@ struct Turn {
     feed_line: Option<Arc<NodeChannel>>,
     _place: OwnedSemaphorePermit,
 }
+
+/// An attempt in flight, with the address of its node.
+type Flying<F> = (Arc<str>, Pin<Box<F>>);
 
 /// The attempts that are in flight together.
 struct Flight {
@@ -115,6 +134,8 @@ impl<'a> Attempts<'a> {
             deadline,
             believes_refusal: true,
             candidates: Vec::new(),
+            has_one_address: false,
+            settlement: Settlement::default(),
             rounds: 0,
             count: 0,
             pause: Pause::IfTried,
@@ -136,32 +157,34 @@ impl<'a> Attempts<'a> {
         mut accept: impl FnMut(T, Target) -> Result<U, Error>,
     ) -> Result<U, Error> {
         let membership = self.membership;
-        let start = |turn: Turn, left, count: u32, in_flight: usize| {
-            let line = Arc::clone(turn.feed_line.as_ref().unwrap_or(&turn.line));
-            let sent = send(NodeAttempt {
-                line,
-                left,
-                earlier: EarlierAttempts {
-                    exist: count > 1,
-                    in_flight,
-                },
-            });
-            let ending = finish(membership, turn, sent);
-            Box::pin(ending.map(move |(turn, outcome)| (turn, outcome, in_flight > 0)))
+        let start = |turn: Turn, attempt: NodeAttempt, is_copy: bool| {
+            let url = Arc::clone(&turn.target.url);
+            let ending = finish(membership, turn, send(attempt));
+            let ending = ending.map(move |(turn, outcome)| (turn, outcome, is_copy));
+            (url, Box::pin(ending))
         };
         let mut flying = Vec::new();
         while let Some(turn) = self.next_turn().await {
-            let waiting_time = self.waiting_time().map(|it| it.get().min(self.left() / 2));
-            let mut flight = Flight::new(waiting_time, &turn.line);
-            flying.push(start(turn, self.left(), self.count, 0));
+            let attempt = self.attempt(&turn, 0);
+            let mut flight = Flight::new(self.late_after(), &turn.line);
+            flying.push(start(turn, attempt, false));
+            let mut choosing: Option<BoxFuture<'a, Option<Target>>> = None;
             while !flying.is_empty() {
                 let alarm = OptionFuture::from(flight.wakes_at.map(|at| sleep_until(at.into())));
                 let (turn, outcome, is_copy) = tokio::select! {
                     biased;
                     ended = take_first_ended(&mut flying) => ended,
+                    Some(chosen) = OptionFuture::from(choosing.as_mut()) => {
+                        choosing = None;
+                        if let Some(turn) = self.repeat_at(chosen, &mut flight) {
+                            let attempt = self.attempt(&turn, flying.len());
+                            flying.push(start(turn, attempt, true));
+                        }
+                        continue;
+                    }
                     Some(()) = alarm => {
-                        if let Some(turn) = self.on_late(&mut flight) {
-                            flying.push(start(turn, self.left(), self.count, flying.len()));
+                        if self.on_late(&mut flight) {
+                            choosing = Some(self.choose_repeat(&flying));
                         }
                         continue;
                     }
@@ -176,6 +199,14 @@ impl<'a> Attempts<'a> {
                             Err(error) => self.last = Some((error, true)),
                         }
                     }
+                    Err(status) if self.settlement.has_token() => {
+                        if self.on_token_failure(&turn, measured, &status, flying.len())? {
+                            flying.clear();
+                        }
+                        // The next repeat keeps its time, but a node that has answered is not late.
+                        flight.awaited.take_if(|line| Arc::ptr_eq(line, &turn.line));
+                        continue;
+                    }
                     Err(status) => {
                         let judged = judge(&turn.target.url, &status);
                         self.on_failure(&turn, measured, &status, judged)?;
@@ -189,11 +220,33 @@ impl<'a> Attempts<'a> {
         Err(self.into_error())
     }
 
+    /// The attempt that joins `in_flight` others.
+    fn attempt(&mut self, turn: &Turn, in_flight: usize) -> NodeAttempt {
+        let terms = self.token_terms();
+        let membership = self.membership;
+        let route = self.route;
+        let issue = || membership.write_token(route, terms?.is_local, &turn.target);
+        let token = self.settlement.next_token(in_flight, issue);
+        NodeAttempt {
+            line: Arc::clone(turn.feed_line.as_ref().unwrap_or(&turn.line)),
+            left: self.left(),
+            earlier: EarlierAttempts {
+                exist: self.count > 1,
+                // A node must not hold back the reply to a write.
+                in_flight: if token.is_some() { 0 } else { in_flight },
+            },
+            token,
+        }
+    }
+
     fn into_error(self) -> Error {
+        if let Some(error) = self.settlement.into_unknown() {
+            return error;
+        }
         let message = "the time was up before a node was asked".to_owned();
         match (self.last, self.pace) {
             (Some((error, _)), _) => error,
-            (None, Pace::Write(_)) => Error::NotStored {
+            (None, Pace::Write(..)) => Error::NotStored {
                 reason: "DEADLINE".to_owned(),
                 message,
             },
@@ -203,9 +256,37 @@ impl<'a> Attempts<'a> {
 
     fn waiting_time(&self) -> Option<&WaitingTime> {
         match &self.pace {
-            Pace::Read(time) | Pace::Write(time) => Some(time),
+            Pace::Read(time) | Pace::Write(time, _) => Some(time),
             Pace::Feed | Pace::Slow => None,
         }
+    }
+
+    fn token_terms(&self) -> Option<TokenTerms> {
+        match self.pace {
+            Pace::Write(_, terms) => terms,
+            Pace::Read(_) | Pace::Feed | Pace::Slow => None,
+        }
+    }
+
+    /// How long the attempt that has just been made may take.
+    fn late_after(&self) -> Option<Duration> {
+        let time = self.waiting_time()?.get().min(self.left() / 2);
+        let terms = self.token_terms().filter(|_| self.settlement.has_token());
+        Some(time + terms.map_or(Duration::ZERO, |terms| terms.transfer_time))
+    }
+
+    /// A read saves this round trip, because it can be repeated elsewhere. So does a write with a token, if it may be stored
+    /// already or has nowhere else to go.
+    fn needs_probe(&self) -> bool {
+        let gets_token = || {
+            let terms = self.token_terms()?;
+            let only = self.candidates.first()?;
+            self.membership
+                .write_token(self.route, terms.is_local, only)
+        };
+        !(matches!(self.pace, Pace::Read(_))
+            || self.settlement.is_unknown()
+            || (self.has_one_address && gets_token().is_some()))
     }
 
     fn left(&self) -> Duration {
@@ -221,6 +302,7 @@ impl<'a> Attempts<'a> {
         let is_denied = matches!(self.last, Some((Error::Refused { .. }, _)));
         if self.candidates.is_empty() && !(is_denied && self.believes_refusal) {
             self.candidates = self.membership.candidates(self.route);
+            self.has_one_address = self.candidates.len() == 1;
             self.rounds += 1;
         }
         !self.candidates.is_empty() && self.count < CLIENT_ATTEMPTS_MAX && !self.left().is_zero()
@@ -231,8 +313,7 @@ impl<'a> Attempts<'a> {
         let nodes = &self.membership.nodes;
         while self.has_candidate() {
             self.take_pause().await?;
-            // A read saves this round trip, because it can be repeated elsewhere.
-            if !matches!(self.pace, Pace::Read(_))
+            if self.needs_probe()
                 && !find_responsive(nodes, &mut self.candidates, self.deadline).await
             {
                 return None;
@@ -249,6 +330,7 @@ impl<'a> Attempts<'a> {
     /// None if the request has no time for the pause.
     async fn take_pause(&mut self) -> Option<()> {
         let steps = match std::mem::replace(&mut self.pause, Pause::IfTried) {
+            Pause::Skipped => return Some(()),
             Pause::IfTried if self.rounds == 1 => return Some(()),
             Pause::IfTried | Pause::Growing => self.count,
             Pause::Longest => CLIENT_ATTEMPTS_MAX,
@@ -290,25 +372,49 @@ impl<'a> Attempts<'a> {
         })
     }
 
-    /// Doubts the node that has the latest attempt. Returns the node to which a read goes too.
-    fn on_late(&mut self, flight: &mut Flight) -> Option<Turn> {
+    /// Doubts the node that has the latest attempt. Returns whether another node is asked too.
+    fn on_late(&mut self, flight: &mut Flight) -> bool {
         flight.wakes_at = None;
         if let Some(line) = flight.awaited.take() {
             line.on_late();
         }
-        if !matches!(self.pace, Pace::Read(_)) || !self.has_candidate() {
-            return None;
+        let is_repeatable = matches!(self.pace, Pace::Read(_)) || self.settlement.has_token();
+        if !is_repeatable || !self.has_candidate() {
+            return false;
         }
         let now = Instant::now();
         if !std::mem::take(&mut flight.is_repeat_free) && !self.membership.retries.may_repeat(now) {
             flight.is_repeat_free = true;
             flight.wakes_at = Some(now + self.left() / 2);
-            return None;
+            return false;
         }
+        true
+    }
+
+    /// Finds the node for a repeat. The future does not borrow `self`, so the attempts in flight go on during its probes.
+    fn choose_repeat<F>(&self, flying: &[Flying<F>]) -> BoxFuture<'a, Option<Target>> {
+        let mut candidates = self.candidates.clone();
+        if self.settlement.has_token() {
+            candidates.sort_by_key(|target| flying.iter().any(|(url, _)| *url == target.url));
+        }
+        let membership = self.membership;
+        let deadline = self.deadline;
+        let needs_probe = self.needs_probe();
+        Box::pin(async move {
+            if needs_probe && !find_responsive(&membership.nodes, &mut candidates, deadline).await {
+                return None;
+            }
+            candidates.into_iter().next()
+        })
+    }
+
+    /// None if no node was chosen, or it has no room.
+    fn repeat_at(&mut self, chosen: Option<Target>, flight: &mut Flight) -> Option<Turn> {
+        let target = chosen?;
         flight.doublings += 1;
-        flight.wakes_at = Some(now + flight.waiting_time * (1 << flight.doublings));
+        flight.wakes_at = Some(Instant::now() + flight.waiting_time * (1 << flight.doublings));
         self.count += 1;
-        let target = self.candidates.remove(0);
+        self.candidates.retain(|other| other.url != target.url);
         let line = self.membership.nodes.line(&target.url).ok()?;
         let place = Arc::clone(&line.places).try_acquire_owned().ok()?;
         flight.awaited = Some(Arc::clone(&line));
@@ -325,6 +431,29 @@ impl<'a> Attempts<'a> {
         if let Some((time, flight)) = self.waiting_time().zip(measured) {
             time.on_answer(flight.since, Instant::now(), flight.waiting_time);
         }
+    }
+
+    /// `on_failure` for an attempt with a token, which leaves `in_flight` others. Returns whether the write is settled.
+    fn on_token_failure(
+        &mut self,
+        turn: &Turn,
+        measured: Option<&Flight>,
+        status: &Status,
+        in_flight: usize,
+    ) -> Result<bool, Error> {
+        let (judged, sequel) = self
+            .settlement
+            .on_failure(&turn.target.url, status, in_flight);
+        if is_outcome_unknown(status) {
+            turn.line.on_late(); // The fault may be another node's, so this one is probed at once.
+        }
+        self.on_failure(turn, measured, status, judged)?;
+        if sequel == Sequel::WithoutToken {
+            self.membership.suspect();
+            self.candidates.insert(0, turn.target.clone());
+            self.pause = Pause::Skipped;
+        }
+        Ok(sequel != Sequel::Unsettled)
     }
 
     /// Fails if no other attempt may follow.
@@ -398,10 +527,10 @@ impl Flight {
 }
 
 /// There is usually one future, which `FuturesUnordered` would make more costly.
-async fn take_first_ended<F: Future>(flying: &mut Vec<Pin<Box<F>>>) -> F::Output {
+async fn take_first_ended<F: Future>(flying: &mut Vec<Flying<F>>) -> F::Output {
     poll_fn(|cx| {
         for index in 0..flying.len() {
-            if let Poll::Ready(output) = flying[index].as_mut().poll(cx) {
+            if let Poll::Ready(output) = flying[index].1.as_mut().poll(cx) {
                 drop(flying.swap_remove(index));
                 return Poll::Ready(output);
             }

@@ -16,6 +16,7 @@ use crate::retry::{QUERY_IGNORED, check_zones};
 use crate::session_contexts::{Seen, SessionContexts, covers};
 use crate::value::{DetailedRead, DetailedWrite, Fetched, OpaqueContext, Read, Written, Zoned};
 use crate::write_options::write_option_setters;
+use crate::write_token::{TokenCarrier, TokenTerms};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
@@ -37,6 +38,7 @@ pub struct Bucket {
     pub(super) fresh: Arc<Fresh>,
     pub(super) descriptions: Arc<Descriptions>,
     pub(super) deadline: Duration,
+    pub(super) uses_write_tokens: bool,
     /// The session's contexts, if there is a session. The lock is never held over an await.
     pub(super) remembered: Option<Arc<Mutex<SessionContexts>>>,
 }
@@ -201,20 +203,13 @@ impl Bucket {
         }
     }
 
-    pub(super) async fn route(
+    /// None if the write goes without a token.
+    pub(super) fn token_terms(
         &self,
-        key: &Key,
-        context: &Bytes,
-        is_ordered: bool,
-        end: Instant,
-    ) -> WriteRoute {
-        let description = self.description(end).await;
-        let placed = description.placed_as(key);
-        if is_ordered || description.merges_edits == Some(true) {
-            WriteRoute::Ordered(placed)
-        } else {
-            WriteRoute::Replica(placed, calls::fastest(key, context))
-        }
+        request: &impl TokenCarrier,
+        description: &Description,
+    ) -> Option<TokenTerms> {
+        TokenTerms::of(request, description).filter(|_| self.uses_write_tokens)
     }
 }
 
@@ -387,11 +382,13 @@ impl Delete {
         let end = bucket.end();
         let is_ordered =
             asked.require_first_primary || asked.condition() != proto::Condition::Unspecified;
-        let route = bucket.route(&key, &asked.context, is_ordered, end).await;
-        let send = |attempt: NodeAttempt| attempt.call(&asked);
+        let description = bucket.description(end).await;
+        let route = WriteRoute::of(&description, &key, &asked.context, is_ordered);
+        let terms = bucket.token_terms(&asked, &description);
+        let send = |attempt: NodeAttempt| attempt.write(&asked);
         let membership = &bucket.fresh.membership;
         let (mut reply, target) =
-            calls::write(membership, TimedMethod::Delete, &route, end, send).await?;
+            calls::write(membership, TimedMethod::Delete, &route, terms, end, send).await?;
         calls::on_written(
             membership,
             &key,

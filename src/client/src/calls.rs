@@ -1,15 +1,17 @@
 //! The ways in which requests are sent: each chooses the nodes, the pace and the rule for failures that `attempts` follows.
 //!
-//! Invariant: a write goes to a second node only if it is certain that the first has stored nothing.
+//! Invariant: a write goes to a second node only with the same token, or if it is certain that the first has stored nothing.
 
 use crate::attempts::{Attempts, NodeAttempt, Pace};
 use crate::copy_counts;
+use crate::descriptions::Description;
 use crate::error::Error;
 use crate::lateness::TimedMethod;
 use crate::membership::Membership;
 use crate::placement::{RouteRequest, Target};
 use crate::retry::{Judged, judge_put, judge_read};
 use crate::value::{Fetched, Read};
+use crate::write_token::TokenTerms;
 use bytes::Bytes;
 use rejoin_core::causality::context;
 use rejoin_core::names::{Key, NodeId};
@@ -25,6 +27,18 @@ pub enum WriteRoute {
     Ordered(Key),
     /// To any replica, starting with the one that answered the preceding get fastest.
     Replica(Key, Option<NodeId>),
+}
+
+impl WriteRoute {
+    /// The route of a put or a delete.
+    pub(crate) fn of(bucket: &Description, key: &Key, context: &Bytes, is_ordered: bool) -> Self {
+        let placed = bucket.placed_as(key);
+        if is_ordered || bucket.merges_edits == Some(true) {
+            Self::Ordered(placed)
+        } else {
+            Self::Replica(placed, fastest(key, context))
+        }
+    }
 }
 
 /// The condition for accepting the reply to a get.
@@ -67,11 +81,12 @@ pub async fn get(
     }
 }
 
-/// Sends a write to one node after another, as long as it is certain that nothing was stored. Returns who answered.
+/// Sends a write to one node after another, as long as it cannot be stored twice. Without `terms` it has no token. Returns who answered.
 pub async fn write<T, Sent: Future<Output = Result<T, Status>>>(
     membership: &Membership,
     method: TimedMethod,
     to: &WriteRoute,
+    terms: Option<TokenTerms>,
     deadline: Instant,
     send: impl Fn(NodeAttempt) -> Sent,
 ) -> Result<(T, Target), Error> {
@@ -85,7 +100,7 @@ pub async fn write<T, Sent: Future<Output = Result<T, Status>>>(
         ..route_of(membership, key, deadline).await?
     };
     let time = membership.times.of(key.bucket().as_str(), method);
-    Attempts::new(membership, route, Pace::Write(time), deadline)
+    Attempts::new(membership, route, Pace::Write(time, terms), deadline)
         .of_known_bucket()
         .run(judge_put, send, |reply, target| Ok((reply, target)))
         .await
@@ -174,6 +189,9 @@ pub fn timed<T>(asked: T, timeout: Duration) -> Request<T> {
     asked.set_timeout(timeout);
     asked
 }
+
+#[cfg(test)]
+mod token_tests;
 
 #[cfg(test)]
 mod tests {

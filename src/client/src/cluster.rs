@@ -78,6 +78,7 @@ pub struct Client {
     fresh: Arc<Fresh>,
     descriptions: Arc<Descriptions>,
     deadline: Duration,
+    uses_write_tokens: bool,
 }
 
 /// A client that remembers the contexts of its latest 1024 keys, so a put after a get needs no explicit context. A get
@@ -149,7 +150,17 @@ impl Client {
             fresh: Arc::new(fresh),
             descriptions: Arc::default(),
             deadline,
+            uses_write_tokens: true,
         })
+    }
+
+    /// Sets whether writes carry tokens, with which a late or broken one is repeated and stored at most once. On by default.
+    ///
+    /// Buckets and sessions that were made before keep their setting.
+    #[must_use]
+    pub fn write_tokens(mut self, is_on: bool) -> Self {
+        self.uses_write_tokens = is_on;
+        self
     }
 
     /// A handle to a bucket. Its existence is not checked until the first request.
@@ -159,6 +170,7 @@ impl Client {
             fresh: Arc::clone(&self.fresh),
             descriptions: Arc::clone(&self.descriptions),
             deadline: self.deadline,
+            uses_write_tokens: self.uses_write_tokens,
             remembered: None,
         }
     }

@@ -1,6 +1,6 @@
-//! What a client remembers of each bucket's description: how its keys are placed, and whether it has a type.
+//! What a client remembers of each bucket's description: how its keys are placed, whether it has a type, and what its writes wait for.
 //!
-//! These properties are fixed when a bucket is created, but a bucket can be removed and created again.
+//! All but the last are fixed when a bucket is created, but a bucket can be removed and created again.
 //!
 //! Invariant: a missing or stale description never fails a request. It is only sent to a node that has to forward it.
 
@@ -23,13 +23,15 @@ const LIFETIME: Duration = Duration::from_secs(60);
 /// How long a client does without a new description after no node gave one in time, so that not every request waits.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
-/// The fixed properties of a bucket. The default stands for a bucket that could not be described.
+/// Some properties of a bucket. The default stands for a bucket that could not be described.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Description {
     separator: Option<Separator>,
     pub is_typed: bool,
     pub is_exact: bool,
     pub merges_edits: Option<bool>,
+    pub w: Option<u32>,
+    pub quorum: proto::Quorum,
 }
 
 /// Descriptions by bucket, each with the time until which it is used.
@@ -73,6 +75,8 @@ impl Descriptions {
                     is_typed: !properties.r#type.is_empty(),
                     is_exact: properties.exact == Some(true),
                     merges_edits: Some(properties.edits == Some(true)),
+                    w: properties.w,
+                    quorum: properties.quorum(),
                     separator: Separator::new(&properties.collection_separator).ok(),
                 }
             }

@@ -35,7 +35,7 @@
 //!
 //! The client downloads members and owners from any node, and finds the partition of a key as the nodes do. It runs no plugin.
 //!
-//! Invariant: a put is sent a second time only if it is certain that the first one stored nothing.
+//! Invariant: a put is sent a second time only with the same write token, or if it is certain that the first one stored nothing.
 #![cfg_attr(
     test,
     allow(clippy::disallowed_methods, reason = "tests start their own threads")
@@ -76,14 +76,17 @@ mod round_trip;
 pub mod save;
 mod scan;
 mod session_contexts;
+mod settlement;
 pub mod tls;
 pub mod token;
+mod token_source;
 mod types;
 mod update;
 mod upload;
 pub mod value;
 pub mod watch;
 mod write_options;
+mod write_token;
 
 pub use apply::{AppliedView, Apply, FailedApply, batch_apply};
 pub use bucket::{Bucket, Delete, Get, Put, batch};

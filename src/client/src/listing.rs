@@ -89,6 +89,7 @@ async fn fetch(
                     line,
                     left,
                     earlier,
+                    ..
                 }| {
         let mut asked = timed(asked.clone(), left);
         earlier.mention(&mut asked);

@@ -1,6 +1,6 @@
 //! Keeps what cannot be repeated away from a silent node: a write before it is sent, and a feed while it waits.
 //!
-//! A write cannot be taken back, or sent to a second node. A probe can.
+//! A write cannot be taken back, and only its token lets it go to a second node. A probe costs nothing to abandon.
 //!
 //! Invariant: the order of the candidates changes only for a node that stays silent while a later one answers.
 

@@ -14,6 +14,7 @@ use crate::origin::name_origin;
 use crate::placement::{CopyCount, RouteRequest, RoutingTable, Target};
 use crate::retry::{is_from_own_cluster, is_wrong_cluster, judge_get};
 use crate::retry_budget::RetryBudget;
+use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use rejoin_core::limits::{CLIENT_RING_TIMEOUT_MS, MEMBERS_MAX};
@@ -107,6 +108,22 @@ impl Membership {
         targets
     }
 
+    /// A new token for a write of this client that goes to `asked` first, if it can have one.
+    pub(crate) fn write_token(
+        &self,
+        request: RouteRequest<'_>,
+        is_local: bool,
+        asked: &Target,
+    ) -> Option<Bytes> {
+        let request = RouteRequest {
+            zone: self.zone.as_deref(),
+            ..request
+        };
+        let table = self.placement();
+        let token = table.write_token(request, is_local, asked.node.as_ref())?;
+        Some(token.encode())
+    }
+
     /// A receiver that is notified whenever the ring or an address changes.
     pub fn watch(&self) -> watch::Receiver<Arc<RoutingTable>> {
         self.placement.subscribe()
@@ -179,9 +196,8 @@ impl Membership {
         self.nodes.keep(|url| used.contains(url));
         self.placement.send_if_modified(|current| {
             let is_new = **current != fresh;
-            if is_new {
-                *current = Arc::new(fresh);
-            }
+            // An equal table still has a later time for write tokens, and may have other processes.
+            *current = Arc::new(fresh);
             is_new
         });
     }

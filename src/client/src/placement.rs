@@ -6,18 +6,21 @@
 //! primary, and no address twice.
 
 use crate::tls::is_secured;
+use crate::token_source::TokenSource;
+use rejoin_core::coordinator::token::WriteToken;
 use rejoin_core::limits::{CLIENT_ATTEMPTS_MAX, MEMBERS_MAX};
 use rejoin_core::names::{Key, NameError, NodeId};
 use rejoin_core::ring::partition::{PartitionId, Partitions, PartitionsError, Token};
 use rejoin_wire::proto::v1 as proto;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Instant;
 
 /// Nodes of the client's zone that are preferred without being primaries. Few, so that attempts are left if the zone is down.
 const ZONE_NEIGHBOURS_MAX: usize = 3;
 
-/// Members and owners at one moment.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// Members and owners at one moment. Two tables are equal if they route alike.
+#[derive(Debug, Clone)]
 pub struct RoutingTable {
     partitions: Partitions,
     /// By partition, best first.
@@ -28,7 +31,30 @@ pub struct RoutingTable {
     /// Every member with its zone, sorted by name.
     zones: Vec<(NodeId, String)>,
     hash: u64,
+    tokens: TokenSource,
 }
+
+impl PartialEq for RoutingTable {
+    fn eq(&self, other: &Self) -> bool {
+        let Self {
+            partitions,
+            owners,
+            zone_owners,
+            targets,
+            zones,
+            hash,
+            tokens: _,
+        } = self;
+        *hash == other.hash
+            && *partitions == other.partitions
+            && *owners == other.owners
+            && *zone_owners == other.zone_owners
+            && *targets == other.targets
+            && *zones == other.zones
+    }
+}
+
+impl Eq for RoutingTable {}
 
 /// How many copies of each key a bucket keeps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,6 +121,7 @@ impl RoutingTable {
         }
         let mut targets = BTreeMap::new();
         let mut zones = BTreeMap::new();
+        let mut processes = BTreeMap::new();
         for member in ring.members {
             let node = NodeId::new(&member.node)?;
             let known = addresses.get(&member.node).unwrap_or(&member.address);
@@ -112,6 +139,7 @@ impl RoutingTable {
                 },
             };
             zones.insert(node.clone(), member.zone);
+            processes.insert(node.clone(), member.process);
             targets.insert(node, target);
         }
         let members = |names: &[String]| {
@@ -140,6 +168,11 @@ impl RoutingTable {
             targets,
             zones: zones.into_iter().collect(),
             hash: ring.ring_hash,
+            tokens: TokenSource {
+                time_ms: ring.token_time_ms,
+                received_at: Instant::now(),
+                processes,
+            },
         })
     }
 
@@ -168,6 +201,26 @@ impl RoutingTable {
             ..RouteRequest::default()
         };
         self.ranked_primaries(request).first().copied()
+    }
+
+    /// A new token for a write that goes to `asked` first. The deciders of a local quorum are in that node's zone.
+    pub(crate) fn write_token(
+        &self,
+        request: RouteRequest<'_>,
+        is_local: bool,
+        asked: Option<&NodeId>,
+    ) -> Option<WriteToken> {
+        let (key, copies) = request.key?;
+        let now = Instant::now();
+        let mut primaries = self.zone_primaries(key, copies.per_zone);
+        if primaries.is_empty() {
+            return self.tokens.issue(self.primaries(key, copies.n), now);
+        }
+        if is_local {
+            let first = asked.or_else(|| self.ranked_primaries(request).first().copied())?;
+            primaries.retain(|node| self.zone_of(node) == self.zone_of(first));
+        }
+        self.tokens.issue(primaries, now)
     }
 
     /// Every member, with the target for its requests.
@@ -337,6 +390,7 @@ mod tests {
                 "n1" => String::new(),
                 name => format!("{name}:7001"),
             },
+            process: 0,
         };
         let owners = |partition| proto::Owners {
             nodes: ring
@@ -353,6 +407,7 @@ mod tests {
             partition_count: 64,
             node: "n0".to_owned(),
             origin: String::new(),
+            token_time_ms: 0,
         }
     }
 
@@ -436,12 +491,13 @@ mod tests {
 
     /// Node `i` is in the zone `z{i % 2}`. Every partition has the owners 0, 1, 2, and the per-zone owners 5 down to 0.
     fn zoned(members: usize, partitions: usize) -> RoutingTable {
-        let name = |number| format!("n{number}");
-        let member = |number| proto::Member {
+        let name = |number: usize| format!("n{number}");
+        let member = |number: usize| proto::Member {
             node: name(number),
             weight: 1,
             zone: format!("z{}", number % 2),
             address: name(number),
+            process: number as u64,
         };
         let owners = proto::Owners {
             nodes: (0..3).map(name).collect(),
@@ -452,6 +508,7 @@ mod tests {
             members: (0..members).map(member).collect(),
             partitions: vec![owners; partitions],
             partition_count: partitions as u32,
+            token_time_ms: 1,
             ..proto::RingResponse::default()
         };
         RoutingTable::of(ring, &ANSWERED.into(), &BTreeMap::new()).expect("a ring")
@@ -480,6 +537,30 @@ mod tests {
                 .concat()
                 .replace("http://n", "");
             assert_eq!(order, expected, "{request:?}");
+        }
+    }
+
+    #[test]
+    fn deciders_are_the_first_primaries_of_the_quorum() {
+        let table = zoned(6, 4);
+        let key = keys().next().unwrap();
+        let n1 = NodeId::new("n1").unwrap();
+        for (n, per_zone, is_local, asked, expected) in [
+            (3, 0, false, Some(&n1), Some([0, 1, 2])),
+            (2, 0, false, None, None),
+            (4, 2, false, None, Some([5, 4, 3])),
+            (4, 2, true, None, None),
+            (6, 3, true, None, Some([4, 2, 0])),
+            (6, 3, true, Some(&n1), Some([5, 3, 1])),
+        ] {
+            let request = RouteRequest {
+                key: Some((&key, CopyCount { n, per_zone })),
+                zone: Some("z0"),
+                turn: 1,
+                ..RouteRequest::default()
+            };
+            let token = table.write_token(request, is_local, asked);
+            assert_eq!(token.map(|it| it.deciders), expected, "{request:?}");
         }
     }
 

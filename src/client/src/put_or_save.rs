@@ -4,6 +4,7 @@
 
 use crate::attempts::NodeAttempt;
 use crate::bucket::Bucket;
+use crate::calls::WriteRoute;
 use crate::error::Error;
 use crate::lateness::TimedMethod;
 use crate::save::as_put_reply;
@@ -70,10 +71,13 @@ async fn send_put(bucket: &Bucket, key: &Key, put: &proto::PutRequest, end: Inst
     let is_ordered = put.require_first_primary
         || !put.request_id.is_empty()
         || put.condition() != proto::Condition::Unspecified;
-    let route = bucket.route(key, &put.context, is_ordered, end).await;
-    let send = |attempt: NodeAttempt| attempt.call(put);
+    let description = bucket.description(end).await;
+    let route = WriteRoute::of(&description, key, &put.context, is_ordered);
+    let terms = bucket.token_terms(put, &description);
+    let send = |attempt: NodeAttempt| attempt.write(put);
     let membership = &bucket.fresh.membership;
-    let (reply, target) = calls::write(membership, TimedMethod::Put, &route, end, send).await?;
+    let (reply, target) =
+        calls::write(membership, TimedMethod::Put, &route, terms, end, send).await?;
     calls::on_written(
         membership,
         key,

@@ -2,7 +2,7 @@
 //!
 //! Sends nothing and keeps no time.
 //!
-//! Invariant: a put is retried only if the node returned `outcome: not-stored`, a GOAWAY left its stream out, or
+//! Invariant: a put without a token is retried only if the node returned `outcome: not-stored`, a GOAWAY left its stream out, or
 //! the request never left this process because there was no connection.
 
 use crate::error::Error;
@@ -31,11 +31,18 @@ pub struct Judged {
 struct Words {
     reason: String,
     is_not_stored: bool,
+    /// The metadata `write_token`, or empty.
+    token: String,
 }
 
 impl Words {
     fn is_of_no_bucket(&self) -> bool {
         self.reason == NO_SUCH_BUCKET
+    }
+
+    /// Whether this attempt has stored nothing, whatever others with its token do.
+    fn clears_attempt(&self) -> bool {
+        self.is_not_stored || ["spent", "unused"].contains(&self.token.as_str())
     }
 }
 
@@ -51,6 +58,19 @@ pub(crate) fn is_from_own_cluster(status: &Status) -> bool {
 
 pub(crate) fn is_overloaded(status: &Status) -> bool {
     words(status).is_some_and(|words| words.reason == "OVERLOADED")
+}
+
+pub(crate) fn is_outcome_unknown(status: &Status) -> bool {
+    words(status).is_some_and(|words| words.reason == "OUTCOME_UNKNOWN")
+}
+
+/// Whether no attempt with the request's write token is or will be stored.
+pub(crate) fn is_token_spent(status: &Status) -> bool {
+    words(status).is_some_and(|words| words.token == "spent")
+}
+
+pub(crate) fn is_token_unusable(status: &Status) -> bool {
+    words(status).is_some_and(|words| words.reason == "TOKEN_UNUSABLE")
 }
 
 /// Whether the node has said that it is stopping, or reaches too few others. It will say the same to the next request.
@@ -73,6 +93,11 @@ fn words(status: &Status) -> Option<Words> {
     Some(Words {
         reason: info.reason.clone(),
         is_not_stored: outcome.is_some_and(|outcome| outcome == "not-stored"),
+        token: info
+            .metadata
+            .get("write_token")
+            .cloned()
+            .unwrap_or_default(),
     })
 }
 
@@ -168,6 +193,15 @@ pub fn judge_get(status: &Status) -> Judged {
 
 /// A put at `node` is retried only with the proof that it stored nothing, and if another node may do better.
 pub fn judge_put(node: &str, status: &Status) -> Judged {
+    judge_write(node, status, |words| words.is_not_stored)
+}
+
+/// [`judge_put`] for one attempt with a write token, as if there were no others.
+pub(crate) fn judge_token_write(node: &str, status: &Status) -> Judged {
+    judge_write(node, status, Words::clears_attempt)
+}
+
+fn judge_write(node: &str, status: &Status, stored_nothing: fn(&Words) -> bool) -> Judged {
     let message = status.message().to_owned();
     if let Some(unseen) = unseen(status) {
         let reason = match unseen {
@@ -180,7 +214,7 @@ pub fn judge_put(node: &str, status: &Status) -> Judged {
             is_node_unwell: unseen == Unseen::Unconnected,
         };
     }
-    let Some(words) = words(status).filter(|words| words.is_not_stored) else {
+    let Some(words) = words(status).filter(stored_nothing) else {
         let error = Error::UnknownOutcome {
             node: node.to_owned(),
             message,

@@ -34,7 +34,7 @@ impl RetryBudget {
         self.try_spend()
     }
 
-    /// Pays for the repeat of a late read, unless there is too little left, or the cluster is overloaded.
+    /// Pays for the repeat of a late attempt, unless there is too little left, or the cluster is overloaded.
     pub fn may_repeat(&self, now: Instant) -> bool {
         let is_calm = |at| now.saturating_duration_since(at) >= OVERLOAD_LASTS;
         self.overloaded_at().is_none_or(is_calm) && self.try_spend()

@@ -103,6 +103,13 @@ impl Writer {
     }
 
     /// What has been written so far.
+    pub fn optional<T>(&mut self, item: Option<T>, write: impl FnOnce(T, &mut Self)) {
+        self.byte(item.is_some().into());
+        if let Some(item) = item {
+            write(item, self);
+        }
+    }
+
     pub fn as_slice(&self) -> &[u8] {
         &self.buffer
     }
@@ -238,6 +245,14 @@ impl Reader {
         let bucket = self.bucket()?;
         let bytes = Bytes::copy_from_slice(&self.bytes("a key", self.remaining())?);
         Key::new(bucket, bytes).map_err(|_| DecodeError::Malformed("a key"))
+    }
+
+    pub fn optional<T>(
+        &mut self,
+        read: impl FnOnce(&mut Self) -> Result<T, DecodeError>,
+    ) -> Result<Option<T>, DecodeError> {
+        let is_present = self.number_max("a flag", 1)? == 1;
+        is_present.then(|| read(self)).transpose()
     }
 
     pub fn hash(&mut self) -> Result<u128, DecodeError> {

@@ -108,6 +108,8 @@ reasons! {
         ViewFailed = "VIEW_FAILED", [FailedPrecondition, Unavailable], [NotStored], "The bucket's type could not make the view of a key.", "Retry if it is `UNAVAILABLE`. Otherwise fix or resume the plugin; a raw get returns the state, and a scan goes on with `allow_failed_views`.";
         InvalidState = "INVALID_STATE", [InvalidArgument], [NotStored], "The value of a put is not a state of the bucket's type, or the bucket's resolver cannot parse it.", "Apply an operation, or put what the library's client or a raw get returned.";
         RequestIdReused = "REQUEST_ID_REUSED", [InvalidArgument], [NotStored], "The request id was already used for a different write to this key.", "Use a new id for each write, and repeat it only in retries.";
+        TokenUnusable = "TOKEN_UNUSABLE", [Unavailable], [NotStored, Unknown], "The node cannot store the write under its [write token](reference/write-tokens.md#when-a-token-cannot-be-used).", "If no other attempt may be stored, send the write without a token. Otherwise repeat it at another node.";
+        TokenReused = "TOKEN_REUSED", [InvalidArgument], [NotStored, Unknown], "The write token was already used for a different write to this key.", "Use a new token for each write, and repeat the write unchanged.";
         TypeFailed = "TYPE_FAILED", [FailedPrecondition], [NotStored], "The plugin of the bucket's type failed on this input, or is paused.", "See [failed plugin calls](#failed-plugin-calls).";
         WriteConflict = "WRITE_CONFLICT", [Aborted], [NotStored], "The bucket's validator judges outcomes, and the write would leave siblings, or remove only some.", "Get the key, and write with the new context.";
         BaseRequired = "BASE_REQUIRED", [Aborted], [NotStored], "The bucket merges edits, and the key has changed since the put's context, so the node cannot tell what the put has changed.", "Send a save with `from` and `to`.";
@@ -123,6 +125,7 @@ reasons! {
         BadTtl = "BAD_TTL", [InvalidArgument], [NotStored], "The time to live is over ten years.", "Shorten it, or use 0 for no expiry.";
         BadCondition = "BAD_CONDITION", [InvalidArgument], [NotStored], "The condition has an unknown value, or a delete has if-absent.", "Use if-absent, if-context or if-present.";
         BadRequestId = "BAD_REQUEST_ID", [InvalidArgument], [NotStored], "The request id has more than 128 bytes.", "Shorten it.";
+        BadWriteToken = "BAD_WRITE_TOKEN", [InvalidArgument], [NotStored], "The write token is malformed.", "Pass it as the node issued it.";
         BadPrefix = "BAD_PREFIX", [InvalidArgument], [NotStored], "A prefix or a bound is longer than a key can be, or a scan's `start` is greater than its `end`.", "Shorten it, or swap the bounds.";
         BadPageSize = "BAD_PAGE_SIZE", [InvalidArgument], [NotStored], "The page size is out of range.", "Use 1 to 1,000.";
         BadPageToken = "BAD_PAGE_TOKEN", [InvalidArgument], [NotStored], "The page token is damaged, or belongs to another listing.", "Start again without a token.";

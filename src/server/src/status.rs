@@ -28,6 +28,7 @@ use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
 const DOMAIN: &str = "rejoin";
+const WRITE_TOKEN: &str = "write_token";
 
 /// A status with its reason, and for a write its outcome.
 pub(crate) fn new(
@@ -86,6 +87,7 @@ pub fn of_request(error: RequestDecodeError) -> Status {
             Reason::BadCondition
         }
         RequestDecodeError::RequestId { .. } => Reason::BadRequestId,
+        RequestDecodeError::Token(_) => Reason::BadWriteToken,
     };
     invalid(reason, error)
 }
@@ -150,6 +152,14 @@ pub fn of_restore(error: RestoreError) -> Status {
 
 pub fn of_put(error: PutError) -> Status {
     let (code, reason, outcome) = match &error {
+        PutError::Final(cause) => {
+            let status = of_put(PutError::clone(cause));
+            let more = match **cause {
+                PutError::NotStored(_) => ", but only with a new write token",
+                _ => "",
+            };
+            return with_token(&status, "spent", Outcome::NotStored, more);
+        }
         PutError::NoSuchBucket(_) => (Code::NotFound, Reason::NoSuchBucket, Outcome::NotStored),
         PutError::Quorum(_) => (Code::InvalidArgument, Reason::BadQuorum, Outcome::NotStored),
         PutError::Version(_) => (Code::InvalidArgument, Reason::BadValue, Outcome::NotStored),
@@ -197,6 +207,28 @@ pub fn of_put(error: PutError) -> Status {
     new(code, reason, Some(outcome), error)
 }
 
+/// The error of a write that may be a repeat. That this attempt has stored nothing says nothing of the others.
+pub fn of_repeat(status: Status) -> Status {
+    let item = of_item(&status);
+    if item.outcome != Outcome::NotStored.as_str() || !item.write_token.is_empty() {
+        return status;
+    }
+    let more = "; another attempt with this write token may be stored";
+    with_token(&status, "unused", Outcome::Unknown, more)
+}
+
+/// The same status, which also says what has become of the write's token.
+fn with_token(status: &Status, state: &str, outcome: Outcome, more: &str) -> Status {
+    let Some(mut info) = status.get_details_error_info() else {
+        return status.clone();
+    };
+    let facts = [(WRITE_TOKEN, state), ("outcome", outcome.as_str())];
+    info.metadata
+        .extend(facts.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    let details = ErrorDetails::with_error_info(info.reason, DOMAIN, info.metadata);
+    Status::with_error_details(status.code(), [status.message(), more].concat(), details)
+}
+
 fn of_rejection(kind: Rejection) -> (Code, Reason) {
     match kind {
         Rejection::OperationRefused => (Code::InvalidArgument, Reason::OperationRefused),
@@ -210,6 +242,8 @@ fn of_rejection(kind: Rejection) -> (Code, Reason) {
         Rejection::TypeFailed => (Code::FailedPrecondition, Reason::TypeFailed),
         Rejection::TypeUnavailable => (Code::Unavailable, Reason::NotStored),
         Rejection::FirstPrimaryUnreachable => (Code::Unavailable, Reason::FirstPrimaryUnreachable),
+        Rejection::TokenUnusable => (Code::Unavailable, Reason::TokenUnusable),
+        Rejection::TokenReused => (Code::InvalidArgument, Reason::TokenReused),
         Rejection::TooFewReplicas => (Code::Unavailable, Reason::TooFewReplicas),
         Rejection::TooFewPrimaries => (Code::Unavailable, Reason::TooFewPrimaries),
         Rejection::ReadDeadline => (Code::DeadlineExceeded, Reason::Deadline),
@@ -403,15 +437,14 @@ pub fn of_restored_part(bare: &Status) -> Status {
 /// The status of one request of a batch, which does not end the batch.
 pub fn of_item(status: &Status) -> ItemError {
     let details = status.get_error_details();
-    let (reason, outcome) = match details.error_info() {
-        Some(info) => (info.reason.clone(), info.metadata.get("outcome").cloned()),
-        None => (String::new(), None), // Not one of ours.
-    };
+    let info = details.error_info(); // None: not one of ours.
+    let fact = |name| info.and_then(|info| info.metadata.get(name).cloned());
     ItemError {
         code: status.code().into(),
         message: status.message().to_owned(),
-        reason,
-        outcome: outcome.unwrap_or_default(),
+        reason: info.map(|info| info.reason.clone()).unwrap_or_default(),
+        outcome: fact("outcome").unwrap_or_default(),
+        write_token: fact(WRITE_TOKEN).unwrap_or_default(),
     }
 }
 

@@ -36,6 +36,7 @@ pub enum Happening<Cue> {
     Cue(Cue),
 }
 
+#[expect(clippy::large_enum_variant, reason = "most tasks are inputs")]
 pub enum Task {
     Input(Event),
     Read(ReadJob),

@@ -29,6 +29,8 @@ pub struct Node<Notes = ()> {
     pub membership: Option<MembershipNode>,
     /// Counts the starts.
     pub life: u64,
+    /// The name of its latest process in write tokens.
+    pub process: u64,
     pub clocks: Clocks,
     pub sickness: Option<Sickness>,
     /// What the machine is told of the room on the disk.
@@ -81,6 +83,7 @@ impl<Notes: Default> Node<Notes> {
             machine: None,
             membership: None,
             life: 0,
+            process: 0,
             clocks,
             sickness: None,
             room: DiskSpace::Ok,
@@ -141,7 +144,12 @@ impl<Notes> Node<Notes> {
         }
         let now = self.now(cluster_ms);
         let mut effects = Vec::new();
-        machine.step(now, Event::Settings(startup.settings), &mut effects);
+        self.process = startup.incarnation;
+        let settings = RepairSettings {
+            process: self.process,
+            ..startup.settings
+        };
+        machine.step(now, Event::Settings(settings), &mut effects);
         if let Some(review_ms) = self.review_ms {
             machine.keep_checkpoints(review_ms);
         }

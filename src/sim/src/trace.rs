@@ -94,6 +94,7 @@ fn hashed_part(message: &Message) -> Vec<u8> {
         | Message::Write { object, .. } => bytes.extend(object.encode()),
         Message::Read { .. } => bytes.push(1),
         Message::ReadReply { .. } | Message::ReadMatch { .. } => bytes.push(2),
+        Message::OfferReply { refusal, .. } => bytes.push(u8::from(refusal.is_some())),
         Message::WriteReply { outcome, .. } => bytes.push(3 + u8::from(outcome.is_ok())),
         Message::Forward { .. } => bytes.push(5),
         Message::ForwardReply { outcome, .. } => bytes.push(6 + u8::from(outcome.is_ok())),

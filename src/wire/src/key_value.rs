@@ -13,6 +13,7 @@ use rejoin_core::coordinator::request::{
     GetReply, GetRequest, PutReply, PutRequest, ReadOptions, Resolved, Ttl, TtlError, WriteKind,
     WriteTerms,
 };
+use rejoin_core::coordinator::token::{TokenLengthError, TokenUse};
 use rejoin_core::coordinator::warning::Warning;
 use rejoin_core::limits::VALUE_BYTES_MAX;
 use rejoin_core::limits::edits::SAVE_BASE_BYTES_MAX;
@@ -41,6 +42,8 @@ pub enum RequestDecodeError {
     DeleteIfAbsent,
     #[error("the request id has {found} bytes, the limit is {REQUEST_ID_BYTES_MAX}")]
     RequestId { found: usize },
+    #[error(transparent)]
+    Token(#[from] TokenLengthError),
 }
 
 type Decoded<T> = Result<T, RequestDecodeError>;
@@ -84,6 +87,7 @@ pub fn decode_put(request: proto::PutRequest) -> Decoded<PutRequest> {
             kind: WriteKind::Version,
             condition: decode_condition(request.condition)?,
             request_id: decode_request_id(&request.request_id)?,
+            token: decode_token(&request.write_token, request.is_sole_attempt)?,
             ..WriteTerms::default()
         },
     })
@@ -127,6 +131,8 @@ pub fn decode_apply(request: proto::ApplyRequest) -> Decoded<PutRequest> {
         key: request.key,
         value: request.operation,
         request_id: request.request_id,
+        write_token: request.write_token,
+        is_sole_attempt: request.is_sole_attempt,
         ttl_ms: request.ttl_ms,
         ..proto::PutRequest::default()
     };
@@ -164,6 +170,10 @@ pub(crate) fn decode_request_id(id: &[u8]) -> Decoded<Bytes> {
     Ok(Bytes::copy_from_slice(id))
 }
 
+pub(crate) fn decode_token(token: &[u8], is_sole: bool) -> Decoded<Option<TokenUse>> {
+    Ok(TokenUse::decode(token, is_sole)?)
+}
+
 pub fn decode_delete(request: proto::DeleteRequest) -> Decoded<PutRequest> {
     let condition = decode_condition(request.condition)?;
     if condition == Some(WriteCondition::IfAbsent) {
@@ -179,6 +189,7 @@ pub fn decode_delete(request: proto::DeleteRequest) -> Decoded<PutRequest> {
         ttl: Ttl::default(),
         terms: WriteTerms {
             condition,
+            token: decode_token(&request.write_token, request.is_sole_attempt)?,
             ..WriteTerms::default()
         },
     })

@@ -3,7 +3,9 @@
 //! Objects, versions and contexts travel in the core's canonical bytes.
 
 use crate::fingerprints::{RepairDecodeError, encode_fingerprints};
-use crate::key_value::{RequestDecodeError, decode_condition, decode_request_id, encode_condition};
+use crate::key_value::{
+    RequestDecodeError, decode_condition, decode_request_id, decode_token, encode_condition,
+};
 use crate::objects::{decode_object, decode_replaced, decode_version};
 use crate::proto::peer as proto;
 use crate::scan_query::{self, decode_standing, encode_standing};
@@ -17,9 +19,10 @@ use rejoin_core::causality::dot::{Actor, Dot, Incarnation};
 use rejoin_core::causality::object::{ClockHash, Object};
 use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::codec::{DecodeError, Reader, Writer};
+use rejoin_core::coordinator::put::offer::{Offer, OfferRefusal};
 use rejoin_core::coordinator::replica_slot::Standing;
 use rejoin_core::coordinator::request::{
-    PutReply, PutRequest, Ttl, TtlError, WriteKind, WriteOptions, WriteTerms, ZoneTerms,
+    PutError, PutReply, PutRequest, Ttl, TtlError, WriteKind, WriteOptions, WriteTerms, ZoneTerms,
 };
 use rejoin_core::health::Health;
 use rejoin_core::limits::versions::RETAINED_MERGES_READ_MAX;
@@ -98,6 +101,10 @@ pub fn decode(envelope: proto::Envelope) -> Decoded<Message> {
         Body::WriteReply(reply) => Ok(Message::WriteReply {
             request_id,
             outcome: reply.failure.map(decode_failure).map_or(Ok(()), Err),
+        }),
+        Body::OfferReply(reply) => Ok(Message::OfferReply {
+            request_id,
+            refusal: decode_refusal(reply)?,
         }),
         Body::Forward(forward) => decode_forward(request_id, forward),
         Body::ForwardReply(reply) => decode_forward_reply(request_id, reply),
@@ -186,6 +193,7 @@ fn encode_body(message: &Message) -> Body {
             is_new,
             passes_on,
             is_from_hint,
+            offer,
             ..
         } => Body::Write(proto::Write {
             key: Some(encode_key(key)),
@@ -197,7 +205,11 @@ fn encode_body(message: &Message) -> Body {
             is_new: *is_new,
             passes_on: *passes_on,
             is_from_hint: *is_from_hint,
+            offer: offer.as_deref().map(Offer::encode).unwrap_or_default(),
         }),
+        Message::OfferReply { refusal, .. } => {
+            Body::OfferReply(refusal.as_deref().map(encode_refusal).unwrap_or_default())
+        }
         Message::WriteReply { outcome, .. } => Body::WriteReply(proto::WriteReply {
             failure: outcome.as_ref().err().map(encode_failure),
         }),
@@ -350,6 +362,7 @@ fn decode_write(request_id: RequestId, write: proto::Write) -> Decoded<Message> 
     }
     let replaced = write.replaced.into_iter().map(decode_replaced);
     let replaced = replaced.collect::<Result<Vec<MergeLogEntry>, DecodeError>>()?;
+    let offer = (!write.offer.is_empty()).then(|| Offer::decode(write.offer));
     Ok(Message::Write {
         request_id,
         key: decode_key(write.key)?,
@@ -365,7 +378,23 @@ fn decode_write(request_id: RequestId, write: proto::Write) -> Decoded<Message> 
         is_new: write.is_new,
         passes_on: write.passes_on,
         is_from_hint: write.is_from_hint,
+        offer: offer.transpose()?.map(Box::new),
     })
+}
+
+fn encode_refusal(refusal: &OfferRefusal) -> proto::OfferReply {
+    proto::OfferReply {
+        refusal: refusal.encode(),
+        object: refusal.object.encode(),
+    }
+}
+
+fn decode_refusal(reply: proto::OfferReply) -> Decoded<Option<Box<OfferRefusal>>> {
+    if reply.refusal.is_empty() {
+        return Ok(None);
+    }
+    let refusal = OfferRefusal::decode(reply.refusal, decode_object(reply.object)?)?;
+    Ok(Some(Box::new(refusal)))
 }
 
 fn encode_version(version: &Version) -> Bytes {
@@ -384,6 +413,7 @@ fn encode_forward(request: &PutRequest, timeout_ms: u64) -> proto::Forward {
         zones,
         require_first_primary,
     } = request.options;
+    let token = request.terms.token;
     proto::Forward {
         key: Some(encode_key(&request.key)),
         version: encode_version(&request.version),
@@ -409,6 +439,8 @@ fn encode_forward(request: &PutRequest, timeout_ms: u64) -> proto::Forward {
         is_forced: request.terms.is_forced,
         base: request.terms.base.clone(),
         sender: request.terms.sender.as_deref().map(str::to_owned),
+        write_token: token.map(|it| it.token.encode()).unwrap_or_default(),
+        is_sole_attempt: token.is_some_and(|it| it.is_sole),
         require_first_primary,
         is_local: zones.quorum.map(|scope| scope == QuorumScope::Local),
         write_zones: zones.write_zones.map(u32::from),
@@ -460,6 +492,7 @@ fn decode_forward(request_id: RequestId, forward: proto::Forward) -> Decoded<Mes
             },
             condition: decode_condition(forward.condition)?,
             request_id: decode_request_id(&forward.request_id)?,
+            token: decode_token(&forward.write_token, forward.is_sole_attempt)?,
         },
         options,
     };
@@ -498,6 +531,7 @@ fn encode_stored(reply: &PutReply) -> proto::Stored {
             .unwrap_or_default(),
         changed: reply.changed,
         is_replayed: reply.is_replayed,
+        is_token_stale: reply.is_token_stale,
         zones: reply.zones.clone(),
         warnings: reply.warnings.iter().map(warning::encode).collect(),
     }
@@ -561,7 +595,12 @@ fn decode_forward_reply(request_id: RequestId, reply: proto::ForwardReply) -> De
         Outcome::Stored(stored) => Ok(Box::new(decode_stored(stored)?)),
         Outcome::Error(error) => {
             let kind = error.kind.ok_or(PeerDecodeError::Missing("error"))?;
-            Err(put_error::decode(kind, error.disk_full)?)
+            let cause = put_error::decode(kind, error.disk_full)?;
+            Err(if error.is_token_spent {
+                PutError::Final(Box::new(cause))
+            } else {
+                cause
+            })
         }
     };
     Ok(Message::ForwardReply {
@@ -598,6 +637,7 @@ fn decode_stored(stored: proto::Stored) -> Decoded<PutReply> {
         view: decode_view(stored.view, stored.view_value)?,
         changed: stored.changed,
         is_replayed: stored.is_replayed,
+        is_token_stale: stored.is_token_stale,
         zones: stored.zones,
         resolved: resolved::decode(stored.resolved.unwrap_or_default())?,
         replicas_answered: stored.replicas_answered as usize,

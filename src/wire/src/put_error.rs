@@ -12,6 +12,12 @@ use rejoin_core::names::{BucketName, NameError};
 /// Why a put that was passed on was not acknowledged, as it travels.
 pub fn encode(error: &PutError) -> proto::Error {
     let kind = match error {
+        PutError::Final(cause) => {
+            return proto::Error {
+                is_token_spent: true,
+                ..encode(cause)
+            };
+        }
         PutError::NoSuchBucket(name) => Kind::NoSuchBucket(name.as_str().to_owned()),
         PutError::Refused { code, message } => Kind::Refused(proto::Refused {
             code: code.clone(),
@@ -56,6 +62,7 @@ pub fn encode(error: &PutError) -> proto::Error {
     proto::Error {
         kind: Some(kind),
         disk_full: matches!(error, PutError::DiskFull(_)),
+        is_token_spent: false,
     }
 }
 
@@ -112,6 +119,8 @@ fn encode_rejection(kind: Rejection) -> RejectedKind {
         Rejection::TypeFailed => RejectedKind::TypeFailed,
         Rejection::TypeUnavailable => RejectedKind::TypeUnavailable,
         Rejection::FirstPrimaryUnreachable => RejectedKind::FirstPrimaryUnreachable,
+        Rejection::TokenUnusable => RejectedKind::TokenUnusable,
+        Rejection::TokenReused => RejectedKind::TokenReused,
         Rejection::TooFewReplicas => RejectedKind::TooFewReplicas,
         Rejection::TooFewPrimaries => RejectedKind::TooFewPrimaries,
         Rejection::ReadDeadline => RejectedKind::ReadDeadline,
@@ -132,6 +141,8 @@ fn decode_rejection(kind: RejectedKind) -> Rejection {
         RejectedKind::TypeFailed => Rejection::TypeFailed,
         RejectedKind::TypeUnavailable | RejectedKind::Unspecified => Rejection::TypeUnavailable,
         RejectedKind::FirstPrimaryUnreachable => Rejection::FirstPrimaryUnreachable,
+        RejectedKind::TokenUnusable => Rejection::TokenUnusable,
+        RejectedKind::TokenReused => Rejection::TokenReused,
         RejectedKind::TooFewReplicas => Rejection::TooFewReplicas,
         RejectedKind::TooFewPrimaries => Rejection::TooFewPrimaries,
         RejectedKind::ReadDeadline => Rejection::ReadDeadline,

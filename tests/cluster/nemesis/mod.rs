@@ -19,6 +19,7 @@ mod schedule;
 mod settling;
 mod sickness;
 mod slips;
+mod tokens;
 mod verdict;
 mod workloads;
 mod zones;

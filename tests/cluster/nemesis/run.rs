@@ -32,7 +32,7 @@ use tempfile::TempDir;
 /// For a run that nobody has set a time.
 const SECONDS_DEFAULT: u64 = 30;
 /// More windows than any run has time for.
-const WINDOWS_MAX: usize = 2_000;
+pub const WINDOWS_MAX: usize = 2_000;
 /// Before the first fault, so that the checker sees the cluster as it should be.
 const WARM_UP: Duration = Duration::from_secs(2);
 /// Keys that are looked at together in the end.
@@ -316,7 +316,7 @@ pub async fn create_buckets(faults: &mut Faults, base: &proto::Properties) {
 }
 
 /// Opens one window after the other until the time is over. The error says why the cluster did not settle.
-async fn play(faults: &mut Faults, windows: &[Window], time: Duration) -> Result<(), String> {
+pub async fn play(faults: &mut Faults, windows: &[Window], time: Duration) -> Result<(), String> {
     faults.settle().await?;
     faults.history.write(Record::Calm { after_ms: 0 });
     faults.wait(WARM_UP).await;
@@ -357,7 +357,7 @@ async fn play(faults: &mut Faults, windows: &[Window], time: Duration) -> Result
 }
 
 /// Looks at every key that was ever named, when nothing moves any more.
-async fn look_back(faults: &mut Faults) {
+pub async fn look_back(faults: &mut Faults) {
     match faults.come_to_rest().await {
         Ok(time) => println!("at rest {time:.1?} after the last client"),
         Err(why) => return faults.history.write(Record::Unsettled { why }),

@@ -189,6 +189,7 @@ impl Speaker {
                 is_new: false,
                 passes_on: false,
                 is_from_hint: false,
+                offer: None,
             },
             Message::Forward {
                 request_id: request_id(3),

@@ -177,6 +177,10 @@ impl Names {
                 let hint = in_place_of(hint_for);
                 format!("write {} {}{kept}{hint}", name(key), self.object(object))
             }
+            Message::OfferReply { refusal, .. } => match refusal {
+                None => "accepted".to_owned(),
+                Some(refusal) => format!("refused: {:?}", refusal.cause),
+            },
             Message::WriteReply { outcome, .. } => match outcome {
                 Ok(()) => "wrote".to_owned(),
                 Err(failure) => format!("failed: {failure}"),

@@ -424,6 +424,7 @@ impl ShellCluster {
             is_new: false,
             passes_on: false,
             is_from_hint: false,
+            offer: None,
         };
         let since = Instant::now().checked_sub(age);
         let written = Input::Message {

@@ -5,7 +5,11 @@
 //! Invariant: `ActorSource` never gives out one actor twice.
 
 use crate::codec::{DecodeError, Reader, Writer};
+use std::collections::BTreeSet;
 use std::fmt;
+
+/// Actors that are retired one by one. Beyond that, all are.
+const SINGLY_RETIRED_MAX: usize = 16 * 1024;
 
 /// 64 random bits, drawn each time a shard starts. Data loss in a crash cannot cause one to be reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -86,6 +90,7 @@ pub struct ActorSource {
     incarnation: Incarnation,
     epochs_used: u64,
     epochs_retired: u64,
+    singly_retired: BTreeSet<u64>,
 }
 
 impl ActorSource {
@@ -94,6 +99,7 @@ impl ActorSource {
             incarnation,
             epochs_used: 0,
             epochs_retired: 0,
+            singly_retired: BTreeSet::new(),
         }
     }
 
@@ -113,11 +119,22 @@ impl ActorSource {
     /// Nothing more is written under the actors given out so far.
     pub fn retire_all(&mut self) {
         self.epochs_retired = self.epochs_used;
+        self.singly_retired.clear();
+    }
+
+    /// Nothing more is written under this one.
+    pub fn retire(&mut self, actor: Actor) {
+        self.singly_retired.insert(actor.epoch);
+        if self.singly_retired.len() > SINGLY_RETIRED_MAX {
+            self.retire_all();
+        }
     }
 
     /// Whether this process gave `actor` out and may still write under it; another process's name must
     /// never be written under.
     pub fn owns(&self, actor: Actor) -> bool {
-        actor.incarnation == self.incarnation && actor.epoch > self.epochs_retired
+        actor.incarnation == self.incarnation
+            && actor.epoch > self.epochs_retired
+            && !self.singly_retired.contains(&actor.epoch)
     }
 }

@@ -330,6 +330,13 @@ impl Object {
         })
     }
 
+    /// Whether every version of `other` is known here, stored or replaced.
+    pub fn has_seen(&self, other: &Object) -> bool {
+        other
+            .versions()
+            .all(|(dot, _)| self.count_of(dot.actor) >= dot.counter)
+    }
+
     /// Tells the objects of one key apart without looking at their values: a dot names one value (law 4), so the clock and the
     /// number of versions under each actor decide all else.
     pub fn clock_hash(&self) -> ClockHash {

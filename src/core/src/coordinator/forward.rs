@@ -5,7 +5,7 @@
 //!
 //! Invariant: a put is forwarded at most once per try, and one client put makes at most one dot.
 
-use super::request::{PutError, PutReply, PutRequest, UnknownCause};
+use super::request::{PutError, PutReply, PutRequest, Rejection, UnknownCause};
 use crate::names::{ClientId, Millis, NodeId};
 use std::collections::VecDeque;
 
@@ -162,6 +162,13 @@ impl Forward {
             Err(PutError::Overloaded { .. }) => self.next(format!("{from} is overloaded")),
             // The forwarding node knows the bucket, so the target has an empty disk and has not learned of it yet.
             Err(PutError::NoSuchBucket(_)) => self.next(format!("{from} has no such bucket yet")),
+            // Its client cannot do without the token any more, and another decider may know what became of it.
+            Err(PutError::Rejected {
+                kind: Rejection::TokenUnusable,
+                ..
+            }) if self.request.terms.token.is_some_and(|it| !it.is_sole) => {
+                self.next(format!("{from} cannot use the write token"))
+            }
             Err(error) => ForwardStep::Fail(error),
         }
     }
@@ -196,7 +203,7 @@ impl Forward {
         self.next("no replica answered".to_owned())
     }
 
-    /// The node that has the put counts as down.
+    /// The node that has the put counts as down, or is doubted and the put can be repeated.
     pub fn on_coordinator_down(&mut self) -> ForwardStep {
         ForwardStep::Fail(PutError::Unheard {
             cause: UnknownCause::Shortage,

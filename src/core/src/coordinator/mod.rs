@@ -24,5 +24,6 @@ pub mod restore;
 pub mod scan;
 pub mod scope;
 pub mod shown;
+pub mod token;
 pub mod unmerge;
 pub mod warning;

@@ -5,6 +5,7 @@
 
 use super::condition::{ConditionFailure, WriteCondition};
 use super::quorum_tracker::QuorumTracker;
+use super::token::{TokenId, TokenUse};
 use super::warning::Warning;
 use crate::bucket::zones::QuorumScope;
 use crate::bucket::{Ack, PropertiesError};
@@ -94,6 +95,8 @@ pub struct WriteTerms {
     pub is_forced: bool,
     /// The authenticated writer in any bucket. Unlike `caller`, it does not make the write an ordered one.
     pub sender: Option<Arc<str>>,
+    /// With one, a peer stores the write before its coordinator does.
+    pub token: Option<TokenUse>,
 }
 
 /// What the coordinator does with a request's version.
@@ -148,18 +151,30 @@ impl PutRequest {
     /// What its receipt says; none without a request id. Contexts, quorums and times may differ between attempts.
     pub fn tag(&self) -> Option<RequestTag> {
         let id = &self.terms.request_id;
-        (!id.is_empty()).then(|| {
-            let value = self.version.bytes().map_or(&[][..], |bytes| bytes);
-            // Receipts are stored, so these numbers must not change.
-            let seed = match self.terms.kind {
-                WriteKind::Version => 0,
-                WriteKind::Operation => 1,
-            };
-            RequestTag {
-                id: xxh3_64_with_seed(id, xxh3_64(self.key.bytes())),
-                content: xxh3_64_with_seed(value, seed) as u32,
-            }
+        (!id.is_empty()).then(|| RequestTag {
+            id: xxh3_64_with_seed(id, xxh3_64(self.key.bytes())),
+            content: self.content_hash(),
         })
+    }
+
+    /// Tells a repetition from another write with the same request id or token.
+    pub fn content_hash(&self) -> u32 {
+        let value = self.version.bytes().map_or(&[][..], |bytes| bytes);
+        // Receipts are stored, so these numbers must not change.
+        let seed = match self.terms.kind {
+            WriteKind::Version => 0,
+            WriteKind::Operation => 1,
+        };
+        xxh3_64_with_seed(value, seed) as u32
+    }
+
+    pub fn token_id(&self) -> Option<TokenId> {
+        self.terms.token.map(|used| used.token.id(&self.key))
+    }
+
+    /// Whether it must not be stored beside a write that it has not seen.
+    pub fn is_guarded(&self) -> bool {
+        self.terms.condition.is_some() || self.terms.caller.is_some()
     }
 
     /// Whether the client has said when the value expires, or that it does not.
@@ -315,6 +330,8 @@ pub struct PutReply {
     pub coordinator: NodeId,
     /// Warnings for the client; the write is stored regardless.
     pub warnings: Vec<Warning>,
+    /// One of the key's deciders is not named in the write's token.
+    pub is_token_stale: bool,
 }
 
 /// The parts of a [`PutReply`] that do not depend on replicas.
@@ -449,6 +466,9 @@ pub enum Rejection {
     /// That plugin did not answer on this node; a retry is safe.
     TypeUnavailable,
     FirstPrimaryUnreachable,
+    /// This node cannot store the write under its token. Without one it may.
+    TokenUnusable,
+    TokenReused,
     /// This and the next two: the read for a condition failed; a retry is safe.
     TooFewReplicas,
     TooFewPrimaries,
@@ -513,6 +533,9 @@ pub enum PutError {
         "the outcome is unknown: {reason}; the write may be stored: get the key before writing it again"
     )]
     Unheard { cause: UnknownCause, reason: String },
+    /// No other attempt with the write's token is or will be stored either.
+    #[error(transparent)]
+    Final(Box<PutError>),
 }
 
 /// The read for a condition or a validator failed.
@@ -536,5 +559,30 @@ impl PutError {
     /// The deadline passed before anything was stored.
     pub fn too_late() -> Self {
         Self::NotStored("the deadline passed".to_owned())
+    }
+
+    pub fn token_unusable(why: &str) -> Self {
+        Rejection::TokenUnusable.error(format!(
+            "this attempt has stored nothing: its write token cannot be used, because {why}"
+        ))
+    }
+
+    /// Whether it judges the write itself, so that a client takes it for the outcome.
+    pub fn is_verdict(&self) -> bool {
+        match self {
+            Self::Refused { .. } | Self::Condition(_) => true,
+            Self::Unvalidated(_) | Self::TooLarge(_) => true,
+            Self::Rejected { kind, .. } => !matches!(
+                kind,
+                Rejection::TypeUnavailable
+                    | Rejection::FirstPrimaryUnreachable
+                    | Rejection::TokenUnusable
+                    | Rejection::TokenReused
+                    | Rejection::TooFewReplicas
+                    | Rejection::TooFewPrimaries
+                    | Rejection::ReadDeadline
+            ),
+            _ => false,
+        }
     }
 }

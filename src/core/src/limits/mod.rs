@@ -20,6 +20,7 @@ pub mod reads;
 pub mod resolving;
 pub mod scans;
 pub mod silences;
+pub mod tokens;
 pub mod transport;
 pub mod versions;
 pub mod writes;

@@ -8,6 +8,7 @@
 use crate::bucket::Ack;
 use crate::causality::object::{ClockHash, Object};
 use crate::coordinator::feed::query::{FeedQuery, JournalAnswer};
+use crate::coordinator::put::offer::{Offer, OfferRefusal};
 use crate::coordinator::replica_slot::Standing;
 use crate::coordinator::request::{PutError, PutReply, PutRequest};
 use crate::coordinator::scan::query::{ScanAnswer, ScanQuery};
@@ -60,6 +61,13 @@ pub enum Message {
         passes_on: bool,
         /// The sender has kept the write as a hint.
         is_from_hint: bool,
+        /// The sender has not stored the object, and the receiver does so only on these terms.
+        offer: Option<Box<Offer>>,
+    },
+    /// A refusal takes the place of the `WriteReply`. Without one, the offer is accepted, and the `WriteReply` follows the sync.
+    OfferReply {
+        request_id: RequestId,
+        refusal: Option<Box<OfferRefusal>>,
     },
     WriteReply {
         request_id: RequestId,
@@ -190,7 +198,7 @@ impl Message {
             Self::Read { key, .. } | Self::Write { key, .. } => Some(key),
             Self::Forward { request, .. } => Some(&request.key),
             Self::ReadReply { .. } | Self::WriteReply { .. } | Self::ForwardReply { .. } => None,
-            Self::List { .. } | Self::ListReply { .. } => None,
+            Self::List { .. } | Self::ListReply { .. } | Self::OfferReply { .. } => None,
             Self::Scan { .. } | Self::ScanReply { .. } => None,
             Self::Feed { .. } | Self::FeedReply { .. } | Self::FeedChanged { .. } => None,
             Self::Repair { .. } | Self::Repaired { .. } => None,
@@ -208,6 +216,7 @@ impl Message {
             Self::Scan { request_id, .. } | Self::ScanReply { request_id, .. } => *request_id,
             Self::Feed { request_id, .. } | Self::FeedReply { request_id, .. } => *request_id,
             Self::ReadMatch { request_id } | Self::FeedChanged { request_id, .. } => *request_id,
+            Self::OfferReply { request_id, .. } => *request_id,
             Self::Ping { request_id } | Self::Pong { request_id, .. } => *request_id,
         }
     }
@@ -287,6 +296,7 @@ impl Message {
             Self::ReadReply { .. } | Self::WriteReply { .. } | Self::ForwardReply { .. } => None,
             Self::Repaired { .. } | Self::FeedReply { .. } | Self::FeedChanged { .. } => None,
             Self::ListReply { .. } | Self::ScanReply { .. } | Self::ReadMatch { .. } => None,
+            Self::OfferReply { .. } => None,
             Self::Ping { .. } | Self::Pong { .. } => None, // The next probe will tell.
         }
     }
@@ -337,6 +347,10 @@ impl Message {
                 let kept = replaced.iter().flat_map(|replaced| &replaced.inputs);
                 object.size_bytes() + kept.map(|version| version.size_bytes()).sum::<usize>()
             }
+            Self::OfferReply {
+                refusal: Some(refusal),
+                ..
+            } => refusal.object.size_bytes(),
             Self::Forward { request, .. } => request.version.size_bytes(),
             Self::ForwardReply {
                 outcome: Ok(reply), ..

@@ -8,6 +8,7 @@
 pub mod activity;
 mod background;
 mod context;
+mod decider;
 pub mod effect;
 pub mod event;
 mod feed_replica;

@@ -15,7 +15,6 @@ use crate::coordinator::scan::query::{PartAnswer, ScanAnswer, ScanQuery};
 use crate::names::{BucketName, Key, NodeId, RequestId};
 use crate::replica::key_range::{KeyRange, Listed};
 use crate::replica::layout::{ReplicaRole, object_key};
-use crate::replica::record::MergeLogEntry;
 use crate::replica::span_read::SpanRead;
 use crate::ring::partition::PartitionId;
 use crate::ring::refill::Holding;
@@ -64,6 +63,7 @@ pub fn serve(cx: &mut ShardContext, from: NodeId, message: Message) -> Option<Re
             is_new,
             passes_on,
             is_from_hint,
+            offer: None,
         } => {
             if is_from_hint {
                 cx.hint_inflow.on_hint(cx.now.monotonic);
@@ -71,13 +71,10 @@ pub fn serve(cx: &mut ShardContext, from: NodeId, message: Message) -> Option<Re
             }
             let copy = passes_on.then(|| object.clone());
             let call = ReplicaCall::new(cx, &from, hint_for, placement_version);
-            let outcome = if call.is_shed {
-                Err(ReplicaFailure::Overloaded)
-            } else if !cx.store.room().takes(!is_new) {
-                Err(ReplicaFailure::Full)
-            } else {
-                call.write(cx, &key, object, &replaced)
-            };
+            let outcome = call.check_writable(cx, &key, is_new).and_then(|()| {
+                cx.write(&call.role, &key, object, &replaced)
+                    .map_err(storage_failure)
+            });
             let copy = copy.filter(|_| outcome.is_ok());
             cx.outbox.acknowledge(
                 from,
@@ -123,6 +120,18 @@ pub fn serve(cx: &mut ShardContext, from: NodeId, message: Message) -> Option<Re
         _ => {}
     }
     None
+}
+
+/// Whether this node would take a write for its own copy of a key.
+pub fn takes_write(
+    cx: &ShardContext,
+    from: &NodeId,
+    key: &Key,
+    placement_version: u64,
+    is_new: bool,
+) -> bool {
+    let call = ReplicaCall::new(cx, from, None, placement_version);
+    call.check_writable(cx, key, is_new).is_ok()
 }
 
 pub fn reply(cx: &mut ShardContext, to: NodeId, message: Message) {
@@ -400,13 +409,18 @@ impl ReplicaCall {
         Ok(listed)
     }
 
-    fn write(
+    fn check_writable(
         &self,
-        cx: &mut ShardContext,
+        cx: &ShardContext,
         key: &Key,
-        object: Object,
-        replaced: &[MergeLogEntry],
+        is_new: bool,
     ) -> Result<(), ReplicaFailure> {
+        if self.is_shed {
+            return Err(ReplicaFailure::Overloaded);
+        }
+        if !cx.store.room().takes(!is_new) {
+            return Err(ReplicaFailure::Full);
+        }
         let is_kept = match self.role {
             ReplicaRole::Home => {
                 let (partition, bucket) = (cx.view.partition_of(key), key.bucket());
@@ -417,11 +431,7 @@ impl ReplicaCall {
                 !cx.view.has_left() && (cx.view.takes_part() || self.their_view.is_gt())
             }
         };
-        if !is_kept {
-            return Err(ReplicaFailure::NotKept);
-        }
-        cx.write(&self.role, key, object, replaced)
-            .map_err(storage_failure)
+        is_kept.then_some(()).ok_or(ReplicaFailure::NotKept)
     }
 
     fn check_readable(&self, cx: &ShardContext, bucket: &BucketName) -> Result<(), ReplicaFailure> {

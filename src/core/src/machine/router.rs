@@ -12,6 +12,7 @@ use super::background::tree_reads;
 use super::context::ShardContext;
 use super::context::disk_queue::DeferredWork;
 use super::context::in_flight::InFlightKind;
+use super::decider;
 use super::effect::Effect;
 use super::event::Event;
 use super::feed_replica;
@@ -513,6 +514,14 @@ impl Router {
     fn handle(&mut self, cx: &mut ShardContext, from: NodeId, message: Message) {
         let hints = &mut self.background.hints;
         match message {
+            Message::Write {
+                offer: Some(_),
+                ref key,
+                ..
+            } => {
+                let has_own_offer = self.requests.has_ordered_offer(key);
+                decider::serve(cx, from, message, has_own_offer)
+            }
             Message::Read { .. }
             | Message::Write { .. }
             | Message::List { .. }
@@ -538,6 +547,7 @@ impl Router {
             | Message::FeedReply { .. }
             | Message::FeedChanged { .. }
             | Message::WriteReply { .. }
+            | Message::OfferReply { .. }
             | Message::ListReply { .. }
             | Message::ScanReply { .. }
             | Message::Forward { .. }

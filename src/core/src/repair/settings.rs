@@ -5,6 +5,7 @@
 //! Invariant: a shard receives its share and all its times here, and nowhere else.
 
 use super::schedule::ShardShare;
+use crate::limits::tokens::TOKENS_MAX;
 use crate::limits::{
     ANTI_ENTROPY_INTERVAL_MS_DEFAULT, FALLBACK_AFTER_MS, FOREGROUND_P99_MS_DEFAULT, HINT_BYTES_MAX,
     HINT_RETRY_MS, HINT_WINDOW, HINTS_MAX, PROBE_MS, REAP_INTERVAL_MS_DEFAULT, SUSPECT_MS,
@@ -16,6 +17,10 @@ use crate::limits::{
 pub struct RepairSettings {
     /// Which partitions are this shard's.
     pub share: ShardShare,
+    /// The name of this process in write tokens; 0: it decides none.
+    pub process: u64,
+    /// Write tokens that are remembered.
+    pub tokens_max: usize,
     /// How long a suspected peer has to show that it can be reached.
     pub suspect_ms: u64,
     /// The interval between two probes of a peer that is down.
@@ -29,6 +34,8 @@ pub struct RepairSettings {
     /// A put is forwarded only to a primary that has answered within this time, and others are probed first. 0: to any, and no
     /// peer is doubted before it is suspected.
     pub sign_of_life_ms: u64,
+    /// A write with a token leaves a doubted primary even if it has a condition or a validator.
+    pub conditions_leave_silent_primary: bool,
     /// Hints that are kept.
     pub hints_max: usize,
     /// Bytes of all hints that are kept.
@@ -53,12 +60,15 @@ impl Default for RepairSettings {
     fn default() -> Self {
         Self {
             share: ShardShare::ALL,
+            process: 0,
+            tokens_max: TOKENS_MAX,
             suspect_ms: SUSPECT_MS,
             probe_ms: PROBE_MS,
             fallback_after_ms: FALLBACK_AFTER_MS,
             hedge_after_ms: 0,
             first_contact_ms: 0,
             sign_of_life_ms: 0,
+            conditions_leave_silent_primary: false,
             hints_max: HINTS_MAX,
             hint_bytes_max: HINT_BYTES_MAX,
             hint_retry_ms: HINT_RETRY_MS,

@@ -5,7 +5,7 @@
 use super::candidates::is_worn;
 use super::layout::ReplicaRole;
 use super::pending_write::{Coordinated, MergeInputs, PendingWrite};
-use super::record::{Arrival, Record};
+use super::record::{Arrival, MergeLogEntry, Record};
 use super::refusal::CoordinateError;
 use super::storage::{Storage, StorageError};
 use super::store::ReplicaStore;
@@ -49,6 +49,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         });
         let is_usable = |last: &Dot| {
             self.actors.owns(last.actor)
+                && self.last_offered(last.actor) == 0
                 && known.count_of(last.actor) == last.counter
                 && last.counter < u64::from(u32::MAX) // Leaves room for a range of counters for each dot.
         };
@@ -73,6 +74,43 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         mut record: Record,
         write: PendingWrite,
     ) -> Result<Coordinated, CoordinateError> {
+        let has_merges = write.merge.is_some() || write.further.iter().any(|it| it.merge.is_some());
+        self.guard().check_open(place, partition, key)?;
+        let counted = self.count(place, (partition, key), &record.object, has_merges)?;
+        let before = if is_worn(&record.object) {
+            record.object.clone()
+        } else {
+            Object::default()
+        };
+        record.header.take_if(|actor| self.last_offered(*actor) > 0);
+        let (dot, replaced) = self.add_version(place, partition, key, &mut record, write)?;
+        self.attestations
+            .on_changed(partition, key, &before, &record.object);
+        let merges = (replaced.clone(), Arrival::Sent);
+        self.store(place, partition, key, &record, merges, counted.as_ref())
+            .map_err(|error| match error {
+                StorageError::Failed(why) | StorageError::Full(why) => {
+                    CoordinateError::MaybeStored(why)
+                }
+                error => error.into(),
+            })?;
+        self.note(counted, partition, key, &record);
+        Ok(Coordinated {
+            dot,
+            object: record.object,
+            replaced,
+        })
+    }
+
+    /// Gives a write its dot in a record, which the caller stores or offers. Also returns the entries for the merge log.
+    pub(super) fn add_version(
+        &mut self,
+        place: &ReplicaRole,
+        partition: PartitionId,
+        key: &Key,
+        record: &mut Record,
+        write: PendingWrite,
+    ) -> Result<(Dot, Vec<MergeLogEntry>), CoordinateError> {
         let PendingWrite {
             mut context,
             mut version,
@@ -85,20 +123,12 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             keeps_expired,
         } = write;
         let is_unmerge = !originals.is_empty();
-        let has_merges = merge.is_some() || further.iter().any(|it| it.merge.is_some());
-        self.guard().check_open(place, partition, key)?;
-        let counted = self.count(place, (partition, key), &record.object, has_merges)?;
-        let before = if is_worn(&record.object) {
-            record.object.clone()
-        } else {
-            Object::default()
-        };
         if let ReplicaRole::Hint(_) = place {
             let known = self.known(partition, key)?;
-            self.forget_overtaken_header(&mut record, |actor| known.count_of(actor));
+            self.forget_overtaken_header(record, |actor| known.count_of(actor));
             record.object.sync(known);
         }
-        self.forget_overtaken_header(&mut record, |actor| context.count_of(actor));
+        self.forget_overtaken_header(record, |actor| context.count_of(actor));
         // A merge has taken in what it replaces, so a stand-in that has arrived meanwhile stays beside it.
         if !is_unmerge && version.merged_by.is_none() {
             context = record.object.replaced_by(&context);
@@ -106,7 +136,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         let size_before = record.object.size_bytes();
         let receipts = covered_receipts(&record.object, &context);
         record.object.discard(&context);
-        self.retirements.keep_out(place, key, &mut record);
+        self.retirements.keep_out(place, key, record);
         if !keeps_expired {
             self.forget_own_expired(&mut record.object);
         }
@@ -179,22 +209,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             return Err(CoordinateError::TooManyActors { found });
         }
         record.object.cache_encoding();
-        self.attestations
-            .on_changed(partition, key, &before, &record.object);
-        let merges = (replaced.clone(), Arrival::Sent);
-        self.store(place, partition, key, &record, merges, counted.as_ref())
-            .map_err(|error| match error {
-                StorageError::Failed(why) | StorageError::Full(why) => {
-                    CoordinateError::MaybeStored(why)
-                }
-                error => error.into(),
-            })?;
-        self.note(counted, partition, key, &record);
-        Ok(Coordinated {
-            dot,
-            object: record.object,
-            replaced,
-        })
+        Ok((dot, replaced))
     }
 
     /// Drops expired versions that this process wrote: the same clock, not adjusted since, set the expiry and shows that it has

@@ -30,6 +30,7 @@ pub mod listing;
 pub mod merge_ages;
 pub mod merge_expiry;
 pub mod merge_log;
+mod offered;
 pub mod only_copies;
 mod pending_write;
 mod probes;

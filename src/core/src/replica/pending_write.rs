@@ -82,3 +82,10 @@ impl MergeInputs {
         }
     }
 }
+
+/// The open offers under one actor.
+#[derive(Debug, Default)]
+pub(super) struct OfferedDots {
+    pub open: usize,
+    pub last_counter: u64,
+}

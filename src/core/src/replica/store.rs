@@ -16,6 +16,7 @@ use super::fingerprint::{TreeUpdate, fingerprint};
 use super::hint_index::HintIndex;
 use super::layout::ReplicaRole;
 use super::merge_ages::MergeAges;
+use super::pending_write::OfferedDots;
 pub use super::pending_write::{Coordinated, MergeInputs, PendingWrite, StandIn};
 use super::record::{Arrival, MergeLogEntry, Presence, Record};
 pub use super::refusal::{CoordinateError, WriteError};
@@ -65,6 +66,7 @@ pub(super) struct Counted {
 #[derive(Debug)]
 pub struct ReplicaStore<S: ?Sized> {
     pub(super) actors: ActorSource,
+    pub(super) offered: BTreeMap<Actor, OfferedDots>,
     pub(super) counters: ReplicaCounters,
     pub(super) damage: DamagedRecords,
     pub(super) hint_index: HintIndex,
@@ -99,6 +101,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             storage: ShardDisk::new(storage),
             merging: RefCell::default(),
             actors: ActorSource::new(incarnation),
+            offered: BTreeMap::new(),
             counters: ReplicaCounters::default(),
             damage: DamagedRecords::default(),
             changes: Vec::new(),
@@ -259,7 +262,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         self.merge(
             place,
             (partition, key),
-            incoming,
+            (incoming, None),
             replaced,
             Arrival::Sent,
             Presence::Unknown,
@@ -279,18 +282,19 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         self.merge(
             &ReplicaRole::Home,
             (partition, key),
-            incoming,
+            (incoming, None),
             replaced,
             arrival,
             presence,
         )
     }
 
-    fn merge(
+    /// `offered_by` is the actor under which this node has offered the object.
+    pub(super) fn merge(
         &mut self,
         place: &ReplicaRole,
         (partition, key): (PartitionId, &Key),
-        incoming: Object,
+        (incoming, offered_by): (Object, Option<Actor>),
         replaced: &[MergeLogEntry],
         arrival: Arrival,
         presence: Presence,
@@ -303,13 +307,18 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         self.forget_overtaken_header(&mut record, |actor| incoming.count_of(actor));
         let before = record.clone();
         record.object.sync(incoming);
+        let is_current =
+            |actor: &Actor| record.object.count_of(*actor) <= self.last_offered(*actor);
+        record.header = offered_by.filter(is_current).or(record.header);
         self.retirements.keep_out(place, key, &mut record);
         let fresh = self.not_retained(partition, key, replaced, arrival)?;
         if record == before && fresh.is_empty() {
             return Ok(false);
         }
-        self.guard
-            .check_reserve(&before.object, &record.object, &fresh)?;
+        if offered_by.is_none() {
+            self.guard
+                .check_reserve(&before.object, &record.object, &fresh)?;
+        }
         check_readable(&record.object)?;
         record.object.cache_encoding();
         let mut counted = self.count(place, (partition, key), &before.object, !fresh.is_empty())?;
@@ -331,7 +340,12 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         named: impl Fn(Actor) -> u64,
     ) {
         let Some(actor) = record.header else { return };
-        if self.actors.owns(actor) && named(actor) > record.object.count_of(actor) {
+        let named = named(actor);
+        // A peer may pass an offer on before this node hears that it was accepted.
+        if named > record.object.count_of(actor)
+            && self.actors.owns(actor)
+            && named > self.last_offered(actor)
+        {
             record.header = None;
             self.counters.amnesia_detected += 1;
         }

@@ -229,6 +229,20 @@ impl History {
         self.check_dropped(stored);
     }
 
+    /// A peer has stored an offer, whose object is `offered.after`.
+    pub fn on_offer_stored(&mut self, offered: &Stored<'_>, dot: Dot) {
+        let version = offered
+            .after
+            .version(dot)
+            .expect("an offer holds its write");
+        self.register(offered, dot, version);
+        let history = &mut self.keys[offered.key];
+        let place = history.places[&dot];
+        if offered.attempt.is_some_and(|put| self.attempts[put].sweeps) {
+            history.writes[place].past.join(&history.buried[&place]);
+        }
+    }
+
     /// The disk of a node has synced a record.
     pub fn on_synced(&mut self, node: usize, key: usize, object: &Object) {
         learn(&mut self.keys[key].synced[node], object);

@@ -42,6 +42,7 @@ mod scrubs;
 mod sick;
 mod slips;
 mod stored;
+mod tokens;
 mod versions;
 mod views;
 mod world;

@@ -45,6 +45,8 @@ pub enum Mutant {
     ForgetsContexts,
     /// A forwarded put is handed to its coordinator twice as if it were two.
     ForwardsTwice,
+    /// A repeat has another token than the first attempt.
+    RepeatsWithAnotherToken,
     /// A hint that is handed over is deleted before its home has it.
     ConfirmsHintsUnseen,
     /// A write for another zone is confirmed, and never arrives.

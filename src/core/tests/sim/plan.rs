@@ -87,6 +87,8 @@ pub struct Plan {
     pub zones: usize,
     /// All clients are in the first zone.
     pub asks_one_zone: bool,
+    /// Most puts carry a token, and are repeated.
+    pub has_tokens: bool,
     /// Nodes come and go, and gossip.
     pub changes_members: bool,
     /// Nodes remember each other's disks; needs `changes_members`.
@@ -160,6 +162,7 @@ impl Plan {
             founders: nodes.len(),
             zones: 0,
             asks_one_zone: false,
+            has_tokens: false,
             changes_members: false,
             guards_disks: false,
             has_clean_stops: false,

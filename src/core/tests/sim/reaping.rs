@@ -210,6 +210,15 @@ fn deleted_keys_go_from_every_disk_and_no_law_breaks() {
 }
 
 #[test]
+fn deleted_keys_go_and_stay_deleted_although_writes_are_repeated() {
+    for seed in super::survey(super::suite::size(SEEDS * 5)) {
+        let mut plan = plan(seed);
+        plan.add_tokens();
+        run(plan, Mutant::None).0.assert_lawful(seed);
+    }
+}
+
+#[test]
 fn tombstones_that_go_by_age_alone_are_caught() {
     let mut found = BTreeSet::new();
     for seed in 0..super::MUTANT_SEEDS {

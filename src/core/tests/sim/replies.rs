@@ -5,7 +5,7 @@
 
 use super::clients::{Pending, Token};
 use super::guests;
-use super::history::{Check, Fate, Told};
+use super::history::{Check, Told};
 use super::marks::Marks;
 use super::mutant::{Mutant, widened};
 use super::plan::Manners;
@@ -62,17 +62,13 @@ impl World {
         let attempt = pending.attempt.expect("puts are answered as puts");
         match outcome {
             Ok(reply) => self.on_acknowledged(&pending, attempt, &reply),
-            Err(PutError::Unknown { .. } | PutError::Unheard { .. })
-                if self.mutant != Mutant::DeniesStoring =>
-            {
-                self.history.attempts[attempt].fate = Fate::Unknown;
-            }
-            Err(_) => self.history.attempts[attempt].fate = Fate::NotStored,
+            Err(error) => self.on_failed(attempt, Some(&error)),
         }
         self.think(&pending);
     }
 
     fn on_acknowledged(&mut self, pending: &Pending, attempt: usize, reply: &PutReply) {
+        self.check_unspent(attempt);
         self.check_zones(attempt, reply);
         let told = Told {
             replicas: reply.replicas_answered,
@@ -135,7 +131,7 @@ impl World {
         for id in broken {
             let pending = self.clients.pending.remove(&id).expect("just found");
             if let Some(attempt) = pending.attempt {
-                self.history.attempts[attempt].fate = Fate::Unknown;
+                self.on_failed(attempt, None);
             }
             self.think(&pending);
         }

@@ -114,7 +114,7 @@ impl World {
                     must_see: None,
                 };
                 let id = self.clients.open(pending);
-                let request = PutRequest {
+                let mut request = PutRequest {
                     options: WriteOptions {
                         w,
                         pw,
@@ -124,6 +124,7 @@ impl World {
                     },
                     ..PutRequest::new(name, context, version(attempt, delete))
                 };
+                self.add_token(node, attempt, &mut request);
                 let request = Box::new(request);
                 let event = Event::Put {
                     client: id,

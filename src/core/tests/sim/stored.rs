@@ -48,6 +48,7 @@ impl World {
             let what = format!("n{node} stores a record of key {key} that cannot be read");
             return self.history.accuse(Check::Lost, what);
         };
+        self.register_offers(node, key, &after.object);
         let before = applied.before.get(place).cloned();
         let before = before.and_then(|bytes| Record::decode(bytes).ok());
         let mut before = before.unwrap_or_default().object;

@@ -67,6 +67,7 @@ pub struct World {
     pub feed_wakes: Vec<FeedWake>,
     pub feed_reply: Option<Result<Box<FeedPage>, GetError>>,
     pub slips: super::slips::Slips,
+    pub tokens: super::tokens::Tokens,
     pub history: History,
     stepping: Stepping,
 }
@@ -82,6 +83,10 @@ pub enum Cue {
     },
     Act {
         client: usize,
+    },
+    /// A put with a token is sent again.
+    Repeat {
+        attempt: usize,
     },
     Strike,
     /// The members are to change.
@@ -203,6 +208,7 @@ impl World {
             feed_reply: None,
             feed_wakes: Vec::new(),
             slips: Default::default(),
+            tokens: Default::default(),
             history: History::new(
                 plan.nodes.len(),
                 (0..plan.keys.len())
@@ -245,6 +251,9 @@ impl World {
             Mutant::ReusesIncarnation => node as u64,
             _ => self.cluster.rng.next_u64(),
         };
+        if self.setup.plan.has_tokens && self.cluster.nodes[node].life > 0 {
+            self.cluster.nodes[node].clocks.skew_ms -= (incarnation % 3 * 1_500) as i64;
+        }
         let (placement, buckets) = self.view_at_start(node);
         self.prepare_checkpoints(node);
         let startup = Startup {
@@ -301,6 +310,7 @@ impl Scenario for World {
             Cue::Crash { node, life } if life == self.cluster.nodes[node].life => self.crash(node),
             Cue::Crash { .. } => {}
             Cue::Act { client } => self.act(client),
+            Cue::Repeat { attempt } => self.repeat(attempt),
             Cue::Strike | Cue::Reshape | Cue::Requorum | Cue::Rebind if self.is_at_peace => {}
             Cue::Reshape | Cue::Requorum if self.is_scripted => {}
             Cue::Strike => self.strike(),
@@ -387,6 +397,7 @@ impl Scenario for World {
     }
 
     fn on_send(&mut self, from: usize, _: usize, message: Message) -> Option<Message> {
+        self.note_offer(from, &message);
         if let Message::Forward {
             request_id,
             request,

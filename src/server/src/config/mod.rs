@@ -186,6 +186,9 @@ pub struct Config {
     /// How long a get waits for R replicas before it asks the others; 0: it asks all at once.
     #[serde(default, with = "duration")]
     pub hedge_after: Duration,
+    /// Conditional and validated writes do not wait until a silent primary counts as down. All their writers must send tokens.
+    #[serde(default)]
+    pub conditions_leave_silent_primary: bool,
     /// The time before a hint that was not taken is offered again; doubled with each failure.
     #[serde(default = "defaults::hint_retry", with = "duration")]
     pub hint_retry: Duration,
@@ -283,6 +286,7 @@ impl Config {
             probe: defaults::probe(),
             fallback_after: defaults::fallback_after(),
             hedge_after: Duration::ZERO,
+            conditions_leave_silent_primary: false,
             hint_retry: defaults::hint_retry(),
             hints_max: defaults::hints_max(),
             hint_bytes_max: defaults::hint_bytes_max(),
@@ -589,6 +593,7 @@ impl Config {
             hedge_after_ms: milliseconds(self.hedge_after),
             first_contact_ms: FIRST_CONTACT_MS,
             sign_of_life_ms: SIGN_OF_LIFE_MS,
+            conditions_leave_silent_primary: self.conditions_leave_silent_primary,
             hints_max: self.hints_max,
             hint_bytes_max: self.hint_bytes_per_shard(share.shards),
             hint_retry_ms: milliseconds(self.hint_retry),

@@ -12,6 +12,7 @@ use super::preconditions::Preconditions;
 use super::prefer;
 use super::problem::Problem;
 use super::target::{Addressed, QueryString};
+use super::write_token;
 use crate::reason::Reason;
 use crate::status;
 use axum::response::{IntoResponse as _, Response};
@@ -51,6 +52,7 @@ struct SaveShape {
         ("Prefer" = Option<String>, Header, nullable = false, description = "`return=minimal` leaves the view out of the response, whose context then covers nothing, or the `to` of a save"),
         ("If-Match" = Option<String>, Header, nullable = false, description = "Fails with 412 unless the key is as this ETag says; `*`: unless it has a value"),
         ("If-None-Match" = Option<String>, Header, nullable = false, description = "`*`: fails with 412 if the key has a value"),
+        ("Rejoin-Write-Token" = Option<String>, Header, nullable = false, description = "A token from `write-tokens`. Of all requests with it, at most one is stored"),
     ),
     request_body(content = Object, content_type = "application/json", description = "The operation, in the format of the bucket's type"),
     responses(
@@ -80,7 +82,8 @@ pub async fn apply(
     let mut guard = Preconditions::new(&asked, &addressed)
         .with_quorum(query.quorum)
         .for_put(&mut call, &HeaderMap::new(), &addressed)
-        .await?;
+        .await
+        .map_err(|error| write_token::unsettled(&asked, error))?;
     let has_tag = !guard.context.is_empty();
     if let Some(text) = asked.get(headers::CONTEXT).filter(|_| !has_tag) {
         let decoded = text
@@ -96,6 +99,7 @@ pub async fn apply(
         request_id: headers::request_id(&asked)?,
         ttl_ms: query.ttl_ms()?,
         omit_value: is_minimal,
+        write_token: write_token::of(&asked)?,
         condition: guard.condition.into(),
         context: guard.context,
         ..proto::ApplyRequest::default().with_options(query.options())

@@ -15,6 +15,7 @@ use tonic::Status;
 
 pub const CONTEXT: &str = "rejoin-context";
 pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
+pub const WRITE_TOKEN: &str = "rejoin-write-token";
 const METADATA: &str = "rejoin-metadata";
 /// What the header of metadata escapes: all but the unreserved characters of a URL.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC

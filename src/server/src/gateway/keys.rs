@@ -15,6 +15,7 @@ use super::prefer;
 use super::problem::Problem;
 use super::target::{Addressed, QueryString};
 use super::write_options::{AckJson, with_write_options};
+use super::write_token;
 use crate::reason::Reason;
 use crate::status;
 use axum::body::Body;
@@ -196,6 +197,7 @@ impl WriteQuery {
         ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "Up to 128 bytes that name this put, so that a repetition stores nothing new"),
         ("Rejoin-Metadata" = Option<String>, Header, nullable = false, description = "`name=value&name=value`, percent-encoded"),
         ("Prefer" = Option<String>, Header, nullable = false, description = "`return=minimal` leaves `merged` out of the response"),
+        ("Rejoin-Write-Token" = Option<String>, Header, nullable = false, description = "A token from `write-tokens`. Of all requests with it, at most one is stored"),
     ),
     request_body(content = String, content_type = "application/octet-stream", description = "The value, of any content type"),
     responses((status = 200, description = "W replicas have the value", body = PutJson, headers(
@@ -222,7 +224,10 @@ pub async fn put(
         check_length(&mut call, &addressed.bucket, length).await?;
     }
     let preconditions = Preconditions::new(&asked, &addressed).with_quorum(query.quorum);
-    let guard = preconditions.for_put(&mut call, &asked, &addressed).await?;
+    let guard = preconditions
+        .for_put(&mut call, &asked, &addressed)
+        .await
+        .map_err(|error| write_token::unsettled(&asked, error))?;
     let request = proto::PutRequest {
         bucket: addressed.bucket.clone(),
         key: addressed.key.clone(),
@@ -233,6 +238,7 @@ pub async fn put(
         condition: guard.condition.into(),
         request_id,
         omit_value: is_minimal,
+        write_token: write_token::of(&asked)?,
         ..proto::PutRequest::default().with_options(query.options())
     };
     let (report, reported) = oneshot::channel();
@@ -313,6 +319,7 @@ struct DeleteJson {
         ("Rejoin-Context" = Option<String>, Header, nullable = false, description = "The context of the previous get or put"),
         ("If-Match" = Option<String>, Header, nullable = false, description = "One ETag is the same as a context, unless `strict` is set. A list or `*` fails with 412 if it does not match"),
         ("If-None-Match" = Option<String>, Header, nullable = false, description = "ETags; fails with 412 if the value has one of them"),
+        ("Rejoin-Write-Token" = Option<String>, Header, nullable = false, description = "A token from `write-tokens`. Of all requests with it, at most one is stored"),
     ),
     responses((status = 200, description = "W replicas have the delete", body = DeleteJson)),
 )]
@@ -326,13 +333,15 @@ pub async fn delete(
     let guard = Preconditions::new(&asked, &addressed)
         .with_quorum(query.quorum)
         .for_delete(&mut call, &asked, &addressed, is_strict)
-        .await?;
+        .await
+        .map_err(|error| write_token::unsettled(&asked, error))?;
     let request = proto::DeleteRequest {
         bucket: addressed.bucket.clone(),
         key: addressed.key.clone(),
         context: guard.context,
         condition: guard.condition.into(),
         force: query.force.unwrap_or_default(),
+        write_token: write_token::of(&asked)?,
         ..proto::DeleteRequest::default().with_options(query.options())
     };
     let answered: Answered<proto::DeleteResponse> = call.ask("Kv/Delete", request).await?;

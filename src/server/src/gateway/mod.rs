@@ -32,6 +32,7 @@ mod streams;
 mod target;
 mod watch;
 mod write_options;
+mod write_token;
 
 use crate::admission::budget::layer::count_response;
 use crate::admission::connection::Arrived;

@@ -95,7 +95,7 @@ impl IntoResponse for Problem {
 fn http_status(code: Code, reason: &str) -> StatusCode {
     match (code, Reason::from_name(reason)) {
         (_, Some(Reason::ConditionFailed)) => StatusCode::PRECONDITION_FAILED,
-        (_, Some(Reason::RefusedByValidator | Reason::RequestIdReused)) => {
+        (_, Some(Reason::RefusedByValidator | Reason::RequestIdReused | Reason::TokenReused)) => {
             StatusCode::UNPROCESSABLE_ENTITY
         }
         (_, Some(Reason::DiskFull)) => StatusCode::INSUFFICIENT_STORAGE,

@@ -4,7 +4,7 @@
 
 use super::call::Backend;
 use super::ignored::{warning, warning_for};
-use super::{admin, apply, batch, changes, keys, listing, rpc, watch};
+use super::{admin, apply, batch, changes, keys, listing, rpc, watch, write_token};
 use axum::routing::post;
 use serde_json::json;
 use utoipa_axum::router::OpenApiRouter;
@@ -14,6 +14,7 @@ use utoipa_axum::routes;
 pub fn api() -> OpenApiRouter<Backend> {
     let paths = [
         routes!(keys::get, keys::put, apply::apply, keys::delete),
+        routes!(write_token::issue),
         routes!(listing::list),
         routes!(batch::get),
         routes!(batch::put),

@@ -16,6 +16,7 @@ mod unary;
 pub(crate) mod view;
 pub mod watch;
 pub(crate) mod write;
+pub(crate) mod write_token;
 
 use crate::admission::deadline::Deadline;
 use crate::admission::permission::Permission;

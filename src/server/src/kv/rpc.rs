@@ -4,7 +4,7 @@
 
 use super::batch::{BatchItem, Replies, Scale, answer_all};
 use super::watch::{self, WatchEvents};
-use super::{KvService, RequestTimer, listing, preview, unary};
+use super::{KvService, RequestTimer, listing, preview, unary, write_token};
 use crate::admission::budget::{ConnectionBudget, of_unread};
 use crate::admission::deadline::{Deadline, asked_ms, timeout_ms};
 use crate::admission::pauses::Arrival;
@@ -52,6 +52,14 @@ impl Kv for KvService {
         request: Request<proto::ApplyRequest>,
     ) -> Result<Response<proto::ApplyResponse>, Status> {
         unary::serve_request(self, request).await
+    }
+
+    async fn issue_write_token(
+        &self,
+        request: Request<proto::IssueWriteTokenRequest>,
+    ) -> Result<Response<proto::IssueWriteTokenResponse>, Status> {
+        self.check_cluster()?;
+        write_token::issue(&self.node, request.into_inner()).map(Response::new)
     }
 
     async fn preview(

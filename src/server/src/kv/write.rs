@@ -8,7 +8,7 @@ use super::fit::FitCheck;
 use super::{condition, save};
 use crate::admission::deadline::Deadline;
 use crate::admission::permission::Permission;
-use crate::node::{Node, lookup};
+use crate::node::{Node, lookup, token_facts};
 use crate::plugins::host::PluginHost;
 use crate::plugins::{ancestors, upgrades};
 use crate::reason::Reason;
@@ -48,8 +48,9 @@ pub async fn put(
     if omit_value {
         reply.merged = None; // The context of a put never covers what a merge took in.
     }
+    let ring_hash = ring_hash(node, &reply);
     let mut response = wire::encode_put(&key, reply);
-    response.ring_hash = node.ring_hash();
+    response.ring_hash = ring_hash;
     response.warnings.extend(misfit);
     Ok(response)
 }
@@ -85,7 +86,7 @@ pub async fn apply(
         is_save,
         // Also for the replay on a key that has been deleted since, which has no view.
         view_is_later: !omit_value && reply.changed.is_none() && (!is_save || reply.view.is_some()),
-        ring_hash: node.ring_hash(),
+        ring_hash: ring_hash(node, &reply),
         ..wire::encode_apply(&key, reply)
     })
 }
@@ -122,9 +123,14 @@ pub async fn delete(
             .into_iter()
             .chain(others.map(Warning::to_string))
             .collect(),
-        ring_hash: node.ring_hash(),
+        ring_hash: ring_hash(node, &reply),
         ..wire::encode_delete(&key, reply)
     })
+}
+
+/// A client whose token names an earlier process gets another hash than any ring has, so that it asks for the ring again.
+fn ring_hash(node: &Node, reply: &PutReply) -> u64 {
+    node.ring_hash() ^ u64::from(reply.is_token_stale)
 }
 
 /// Fails for an unknown bucket, or else one that is created just now would store the whole operation as a document.
@@ -207,6 +213,11 @@ async fn store(
         return Err(status::invalid(Reason::NotDurable, error));
     }
     lookup::check_zone_terms(node, request.key.bucket(), request.options.zones)?;
+    let token = request.terms.token;
+    if token.is_some() && !token_facts::is_supported(node) {
+        let error = PutError::token_unusable("not all nodes run 0.5.0 or later");
+        return Err(status::of_put(error));
+    }
     if request.is_ordered() && node.membership.peek().cluster_version() < ORDERED_WRITES_SINCE {
         // Boxed, so that other writes have no room for it in their futures.
         request = Box::pin(without_order(node, request, deadline)).await?;
@@ -228,7 +239,10 @@ async fn store(
     {
         message.push_str("; `rejoin plugin upgrade` activates a newer version of this type");
     }
-    Ok(*reply.map_err(|error| lookup::of_put(node, error))?)
+    match reply.map_err(|error| lookup::of_put(node, error)) {
+        Err(error) if token.is_some_and(|it| !it.is_sole) => Err(status::of_repeat(error)),
+        reply => Ok(*reply?),
+    }
 }
 
 /// The write as earlier releases make it: its condition is checked here, and its request id is ignored.

@@ -8,6 +8,7 @@
 
 pub mod lookup;
 pub(crate) mod scrub_status;
+pub mod token_facts;
 pub mod usage;
 pub mod usage_estimate;
 

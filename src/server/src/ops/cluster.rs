@@ -16,6 +16,7 @@ use crate::membership::obstacles::obstacles;
 use crate::membership::rpc as membership;
 use crate::membership::rpc::Observer;
 use crate::node::lookup::properties_of;
+use crate::node::token_facts;
 use crate::node::{Node, usage};
 use crate::plugins::host::PluginHost;
 use crate::runtime::inbox::Input;
@@ -140,8 +141,13 @@ impl Cluster for ClusterService {
                 false => names(&placement.goal(partition, N_MAX)),
             },
         };
+        let mut members = members(&snapshot);
+        for (told, member) in members.iter_mut().zip(placement.members()) {
+            told.process = token_facts::process_of(&self.node, &member.id);
+        }
         Ok(Response::new(proto::RingResponse {
-            members: members(&snapshot),
+            members,
+            token_time_ms: token_facts::time_ms(&self.node),
             partitions: placement.partitions().all().map(owners).collect(),
             ring_hash: placement.hash(),
             partition_count: u32::from(placement.partitions().count()),
@@ -329,6 +335,7 @@ fn members(snapshot: &Snapshot) -> Vec<proto::Member> {
         node: member.id.as_str().to_owned(),
         weight: u32::from(member.weight),
         zone: member.zone.clone(),
+        process: 0,
         address: match snapshot.catalog.node(&member.id) {
             Some(facts) => facts.client_address.clone(),
             None => String::new(),

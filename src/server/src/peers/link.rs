@@ -368,8 +368,11 @@ impl PeerLink {
     }
 
     pub fn on_answer(&self, message: &Message) {
-        if matches!(message, Message::Pong { .. }) {
-            return; // A sick peer sends one beside its reply, with the same id.
+        if matches!(
+            message,
+            Message::Pong { .. } | Message::OfferReply { refusal: None, .. }
+        ) {
+            return; // A peer sends these beside its reply, with the same id.
         }
         let mut state = self.lock();
         if let Some((_, sent)) = state.asked.remove(message.request_id()) {

@@ -18,6 +18,8 @@ pub struct NameHolder(Mutex<NameState>);
 #[derive(Default)]
 struct NameState {
     holder: Option<Holder>,
+    /// The process that has held the name last; 0 if none has.
+    last_process: u64,
     /// The last process that was refused the name, so that it is logged only once.
     refused: Option<u64>,
     /// Limits log lines about the name's holder: a process with the certificate can connect at any rate.
@@ -61,6 +63,11 @@ impl NameHolder {
         process.filter(|process| *process > 0)
     }
 
+    /// The same, also after its streams have ended.
+    pub fn last_process(&self) -> u64 {
+        self.lock().last_process
+    }
+
     /// Claims the node's name for a peer process, for as long as it has an open stream. `is_departed` says whether a disk has
     /// left the cluster: the process of such a disk yields the name.
     pub fn claim(
@@ -95,6 +102,7 @@ impl NameHolder {
                 tracing::warn!(peer = %peer.node, process, displaced, unlisted, "a new process is taking over from another");
             }
         }
+        state.last_process = peer.process;
         let holder = state.holder.get_or_insert_with(|| Holder {
             process: peer.process,
             disk: peer.disk,

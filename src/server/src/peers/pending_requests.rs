@@ -83,7 +83,7 @@ pub fn asked(message: &Message) -> Option<Asked> {
             None
         }
         Message::ListReply { .. } | Message::ScanReply { .. } | Message::ReadMatch { .. } => None,
-        Message::Ping { .. } | Message::Pong { .. } => None,
+        Message::Ping { .. } | Message::Pong { .. } | Message::OfferReply { .. } => None,
     }
 }
 

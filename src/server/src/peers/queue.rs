@@ -167,6 +167,7 @@ mod tests {
             is_new: false,
             passes_on: false,
             is_from_hint: false,
+            offer: None,
         }
     }
 

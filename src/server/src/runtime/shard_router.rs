@@ -499,6 +499,7 @@ mod tests {
             is_new: true,
             passes_on: false,
             is_from_hint: false,
+            offer: None,
         }
     }
 

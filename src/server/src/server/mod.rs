@@ -66,6 +66,7 @@ use rejoin_core::machine::event::Event;
 use rejoin_core::machine::router::Machine;
 use rejoin_core::metadata::facts::Speaks;
 use rejoin_core::repair::schedule::ShardShare;
+use rejoin_core::repair::settings::RepairSettings;
 use rejoin_core::ring::placement::Placement;
 use rejoin_sandbox::library::Library;
 use rejoin_storage::space::Watermark;
@@ -369,7 +370,10 @@ fn start_shards(
         };
         // The shard counts its hints before any request can ask for one.
         let room = watermark.room();
-        let settings = Event::Settings(config.settings(share));
+        let settings = Event::Settings(RepairSettings {
+            process: bootstrap.peers.process(),
+            ..config.settings(share)
+        });
         for event in [settings, Event::Room(room), Event::Tick] {
             machine.step(clock.now(), event, &mut Vec::new());
         }

@@ -223,6 +223,7 @@ fn sent(to: &NodeId, message: &Message) -> Option<String> {
             Some(home) => format!("{to} is asked in the place of {home}"),
             None => format!("{to} is asked"),
         }),
+        Message::Write { offer: Some(_), .. } => Some(format!("{to} is offered the write")),
         Message::Write { hint_for, .. } => Some(match hint_for {
             Some(home) => format!("{to} is sent the write, as a hint for {home}"),
             None => format!("{to} is sent the write"),
@@ -261,6 +262,10 @@ fn answered(from: &NodeId, message: &Message) -> Option<String> {
         Message::WriteReply {
             outcome: Ok(()), ..
         } => Some(format!("{from} has the write")),
+        Message::OfferReply { refusal, .. } => Some(match refusal {
+            None => format!("{from} has accepted the offer"),
+            Some(refusal) => format!("{from} has refused the offer: {:?}", refusal.cause),
+        }),
         Message::ForwardReply { outcome: Ok(_), .. } => Some(format!("{from} has coordinated it")),
         Message::ForwardReply {
             outcome: Err(error),

@@ -5,7 +5,7 @@
 //! Invariant: PR + PW > N and writes are sent one at a time, so no partition or crash excuses a breach.
 
 use super::SKEW_MS;
-use super::message::Message;
+use super::message::{Message, TokenPlan};
 use crate::checker::guarded::{Guard, GuardedHistory, Round, SCRIPT, Shown};
 use crate::checker::guarded_write::{Caller, Store, Verb, Write};
 use crate::harness::{Harness, Node, bound, getting};
@@ -88,7 +88,8 @@ pub async fn work(crowd: Arc<Crowd>, mut rng: StdRng) {
                 deadline_ms: None,
                 ..Write::draw(store, &mut rng)
             };
-            rounds.extend(key.round(write).await);
+            let plan = TokenPlan::draw(&key.bucket, &key.key, &write, &mut rng);
+            rounds.extend(key.round(write, plan).await);
         }
         crowd.history.write(Record::Guarded {
             key: format!("{}/{}", key.bucket, key.key),
@@ -105,28 +106,37 @@ pub async fn work(crowd: Arc<Crowd>, mut rng: StdRng) {
 
 impl GuardedKey<'_> {
     /// None if the write was not sent.
-    async fn round(&mut self, write: Write) -> Option<Round> {
+    async fn round(&mut self, write: Write, plan: Option<TokenPlan>) -> Option<Round> {
         let connection = self.node()?.connection;
-        let reply =
-            match Message::guarded(&self.bucket, &self.key, &write, &self.gets, self.wall_ms()) {
-                Message::Put(mut put) => {
-                    if write.verb == Verb::PutState {
-                        put.value = self.get(true).await?.values.pop()?.value;
-                    }
-                    connection.kv().put(connection.request(put)).await.map(drop)
+        let token = match plan {
+            Some(plan) => {
+                let asked = connection.request(plan.request);
+                let issued = connection.kv().issue_write_token(asked).await.ok()?;
+                (issued.into_inner().write_token, plan.is_sole_attempt)
+            }
+            None => (Bytes::new(), false),
+        };
+        let wall_ms = self.wall_ms();
+        let message = Message::guarded(&self.bucket, &self.key, &write, &self.gets, wall_ms, token);
+        let reply = match message {
+            Message::Put(mut put) => {
+                if write.verb == Verb::PutState {
+                    put.value = self.get(true).await?.values.pop()?.value;
                 }
-                Message::Apply(apply) => connection
-                    .kv()
-                    .apply(connection.request(apply))
-                    .await
-                    .map(drop),
-                Message::Delete(delete) => connection
-                    .kv()
-                    .delete(connection.request(delete))
-                    .await
-                    .map(drop),
-                Message::Get(_) | Message::Scan(_) => unreachable!("it is a write"),
-            };
+                connection.kv().put(connection.request(put)).await.map(drop)
+            }
+            Message::Apply(apply) => connection
+                .kv()
+                .apply(connection.request(apply))
+                .await
+                .map(drop),
+            Message::Delete(delete) => connection
+                .kv()
+                .delete(connection.request(delete))
+                .await
+                .map(drop),
+            Message::Get(_) | Message::Scan(_) => unreachable!("it is a write"),
+        };
         let mut round = Round::default();
         match reply {
             Ok(()) => round.accepted.push(write),
@@ -168,11 +178,14 @@ fn bucket(store: Store) -> String {
     format!("guarded-{store:?}").to_lowercase()
 }
 
+/// Whether this attempt has stored nothing.
 pub fn is_not_stored(status: &Status) -> bool {
     let info = status.get_details_error_info();
     info.is_some_and(|info| {
-        info.metadata
-            .get("outcome")
-            .is_some_and(|outcome| outcome == "not-stored")
+        info.metadata.contains_key("write_token")
+            || info
+                .metadata
+                .get("outcome")
+                .is_some_and(|outcome| outcome == "not-stored")
     })
 }

@@ -8,6 +8,7 @@ use crate::checker::guarded_write::{Verb, Write};
 use crate::checker::request::{Action, Condition, Request};
 use crate::harness::{getting, putting};
 use bytes::Bytes;
+use rand::{Rng, RngExt as _};
 use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeSet;
 
@@ -18,6 +19,26 @@ pub enum Message {
     Delete(proto::DeleteRequest),
     Get(proto::GetRequest),
     Scan(proto::ScanRequest),
+}
+
+/// How a guarded write gets its token, and what it says of earlier attempts. There never is one.
+pub struct TokenPlan {
+    pub request: proto::IssueWriteTokenRequest,
+    pub is_sole_attempt: bool,
+}
+
+impl TokenPlan {
+    /// For half of the writes that wait for more than one replica.
+    pub fn draw(bucket: &str, key: &str, write: &Write, rng: &mut impl Rng) -> Option<Self> {
+        (write.w != Some(1) && rng.random_bool(0.5)).then(|| Self {
+            request: proto::IssueWriteTokenRequest {
+                bucket: bucket.to_owned(),
+                key: key.to_owned().into(),
+                quorum: quorum(write).into(),
+            },
+            is_sole_attempt: rng.random_bool(0.5),
+        })
+    }
 }
 
 impl Message {
@@ -68,24 +89,20 @@ impl Message {
         })
     }
 
-    /// `gets` has the members and the context of each get so far.
+    /// `gets` has the members and the context of each get so far. The token is empty if the write has none.
     pub fn guarded(
         bucket: &str,
         key: &str,
         write: &Write,
         gets: &[(BTreeSet<u32>, Bytes)],
         wall_ms: u64,
+        (write_token, is_sole_attempt): (Bytes, bool),
     ) -> Self {
         let (members, context) = write.basis(gets);
         let ack = match write.is_durable {
             None => proto::Ack::Unspecified,
             Some(false) => proto::Ack::Buffered,
             Some(true) => proto::Ack::Durable,
-        };
-        let quorum = match write.is_local {
-            None => proto::Quorum::Unspecified,
-            Some(false) => proto::Quorum::Global,
-            Some(true) => proto::Quorum::Local,
         };
         macro_rules! with_options {
             ($request:ident { $($field:ident: $value:expr,)* }) => {
@@ -98,9 +115,11 @@ impl Message {
                     pw: write.pw.map(u32::from),
                     dw: write.dw.map(u32::from),
                     ack: ack.into(),
-                    quorum: quorum.into(),
+                    quorum: quorum(write).into(),
                     write_zones: write.write_zones.map(u32::from),
                     require_first_primary: write.requires_first_primary,
+                    write_token,
+                    is_sole_attempt,
                     $($field: $value,)*
                 }
             };
@@ -139,6 +158,14 @@ pub fn changes(combination: &Combination, bucket: &str, key: &str) -> proto::Cha
         bucket: bucket.to_owned(),
         collection: collection.map(|name| name.to_owned().into()),
         ..proto::ChangesRequest::default()
+    }
+}
+
+fn quorum(write: &Write) -> proto::Quorum {
+    match write.is_local {
+        None => proto::Quorum::Unspecified,
+        Some(false) => proto::Quorum::Global,
+        Some(true) => proto::Quorum::Local,
     }
 }
 

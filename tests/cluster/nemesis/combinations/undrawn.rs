@@ -4,7 +4,7 @@
 //!
 //! Invariant: each bucket property, method of `Kv` and field of its requests is either drawn or listed, and never both.
 
-use super::message::{Message, changes};
+use super::message::{Message, TokenPlan, changes};
 use super::{documents, guarded, lists, properties, quorums};
 use crate::checker::combination::{Combination, Plugin};
 use crate::checker::documents::setting::Resolver;
@@ -109,13 +109,15 @@ impl Api {
                 let (_, context) = request.choose_context(Some((0, Bytes::from("seen"))));
                 let context = context.unwrap_or_default();
                 messages.extend(Message::new(plugin, &name, &name, &request, context));
-                messages.push(Message::guarded(
-                    &name,
-                    &name,
-                    &Write::draw(store, &mut rng),
-                    &[],
-                    0,
-                ));
+                let write = Write::draw(store, &mut rng);
+                let mut token = (Bytes::new(), false);
+                if let Some(plan) = TokenPlan::draw(&name, &name, &write, &mut rng) {
+                    methods.insert("Kv.IssueWriteToken".to_owned());
+                    let asked = plan.request.encode_to_vec();
+                    values.extend(fields(self.request_of("IssueWriteToken"), &asked));
+                    token = (Bytes::from("issued"), plan.is_sole_attempt);
+                }
+                messages.push(Message::guarded(&name, &name, &write, &[], 0, token));
             }
         }
         for message in messages {

@@ -3,6 +3,8 @@
 //! Invariant: a reply has `changed` only with the view right after its operation.
 
 use crate::causality::version::Version;
+use crate::codec::{DecodeError, Reader, Writer};
+use crate::limits::CONTENT_TYPE_BYTES_MAX;
 use crate::limits::writes::REMEMBERED_VIEW_BYTES_MAX;
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
@@ -17,7 +19,7 @@ pub struct OwnAnswer {
 }
 
 /// An answer as a receipt keeps it.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FirstAnswer {
     /// None if it is too large to keep. The hash then tells whether the key still shows it.
     value: Option<Box<[u8]>>,
@@ -54,6 +56,29 @@ impl OwnAnswer {
 }
 
 impl FirstAnswer {
+    pub(super) fn encode(&self, writer: &mut Writer) {
+        writer.optional(self.value.as_deref(), |value, writer| writer.bytes(value));
+        writer.fixed(self.hash);
+        writer.bytes(self.content_type.as_bytes());
+        writer.number(self.written_at_ms);
+        writer.optional(self.expires_at_ms, |at, writer| writer.number(at));
+        writer.byte(self.is_changed.into());
+    }
+
+    pub(super) fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
+        let view = |reader: &mut Reader| reader.bytes("a view", REMEMBERED_VIEW_BYTES_MAX);
+        Ok(Self {
+            value: reader.optional(view)?.map(|value| value[..].into()),
+            hash: reader.fixed()?,
+            content_type: reader
+                .text("a content type", CONTENT_TYPE_BYTES_MAX)?
+                .into(),
+            written_at_ms: reader.number()?,
+            expires_at_ms: reader.optional(Reader::number)?,
+            is_changed: reader.byte()? != 0,
+        })
+    }
+
     fn repeat(&self, current: Option<&Version>) -> Option<OwnAnswer> {
         let same = current
             .and_then(Version::bytes)

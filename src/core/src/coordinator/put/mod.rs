@@ -9,7 +9,11 @@
 
 mod answers;
 mod attempt;
-mod offers;
+pub mod backings;
+pub mod ballot;
+mod mixed_kinds;
+pub mod offer;
+pub mod offering;
 mod operations;
 mod outcome;
 mod preparation;
@@ -31,6 +35,8 @@ use crate::names::{ClientId, Millis, NodeId};
 use crate::reconcile::answer::Answer;
 use crate::reconcile::question::{Question, Sender};
 use crate::replica::store::PendingWrite;
+use offer::TokenClaim;
+use offering::{Holdup, Offering};
 use operations::OperationBatch;
 use preparation::Preparation;
 use receipts::RecentReceipts;
@@ -44,6 +50,7 @@ use unmerging::Unmerging;
 pub struct PutCoordinator {
     work: Work,
     replication: Replication,
+    pub offering: Offering,
     /// It had to read the key, and no whole replica answered.
     pub is_unconfirmed: bool,
     /// Its last read was of all primaries, and they answered.
@@ -73,6 +80,7 @@ impl PutCoordinator {
         }
         let guards_outcome = route.properties.guards_outcomes();
         let needs_previous = route.properties.needs_previous();
+        let offering = Offering::new(&write, &route.properties);
         let work = match write.request.terms.kind {
             _ if matches!(write.origin, PutOrigin::Unmerge { .. }) => {
                 Work::Unmerge(Unmerging::new(write, route.properties, me))
@@ -89,6 +97,7 @@ impl PutCoordinator {
         };
         Self {
             work,
+            offering,
             is_unconfirmed: false,
             has_heard_all: false,
             needs_previous,
@@ -192,6 +201,7 @@ impl PutCoordinator {
         Some(Self {
             work: Work::Operations(batch.take_overflow()?),
             replication: self.replication.clone(),
+            offering: self.offering.clone(),
             is_unconfirmed: self.is_unconfirmed,
             has_heard_all: false,
             needs_previous: self.needs_previous,
@@ -200,7 +210,7 @@ impl PutCoordinator {
     }
 
     /// The operations that have failed while the rest of their batch goes on.
-    pub fn take_failures(&mut self) -> Vec<(PutOrigin, PutError)> {
+    pub fn take_failures(&mut self) -> Vec<(ClientWrite, PutError)> {
         match &mut self.work {
             Work::Value(_) | Work::Save(_) | Work::Unmerge(_) => Vec::new(),
             Work::Operations(batch) => batch.take_failures(),
@@ -221,6 +231,9 @@ impl PutCoordinator {
     /// conditional write, the losers wait until a get would show them the winner.
     pub fn holds_turn(&self) -> bool {
         match &self.work {
+            _ if let Some(holdup) = self.offering.holdup => {
+                matches!(holdup, Holdup::Parked(_)) || !self.offering.may_build_on_offers
+            }
             Work::Unmerge(unmerge) => unmerge.is_working(),
             Work::Value(value) if value.is_merging() => true,
             Work::Save(save) if save.is_working() => true,
@@ -346,6 +359,10 @@ impl PutCoordinator {
 
     /// When `on_timer` is due.
     pub fn wakes_at(&self) -> Millis {
+        if let Some(Holdup::Parked(until) | Holdup::Offered(until)) = self.offering.holdup {
+            let first = self.writes().map(|write| write.deadline).min();
+            return first.unwrap_or_default().min(until);
+        }
         let replicas = self.replication.wakes_at(self.deadline());
         match (&self.work, replicas) {
             (Work::Value(_) | Work::Save(_) | Work::Unmerge(_), Some(at)) => at,
@@ -356,6 +373,40 @@ impl PutCoordinator {
                 let times = replicas.into_iter().chain(batch.wakes_at());
                 times.min().unwrap_or(self.deadline())
             }
+        }
+    }
+
+    /// Handles a deadline while it is held up. Returns whether any of its clients still waits.
+    pub fn outlives(&mut self, now: Millis, error: &PutError) -> bool {
+        let is_alive = now < self.deadline();
+        if is_alive && let Work::Operations(batch) = &mut self.work {
+            batch.expire(now, || error.clone());
+        }
+        is_alive
+    }
+
+    /// The writes whose clients wait.
+    pub fn writes(&self) -> impl Iterator<Item = &ClientWrite> {
+        let (single, batch) = match &self.work {
+            Work::Value(value) => (Some(value.write()), None),
+            Work::Save(save) => (Some(save.write()), None),
+            Work::Unmerge(unmerge) => (Some(unmerge.write()), None),
+            Work::Operations(batch) => (None, Some(batch.writes())),
+        };
+        single.into_iter().chain(batch.into_iter().flatten())
+    }
+
+    /// What it claims for its tokens, still without a dot.
+    pub fn claims(&self) -> Vec<TokenClaim> {
+        let claim = |(request, answer): (&PutRequest, Option<_>)| {
+            Some(TokenClaim {
+                answer: answer.map(Box::new),
+                ..TokenClaim::of(request)?
+            })
+        };
+        match &self.work {
+            Work::Operations(batch) => batch.fresh().filter_map(claim).collect(),
+            _ => Vec::from_iter(claim((self.request(), None))),
         }
     }
 

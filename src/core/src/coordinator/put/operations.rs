@@ -6,11 +6,11 @@
 
 use super::answers::{FirstAnswer, OwnAnswer};
 use super::attempt::ApplyAttempt;
-use super::offers::{mixed_offer, takes_offers};
+use super::mixed_kinds::{mixed_offer, takes_offers};
 use super::receipts::RecentReceipts;
 use super::replication::Acknowledgements;
 use super::review::Review;
-use super::step::{ClientWrite, LocalCopy, PutConclusion, PutOrigin, PutStep, ReadPurpose};
+use super::step::{ClientWrite, LocalCopy, PutConclusion, PutStep, ReadPurpose};
 use super::validation::{check_outcome, type_failure, weigh};
 use crate::bucket::{Binding, Properties};
 use crate::causality::context::Context;
@@ -42,7 +42,7 @@ pub struct OperationBatch {
     size_max: usize,
     /// The members beyond that, until the router has queued them again.
     overflow: Vec<Member>,
-    failures: Vec<(PutOrigin, PutError)>,
+    failures: Vec<(ClientWrite, PutError)>,
     /// Since the last member joined.
     has_read_replicas: bool,
     /// When a guest was asked, and until when it is waited for.
@@ -160,6 +160,8 @@ impl OperationBatch {
     /// A repetition of a member stays out, and finds that member's receipt in a later turn.
     pub fn accepts(&self, request: &PutRequest) -> bool {
         let id = &request.terms.request_id;
+        let token = |request: &PutRequest| request.terms.token.map(|it| it.token);
+        let deciders = |request| token(request).map(|it| it.deciders);
         let bytes: usize = self.requests().map(|it| it.version.size_bytes()).sum();
         request.terms.kind == WriteKind::Operation
             && request.terms.condition.is_none()
@@ -169,6 +171,8 @@ impl OperationBatch {
             && bytes + request.version.size_bytes() <= UPDATE_BATCH_BYTES
             && request.options == self.template.options
             && (id.is_empty() || self.requests().all(|it| it.terms.request_id != id))
+            && deciders(request) == deciders(&self.template)
+            && (token(request).is_none() || self.requests().all(|it| token(it) != token(request)))
     }
 
     pub fn join(&mut self, write: ClientWrite) {
@@ -204,8 +208,18 @@ impl OperationBatch {
         })
     }
 
-    pub fn take_failures(&mut self) -> Vec<(PutOrigin, PutError)> {
+    pub fn take_failures(&mut self) -> Vec<(ClientWrite, PutError)> {
         std::mem::take(&mut self.failures)
+    }
+
+    pub fn writes(&self) -> impl Iterator<Item = &ClientWrite> {
+        self.members.iter().map(|member| &member.write)
+    }
+
+    /// The operations that it stores for the first time, with their answers.
+    pub fn fresh(&self) -> impl Iterator<Item = (&PutRequest, Option<FirstAnswer>)> {
+        let fresh = self.members.iter().filter(|it| it.replayed.is_none());
+        fresh.map(|member| (&member.write.request, member.answer.kept()))
     }
 
     pub fn into_writes(self) -> Vec<ClientWrite> {
@@ -249,12 +263,12 @@ impl OperationBatch {
         }
         let (binding, is_exact) = (self.plugin().cloned(), self.properties.is_exact());
         self.fail_where(|member| {
-            member.replayed = local.recent.find(member.tag, local.object)?;
-            if let Some((tag, dot)) = member.tag.zip(member.replayed) {
-                member.first_answer = local.recent.answer(tag, dot);
+            let request = &member.write.request;
+            member.replayed = local.earlier_dot(request)?;
+            if let Some(dot) = member.replayed {
+                member.first_answer = local.first_answer(request, dot);
                 return Ok(());
             }
-            let request = &member.write.request;
             if let Some(condition) = request.terms.condition {
                 member.unmet = condition
                     .check_typed(&request.context, local.object, local.now.wall_ms)
@@ -417,6 +431,7 @@ impl OperationBatch {
                 zones: acks.zones.to_vec(),
                 coordinator: self.me.clone(),
                 warnings: [&shown.warnings, member.warning.as_slice()].concat(),
+                is_token_stale: false,
             }))
         };
         let conclude = |member: &Member| (member.write.origin.clone(), reply(member));
@@ -456,7 +471,7 @@ impl OperationBatch {
         self.members.retain_mut(|member| match check(member) {
             Ok(()) => true,
             Err(error) => {
-                self.failures.push((member.write.origin.clone(), error));
+                self.failures.push((member.write.clone(), error));
                 false
             }
         });

@@ -2,6 +2,7 @@
 //!
 //! Invariant: it has no replica store and sends nothing, so it cannot write.
 
+use super::backings::Backings;
 use super::preparation::Preparation;
 use super::receipts::RecentReceipts;
 use super::saving::Saving;
@@ -112,6 +113,7 @@ impl PutPreview {
                     retained: &[],
                     object: &self.object,
                     recent: &RecentReceipts::default(),
+                    backings: &Backings::default(),
                     now: Now {
                         monotonic: Millis(0),
                         wall_ms: self.wall_ms,
@@ -150,7 +152,11 @@ impl PutPreview {
                 })))
             }
             PutStep::Fail(error) => Err(error),
-            PutStep::Wait | PutStep::Resend(_) | PutStep::Answer | PutStep::Close => {
+            PutStep::Wait
+            | PutStep::StartOver
+            | PutStep::Resend(_)
+            | PutStep::Answer
+            | PutStep::Close => {
                 unreachable!("these steps follow the store, or need a request id")
             }
         }

@@ -22,6 +22,8 @@ pub struct Replication {
     owners: OwnersVersion,
     role: ReplicaRole,
     requests: Vec<ReplicaRequest>,
+    /// They got the write as an offer, and need it again only if they refuse that.
+    offered: Vec<NodeId>,
     /// Zones that must acknowledge; 0: any.
     write_zones: u8,
     /// Those that have, in ascending order.
@@ -67,6 +69,7 @@ impl Replication {
             owners,
             role,
             requests: Vec::new(),
+            offered: Vec::new(),
             write_zones,
             zones: Vec::new(),
             awaits_relay: false,
@@ -115,10 +118,28 @@ impl Replication {
         self.owners = owners;
     }
 
+    /// Whether a primary is among the nodes that get the write.
+    pub fn includes(&self, node: &NodeId) -> bool {
+        self.tracker.asks(node)
+    }
+
+    /// Call it before `on_stored`.
+    pub fn on_offered(&mut self, nodes: Vec<NodeId>) {
+        self.offered = nodes;
+    }
+
+    /// A decider has refused the offer that another has accepted, and gets the write as any replica does.
+    pub fn on_offer_refused(&mut self, from: &NodeId) {
+        let refused = self.offered.extract_if(.., |node| node == from);
+        self.requests
+            .extend(refused.map(|to| ReplicaRequest { to, hint_for: None }));
+    }
+
     /// The local copy has the write; the replica requests name its recipients.
     pub fn on_stored(&mut self, stored: Coordinated, round: WaitRound) {
         debug_assert!(self.sent.is_none(), "a put is stored once");
         self.requests = self.tracker.replica_requests();
+        self.requests.retain(|it| !self.offered.contains(&it.to));
         self.sent = Some(Sent {
             stored,
             round,

@@ -421,6 +421,7 @@ mod tests {
             retained: &[],
             object: &object,
             recent: &RecentReceipts::default(),
+            backings: &Default::default(),
             now: Now {
                 monotonic: Millis(0),
                 wall_ms: 2,

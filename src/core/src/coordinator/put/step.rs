@@ -1,7 +1,9 @@
 //! What passes between a write's coordinator and the router: the request and its route, the local copy, and the steps.
 //!
-//! Data only.
+//! Data only, apart from the search for a request's earlier attempt.
 
+use super::answers::FirstAnswer;
+use super::backings::Backings;
 use super::receipts::RecentReceipts;
 use crate::bucket::Properties;
 use crate::bucket::activation::Blame;
@@ -31,6 +33,8 @@ pub enum PutStep {
     Store(Box<PendingWrite>),
     /// The request was stored before, under this dot: replicate the local copy as it is.
     Resend(Dot),
+    /// Nothing was stored, and what the put has worked out may be outdated: open its writes anew.
+    StartOver,
     /// Enough replicas have it, or an unmerge has nothing to store: call `conclude`.
     Answer,
     Fail(PutError),
@@ -69,7 +73,26 @@ pub struct LocalCopy<'a> {
     /// The merge log, which is read only for an unmerge.
     pub retained: &'a [MergeLogEntry],
     pub recent: &'a RecentReceipts,
+    pub backings: &'a Backings,
     pub now: Now,
+}
+
+impl LocalCopy<'_> {
+    /// The dot under which this request went into the object, if its token or its id shows that it did.
+    pub(super) fn earlier_dot(&self, request: &PutRequest) -> Result<Option<Dot>, PutError> {
+        match self.backings.find(request, self.object)? {
+            None => self.recent.find(request.tag(), self.object),
+            found => Ok(found),
+        }
+    }
+
+    /// What an operation with that dot was told, if that is remembered.
+    pub(super) fn first_answer(&self, request: &PutRequest, dot: Dot) -> Option<Box<FirstAnswer>> {
+        match self.backings.of(request) {
+            Some(backing) => backing.claim.answer.clone(),
+            None => self.recent.answer(request.tag()?, dot),
+        }
+    }
 }
 
 /// The rules of a put, and the nodes that it goes to.

@@ -213,6 +213,7 @@ impl HintDelivery {
             placement_version: cx.view.placement().precedence(),
             is_new: false,
             is_from_hint: true,
+            offer: None,
             passes_on: matches!(&recipients[..], [home] if cx.view.is_relay(&hint.key, home)),
         };
         for to in &recipients {

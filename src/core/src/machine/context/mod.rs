@@ -18,7 +18,9 @@ use super::message::Message;
 use crate::bucket::Policy;
 use crate::causality::dot::Incarnation;
 use crate::causality::object::Object;
+use crate::coordinator::put::backings::Backings;
 use crate::coordinator::quorum::WaitRound;
+use crate::coordinator::request::PutRequest;
 use crate::limits::DEADLINE_MAX_MS;
 use crate::limits::reads::{DISK_WAIT_MS, PUT_DISK_WAIT_MS};
 use crate::names::{Key, Millis, NodeId, Now, RequestId};
@@ -54,6 +56,7 @@ pub struct ShardContext<S: ?Sized = dyn Storage> {
     pub peers: PeerHealth,
     pub vitals: Vitals,
     pub in_flight: RequestTable,
+    pub backings: Backings,
     pub disk_queue: DiskQueue,
     pub outbox: Outbox,
     pub activity: Activity,
@@ -84,6 +87,7 @@ impl<S: Storage> ShardContext<S> {
             vitals: Vitals::default(),
             view,
             in_flight: RequestTable::new(incarnation),
+            backings: Backings::default(),
             disk_queue: DiskQueue::default(),
             outbox: Outbox::new(me),
             activity: Activity::default(),
@@ -106,6 +110,13 @@ impl ShardContext {
             .set_hints_max(settings.hints_max, settings.hint_bytes_max);
         self.rate.configure(&settings, self.view.placement());
         self.in_flight.set_shards(settings.share.shards);
+        self.backings.set_limit(settings.tokens_max);
+    }
+
+    /// Whether this process is among those that a token names.
+    pub fn is_named(&self, deciders: &[u64]) -> bool {
+        let process = self.view.settings().process;
+        process != 0 && deciders.contains(&process)
     }
 
     /// The deadline of a request that starts now.
@@ -201,6 +212,15 @@ impl ShardContext {
         for peer in peers {
             self.peers.on_silence(&self.view, peer, self.now.monotonic);
         }
+    }
+
+    /// Whether a write may be given up at a primary that is only doubted, and go to the next.
+    ///
+    /// That primary could still store a rival without a token, so a guarded write stays unless the operator rules those out.
+    pub fn leaves_doubted(&self, request: &PutRequest) -> bool {
+        request.terms.token.is_some()
+            && !request.options.require_first_primary
+            && (self.view.settings().conditions_leave_silent_primary || !request.is_guarded())
     }
 
     /// Asks a peer for a sign of life, unless one is awaited already.

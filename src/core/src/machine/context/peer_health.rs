@@ -115,7 +115,7 @@ impl PeerHealth {
                 _ => None,
             },
             Message::ForwardReply { outcome: Ok(_), .. } => None,
-            Message::ReadMatch { .. } => None,
+            Message::ReadMatch { .. } | Message::OfferReply { .. } => None,
             Message::Pong { health, .. } => {
                 self.reports.on_pong(from, *health, now);
                 None

@@ -59,6 +59,16 @@ impl Forwards {
         }
     }
 
+    /// Ends the puts that wait at a doubted node, if their clients can repeat them.
+    pub fn on_doubt(&mut self, cx: &mut ShardContext, peer: &NodeId) {
+        let open = self.open.iter();
+        let stuck =
+            open.filter(|(_, it)| it.tried() == Some(peer) && cx.leaves_doubted(&it.request));
+        for id in Vec::from_iter(stuck.map(|(id, _)| *id)) {
+            self.step(cx, id, Forward::on_coordinator_down);
+        }
+    }
+
     /// The puts that wait to learn which primary is ready.
     pub fn held_back(&self) -> Vec<RequestId> {
         self.held_back.keys().copied().collect()
@@ -135,14 +145,15 @@ fn is_ready(cx: &ShardContext, node: &NodeId) -> bool {
 }
 
 /// An ordered write waits until its primary counts as down: beside a slow one, a second coordinator could let two writers win.
-/// Any other put keeps half of its time for a fallback (law 2).
+/// With tokens it need not, because the deciders accept only one of them. Any other put keeps half of its time for a fallback (law 2).
 fn choose(cx: &mut ShardContext, forward: &mut Forward, since: Millis) -> ForwardStep {
     let now = cx.now.monotonic;
     let is_ordered = PutPlan::new(cx, &forward.request).is_ok_and(|plan| plan.is_ordered());
     let waited_ms = now.since(since);
     let is_overdue = !is_ordered && waited_ms >= forward.deadline.since(since) / 2;
+    let leaves_doubted = cx.leaves_doubted(&forward.request);
     let step = forward.choose(|node| {
-        if cx.peers.is_down(node) {
+        if cx.peers.is_down(node) || (leaves_doubted && cx.peers.is_doubted(node)) {
             ProbeState::Lost
         } else if is_ready(cx, node) {
             ProbeState::Ready

@@ -283,6 +283,7 @@ pub fn repair(cx: &mut ShardContext, repair: ReadRepair) {
         is_new: false,
         passes_on: false,
         is_from_hint: false,
+        offer: None,
     };
     for to in repair.stale {
         cx.activity.read_repairs += 1;

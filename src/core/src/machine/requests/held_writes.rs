@@ -1,4 +1,4 @@
-//! Holds new writes back while this node doubts too many peers for their quorum.
+//! Holds new writes back while this node doubts too many peers for their quorum, or for a moment after another attempt was in their way.
 //!
 //! If the node is cut off, a write that it had stored would end with an unknown outcome. One that waits here can still be refused,
 //! and sent to another node.
@@ -8,7 +8,7 @@
 use crate::coordinator::put::step::ClientWrite;
 use crate::machine::context::ShardContext;
 use crate::machine::context::in_flight::InFlightKind;
-use crate::names::RequestId;
+use crate::names::{Millis, RequestId};
 use std::collections::BTreeMap;
 
 /// Each write, and whether this node is its last resort.
@@ -16,8 +16,15 @@ use std::collections::BTreeMap;
 pub struct HeldWrites(BTreeMap<RequestId, (ClientWrite, bool)>);
 
 impl HeldWrites {
-    pub fn hold(&mut self, cx: &mut ShardContext, write: ClientWrite, is_last_resort: bool) {
-        let id = cx.in_flight.open(InFlightKind::HeldWrite, write.deadline);
+    pub fn hold(
+        &mut self,
+        cx: &mut ShardContext,
+        write: ClientWrite,
+        is_last_resort: bool,
+        until: Millis,
+    ) {
+        let until = until.min(write.deadline);
+        let id = cx.in_flight.open(InFlightKind::HeldWrite, until);
         cx.in_flight.hold(id, write.request.version.size_bytes());
         self.0.insert(id, (write, is_last_resort));
     }

@@ -13,8 +13,10 @@ mod heavy_keys;
 mod held_writes;
 mod list;
 mod merge_queue;
+mod open_offers;
 mod put;
 mod put_entry;
+mod put_offer;
 mod put_plan;
 mod put_store;
 mod read_plan;
@@ -164,6 +166,7 @@ impl ClientRequests {
                 Some(InFlightKind::Restore) => self.restores.on_reply(cx, id, &from, outcome),
                 _ => self.puts.on_reply(cx, id, &from, outcome),
             },
+            Message::OfferReply { refusal, .. } => self.puts.on_offer_reply(cx, id, &from, refusal),
             Message::Repaired {
                 answer, holding, ..
             } => self
@@ -238,7 +241,11 @@ impl ClientRequests {
     pub fn on_doubt(&mut self, cx: &mut ShardContext, peer: &NodeId) {
         self.scans.step_rounds(cx, |round| round.on_doubt(peer));
         self.feeds.leave_doubted(cx);
-        self.puts.choose_coordinators(cx);
+        self.puts.on_doubt(cx, peer);
+    }
+
+    pub fn has_ordered_offer(&self, key: &Key) -> bool {
+        self.puts.has_ordered_offer(key)
     }
 
     /// A peer has answered or was lost, which the writes that are held back wait to know.

@@ -15,6 +15,7 @@ use crate::coordinator::quorum::Needed;
 use crate::coordinator::quorum_tracker::QuorumTracker;
 use crate::coordinator::request::{PutError, PutRequest, Rejection, WriteKind};
 use crate::coordinator::scope::{ReplicaScope, ScopeKind};
+use crate::coordinator::token::DECIDERS;
 use crate::health::{Ability, Ailment, Health};
 use crate::limits::SHARD_WAITING_MAX;
 use crate::machine::context::ShardContext;
@@ -90,7 +91,13 @@ impl<'a> PutPlan<'a> {
 
     /// The primaries that are asked to coordinate before this node does, in that order.
     pub fn primaries_ahead(&self, may_yield: bool) -> Vec<NodeId> {
-        let primaries = &self.scope.list.primaries;
+        let primaries = match self
+            .deciders()
+            .filter(|_| self.request.terms.token.is_some())
+        {
+            Some(deciders) => deciders,
+            None => &self.scope.list.primaries[..],
+        };
         match primaries.iter().position(|node| node == self.cx.view.me()) {
             // It asks itself too, so that it is found in its place if all yield.
             Some(own) if may_yield => [
@@ -103,6 +110,30 @@ impl<'a> PutPlan<'a> {
             Some(_) => Vec::new(),
             None => self.candidates(primaries),
         }
+    }
+
+    /// The nodes that a token should name; none if the key has too few primaries.
+    pub fn deciders(&self) -> Option<&[NodeId]> {
+        self.scope.list.primaries.get(..DECIDERS)
+    }
+
+    /// The deciders that could take an offer; none unless this node is one itself.
+    ///
+    /// An ailing one counts if no fallback could take its place. A node that has only paused seems to ail for some seconds.
+    pub fn other_deciders(&self) -> impl Iterator<Item = &NodeId> {
+        let cx = self.cx;
+        let deciders = self.deciders().filter(|it| it.contains(cx.view.me()));
+        deciders.into_iter().flatten().filter(move |node| {
+            let is_fit = |node: &NodeId| cx.can(node, Ability::Store);
+            *node != cx.view.me()
+                && !cx.peers.is_unreachable(node)
+                && (is_fit(node) || !self.other_fallbacks().iter().any(is_fit))
+        })
+    }
+
+    /// Whether other zones coordinate the key's writes too.
+    pub fn is_local(&self) -> bool {
+        !self.scope.remote.is_empty()
     }
 
     /// The fallbacks that are fitter to coordinate than this node.
@@ -313,7 +344,7 @@ impl<'a> PutPlan<'a> {
         health.has(Ailment::Full) || (health.lacks_room() && !self.request.version.is_tombstone())
     }
 
-    fn nodes(&self) -> impl Iterator<Item = &NodeId> {
+    pub fn nodes(&self) -> impl Iterator<Item = &NodeId> {
         self.scope
             .list
             .primaries

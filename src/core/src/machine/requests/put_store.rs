@@ -2,14 +2,16 @@
 //!
 //! After a `StorageError` nothing is stored, and another node may try.
 //!
-//! Invariant: the local replica has the write before it is sent to any other, and it is sent to the nodes that own the key at
-//! that moment.
+//! Invariant: the local replica has a write before it is sent to any other, unless it is an offer. It is sent to the nodes that own
+//! the key at that moment.
 
 use super::heavy_keys::HeavyKeys;
+use super::open_offers::OpenOffers;
 use super::put_plan::PutPlan;
 use super::relay::{Relays, WaitingPut};
 use crate::causality::dot::Dot;
 use crate::coordinator::put::PutCoordinator;
+use crate::coordinator::put::offering::Basis;
 use crate::coordinator::put::receipts::RecentReceipts;
 use crate::coordinator::put::step::{LocalCopy, PutStep};
 use crate::coordinator::replica_slot::ReplicaRequest;
@@ -32,6 +34,7 @@ pub fn read_local(
     record: &mut Option<Record>,
     heavy_keys: &mut HeavyKeys,
     recent: &RecentReceipts,
+    offers: &OpenOffers,
 ) -> Result<PutStep, StorageError> {
     let key = put.request().key.clone();
     let role = put.replication().role().clone();
@@ -39,6 +42,11 @@ pub fn read_local(
     let object = match role {
         ReplicaRole::Home => {
             let own = record.insert(cx.store.record(partition, &key)?);
+            if put.offering.may_build_on_offers && offers.add_undecided(&key, own) {
+                put.offering.basis = Basis::Offered;
+            } else if put.offering.is_ordered && put.request().terms.token.is_some() {
+                put.offering.basis = Basis::Exactly(own.object.clone());
+            }
             own.object.clone()
         }
         ReplicaRole::Hint(_) => cx.store.known(partition, &key)?,
@@ -55,10 +63,15 @@ pub fn read_local(
     } else {
         Vec::new()
     };
+    let repeats = put
+        .writes()
+        .filter(|it| cx.backings.of(&it.request).is_some());
+    put.offering.repeats = repeats.map(|write| write.origin.clone()).collect();
     let local = LocalCopy {
         object: &object,
         retained: &retained,
         recent,
+        backings: &cx.backings,
         now: cx.now,
     };
     put.on_local(local, || {
@@ -102,10 +115,17 @@ pub fn store(
             replicate(cx, id, put, stored, relays);
             Ok(PutStep::Wait)
         }
-        Err(CoordinateError::Overtaken) => Ok(PutStep::ReadLocal),
-        Err(CoordinateError::Storage(error)) => Err(error),
-        Err(CoordinateError::MaybeStored(reason)) => Ok(put.replication().on_maybe_stored(reason)),
-        Err(error) => Ok(PutStep::Fail(PutError::TooLarge(error.to_string()))),
+        Err(error) => refusal_step(put, error),
+    }
+}
+
+/// What follows if the store has not given a write its dot.
+pub fn refusal_step(put: &PutCoordinator, error: CoordinateError) -> Result<PutStep, StorageError> {
+    match error {
+        CoordinateError::Overtaken => Ok(PutStep::ReadLocal),
+        CoordinateError::Storage(error) => Err(error),
+        CoordinateError::MaybeStored(reason) => Ok(put.replication().on_maybe_stored(reason)),
+        error => Ok(PutStep::Fail(PutError::TooLarge(error.to_string()))),
     }
 }
 
@@ -145,7 +165,10 @@ pub fn send_requests(cx: &mut ShardContext, id: RequestId, put: &mut PutCoordina
 }
 
 /// Why the put cannot be stored now, if it cannot. Follows the owners, which may have changed while a guest ran.
-fn obstacle(cx: &ShardContext, put: &mut PutCoordinator) -> Result<Option<PutError>, StorageError> {
+pub fn obstacle(
+    cx: &ShardContext,
+    put: &mut PutCoordinator,
+) -> Result<Option<PutError>, StorageError> {
     if cx.now.monotonic >= put.deadline() {
         return Ok(Some(PutError::too_late()));
     }
@@ -180,7 +203,7 @@ fn reroute(cx: &ShardContext, put: &mut PutCoordinator) -> Result<Option<PutErro
 }
 
 /// Sends the stored object to the replicas, the pending owners and the other zones. The local replica acknowledges like a remote one.
-fn replicate(
+pub fn replicate(
     cx: &mut ShardContext,
     request_id: RequestId,
     put: &mut PutCoordinator,
@@ -275,6 +298,7 @@ fn send_writes(
             is_new: put.is_new_value(),
             passes_on: false,
             is_from_hint: false,
+            offer: None,
         };
         cx.outbox.send(to, message);
     }

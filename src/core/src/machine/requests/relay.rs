@@ -150,6 +150,7 @@ impl Relays {
                 is_new,
                 passes_on: open.crosses_zones,
                 is_from_hint: false,
+                offer: None,
             };
             cx.outbox.send(to, message);
         }

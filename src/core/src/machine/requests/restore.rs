@@ -176,6 +176,7 @@ impl Restores {
                 is_new: true,
                 passes_on: false,
                 is_from_hint: false,
+                offer: None,
             };
             for to in owners {
                 cx.outbox.send(to, message.clone());

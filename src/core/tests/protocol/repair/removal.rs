@@ -39,6 +39,7 @@ fn arrive(cluster: &mut Cluster, to: &str, key: &Key, object: &Object) {
         is_new: false,
         passes_on: false,
         is_from_hint: false,
+        offer: None,
     };
     let from = node("c");
     cluster.step(&node(to), Event::Message { from, message });

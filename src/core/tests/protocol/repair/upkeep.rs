@@ -79,6 +79,7 @@ pub fn write(
         is_new: false,
         passes_on: false,
         is_from_hint: false,
+        offer: None,
     };
     cluster.step(
         to,

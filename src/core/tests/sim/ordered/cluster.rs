@@ -18,13 +18,17 @@ pub fn start(seed: u64, properties: Properties, choice: ActorChoice, has_faults:
         has_skew: has_faults,
         ..Layout::hasty(seed, buckets)
     };
-    let mut plugin = CounterType::new(choice);
-    let plugins = Box::new(move |node: &str, question: &_| plugin.answer(node, question));
-    let mut service = Service::new(seed, layout, plugins);
+    let mut service = start_on(seed, layout, choice);
     if has_faults {
         service.keep_injecting_faults();
     }
     service
+}
+
+pub fn start_on(seed: u64, layout: Layout, choice: ActorChoice) -> Service {
+    let mut plugin = CounterType::new(choice);
+    let plugins = Box::new(move |node: &str, question: &_| plugin.answer(node, question));
+    Service::new(seed, layout, plugins)
 }
 
 pub fn get_by(client: ClientId) -> Event {

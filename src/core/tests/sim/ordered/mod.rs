@@ -6,7 +6,9 @@ mod cluster;
 mod conditions;
 mod counter;
 mod increments;
+mod repeating;
 mod scripted;
+mod tokens;
 
 use super::suite;
 use counter::ActorChoice;

@@ -230,7 +230,7 @@ impl Preparation {
         let object = local.object;
         let request = &self.write.request;
         // Before the condition, which the request's own first attempt would fail.
-        match local.recent.find(request.tag(), object) {
+        match local.earlier_dot(request) {
             Ok(None) => {}
             Ok(Some(dot)) => {
                 self.phase = Phase::Replayed;

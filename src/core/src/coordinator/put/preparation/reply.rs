@@ -36,7 +36,9 @@ impl Preparation {
             .with_expiry(object)
             .live(self.version().written_at_ms)
             .count();
-        let merged = match &self.resolved {
+        let resolved = self.replayed_merge(stored);
+        let resolved = resolved.unwrap_or_else(|| self.resolved.clone());
+        let merged = match &resolved {
             Resolved::Merged { .. } => object.version(*dot).cloned(),
             Resolved::Single | Resolved::Siblings { .. } => None,
         };
@@ -55,13 +57,29 @@ impl Preparation {
             view: None,
             changed: None,
             is_replayed: self.phase == Phase::Replayed,
-            resolved: self.resolved.clone(),
+            resolved,
             replicas_answered: acks.replicas,
             primaries_answered: acks.primaries,
             durable_answered: acks.durable,
             zones: acks.zones.to_vec(),
             coordinator: self.me.clone(),
+            is_token_stale: false,
         }
+    }
+
+    /// The merge that an earlier attempt has made, while its result is still stored.
+    fn replayed_merge(&self, stored: &Coordinated) -> Option<Resolved> {
+        let own = stored.object.version(stored.dot)?;
+        let by = own.merged_by;
+        (self.phase == Phase::Replayed && self.is_merged(stored, own))
+            .then_some(Resolved::Merged { by, fuel: 0 })
+    }
+
+    /// Another node may lack the log of the merge, and a built-in rule leaves no mark. Then only the value tells.
+    fn is_merged(&self, stored: &Coordinated, own: &Version) -> bool {
+        !stored.replaced.is_empty()
+            || own.merged_by.is_some()
+            || (self.phase == Phase::Replayed && own.content != self.version().content)
     }
 
     /// What the client has now seen: what it had seen before, and its own write where a clock can say so.
@@ -72,15 +90,16 @@ impl Preparation {
         let Coordinated { dot, object, .. } = stored;
         let mut context = self.context.clone();
         // A replayed write may have been merged or replaced since.
-        let own = object.version(*dot);
-        let is_merged =
-            !stored.replaced.is_empty() || own.is_some_and(|own| own.merged_by.is_some());
+        let Some(own) = object.version(*dot) else {
+            return context;
+        };
+        let is_merged = self.is_merged(stored, own);
         let is_only_upgraded = matches!(&stored.replaced[..], [entry] if entry.inputs.len() == 1);
-        if is_merged && !is_only_upgraded && !own.is_some_and(|own| self.has_won_by_time(own)) {
+        if is_merged && !is_only_upgraded && !self.has_won_by_time(own) {
             return context;
         }
         // A clock can cover this write only together with its actor's earlier ones. A delete or an expired value has nothing to lose.
-        if own.is_some_and(|own| live <= usize::from(own.is_live(self.version().written_at_ms))) {
+        if live <= usize::from(own.is_live(self.version().written_at_ms)) {
             return object.context();
         }
         if is_merged {

@@ -144,25 +144,22 @@ impl Saving {
 
     /// Starts an attempt, whose result is to be stored under `dot`.
     pub fn on_local(&mut self, local: LocalCopy<'_>, dot: Dot) -> PutStep {
-        let step = local
-            .recent
-            .find(self.write.request.tag(), local.object)
-            .and_then(|replayed| {
-                let attempt = Attempt {
-                    object: local.object.clone(),
-                    dot,
-                    wall_ms: local.now.wall_ms,
-                    replayed,
-                    previous: Vec::new(),
-                    draft: None,
-                    shown: ShownValues {
-                        versions: Vec::new(),
-                        resolved: Resolved::Single,
-                    },
-                    warnings: Vec::new(),
-                };
-                self.show(Box::new(attempt))
-            });
+        let step = local.earlier_dot(&self.write.request).and_then(|replayed| {
+            let attempt = Attempt {
+                object: local.object.clone(),
+                dot,
+                wall_ms: local.now.wall_ms,
+                replayed,
+                previous: Vec::new(),
+                draft: None,
+                shown: ShownValues {
+                    versions: Vec::new(),
+                    resolved: Resolved::Single,
+                },
+                warnings: Vec::new(),
+            };
+            self.show(Box::new(attempt))
+        });
         step.unwrap_or_else(PutStep::Fail)
     }
 
@@ -262,6 +259,7 @@ impl Saving {
                 attempt.warnings.clone(),
             ]
             .concat(),
+            is_token_stale: false,
         }
     }
 

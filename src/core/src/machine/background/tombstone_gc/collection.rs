@@ -184,6 +184,7 @@ impl Collection {
                 is_new: false,
                 passes_on: false,
                 is_from_hint: false,
+                offer: None,
             };
             for node in owners
                 .primaries

@@ -5,15 +5,19 @@
 //!
 //! Invariant: an ordered write reads the local copy and stores its result in one turn of its key.
 
+mod offers;
+
 use super::consultation::Consultation;
 use super::forward::{ForwardDedup, Forwards};
 use super::heavy_keys::HeavyKeys;
 use super::held_writes::HeldWrites;
 use super::merge_queue::MergeQueue;
+use super::open_offers::{OfferSubject, OpenOffers};
 use super::put_entry::{
     await_disk, doubts_quorum, keep_loaded, other_primaries, route_here, stays_until_sick,
     uphold_bucket,
 };
+use super::put_offer::{doubts_deciders, offer};
 use super::put_plan::PutPlan;
 use super::put_store::{read_local, resend, send_requests, store};
 use super::relay::{RelayReport, Relays};
@@ -21,6 +25,7 @@ use super::yielding::YieldedKeys;
 use crate::causality::object::Object;
 use crate::coordinator::forward::{Forward, ForwardStep, Resort};
 use crate::coordinator::put::PutCoordinator;
+use crate::coordinator::put::offer::RefusalCause;
 use crate::coordinator::put::receipts::RecentReceipts;
 use crate::coordinator::put::step::{ClientWrite, PutOrigin, PutRoute, PutStep};
 use crate::coordinator::request::{PutError, PutReply, PutRequest};
@@ -47,6 +52,7 @@ pub struct Puts {
     heavy_keys: HeavyKeys,
     forwards: Forwards,
     held: HeldWrites,
+    offers: OpenOffers,
     dedup: ForwardDedup,
     yielded: YieldedKeys,
     relays: Relays,
@@ -149,6 +155,9 @@ impl Puts {
         from: &NodeId,
         outcome: Result<(), ReplicaFailure>,
     ) {
+        if self.offers.get(id).is_some() && !self.on_offer_answered(cx, id, from, outcome.is_ok()) {
+            return;
+        }
         let Some(replication) = self.open.get_mut(&id).map(|put| put.replication_mut()) else {
             return self.relays.on_reply(cx, id, from, outcome.is_ok());
         };
@@ -179,6 +188,15 @@ impl Puts {
         }
     }
 
+    /// A peer has fallen silent: the puts that can do without it go on.
+    pub fn on_doubt(&mut self, cx: &mut ShardContext, peer: &NodeId) {
+        self.choose_coordinators(cx);
+        self.forwards.on_doubt(cx, peer);
+        for id in Vec::from_iter(self.offers.awaiting(peer)) {
+            self.review_offer(cx, id);
+        }
+    }
+
     /// Lets the puts go on that wait to be forwarded, if a primary is known to be ready now.
     pub fn choose_coordinators(&mut self, cx: &mut ShardContext) {
         for id in self.forwards.held_back() {
@@ -195,15 +213,20 @@ impl Puts {
     }
 
     pub fn on_held_timer(&mut self, cx: &mut ShardContext, id: RequestId) {
-        if let Some((write, _)) = self.held.release(cx, id) {
-            let why = "too few of the key's nodes have answered this node before the deadline";
-            reply(cx, write.origin, Err(PutError::NotStored(why.to_owned())));
+        let Some((write, is_last_resort)) = self.held.release(cx, id) else {
+            return;
+        };
+        if cx.now.monotonic < write.deadline {
+            return self.start_again(cx, write, is_last_resort);
         }
+        let why = "too few of the key's nodes have answered this node before the deadline";
+        reply(cx, write.origin, Err(PutError::NotStored(why.to_owned())));
     }
 
     fn start_again(&mut self, cx: &mut ShardContext, write: ClientWrite, is_last_resort: bool) {
         match write.origin {
-            PutOrigin::Client(client) if !is_last_resort => {
+            // With a token, it may have come back only because the primaries were doubted.
+            PutOrigin::Client(client) if !is_last_resort || cx.leaves_doubted(&write.request) => {
                 self.start(cx, client, write.request, write.deadline)
             }
             _ => self.take(cx, write, is_last_resort),
@@ -254,6 +277,9 @@ impl Puts {
     }
 
     pub fn on_timer(&mut self, cx: &mut ShardContext, id: RequestId) {
+        if self.on_holdup_timer(cx, id) {
+            return;
+        }
         if let Some(put) = self.open.get(&id) {
             cx.on_silence(&put.replication().silent());
         }
@@ -280,12 +306,16 @@ impl Puts {
         self.open
             .iter()
             .filter_map(|(id, put)| put.replication().asks(peer).then_some(*id))
+            .chain(self.offers.awaiting(peer))
     }
 
     /// The key of each write in progress, and the object that it is sending.
     pub fn open_writes(&self) -> impl Iterator<Item = (&Key, Option<&Object>)> {
-        let own = self.open.values().map(|put| {
-            let stored = put.replication().stored();
+        let own = self.open.iter().map(|(id, put)| {
+            let stored = match self.offers.get(*id).map(|offer| &offer.subject) {
+                Some(OfferSubject::Write(offered, _)) => Some(offered),
+                _ => put.replication().stored(),
+            };
             (&put.request().key, stored.map(|stored| &stored.object))
         });
         own.chain(
@@ -408,13 +438,17 @@ impl Puts {
                 reply(cx, write.origin, Err(PutError::too_late()))
             }
             Ok(route) if doubts_quorum(cx, &write.request, &route) => {
-                self.held.hold(cx, write, is_last_resort)
+                self.held.hold(cx, write, is_last_resort, Millis(u64::MAX))
             }
-            Ok(route) => {
-                if let Some(write) = await_disk(cx, write, &route.role, is_last_resort) {
-                    self.begin(cx, write, route);
+            Ok(route) => match doubts_deciders(cx, &write.request) {
+                Ok(true) => self.held.hold(cx, write, is_last_resort, Millis(u64::MAX)),
+                Ok(false) => {
+                    if let Some(write) = await_disk(cx, write, &route.role, is_last_resort) {
+                        self.begin(cx, write, route);
+                    }
                 }
-            }
+                Err(error) => reply(cx, write.origin, Err(error)),
+            },
             Err(error) => reply(cx, write.origin, Err(error)),
         }
     }
@@ -481,9 +515,14 @@ impl Puts {
         let mut record = None;
         while let Some(put) = self.open.get_mut(&id) {
             send_requests(cx, id, put);
-            for (origin, error) in put.take_failures() {
-                reply(cx, origin, Err(error));
+            let failures = put.take_failures();
+            if !failures.is_empty() {
+                for (write, error) in failures {
+                    self.refuse(cx, write, error);
+                }
+                continue;
             }
+            let has_token = put.request().terms.token.is_some();
             if let Some(rest) = put.take_overflow() {
                 let next = cx.in_flight.open(InFlightKind::Put, rest.wakes_at());
                 self.merge_queue.enter_next(&rest.request().key, next);
@@ -523,6 +562,12 @@ impl Puts {
                     put.on_line(now);
                     Ok(PutStep::Wait)
                 }
+                PutStep::ReadLocal | PutStep::Store(_)
+                    if self.offers.holds_up(put, &cx.backings) =>
+                {
+                    self.park(cx, id, step);
+                    Ok(PutStep::Wait)
+                }
                 PutStep::ReadLocal => match put.on_turn() {
                     Some(step) => Ok(step),
                     None => read_local(
@@ -532,8 +577,12 @@ impl Puts {
                         &mut record,
                         &mut self.heavy_keys,
                         &self.receipts,
+                        &self.offers,
                     ),
                 },
+                PutStep::Store(write) if has_token => {
+                    offer(cx, id, put, *write, record.take(), &mut self.offers)
+                }
                 PutStep::Store(write) => store(
                     cx,
                     id,
@@ -545,6 +594,26 @@ impl Puts {
                 ),
                 PutStep::Resend(dot) => resend(cx, id, put, dot, &mut self.relays),
                 PutStep::Answer => Ok(answer(cx, id, put, None)),
+                PutStep::StartOver => {
+                    for write in self
+                        .close(cx, id)
+                        .into_iter()
+                        .flat_map(|it| it.into_writes())
+                    {
+                        self.start_over(cx, write, RefusalCause::Outdated);
+                    }
+                    return;
+                }
+                PutStep::Fail(error) if has_token && error.is_verdict() => {
+                    for write in self
+                        .close(cx, id)
+                        .into_iter()
+                        .flat_map(|it| it.into_writes())
+                    {
+                        self.refuse(cx, write, error.clone());
+                    }
+                    return;
+                }
                 PutStep::Fail(error) => Ok(answer(cx, id, put, Some(error))),
             };
             match next {
@@ -631,6 +700,8 @@ fn answer(
             reply
                 .warnings
                 .extend(put.is_unconfirmed.then_some(Warning::Unconfirmed));
+            reply.is_replayed &= !put.offering.repeats.contains(&origin);
+            reply.is_token_stale = put.offering.is_token_stale;
         }
         cx.activity.put_warnings += outcome
             .as_ref()
