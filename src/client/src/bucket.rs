@@ -6,7 +6,8 @@
 
 use crate::attempts::NodeAttempt;
 use crate::calls::{self, WriteRoute};
-use crate::descriptions::{Description, Descriptions};
+use crate::description::Description;
+use crate::descriptions::Descriptions;
 use crate::error::Error;
 use crate::lateness::TimedMethod;
 use crate::listing::KeyListing;

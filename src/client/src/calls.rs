@@ -4,7 +4,7 @@
 
 use crate::attempts::{Attempts, NodeAttempt, Pace};
 use crate::copy_counts;
-use crate::descriptions::Description;
+use crate::description::Description;
 use crate::error::Error;
 use crate::lateness::TimedMethod;
 use crate::membership::Membership;

@@ -6,13 +6,13 @@
 
 use crate::attempts::NodeAttempt;
 use crate::calls::{read, timed};
+use crate::description::Description;
 use crate::error::Error;
 use crate::lateness::TimedMethod;
 use crate::membership::{Membership, within};
 use crate::retry::NO_SUCH_BUCKET;
 use rejoin_core::collection::Separator;
 use rejoin_core::limits::CLIENT_BUCKETS_MAX;
-use rejoin_core::names::Key;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -23,34 +23,11 @@ const LIFETIME: Duration = Duration::from_secs(60);
 /// How long a client does without a new description after no node gave one in time, so that not every request waits.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
-/// Some properties of a bucket. The default stands for a bucket that could not be described.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Description {
-    separator: Option<Separator>,
-    pub is_typed: bool,
-    pub is_exact: bool,
-    pub merges_edits: Option<bool>,
-    pub w: Option<u32>,
-    pub quorum: proto::Quorum,
-}
-
 /// Descriptions by bucket, each with the time until which it is used.
 #[derive(Debug, Default)]
 pub(crate) struct Descriptions {
     /// Never held over an await.
     known: Mutex<BTreeMap<String, (Description, Instant)>>,
-}
-
-impl Description {
-    /// A key that the ring places where the bucket places `key`.
-    pub fn placed_as(&self, key: &Key) -> Key {
-        let Some(separator) = self.separator else {
-            return key.clone();
-        };
-        let placed = key.bytes().slice_ref(separator.placed_part(key.bytes()));
-        // A collection without a name is no key. Its requests are forwarded.
-        Key::new(key.bucket().clone(), placed).unwrap_or_else(|_| key.clone())
-    }
 }
 
 impl Descriptions {

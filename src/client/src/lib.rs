@@ -49,6 +49,7 @@ mod changes;
 pub mod cluster;
 mod copy_counts;
 mod coverage;
+mod description;
 mod descriptions;
 mod document;
 pub mod error;

@@ -4,7 +4,7 @@
 //!
 //! Invariant: a token never makes a write wait for more replicas than it has asked for.
 
-use crate::descriptions::Description;
+use crate::description::Description;
 use bytes::Bytes;
 use rejoin_wire::pipeline::UnaryRequest;
 use rejoin_wire::proto::v1 as proto;
@@ -89,8 +89,10 @@ mod tests {
                 w: own,
                 ..proto::DeleteRequest::default()
             };
-            let mut bucket = Description::default();
-            bucket.w = of_bucket;
+            let bucket = Description {
+                w: of_bucket,
+                ..Description::default()
+            };
             let terms = TokenTerms::of(&request, &bucket);
             assert_eq!(terms.is_some(), has_token, "{own:?}, {of_bucket:?}");
         }
@@ -111,8 +113,10 @@ mod tests {
                 require_first_primary,
                 ..proto::PutRequest::default()
             };
-            let mut bucket = Description::default();
-            bucket.quorum = of_bucket;
+            let bucket = Description {
+                quorum: of_bucket,
+                ..Description::default()
+            };
             let terms = TokenTerms::of(&request, &bucket).unwrap();
             assert_eq!(terms.is_local, is_local, "{own:?}, {of_bucket:?}");
             assert_eq!(terms.transfer_time.as_millis(), 200);

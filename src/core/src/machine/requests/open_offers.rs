@@ -5,13 +5,14 @@
 //!
 //! Invariant: if an offer is accepted, so are all before it in its line. If it is lost, so are all after it.
 
+use crate::causality::object::Object;
 use crate::causality::trail::RequestTag;
 use crate::coordinator::put::PutCoordinator;
 use crate::coordinator::put::backings::Backings;
 use crate::coordinator::put::ballot::Ballot;
 use crate::coordinator::put::offer::Offer;
 use crate::coordinator::put::step::{ClientWrite, PutStep};
-use crate::coordinator::request::PutError;
+use crate::coordinator::request::{PutError, PutRequest};
 use crate::names::{Key, NodeId, RequestId};
 use crate::replica::record::Record;
 use crate::replica::store::Coordinated;
@@ -29,6 +30,8 @@ pub struct OpenOffer {
     pub terms: Offer,
     pub ballot: Ballot,
     pub subject: OfferSubject,
+    /// The request of a put that has ended at its deadline.
+    pub orphan_of: Option<Box<PutRequest>>,
 }
 
 #[derive(Debug)]
@@ -62,6 +65,16 @@ impl OpenOffers {
     pub fn awaiting(&self, peer: &NodeId) -> impl Iterator<Item = RequestId> {
         let open = self.open.iter();
         open.filter_map(|(id, offer)| offer.ballot.awaits(peer).then_some(*id))
+    }
+
+    /// The key and the object of each offer that has outlived its put.
+    pub fn orphans(&self) -> impl Iterator<Item = (&Key, Option<&Object>)> {
+        self.open.values().filter_map(|offer| match &offer.subject {
+            OfferSubject::Write(offered, _) if offer.orphan_of.is_some() => {
+                Some((&offer.key, Some(&offered.object)))
+            }
+            _ => None,
+        })
     }
 
     pub fn has_ordered(&self, key: &Key) -> bool {

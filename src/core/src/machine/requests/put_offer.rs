@@ -25,7 +25,7 @@ use crate::replica::disk::waiter::{DiskWaiter, ReadClass};
 use crate::replica::layout::ReplicaRole;
 use crate::replica::record::Record;
 use crate::replica::storage::StorageError;
-use crate::replica::store::PendingWrite;
+use crate::replica::store::{Coordinated, PendingWrite};
 
 /// Whether a write has to wait for news of its peers before its token can be used, or be given up.
 pub fn doubts_deciders(cx: &mut ShardContext, request: &PutRequest) -> Result<bool, PutError> {
@@ -150,6 +150,7 @@ pub fn offer(
         terms,
         ballot: Ballot::new(others),
         subject: OfferSubject::Write(written, requests),
+        orphan_of: None,
     };
     open(cx, id, offer, Some(put), offers);
     if !put.offering.may_build_on_offers {
@@ -201,6 +202,7 @@ pub fn offer_refusal(
         },
         ballot: Ballot::new(others),
         subject: OfferSubject::Refusal(Box::new((write, error))),
+        orphan_of: None,
     };
     open(cx, id, offer, None, offers);
     None
@@ -264,29 +266,41 @@ pub fn commit(
     recent: &mut RecentReceipts,
     relays: &mut Relays,
 ) -> PutStep {
-    let OfferSubject::Write(written, requests) = offer.subject else {
-        unreachable!("a put offers its write");
-    };
     put.offering.holdup = None;
     put.offering.is_token_stale = offer.ballot.is_token_stale;
-    let is_owner = PutPlan::new(cx, put.request()).is_ok_and(|plan| plan.is_primary());
-    let partition = cx.view.partition_of(&offer.key);
-    let is_stored = is_owner
-        && cx
-            .store
-            .commit_offer(partition, &offer.key, &written)
-            .is_ok();
-    cx.store.end_offer(written.dot.actor, !is_stored);
-    if !is_stored {
+    let Some(written) = store_accepted(cx, put.request(), offer.subject, recent) else {
         return PutStep::Fail(PutError::Unheard {
             cause: UnknownCause::Shortage,
             reason: "another primary has stored the write, and this one cannot".to_owned(),
         });
-    }
-    recent.remember(&requests, written.dot);
+    };
     put.keep_answers(recent, written.dot);
     put.replication_mut()
         .on_offered(offer.ballot.awaited().cloned().collect());
     replicate(cx, id, put, written, relays);
     PutStep::Wait
+}
+
+/// Stores this node's copy of a write that a peer has accepted. None if it cannot.
+pub fn store_accepted(
+    cx: &mut ShardContext,
+    request: &PutRequest,
+    subject: OfferSubject,
+    recent: &mut RecentReceipts,
+) -> Option<Coordinated> {
+    let OfferSubject::Write(written, requests) = subject else {
+        unreachable!("a put offers its write");
+    };
+    let is_owner = PutPlan::new(cx, request).is_ok_and(|plan| plan.is_primary());
+    let partition = cx.view.partition_of(&request.key);
+    let is_stored = is_owner
+        && cx
+            .store
+            .commit_offer(partition, &request.key, &written)
+            .is_ok();
+    cx.store.end_offer(written.dot.actor, !is_stored);
+    is_stored.then(|| {
+        recent.remember(&requests, written.dot);
+        written
+    })
 }

@@ -33,6 +33,8 @@ struct Race {
     leaves_silent_primary: bool,
     /// Every other writer sends no token.
     is_mixed: bool,
+    /// Deadlines are about as long as a round trip.
+    is_impatient: bool,
     alter: Option<fn(&mut Message)>,
 }
 
@@ -200,6 +202,9 @@ fn race(seed: u64, race: Race) -> Result<(), String> {
         clients.next_ending();
     }
     clients.late_ms = 20;
+    if race.is_impatient {
+        clients.timeout_ms = 60 + seed % 100;
+    }
     clients.service.cluster.network.delay_ms = 0..=50;
     for number in 0..4 {
         let mut request = put(vec![number], Vec::new());
@@ -229,6 +234,7 @@ fn race(seed: u64, race: Race) -> Result<(), String> {
 const LEAVING: Race = Race {
     leaves_silent_primary: true,
     is_mixed: false,
+    is_impatient: false,
     alter: None,
 };
 
@@ -237,12 +243,23 @@ fn writers_with_and_without_tokens_have_one_winner_unless_they_leave_a_silent_pr
     let mixed = |leaves_silent_primary| Race {
         leaves_silent_primary,
         is_mixed: true,
-        alter: None,
+        ..LEAVING
     };
     survey("with_and_without_tokens", SEEDS_DEFAULT, |seed| {
         race(seed, mixed(false))
     });
     assert_caught("both won", |seed| race(seed, mixed(true)));
+}
+
+#[test]
+fn survey_finds_one_winner_although_deadlines_pass_while_offers_are_open() {
+    let impatient = Race {
+        is_impatient: true,
+        ..Race::default()
+    };
+    survey("although_deadlines_pass", SEEDS_DEFAULT, |seed| {
+        race(seed, impatient)
+    });
 }
 
 #[test]

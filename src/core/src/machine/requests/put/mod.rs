@@ -318,7 +318,7 @@ impl Puts {
             };
             (&put.request().key, stored.map(|stored| &stored.object))
         });
-        own.chain(
+        own.chain(self.offers.orphans()).chain(
             self.relays
                 .writes()
                 .map(|write| (&write.key, Some(&write.object))),

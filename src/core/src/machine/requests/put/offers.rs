@@ -2,7 +2,7 @@
 //!
 //! Invariant: whenever a key's last offer ends, the puts that wait for it go on in the same step.
 
-use super::{Puts, reply};
+use super::{Puts, answer, reply};
 use crate::coordinator::put::ballot::BallotState;
 use crate::coordinator::put::offer::{OfferRefusal, RefusalCause};
 use crate::coordinator::put::offering::Holdup;
@@ -11,7 +11,7 @@ use crate::coordinator::request::{PutError, UnknownCause};
 use crate::limits::tokens::{OFFER_PROBE_MS, OFFER_TRIES_MAX};
 use crate::machine::context::ShardContext;
 use crate::machine::requests::open_offers::{OfferSubject, may_overtake};
-use crate::machine::requests::put_offer::{commit, offer_refusal, send_offer};
+use crate::machine::requests::put_offer::{commit, offer_refusal, send_offer, store_accepted};
 use crate::machine::requests::put_plan::PutPlan;
 use crate::names::{Key, Millis, NodeId, RequestId};
 use crate::replica::disk::waiter::DiskWaiter;
@@ -90,7 +90,7 @@ impl Puts {
         }
     }
 
-    /// Handles the timer of a put that is held up, or of a refusal's offer. Returns whether it was one.
+    /// Handles the timer of a put that is held up, or of an offer without a put. Returns whether it was one.
     pub(super) fn on_holdup_timer(&mut self, cx: &mut ShardContext, id: RequestId) -> bool {
         let now = cx.now.monotonic;
         let Some(put) = self.open.get_mut(&id) else {
@@ -118,11 +118,26 @@ impl Puts {
                 matches!(holdup, Holdup::Parked(until) if now >= until),
             );
         } else if matches!(holdup, Holdup::Offered(_)) {
-            self.give_up(cx, id, UnknownCause::Deadline);
+            self.orphan(cx, id, error);
         } else {
             self.step(cx, id, |_| PutStep::Fail(error));
         }
         true
+    }
+
+    /// Ends a put at its deadline, and keeps its offer open for as long as a peer may take without counting as down.
+    ///
+    /// Otherwise one impatient client would let the key's next conditional write be judged without a write that a peer has stored.
+    fn orphan(&mut self, cx: &mut ShardContext, id: RequestId, error: PutError) {
+        let Some((offer, mut put)) = self.offers.get_mut(id).zip(self.open.remove(&id)) else {
+            unreachable!("a put that has offered its write is open");
+        };
+        offer.orphan_of = Some(Box::new(put.request().clone()));
+        self.heavy_keys.leave(&offer.key, id);
+        answer(cx, id, &mut put, Some(error));
+        let until = cx.now.monotonic.after(cx.view.settings().suspect_ms);
+        cx.in_flight.set_timer(id, until);
+        self.advance_merge_queue(cx, id);
     }
 
     /// Has a put take this step when the offers of its key have ended.
@@ -190,8 +205,11 @@ impl Puts {
                 let (write, error) = *refusal;
                 let claims = offer.terms.claims.iter();
                 claims.for_each(|claim| cx.backings.on_decided(claim.id));
-                close_refusal(cx, id);
+                close_alone(cx, id);
                 reply(cx, write.origin, Err(PutError::Final(Box::new(error))));
+            } else if let Some(request) = &offer.orphan_of {
+                store_accepted(cx, request, offer.subject, &mut self.receipts);
+                close_alone(cx, id);
             } else if let Some(put) = self.open.get_mut(&id) {
                 let step = commit(cx, id, put, *offer, &mut self.receipts, &mut self.relays);
                 self.step(cx, id, |_| step);
@@ -221,11 +239,14 @@ impl Puts {
             };
             match offer.subject {
                 OfferSubject::Refusal(refusal) => {
-                    close_refusal(cx, id);
+                    close_alone(cx, id);
                     writes.push((refusal.0, cause));
                 }
                 OfferSubject::Write(written, _) => {
                     cx.store.end_offer(written.dot.actor, false);
+                    if offer.orphan_of.is_some() {
+                        close_alone(cx, id);
+                    }
                     let own = self
                         .close(cx, id)
                         .into_iter()
@@ -251,11 +272,14 @@ impl Puts {
         match offer.subject {
             OfferSubject::Refusal(refusal) => {
                 let (write, error) = *refusal;
-                close_refusal(cx, id);
+                close_alone(cx, id);
                 reply(cx, write.origin, Err(error));
             }
             OfferSubject::Write(written, _) => {
                 cx.store.end_offer(written.dot.actor, true);
+                if offer.orphan_of.is_some() {
+                    close_alone(cx, id);
+                }
                 self.undermine(&offer.key);
                 self.step(cx, id, |_| PutStep::Fail(undecided(cause)));
             }
@@ -283,7 +307,8 @@ impl Puts {
     }
 }
 
-fn close_refusal(cx: &mut ShardContext, id: RequestId) {
+/// Ends what is left of an offer that has no put.
+fn close_alone(cx: &mut ShardContext, id: RequestId) {
     cx.in_flight.close(id);
     cx.store.disk_mut().release(&DiskWaiter::Put(id));
 }
