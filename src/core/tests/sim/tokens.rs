@@ -64,7 +64,7 @@ impl Plan {
     pub fn add_tokens(&mut self) {
         let mut rng = ChaCha8Rng::seed_from_u64(self.seed.rotate_left(41));
         self.has_tokens = true;
-        self.settings.tokens_max = *[3, 20, 10_000].choose(&mut rng).unwrap();
+        self.settings.tokens_max = *[3, 20, 10_000].choose(&mut rng).expect("a choice");
         self.settings.conditions_leave_silent_primary = self.settings.tokens_max > 3;
         if rng.random_bool(0.8) {
             self.clocks
@@ -107,7 +107,9 @@ impl World {
         self.tokens.requests.insert(attempt, request.clone());
         request.terms.token = Some(TokenUse::new(token, true));
         while self.cluster.rng.random_bool(0.55) {
-            let longest_ms = *[3, 40, 600, 20_000].choose(&mut self.cluster.rng).unwrap();
+            let longest_ms = *[3, 40, 600, 20_000]
+                .choose(&mut self.cluster.rng)
+                .expect("it exists");
             let after_ms = self.cluster.rng.random_range(0..longest_ms);
             self.cluster.cue(after_ms, Cue::Repeat { attempt });
         }

@@ -159,12 +159,12 @@ fn lose_one_node(seed: u64) -> Result<(), String> {
     let is_once = |number: &u8| {
         let copies = object
             .values()
-            .filter(|it| it.bytes().unwrap()[..] == [*number]);
+            .filter(|it| it.bytes().expect("a value")[..] == [*number]);
         copies.count() + usize::from(count_in(sum, *number)) == 1
     };
     let counts = views
         .iter()
-        .map(|view| sum_in(view.bytes().unwrap()).count_ones());
+        .map(|view| sum_in(view.bytes().expect("a value")).count_ones());
     if !sent.iter().all(is_once)
         || (is_counter && !BTreeSet::from_iter(counts).into_iter().eq(1..=23))
     {
@@ -221,7 +221,7 @@ fn race(seed: u64, race: Race) -> Result<(), String> {
     for (number, ending) in endings {
         let is_stored = object
             .values()
-            .any(|it| it.bytes().unwrap()[..] == [number as u8 - 12]);
+            .any(|it| it.bytes().expect("a value")[..] == [number as u8 - 12]);
         match ending {
             Ending::Stored(_) if !is_stored => return Err(format!("{number} is lost")),
             Ending::NotStored(error) if is_stored => return Err(format!("{number}: {error}")),
