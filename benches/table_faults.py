@@ -22,7 +22,9 @@ from pages import Blocks, Row, table
 from plan import APPLICATIONS, Plan
 from programs import Programs
 
-STORES = ("Rejoin", "etcd", "MongoDB")
+WITH_TOKENS = "Rejoin with write tokens"
+OURS = ("Rejoin", WITH_TOKENS)
+STORES = (*OURS, "etcd", "MongoDB")
 KINDS = ("get", "put")
 # Only Rejoin gets these.
 OTHER_KINDS = ("increment", "delete", "scan")
@@ -53,14 +55,14 @@ class Sample:
 def run(programs: Programs, plan: Plan, name: str, fault: Fault) -> list[Sample]:
     with contextlib.ExitStack() as stack:
         network = RoutedNetwork(stack, PORT)
-        store = stores.start(stack, programs, name, network)
+        store = stores.start(stack, programs, "Rejoin" if name in OURS else name, network)
         sizes = {"keys": plan.keys, "rate": plan.rate, "seconds": plan.fault_seconds}
         election = 0 if fault is Fault.NONE else ELECTION_S
         options = {"deadline": DEADLINE_S, "election": election, "applications": APPLICATIONS, "allKinds": True}
-        load = store.load(programs, "schedule", **options, **sizes)
+        load = store.load(programs, "schedule", writeTokens=name == WITH_TOKENS, **options, **sizes)
         stack.callback(load.close)
         leader = next(load)
-        if leader == NO_LEADER and name != "Rejoin":
+        if leader == NO_LEADER and name not in OURS:
             raise SystemExit(f"{name} had no leader to lose")
         node = max(leader, 0)
         victim = store.processes[node]
@@ -132,7 +134,7 @@ def log(case: str, samples: list[Sample]) -> None:
 
 
 def measure(programs: Programs, plan: Plan, names: tuple[str, ...] = STORES) -> Blocks:
-    cells = [(fault, name) for fault in Fault for name in names if name == "Rejoin" or fault is not Fault.RESTART]
+    cells = [(fault, name) for fault in Fault for name in names if name in OURS or fault is not Fault.RESTART]
     runs: dict[tuple[Fault, str], list[list[Sample]]] = {cell: [] for cell in cells}
     for fault, name in cells * plan.fault_runs:
         runs[fault, name].append(run(programs, plan, name, fault))
@@ -144,12 +146,13 @@ def measure(programs: Programs, plan: Plan, names: tuple[str, ...] = STORES) -> 
         latencies = [percentile(of_kind(samples, *KINDS), per_mille) for per_mille in (500, 990)]
         latencies += [percentile(of_kind(samples, kind), 999) for kind in KINDS]
         rows.append([fault.value, name, *latencies, *(failures(own, kind) for kind in KINDS)])
-        if name == "Rejoin":
+        if name in OURS:
             slowest = [percentile(of_kind(samples, kind), 999) for kind in OTHER_KINDS]
             counts = [failures(own, kind) for kind in OTHER_KINDS]
-            others.append([fault.value, *slowest, *counts, percentile(of_kind(samples, "feed"), 1000)])
+            tokens = "yes" if name == WITH_TOKENS else "no"
+            others.append([fault.value, tokens, *slowest, *counts, percentile(of_kind(samples, "feed"), 1000)])
     head = ["A node is", "Store", "p50, ms", "p99", "p99.9 of gets", "of puts", "Failed gets", "Failed puts"]
-    others_head = ["A node is", "p99.9 of increments, ms", "of deletes", "of scans"]
+    others_head = ["A node is", "Write tokens", "p99.9 of increments, ms", "of deletes", "of scans"]
     others_head += [*(f"Failed {kind}s" for kind in OTHER_KINDS), "Latest change in a feed, ms"]
     corner = f"Of {plan.rate * plan.fault_seconds:,.0f} requests, when a node is"
     losses = [fault for fault in Fault if fault is not Fault.RESTART]

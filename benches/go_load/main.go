@@ -44,6 +44,8 @@ type job struct {
 	Applications int
 	// AllKinds adds scans, a change feed, increments and deletes to Rejoin's schedule.
 	AllKinds bool
+	// WriteTokens gives Rejoin's buckets that property.
+	WriteTokens bool
 
 	store store
 }
@@ -59,7 +61,7 @@ func main() {
 		return
 	}
 	connect := map[string]func(context.Context, []string, int) (store, error){
-		"Rejoin": connectRejoin, "etcd": connectEtcd, "MongoDB": connectMongo,
+		"Rejoin": j.connectRejoin, "etcd": connectEtcd, "MongoDB": connectMongo,
 	}[j.Store]
 	j.patiently(func(ctx context.Context) (err error) {
 		j.store, err = connect(ctx, j.Nodes, max(j.Applications, 1))

@@ -15,12 +15,13 @@ import (
 )
 
 type rejoinStore struct {
-	clients  []*rejoin.Client
-	contexts sync.Map
+	clients     []*rejoin.Client
+	writeTokens *bool
+	contexts    sync.Map
 }
 
 // A client that connects while the cluster starts would avoid a late node, or lack its address, and so miss its fault.
-func connectRejoin(ctx context.Context, nodes []string, count int) (store, error) {
+func (j *job) connectRejoin(ctx context.Context, nodes []string, count int) (store, error) {
 	addresses := map[string]string{}
 	for index, node := range nodes {
 		probe, err := rejoin.Connect(ctx, rejoin.Config{Nodes: []string{node}})
@@ -33,12 +34,12 @@ func connectRejoin(ctx context.Context, nodes []string, count int) (store, error
 	clients, err := connectEach(count, func() (*rejoin.Client, error) {
 		return rejoin.Connect(ctx, rejoin.Config{Nodes: nodes, Addresses: addresses})
 	})
-	return &rejoinStore{clients: clients}, err
+	return &rejoinStore{clients: clients, writeTokens: &j.WriteTokens}, err
 }
 
 func (s *rejoinStore) prepare(ctx context.Context) error {
-	withFeed := &rejoinpb.Properties{ChangesMs: proto.Uint64(uint64(time.Hour.Milliseconds()))}
-	for bucket, properties := range map[string]*rejoinpb.Properties{"load": nil, "marks": withFeed} {
+	withFeed := &rejoinpb.Properties{ChangesMs: proto.Uint64(uint64(time.Hour.Milliseconds())), WriteTokens: s.writeTokens}
+	for bucket, properties := range map[string]*rejoinpb.Properties{"load": {WriteTokens: s.writeTokens}, "marks": withFeed} {
 		if err := s.clients[0].CreateBucket(ctx, bucket, properties); err != nil && rejoin.Reason(err) != "BUCKET_EXISTS" {
 			return err
 		}

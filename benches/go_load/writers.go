@@ -19,7 +19,7 @@ const (
 
 // prepareCounters creates their bucket, and makes the nodes load its type. It may be repeated.
 func (s *rejoinStore) prepareCounters(ctx context.Context) error {
-	err := s.clients[0].EnsureBucket(ctx, "counters", &rejoinpb.Properties{Type: "counter"})
+	err := s.clients[0].EnsureBucket(ctx, "counters", &rejoinpb.Properties{Type: "counter", WriteTokens: s.writeTokens})
 	for number := 0; number < loadingIncrements && err == nil; number++ {
 		_, err = s.counters().Increment(ctx, keyName(number), 1)
 	}

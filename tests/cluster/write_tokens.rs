@@ -47,6 +47,14 @@ async fn put_with_token(node: &Node, key: &str) -> proto::PutRequest {
     }
 }
 
+async fn uses_tokens(node: &Node, bucket: &str) -> bool {
+    let bucket = bucket.to_owned();
+    let request = proto::DescribeBucketRequest { bucket };
+    let described = node.buckets().describe(request).await.expect("the bucket");
+    let described = described.into_inner().bucket.expect("a description");
+    described.uses_write_tokens
+}
+
 async fn token_time_ms(node: &Node) -> u64 {
     let asked = node.connection.request(proto::RingRequest {});
     let ring = node.connection.cluster().ring(asked).await;
@@ -241,11 +249,20 @@ async fn a_token_outlasts_a_restart_but_not_a_return_to_an_earlier_protocol() {
 
     let put = put_with_token(&nodes[1], "late").await;
     assert!(token_time_ms(&nodes[1]).await > 0);
+    assert!(!uses_tokens(&nodes[1], "notes").await);
+    harness.edit("bucket set notes --write-tokens true").await;
+    harness
+        .edit("bucket create exact --type counter --exact")
+        .await;
+    for bucket in ["notes", "exact"] {
+        assert!(uses_tokens(&nodes[1], bucket).await, "{bucket}");
+    }
     restart_speaking(&mut harness, 0, TOKENS_SINCE - 1, 2).await;
     let nodes = harness.nodes().await;
     cluster_works_by(&nodes, TOKENS_SINCE - 1).await;
     for node in &nodes {
         assert_eq!(token_time_ms(node).await, 0);
+        assert!(!uses_tokens(node, "notes").await && !uses_tokens(node, "exact").await);
         let status = try_issue(node, "notes", "late").await.expect_err("too old");
         assert_eq!(error_info(&status).0, "CLUSTER_VERSION");
         refusal(node, put.clone(), Code::Unavailable, "TOKEN_UNUSABLE").await;
@@ -267,6 +284,7 @@ async fn a_client_whose_clock_is_an_hour_ahead_repeats_a_broken_put() {
     }
     harness.all_connected().await;
     let nodes = create_buckets(&harness).await;
+    harness.edit("bucket set notes --write-tokens true").await;
     let time = Duration::from_millis(token_time_ms(&nodes[0]).await);
     let behind = UNIX_EPOCH.elapsed().expect("after 1970") - time;
     assert_eq!((behind.as_secs() + 1_800) / 3_600, 1, "hours");
@@ -291,5 +309,17 @@ async fn a_client_whose_clock_is_an_hour_ahead_repeats_a_broken_put() {
     let written = put.await.expect("it ends");
     written.expect("without a token, its outcome would be unknown");
     assert_eq!(converged(&nodes, "notes", "k").await.siblings.len(), 1);
+    harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn a_ring_has_a_time_for_tokens_before_all_members_have_been_heard() {
+    let mut harness = Harness::of(3).await;
+    for place in 0..3 {
+        harness.wipe(place).await;
+    }
+    harness.restart(0).await;
+    assert!(token_time_ms(&harness.node(0).await).await > 0);
     harness.end().await;
 }

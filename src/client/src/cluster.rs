@@ -154,7 +154,8 @@ impl Client {
         })
     }
 
-    /// Sets whether writes carry tokens, with which a late or broken one is repeated and stored at most once. On by default.
+    /// Sets whether writes carry tokens if their bucket has them, as they do by default. With a token, a late or broken write is
+    /// repeated, and stored at most once.
     ///
     /// Buckets and sessions that were made before keep their setting.
     #[must_use]

@@ -12,6 +12,7 @@ pub(crate) struct Description {
     pub separator: Option<Separator>,
     pub is_typed: bool,
     pub is_exact: bool,
+    pub uses_write_tokens: bool,
     pub merges_edits: Option<bool>,
     pub w: Option<u32>,
     pub quorum: proto::Quorum,

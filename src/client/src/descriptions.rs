@@ -46,9 +46,10 @@ impl Descriptions {
         let end = now + end.saturating_duration_since(now) / 4;
         let description = match describe(membership, bucket, end).await {
             Ok(reply) => {
-                let properties = reply.bucket.and_then(|bucket| bucket.properties);
-                let properties = properties.unwrap_or_default();
+                let described = reply.bucket.unwrap_or_default();
+                let properties = described.properties.unwrap_or_default();
                 Description {
+                    uses_write_tokens: described.uses_write_tokens,
                     is_typed: !properties.r#type.is_empty(),
                     is_exact: properties.exact == Some(true),
                     merges_edits: Some(properties.edits == Some(true)),

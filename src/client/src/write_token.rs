@@ -53,10 +53,10 @@ pub struct TokenTerms {
 }
 
 impl TokenTerms {
-    /// None for a write that waits for one replica, because a token would make it wait for two.
+    /// None if the bucket has no tokens, and for a write that waits for one replica, because a token would make it wait for two.
     pub(crate) fn of(request: &impl TokenCarrier, bucket: &Description) -> Option<Self> {
         let options = request.options();
-        if options.w.or(bucket.w) == Some(1) {
+        if !bucket.uses_write_tokens || options.w.or(bucket.w) == Some(1) {
             return None;
         }
         let quorum = match proto::Quorum::try_from(options.quorum) {
@@ -91,11 +91,18 @@ mod tests {
             };
             let bucket = Description {
                 w: of_bucket,
+                uses_write_tokens: true,
                 ..Description::default()
             };
             let terms = TokenTerms::of(&request, &bucket);
             assert_eq!(terms.is_some(), has_token, "{own:?}, {of_bucket:?}");
         }
+    }
+
+    #[test]
+    fn write_has_no_token_unless_its_bucket_asks_for_one() {
+        let request = proto::DeleteRequest::default();
+        assert_eq!(TokenTerms::of(&request, &Description::default()), None);
     }
 
     #[test]
@@ -115,6 +122,7 @@ mod tests {
             };
             let bucket = Description {
                 quorum: of_bucket,
+                uses_write_tokens: true,
                 ..Description::default()
             };
             let terms = TokenTerms::of(&request, &bucket).unwrap();

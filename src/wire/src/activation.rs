@@ -8,6 +8,7 @@ use crate::bucket::encode_binding;
 use crate::proto::v1 as proto;
 use rejoin_core::bucket::activation::{Activation, Past};
 use rejoin_core::bucket::{Policy, Properties};
+use rejoin_core::coordinator::token::TOKENS_SINCE;
 use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::metadata::incident::IncidentScope;
 use rejoin_core::names::BucketName;
@@ -23,6 +24,7 @@ pub fn encode_bucket(name: &BucketName, properties: &Properties) -> proto::Bucke
         usage: None,
         upgrades: Vec::new(),
         validator_level: String::new(),
+        uses_write_tokens: false,
     }
 }
 
@@ -60,6 +62,8 @@ pub fn encode_bucket_at(
     proto::Bucket {
         transition,
         incident,
+        uses_write_tokens: (properties.has_write_tokens || properties.is_exact())
+            && snapshot.cluster_version() >= TOKENS_SINCE,
         validator_level: if properties.validator.is_some() {
             catalog.validator_sight(properties).name().to_owned()
         } else {

@@ -116,6 +116,7 @@ pub fn decode(properties: proto::Properties) -> Result<Properties, PropertiesDec
         ttl_ms: properties.ttl_ms.filter(|ms| *ms > 0),
         edits: properties.edits().then(Default::default),
         keeps_expiry: properties.keep_expiry(),
+        has_write_tokens: properties.write_tokens(),
         generation: defaults.generation,
         collection_separator: Separator::optional(&properties.collection_separator)?,
         has_caller_ids: match properties.request_ids.as_str() {
@@ -204,6 +205,7 @@ pub fn encode(properties: &Properties) -> proto::Properties {
         value_bytes_warn: Some(properties.value_bytes_warn.unwrap_or(0) as u64),
         ttl_ms: Some(properties.ttl_ms.unwrap_or(0)),
         edits: properties.edits.as_ref().map(|_| true),
+        write_tokens: properties.has_write_tokens.then_some(true),
         keep_expiry: properties
             .data_type
             .as_ref()

@@ -123,6 +123,7 @@ fn take(wanted: &mut proto::Properties, given: &proto::Properties, path: &str) -
         "value_bytes_warn" => wanted.value_bytes_warn = given.value_bytes_warn,
         "ttl_ms" => wanted.ttl_ms = given.ttl_ms,
         "edits" => wanted.edits = given.edits,
+        "write_tokens" => wanted.write_tokens = given.write_tokens,
         "keep_expiry" => wanted.keep_expiry = given.keep_expiry,
         "retain_merges" => wanted.retain_merges = given.retain_merges,
         "ancestors" => wanted.ancestors = given.ancestors,

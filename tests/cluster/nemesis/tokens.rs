@@ -46,6 +46,10 @@ async fn repeated_writes_are_stored_once_whichever_node_is_lost() {
     let kept = Kept::new();
     let history = Arc::new(History::create(kept.file()));
     let mut faults = set_up(StorageEngine::Sled, &history, &kinds, &drawn_settings(seed)).await;
+    for bucket in [COUNTS, DELETES] {
+        let choice = format!("bucket set {bucket} --write-tokens true");
+        faults.harness.edit(&choice).await;
+    }
     let windows = Vec::from_iter(drawn(seed, WINDOWS_MAX, &kinds).into_iter().map(single));
 
     let crowd = Arc::new(Crowd::new(

@@ -95,6 +95,9 @@ pub struct BucketProperties {
     /// Acknowledgements of a put that must be durable [default: all or none, depending on --ack].
     #[arg(long, value_name = "COUNT")]
     pub dw: Option<u32>,
+    /// Whether the clients repeat a write whose node is lost, with a token that makes it count once [default: false, unless --exact].
+    #[arg(long, value_name = "BOOL")]
+    pub write_tokens: Option<bool>,
     /// Replicas of each key in every zone, instead of --n; at most nine in total [default: 0, off].
     #[arg(long, value_name = "COUNT")]
     pub replicas_per_zone: Option<u32>,
@@ -209,7 +212,7 @@ impl GuestLimit {
 }
 
 /// The options that `--reset` takes, with their paths in `Properties` of buckets.proto.
-const PROPERTY_PATHS: [(&str, &str); 29] = [
+const PROPERTY_PATHS: [(&str, &str); 30] = [
     ("n", "n"),
     ("r", "r"),
     ("w", "w"),
@@ -217,6 +220,7 @@ const PROPERTY_PATHS: [(&str, &str); 29] = [
     ("pw", "pw"),
     ("ack", "ack"),
     ("dw", "dw"),
+    ("write-tokens", "write_tokens"),
     ("replicas-per-zone", "replicas_per_zone"),
     ("quorum", "quorum"),
     ("write-zones", "write_zones"),

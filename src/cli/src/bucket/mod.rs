@@ -141,6 +141,7 @@ fn ignored_option(asked: &proto::Properties, made: &proto::Properties) -> Option
             ("--request-ids", properties.request_ids == CALLER_IDS),
             ("--changes", properties.changes_ms() > 0),
             ("--keep-expiry", properties.keep_expiry()),
+            ("--write-tokens", properties.write_tokens()),
         ]
     };
     let mut pairs = options(asked).into_iter().zip(options(made));
@@ -215,6 +216,7 @@ impl SetBucket {
             pw,
             ack,
             dw,
+            write_tokens,
             replicas_per_zone,
             quorum,
             write_zones,
@@ -248,6 +250,7 @@ impl SetBucket {
             ("pw", pw.is_some()),
             ("ack", ack.is_some()),
             ("dw", dw.is_some()),
+            ("write_tokens", write_tokens.is_some()),
             ("replicas_per_zone", replicas_per_zone.is_some()),
             ("quorum", quorum.is_some()),
             ("write_zones", write_zones.is_some()),
@@ -358,6 +361,7 @@ async fn properties(
         pr: create.pr,
         pw: create.pw,
         dw: create.dw,
+        write_tokens: create.write_tokens,
         replicas_per_zone: create.replicas_per_zone,
         quorum: quorum_choice(create.quorum).into(),
         write_zones: create.write_zones,

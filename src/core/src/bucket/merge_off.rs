@@ -85,6 +85,24 @@ mod tests {
     }
 
     #[test]
+    fn write_tokens_follow_the_causes_that_earlier_releases_can_read() {
+        let bucket = Properties {
+            has_write_tokens: true,
+            ..Properties::default()
+        };
+        let mut reader = row(&bucket);
+        let mut read = Properties::decode(&mut reader).unwrap();
+        read.decode_more(&mut reader).unwrap();
+        assert_eq!(read, bucket);
+
+        let mut reader = row(&bucket);
+        Properties::decode(&mut reader).unwrap();
+        let transition = Transition::decode(&mut reader).unwrap();
+        assert_eq!(transition, Transition::placeholder());
+        assert_eq!(reader.rest()[..], [1, 0, 1], "the stored form must stay");
+    }
+
+    #[test]
     fn rollback_restores_the_cause_unless_the_operator_has_chosen_since() {
         let first = bound(1, Some(MergeOff::Withheld));
         let back = |cause| {

@@ -88,6 +88,8 @@ pub struct Properties {
     pub ttl_ms: Option<u64>,
     /// A put that names no time to live does not extend the expiry of a typed key.
     pub keeps_expiry: bool,
+    /// Clients are to send write tokens. Nodes accept a token in any bucket.
+    pub has_write_tokens: bool,
     /// How many buckets of this name were removed before this one. Set by the catalog, not by the caller.
     pub generation: u64,
     /// The limits of each key's merge log.
@@ -143,6 +145,7 @@ impl Default for Properties {
             value_bytes_warn: None,
             ttl_ms: None,
             keeps_expiry: false,
+            has_write_tokens: false,
             generation: 0,
             retention: Retention::default(),
             activation: Box::default(),
@@ -397,13 +400,17 @@ impl Properties {
 
     /// Encodes the fields added since rows have lengths. Writes nothing if they are all unset.
     pub fn encode_more(&self, writer: &mut Writer) {
+        let has_causes = self.has_merge_off() || self.has_write_tokens;
         if let Some(transition) = &self.transition {
             transition.encode(writer);
-        } else if self.has_merge_off() {
+        } else if has_causes {
             Transition::placeholder().encode(writer);
         }
-        if self.has_merge_off() {
+        if has_causes {
             self.encode_merge_off(writer);
+        }
+        if self.has_write_tokens {
+            writer.byte(1);
         }
     }
 
@@ -415,6 +422,9 @@ impl Properties {
             self.decode_merge_off(reader)?;
             self.transition
                 .take_if(|read| **read == Transition::placeholder());
+        }
+        if reader.remaining() > 0 {
+            self.has_write_tokens = decode_flag(reader)?;
         }
         Ok(())
     }
@@ -460,6 +470,7 @@ impl Properties {
                 _ => Some(reader.number()?),
             },
             keeps_expiry: false,
+            has_write_tokens: false,
             generation: match tag & TAG_GENERATION {
                 0 => 0,
                 _ => reader.number()?,

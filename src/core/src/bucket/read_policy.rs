@@ -50,6 +50,7 @@ impl ReadPolicy {
             value_bytes_warn: _,
             ttl_ms: _,
             keeps_expiry: _,
+            has_write_tokens: _,
             retention: _,
             keeps_expired_merges: _,
             lacks_trails: _,

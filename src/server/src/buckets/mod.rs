@@ -52,7 +52,7 @@ impl Buckets for BucketsService {
         let request = request.into_inner();
         let name = bucket_name(&request.bucket)?;
         let asked = request.properties.unwrap_or_default();
-        let keep_expiry = asked.keep_expiry;
+        let (keep_expiry, write_tokens) = (asked.keep_expiry, asked.write_tokens);
         let merging = match asked.merge_on_put {
             Some(false) if is_withheld => MergeRequest::Off(MergeOff::Withheld),
             given => given.into(),
@@ -62,7 +62,7 @@ impl Buckets for BucketsService {
         let may_replace = request.replace;
         let replaced = self.node.membership.catalog().bucket(&name).cloned();
         let (properties, nodes_reached) = if may_replace {
-            self.create_or_replace(&name, properties, keep_expiry)
+            self.create_or_replace(&name, properties, keep_expiry, write_tokens)
                 .await?
         } else {
             let created = self.node.membership.create_bucket(&name, properties);
@@ -296,6 +296,7 @@ impl BucketsService {
         name: &BucketName,
         wanted: Properties,
         keep_expiry: Option<bool>,
+        write_tokens: Option<bool>,
     ) -> Result<(Properties, usize), Status> {
         let membership = &self.node.membership;
         let mut attempts = 1;
@@ -314,6 +315,7 @@ impl BucketsService {
                     after.has_caller_ids |= before.has_caller_ids;
                     after.feed = after.feed.or(before.feed);
                     after.keeps_expiry = keep_expiry.unwrap_or(before.keeps_expiry);
+                    after.has_write_tokens = write_tokens.unwrap_or(before.has_write_tokens);
                     check_fixed(&before, &after)?;
                     self.host
                         .checks()

@@ -19,6 +19,7 @@ use rejoin_core::coordinator::request::{
     GetError, GetReply, GetRequest, PutError, ReadOptions, ZoneTerms,
 };
 use rejoin_core::coordinator::restore::RestoreError;
+use rejoin_core::coordinator::token::TOKENS_SINCE;
 use rejoin_core::metadata::facts::LINEAGE_SINCE;
 use rejoin_core::names::{BucketName, Key, NodeId};
 use tonic::{Code, Status};
@@ -262,6 +263,11 @@ pub fn check_version(node: &Node, properties: &Properties) -> Result<(), Status>
     if properties.edits.is_some() {
         node.snapshot()
             .require("a bucket that merges edits", EDITS_SINCE)
+            .map_err(status::of_too_early)?;
+    }
+    if properties.has_write_tokens {
+        node.snapshot()
+            .require("a bucket with `write_tokens`", TOKENS_SINCE)
             .map_err(status::of_too_early)?;
     }
     if properties.keeps_expiry {

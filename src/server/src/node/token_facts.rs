@@ -10,9 +10,14 @@ pub fn is_supported(node: &Node) -> bool {
     node.membership.peek().cluster_version() >= TOKENS_SINCE
 }
 
-/// The time for a token that is made now; 0 if the cluster knows no tokens.
+/// The time for a token that is made now; 0 if a member has reported a release without tokens.
+///
+/// A client that connects while a cluster forms keeps this answer for some seconds, so a member that is still unheard does not count.
 pub fn time_ms(node: &Node) -> u64 {
-    u64::from(is_supported(node)) * node.clock.now().wall_ms
+    match node.snapshot().require("a write token", TOKENS_SINCE) {
+        Err(too_early) if !too_early.are_unheard => 0,
+        _ => node.clock.now().wall_ms,
+    }
 }
 
 /// The process of a member that this node has last heard from; 0 if there was none.
