@@ -340,6 +340,7 @@ impl Request {
             n: self.n,
             r#type: self.r#type.clone(),
             exact: self.exact,
+            write_tokens: self.write_tokens,
             edits: self.edits,
             collection_separator: self.collection_separator.clone(),
             resolver: self.resolver.clone().map(binding),

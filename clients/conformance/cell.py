@@ -29,8 +29,8 @@ def run_cell(command: list[str], fault: str, route: str) -> str:
     """Returns the counts, or raises what went wrong."""
     with contextlib.ExitStack() as resources:
         stage = Stage(resources, fault, route)
-        stage.cluster.create_bucket(BUCKET, "--changes", "1h")
-        stage.cluster.create_bucket(COUNTERS, "--type", "counter")
+        stage.cluster.create_bucket(BUCKET, "--changes", "1h", "--write-tokens", "true")
+        stage.cluster.create_bucket(COUNTERS, "--type", "counter", "--write-tokens", "true")
         witness = resources.enter_context(contextlib.closing(Witness(stage.cluster)))
         adapter = resources.enter_context(contextlib.closing(Adapter(command)))
         stage.await_ready()

@@ -99,8 +99,7 @@ func TestAPutWithAnIDIsStoredOnce(t *testing.T) {
 
 func TestAnIncrementThatIsRepeatedNeedlesslyCountsOnce(t *testing.T) {
 	const increments = 40
-	ctx, client, bucket := newBucket(t, &rejoinpb.Properties{Type: "counter"})
-	await(ctx, t, "the ring offers tokens", client.cluster.usesWriteTokens)
+	ctx, client, bucket := newBucket(t, &rejoinpb.Properties{Type: "counter", WriteTokens: proto.Bool(true)})
 	operation := []byte(`{"increment":1}`)
 	for number := range increments {
 		setWriteWait(bucket, 200*time.Microsecond)

@@ -2,7 +2,7 @@
 //
 // A description gets stale when its bucket moves to per-zone replicas, or is removed and created again.
 //
-// Invariant: a missing or stale description never fails a request. It is only sent to a node that has to forward it.
+// Invariant: a missing or stale description never fails a request. It is only forwarded, or sent without a write token.
 
 package rejoin
 
@@ -32,6 +32,7 @@ type description struct {
 	isPerZone        bool
 	isKnown          bool
 	mergesEdits      bool
+	usesWriteTokens  bool
 	// In the cluster, or in each zone.
 	replicas int
 	w        uint32
@@ -118,16 +119,17 @@ func (b *Bucket) describe(ctx context.Context) description {
 		return description{}
 	}
 	found := description{
-		separator:   properties.GetCollectionSeparator(),
-		isTyped:     properties.GetType() != "",
-		isExact:     properties.GetExact(),
-		isPerZone:   properties.GetReplicasPerZone() > 0,
-		isKnown:     err == nil,
-		mergesEdits: properties.GetEdits(),
-		replicas:    int(cmp.Or(properties.GetReplicasPerZone(), properties.GetN())),
-		w:           properties.GetW(),
-		quorum:      properties.GetQuorum(),
-		until:       time.Now().Add(descriptionLifetime),
+		separator:       properties.GetCollectionSeparator(),
+		isTyped:         properties.GetType() != "",
+		isExact:         properties.GetExact(),
+		isPerZone:       properties.GetReplicasPerZone() > 0,
+		isKnown:         err == nil,
+		mergesEdits:     properties.GetEdits(),
+		usesWriteTokens: reply.GetBucket().GetUsesWriteTokens(),
+		replicas:        int(cmp.Or(properties.GetReplicasPerZone(), properties.GetN())),
+		w:               properties.GetW(),
+		quorum:          properties.GetQuorum(),
+		until:           time.Now().Add(descriptionLifetime),
 	}
 	b.cluster.descriptions.remember(b.name, found)
 	return found

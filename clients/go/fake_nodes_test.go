@@ -61,7 +61,7 @@ func fakeClusterWith(t *testing.T, tokens *fakeTokens) (context.Context, *Bucket
 	client, err := Connect(ctx, Config{Nodes: []string{ring.Members[0].Address}, Timeout: time.Hour})
 	must(t, err)
 	t.Cleanup(client.Close)
-	client.cluster.descriptions.remember("b", description{until: time.Now().Add(time.Hour)})
+	client.cluster.descriptions.remember("b", description{usesWriteTokens: tokens != nil, until: time.Now().Add(time.Hour)})
 	for _, n := range client.cluster.ring.Load().members {
 		must(t, n.link.Load().connection.Invoke(ctx, "/test/Connect", &emptypb.Empty{}, &emptypb.Empty{}, grpc.WaitForReady(true)))
 		n.liveness.onServed()

@@ -44,7 +44,7 @@ type answer func(fakeWrite) error
 type fakeTokens struct {
 	// The process of n1; the others count on from it.
 	process, timeMs, replyHash atomic.Uint64
-	isExact                    atomic.Bool
+	isExact, usesWriteTokens   atomic.Bool
 
 	mutex sync.Mutex // Guards the fields below.
 	// By key: the answers to its attempts in turn, of which the last one stays, and the attempts so far.
@@ -56,6 +56,7 @@ type fakeTokens struct {
 func tokenCluster(t *testing.T, answers ...answer) (context.Context, *Bucket, []*fakeNode, *fakeTokens) {
 	tokens := &fakeTokens{answers: map[string][]answer{"k": answers}, writes: map[string][]fakeWrite{}}
 	tokens.process.Store(1)
+	tokens.usesWriteTokens.Store(true)
 	tokens.timeMs.Store(fakeTokenTimeMs)
 	ctx, bucket, nodes := fakeClusterWith(t, tokens)
 	setWriteWait(bucket, 10*time.Minute)
@@ -79,7 +80,8 @@ func (f *fakeTokens) serve(n *fakeNode, method string, first *emptypb.Empty, str
 		return stream.SendMsg(ring)
 	case "Describe":
 		properties := &rejoinpb.Properties{Exact: proto.Bool(f.isExact.Load())}
-		return stream.SendMsg(&rejoinpb.DescribeBucketResponse{Bucket: &rejoinpb.Bucket{Properties: properties}})
+		bucket := &rejoinpb.Bucket{Properties: properties, UsesWriteTokens: f.usesWriteTokens.Load()}
+		return stream.SendMsg(&rejoinpb.DescribeBucketResponse{Bucket: bucket})
 	}
 	var answering sync.WaitGroup
 	var sending sync.Mutex

@@ -104,6 +104,34 @@ func TestAWriteKeepsItsTokenUntilItIsSettled(t *testing.T) {
 	}
 }
 
+func TestOnlyTheDescriptionGivesABucketTokens(t *testing.T) {
+	forEveryWriter(t, "with tokens", func(t *testing.T, write writer) {
+		ctx, bucket, _, tokens := tokenCluster(t, broken, stored)
+		bucket.cluster.descriptions.forget("b")
+		tokens.expect(t, "k", "a! a", nil, write(ctx, bucket))
+	})
+	forEveryWriter(t, "default", func(t *testing.T, write writer) {
+		ctx, bucket, nodes, tokens := tokenCluster(t, stored, stored, broken, stored)
+		tokens.usesWriteTokens.Store(false)
+		bucket.cluster.descriptions.forget("b")
+		must(t, write(ctx, bucket))
+		described := total(nodes, "Describe")
+		must(t, write(ctx, bucket))
+		if again := total(nodes, "Describe") - described; again != 0 {
+			t.Errorf("the second write took %d descriptions", again)
+		}
+		tokens.expect(t, "k", "- - -", ErrUnknownOutcome, write(ctx, bucket))
+	})
+	forEveryWriter(t, "no description", func(t *testing.T, write writer) {
+		ctx, bucket, nodes, tokens := tokenCluster(t, broken, stored)
+		for _, n := range nodes {
+			n.behave(only("Describe", func(context.Context, string) error { return refusal(fakeWrite{}) }))
+		}
+		bucket.cluster.descriptions.forget("b")
+		tokens.expect(t, "k", "-", ErrUnknownOutcome, write(ctx, bucket))
+	})
+}
+
 func TestALateWriteIsRepeatedWithItsTokenAndTheOtherAttemptsAreCancelled(t *testing.T) {
 	for name, row := range map[string]struct {
 		answers []answer
@@ -261,7 +289,7 @@ func TestATokenNamesTheDecidersOfItsWrite(t *testing.T) {
 		at       *node
 		deciders string
 	}{
-		"no description":       {deciders: "[13 21 11]"},
+		"three replicas":       {deciders: "[13 21 11]"},
 		"four replicas":        {found: description{replicas: 4}, deciders: "[13 21 11]"},
 		"two replicas":         {found: description{replicas: 2}},
 		"turned off":           {config: Config{DisableWriteTokens: true}},
@@ -278,6 +306,7 @@ func TestATokenNamesTheDecidersOfItsWrite(t *testing.T) {
 		"proxy":                {found: perZone(3, local), at: proxy, deciders: "[11 12 13]"},
 		"proxy, client's zone": {config: Config{Zone: "2"}, found: perZone(3, local), at: proxy, deciders: "[21 22 23]"},
 	} {
+		row.found.usesWriteTokens = true
 		request := &rejoinpb.PutRequest{}
 		if row.option != nil {
 			row.option(request)

@@ -51,7 +51,7 @@ type Config struct {
 	DisablePipelining bool
 	// Zone is the zone whose nodes are tried first; $REJOIN_ZONE by default.
 	Zone string
-	// DisableWriteTokens sends writes without the tokens that make them safe to repeat. A write whose node is lost then
+	// DisableWriteTokens sends no write tokens, even in a bucket that has them. A write whose node is lost then
 	// ends with ErrUnknownOutcome.
 	DisableWriteTokens bool
 }

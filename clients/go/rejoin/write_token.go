@@ -34,6 +34,9 @@ func (c *cluster) usesWriteTokens() bool {
 }
 
 func (b *Bucket) tokenScope(found description, request writeRequest) tokenScope {
+	if !found.usesWriteTokens {
+		return tokenScope{}
+	}
 	// A token that one of the caller's options has set is the caller's to repeat.
 	if b.cluster.config.DisableWriteTokens || cmp.Or(request.GetW(), found.w) == 1 || len(request.GetWriteToken()) > 0 {
 		return tokenScope{}

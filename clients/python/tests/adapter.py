@@ -99,7 +99,7 @@ def serve(request: Json) -> Json:
         case "create_bucket":
             client = clients[request["client"]]
             properties = "n resolver type edits exact collection_separator replicas_per_zone quorum write_zones"
-            client.create_bucket(request["bucket"], **given(request, properties))
+            client.create_bucket(request["bucket"], **given(request, f"{properties} write_tokens"))
             return {}
         case "typed":
             handle = getattr(clients[request["client"]], request["type"])(request["bucket"])

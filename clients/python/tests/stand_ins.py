@@ -48,6 +48,7 @@ class StandIn:
         self.codes: dict[str, grpc.StatusCode] = {}
         self.delay: Callable[[], float] = lambda: 0
         self.properties = buckets_pb2.Properties()
+        self.uses_write_tokens = True
         self.ring = ring
         # If set, writes go here and are not answered.
         self.attempts: asyncio.Queue[Attempt] | None = None
@@ -66,7 +67,7 @@ class StandIn:
         replies: dict[str, Callable[[], bytes]] = {
             "rejoin.v1.Cluster/Ring": lambda: self.ring.SerializeToString() + ring.SerializeToString(),
             "rejoin.v1.Buckets/Describe": lambda: buckets_pb2.DescribeBucketResponse(
-                bucket=buckets_pb2.Bucket(properties=self.properties)
+                bucket=buckets_pb2.Bucket(properties=self.properties, uses_write_tokens=self.uses_write_tokens)
             ).SerializeToString(),
             "grpc.health.v1.Health/Check": bytes,
             "rejoin.v1.Kv/Get": kv_pb2.GetResponse(context=self.name.encode()).SerializeToString,

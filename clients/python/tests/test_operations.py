@@ -88,8 +88,9 @@ def test_a_put_with_an_id_is_stored_once(db: rejoin.Client) -> None:
     assert notes.get("k").value == b"v"
 
 
-def test_an_operation_whose_reply_is_lost_is_repeated_and_counts_once(db: rejoin.Client) -> None:
-    counts = db.counter(create(db, type="counter"))
+@pytest.mark.parametrize("option", ["write_tokens", "exact"])
+def test_an_operation_whose_reply_is_lost_is_repeated_and_counts_once(db: rejoin.Client, option: str) -> None:
+    counts = db.counter(create(db, type="counter", **{option: True}))
     call = Node.call
     losses = [call_error(StatusCode.UNAVAILABLE, "the connection broke")]
 

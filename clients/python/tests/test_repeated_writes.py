@@ -7,6 +7,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any
 
+import grpc
 import pytest
 from stand_ins import Attempt, StandIn, three_nodes, until
 
@@ -378,6 +379,46 @@ async def check_that_a_put_is_sent_once(stage: Stage) -> None:
 
 test_tokens_can_be_turned_off = scenario(write_tokens=False)(check_that_a_put_is_sent_once)
 test_an_older_cluster_gets_no_tokens = scenario(token_time_ms=0)(check_that_a_put_is_sent_once)
+
+
+@scenario()
+async def test_only_the_description_says_whether_a_bucket_has_tokens(stage: Stage) -> None:
+    for node in stage.nodes:
+        node.uses_write_tokens = False
+    await stage.describe(write_tokens=True, exact=True)
+    await check_that_a_put_is_sent_once(stage)
+
+
+@scenario()
+async def test_a_default_bucket_gets_no_tokens_and_costs_no_further_request(stage: Stage) -> None:
+    for node in stage.nodes:
+        node.uses_write_tokens = False
+    await stage.describe()
+    for node in stage.nodes:
+        node.calls.clear()
+    bucket = stage.bucket
+    writes: list[Coroutine[Any, Any, Any]] = [
+        bucket.put("k", "v"),
+        bucket.delete("k"),
+        bucket.apply("k", "{}"),
+        bucket.batch_put([rejoin.Item("k", "v")]),
+        bucket.batch_apply([rejoin.Operation("k", "{}")]),
+    ]
+    for write in map(asyncio.create_task, writes):
+        attempt = await stage.next()
+        assert has_no_token(attempt)
+        attempt.succeed()
+        await write
+    assert not any(node.calls["Describe"] or node.calls["Ring"] for node in stage.nodes)
+    await check_that_a_put_is_sent_once(stage)
+
+
+@scenario()
+async def test_a_bucket_that_cannot_be_described_gets_no_tokens(stage: Stage) -> None:
+    for node in stage.nodes:
+        node.codes = {"Describe": grpc.StatusCode.PERMISSION_DENIED}
+    await stage.describe()
+    await check_that_a_put_is_sent_once(stage)
 
 
 @scenario()

@@ -2,6 +2,7 @@
 
 import random
 import struct
+from functools import partial
 from typing import Any
 
 import pytest
@@ -12,7 +13,8 @@ from rejoin._tokens import Tokens
 from rejoin.v1.cluster_pb2 import Member, Owners, RingResponse
 from rejoin.v1.kv_pb2 import QUORUM_GLOBAL, QUORUM_LOCAL, PutRequest
 
-LOCAL = Description(replicas_per_zone=3, quorum=QUORUM_LOCAL)
+with_tokens = partial(Description, uses_write_tokens=True)
+LOCAL = with_tokens(replicas_per_zone=3, quorum=QUORUM_LOCAL)
 
 
 def tokens(zone: str = "", time_ms: int = 1000) -> Tokens:
@@ -32,16 +34,17 @@ def deciders(token: bytes) -> tuple[int, ...]:
 @pytest.mark.parametrize(
     ("bucket", "fields", "address", "expected"),
     [
-        (Description(), {}, "", (3, 8, 1)),
-        (Description(n=4, w=2), {}, "", (3, 8, 1)),
-        (Description(separator=b"/"), {"key": b"k/7"}, "", (3, 8, 1)),
-        (Description(n=2), {}, "", ()),
-        (Description(w=1), {}, "", ()),
-        (Description(w=1), {"w": 2}, "", (3, 8, 1)),
-        (Description(w=2), {"w": 1}, "", ()),
-        (Description(replicas_per_zone=2), {}, "in b", (2, 1, 5)),
-        (Description(replicas_per_zone=1), {}, "in b", ()),
-        (Description(replicas_per_zone=2), {"quorum": QUORUM_LOCAL}, "in b", ()),
+        (Description(), {}, "", ()),
+        (with_tokens(), {}, "", (3, 8, 1)),
+        (with_tokens(n=4, w=2), {}, "", (3, 8, 1)),
+        (with_tokens(separator=b"/"), {"key": b"k/7"}, "", (3, 8, 1)),
+        (with_tokens(n=2), {}, "", ()),
+        (with_tokens(w=1), {}, "", ()),
+        (with_tokens(w=1), {"w": 2}, "", (3, 8, 1)),
+        (with_tokens(w=2), {"w": 1}, "", ()),
+        (with_tokens(replicas_per_zone=2), {}, "in b", (2, 1, 5)),
+        (with_tokens(replicas_per_zone=1), {}, "in b", ()),
+        (with_tokens(replicas_per_zone=2), {"quorum": QUORUM_LOCAL}, "in b", ()),
         (LOCAL, {}, "in a", (2, 1, 3)),
         (LOCAL, {}, "in b", (5, 6, 7)),
         (LOCAL, {"quorum": QUORUM_GLOBAL}, "in b", (2, 1, 5)),
@@ -61,7 +64,7 @@ def test_behind_a_proxy_the_local_zone_is_that_of_the_first_owner_tried(zone: st
 
 
 def test_a_ring_without_a_time_gives_no_token() -> None:
-    assert not tokens(time_ms=0).issue(PutRequest(bucket="b", key=b"k"), Description(), "")
+    assert not tokens(time_ms=0).issue(PutRequest(bucket="b", key=b"k"), with_tokens(), "")
 
 
 def test_tokens_count_from_the_time_of_the_ring_and_differ_despite_a_seed(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -71,6 +74,6 @@ def test_tokens_count_from_the_time_of_the_ring_and_differ_despite_a_seed(monkey
     issued = set()
     for _ in range(2):
         random.seed(1)
-        issued.add(source.issue(PutRequest(bucket="b", key=b"k"), Description(), ""))
+        issued.add(source.issue(PutRequest(bucket="b", key=b"k"), with_tokens(), ""))
     random.seed()
     assert [int.from_bytes(token[:8]) for token in issued] == [3500, 3500]

@@ -660,8 +660,8 @@ export class Bucket<T> {
     batch: Batch<Request, Response>,
   ): Promise<BatchResult<Response>[]> {
     const nodes = this.#nodes;
-    const needsTokens = nodes.hasTokens && batch.requests.length > 0;
-    const description = needsTokens ? await this.#descriptions.get(this.name, nodes.deadline(options)) : undefined;
+    const mayHaveTokens = nodes.allowsTokens && batch.requests.length > 0;
+    const description = mayHaveTokens ? await this.#descriptions.get(this.name, nodes.deadline(options)) : undefined;
     const plan = { ...options, effect: "write", kind: `${method} ${this.name}` } as const;
     return runBatch(nodes, plan, {
       ...batch,

@@ -52,6 +52,8 @@ export interface BucketOptions extends ReadQuorum, WriteQuorum, RequestOptions {
   ttlMs?: number;
   /** With a type: a put that sets no time to live keeps the key's expiry, instead of extending it to `ttlMs`. */
   keepExpiry?: boolean;
+  /** Clients repeat a write that is late or whose connection breaks, and it is stored once. `exact` implies it. */
+  writeTokens?: boolean;
   /** Gives the bucket a change feed that keeps its history for this long. */
   changesMs?: number;
   /**
@@ -152,6 +154,7 @@ export class Client {
       edits: options.edits,
       requestIds: options.requestIds,
       keepExpiry: options.keepExpiry,
+      writeTokens: options.writeTokens,
       quorum: encodeQuorum(options.quorum),
       ack: ack && ACKS[ack],
       ttlMs: ttlMs === undefined ? undefined : BigInt(Math.ceil(ttlMs)),

@@ -2,7 +2,7 @@
 //
 // A description gets stale when its bucket moves to per-zone replicas, or is removed and created again.
 //
-// Invariant: a missing or stale description never fails a request. It is only sent to a node that has to forward it.
+// Invariant: a missing or stale description never fails a request. It is only forwarded, or sent without a write token.
 
 import { createClient } from "@connectrpc/connect";
 import { text } from "./codec.js";
@@ -29,6 +29,7 @@ export interface Description {
   replicas?: number;
   w?: number;
   quorum?: Quorum;
+  usesWriteTokens?: boolean;
 }
 
 /** Stands for a bucket that could not be described. */
@@ -67,6 +68,7 @@ export class Descriptions {
         replicas: replicasPerZone || n,
         w,
         quorum,
+        usesWriteTokens: described.bucket?.usesWriteTokens,
       };
     } catch (error) {
       if (!(error instanceof RejoinError)) throw error;
@@ -108,7 +110,7 @@ export class Descriptions {
 
   /** Asks no node unless the route or the token of a write depends on it. */
   async forWrite(bucket: string, deadline: Deadline): Promise<Description> {
-    return this.#nodes.isRouting || this.#nodes.hasTokens ? this.get(bucket, deadline) : UNKNOWN;
+    return this.#nodes.isRouting || this.#nodes.allowsTokens ? this.get(bucket, deadline) : UNKNOWN;
   }
 }
 

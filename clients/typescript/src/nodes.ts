@@ -44,7 +44,7 @@ export interface ClusterOptions {
   token?: Token;
   /** Allows sending the token over `http://` to addresses other than loopback. */
   plainText?: "private-network";
-  /** Gives each write a token, with which it is repeated if it is late or its connection breaks. Default: true. */
+  /** `false` sends no write tokens, even in a bucket that has them. Default: true. */
   writeTokens?: boolean;
 }
 
@@ -121,6 +121,7 @@ export class Nodes implements Fleet {
   #addresses = new Map<string, string>();
   #refreshedAt = performance.now();
   #isRefreshing = false;
+  #tokenWantedAt = -Infinity;
 
   constructor(options: ClusterOptions, dial: Dial) {
     this.#options = options;
@@ -142,9 +143,14 @@ export class Nodes implements Fleet {
     return this.#routing !== undefined;
   }
 
-  /** Whether writes can have tokens. */
-  get hasTokens(): boolean {
-    return this.#issuer !== undefined;
+  /** Whether a bucket's description can give its writes tokens. */
+  get allowsTokens(): boolean {
+    return this.#options.writeTokens !== false && this.#ringHash !== undefined;
+  }
+
+  /** Keeps the ring current for a while, even without discovery. */
+  onTokenWanted(): void {
+    this.#tokenWantedAt = performance.now();
   }
 
   /** A new token for a write that goes to this address first. */
@@ -238,7 +244,7 @@ export class Nodes implements Fleet {
 
   /** Without discovery, only tokens need a current ring. */
   get #followsRing(): boolean {
-    return this.#options.discover !== false || (this.#options.writeTokens !== false && this.#ringHash !== undefined);
+    return this.#options.discover !== false || performance.now() - this.#tokenWantedAt < REFRESH_MS;
   }
 
   #refreshIfOlder(ageMs: number): void {

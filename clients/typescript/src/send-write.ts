@@ -17,12 +17,13 @@ export interface WriteRequest {
   requireFirstPrimary: boolean;
 }
 
-/** The replicas of a bucket that could not be described. If that is wrong, a node declines the token. */
+/** The replicas of a bucket whose description names none. If that is wrong, a node declines the token. */
 const REPLICAS_DEFAULT = 3;
 
 /** How a write gets its tokens. With W = 1 it has none, because a token needs a second node. */
 export function issueFor(nodes: Nodes, request: WriteRequest, description: Description): Issue | undefined {
-  if (!nodes.hasTokens || (request.w ?? description.w) === 1) return undefined;
+  if (!description.usesWriteTokens || !nodes.allowsTokens || (request.w ?? description.w) === 1) return undefined;
+  nodes.onTokenWanted();
   const isLocal = (request.quorum || description.quorum) === Quorum.LOCAL && !request.requireFirstPrimary;
   const replicas = description.replicas ?? REPLICAS_DEFAULT;
   const placement = { ...routeOf(request.bucket, request.key, description), replicas, isLocal };

@@ -50,6 +50,7 @@ const operations: Record<string, (request: Request) => Promise<object | void>> =
       type,
       exact,
       edits: rest.edits,
+      writeTokens: rest.write_tokens,
       collectionSeparator,
       replicasPerZone: rest.replicas_per_zone,
       ...zonesOf(rest),

@@ -30,6 +30,9 @@ interface Sent {
 export interface Setup extends Partial<ClusterOptions> {
   properties?: MessageInitShape<typeof PropertiesSchema>;
   tokenTimeMs?: number;
+  /** What the bucket's description says. Default: true. */
+  usesWriteTokens?: boolean;
+  refusesToDescribe?: boolean;
   /** The names of the members, by rank. A letter after the first names a zone. */
   members?: string[];
   isOfPage?: boolean;
@@ -40,7 +43,8 @@ export function failure(reason: string, metadata: Record<string, string> = {}, c
 }
 
 export async function simulate(t: TestContext, setup: Setup = {}) {
-  const { properties = {}, tokenTimeMs = RING_TIME_MS, members = ["a", "b", "c"], isOfPage, ...options } = setup;
+  const { properties = {}, tokenTimeMs = RING_TIME_MS, members = ["a", "b", "c"], isOfPage, ...rest } = setup;
+  const { usesWriteTokens = true, refusesToDescribe, ...options } = rest;
   const run = useClock(t);
   const state = {
     ring: create(RingResponseSchema, {
@@ -58,6 +62,8 @@ export async function simulate(t: TestContext, setup: Setup = {}) {
     /** That of the replies to writes. */
     ringHash: 7n,
     rings: 0,
+    descriptions: 0,
+    usesWriteTokens,
     batches: 0,
     /** By key: what its attempts meet in turn. After that they succeed. */
     steps: {} as Record<string, Step[]>,
@@ -96,7 +102,12 @@ export async function simulate(t: TestContext, setup: Setup = {}) {
 
   async function unary({ name }: { name: string }) {
     await sleep(1);
-    if (name !== "Ring") return { message: create(DescribeBucketResponseSchema, { bucket: { properties } }) };
+    if (name !== "Ring") {
+      state.descriptions++;
+      if (refusesToDescribe) throw failure("NOT_PERMITTED", {}, Code.PermissionDenied);
+      const bucket = { properties, usesWriteTokens: state.usesWriteTokens };
+      return { message: create(DescribeBucketResponseSchema, { bucket }) };
+    }
     state.rings++;
     return { message: structuredClone(state.ring) };
   }

@@ -123,7 +123,28 @@ for (const [name, write] of Object.entries(WRITES)) {
     assert.deepEqual([world.rings, processes, timeMs < RING_TIME_MS], [2, [11, 12, 13], true]);
   });
 
+  test(`without discovery, a ${name} follows the ring only in a bucket with tokens`, async (t) => {
+    const world = await simulate(t, { discover: false, usesWriteTokens: false, tokenTimeMs: 0 });
+    const writeAfter = (ms: number) => world.run(sleep(ms).then(() => write(world.bucket).then(() => sleep(10))));
+    world.ringHash = 8n;
+    world.ring.tokenTimeMs = 5n;
+    for (let writes = 0; writes < 3; writes++) await writeAfter(11_000);
+    assert.deepEqual([world.trace(), world.rings, world.descriptions], ["a a a", 1, 1]);
+    world.usesWriteTokens = true;
+    world.ringHash = 7n;
+    await writeAfter(61_000);
+    await writeAfter(0);
+    assert.deepEqual([world.lastToken().length, world.rings, world.descriptions], [5, 2, 2]);
+    world.usesWriteTokens = false;
+    await writeAfter(61_000);
+    assert.deepEqual([world.lastToken().length, world.rings, world.descriptions], [0, 2, 3]);
+  });
+
   const WITHOUT: Record<string, [Setup, WriteOptions?]> = {
+    "the bucket has the default options": [{ usesWriteTokens: false }],
+    "the bucket has the default options, in a page": [{ usesWriteTokens: false, discover: false, isOfPage: true }],
+    "only the bucket's properties ask for one": [{ usesWriteTokens: false, properties: { writeTokens: true } }],
+    "the bucket cannot be described": [{ refusesToDescribe: true }],
     "tokens are off": [{ writeTokens: false }],
     "a member does not know tokens": [{ tokenTimeMs: 0 }],
     "the cluster has two nodes": [{ members: ["a", "b"] }],

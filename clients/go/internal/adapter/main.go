@@ -128,7 +128,7 @@ func serve(r request) reply {
 	case r.Op == "create_bucket":
 		properties := &rejoinpb.Properties{
 			N: r.N, Edits: r.Edits, Type: r.Type, CollectionSeparator: r.Separator,
-			ReplicasPerZone: r.ReplicasPerZone, Quorum: quorumOf(r), WriteZones: r.WriteZones,
+			ReplicasPerZone: r.ReplicasPerZone, Quorum: quorumOf(r), WriteZones: r.WriteZones, WriteTokens: r.WriteTokens,
 		}
 		if r.Exact {
 			properties.Exact = &r.Exact

@@ -891,8 +891,8 @@ type RingResponse struct {
 	// with WRONG_CLUSTER. Nodes of one cluster may return different texts, so do not compare them. Empty before 0.5.0, and if all
 	// members keep their data in memory.
 	Origin string `protobuf:"bytes,6,opt,name=origin,proto3" json:"origin,omitempty"`
-	// The node's wall clock, in milliseconds since 1970, from which clients count the time in their write tokens. 0: not all members
-	// know write tokens, so send none.
+	// The node's wall clock, in milliseconds since 1970, from which clients count the time in their write tokens. 0: a member runs a
+	// release before 0.5.0, so send none.
 	TokenTimeMs   uint64 `protobuf:"varint,7,opt,name=token_time_ms,json=tokenTimeMs,proto3" json:"token_time_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -34,6 +34,7 @@ class Description:
     n: int | None = None
     w: int | None = None
     quorum: kv_pb2.Quorum.ValueType = kv_pb2.QUORUM_UNSPECIFIED
+    uses_write_tokens: bool = False
 
     @property
     def is_per_zone(self) -> bool:
@@ -74,6 +75,7 @@ class Descriptions:
                 found.n,
                 found.w,
                 found.quorum,
+                reply.bucket.uses_write_tokens,
             )
         except UnavailableError:
             old, _ = self._known.get(bucket, (Description(), 0.0))

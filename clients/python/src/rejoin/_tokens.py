@@ -44,7 +44,7 @@ class Tokens:
 
     def issue(self, request: AnyWrite, bucket: Description, address: str) -> bytes:
         """A new token for a write that goes to this address first. Empty if the write cannot have one."""
-        if not self.are_supported or (request.w or bucket.w) == 1:
+        if not (bucket.uses_write_tokens and self.are_supported) or (request.w or bucket.w) == 1:
             return b""
         deciders = self._primaries(request, bucket, address)[:DECIDERS]
         if len(deciders) < DECIDERS:

@@ -79,8 +79,7 @@ async def connect(
         plain_text: Allows sending the token without TLS to other addresses than loopback.
         pipelining: Lets concurrent requests to a node share a stream, which takes less CPU.
         zone: Nodes of this zone are tried first. The default is `$REJOIN_ZONE`; an empty string is no zone.
-        write_tokens: Gives each write a token with which it is stored at most once, so that a late or broken one can
-            be repeated.
+        write_tokens: `False` sends no write tokens, even in a bucket that has them.
     """
     urls = [url.strip() for url in (nodes.split(",") if isinstance(nodes, str) else nodes)]
     if not urls or not all(urls):
@@ -174,6 +173,7 @@ class Client:
         ancestors: int | None = None,
         ttl: timedelta | None = None,
         keep_expiry: bool | None = None,
+        write_tokens: bool | None = None,
         changes: timedelta | None = None,
         value_bytes_max: int | None = None,
         n: int | None = None,
@@ -197,6 +197,8 @@ class Client:
         the call is refused with `BUCKET_EXISTS`, unless `exist_ok` is set. Then a `UserWarning` names each given
         property that the bucket does not have. Another version of the same plugin is no difference.
 
+        With `write_tokens`, clients repeat a late or broken write, and it is stored once. `exact` implies it.
+
         Only an administrator may create a bucket. With `exist_ok`, any role in an existing bucket is enough.
 
         The node's warnings, such as that the resolver breaks a law of merging, go to the logger `rejoin`.
@@ -215,6 +217,7 @@ class Client:
             ancestors=ancestors,
             ttl_ms=as_ttl_ms(ttl),
             keep_expiry=keep_expiry,
+            write_tokens=write_tokens,
             changes_ms=as_ttl_ms(changes),
             value_bytes_max=value_bytes_max,
             n=n,

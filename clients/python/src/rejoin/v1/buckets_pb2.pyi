@@ -142,6 +142,7 @@ class Properties(_message.Message):
     CHANGES_BYTES_FIELD_NUMBER: _builtins.int
     KEEP_EXPIRY_FIELD_NUMBER: _builtins.int
     EDITS_FIELD_NUMBER: _builtins.int
+    WRITE_TOKENS_FIELD_NUMBER: _builtins.int
     n: _builtins.int
     """Replicas of each key; default 3."""
     r: _builtins.int
@@ -224,6 +225,10 @@ class Properties(_message.Message):
     """The values are JSON objects, and concurrent saves merge field by field. Fixed when the bucket is created. Needs all nodes on
     0.5.0 or later. See docs/edits.md.
     """
+    write_tokens: _builtins.bool
+    """The clients send a token with each write, and repeat the write if its node is lost. Default false; an `exact` bucket has
+    tokens in any case. Needs all nodes on 0.5.0 or later. See docs/reference/write-tokens.md.
+    """
     @_builtins.property
     def resolver(self) -> Global___Binding: ...
     @_builtins.property
@@ -271,10 +276,11 @@ class Properties(_message.Message):
         changes_bytes: _builtins.int | None = ...,
         keep_expiry: _builtins.bool | None = ...,
         edits: _builtins.bool | None = ...,
+        write_tokens: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_ancestors", b"_ancestors", "_changes_bytes", b"_changes_bytes", "_changes_ms", b"_changes_ms", "_dw", b"_dw", "_edits", b"_edits", "_exact", b"_exact", "_keep_expiry", b"_keep_expiry", "_merge_on_put", b"_merge_on_put", "_n", b"_n", "_pr", b"_pr", "_pw", b"_pw", "_r", b"_r", "_replicas_per_zone", b"_replicas_per_zone", "_retain_bytes", b"_retain_bytes", "_retain_merges", b"_retain_merges", "_retain_ms", b"_retain_ms", "_ttl_ms", b"_ttl_ms", "_value_bytes_max", b"_value_bytes_max", "_value_bytes_warn", b"_value_bytes_warn", "_w", b"_w", "_write_zones", b"_write_zones", "ancestors", b"ancestors", "changes_bytes", b"changes_bytes", "changes_ms", b"changes_ms", "dw", b"dw", "edits", b"edits", "exact", b"exact", "keep_expiry", b"keep_expiry", "merge_on_put", b"merge_on_put", "n", b"n", "pr", b"pr", "pw", b"pw", "r", b"r", "replicas_per_zone", b"replicas_per_zone", "resolver", b"resolver", "resolver_limits", b"resolver_limits", "retain_bytes", b"retain_bytes", "retain_merges", b"retain_merges", "retain_ms", b"retain_ms", "ttl_ms", b"ttl_ms", "validator", b"validator", "validator_limits", b"validator_limits", "value_bytes_max", b"value_bytes_max", "value_bytes_warn", b"value_bytes_warn", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_ancestors", b"_ancestors", "_changes_bytes", b"_changes_bytes", "_changes_ms", b"_changes_ms", "_dw", b"_dw", "_edits", b"_edits", "_exact", b"_exact", "_keep_expiry", b"_keep_expiry", "_merge_on_put", b"_merge_on_put", "_n", b"_n", "_pr", b"_pr", "_pw", b"_pw", "_r", b"_r", "_replicas_per_zone", b"_replicas_per_zone", "_retain_bytes", b"_retain_bytes", "_retain_merges", b"_retain_merges", "_retain_ms", b"_retain_ms", "_ttl_ms", b"_ttl_ms", "_value_bytes_max", b"_value_bytes_max", "_value_bytes_warn", b"_value_bytes_warn", "_w", b"_w", "_write_tokens", b"_write_tokens", "_write_zones", b"_write_zones", "ancestors", b"ancestors", "changes_bytes", b"changes_bytes", "changes_ms", b"changes_ms", "dw", b"dw", "edits", b"edits", "exact", b"exact", "keep_expiry", b"keep_expiry", "merge_on_put", b"merge_on_put", "n", b"n", "pr", b"pr", "pw", b"pw", "r", b"r", "replicas_per_zone", b"replicas_per_zone", "resolver", b"resolver", "resolver_limits", b"resolver_limits", "retain_bytes", b"retain_bytes", "retain_merges", b"retain_merges", "retain_ms", b"retain_ms", "ttl_ms", b"ttl_ms", "validator", b"validator", "validator_limits", b"validator_limits", "value_bytes_max", b"value_bytes_max", "value_bytes_warn", b"value_bytes_warn", "w", b"w", "write_tokens", b"write_tokens", "write_zones", b"write_zones"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ancestors", b"_ancestors", "_changes_bytes", b"_changes_bytes", "_changes_ms", b"_changes_ms", "_dw", b"_dw", "_edits", b"_edits", "_exact", b"_exact", "_keep_expiry", b"_keep_expiry", "_merge_on_put", b"_merge_on_put", "_n", b"_n", "_pr", b"_pr", "_pw", b"_pw", "_r", b"_r", "_replicas_per_zone", b"_replicas_per_zone", "_retain_bytes", b"_retain_bytes", "_retain_merges", b"_retain_merges", "_retain_ms", b"_retain_ms", "_ttl_ms", b"_ttl_ms", "_value_bytes_max", b"_value_bytes_max", "_value_bytes_warn", b"_value_bytes_warn", "_w", b"_w", "_write_zones", b"_write_zones", "ack", b"ack", "ancestors", b"ancestors", "changes_bytes", b"changes_bytes", "changes_ms", b"changes_ms", "collection_separator", b"collection_separator", "dw", b"dw", "edits", b"edits", "exact", b"exact", "keep_expiry", b"keep_expiry", "merge_on_put", b"merge_on_put", "n", b"n", "policy", b"policy", "pr", b"pr", "pw", b"pw", "quorum", b"quorum", "r", b"r", "replicas_per_zone", b"replicas_per_zone", "request_ids", b"request_ids", "resolver", b"resolver", "resolver_limits", b"resolver_limits", "retain_bytes", b"retain_bytes", "retain_merges", b"retain_merges", "retain_ms", b"retain_ms", "ttl_ms", b"ttl_ms", "type", b"type", "validator", b"validator", "validator_limits", b"validator_limits", "validator_mode", b"validator_mode", "value_bytes_max", b"value_bytes_max", "value_bytes_warn", b"value_bytes_warn", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ancestors", b"_ancestors", "_changes_bytes", b"_changes_bytes", "_changes_ms", b"_changes_ms", "_dw", b"_dw", "_edits", b"_edits", "_exact", b"_exact", "_keep_expiry", b"_keep_expiry", "_merge_on_put", b"_merge_on_put", "_n", b"_n", "_pr", b"_pr", "_pw", b"_pw", "_r", b"_r", "_replicas_per_zone", b"_replicas_per_zone", "_retain_bytes", b"_retain_bytes", "_retain_merges", b"_retain_merges", "_retain_ms", b"_retain_ms", "_ttl_ms", b"_ttl_ms", "_value_bytes_max", b"_value_bytes_max", "_value_bytes_warn", b"_value_bytes_warn", "_w", b"_w", "_write_tokens", b"_write_tokens", "_write_zones", b"_write_zones", "ack", b"ack", "ancestors", b"ancestors", "changes_bytes", b"changes_bytes", "changes_ms", b"changes_ms", "collection_separator", b"collection_separator", "dw", b"dw", "edits", b"edits", "exact", b"exact", "keep_expiry", b"keep_expiry", "merge_on_put", b"merge_on_put", "n", b"n", "policy", b"policy", "pr", b"pr", "pw", b"pw", "quorum", b"quorum", "r", b"r", "replicas_per_zone", b"replicas_per_zone", "request_ids", b"request_ids", "resolver", b"resolver", "resolver_limits", b"resolver_limits", "retain_bytes", b"retain_bytes", "retain_merges", b"retain_merges", "retain_ms", b"retain_ms", "ttl_ms", b"ttl_ms", "type", b"type", "validator", b"validator", "validator_limits", b"validator_limits", "validator_mode", b"validator_mode", "value_bytes_max", b"value_bytes_max", "value_bytes_warn", b"value_bytes_warn", "w", b"w", "write_tokens", b"write_tokens", "write_zones", b"write_zones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__ancestors: _TypeAlias = _typing.Literal["ancestors"]  # noqa: Y015
     _WhichOneofArgType__ancestors: _TypeAlias = _typing.Literal["_ancestors", b"_ancestors"]  # noqa: Y015
@@ -316,6 +322,8 @@ class Properties(_message.Message):
     _WhichOneofArgType__value_bytes_warn: _TypeAlias = _typing.Literal["_value_bytes_warn", b"_value_bytes_warn"]  # noqa: Y015
     _WhichOneofReturnType__w: _TypeAlias = _typing.Literal["w"]  # noqa: Y015
     _WhichOneofArgType__w: _TypeAlias = _typing.Literal["_w", b"_w"]  # noqa: Y015
+    _WhichOneofReturnType__write_tokens: _TypeAlias = _typing.Literal["write_tokens"]  # noqa: Y015
+    _WhichOneofArgType__write_tokens: _TypeAlias = _typing.Literal["_write_tokens", b"_write_tokens"]  # noqa: Y015
     _WhichOneofReturnType__write_zones: _TypeAlias = _typing.Literal["write_zones"]  # noqa: Y015
     _WhichOneofArgType__write_zones: _TypeAlias = _typing.Literal["_write_zones", b"_write_zones"]  # noqa: Y015
     @_typing.overload
@@ -358,6 +366,8 @@ class Properties(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__value_bytes_warn) -> _WhichOneofReturnType__value_bytes_warn | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__w) -> _WhichOneofReturnType__w | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__write_tokens) -> _WhichOneofReturnType__write_tokens | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__write_zones) -> _WhichOneofReturnType__write_zones | None: ...
 
@@ -579,11 +589,14 @@ class Bucket(_message.Message):
     USAGE_FIELD_NUMBER: _builtins.int
     UPGRADES_FIELD_NUMBER: _builtins.int
     VALIDATOR_LEVEL_FIELD_NUMBER: _builtins.int
+    USES_WRITE_TOKENS_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     validator_level: _builtins.str
     """The validator's level, which decides what it is shown: `stored`, `outcomes`, `writes`, `views`, or `bytes` if it declares
     none. Empty without a validator, and from nodes up to 0.4.0.
     """
+    uses_write_tokens: _builtins.bool
+    """Whether clients are to send write tokens: the bucket has `write_tokens` or `exact`, and all nodes run 0.5.0 or later."""
     @_builtins.property
     def properties(self) -> Global___Properties:
         """Every field is set."""
@@ -619,10 +632,11 @@ class Bucket(_message.Message):
         usage: Global___BucketUsage | None = ...,
         upgrades: _abc.Iterable[Global___PluginUpgrade] | None = ...,
         validator_level: _builtins.str = ...,
+        uses_write_tokens: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["activation", b"activation", "incident", b"incident", "properties", b"properties", "transition", b"transition", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["activation", b"activation", "bucket", b"bucket", "incident", b"incident", "properties", b"properties", "transition", b"transition", "upgrades", b"upgrades", "usage", b"usage", "validator_level", b"validator_level"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["activation", b"activation", "bucket", b"bucket", "incident", b"incident", "properties", b"properties", "transition", b"transition", "upgrades", b"upgrades", "usage", b"usage", "uses_write_tokens", b"uses_write_tokens", "validator_level", b"validator_level"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -502,8 +502,8 @@ class RingResponse(_message.Message):
     members keep their data in memory.
     """
     token_time_ms: _builtins.int
-    """The node's wall clock, in milliseconds since 1970, from which clients count the time in their write tokens. 0: not all members
-    know write tokens, so send none.
+    """The node's wall clock, in milliseconds since 1970, from which clients count the time in their write tokens. 0: a member runs a
+    release before 0.5.0, so send none.
     """
     @_builtins.property
     def members(self) -> _containers.RepeatedCompositeFieldContainer[Global___Member]: ...

@@ -390,8 +390,8 @@ export type RingResponse = Message<"rejoin.v1.RingResponse"> & {
   origin: string;
 
   /**
-   * The node's wall clock, in milliseconds since 1970, from which clients count the time in their write tokens. 0: not all members
-   * know write tokens, so send none.
+   * The node's wall clock, in milliseconds since 1970, from which clients count the time in their write tokens. 0: a member runs a
+   * release before 0.5.0, so send none.
    *
    * @generated from field: uint64 token_time_ms = 7;
    */
