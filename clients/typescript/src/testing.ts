@@ -9,6 +9,7 @@ import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { delimiter, join, resolve } from "node:path";
 import { createInterface } from "node:readline";
+import { fileURLToPath } from "node:url";
 
 /** Longer than `rejoin dev` itself waits for nodes that hang. */
 const TIMEOUT_MS = 120_000;
@@ -24,6 +25,8 @@ export interface DevClusterOptions {
   binary?: string;
   /** The origins of pages that may call the nodes. */
   corsOrigins?: string[];
+  /** A file of buckets, as a path or a file URL. The cluster starts with them, as after `rejoin deploy`. */
+  deploy?: string | URL;
   /** Allows `isolate` and `heal`. */
   faults?: boolean;
   /** Limits the start, each fault and the stop. After it, the cluster is killed. Default: 120,000. */
@@ -43,10 +46,15 @@ export interface DevCluster {
 
 export async function startDevCluster(options: DevClusterOptions = {}): Promise<DevCluster> {
   const { binary = process.env.REJOIN || findBinary(), corsOrigins, faults, timeoutMs = TIMEOUT_MS } = options;
+  const deploy = options.deploy === undefined ? [] : [`--deploy=${pathOf(options.deploy)}`];
   const folder = mkdtempSync(join(tmpdir(), "rejoin-dev-"));
-  const child = spawn(binary, ["dev", faults ? "--faults" : "--port=0", "--json", "--data", folder], {
-    stdio: ["pipe", "pipe", "inherit"],
+  const child = spawn(binary, ["dev", faults ? "--faults" : "--port=0", "--json", "--data", folder, ...deploy], {
     env: { ...process.env, REJOIN_CORS_ORIGINS: corsOrigins?.join(",") },
+  });
+  let lastError: string | undefined;
+  createInterface(child.stderr).on("line", (line) => {
+    lastError = errorIn(line) ?? lastError;
+    process.stderr.write(`${line}\n`);
   });
   const end = () => child.kill();
   process.once("exit", end);
@@ -71,6 +79,7 @@ export async function startDevCluster(options: DevClusterOptions = {}): Promise<
       failure = new Error(`no answer within ${timeoutMs} ms`);
       child.kill("SIGKILL");
       child.stdout.destroy();
+      child.stderr.destroy();
     }, timeoutMs);
     return promise.finally(() => clearTimeout(timer));
   }
@@ -95,7 +104,22 @@ export async function startDevCluster(options: DevClusterOptions = {}): Promise<
     return { nodes: urls, isolate: (node) => inject(`isolate ${node}`), heal: () => inject("heal"), stop };
   } catch (error) {
     await stop();
-    throw new Error(`\`${binary} dev\` did not start; ${ADVICE}`, { cause: failure ?? error });
+    const reason = lastError ? `: ${lastError}` : `; ${ADVICE}`;
+    throw new Error(`\`${binary} dev\` did not start${reason}`, { cause: failure ?? error });
+  }
+}
+
+function pathOf(file: string | URL): string {
+  return typeof file === "string" && !file.startsWith("file:") ? file : fileURLToPath(file);
+}
+
+/** The message, if the line is the error with which a command ends under `--json`. */
+function errorIn(line: string): string | undefined {
+  try {
+    const { error, message } = JSON.parse(line) as { error?: string; message?: string };
+    return error ? message : undefined;
+  } catch {
+    return undefined;
   }
 }
 
