@@ -9,14 +9,14 @@ import { after, test } from "node:test";
 import { chromium, type Page } from "playwright-core";
 import { bytes, connect } from "rejoin-client";
 import { startDevCluster } from "rejoin-client/testing";
-import { Carts, install } from "./src/carts.ts";
+import { Carts, requireBucket } from "./src/carts.ts";
 import { createShopServer } from "./src/server.ts";
 
 const WAIT_MS_MAX = 120_000;
 
-const cluster = await startDevCluster({ faults: true });
+const cluster = await startDevCluster({ deploy: new URL("buckets.toml", import.meta.url), faults: true });
 const client = await connect({ nodes: cluster.nodes, timeoutMs: 20_000 });
-await install(client);
+await requireBucket(client);
 const carts = new Carts(client);
 const server = (await createShopServer(carts)).listen(0, "127.0.0.1");
 await once(server, "listening");
@@ -160,4 +160,12 @@ test("a page follows its cart again after a failed feed, with a node cut off", a
     await shows(page, "Saved", [`${count} × Milk`]);
   }
   await cluster.heal();
+});
+
+test("without its bucket, the application says what to run", async (t) => {
+  const empty = await startDevCluster();
+  t.after(() => empty.stop());
+  const other = await connect({ nodes: empty.nodes, timeoutMs: 20_000 });
+  t.after(() => other.close());
+  await assert.rejects(requireBucket(other), /no bucket shop-carts; run `rejoin deploy buckets.toml`/);
 });

@@ -15,7 +15,7 @@ import { chromium, type Page } from "playwright-core";
 import { bytes, connect } from "rejoin-client";
 import { Plugins } from "rejoin-client/proto/plugins";
 import { startDevCluster } from "rejoin-client/testing";
-import { BUCKET, install, NOTEBOOK } from "./src/resolver.ts";
+import { BUCKET, NOTEBOOK, requireBucket } from "./src/resolver.ts";
 import { buildSite } from "./src/site.ts";
 
 const WAIT_MS_MAX = 120_000;
@@ -24,9 +24,13 @@ const MERGED_TEXT = "Passport\nTent, the small one\nStove\nMap";
 const site = createServer().listen(0, "127.0.0.1");
 await once(site, "listening");
 const origin = `http://127.0.0.1:${(site.address() as AddressInfo).port}`;
-const cluster = await startDevCluster({ corsOrigins: [origin], faults: true });
+const cluster = await startDevCluster({
+  deploy: new URL("buckets.toml", import.meta.url),
+  corsOrigins: [origin],
+  faults: true,
+});
 const client = await connect({ nodes: cluster.nodes, timeoutMs: 20_000 });
-await install(client);
+await requireBucket(client);
 const notes = client.bucket(BUCKET, bytes);
 site.on("request", await buildSite(client, cluster.nodes));
 const browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium" });
@@ -192,3 +196,11 @@ function mergeIn(page: Page, id: string, documents: number[][]): Promise<number[
 async function screenshot(page: Page, name: string): Promise<void> {
   if (process.env.SCREENSHOTS) await page.screenshot({ path: `${process.env.SCREENSHOTS}/notes-${name}.png` });
 }
+
+test("without its bucket, the application says what to run", async (t) => {
+  const empty = await startDevCluster();
+  t.after(() => empty.stop());
+  const other = await connect({ nodes: empty.nodes, timeoutMs: 20_000 });
+  t.after(() => other.close());
+  await assert.rejects(requireBucket(other), /no bucket notes; run `rejoin deploy buckets.toml`/);
+});

@@ -9,15 +9,15 @@ import { bytes, connect } from "rejoin-client";
 import { Plugins } from "rejoin-client/proto/plugins";
 import { startDevCluster } from "rejoin-client/testing";
 import { createSessionServer } from "./src/server.ts";
-import { install, keyOf, SessionStore } from "./src/store.ts";
+import { keyOf, requireBucket, SessionStore } from "./src/store.ts";
 
 const HOUR_MS = 3_600_000;
 const PATIENT = { timeout: 120_000 };
 
-const cluster = await startDevCluster();
+const cluster = await startDevCluster({ deploy: new URL("buckets.toml", import.meta.url) });
 after(() => cluster.stop());
 const client = await connect({ nodes: cluster.nodes, timeoutMs: 20_000 });
-await install(client);
+await requireBucket(client);
 const store = new SessionStore(client, { idleMs: HOUR_MS, lifetimeMs: 12 * HOUR_MS });
 const stored = client.bucket("sessions", bytes);
 
@@ -92,4 +92,12 @@ test("a copy of the cookie is worthless after the logout", async (t) => {
   assert.equal(await (await fetch(`${url}/me`, { headers })).text(), "you are anna\n");
   await fetch(`${url}/logout`, { method: "POST", headers });
   assert.equal((await fetch(`${url}/me`, { headers })).status, 401);
+});
+
+test("without its bucket, the application says what to run", async (t) => {
+  const empty = await startDevCluster();
+  t.after(() => empty.stop());
+  const other = await connect({ nodes: empty.nodes, timeoutMs: 20_000 });
+  t.after(() => other.close());
+  await assert.rejects(requireBucket(other), /no bucket sessions; run `rejoin deploy buckets.toml`/);
 });

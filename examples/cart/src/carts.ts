@@ -4,26 +4,14 @@ import { type Bucket, bytes, type Client, json, RefusedError } from "rejoin-clie
 import type { Items, Save, Snapshot } from "./shop.ts";
 
 const BUCKET = "shop-carts";
-/** A page that reconnects starts a new feed, so a short history is enough. */
-const HISTORY_MS = 3_600_000;
 
-/** Creates the bucket, with an administrator's token. Once it exists, the application's token is enough. */
-export async function install(client: Client): Promise<void> {
-  // With `edits`, last-write-wins applies only where two devices have set the quantity of the same item.
-  // No id contains the separator, so each cart is a collection of one key.
-  await client.createBucket(BUCKET, {
-    edits: true,
-    lastWriteWins: true,
-    collectionSeparator: "/",
-    changesMs: HISTORY_MS,
-    ifAbsent: true,
-  });
-  // An existing bucket keeps its properties, and cannot be given a separator.
+/** Fails, and says what to run, if the cluster lacks the bucket. */
+export async function requireBucket(client: Client): Promise<void> {
   try {
-    await client.bucket(BUCKET, bytes).changes({ collection: "any" }).next();
+    await client.bucket(BUCKET, bytes).get("any");
   } catch (cause) {
-    if (!(cause instanceof RefusedError)) throw cause;
-    throw new Error(`the bucket ${BUCKET} has no collection feeds; see "Limits" in the README`, { cause });
+    if (!(cause instanceof RefusedError && cause.reason === "NO_SUCH_BUCKET")) throw cause;
+    throw new Error(`there is no bucket ${BUCKET}; run \`rejoin deploy buckets.toml\``, { cause });
   }
 }
 

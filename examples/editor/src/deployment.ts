@@ -2,7 +2,6 @@
 
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
-import { connect } from "rejoin-client";
 import { type DevCluster, startDevCluster } from "rejoin-client/testing";
 import type { State } from "../web/state.ts";
 
@@ -18,11 +17,9 @@ export class Deployment {
   }
 
   static async start(): Promise<Deployment> {
-    const deployment = new Deployment(await startDevCluster({ faults: true }));
+    const deploy = new URL("../buckets.toml", import.meta.url);
+    const deployment = new Deployment(await startDevCluster({ deploy, faults: true }));
     try {
-      const client = await connect({ nodes: deployment.cluster.nodes });
-      // One replica is enough for a read or a write, so a node that is cut off keeps working.
-      await client.createBucket(BUCKET, { type: "yjs", r: 1, w: 1 }).finally(() => client.close());
       await deployment.startServers();
     } catch (error) {
       await deployment.stop();

@@ -4,10 +4,13 @@
 // reads while a plugin is paused. Rereading is off, so only the watch can bring changes.
 
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { type AddressInfo, connect as dial, createServer, type Socket } from "node:net";
 import { after, type TestContext, test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
 import { HocuspocusProvider, HocuspocusProviderWebsocket } from "@hocuspocus/provider";
 import { Server } from "@hocuspocus/server";
 import { type Bucket, bytes, connect, UnknownOutcomeError } from "rejoin-client";
@@ -28,6 +31,14 @@ const client = await connect({ nodes: cluster.nodes, timeoutMs: WAIT_MS_MAX });
 after(async () => {
   client.close();
   await cluster.stop();
+});
+
+test("without its bucket, a server says what to run", async () => {
+  const server = fileURLToPath(new URL("../src/server.ts", import.meta.url));
+  const command = ["--import", import.meta.resolve("tsx"), server, "documents", ...cluster.nodes];
+  await assert.rejects(promisify(execFile)(process.execPath, command, { timeout: WAIT_MS_MAX }), {
+    stderr: /no bucket documents; run `rejoin deploy buckets.toml`/,
+  });
 });
 
 test("a burst of edits is one put, and what was read is not put back", async (t) => {

@@ -1,4 +1,4 @@
-// Binds the shipped Automerge resolver to the bucket, and downloads the same module for the browser.
+// Downloads the bucket's Automerge resolver for the browser.
 
 import { transpileBytes } from "@bytecodealliance/jco-transpile";
 import { bytes, type Client, RefusedError } from "rejoin-client";
@@ -6,23 +6,14 @@ import { bytes, type Client, RefusedError } from "rejoin-client";
 export const BUCKET = "notes";
 /** The collection that pages follow. A real application has one for each user. */
 export const NOTEBOOK = "shared";
-/** A page that was offline for longer downloads its notebook again. */
-const HISTORY_MS = 24 * 3_600_000;
 
-/** Creates the bucket, with an administrator's token. Once it exists, the application's token is enough. */
-export async function install(client: Client): Promise<void> {
-  await client.createBucket(BUCKET, {
-    resolver: "automerge-document",
-    collectionSeparator: "/",
-    changesMs: HISTORY_MS,
-    ifAbsent: true,
-  });
-  // An existing bucket keeps its properties, and cannot be given a separator.
+/** Fails, and says what to run, if the cluster lacks the bucket. */
+export async function requireBucket(client: Client): Promise<void> {
   try {
-    await client.bucket(BUCKET, bytes).changes({ collection: NOTEBOOK, pageSize: 1 }).next();
+    await client.bucket(BUCKET, bytes).get("any");
   } catch (cause) {
-    if (!(cause instanceof RefusedError)) throw cause;
-    throw new Error(`the bucket ${BUCKET} has no collection feeds; see "Limits" in the README`, { cause });
+    if (!(cause instanceof RefusedError && cause.reason === "NO_SUCH_BUCKET")) throw cause;
+    throw new Error(`there is no bucket ${BUCKET}; run \`rejoin deploy buckets.toml\``, { cause });
   }
 }
 
@@ -32,7 +23,7 @@ export async function install(client: Client): Promise<void> {
  */
 export async function resolverFiles(client: Client) {
   const resolver = await client.bucket(BUCKET, bytes).resolver();
-  if (!resolver) throw new Error(`the bucket ${BUCKET} has no resolver; remove it and start again`);
+  if (!resolver) throw new Error(`the bucket ${BUCKET} has no resolver; run \`rejoin deploy buckets.toml\``);
   const { files } = await transpileBytes(resolver.wasm, { name: "plugin", instantiation: "sync" });
   return { digest: resolver.digest, files: Object.entries(files).filter(([name]) => /\.(js|wasm)$/.test(name)) };
 }

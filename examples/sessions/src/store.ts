@@ -6,11 +6,9 @@
 // Invariant: after `logout` has resolved, `load` never returns the session again.
 
 import { createHash, randomBytes } from "node:crypto";
-import { type Bucket, type Client, type Context, json } from "rejoin-client";
+import { type Bucket, bytes, type Client, type Context, json, RefusedError } from "rejoin-client";
 
 const BUCKET = "sessions";
-/** The other fields never change, so they need no rule. */
-const MERGE_RULES = { fields: { revoked: "max" } };
 
 export interface Timeouts {
   /** A session ends when it was not refreshed for so long. */
@@ -30,15 +28,14 @@ export interface Session {
 
 type Entry = { user: string; endsAt: number } | { revoked: 1 };
 
-/** Creates the bucket, with an administrator's token. Once it exists, the application's token is enough. */
-export async function install(client: Client): Promise<void> {
-  await client.createBucket(BUCKET, {
-    resolver: { plugin: "json-merge", params: JSON.stringify(MERGE_RULES) },
-    // Two of the three primaries, for reads and for writes: so every read meets every acknowledged logout.
-    pr: 2,
-    pw: 2,
-    ifAbsent: true,
-  });
+/** Fails, and says what to run, if the cluster lacks the bucket. */
+export async function requireBucket(client: Client): Promise<void> {
+  try {
+    await client.bucket(BUCKET, bytes).get("any");
+  } catch (cause) {
+    if (!(cause instanceof RefusedError && cause.reason === "NO_SUCH_BUCKET")) throw cause;
+    throw new Error(`there is no bucket ${BUCKET}; run \`rejoin deploy buckets.toml\``, { cause });
+  }
 }
 
 export class SessionStore {
