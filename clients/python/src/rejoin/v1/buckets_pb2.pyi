@@ -590,6 +590,7 @@ class Bucket(_message.Message):
     UPGRADES_FIELD_NUMBER: _builtins.int
     VALIDATOR_LEVEL_FIELD_NUMBER: _builtins.int
     USES_WRITE_TOKENS_FIELD_NUMBER: _builtins.int
+    IS_MERGE_ON_PUT_WITHHELD_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     validator_level: _builtins.str
     """The validator's level, which decides what it is shown: `stored`, `outcomes`, `writes`, `views`, or `bytes` if it declares
@@ -597,6 +598,8 @@ class Bucket(_message.Message):
     """
     uses_write_tokens: _builtins.bool
     """Whether clients are to send write tokens: the bucket has `write_tokens` or `exact`, and all nodes run 0.5.0 or later."""
+    is_merge_on_put_withheld: _builtins.bool
+    """Merge on put is off because of the law check or an incident, not because an operator has turned it off. False before 0.5.0."""
     @_builtins.property
     def properties(self) -> Global___Properties:
         """Every field is set."""
@@ -633,10 +636,11 @@ class Bucket(_message.Message):
         upgrades: _abc.Iterable[Global___PluginUpgrade] | None = ...,
         validator_level: _builtins.str = ...,
         uses_write_tokens: _builtins.bool = ...,
+        is_merge_on_put_withheld: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["activation", b"activation", "incident", b"incident", "properties", b"properties", "transition", b"transition", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["activation", b"activation", "bucket", b"bucket", "incident", b"incident", "properties", b"properties", "transition", b"transition", "upgrades", b"upgrades", "usage", b"usage", "uses_write_tokens", b"uses_write_tokens", "validator_level", b"validator_level"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["activation", b"activation", "bucket", b"bucket", "incident", b"incident", "is_merge_on_put_withheld", b"is_merge_on_put_withheld", "properties", b"properties", "transition", b"transition", "upgrades", b"upgrades", "usage", b"usage", "uses_write_tokens", b"uses_write_tokens", "validator_level", b"validator_level"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1668,6 +1668,7 @@ class ExplainResponse(_message.Message):
     CONFLICTS_FIELD_NUMBER: _builtins.int
     REMOVED_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
+    VARIANTS_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     """The node that answered."""
     partition: _builtins.int
@@ -1698,6 +1699,10 @@ class ExplainResponse(_message.Message):
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """For people: the merges that a three-way resolver had to make without an ancestor."""
 
+    @_builtins.property
+    def variants(self) -> _containers.RepeatedCompositeFieldContainer[_kv_pb2.Value]:
+        """In a bucket that merges edits, if fields are in conflict: the documents among which the bucket's policy chooses."""
+
     def __init__(
         self,
         *,
@@ -1711,10 +1716,11 @@ class ExplainResponse(_message.Message):
         conflicts: _abc.Iterable[Global___FieldValues] | None = ...,
         removed: _abc.Iterable[Global___FieldValues] | None = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
+        variants: _abc.Iterable[_kv_pb2.Value] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "conflicts", b"conflicts", "is_equal", b"is_equal", "n", b"n", "node", b"node", "partition", b"partition", "removed", b"removed", "replicas", b"replicas", "unanswered", b"unanswered", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "conflicts", b"conflicts", "is_equal", b"is_equal", "n", b"n", "node", b"node", "partition", b"partition", "removed", b"removed", "replicas", b"replicas", "unanswered", b"unanswered", "variants", b"variants", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -388,10 +388,13 @@ class PluginStatus(_message.Message):
     BUCKETS_FIELD_NUMBER: _builtins.int
     REFERENCES_FIELD_NUMBER: _builtins.int
     IS_QUARANTINED_FIELD_NUMBER: _builtins.int
+    DEFAULT_FUEL_FIELD_NUMBER: _builtins.int
     is_ready: _builtins.bool
     """Whether the queried node has it compiled."""
     is_quarantined: _builtins.bool
     """Two nodes got different results from it, and it resolves nothing."""
+    default_fuel: _builtins.int
+    """The fuel of a call in a bucket that sets none. 0 before 0.5.0."""
     @_builtins.property
     def plugin(self) -> Global___Plugin: ...
     @_builtins.property
@@ -410,10 +413,11 @@ class PluginStatus(_message.Message):
         buckets: _abc.Iterable[_builtins.str] | None = ...,
         references: _abc.Iterable[_builtins.str] | None = ...,
         is_quarantined: _builtins.bool = ...,
+        default_fuel: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["plugin", b"plugin"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["buckets", b"buckets", "is_quarantined", b"is_quarantined", "is_ready", b"is_ready", "plugin", b"plugin", "references", b"references"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["buckets", b"buckets", "default_fuel", b"default_fuel", "is_quarantined", b"is_quarantined", "is_ready", b"is_ready", "plugin", b"plugin", "references", b"references"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
