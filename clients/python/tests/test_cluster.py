@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -213,7 +214,7 @@ def test_an_existing_bucket_warns_of_each_given_property_that_it_lacks(recwarn: 
                 client.create_bucket(name, **options, exist_ok=True)
 
 
-def test_another_version_of_an_existing_buckets_type_is_no_difference(recwarn: pytest.WarningsRecorder) -> None:
+def test_another_version_of_an_existing_buckets_type_is_a_difference(recwarn: pytest.WarningsRecorder) -> None:
     shipped = (Path(__file__).parents[3] / "plugins/bin/counter.wasm").read_bytes()
     with rejoin.connect(NODES, tls=TLS, timeout=10) as client:
         older = client.push_plugin(shipped)
@@ -221,9 +222,10 @@ def test_another_version_of_an_existing_buckets_type_is_no_difference(recwarn: p
         client.create_bucket(name, type=older)
         newer = client.push_plugin(shipped.replace(older.version.encode(), b"9" + older.version[1:].encode()))
         assert newer.digest != older.digest
-        for reference in (newer, f"{newer.name}@{newer.version}"):
-            client.create_bucket(name, type=reference, exist_ok=True)
+        client.create_bucket(name, type=older, exist_ok=True)
         assert not [warning for warning in recwarn if name in str(warning.message)]
+        with pytest.warns(UserWarning, match=re.escape(f"not '{newer.name}@{newer.version}'")):
+            client.create_bucket(name, type=newer, exist_ok=True)
 
 
 def test_a_nodes_answer_is_not_hidden_by_a_later_silence() -> None:

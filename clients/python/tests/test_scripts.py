@@ -44,3 +44,15 @@ def test_a_forced_delete_skips_the_validator() -> None:
             kept.delete("k")
         kept.delete("k", force=True)
         assert kept.get("k").value is None
+
+
+def test_an_existing_bucket_warns_that_it_keeps_its_earlier_rule(recwarn: pytest.WarningsRecorder) -> None:
+    name, source = f"r{uuid4().hex}", SCRIPT.with_name("keep.js").read_text()
+    with rejoin.connect(NODES, tls=TLS, timeout=10) as client:
+        first = client.push_script(f"{name}.js", source.replace("kept", name))
+        for same in (first, first, name, f"{name}@1.0.0"):
+            client.create_bucket(name, validator=same, exist_ok=True)
+        assert not [warning for warning in recwarn if name in str(warning.message)]
+        for changed in (client.push_script(f"{name}.js", source.replace("kept", f"{name}!")), name):
+            with pytest.warns(UserWarning, match=f"'{name}@1.0.0', not '{name}@.*`rejoin deploy`"):
+                client.create_bucket(name, validator=changed, exist_ok=True)

@@ -14,7 +14,7 @@ import threading
 from collections.abc import AsyncIterator, Callable, Coroutine, Generator
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack
 
-from rejoin import aio
+from rejoin import _green, aio
 from rejoin._options import UpdateOptions
 from rejoin._types import Handle
 from rejoin._values import Change, Quorum, Resync, Written
@@ -31,6 +31,8 @@ _starting = threading.Lock()
 
 @functools.cache
 def _start_loop() -> asyncio.AbstractEventLoop:
+    if _green.is_gevent():
+        return _green.start_loop()
     loop = asyncio.new_event_loop()
     threading.Thread(target=loop.run_forever, name="rejoin", daemon=True).start()
     return loop
@@ -48,8 +50,13 @@ if hasattr(os, "register_at_fork"):
 
 
 def _wait(work: Coroutine[Any, Any, T]) -> T:
+    if _green.is_eventlet():
+        work.close()
+        raise RuntimeError("the blocking client cannot run on eventlet's green threads; use gevent, or real threads")
     with _starting:
         loop = _start_loop()
+    if _green.is_gevent():
+        return _green.wait(work, loop)
     future = asyncio.run_coroutine_threadsafe(work, loop)
     try:
         return future.result()

@@ -19,9 +19,10 @@ from urllib.parse import urlsplit
 import grpc
 from grpc import ChannelConnectivity
 
-from rejoin import _fork
+from rejoin import _fork, _green
 from rejoin._errors import UnavailableError
 from rejoin._forked_channel import ForkedChannel
+from rejoin._proxy import choose_proxy
 from rejoin.v1 import buckets_pb2_grpc, cluster_pb2_grpc, kv_pb2_grpc, pipeline_pb2_grpc, plugins_pb2_grpc
 
 # The siblings of a key have up to 48 MiB.
@@ -94,12 +95,18 @@ class Connection:
     def __init__(self, address: str, security: Security) -> None:
         self.address = address
         self._channel: grpc.aio.Channel | ForkedChannel
-        if not _fork.start_grpc():
+        # gRPC waits for its core on a thread, which as a greenlet would block all others for ever.
+        has_core = not _green.is_gevent() and not _green.is_eventlet() and _fork.start_grpc()
+        self._has_tls = security.credentials is not None
+        has_plain_token = security.token is not None and not self._has_tls
+        self._proxy = choose_proxy(address, has_plain_token=has_plain_token, can_tunnel=has_core)
+        options = (*_CHANNEL_OPTIONS, *self._proxy.options)
+        if not has_core:
             self._channel = ForkedChannel(address, None if security.tls is None else security.tls._context())
         elif security.credentials is None:
-            self._channel = grpc.aio.insecure_channel(f"dns:///{address}", _CHANNEL_OPTIONS)
+            self._channel = grpc.aio.insecure_channel(f"dns:///{address}", options)
         else:
-            self._channel = grpc.aio.secure_channel(f"dns:///{address}", security.credentials, _CHANNEL_OPTIONS)
+            self._channel = grpc.aio.secure_channel(f"dns:///{address}", security.credentials, options)
         channel = cast(grpc.aio.Channel, self._channel)
         self.kv = kv_pb2_grpc.KvStub(channel)
         self.buckets = buckets_pb2_grpc.BucketsStub(channel)
@@ -123,7 +130,13 @@ class Connection:
 
     def unreachable(self) -> UnavailableError:
         advice = "check the address, and the certificates if it uses TLS"
+        if self._proxy.advice:
+            advice = f"{self._proxy.advice}; also check the address{' and the certificates' if self._has_tls else ''}"
         return UnavailableError(f"no connection to {self.address}; {advice}", "UNREACHABLE")
+
+    def silent(self) -> UnavailableError:
+        advice = self._proxy.advice and f"; {self._proxy.advice}"
+        return UnavailableError(f"{self.address} does not respond{advice}", "UNREACHABLE")
 
     async def connect(self, timeout: float) -> bool:
         """Whether the connection is established within the timeout."""

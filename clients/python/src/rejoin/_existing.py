@@ -1,12 +1,11 @@
 """Checks whether a bucket that `create_bucket` could not create exists, and how it differs from the one asked for.
 
-Invariant: only properties that were given are compared, and plugins only by name, because a bucket outlives versions.
+Invariant: only properties that were given are compared, and a comparison that cannot be made finds no difference.
 """
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Sequence
 
 from google.protobuf.message import Message
 
@@ -15,55 +14,95 @@ from rejoin._errors import NO_SUCH_BUCKET, Effect, RefusedError, UnavailableErro
 from rejoin._node import Node
 from rejoin.v1 import buckets_pb2, plugins_pb2
 
+# The shortest start of a digest that nodes accept.
+_DIGEST_PREFIX_MIN = 6
+
 
 async def differences(
     cluster: Cluster, bucket: str, wanted: buckets_pb2.Properties, refusal: RefusedError, timeout: float | None
 ) -> list[str]:
     """Each as `n=3, not 2`. Raises `refusal`, the answer to the creation, unless the bucket exists."""
 
-    async def send(node: Node, timeout: float) -> list[str]:
+    async def describe(node: Node, timeout: float) -> buckets_pb2.Properties:
         request = buckets_pb2.DescribeBucketRequest(bucket=bucket)
-        found = (await node.buckets.Describe(request, timeout=timeout, metadata=node.metadata)).bucket.properties
-        names = {}
+        return (await node.buckets.Describe(request, timeout=timeout, metadata=node.metadata)).bucket.properties
+
+    async def list_plugins(node: Node, timeout: float) -> Sequence[plugins_pb2.PluginStatus]:
+        request = plugins_pb2.ListPluginsRequest()
+        return (await node.plugins.List(request, timeout=timeout, metadata=node.metadata)).plugins
+
+    # Only an administrator is told that the bucket exists, but any role in it may describe it.
+    is_known_to_exist = refusal.reason == "BUCKET_EXISTS"
+    if not is_known_to_exist and refusal.reason != "NOT_PERMITTED":
+        raise refusal
+    if is_known_to_exist and not wanted.ListFields():
+        return []
+    try:
+        found = await cluster.call(Effect.READ, describe, (bucket, "Describe"), timeout)
+        is_known_to_exist = True
+        plugins: Sequence[plugins_pb2.PluginStatus] = ()
         if wanted.type or wanted.resolver.plugin or wanted.validator.plugin:
-            listed = await node.plugins.List(plugins_pb2.ListPluginsRequest(), timeout=timeout, metadata=node.metadata)
-            names = {status.plugin.digest: status.plugin.name for status in listed.plugins}
-        return compare(wanted, found, names)
-
-    kind = (bucket, "Describe and List")
-    if refusal.reason == "BUCKET_EXISTS":
-        try:
-            return await cluster.call(Effect.READ, send, kind, timeout) if wanted.ListFields() else []
-        except (RefusedError, UnavailableError):
+            plugins = await cluster.call(Effect.READ, list_plugins, ("", "List"), timeout)
+    except (RefusedError, UnavailableError) as error:
+        if is_known_to_exist:
             return []
-    if refusal.reason == "NOT_PERMITTED":
-        # Only an administrator is told that the bucket exists, but any role in it may describe it.
-        try:
-            return await cluster.call(Effect.READ, send, kind, timeout)
-        except RefusedError as error:
-            if error.reason == NO_SUCH_BUCKET:
-                message = f"there is no bucket {bucket}, and only an administrator may create it"
-                raise RefusedError(message, refusal.reason) from None
-    raise refusal
+        if isinstance(error, UnavailableError):
+            raise
+        if error.reason == NO_SUCH_BUCKET:
+            message = f"there is no bucket {bucket}, and only an administrator may create it"
+            raise RefusedError(message, refusal.reason) from None
+        raise refusal from None
+    return compare(wanted, found, plugins)
 
 
-def compare(wanted: buckets_pb2.Properties, found: buckets_pb2.Properties, names: Mapping[str, str]) -> list[str]:
-    """`names` has the names of plugins by their digests."""
-
-    def name_of(reference: object) -> str:
-        return names.get(str(reference)) or str(reference).partition("@")[0]
-
+def compare(
+    wanted: buckets_pb2.Properties, found: buckets_pb2.Properties, plugins: Sequence[plugins_pb2.PluginStatus]
+) -> list[str]:
+    """`plugins` says which version a name means."""
     differing = []
     for path, asked, actual in _given(wanted, found):
-        if path == "type" or path.endswith(".plugin"):
-            asked, actual = name_of(asked), name_of(actual)
-            # A node may not know a new plugin yet, and a digest says nothing about the name.
-            is_unknown = bool(actual) and any(re.fullmatch("[0-9a-f]{64}", name) for name in (asked, actual))
-            if is_unknown or (path == "type" and actual and asked == name_of(found.resolver.plugin)):
+        if path == "type":
+            is_meant = _is_meant(wanted.type, found.resolver.plugin, plugins)
+            if found.type and (wanted.type.partition("@")[0] == found.type if is_meant is None else is_meant):
                 continue
-        if asked != actual:
-            differing.append(f"{path}={actual!r}, not {asked!r}")
+            if found.type:
+                actual, asked = _labels(found.resolver.plugin, wanted.type, plugins, found.type)
+        elif path.endswith(".plugin"):
+            if _is_meant(str(asked), str(actual), plugins):
+                continue
+            actual, asked = _labels(str(actual), str(asked), plugins)
+        elif asked == actual:
+            continue
+        differing.append(f"{path}={actual!r}, not {asked!r}")
     return differing
+
+
+def _is_meant(wanted: str, bound: str, plugins: Sequence[plugins_pb2.PluginStatus]) -> bool | None:
+    """Whether a name or digest means the bound plugin. None if that is a built-in one under another name."""
+    if len(wanted) >= _DIGEST_PREFIX_MIN and bound.startswith(wanted):
+        return True
+    status = next((status for status in plugins if status.plugin.digest == bound), plugins_pb2.PluginStatus())
+    if wanted in status.references:
+        return True
+    # A bucket keeps its version of a built-in plugin when the nodes are upgraded.
+    if status.plugin.version.endswith("+shipped"):
+        return wanted.partition("@")[0] == status.plugin.name or None
+    return False
+
+
+def _labels(
+    bound: str, wanted: str, plugins: Sequence[plugins_pb2.PluginStatus], bound_name: str = ""
+) -> tuple[str, str]:
+    """The names of two plugins, with their versions if the names are the same."""
+
+    def find(reference: str) -> plugins_pb2.Plugin:
+        meant = (status.plugin for status in plugins if reference in (status.plugin.digest, *status.references))
+        return next(meant, plugins_pb2.Plugin(name=reference))
+
+    old, new = find(bound), find(wanted)
+    if old.name != new.name:
+        return bound_name or old.name, new.name
+    return f"{old.name}@{old.version}", f"{new.name}@{new.version}" if new.version else wanted
 
 
 def _given(wanted: Message, found: Message, prefix: str = "") -> Iterator[tuple[str, object, object]]:

@@ -1,6 +1,7 @@
 """A channel for the generated stubs that needs nothing of gRPC's core: it runs on grpclib, which is pure Python.
 
-Only for a forked process (`_fork`), because it takes more CPU, and drops the calls in flight when a node shuts down.
+Only for a forked process (`_fork`) or one with green threads (`_green`), because it takes more CPU, and drops the calls
+in flight when a node shuts down.
 
 Invariant: a call fails with `AioRpcError`, as on gRPC's own channel, so the same retry rules apply.
 """

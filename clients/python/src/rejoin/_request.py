@@ -208,12 +208,12 @@ class Request(Generic[T]):
             # A probe that must first connect takes longer to be late.
             if is_doubted(last) or last.link.connection.is_ready():
                 count += 1
-        address = self._untried[0].address
+        connection = self._untried[0].link.connection
         self._untried.clear()
         # The time has gone on waiting for room, or the probe was stuck behind the client's own requests.
         if left <= 0 and self._full is not None:
             raise self._full.no_room()
-        raise UnavailableError(f"{address} does not respond", "UNREACHABLE")
+        raise connection.silent()
 
     def _has_better(self) -> bool:
         """Whether a node that has answered deserves another attempt before the untried ones, which are all silent."""

@@ -195,7 +195,7 @@ class Client:
         `type` is a data type, such as `counter`. A plugin is given as `push_plugin` returned it, or by its name,
         `name@version` or digest; its params become JSON if they are a mapping. An existing bucket is never changed:
         the call is refused with `BUCKET_EXISTS`, unless `exist_ok` is set. Then a `UserWarning` names each given
-        property that the bucket does not have. Another version of the same plugin is no difference.
+        property that the bucket does not have. A plugin's name means its newest version, unless it is built in.
 
         With `write_tokens`, clients repeat a late or broken write, and it is stored once. `exact` implies it.
 
@@ -247,7 +247,8 @@ class Client:
             if not exist_ok:
                 raise
             if differing := await differences(self._cluster, name, merged, error, timeout):
-                warnings.warn(f"the bucket {name} exists with {'; '.join(differing)}", stacklevel=2)
+                advice = "it stays as it is; to change a bucket, use `rejoin deploy`"
+                warnings.warn(f"the bucket {name} exists with {'; '.join(differing)}: {advice}", stacklevel=2)
 
     async def push_plugin(self, wasm: bytes, *, timeout: float = _PLUGIN_TIMEOUT_S) -> Plugin:
         """Uploads a resolver or validator, and waits while the nodes compile and check it. Safe to repeat."""

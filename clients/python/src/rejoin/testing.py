@@ -23,6 +23,10 @@ __all__ = ["DevCluster", "DevClusterError", "start_dev_cluster"]
 
 # Longer than `rejoin dev` itself waits for nodes that hang.
 _TIMEOUT_SECONDS = 120.0
+# Nodes test each script of a deploy, for as long as the client waits for an upload.
+_DEPLOY_SECONDS = 600.0
+# Enough for the error at the end of a report.
+_REPORT_BYTES_MAX = 65536
 # Far more than three addresses need.
 _ANSWER_BYTES_MAX = 65536
 _ADVICE = "set REJOIN to the path of the binary, or install the file rejoin_server-*.whl that deploy/release makes"
@@ -43,7 +47,7 @@ class DevCluster:
     nodes: list[str]
     """The URLs of `n1`, `n2` and `n3`."""
 
-    def __init__(self, binary: str, environment: dict[str, str], timeout: float) -> None:
+    def __init__(self, binary: str, environment: dict[str, str], timeout: float, deploy: str | None = None) -> None:
         self._timeout = timeout
         self._owner = os.getpid()
         self._lock = threading.Lock()
@@ -53,12 +57,23 @@ class DevCluster:
             folder = tempfile.mkdtemp(prefix="rejoin-dev-")
             cleanup.callback(shutil.rmtree, folder, ignore_errors=True)
             command = [binary, "dev", "--faults", "--json", "--data", folder]
-            self._process = cleanup.enter_context(
-                subprocess.Popen(command, bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment)
-            )
+            report = None
+            if deploy is not None:
+                command.append(f"--deploy={deploy}")
+                report = _Report()
+            with report.input if report else contextlib.nullcontext() as errors:
+                pipe = subprocess.PIPE
+                self._process = cleanup.enter_context(
+                    subprocess.Popen(command, bufsize=0, stdin=pipe, stdout=pipe, stderr=errors, env=environment)
+                )
             cleanup.callback(self._end_process)
             watchdog.callback(watchdog.enter_context(_start_watchdog(self._process.pid, folder)).kill)
-            self.nodes = self._read_answer()["urls"]
+            try:
+                self.nodes = self._read_answer()["urls"]
+            except EOFError:
+                if report is None:
+                    raise
+                raise DevClusterError(f"`{binary} dev --deploy {deploy}` failed: {report.error()}") from None
             self._cleanup = cleanup.pop_all()
         atexit.register(self.stop)
 
@@ -129,24 +144,58 @@ class DevCluster:
             self._process.kill()
 
 
+class _Report:
+    """Passes on what a process writes to its standard error, and keeps the end of it."""
+
+    def __init__(self) -> None:
+        output, input = os.pipe()
+        self.input = os.fdopen(input, "wb")
+        self._end = b""
+        self._copying = threading.Thread(target=self._copy, args=(output,), name="rejoin-dev", daemon=True)
+        self._copying.start()
+
+    def error(self) -> str:
+        """The message with which the process has exited, or else the end of what it wrote."""
+        self._copying.join(_TIMEOUT_SECONDS)
+        end = self._end.decode(errors="replace").strip()
+        for line in reversed(end.splitlines()):
+            with contextlib.suppress(ValueError, KeyError, TypeError):
+                if (failure := json.loads(line))["error"]:
+                    return str(failure["message"])
+        return end
+
+    def _copy(self, output: int) -> None:
+        # Unlike a bare read, a selector lets gevent's other greenlets run.
+        with os.fdopen(output, "rb", buffering=0) as pipe, selectors.DefaultSelector() as selector:
+            selector.register(pipe, selectors.EVENT_READ)
+            while selector.select() and (chunk := pipe.read(_REPORT_BYTES_MAX)):
+                self._end = (self._end + chunk)[-_REPORT_BYTES_MAX:]
+                with contextlib.suppress(OSError):
+                    os.write(2, chunk)
+
+
 def start_dev_cluster(
     *,
     binary: str | os.PathLike[str] | None = None,
     cors_origins: Sequence[str] = (),
-    timeout: float = _TIMEOUT_SECONDS,
+    deploy: str | os.PathLike[str] | None = None,
+    timeout: float | None = None,
 ) -> DevCluster:
     """Starts three nodes on free ports, and waits until they are ready.
 
     `binary` defaults to `$REJOIN`, or `rejoin` on the PATH, or the binary of the server's wheel. `cors_origins` are the
-    origins of pages that may call the nodes. `timeout`, in seconds, limits the start, each fault and the stop. After
-    it, the cluster is killed.
+    origins of pages that may call the nodes. `deploy` is a file of buckets, as for `rejoin deploy`; its buckets exist
+    when this returns. `timeout`, in seconds, limits the start, each fault and the stop. After it, the cluster is
+    killed. The default is 120, or 720 with `deploy`.
     """
     binary = binary or os.environ.get("REJOIN") or shutil.which("rejoin") or _packaged_binary()
     environment = dict(os.environ)
     if cors_origins:
         environment["REJOIN_CORS_ORIGINS"] = ",".join(cors_origins)
+    if timeout is None:
+        timeout = _TIMEOUT_SECONDS + (0 if deploy is None else _DEPLOY_SECONDS)
     try:
-        return DevCluster(os.fspath(binary), environment, timeout)
+        return DevCluster(os.fspath(binary), environment, timeout, None if deploy is None else os.fspath(deploy))
     except (OSError, EOFError, ValueError, KeyError) as error:
         raise DevClusterError(f"`{binary} dev` did not start ({error}); {_ADVICE}") from error
 
