@@ -123,17 +123,25 @@ func (c *Client) CreateBucket(ctx context.Context, name string, properties *rejo
 	})
 }
 
-// EnsureBucket is like [Client.CreateBucket], but succeeds if the bucket exists, whatever its properties are. Any role
-// in an existing bucket is enough; only an administrator may create one.
+// EnsureBucket is like [Client.CreateBucket], but succeeds if the bucket exists. It stays as it is, and a warning names
+// each given property that it does not have. Any role in an existing bucket is enough; only an administrator may create
+// one.
 func (c *Client) EnsureBucket(ctx context.Context, name string, properties *rejoinpb.Properties) error {
 	createErr := c.CreateBucket(ctx, name, properties)
-	if Reason(createErr) == "BUCKET_EXISTS" {
+	exists := Reason(createErr) == "BUCKET_EXISTS"
+	if exists && properties == nil {
 		return nil
 	}
-	if Reason(createErr) != "NOT_PERMITTED" {
+	if !exists && Reason(createErr) != "NOT_PERMITTED" {
 		return createErr
 	}
-	_, err := c.Bucket(name).askDescription(ctx, c.cluster.config.Timeout)
+	described, err := c.Bucket(name).askDescription(ctx, c.cluster.config.Timeout)
+	if err == nil {
+		c.warnOfDifferences(ctx, name, properties, described.GetBucket().GetProperties())
+	}
+	if exists {
+		return nil
+	}
 	if Reason(err) == "NO_SUCH_BUCKET" {
 		message := "there is no bucket " + name + ", and only an administrator may create it"
 		return &Error{Class: ErrRefused, Reason: Reason(createErr), Message: message}

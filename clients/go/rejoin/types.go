@@ -73,7 +73,7 @@ func (h Handle[V]) Apply(ctx context.Context, key string, operation any, options
 // ApplyDetailed is [Handle.Apply] with the rest of the answer: Changed, IsViewLater, and the context for a condition.
 func (h Handle[V]) ApplyDetailed(ctx context.Context, key string, operation any, options ...WriteOption) (AppliedView[V], error) {
 	// Nodes recognise a retry by these bytes. Marshal sorts the keys of a map, so every process makes the same ones.
-	encoded, err := json.Marshal(operation)
+	encoded, err := encodeJSON(ctx, h.Bucket.name, operation)
 	if err != nil {
 		return AppliedView[V]{}, &Error{Class: ErrRefused, Message: "the operation has no form in JSON: " + err.Error()}
 	}
@@ -85,7 +85,7 @@ func (h Handle[V]) ApplyDetailed(ctx context.Context, key string, operation any,
 // query returns the type's answer; that for a missing key is the zero A.
 func query[A any](ctx context.Context, bucket *Bucket, key string, question object, options []GetOption) (A, error) {
 	var none A
-	encoded, err := json.Marshal(question)
+	encoded, err := encodeJSON(ctx, bucket.name, question)
 	if err != nil {
 		return none, &Error{Class: ErrRefused, Message: "the query has no form in JSON: " + err.Error()}
 	}
