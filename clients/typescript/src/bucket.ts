@@ -13,11 +13,13 @@ import { Descriptions, routeOf } from "./descriptions.js";
 import { OpenDocument } from "./document.js";
 import { RefusedError, RejoinError, UnknownOutcomeError } from "./errors.js";
 import * as kv from "./gen/rejoin/v1/kv_pb.js";
+import * as known from "./known-options.js";
 import { type Deadline, type Nodes, type RequestOptions, sleep } from "./nodes.js";
 import { downloadResolver, type ResolverModule } from "./plugins.js";
 import { Base } from "./save.js";
 import { issueFor, sendWrite } from "./send-write.js";
 import type { SessionContexts } from "./session.js";
+import { checkOptions } from "./unknown-options.js";
 import type { Applied, Context, Deleted, Entry, Key, Listing, Read, ReadView, Stored } from "./values.js";
 import {
   appliedOf,
@@ -198,6 +200,7 @@ interface BucketParts<T> {
   codec: Codec<T>;
   descriptions?: Descriptions;
   session?: SessionContexts;
+  check?: typeof checkOptions;
 }
 
 /** A handle to a bucket. Making one sends nothing. */
@@ -206,20 +209,23 @@ export class Bucket<T> {
   readonly #descriptions: Descriptions;
   readonly #codec: Codec<T>;
   readonly #session: SessionContexts | undefined;
+  readonly #check: typeof checkOptions;
 
   /** @internal */
   constructor(
     readonly name: string,
-    { nodes, codec, descriptions = new Descriptions(nodes), session }: BucketParts<T>,
+    { nodes, codec, descriptions = new Descriptions(nodes), session, check = checkOptions }: BucketParts<T>,
   ) {
     this.#nodes = nodes;
     this.#descriptions = descriptions;
     this.#codec = codec;
     this.#session = session;
+    this.#check = check;
   }
 
   /** Reads a key: nothing, one value or siblings, with the context for the write that follows. */
   async get(key: Key, options: GetOptions & RawOption = {}): Promise<Read<T>> {
+    this.#check("get", options, known.GET);
     return this.#read(encodeKey(key), await this.#get(key, options));
   }
 
@@ -230,6 +236,7 @@ export class Bucket<T> {
 
   /** Gets a document to change and save. A bucket without `edits` is refused with `BUCKET_HAS_NO_EDITS`. */
   async open(key: Key, options: GetOptions = {}): Promise<OpenDocument<T>> {
+    this.#check("open", options, known.READ);
     const deadline = this.#nodes.deadline(options);
     if (!this.#descriptions.mayMergeEdits(this.name)) this.#descriptions.forget(this.name);
     const { mergesEdits } = await this.#descriptions.get(this.name, deadline);
@@ -238,13 +245,15 @@ export class Bucket<T> {
       const message = `the bucket ${this.name} does not merge edits; use \`update\`, or a bucket created with \`edits\``;
       throw new RefusedError({ reason: "BUCKET_HAS_NO_EDITS", message });
     }
-    // A document has a context of its own, which a session's puts must not use.
-    const bucket = new Bucket(this.name, { nodes: this.#nodes, codec: bytes, descriptions: this.#descriptions });
+    // A document has a context of its own, which a session's puts must not use. It checks its options itself.
+    const parts = { nodes: this.#nodes, codec: bytes, descriptions: this.#descriptions, check: () => {} };
+    const bucket = new Bucket(this.name, parts);
     return new OpenDocument(bucket, key, this.#codec, readOf(response, bytes));
   }
 
   /** @internal The view of a key, if it has a value. */
   async view(key: Key, options: GetOptions): Promise<ReadView<T | undefined>> {
+    this.#check("a handle's get", options, known.READ);
     const response = await this.#get(key, options);
     if (response.isView || response.values.length === 0) return readViewOf(response, this.#codec);
     const message = `the bucket ${this.name} returned no view: it has no type, or its plugin is not running`;
@@ -253,6 +262,7 @@ export class Bucket<T> {
 
   /** The answer of the bucket's type to a query, instead of the view. A missing key has none. */
   async query(key: Key, query: object | string | Uint8Array, options: GetOptions = {}): Promise<T | undefined> {
+    this.#check("query", options, known.READ);
     const response = await this.#get(key, options, encodeOperation(query));
     if (response.isQueryAnswer) return readViewOf(response, this.#codec).view;
     const message = "the node ignored the query; upgrade it to 0.3.0 or later";
@@ -282,6 +292,7 @@ export class Bucket<T> {
    * In a bucket that merges edits, a session saves what has changed since its last get or put of the key.
    */
   async put(key: Key, value: T, options: PutOptions = {}): Promise<Stored<T>> {
+    this.#check("put", options, known.PUT);
     const request = this.#putRequest({ ...options, key, value });
     const deadline = this.#nodes.deadline(options);
     if (this.#session && (await this.#descriptions.isTyped(this.name, deadline))) throw this.#typedRefusal();
@@ -354,6 +365,7 @@ export class Bucket<T> {
 
   /** Deletes the versions that the context covers. Without a context: all that a majority of replicas holds. */
   async delete(key: Key, options: DeleteOptions & ForceOption = {}): Promise<Deleted> {
+    this.#check("delete", options, known.DELETE);
     const request = create(kv.DeleteRequestSchema, { ...this.#writeFields(key, options), force: options.force });
     const response = await this.#write("delete", request, this.#nodes.deadline(options), ({ kv }, stamped, attempt) =>
       kv.delete(stamped, attempt),
@@ -371,6 +383,7 @@ export class Bucket<T> {
    * stays unknown, `UnknownOutcomeError` has its `requestId`.
    */
   async apply(key: Key, operation: object | string | Uint8Array, options: ApplyOptions = {}): Promise<Applied<T>> {
+    this.#check("apply", options, known.APPLY);
     const request = this.#applyRequest({ ...options, key, operation });
     const deadline = this.#nodes.deadline(options);
     const response = await sendOperation(request, { nodes: this.#nodes, descriptions: this.#descriptions, deadline });
@@ -422,6 +435,7 @@ export class Bucket<T> {
     change: (current: T | undefined) => T | Promise<T>,
     options: UpdateOptions<T> = {},
   ): Promise<Stored<T> & { value: T; isUnconditional: boolean }> {
+    this.#check("update", options, known.UPDATE);
     if (typeof change !== "function") throw new TypeError("`change` must be a function");
     const deadline = this.#nodes.deadline(options);
     for (let conflicts = 0; ; conflicts++) {
@@ -471,6 +485,7 @@ export class Bucket<T> {
    * its replicas. `timeoutMs` is for each page. A session does not remember the contexts.
    */
   scan(options: ScanOptions = {}): Listing<Entry<T>> {
+    this.#check("scan", options, known.SCAN);
     return listingOf((onPartial) => this.#scan(options, onPartial));
   }
 
@@ -509,11 +524,13 @@ export class Bucket<T> {
    * That of a `collection` waits up to 30 s, and has 45 s on top of `timeoutMs`. Abort `signal` to stop at once.
    */
   changes(options: ChangesOptions = {}): AsyncGenerator<ChangePage<T>, void> {
+    this.#check("changes", options, known.CHANGES);
     return changePages(this.#nodes, this.name, this.#codec, options);
   }
 
   /** Lists the keys, in no order, a page at a time. A key that is not UTF-8 comes as bytes. Reads all under the prefix. */
   keys(options: KeysOptions = {}): Listing<Key> {
+    this.#check("keys", options, known.KEYS);
     return listingOf((onPartial) => this.#keys(options, onPartial));
   }
 
@@ -535,6 +552,7 @@ export class Bucket<T> {
 
   /** Reads many keys. The results have the order of the keys. `timeoutMs` is for each group of up to 128. */
   async batchGet(keys: Iterable<Key>, options: GetOptions = {}): Promise<BatchResult<Read<T>>[]> {
+    this.#check("batchGet", options, known.READ);
     const requests = Array.from(keys, (key) => this.#getRequest(key, options));
     const plan = { ...options, effect: "read", kind: `batchGet ${this.name}` } as const;
     const results = await runBatch(this.#nodes, plan, {
@@ -554,7 +572,9 @@ export class Bucket<T> {
     items: Iterable<PutItem<T>>,
     options: WriteOptions & OmitValueOption = {},
   ): Promise<BatchResult<Stored<T>>[]> {
+    this.#check("batchPut", options, known.BATCH_PUT);
     const listed = Array.from(items);
+    for (const item of listed) this.#check("an item of batchPut", item, known.PUT_ITEM);
     const requests = listed.map((item) => this.#putRequest({ ...options, ...item, requestId: item.requestId }));
     if (this.#session && (await this.#descriptions.isTyped(this.name, this.#nodes.deadline(options)))) {
       return requests.map(() => ({ ok: false, error: this.#typedRefusal() }));
@@ -601,7 +621,11 @@ export class Bucket<T> {
     items: Iterable<ApplyItem>,
     options: WriteOptions & OmitValueOption = {},
   ): Promise<BatchResult<Applied<T>>[]> {
-    const requests = Array.from(items, (item) => this.#applyRequest({ ...options, ...item }));
+    this.#check("batchApply", options, known.APPLY);
+    const requests = Array.from(items, (item) => {
+      this.#check("an item of batchApply", item, known.APPLY_ITEM);
+      return this.#applyRequest({ ...options, ...item });
+    });
     const results = await this.#writeBatch("batchApply", options, {
       requests,
       send: (channel, ...rest) => channel.batchApply(...rest),
@@ -617,12 +641,15 @@ export class Bucket<T> {
   }
 
   /** Follows the changes of the keys with a prefix. Every change after this resolves is reported, so read only then. */
-  watch({ prefix = "", signal }: { prefix?: Key; signal?: AbortSignal } = {}): Promise<Watch> {
+  watch(options: { prefix?: Key; signal?: AbortSignal } = {}): Promise<Watch> {
+    this.#check("watch", options, known.WATCH);
+    const { prefix = "", signal } = options;
     return Watch.start(this.#nodes, { bucket: this.name, prefix: encodeKey(prefix) }, signal);
   }
 
   /** Downloads the bucket's resolver, if it has one, and checks its digest. For programs that merge offline. */
   resolver(options: RequestOptions = {}): Promise<ResolverModule | undefined> {
+    this.#check("resolver", options, known.REQUEST);
     return downloadResolver(this.#nodes, this.name, options);
   }
 

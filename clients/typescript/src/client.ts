@@ -8,17 +8,21 @@ import { Descriptions } from "./descriptions.js";
 import { RefusedError } from "./errors.js";
 import { differences } from "./existing.js";
 import { Buckets, Policy, PropertiesSchema } from "./gen/rejoin/v1/buckets_pb.js";
+import { encodeJson } from "./json-encoder.js";
+import * as known from "./known-options.js";
 import { type ClusterOptions, type Dial, Nodes, type RequestOptions } from "./nodes.js";
 import { referenceOf, type Plugin, PLUGIN_TIMEOUT_MS, pushPlugin } from "./plugins.js";
 import type { Effect } from "./retry.js";
 import { SessionContexts } from "./session.js";
 import { CartHandle, CounterHandle, ExtremeHandle, type Json, MapHandle, SetHandle } from "./types.js";
+import { checkOptions } from "./unknown-options.js";
 
 /** A plugin as a bucket uses it. */
 export interface Binding {
   /** `NAME`, `NAME@VERSION` or a digest. */
   plugin: string;
-  params?: string | Uint8Array;
+  /** An object becomes JSON. */
+  params?: string | Uint8Array | object;
   /** Per call. Default: what the plugin was measured to need. */
   fuel?: number;
 }
@@ -147,6 +151,7 @@ export class Client {
    * The node's warnings, such as that the resolver breaks a law of merging, go to `console.warn`.
    */
   async createBucket(bucket: string, options: BucketOptions = {}): Promise<void> {
+    checkOptions("createBucket", options, known.BUCKET);
     const { n, r, w, pr, pw, dw, ack, mergeOnPut, ancestors, ttlMs, resolver, validator, signal } = options;
     const { type, exact, collectionSeparator, replicasPerZone, writeZones } = options;
     const properties = {
@@ -175,13 +180,19 @@ export class Client {
     } catch (error) {
       if (!(options.ifAbsent && error instanceof RefusedError)) throw error;
       const wanted = create(PropertiesSchema, properties);
+      // A built-in plugin's name also means its earlier versions, which its digest does not.
+      if (wanted.resolver && resolver) wanted.resolver.plugin = pluginOf(resolver);
+      if (wanted.validator && validator) wanted.validator.plugin = pluginOf(validator);
       const differing = await differences(this.#nodes, bucket, wanted, error, { timeoutMs: options.timeoutMs, signal });
-      if (differing.length > 0) console.warn(`rejoin: the bucket ${bucket} exists with ${differing.join("; ")}`);
+      if (differing.length === 0) return;
+      const advice = "it stays as it is; to change a bucket, use `rejoin deploy`";
+      console.warn(`rejoin: the bucket ${bucket} exists with ${differing.join("; ")}: ${advice}`);
     }
   }
 
   /** Uploads a resolver or validator, and waits until the nodes have compiled it. Pushing it again changes nothing. */
   pushPlugin(wasm: Uint8Array, options: RequestOptions = {}): Promise<Plugin> {
+    checkOptions("pushPlugin", options, known.REQUEST);
     return pushPlugin(this.#nodes, { content: wasm }, options);
   }
 
@@ -190,6 +201,7 @@ export class Client {
    * A script that breaks a law of merging is accepted with a `grade` below 2, and a `finding` that says why.
    */
   pushScript(fileName: string, source: string | Uint8Array, options: RequestOptions = {}): Promise<Plugin> {
+    checkOptions("pushScript", options, known.REQUEST);
     const content = typeof source === "string" ? text.encode(source) : source;
     return pushPlugin(this.#nodes, { content, scriptName: fileName }, options);
   }
@@ -201,8 +213,10 @@ export class Client {
   call<Service extends DescService, T>(
     service: Service,
     send: (stub: Stub<Service>, attempt: CallOptions) => Promise<T>,
-    { effect = "write", ...options }: RequestOptions & { effect?: Effect } = {},
+    options: RequestOptions & { effect?: Effect } = {},
   ): Promise<T> {
+    checkOptions("call", options, known.CALL);
+    const { effect = "write" } = options;
     return this.#nodes.call({ ...options, effect, kind: service.typeName }, ({ transport }, attempt) =>
       send(createClient(service, transport), attempt),
     );
@@ -215,11 +229,24 @@ export class Client {
 
   async #bind(binding: string | Binding | undefined, options: RequestOptions) {
     if (binding === undefined) return undefined;
+    if (typeof binding !== "string") checkOptions("a resolver or validator", binding, known.BINDING);
     const { plugin, params = "", fuel = 0 } = typeof binding === "string" ? { plugin: binding } : binding;
     return {
       plugin: await referenceOf(this.#nodes, plugin, options),
-      params: typeof params === "string" ? text.encode(params) : params,
+      params: encodeParams(params),
       fuel: BigInt(fuel),
     };
   }
+}
+
+function pluginOf(binding: string | Binding): string {
+  return typeof binding === "string" ? binding : binding.plugin;
+}
+
+function encodeParams(params: string | Uint8Array | object): Uint8Array {
+  if (typeof params === "string") return text.encode(params);
+  // Protobuf takes `null` for no bytes.
+  return params === null || ArrayBuffer.isView(params)
+    ? (params as Uint8Array)
+    : text.encode(encodeJson(params, "params"));
 }

@@ -1,5 +1,6 @@
 // How the values of a program become the bytes that a bucket stores.
 
+import { encodeJson } from "./json-encoder.js";
 import { restoreNumbers } from "./numbers.js";
 
 export interface Codec<T> {
@@ -38,16 +39,13 @@ export const text: Codec<string> = {
 /**
  * JSON. Pass `parse` to check what is read; without it, `T` is taken on trust. A number with more than 15 digits may be
  * read rounded. `update` stores it as it was, or fails with a `RangeError` if two such numbers are read as the same.
- * It also keeps the spelling of a number that stays in its field, such as `1.0`.
+ * It also keeps the spelling of a number that stays in its field, such as `1.0`. What JSON cannot hold, such as a
+ * `Set` or `NaN`, is stored as `JSON.stringify` writes it, with a warning.
  */
 export function json<T>(parse = (value: unknown) => value as T): Codec<T> {
   const codec: Codec<T> = {
     contentType: "application/json",
-    encode(value) {
-      const encoded: string | undefined = JSON.stringify(value);
-      if (encoded === undefined) throw new TypeError(`JSON has no form for a value of type ${typeof value}`);
-      return text.encode(encoded);
-    },
+    encode: (value) => text.encode(encodeJson(value, "value")),
     decode: (stored) => parse(JSON.parse(text.decode(stored))),
     restore(encoded, originals) {
       // A codec that is spread from this one, with an `encode` or a `decode` of its own, may not store JSON text.

@@ -5,8 +5,10 @@
 import type { Bucket, GetOptions, WriteOptions } from "./bucket.js";
 import { type Codec, text } from "./codec.js";
 import { RefusedError, UnavailableError } from "./errors.js";
+import * as known from "./known-options.js";
 import { isSame } from "./round-trip.js";
 import { Base, type Save } from "./save.js";
+import { checkOptions } from "./unknown-options.js";
 import { type Applied, type Context, type Key, type Read, versionsOf } from "./values.js";
 
 /** Made by `Bucket.open`. Change `value`, and call `save`. Concurrent calls take turns. */
@@ -46,21 +48,25 @@ export class OpenDocument<T> {
    * that the document was deleted or has expired; `reload` to start again.
    */
   save(options: WriteOptions = {}): Promise<void> {
+    checkOptions("save", options, known.WRITE);
     return this.#inTurn(() => this.#save(options, false));
   }
 
   /** As `save`, and `value` also decides every field in which the `siblings` differ. */
   settle(options: WriteOptions = {}): Promise<void> {
+    checkOptions("settle", options, known.WRITE);
     return this.#inTurn(() => this.#save(options, true));
   }
 
   /** Gets the document again, and discards unsaved changes. */
   reload(options: GetOptions = {}): Promise<void> {
+    checkOptions("reload", options, known.READ);
     return this.#inTurn(async () => this.#showRead(await this.#bucket.get(this.#key, options)));
   }
 
   /** Deletes the document, with any concurrent edits. `value` is then empty, and a save creates the key again. */
   delete(options: WriteOptions = {}): Promise<void> {
+    checkOptions("a document's delete", options, known.WRITE);
     return this.#inTurn(async () => {
       if (!this.exists) await this.#confirm(options);
       const { context, warnings } = await this.#bucket.delete(this.#key, { ...options, context: this.#base.context });

@@ -1,15 +1,16 @@
 // Checks whether a bucket that `createBucket` could not create exists, and how it differs from the one asked for.
 //
-// Invariant: only properties that were given are compared, and plugins only by name, because a bucket outlives versions.
+// Invariant: only properties that were given are compared, and a comparison that cannot be made finds no difference.
 
 import { type JsonObject, type JsonValue, toJson } from "@bufbuild/protobuf";
 import { createClient } from "@connectrpc/connect";
 import { RefusedError, RejoinError } from "./errors.js";
 import { Buckets, type Properties, PropertiesSchema } from "./gen/rejoin/v1/buckets_pb.js";
-import { Plugins } from "./gen/rejoin/v1/plugins_pb.js";
+import { Plugins, type PluginStatus } from "./gen/rejoin/v1/plugins_pb.js";
 import type { Nodes, RequestOptions } from "./nodes.js";
 
-const DIGEST = /^[0-9a-f]{64}$/;
+/** The shortest start of a digest that nodes accept. */
+const DIGEST_PREFIX_MIN = 6;
 
 /** Each as `n=3, not 2`. Throws `refusal`, the answer to the creation, unless the bucket exists. */
 export async function differences(
@@ -20,7 +21,7 @@ export async function differences(
   options: RequestOptions,
 ): Promise<string[]> {
   // Only an administrator is told that the bucket exists, but any role in it may describe it.
-  const isKnownToExist = refusal.reason === "BUCKET_EXISTS";
+  let isKnownToExist = refusal.reason === "BUCKET_EXISTS";
   if (!isKnownToExist && refusal.reason !== "NOT_PERMITTED") throw refusal;
   if (isKnownToExist && Object.keys(toJson(PropertiesSchema, wanted) as JsonObject).length === 0) return [];
   try {
@@ -28,10 +29,10 @@ export async function differences(
       { ...options, effect: "read", kind: `compare ${bucket}` },
       async ({ transport }, attempt) => {
         const found = (await createClient(Buckets, transport).describe({ bucket }, attempt)).bucket?.properties;
+        isKnownToExist = true;
         const namesPlugin = wanted.type || wanted.resolver || wanted.validator;
         const listed = namesPlugin ? (await createClient(Plugins, transport).list({}, attempt)).plugins : [];
-        const names = new Map(listed.map(({ plugin }) => [plugin?.digest, plugin?.name]));
-        return found ? compare(wanted, found, names) : [];
+        return found ? compare(wanted, found, listed) : [];
       },
     );
   } catch (error) {
@@ -44,27 +45,47 @@ export async function differences(
   }
 }
 
-/** `names` has the names of plugins by their digests. */
-export function compare(
-  wanted: Properties,
-  found: Properties,
-  names: ReadonlyMap<string | undefined, string | undefined>,
-): string[] {
-  const nameOf = (reference: JsonValue = "") => names.get(String(reference)) ?? String(reference).replace(/@.*/, "");
+/** `plugins` says which version a name means. */
+export function compare(wanted: Properties, found: Properties, plugins: PluginStatus[]): string[] {
   const differing: string[] = [];
   const stored = new Map(fieldsOf(toJson(PropertiesSchema, found)));
   for (let [path, asked] of fieldsOf(toJson(PropertiesSchema, wanted))) {
     let actual = stored.get(path);
-    if (path === "type" || path.endsWith(".plugin")) {
-      [asked, actual] = [nameOf(asked), nameOf(actual)];
-      // A node may not know a new plugin yet, and a digest says nothing about the name.
-      const isUnknown = DIGEST.test(asked) || DIGEST.test(actual);
-      if (actual && (isUnknown || (path === "type" && asked === nameOf(found.resolver?.plugin)))) continue;
-    }
-    const isSame = actual === undefined ? !asked : asked === actual;
-    if (!isSame) differing.push(`${path}=${JSON.stringify(actual ?? null)}, not ${JSON.stringify(asked)}`);
+    if (path === "type" && found.type) {
+      const bound = found.resolver?.plugin ?? "";
+      if (isMeant(wanted.type, bound, plugins) ?? nameOf(wanted.type) === found.type) continue;
+      [actual, asked] = labels(bound, wanted.type, plugins, found.type);
+    } else if (path === "type" || path.endsWith(".plugin")) {
+      const bound = String(actual ?? "");
+      if (isMeant(String(asked), bound, plugins)) continue;
+      [actual, asked] = labels(bound, String(asked), plugins);
+    } else if (actual === undefined ? !asked || asked === "0" : asked === actual) continue;
+    differing.push(`${path}=${JSON.stringify(actual ?? null)}, not ${JSON.stringify(asked)}`);
   }
   return differing;
+}
+
+/** Whether a name or digest means the bound plugin; `undefined` if that is a built-in one under another name. */
+function isMeant(wanted: string, bound: string, plugins: PluginStatus[]): boolean | undefined {
+  if (wanted.length >= DIGEST_PREFIX_MIN && bound.startsWith(wanted)) return true;
+  const status = plugins.find(({ plugin }) => plugin?.digest === bound);
+  if (status?.references.includes(wanted)) return true;
+  // A bucket keeps its version of a built-in plugin when the nodes are upgraded.
+  if (status?.plugin?.version.endsWith("+shipped")) return nameOf(wanted) === status.plugin.name || undefined;
+  return false;
+}
+
+/** The names of two plugins, with their versions if the names are the same. */
+function labels(bound: string, wanted: string, plugins: PluginStatus[], boundName?: string): [string, string] {
+  const find = (reference: string) =>
+    plugins.find(({ plugin, references }) => plugin?.digest === reference || references.includes(reference))?.plugin;
+  const [old, asked] = [find(bound), find(wanted)];
+  if (!old || old.name !== asked?.name) return [boundName ?? old?.name ?? bound, asked?.name ?? wanted];
+  return [`${old.name}@${old.version}`, `${asked.name}@${asked.version}`];
+}
+
+function nameOf(reference: string): string {
+  return reference.replace(/@.*/, "");
 }
 
 /** The path and the value of each field that is set. */

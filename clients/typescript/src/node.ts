@@ -2,7 +2,9 @@
 
 import { Client } from "./client.js";
 import { GrpcChannel, type TlsOptions } from "./grpc.js";
+import { CLUSTER } from "./known-options.js";
 import type { ClusterOptions } from "./nodes.js";
+import { checkOptions, type Known } from "./unknown-options.js";
 
 export * from "./api.js";
 export type { TlsOptions };
@@ -14,8 +16,11 @@ export interface ConnectOptions extends ClusterOptions {
   pipelining?: boolean;
 }
 
+const CONNECT = { ...CLUSTER, tls: true, pipelining: true } satisfies Known<ConnectOptions>;
+
 /** Connects to the first node that answers, and learns the other members from it. */
 export function connect(options: ConnectOptions): Promise<Client> {
+  checkOptions("connect", options, CONNECT);
   return Client.connect({ ...options, zone: options.zone ?? process.env.REJOIN_ZONE }, (url, origin) => {
     if (options.tls && !url.startsWith("https:"))
       throw new TypeError(`\`tls\` is set but ${url} is plain text; use https://`);

@@ -6,6 +6,7 @@ import { base64Decode, base64Encode } from "@bufbuild/protobuf/wire";
 import { type Codec, text } from "./codec.js";
 import { RefusedError } from "./errors.js";
 import * as kv from "./gen/rejoin/v1/kv_pb.js";
+import { encodeJson } from "./json-encoder.js";
 
 /** 1 to 4096 bytes. A string stands for its UTF-8. */
 export type Key = string | Uint8Array;
@@ -126,14 +127,13 @@ export function encodeKey(key: Key): Uint8Array {
 /** An object as JSON; text and bytes as they are. Nodes recognise a retry by these bytes, so they must not change. */
 export function encodeOperation(operation: object | string | Uint8Array): Uint8Array {
   if (operation instanceof Uint8Array) return operation;
-  return text.encode(typeof operation === "string" ? operation : JSON.stringify(operation, onlyJson));
+  return text.encode(typeof operation === "string" ? operation : encodeJson(operation, "operation", onlyJson));
 }
 
 /** `JSON.stringify` would drop `undefined` and turn `NaN` into `null`, which makes another operation. */
-function onlyJson(name: string, value: unknown): unknown {
+function onlyJson(name: string, value: unknown): void {
   const isLost = value === undefined || (typeof value === "number" && !Number.isFinite(value));
   if (isLost) throw new TypeError(`an operation cannot hold ${value}, as "${name}" does`);
-  return value;
 }
 
 /** Rounds up, because 0 means that the value never expires. */

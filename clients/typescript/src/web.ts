@@ -2,7 +2,9 @@
 
 import { Client } from "./client.js";
 import { GrpcWebChannel } from "./grpc-web.js";
+import { CLUSTER } from "./known-options.js";
 import type { ClusterOptions } from "./nodes.js";
+import { checkOptions, type Known } from "./unknown-options.js";
 
 export * from "./api.js";
 
@@ -11,7 +13,10 @@ export interface ConnectOptions extends ClusterOptions {
   fetch?: typeof fetch;
 }
 
+const CONNECT = { ...CLUSTER, fetch: true } satisfies Known<ConnectOptions>;
+
 /** Connects to the first node that answers. The page's origin must be among the nodes' `cors_origins`. */
 export function connect(options: ConnectOptions): Promise<Client> {
+  checkOptions("connect", options, CONNECT);
   return Client.connect(options, (url) => new GrpcWebChannel(url, options));
 }
