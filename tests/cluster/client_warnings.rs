@@ -1,9 +1,10 @@
 //! The Rust client logs the warnings that its results have no field for.
 
 use crate::client_calls::connect;
-use crate::harness::Harness;
+use crate::harness::{Harness, bound};
 use crate::scripts::PATIENT;
 use rejoin_client::{Error, Value};
+use rejoin_wire::proto::v1 as proto;
 use tracing::instrument::WithSubscriber as _;
 
 #[tokio::test]
@@ -39,6 +40,31 @@ async fn warnings_of_gets_and_updates_are_logged() {
         carts.update("k", change).await.expect("updated");
         assert_eq!(logged().matches("--edits").count(), 2, "{}", logged());
         assert!(logged().contains("warns above 100"), "{}", logged());
+
+        let client = connect(&harness).await;
+        for (resolver, ancestors, warnings) in [("shopping-cart", 2, 0), ("max", 3, 1)] {
+            let asked = proto::Properties {
+                n: Some(1),
+                resolver: Some(bound(resolver)),
+                ancestors: Some(ancestors),
+                ..proto::Properties::default()
+            };
+            client
+                .ensure_bucket("carts", asked)
+                .await
+                .expect("it exists");
+            assert_eq!(
+                logged().matches("keeps its own").count(),
+                warnings,
+                "{}",
+                logged()
+            );
+        }
+        assert!(
+            logged().contains("its own resolver, ancestors;"),
+            "{}",
+            logged()
+        );
     }
     .with_subscriber(logger.finish())
     .await;

@@ -40,6 +40,7 @@ mod converting;
 mod creating;
 mod damage;
 mod data_commands;
+mod deploy;
 mod disk_full;
 mod editing;
 mod edits;

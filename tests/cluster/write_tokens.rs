@@ -50,7 +50,8 @@ async fn put_with_token(node: &Node, key: &str) -> proto::PutRequest {
 async fn uses_tokens(node: &Node, bucket: &str) -> bool {
     let bucket = bucket.to_owned();
     let request = proto::DescribeBucketRequest { bucket };
-    let described = node.buckets().describe(request).await.expect("the bucket");
+    let described = node.connection.buckets().describe(request).await;
+    let described = described.expect("the bucket");
     let described = described.into_inner().bucket.expect("a description");
     described.uses_write_tokens
 }

@@ -40,6 +40,10 @@ pub enum FailureKind {
     Refused = 7,
     /// Some lines or keys were left out; all others succeeded.
     Skipped = 8,
+    /// A deploy has stopped at findings, and changed nothing.
+    Findings = 9,
+    /// The cluster does not match the file of `deploy --check`.
+    Differs = 10,
 }
 
 impl FailureKind {
@@ -72,6 +76,7 @@ impl CommandEffect {
         use {BucketCommand as Bucket, ClusterCommand as Cluster, PluginCommand as Plugin};
         match command {
             Command::Put(put) if put.dry_run => Self::Reads,
+            Command::Deploy(it) if it.dry_run || it.check || it.print => Self::Reads,
             Command::Get(_)
             | Command::Keys(_)
             | Command::Scan(_)

@@ -21,6 +21,7 @@ pub mod cluster;
 pub mod connection;
 mod copying;
 mod delete;
+mod deploy;
 pub mod dev;
 pub mod explain;
 mod failure;
@@ -156,6 +157,7 @@ async fn dispatch(arguments: Arguments) -> anyhow::Result<()> {
         Command::Watch(watch) => watch::run(watch, &server).await,
         Command::Inbox(command) => inbox::run(command, &server).await,
         Command::Keys(keys) => key_value::keys(keys, &server).await,
+        Command::Deploy(deploy) => deploy::run(deploy, &server).await,
         Command::Bucket(bucket) => bucket::run(bucket, &server).await,
         Command::Plugin(plugin) => plugin::run(plugin, &server).await,
         Command::Explain(key) => explain::run(key, &server).await,

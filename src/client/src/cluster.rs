@@ -4,6 +4,7 @@
 
 use crate::attempts::NodeAttempt;
 use crate::bucket::Bucket;
+use crate::bucket_differences::warn_of_differences;
 use crate::calls::{any_node, timed};
 use crate::descriptions::{Descriptions, describe};
 use crate::error::Error;
@@ -267,7 +268,8 @@ impl Client {
         Ok(())
     }
 
-    /// Like `create_bucket`, but succeeds if the bucket exists, whatever its properties are.
+    /// Like `create_bucket`, but succeeds if the bucket exists. It is not changed; if it has other properties or another rule, a
+    /// warning is logged with `tracing`.
     ///
     /// Any role in an existing bucket is enough; only an administrator may create one.
     pub async fn ensure_bucket(
@@ -276,25 +278,33 @@ impl Client {
         properties: proto::Properties,
     ) -> Result<(), Error> {
         let name: String = name.into();
-        let created = self.create_bucket(name.clone(), properties).await;
-        match &created {
-            Err(Error::Refused { reason, .. }) if reason == "BUCKET_EXISTS" => Ok(()),
-            Err(Error::Refused { reason, .. }) if reason == "NOT_PERMITTED" => {
-                let timeout = self.deadline.min(Duration::from_millis(DEADLINE_MAX_MS));
-                match describe(&self.fresh.membership, &name, Instant::now() + timeout).await {
-                    Err(Error::Refused { reason: cause, .. }) if cause == "NO_SUCH_BUCKET" => {
-                        Err(Error::Refused {
-                            reason: reason.clone(),
-                            message: format!(
-                                "there is no bucket {name}, and only an administrator may create it"
-                            ),
-                        })
-                    }
-                    Err(Error::Refused { .. }) => created,
-                    described => described.map(drop),
-                }
+        let created = self.create_bucket(name.clone(), properties.clone()).await;
+        let Err(Error::Refused { reason, .. }) = &created else {
+            return created;
+        };
+        let exists = reason == "BUCKET_EXISTS";
+        if !exists && reason != "NOT_PERMITTED" {
+            return created;
+        }
+        let end = Instant::now() + self.deadline.min(Duration::from_millis(DEADLINE_MAX_MS));
+        match describe(&self.fresh.membership, &name, end).await {
+            Ok(described) => {
+                let found = described.bucket.and_then(|bucket| bucket.properties);
+                let found = found.unwrap_or_default();
+                warn_of_differences(&self.fresh.membership, &name, &properties, &found, end).await;
+                Ok(())
             }
-            _ => created,
+            Err(_) if exists => Ok(()),
+            Err(Error::Refused { reason: cause, .. }) if cause == "NO_SUCH_BUCKET" => {
+                Err(Error::Refused {
+                    reason: reason.clone(),
+                    message: format!(
+                        "there is no bucket {name}, and only an administrator may create it"
+                    ),
+                })
+            }
+            Err(Error::Refused { .. }) => created,
+            Err(error) => Err(error),
         }
     }
 

@@ -44,6 +44,7 @@
 mod apply;
 mod attempts;
 pub mod bucket;
+mod bucket_differences;
 mod calls;
 mod changes;
 pub mod cluster;

@@ -456,11 +456,40 @@ fn listen_address(wiring: Wiring, place: usize) -> SocketAddr {
     }
 }
 
+/// Whether a variable says who a node is, where it keeps its data, or how it is reached. Such a variable was set for another node, as in
+/// the container image, and would override the cluster's own files.
+fn places_a_node(variable: &str) -> bool {
+    const SETTINGS: [&str; 14] = [
+        "CLUSTER",
+        "NODE",
+        "DATA",
+        "CLIENT",
+        "PEER",
+        "ADVERTISE_CLIENT",
+        "ADVERTISE_PEER",
+        "MEMBERS",
+        "SEEDS",
+        "JOIN_TOKEN_FILE",
+        "ZONE",
+        "ROUTES",
+        "INSECURE",
+        "PLAIN_TEXT",
+    ];
+    let setting = variable.strip_prefix("REJOIN_");
+    setting.is_some_and(|it| SETTINGS.contains(&it) || it.starts_with("TLS_"))
+}
+
 fn spawn(plan: &ClusterPlan, config: &Path, log: &Path) -> anyhow::Result<Child> {
     let log = files::options().create(true).append(true).open(log)?;
     let stall_timeout =
         std::env::var_os(START_STALL_VARIABLE).unwrap_or_else(|| START_STALL_TIMEOUT.into());
-    let child = Command::new(&plan.binary)
+    let mut command = Command::new(&plan.binary);
+    for (name, _) in std::env::vars_os() {
+        if name.to_str().is_some_and(places_a_node) {
+            command.env_remove(name);
+        }
+    }
+    let child = command
         .env(START_STALL_VARIABLE, stall_timeout)
         .envs(plan.settings.iter().map(|(name, value)| (*name, value)))
         .arg("serve")

@@ -25,6 +25,7 @@ pub fn encode_bucket(name: &BucketName, properties: &Properties) -> proto::Bucke
         upgrades: Vec::new(),
         validator_level: String::new(),
         uses_write_tokens: false,
+        is_merge_on_put_withheld: false,
     }
 }
 
@@ -60,6 +61,7 @@ pub fn encode_bucket_at(
         }
     });
     proto::Bucket {
+        is_merge_on_put_withheld: incident.is_some() || catalog.withholds_merging(properties),
         transition,
         incident,
         uses_write_tokens: (properties.has_write_tokens || properties.is_exact())

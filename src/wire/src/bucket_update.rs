@@ -9,6 +9,43 @@ use crate::proto::v1 as proto;
 use rejoin_core::bucket::Properties;
 use std::mem::discriminant;
 
+/// The fields of `Properties`.
+pub const FIELDS: [&str; 33] = [
+    "n",
+    "replicas_per_zone",
+    "quorum",
+    "write_zones",
+    "r",
+    "w",
+    "pr",
+    "pw",
+    "ack",
+    "dw",
+    "policy",
+    "resolver",
+    "validator",
+    "resolver_limits",
+    "validator_limits",
+    "validator_mode",
+    "merge_on_put",
+    "value_bytes_max",
+    "value_bytes_warn",
+    "ttl_ms",
+    "edits",
+    "write_tokens",
+    "keep_expiry",
+    "retain_merges",
+    "ancestors",
+    "changes_ms",
+    "changes_bytes",
+    "retain_ms",
+    "retain_bytes",
+    "collection_separator",
+    "type",
+    "request_ids",
+    "exact",
+];
+
 /// What an update makes of a bucket's properties.
 #[derive(Debug)]
 pub struct PropertiesUpdate {
@@ -97,6 +134,15 @@ pub fn update(
         merge_on_put,
         inherits_merging: !is_other_policy && !names("merge_on_put"),
     })
+}
+
+/// Whether two messages differ in a field, or in a part of one.
+pub fn differs(one: &proto::Properties, other: &proto::Properties, path: &str) -> bool {
+    let only = |given| {
+        let mut only = proto::Properties::default();
+        take(&mut only, given, path).map(|()| only)
+    };
+    only(one) != only(other)
 }
 
 /// Takes over one field, or a part of one; none: there is no such field.
@@ -326,6 +372,7 @@ mod tests {
         for field in &message("Properties").field {
             let name = field.name();
             assert!(take(&mut wanted, &given, name).is_some(), "{name}");
+            assert!(FIELDS.contains(&name), "{name}");
             let Some(part_of) = field.type_name().strip_prefix(".rejoin.v1.") else {
                 continue;
             };

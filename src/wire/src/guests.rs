@@ -53,7 +53,7 @@ fn decode_limits(asked: &proto::GuestLimits) -> GuestLimits {
     }
 }
 
-fn encode_limits(limits: &GuestLimits) -> proto::GuestLimits {
+pub fn encode_limits(limits: &GuestLimits) -> proto::GuestLimits {
     proto::GuestLimits {
         memory_bytes: Some(limits.memory_bytes as u64),
         wall_ms: Some(limits.wall_ms),

@@ -13,7 +13,7 @@ pub mod copies;
 pub mod feed_cursor;
 mod feed_query;
 pub mod fingerprints;
-mod guests;
+pub mod guests;
 pub mod inspection;
 pub mod key_value;
 pub mod keys;

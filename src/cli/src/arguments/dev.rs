@@ -13,6 +13,9 @@ pub struct Dev {
     /// Read `isolate NODE` and `heal` from standard input, to cut the links between nodes and restore them. Uses free ports.
     #[arg(long, conflicts_with = "demo")]
     pub faults: bool,
+    /// Deploy this file of buckets at the start, and whenever it or one of its rules is saved. Findings are shown, and accepted.
+    #[arg(long, value_name = "FILE", conflicts_with = "demo")]
+    pub deploy: Option<PathBuf>,
     /// Folder for the nodes' data; created if missing, reused if it exists.
     /// [default: ./rejoin-dev, or with --demo a temporary one]
     #[arg(long, value_name = "FOLDER")]

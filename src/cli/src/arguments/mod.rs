@@ -7,6 +7,7 @@ pub mod bucket;
 pub mod certificate;
 pub mod cluster;
 pub mod data;
+pub mod deploy;
 pub mod deprecated;
 pub mod dev;
 pub mod global;
@@ -70,6 +71,7 @@ pub enum Command {
     #[command(offline())]
     #[command(example = "rejoin dev")]
     #[command(example = "rejoin dev --demo")]
+    #[command(example = "rejoin dev --deploy buckets.toml")]
     #[command(example = "rejoin dev --nodes 5 --port 8001 --data /tmp/five")]
     Dev(Dev),
     /// Run one node.
@@ -127,6 +129,14 @@ pub enum Command {
     /// List, watch, claim and resolve the conflicts that a bucket's policy leaves open.
     #[command(subcommand)]
     Inbox(inbox::InboxCommand),
+    /// Make the cluster's buckets and rules match a file.
+    ///
+    /// It tests every new rule first, also on stored keys, and stops with status 9 if a change could lose or refuse data. It never
+    /// removes a bucket. The file has a table for each bucket, with `rules` and the options of `rejoin bucket create`.
+    #[command(example = "rejoin deploy buckets.toml --dry-run")]
+    #[command(example = "rejoin deploy buckets.toml --accept")]
+    #[command(example = "rejoin deploy --print > buckets.toml")]
+    Deploy(deploy::Deploy),
     /// Create and show buckets.
     #[command(subcommand)]
     Bucket(BucketCommand),

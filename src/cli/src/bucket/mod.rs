@@ -1,7 +1,7 @@
 //! `rejoin bucket`.
 
 pub mod conflicts;
-mod views;
+pub(crate) mod views;
 
 use crate::arguments::bucket::{GuestLimit, ack_choice, quorum_choice};
 use crate::arguments::{BucketCommand, BucketProperties, CreateBucket, Server, SetBucket};
@@ -70,26 +70,14 @@ async fn create(
     connection: &Connection,
     format: Format,
 ) -> anyhow::Result<()> {
-    let CreateBucket {
-        bucket,
-        data_type,
-        exact,
-        edits,
-        collection_separator,
-        request_ids,
-        properties,
-        replace,
-    } = create;
-    let has_resolver = properties.resolver.is_some() || data_type.is_some();
+    let (given, data_type) = (create.properties.clone(), create.data_type.clone());
+    let has_resolver = given.resolver.is_some() || data_type.is_some();
     // Checking a plugin, or installing a shipped one, takes longer than other requests.
-    let has_plugin = has_resolver || properties.validator.is_some();
-    let asked = proto::Properties {
-        edits: edits.then_some(true),
-        exact: exact.then_some(true),
-        collection_separator: collection_separator.unwrap_or_default(),
-        request_ids: request_ids.unwrap_or_default(),
-        ..new_properties(properties, data_type, connection).await?
-    };
+    let has_plugin = has_resolver || given.validator.is_some();
+    let asked = create.with_fixed(new_properties(given, data_type, connection).await?);
+    let CreateBucket {
+        bucket, replace, ..
+    } = create;
     #[allow(deprecated)]
     let request = proto::CreateBucketRequest {
         bucket,
@@ -195,6 +183,19 @@ async fn set(set: SetBucket, connection: &Connection, format: Format) -> anyhow:
     warn_all(&reply.warnings);
     warn_unreached(reply.nodes_reached, reply.nodes_total);
     Ok(())
+}
+
+impl CreateBucket {
+    /// Adds the properties that only a new bucket takes, except its type.
+    pub(crate) fn with_fixed(&self, properties: proto::Properties) -> proto::Properties {
+        proto::Properties {
+            edits: self.edits.then_some(true),
+            exact: self.exact.then_some(true),
+            collection_separator: self.collection_separator.clone().unwrap_or_default(),
+            request_ids: self.request_ids.clone().unwrap_or_default(),
+            ..properties
+        }
+    }
 }
 
 impl SetBucket {
@@ -343,6 +344,15 @@ async fn properties(
         create.validator_fuel,
         connection,
     );
+    Ok(proto::Properties {
+        resolver,
+        validator: validator.await?,
+        ..settings_of(&create)
+    })
+}
+
+/// The given properties, without the bindings of plugins.
+pub(crate) fn settings_of(create: &BucketProperties) -> proto::Properties {
     let policy = match create.last_write_wins {
         true => proto::Policy::LastWriteWins,
         false => proto::Policy::Unspecified,
@@ -351,7 +361,7 @@ async fn properties(
         true => proto::ValidatorMode::Warn,
         false => proto::ValidatorMode::Unspecified,
     };
-    Ok(proto::Properties {
+    proto::Properties {
         resolver_limits: limits(&create.resolver_limits),
         validator_limits: limits(&create.validator_limits),
         validator_mode: validator_mode.into(),
@@ -367,8 +377,6 @@ async fn properties(
         write_zones: create.write_zones,
         ack: ack_choice(create.ack).into(),
         policy: policy.into(),
-        resolver,
-        validator: validator.await?,
         merge_on_put: create.merge_on_put,
         value_bytes_max: create.value_bytes_max,
         value_bytes_warn: create.value_bytes_warn,
@@ -381,7 +389,7 @@ async fn properties(
         changes_ms: create.changes_ms,
         changes_bytes: create.changes_bytes,
         ..proto::Properties::default()
-    })
+    }
 }
 
 /// None if nothing is limited.

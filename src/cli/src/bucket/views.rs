@@ -279,20 +279,39 @@ impl Display for ChangesView {
                 self.bucket
             );
         }
-        let settings = self
-            .before
-            .settings()
-            .into_iter()
-            .zip(self.after.settings());
-        for ((option, old), (_, new)) in settings.filter(|(old, new)| old != new) {
+        for SettingChange { property, old, new } in self.before.changes_to(&self.after) {
             let [old, new] = [old, new].map(|value| value.unwrap_or_else(|| "none".to_owned()));
-            writeln!(f, "{option}: {old} -> {new}")?;
+            writeln!(f, "{property}: {old} -> {new}")?;
         }
         Ok(())
     }
 }
 
+/// A property under the name of its option, with its values in that option's syntax.
+#[derive(Serialize)]
+pub struct SettingChange {
+    pub property: String,
+    pub old: Option<String>,
+    pub new: Option<String>,
+}
+
+pub fn changed_settings(
+    before: &proto::Properties,
+    after: &proto::Properties,
+) -> Vec<SettingChange> {
+    let names = PluginNames::default();
+    PropertiesView::new(before, &names).changes_to(&PropertiesView::new(after, &names))
+}
+
 impl PropertiesView {
+    fn changes_to(&self, after: &Self) -> Vec<SettingChange> {
+        let settings = self.settings().into_iter().zip(after.settings());
+        let changed = settings.filter(|(old, new)| old != new);
+        changed
+            .map(|((property, old), (_, new))| SettingChange { property, old, new })
+            .collect()
+    }
+
     fn of(bucket: Option<&proto::Bucket>, names: &PluginNames) -> Self {
         let properties = bucket.and_then(|bucket| bucket.properties.clone());
         Self::new(&properties.unwrap_or_default(), names)

@@ -2,6 +2,7 @@
 
 pub mod demo;
 mod faults;
+mod redeploy;
 
 use crate::arguments::Dev;
 use crate::connection::Connection;
@@ -10,6 +11,8 @@ use crate::plugin::offline::OfflineLibrary;
 use crate::serve::Signals;
 use anyhow::Context as _;
 use futures_util::FutureExt as _;
+use futures_util::future::OptionFuture;
+use redeploy::Redeployer;
 use rejoin_core::limits::PLUGIN_BYTES_DEFAULT;
 use rejoin_server::config::StorageEngine;
 use rejoin_system::files;
@@ -78,6 +81,20 @@ pub async fn run(dev: Dev, format: Format) -> anyhow::Result<()> {
     }
     // Best effort: a node that has left the cluster never agrees with the others.
     let _ = tokio::time::timeout(MEETING_TIMEOUT, met(&cluster)).await;
+    let mut redeployer = None;
+    if let Some(file) = dev.deploy {
+        let url = cluster.url(0);
+        let deployed = tokio::select! {
+            deployed = Redeployer::start(file, &url) => deployed.map(Some),
+            _ = signals.received() => Ok(None),
+        };
+        let Ok(Some(started)) = deployed else {
+            cluster.stop().await?;
+            return deployed.map(drop);
+        };
+        redeployer = Some(started);
+    }
+    let mut redeploying = pin!(OptionFuture::from(redeployer.map(Redeployer::follow)).fuse());
     format.print(&DevView::new(&cluster, &folder, program()?));
     let mut commands = None;
     if dev.faults {
@@ -90,6 +107,7 @@ pub async fn run(dev: Dev, format: Format) -> anyhow::Result<()> {
             _ = signals.received() => break None,
             // A node that needs the engine compiles it itself, and reports what goes wrong.
             _ = &mut preparing => continue,
+            _ = &mut redeploying => continue,
             ended = cluster.ended() => ended?,
             Some(command) = async { commands.as_mut()?.recv().await } => {
                 faults::execute(command, &cluster, format);

@@ -4,12 +4,12 @@
 //!
 //! Invariant: every call is counted, and memory does not grow with the number of keys.
 
+use super::stored_keys::StoredKey;
 use crate::failure::FailureKind;
 use crate::output::{each, lines};
 use crate::readable::count;
 use bytes::Bytes;
 use rejoin_core::bucket::{Binding, Properties, Scaling, ValidatorSight};
-use rejoin_core::causality::ancestry::assume_ancestor;
 use rejoin_core::causality::version::Version;
 use rejoin_core::escape::{escape, one_line, printable_bytes};
 use rejoin_core::limits::GUEST_WALL_MS_MAX;
@@ -228,32 +228,17 @@ impl<'a> Comparison<'a> {
     }
 
     /// Compares on what the replicas of a key hold.
-    pub fn add_key(&mut self, key: Bytes, explained: proto::ExplainResponse) -> anyhow::Result<()> {
-        let key = Key::new(self.sample_key.bucket().clone(), key)?;
+    pub fn add_key(&mut self, stored: StoredKey) -> anyhow::Result<()> {
+        let StoredKey {
+            key,
+            retained,
+            live,
+            shown,
+        } = stored;
         let key = Some(&key);
         self.report.keys += 1;
-        let replicas = &explained.replicas;
-        let retained: BTreeSet<Vec<Version>> = replicas
-            .iter()
-            .flat_map(|replica| &replica.retained)
-            .map(|merge| {
-                // An entry of an early release does not say how many inputs the resolver saw.
-                let shown = merge
-                    .inputs
-                    .get(..merge.shown as usize)
-                    .filter(|shown| !shown.is_empty());
-                versions(shown.unwrap_or(&merge.inputs))
-            })
-            .collect();
-        let answer = explained.answer.unwrap_or_default();
-        // A get fails if the old version cannot show the state, and that is a result too.
-        let mut live = std::iter::once(&answer.siblings)
-            .chain(replicas.iter().map(|replica| &replica.siblings))
-            .map(|siblings| versions(siblings))
-            .find(|live| !live.is_empty())
-            .unwrap_or_default();
         let mut values: BTreeSet<Bytes> =
-            answer.values.into_iter().map(|value| value.value).collect();
+            shown.iter().filter_map(Version::bytes).cloned().collect();
         if !self.is_typed {
             values.extend(
                 retained
@@ -275,7 +260,6 @@ impl<'a> Comparison<'a> {
         {
             self.merge(None, vec![neighbour, value.clone()])?;
         }
-        assume_ancestor(&mut live, answer.ancestor.as_ref());
         self.merge(key, live)?;
         self.validate(key, &values)
     }
@@ -499,22 +483,8 @@ fn changed_inputs(old: &Contender, new: &Contender) -> Vec<String> {
     changes
 }
 
-/// The values among these siblings, with what decides their order.
-fn versions(siblings: &[proto::Sibling]) -> Vec<Version> {
-    siblings
-        .iter()
-        .filter(|sibling| !sibling.tombstone)
-        .filter_map(|sibling| sibling.value.clone())
-        .map(|value| Version {
-            content_type: value.content_type,
-            metadata: value.metadata.into_iter().collect(),
-            ..Version::value(value.value, value.written_at_ms)
-        })
-        .collect()
-}
-
 /// All that counts of an answer, uncut.
-fn result_text(answer: Answer) -> String {
+pub fn result_text(answer: Answer) -> String {
     let refused = |code: &str| format!("refused ({code})");
     match answer {
         Answer::Failed(failure) => format!("failed ({})", failure.code()),
@@ -551,7 +521,7 @@ fn result_text(answer: Answer) -> String {
 }
 
 /// Shortens two results so that their first difference stays visible.
-fn excerpts(old: &str, new: &str) -> [String; 2] {
+pub fn excerpts(old: &str, new: &str) -> [String; 2] {
     let common = old
         .bytes()
         .zip(new.bytes())

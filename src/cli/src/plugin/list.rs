@@ -52,13 +52,20 @@ pub async fn find(wanted: &str, connection: &Connection) -> anyhow::Result<Strin
 
 /// Like [`find`]. Any other name is left to the node, which knows the plugins that it ships with.
 async fn find_or_shipped(wanted: &str, connection: &Connection) -> anyhow::Result<String> {
-    let mut plugins = fetch_all(connection).await?;
-    plugins.retain(|status| !is_superseded(status, wanted));
-    match lookup(wanted, plugins)? {
+    match meant_by(wanted, fetch_all(connection).await?)? {
         Some(digest) => Ok(digest),
         None if wanted.is_empty() => Err(not_found(wanted)),
         None => Ok(wanted.to_owned()),
     }
+}
+
+/// The digest of the one among these plugins that a name means now, if any.
+pub fn meant_by(
+    wanted: &str,
+    mut plugins: Vec<proto::PluginStatus>,
+) -> anyhow::Result<Option<String>> {
+    plugins.retain(|status| !is_superseded(status, wanted));
+    lookup(wanted, plugins)
 }
 
 /// Whether this is a version of the shipped plugin `name` that the name no longer means. The first release lists no references.

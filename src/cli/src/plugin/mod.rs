@@ -6,7 +6,7 @@
 
 mod activation;
 mod build;
-mod comparison;
+pub(crate) mod comparison;
 mod fixtures;
 mod freshness;
 mod inspect;
@@ -19,16 +19,17 @@ mod recipe;
 mod repack;
 mod replay;
 mod shadow;
-mod source;
+pub(crate) mod source;
 mod stats;
+pub(crate) mod stored_keys;
 mod template;
 mod test;
 mod tool;
 mod unit_test;
 mod unmerge;
 mod upgrade;
-mod upload;
-mod watch;
+pub(crate) mod upload;
+pub(crate) mod watch;
 
 use crate::arguments::plugin::Versions;
 use crate::arguments::{PluginCommand, Server};

@@ -8,6 +8,7 @@ use super::comparison::{Comparison, ComparisonReport, Contender};
 use super::list::fetch_all;
 use super::offline::OfflineLibrary;
 use super::source::StoredScript;
+use super::stored_keys::StoredKeys;
 use super::upload;
 use crate::connection::Connection;
 use crate::failure::FailureKind;
@@ -19,12 +20,8 @@ use bytes::Bytes;
 use rejoin_core::bucket::Properties;
 use rejoin_core::limits::PLUGIN_BYTES_MAX;
 use rejoin_core::names::BucketName;
-use rejoin_sandbox::cases;
-use rejoin_sandbox::laws::admission::{examine_upload, refused};
-use rejoin_sandbox::laws::report::LawReport;
-use rejoin_sandbox::library::{Admitted, Library, Origin, digest_of};
+use rejoin_sandbox::library::{Origin, digest_of};
 use rejoin_sandbox::script::{Script, is_current};
-use rejoin_sandbox::upload_error::UploadError;
 use rejoin_wire::proto::v1 as proto;
 use tokio::sync::OnceCell;
 use tokio::task::block_in_place;
@@ -158,7 +155,7 @@ impl<'a> Repacker<'a> {
         let new = library
             .admit(self.pack(script, &script.plugin.version).await?)
             .await?;
-        let laws = block_in_place(|| examine(library, &new))?;
+        let laws = block_in_place(|| offline.examine(&new))?;
         let old = library
             .admit_from(script.stored.bytes.clone(), Origin::Stored)
             .await?;
@@ -172,47 +169,11 @@ impl<'a> Repacker<'a> {
         )?;
         comparison.add_grades(script.plugin.law_check.as_ref(), &laws);
         block_in_place(|| comparison.add_samples())?;
-        let is_complete = self
-            .add_keys(&mut comparison, &script.bucket, keys_max)
-            .await?;
-        Ok(comparison.finish(is_complete))
-    }
-
-    /// Returns whether those were all of the bucket's keys.
-    async fn add_keys(
-        &self,
-        comparison: &mut Comparison<'_>,
-        bucket: &BucketName,
-        mut keys_left: u64,
-    ) -> anyhow::Result<bool> {
-        let connection = self.connection;
-        let mut listing = proto::ListKeysRequest {
-            bucket: bucket.as_str().to_owned(),
-            ..proto::ListKeysRequest::default()
-        };
-        loop {
-            let page = connection
-                .kv()
-                .list_keys(connection.request(listing.clone()))
-                .await?
-                .into_inner();
-            for key in page.keys {
-                if keys_left == 0 {
-                    return Ok(false);
-                }
-                keys_left -= 1;
-                let request = connection.request(proto::ExplainRequest {
-                    bucket: listing.bucket.clone(),
-                    key: key.clone(),
-                });
-                let explained = connection.cluster().explain(request).await?.into_inner();
-                block_in_place(|| comparison.add_key(key, explained))?;
-            }
-            if page.next_page_token.is_empty() {
-                return Ok(true);
-            }
-            listing.page_token = page.next_page_token;
+        let mut keys = StoredKeys::new(script.bucket.as_str(), keys_max, self.connection)?;
+        while let Some(stored) = keys.next().await? {
+            block_in_place(|| comparison.add_key(stored))?;
         }
+        Ok(comparison.finish(keys.is_complete()))
     }
 
     async fn pack(&self, script: &OutdatedScript, version: &str) -> anyhow::Result<Bytes> {
@@ -228,13 +189,4 @@ impl<'a> Repacker<'a> {
             .get_or_try_init(|| async { OfflineLibrary::open(PLUGIN_BYTES_MAX) })
             .await
     }
-}
-
-/// Fails if a node would refuse the push.
-fn examine(library: &Library, admitted: &Admitted) -> Result<LawReport, UploadError> {
-    if let Some(message) = cases::finding(&cases::run(library, admitted)?) {
-        return Err(UploadError::Script { message });
-    }
-    let report = examine_upload(library, admitted)?;
-    refused(&report).map_or(Ok(report), Err)
 }

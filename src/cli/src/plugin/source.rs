@@ -36,28 +36,9 @@ impl StoredScript {
         {
             return Ok(None);
         }
-        let request = connection.request(proto::DownloadRequest {
-            bucket: bucket.to_owned(),
-            digest: digest.to_owned(),
-            as_component: false,
-        });
-        let mut chunks = connection.plugins().download(request).await?.into_inner();
-        let deadline = tokio::time::Instant::now() + DOWNLOAD_TIMEOUT;
-        let mut bytes = Vec::new();
-        while bytes.len() <= PLUGIN_BYTES_MAX
-            && let Some(part) = tokio::time::timeout_at(deadline, chunks.message()).await??
-        {
-            bytes.extend_from_slice(&part.chunk);
-        }
-        anyhow::ensure!(
-            digest_of(&bytes).to_string() == digest,
-            "the download of the plugin {digest} is damaged; retry"
-        );
+        let bytes = download(bucket, digest, connection).await?;
         let source = source_of(&bytes).map(str::to_owned);
-        Ok(source.map(|source| Self {
-            bytes: bytes.into(),
-            source,
-        }))
+        Ok(source.map(|source| Self { bytes, source }))
     }
 
     /// The same through any bucket that needs the plugin, and that the caller may read.
@@ -89,7 +70,34 @@ impl StoredScript {
     }
 }
 
-fn needs(bucket: &proto::Bucket, digest: &str) -> bool {
+/// The bytes of a plugin that this bucket needs.
+pub async fn download(
+    bucket: &str,
+    digest: &str,
+    connection: &Connection,
+) -> anyhow::Result<Bytes> {
+    let request = connection.request(proto::DownloadRequest {
+        bucket: bucket.to_owned(),
+        digest: digest.to_owned(),
+        as_component: false,
+    });
+    let mut chunks = connection.plugins().download(request).await?.into_inner();
+    let deadline = tokio::time::Instant::now() + DOWNLOAD_TIMEOUT;
+    let mut bytes = Vec::new();
+    while bytes.len() <= PLUGIN_BYTES_MAX
+        && let Some(part) = tokio::time::timeout_at(deadline, chunks.message()).await??
+    {
+        bytes.extend_from_slice(&part.chunk);
+    }
+    anyhow::ensure!(
+        digest_of(&bytes).to_string() == digest,
+        "the download of the plugin {digest} is damaged; retry"
+    );
+    Ok(bytes.into())
+}
+
+/// Whether a bucket has the plugin bound, tries it, or can be rolled back to it.
+pub fn needs(bucket: &proto::Bucket, digest: &str) -> bool {
     let mut bindings = Vec::new();
     if let Some(properties) = &bucket.properties {
         bindings.extend([&properties.resolver, &properties.validator]);

@@ -62,26 +62,31 @@ pub async fn repack(
     upload(source, content, Origin::Upload, connection, |_| {}).await
 }
 
-/// Uploads a file, and says on standard error how far it is.
-pub async fn run(file: &Path, connection: &Connection, format: Format) -> anyhow::Result<()> {
-    let bytes = read(file)?;
+/// Uploads the bytes of a file, and says on standard error how far it is.
+pub async fn send(
+    file: &Path,
+    bytes: Bytes,
+    connection: &Connection,
+    format: Format,
+) -> anyhow::Result<proto::PushResponse> {
     freshness::warn_if_stale(file);
     let script_name = script_name(file);
+    let content = script_name
+        .as_deref()
+        .map_or(Content::Wasm, |name| Content::Script {
+            name,
+            repack: false,
+        });
     let mut progress = ProgressLine::new(format);
     progress.show("sending the plugin");
-    let pushed = upload(
-        bytes,
-        script_name
-            .as_deref()
-            .map_or(Content::Wasm, |name| Content::Script {
-                name,
-                repack: false,
-            }),
-        Origin::Upload,
-        connection,
-        move |update| progress.show(&line(update)),
-    )
-    .await?;
+    let on_progress = move |update: &proto::UploadProgress| progress.show(&line(update));
+    upload(bytes, content, Origin::Upload, connection, on_progress).await
+}
+
+/// Uploads a file, and says what to do next.
+pub async fn run(file: &Path, connection: &Connection, format: Format) -> anyhow::Result<()> {
+    let pushed = send(file, read(file)?, connection, format).await?;
+    let script_name = script_name(file);
     let view = PushView::new(&pushed);
     format.print(&view);
     let PluginView {

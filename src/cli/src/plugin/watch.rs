@@ -64,16 +64,17 @@ async fn repeat(
             return Ok(());
         }
         format.note("waiting for changes; Ctrl-C quits\n");
-        tested = next_change(arguments, &tested).await;
+        tested = next_change(|| Inputs::read(arguments), &tested).await;
     }
 }
 
-async fn next_change(arguments: &TestPlugin, tested: &Inputs) -> Inputs {
-    let mut previous = Inputs::read(arguments);
+/// Waits until `read` gives something else than `seen`, and returns that.
+pub async fn next_change<T: PartialEq>(read: impl Fn() -> T, seen: &T) -> T {
+    let mut previous = read();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let current = Inputs::read(arguments);
-        if current == previous && current != *tested {
+        let current = read();
+        if current == previous && current != *seen {
             return current;
         }
         previous = current;
@@ -90,7 +91,7 @@ struct Inputs {
 }
 
 #[derive(PartialEq)]
-enum Stamp {
+pub enum Stamp {
     /// By content, because a build may write the same generated sources each time.
     Folder(String),
     File {
@@ -112,7 +113,7 @@ impl Inputs {
 }
 
 impl Stamp {
-    fn read(path: &Path) -> Option<Self> {
+    pub fn read(path: &Path) -> Option<Self> {
         let metadata = path.metadata().ok()?;
         if metadata.is_dir() {
             return freshness::fingerprint(path).ok().map(Self::Folder);

@@ -76,10 +76,11 @@ pub async fn explain(
         without_ancestor.insert("the answer".to_owned());
     }
     let merges = Vec::from_iter(without_ancestor).join(", ");
-    let (conflicts, removed) = match (&found, &properties.edits) {
+    let (conflicts, removed, variants) = match (&found, &properties.edits) {
         (Ok(found), Some(layout)) => (
             explain_fields::conflicts(found, layout, node.clock.now().wall_ms),
             explain_fields::removed(found, &replicas, layout),
+            explain_fields::rivals(found, &properties, node.clock.now().wall_ms),
         ),
         _ => Default::default(),
     };
@@ -101,6 +102,7 @@ pub async fn explain(
         unanswered,
         conflicts,
         removed,
+        variants,
         warnings: Vec::from_iter(
             (!merges.is_empty()).then(|| format!("in {merges}, {}", Warning::NoAncestor)),
         ),

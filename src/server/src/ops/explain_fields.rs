@@ -2,13 +2,16 @@
 //!
 //! Invariant: its size does not grow with the document.
 
+use rejoin_core::bucket::Properties;
 use rejoin_core::causality::document::variants;
 use rejoin_core::causality::lifetime::with_shared_expiry;
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::GetReply;
+use rejoin_core::coordinator::shown::policy_inputs;
 use rejoin_edits::{Layout, without_latest};
 use rejoin_json::Json;
+use rejoin_wire::key_value::encode_value;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,6 +19,18 @@ use std::collections::{BTreeMap, BTreeSet};
 const FIELDS_MAX: usize = 100;
 const VALUES_MAX: usize = 16;
 const VALUE_CHARS_MAX: usize = 1_000;
+
+/// The documents among which the bucket's policy chooses; none if there is no choice.
+pub fn rivals(found: &GetReply, properties: &Properties, wall_ms: u64) -> Vec<proto::Value> {
+    let object = Object::from_parts(&found.context, found.siblings.iter().cloned());
+    let inputs = policy_inputs(&object, properties, wall_ms);
+    let is_choice = inputs.len() > 1;
+    inputs
+        .into_iter()
+        .filter(|_| is_choice)
+        .map(encode_value)
+        .collect()
+}
 
 /// The fields with concurrent values, and what the get has chosen.
 pub fn conflicts(found: &GetReply, layout: &Layout, wall_ms: u64) -> Vec<proto::FieldValues> {

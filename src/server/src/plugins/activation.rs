@@ -72,8 +72,15 @@ pub async fn activate(
         Some(binding) if binding.digest == digest => binding.clone(),
         _ => wanted.validator.clone().unwrap_or(Binding::new(digest)),
     };
-    let without = members(&request.without)?;
+    let mut without = members(&request.without)?;
     let staged = stage_everywhere(host, &binding).await;
+    if wanted.activation.epoch == before.activation.epoch {
+        // The binding stays, so a member that is down lacks nothing new.
+        let down = staged
+            .iter()
+            .filter(|(_, said)| matches!(said, Staged::Down));
+        without.extend(down.map(|(node, _)| node.clone()));
+    }
     let verdict = judge(&staged, &without);
     verdict.map_err(|error| match &error {
         StageError::Late(_) => status::not_now(Reason::Staging, error),

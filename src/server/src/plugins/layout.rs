@@ -70,7 +70,8 @@ pub(super) fn list_warnings(before: &Properties, after: &Properties) -> Vec<Stri
     warnings
 }
 
-fn layout_of(resolver: &Admitted, merges_edits: bool) -> Result<Layout, String> {
+/// The layout that a resolver gives a bucket, or why it does not suit one.
+pub fn layout_of(resolver: &Admitted, merges_edits: bool) -> Result<Layout, String> {
     let is_script = resolver.description.script.is_some();
     match resolver.description.layout.clone() {
         Some(Ok(layout)) if !merges_edits && is_script && layout.has_latest() => Err("uses the rule `latest`, which needs a bucket that was created with `--edits`".to_owned()),

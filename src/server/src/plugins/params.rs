@@ -10,8 +10,16 @@ const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// The result may still be too large, which the check of the binding reports.
 pub fn compact_if_oversized(params: &Bytes) -> Bytes {
+    match params.len() <= PARAMS_BYTES_MAX {
+        true => params.clone(),
+        false => compact(params),
+    }
+}
+
+/// JSON without the white space between its tokens. Anything else stays as it is.
+pub fn compact(params: &Bytes) -> Bytes {
     let json = params.strip_prefix(BYTE_ORDER_MARK).unwrap_or(params);
-    if params.len() <= PARAMS_BYTES_MAX || serde_json::from_slice::<IgnoredAny>(json).is_err() {
+    if serde_json::from_slice::<IgnoredAny>(json).is_err() {
         return params.clone();
     }
     // Parsing and writing it again would reorder members and round numbers.

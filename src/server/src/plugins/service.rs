@@ -71,6 +71,7 @@ impl Plugins for PluginsService {
             });
             proto::PluginStatus {
                 references,
+                default_fuel: facts.fuel,
                 is_quarantined: catalog
                     .incident(digest, IncidentScope::Quarantine)
                     .is_some(),

@@ -101,8 +101,15 @@ impl ShippedPlugin {
         })
     }
 
+    /// The plugin that a name or `name@version` means.
+    pub fn by_name(wanted: &str) -> Option<&'static Self> {
+        SHIPPED
+            .iter()
+            .find(|plugin| plugin.is_called(plugin.name, wanted))
+    }
+
     /// The type that a name or `name@version` means.
-    pub(super) fn by_type(wanted: &str) -> Option<&'static Self> {
+    pub fn by_type(wanted: &str) -> Option<&'static Self> {
         let is_meant = |plugin: &&Self| {
             plugin.type_name.is_some_and(|name| {
                 plugin.is_called(name, wanted) || plugin.is_called(plugin.name, wanted)
@@ -135,6 +142,11 @@ impl ShippedPlugin {
             fuel_most,
             finding: String::new(),
         })
+    }
+
+    /// Each is either a validator or a resolver.
+    pub fn validates(&self) -> bool {
+        self.checked.is_none()
     }
 
     /// The default fuel of a call, as an upload would be granted.
@@ -179,10 +191,7 @@ impl ShippedBuild {
 /// The plugin that a name, `name@version` or the beginning of a digest means. The cluster may not have a shipped one yet.
 #[allow(clippy::result_large_err)] // Its callers return it as it is.
 pub fn find(catalog: &Catalog, wanted: &str) -> Result<Digest, Status> {
-    let named = SHIPPED
-        .iter()
-        .find(|plugin| plugin.is_called(plugin.name, wanted));
-    let shipped = named
+    let shipped = ShippedPlugin::by_name(wanted)
         .or_else(|| ShippedPlugin::by_digest(Digest::parse(wanted)?))
         .map(|plugin| plugin.version_in(catalog, wanted));
     // The same bytes may also have been pushed as a file.

@@ -39,7 +39,7 @@ pub enum StageError {
     #[error("{0} is not a member of the cluster; see `rejoin cluster members`")]
     NoMember(NodeId),
     #[error(
-        "{0} cannot be reached and does not have the plugin; wait for it, or skip it with `--without {0}`, and it will return siblings until it has the plugin"
+        "{0} cannot be reached, so it cannot test the plugin; wait for it, or skip it with `--without {0}`, and it will return siblings until it has the plugin"
     )]
     Down(NodeId),
     #[error(

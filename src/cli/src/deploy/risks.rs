@@ -1,0 +1,70 @@
+//! The changes of a bucket's settings that can lose data, or let in data that was kept out.
+//!
+//! Invariant: a new bucket has none, because it has no data.
+
+use super::plan::{BucketPlan, RESOLVER};
+use rejoin_wire::proto::v1 as proto;
+
+/// One sentence for each.
+pub fn of(plan: &BucketPlan) -> Vec<String> {
+    let Some(found) = &plan.found else {
+        return Vec::new();
+    };
+    let (old, new) = (&plan.current, &plan.wanted);
+    let is_lower = |measure: fn(&proto::Properties) -> u64| measure(new) < measure(old);
+    let enforces = |it: &proto::Properties| {
+        it.validator.is_some() && it.validator_mode() != proto::ValidatorMode::Warn
+    };
+    let is_paused = found.activation.as_ref().is_some_and(|it| it.is_paused);
+    let starts_epoch = ["validator", "merge_on_put"];
+    let risks = [
+        (
+            old.validator.is_some() && new.validator.is_none(),
+            "without its validator, the bucket would store any value",
+        ),
+        (
+            enforces(old) && new.validator.is_some() && !enforces(new),
+            "the validator would only warn, so the bucket would store any value",
+        ),
+        (
+            old.resolver.is_some() && new.policy() == proto::Policy::Siblings,
+            "without its resolver, the bucket would no longer merge conflicts",
+        ),
+        (
+            old.policy != new.policy && new.policy() == proto::Policy::LastWriteWins,
+            "of concurrent writes, all but the last would be lost",
+        ),
+        (
+            is_lower(|it| it.n().into()) || is_lower(|it| it.replicas_per_zone().into()),
+            "each key would have fewer replicas",
+        ),
+        (
+            is_lower(|it| it.ttl_ms.filter(|ms| *ms > 0).unwrap_or(u64::MAX)),
+            "values that are written from now on would expire sooner",
+        ),
+        (
+            is_lower(proto::Properties::retain_ms)
+                || is_lower(proto::Properties::retain_bytes)
+                || is_lower(|it| it.retain_merges().into()),
+            "the merge log would keep less, so fewer merges could be undone",
+        ),
+        (
+            is_lower(|it| it.ancestors().into()),
+            "fewer ancestors would be kept, so more of what was removed could come back",
+        ),
+        (
+            is_lower(proto::Properties::changes_ms) || is_lower(proto::Properties::changes_bytes),
+            "the change feed would keep less history",
+        ),
+        (
+            is_paused
+                && !plan.rebinds(RESOLVER)
+                && starts_epoch
+                    .iter()
+                    .any(|field| plan.changed.contains(field)),
+            "the paused resolver would resume, although it has not changed",
+        ),
+    ];
+    let risks = risks.into_iter().filter(|(applies, _)| *applies);
+    risks.map(|(_, risk)| risk.to_owned()).collect()
+}

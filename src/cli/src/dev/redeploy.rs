@@ -1,0 +1,48 @@
+//! `rejoin dev --deploy`: applies a file of buckets again whenever it, or a file that it names, is saved.
+//!
+//! Invariant: a save during a deploy leads to another deploy.
+
+use crate::connection::Connection;
+use crate::deploy;
+use crate::failure::{CommandEffect, FailureView};
+use crate::plugin::watch::{Stamp, next_change};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub struct Redeployer {
+    file: PathBuf,
+    connection: Connection,
+    deployed: Vec<Option<Stamp>>,
+}
+
+impl Redeployer {
+    /// Makes the first deploy.
+    pub async fn start(file: PathBuf, url: &str) -> anyhow::Result<Self> {
+        let deployed = stamps(&file);
+        let connection = Connection::to(url, REQUEST_TIMEOUT).await?;
+        deploy::for_development(&file, &connection).await?;
+        Ok(Self {
+            file,
+            connection,
+            deployed,
+        })
+    }
+
+    /// Never ends. After a failed deploy, the next save tries again.
+    pub async fn follow(mut self) {
+        loop {
+            self.deployed = next_change(|| stamps(&self.file), &self.deployed).await;
+            if let Err(error) = deploy::for_development(&self.file, &self.connection).await {
+                errln!("{}", FailureView::new(&error, CommandEffect::Writes));
+            }
+        }
+    }
+}
+
+fn stamps(file: &Path) -> Vec<Option<Stamp>> {
+    // The name of a built-in rule may also be that of a large folder.
+    let stamp = |path: &PathBuf| path.is_file().then(|| Stamp::read(path))?;
+    deploy::inputs(file).iter().map(stamp).collect()
+}
