@@ -24,7 +24,7 @@ use anyhow::Context as _;
 use file::{BucketEntry, BucketFile};
 use plan::{BucketPlan, ClusterMeans};
 use rejoin_wire::proto::v1 as proto;
-use report::{BucketReport, DeployAction, DeployReport};
+use report::{BucketChanges, DeployAction, DeployReport};
 use rules::RuleBook;
 use std::path::{Path, PathBuf};
 use step::DeployStep;
@@ -126,7 +126,7 @@ impl<'a> Deployment<'a> {
                 let plan = self.plan_of(entry).await?;
                 let mut findings = trial::run(&plan, &self.book, keys, connection).await?;
                 findings.extend(risks::of(&plan));
-                anyhow::Ok(BucketReport::new(&plan, findings, &self.book.names()))
+                anyhow::Ok(BucketChanges::new(&plan, findings, &self.book.names()))
             };
             let tested = progress.counting(&format!("testing {name}"), testing).await;
             buckets.push(tested.with_context(|| name.clone())?);

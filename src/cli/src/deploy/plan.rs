@@ -3,7 +3,7 @@
 //! Invariant: a property that the file leaves out is wanted at the value that a new bucket would get.
 
 use super::file::BucketEntry;
-use super::rules::{Rule, RuleBook};
+use super::rules::{NamedRule, RuleBook};
 use crate::bucket::settings_of;
 use crate::failure::FailureKind;
 use rejoin_core::bucket::Properties;
@@ -41,7 +41,7 @@ pub struct BucketPlan {
     pub asked: proto::Properties,
     /// The same with every default filled in.
     pub wanted: proto::Properties,
-    pub rules: [Option<Rule>; 2],
+    pub rules: [Option<NamedRule>; 2],
     /// The fields that differ between `current` and `wanted`.
     pub changed: Vec<&'static str>,
 }
@@ -91,7 +91,7 @@ impl BucketPlan {
     }
 
     /// The rules that get a new binding, each with its role.
-    pub fn new_rules(&self) -> impl Iterator<Item = (usize, &Rule)> {
+    pub fn new_rules(&self) -> impl Iterator<Item = (usize, &NamedRule)> {
         let roles = [RESOLVER, VALIDATOR].into_iter();
         let roles = roles.filter(|role| self.rebinds(*role));
         roles.filter_map(|role| Some((role, self.rules[role].as_ref()?)))
@@ -161,7 +161,7 @@ async fn find_rules(
     entry: &BucketEntry,
     current: &proto::Properties,
     book: &mut RuleBook<'_>,
-) -> anyhow::Result<([Option<Rule>; 2], bool)> {
+) -> anyhow::Result<([Option<NamedRule>; 2], bool)> {
     let given = &entry.create.properties;
     let bound = [RESOLVER, VALIDATOR].map(|role| Some(binding(current, role)?.plugin.as_str()));
     let data_type = entry.create.data_type.as_ref();
@@ -199,7 +199,7 @@ async fn find_rules(
     }
     // A node makes a script its bucket's validator too. For an uploaded plugin, only the bucket shows whether it is one.
     let validator = bound[VALIDATOR].and_then(|digest| book.status(digest)?.plugin.as_ref());
-    let is_own_validator = |rule: &Rule| match &rule.file {
+    let is_own_validator = |rule: &NamedRule| match &rule.file {
         Some(file) => file.script.is_some(),
         None => {
             ShippedPlugin::by_name(&rule.name).is_none()
@@ -216,7 +216,7 @@ async fn find_rules(
 
 fn ask(
     entry: &BucketEntry,
-    rules: &[Option<Rule>; 2],
+    rules: &[Option<NamedRule>; 2],
     is_shared: bool,
     current: &proto::Properties,
 ) -> anyhow::Result<proto::Properties> {

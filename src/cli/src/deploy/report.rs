@@ -14,13 +14,13 @@ use std::fmt::{self, Display, Formatter};
 
 #[derive(Serialize)]
 pub struct DeployReport {
-    pub buckets: Vec<BucketReport>,
+    pub buckets: Vec<BucketChanges>,
     /// The cluster has them, and the file does not.
     pub unlisted: Vec<String>,
 }
 
 #[derive(Serialize)]
-pub struct BucketReport {
+pub struct BucketChanges {
     bucket: String,
     pub action: DeployAction,
     changes: Vec<SettingChange>,
@@ -37,7 +37,7 @@ pub enum DeployAction {
     Keep,
 }
 
-impl BucketReport {
+impl BucketChanges {
     pub fn new(plan: &BucketPlan, findings: Vec<String>, names: &PluginNames) -> Self {
         let action = match &plan.found {
             None => DeployAction::Create,

@@ -29,7 +29,7 @@ use tonic::{Code, Status};
 
 /// A plugin that a file names.
 #[derive(Clone)]
-pub struct Rule {
+pub struct NamedRule {
     /// As the file has it.
     pub label: String,
     pub name: String,
@@ -102,7 +102,7 @@ impl<'a> RuleBook<'a> {
         label: &str,
         bound: &[&str],
         is_type: bool,
-    ) -> anyhow::Result<Rule> {
+    ) -> anyhow::Result<NamedRule> {
         let path = self.folder.join(label);
         let is_wasm = path
             .extension()
@@ -120,22 +120,22 @@ impl<'a> RuleBook<'a> {
             None => {
                 let (admitted, laws) = self.test(&file).await?;
                 let is_lawful = laws.grade().is_none_or(|it| it == Grade::Lawful);
-                Rule {
+                NamedRule {
                     fuel: laws.fuel_granted(),
                     unlawful: laws.finding().filter(|_| !is_lawful),
                     laws: Some(Arc::clone(laws)),
-                    ..Rule::of(label, admitted)
+                    ..NamedRule::of(label, admitted)
                 }
             }
         };
-        Ok(Rule {
+        Ok(NamedRule {
             file: Some(file),
             ..rule
         })
     }
 
     /// Makes a rule runnable on this machine. None for an uploaded plugin that no bucket uses, because no node hands that out.
-    pub async fn load(&self, rule: &Rule) -> anyhow::Result<Option<Admitted>> {
+    pub async fn load(&self, rule: &NamedRule) -> anyhow::Result<Option<Admitted>> {
         match &rule.file {
             Some(file) if rule.laws.is_some() || self.user_of(&rule.digest).is_none() => {
                 Ok(Some(self.test(file).await?.0.clone()))
@@ -156,7 +156,7 @@ impl<'a> RuleBook<'a> {
     }
 
     /// Uploads a rule, unless the cluster has it.
-    pub async fn push(&mut self, rule: &Rule, format: Format) -> anyhow::Result<()> {
+    pub async fn push(&mut self, rule: &NamedRule, format: Format) -> anyhow::Result<()> {
         let Some(file) = rule.file.as_ref().filter(|_| rule.laws.is_some()) else {
             return Ok(());
         };
@@ -272,7 +272,7 @@ impl<'a> RuleBook<'a> {
     }
 
     /// A built-in plugin keeps the version that is bound: to change that is the job of `rejoin plugin upgrade`.
-    async fn named(&self, label: &str, bound: &[&str], is_type: bool) -> anyhow::Result<Rule> {
+    async fn named(&self, label: &str, bound: &[&str], is_type: bool) -> anyhow::Result<NamedRule> {
         let build = |digest: &str| Digest::parse(digest).and_then(ShippedBuild::by_digest);
         let listed = list::meant_by(label, self.plugins.clone())?;
         let uploaded = listed.clone().filter(|digest| build(digest).is_none());
@@ -300,7 +300,7 @@ impl<'a> RuleBook<'a> {
                 "there is no plugin {label:?}; name a .js or .wasm file, a built-in plugin, or one of `rejoin plugin list`"
             ))
         })?;
-        Ok(Rule {
+        Ok(NamedRule {
             label: label.to_owned(),
             name: shipped.name.to_owned(),
             digest: shipped.build().digest.to_string(),
@@ -312,12 +312,12 @@ impl<'a> RuleBook<'a> {
         })
     }
 
-    fn listed(&self, label: &str, digest: &str) -> Option<Rule> {
+    fn listed(&self, label: &str, digest: &str) -> Option<NamedRule> {
         let status = self.status(digest)?;
         let plugin = status.plugin.as_ref()?;
         let check = plugin.law_check.as_ref();
         let check = check.filter(|it| it.grade < u32::from(Grade::Lawful.number()));
-        Some(Rule {
+        Some(NamedRule {
             label: label.to_owned(),
             name: plugin.name.clone(),
             digest: plugin.digest.clone(),
@@ -342,7 +342,7 @@ impl<'a> RuleBook<'a> {
     }
 }
 
-impl Rule {
+impl NamedRule {
     fn of(label: &str, admitted: &Admitted) -> Self {
         Self {
             label: label.to_owned(),

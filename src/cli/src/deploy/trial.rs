@@ -3,7 +3,7 @@
 //! Invariant: it changes nothing in the cluster, and its memory does not grow with the number of keys.
 
 use super::plan::{BucketPlan, RESOLVER, ROLES, VALIDATOR, binding};
-use super::rules::{Rule, RuleBook};
+use super::rules::{NamedRule, RuleBook};
 use crate::connection::Connection;
 use crate::failure::FailureKind;
 use crate::plugin::comparison::{excerpts, result_text};
@@ -86,7 +86,7 @@ pub async fn run(
 async fn check(
     plan: &BucketPlan,
     role: usize,
-    rule: &Rule,
+    rule: &NamedRule,
     book: &RuleBook<'_>,
 ) -> anyhow::Result<()> {
     let refused = |why: &dyn std::fmt::Display| {

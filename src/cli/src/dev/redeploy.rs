@@ -5,7 +5,7 @@
 use crate::connection::Connection;
 use crate::deploy;
 use crate::failure::{CommandEffect, FailureView};
-use crate::plugin::watch::{Stamp, next_change};
+use crate::plugin::watch::{FileStamp, next_change};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct Redeployer {
     file: PathBuf,
     connection: Connection,
-    deployed: Vec<Option<Stamp>>,
+    deployed: Vec<Option<FileStamp>>,
 }
 
 impl Redeployer {
@@ -41,8 +41,8 @@ impl Redeployer {
     }
 }
 
-fn stamps(file: &Path) -> Vec<Option<Stamp>> {
+fn stamps(file: &Path) -> Vec<Option<FileStamp>> {
     // The name of a built-in rule may also be that of a large folder.
-    let stamp = |path: &PathBuf| path.is_file().then(|| Stamp::read(path))?;
+    let stamp = |path: &PathBuf| path.is_file().then(|| FileStamp::read(path))?;
     deploy::inputs(file).iter().map(stamp).collect()
 }

@@ -84,14 +84,14 @@ pub async fn next_change<T: PartialEq>(read: impl Fn() -> T, seen: &T) -> T {
 /// The state of what a test reads. `None` stands for what is missing or unreadable.
 #[derive(PartialEq)]
 struct Inputs {
-    plugin: Option<Stamp>,
-    params: Option<Stamp>,
-    fixtures: Option<Stamp>,
+    plugin: Option<FileStamp>,
+    params: Option<FileStamp>,
+    fixtures: Option<FileStamp>,
     is_built: bool,
 }
 
 #[derive(PartialEq)]
-pub enum Stamp {
+pub enum FileStamp {
     /// By content, because a build may write the same generated sources each time.
     Folder(String),
     File {
@@ -104,15 +104,15 @@ pub enum Stamp {
 impl Inputs {
     fn read(arguments: &TestPlugin) -> Self {
         Self {
-            plugin: Stamp::read(&arguments.path),
-            params: arguments.params.as_deref().and_then(Stamp::read),
-            fixtures: Stamp::read(&test::fixtures_folder(arguments)),
+            plugin: FileStamp::read(&arguments.path),
+            params: arguments.params.as_deref().and_then(FileStamp::read),
+            fixtures: FileStamp::read(&test::fixtures_folder(arguments)),
             is_built: arguments.path.join(freshness::RECORD).exists(),
         }
     }
 }
 
-impl Stamp {
+impl FileStamp {
     pub fn read(path: &Path) -> Option<Self> {
         let metadata = path.metadata().ok()?;
         if metadata.is_dir() {
