@@ -147,7 +147,7 @@ async fn a_changed_rule_stops_at_its_findings_and_a_revert_returns_to_its_versio
         "orders.js",
         format!("\u{feff}{}", LARGEST.replace('\n', "\r\n")),
     );
-    project.deploy(0, &file, "--accept").await;
+    project.deploy(0, &file, "").await;
     assert_eq!(node.properties("orders").await, first);
     assert_eq!(
         Vec::from_iter(versions(&node).await),
@@ -164,12 +164,13 @@ async fn a_changed_rule_stops_at_its_findings_and_a_revert_returns_to_its_versio
     assert_eq!(node.status().await.metadata_hash, catalog);
     project.run(0, "plugin activate orders orders@1.0.0").await;
     project.write("orders.js", smallest());
-    let blocked = project.deploy(REFUSED, &file, "--accept").await;
-    assert!(
-        blocked.errors.contains("--without n3"),
-        "{}",
-        blocked.errors
-    );
+    for file in [
+        file.clone(),
+        file.replace("[likes]", "retain = '2d'\n[likes]"),
+    ] {
+        let blocked = project.deploy(REFUSED, &file, "--accept").await.errors;
+        assert!(blocked.contains("--without n3"), "{blocked}");
+    }
     project.deploy(0, &file, "--accept --without n3").await;
     harness.end().await;
 }
@@ -362,8 +363,26 @@ async fn a_mistake_or_a_risk_in_one_bucket_changes_none() {
         ),
         (REFUSED, "'max'", "'broken.js'", "broken.js cannot be used"),
         (REFUSED, "'max'", "'latest.js'", "--edits"),
-        (3, "'max'", "'maximum'", "there is no plugin"),
-        (1, "'max'", "'missing.js'", "reading missing.js"),
+        (REFUSED, "'max'", "'maximum'", "there is no plugin"),
+        (
+            REFUSED,
+            "'max'",
+            "'missing.js'",
+            "missing.js cannot be used",
+        ),
+        (
+            REFUSED,
+            "[a]",
+            "[b]\ntype = 'max'\nmerge-on-put = false\n[a]",
+            "always merges",
+        ),
+        (
+            FINDINGS,
+            "[a]",
+            "[a]\nack = 'buffered'",
+            "before they are on disk",
+        ),
+        (FINDINGS, "[a]", "[a]\nvalue-bytes-max = 99", "size limit"),
         (FINDINGS, "'max'", "'first.js'", "fails the law check"),
         (
             FINDINGS,
@@ -431,6 +450,41 @@ async fn a_new_rule_is_tried_on_the_open_conflicts_of_documents() {
         shown.replace('5', "1")
     );
     assert!(stopped.contains(&finding), "{finding}\n{stopped}");
+    harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn first_rules_are_tried_on_stored_keys_as_their_owners_would_write_them() {
+    let harness = Harness::of(1).await;
+    let (project, node) = (Project::new(harness.cluster.url(0)), harness.node(0).await);
+    project.write(
+        "own.js",
+        r#"export const validates = "stored";
+export function validate(next, { action, caller }) {
+  if (action === "put" && next.owner !== caller) throw new Error("not yours");
+  if (action === "put" && next.qty > 10) throw new Error("at most 10");
+}"#,
+    );
+    let file = "[a]\nn = 1\n[b]\nn = 1\n";
+    project.deploy(0, file, "").await;
+    put(&node, "a", "k", "1").await;
+    put(&node, "a", "k", "2").await;
+    put(&node, "b", "fine", r#"{"owner":"ann","qty":1}"#).await;
+    put(&node, "b", "large", r#"{"owner":"ann","qty":50}"#).await;
+    let file = format!("{file}rules = 'own.js'\nvalidator-limit.wall = '2s'\n");
+    project
+        .deploy(0, &format!("{file}validator-warns = true"), "")
+        .await;
+    let file = file.replace("[a]", "[a]\nrules = 'max'");
+    let found = project.deploy(FINDINGS, &file, "").await.output;
+    for finding in [
+        "1 of 1 open conflicts would be resolved differently: k: ",
+        "1 of 2 sampled keys would be refused: large: at most 10",
+    ] {
+        assert!(found.contains(finding), "{found}");
+    }
+    project.deploy(DIFFERS, &file, "--check").await;
     harness.end().await;
 }
 

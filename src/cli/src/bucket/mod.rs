@@ -117,7 +117,11 @@ async fn create(
     format.print(&CreationView(BucketView::new(&bucket, &names)));
     warn_all(&reply.warnings);
     warn_unreached(reply.nodes_reached, reply.nodes_total);
-    warn_too_few_nodes(&bucket, reply.nodes_total);
+    warn_too_few_nodes(
+        &bucket.bucket,
+        &bucket.properties.unwrap_or_default(),
+        reply.nodes_total,
+    );
     Ok(())
 }
 
@@ -137,13 +141,11 @@ fn ignored_option(asked: &proto::Properties, made: &proto::Properties) -> Option
 }
 
 /// A bucket may be made before all the nodes are there that are to keep it.
-fn warn_too_few_nodes(bucket: &proto::Bucket, nodes: u32) {
-    let properties = bucket.properties.clone().unwrap_or_default();
+pub(crate) fn warn_too_few_nodes(name: &str, properties: &proto::Properties, nodes: u32) {
     let (n, r, w) = (properties.n(), properties.r(), properties.w());
     if n <= nodes {
         return;
     }
-    let name = &bucket.bucket;
     errln!("{name} keeps {nodes} of its {n} copies until other nodes join");
     if r.max(w) > nodes {
         errln!(
@@ -177,8 +179,13 @@ async fn set(set: SetBucket, connection: &Connection, format: Format) -> anyhow:
     let reply = reply.await?.into_inner();
     let names = connection.plugin_names(format).await;
     format.print(&ChangesView::new(&reply, set.bucket, &names));
-    if let Some(after) = &reply.after {
-        warn_too_few_nodes(after, reply.nodes_total);
+    if let Some(proto::Bucket {
+        bucket,
+        properties: Some(after),
+        ..
+    }) = &reply.after
+    {
+        warn_too_few_nodes(bucket, after, reply.nodes_total);
     }
     warn_all(&reply.warnings);
     warn_unreached(reply.nodes_reached, reply.nodes_total);

@@ -15,6 +15,7 @@ mod trial;
 
 use crate::arguments::Server;
 use crate::arguments::deploy::{Deploy, KEYS_DEFAULT};
+use crate::bucket::warn_too_few_nodes;
 use crate::connection::Connection;
 use crate::failure::FailureKind;
 use crate::output::Format;
@@ -26,6 +27,7 @@ use plan::{BucketPlan, ClusterMeans};
 use rejoin_wire::proto::v1 as proto;
 use report::{BucketChanges, DeployAction, DeployReport};
 use rules::RuleBook;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use step::DeployStep;
 use tonic::Code;
@@ -103,12 +105,14 @@ impl<'a> Deployment<'a> {
         let status = cluster
             .status(connection.request(proto::StatusRequest {}))
             .await?;
+        let members = &ring.get_ref().members;
         Ok(Self {
             file,
             arguments,
             book: RuleBook::open(&file.folder, connection).await?,
             means: ClusterMeans {
-                nodes: ring.get_ref().members.len(),
+                nodes: members.len(),
+                zones: BTreeSet::from_iter(members.iter().map(|member| &member.zone)).len(),
                 is_durable: status.get_ref().durable_available,
             },
             connection,
@@ -124,8 +128,12 @@ impl<'a> Deployment<'a> {
             let mut progress = ProgressLine::new(self.format);
             let testing = async {
                 let plan = self.plan_of(entry).await?;
+                // A single development node lowers the quorums by itself.
+                if !plan.is_done() && self.means.nodes > 1 {
+                    warn_too_few_nodes(name, &plan.wanted, self.means.nodes as u32);
+                }
                 let mut findings = trial::run(&plan, &self.book, keys, connection).await?;
-                findings.extend(risks::of(&plan));
+                findings.extend(risks::of(&plan, self.means));
                 anyhow::Ok(BucketChanges::new(&plan, findings, &self.book.names()))
             };
             let tested = progress.counting(&format!("testing {name}"), testing).await;
@@ -161,26 +169,31 @@ impl<'a> Deployment<'a> {
         } = *self.arguments;
         let findings: usize = report.buckets.iter().map(|it| it.findings.len()).sum();
         let pending = self.file.entries.iter().zip(&mut report.buckets);
-        let mut pending = Vec::from_iter(pending.filter(|(_, it)| it.action != DeployAction::Keep));
+        let pending = Vec::from_iter(pending.filter(|(_, it)| it.action != DeployAction::Keep));
         let buckets = count(pending.len() as u64, "bucket");
-        if findings > 0 && !accept {
+        if check && !pending.is_empty() {
+            return Err(FailureKind::Differs.error(format!("a deploy would change {buckets}")));
+        } else if findings > 0 && !accept {
             return Err(FailureKind::Findings.error(format!(
                 "nothing was changed, because of {}; if you intend this, pass --accept",
                 count(findings as u64, "finding")
             )));
         } else if pending.is_empty() {
             return Ok(());
-        } else if check {
-            return Err(FailureKind::Differs.error(format!("a deploy would change {buckets}")));
         } else if dry_run {
             self.format.note("dry run: nothing was changed");
             return Ok(());
         }
-        for (entry, _) in &pending {
+        let mut steps = Vec::new();
+        for (entry, report) in pending {
             let prepared = self.prepare(entry).await;
-            prepared.with_context(|| format!("no bucket was changed: {}", entry.create.bucket))?;
+            let step = prepared
+                .with_context(|| format!("no bucket was changed: {}", entry.create.bucket))?;
+            steps.push((step.needs_administrator(), entry, report));
         }
-        for (done, (entry, report)) in pending.iter_mut().enumerate() {
+        // A caller who is no administrator then fails before anything has changed.
+        steps.sort_by_key(|(needs_administrator, ..)| !needs_administrator);
+        for (done, (_, entry, report)) in steps.into_iter().enumerate() {
             let name = &entry.create.bucket;
             let progress = ProgressLine::new(self.format);
             let applied = progress
@@ -194,19 +207,21 @@ impl<'a> Deployment<'a> {
     }
 
     /// Pushes the bucket's new rules, and has the members try them.
-    async fn prepare(&mut self, entry: &BucketEntry) -> anyhow::Result<()> {
+    async fn prepare(&mut self, entry: &BucketEntry) -> anyhow::Result<DeployStep> {
         for role in [plan::RESOLVER, plan::VALIDATOR] {
             if let Some(rule) = &self.plan_of(entry).await?.rules[role] {
                 self.book.push(rule, self.format).await?;
             }
         }
-        let step = DeployStep::of(&self.plan_of(entry).await?, &self.arguments.without);
-        Ok(step.rehearse(self.connection).await?)
+        let (plan, without) = (self.plan_of(entry).await?, &self.arguments.without);
+        let step = DeployStep::of(&plan, without);
+        step.rehearse(&plan, without, self.connection).await?;
+        Ok(step)
     }
 
     async fn apply(&mut self, entry: &BucketEntry) -> anyhow::Result<()> {
         let mut plan = self.plan_of(entry).await?;
-        let accepted = risks::of(&plan);
+        let accepted = risks::of(&plan, self.means);
         for _ in 0..STEPS_MAX {
             if plan.is_done() {
                 return Ok(());
@@ -218,7 +233,10 @@ impl<'a> Deployment<'a> {
             }
             self.book.refresh().await?;
             plan = self.plan_of(entry).await?;
-            if risks::of(&plan).iter().any(|risk| !accepted.contains(risk)) {
+            if risks::of(&plan, self.means)
+                .iter()
+                .any(|risk| !accepted.contains(risk))
+            {
                 break;
             }
         }

@@ -28,6 +28,7 @@ const FIXED: [&str; 5] = [
 #[derive(Clone, Copy)]
 pub struct ClusterMeans {
     pub nodes: usize,
+    pub zones: usize,
     pub is_durable: bool,
 }
 
@@ -90,10 +91,12 @@ impl BucketPlan {
         binding(&self.current, role) != binding(&self.wanted, role)
     }
 
-    /// The rules that get a new binding, each with its role.
+    /// The rules that get a new binding or begin to be enforced, each with its role.
     pub fn new_rules(&self) -> impl Iterator<Item = (usize, &NamedRule)> {
         let roles = [RESOLVER, VALIDATOR].into_iter();
-        let roles = roles.filter(|role| self.rebinds(*role));
+        let has_new_mode = self.changed.contains(&"validator_mode");
+        let roles =
+            roles.filter(move |role| self.rebinds(*role) || (*role == VALIDATOR && has_new_mode));
         roles.filter_map(|role| Some((role, self.rules[role].as_ref()?)))
     }
 
@@ -224,6 +227,10 @@ fn ask(
     let mut asked = entry.create.with_fixed(settings_of(given));
     if asked.edits() && asked.merge_on_put() {
         let why = "a bucket that merges edits has no `merge-on-put`; remove that line";
+        return Err(FailureKind::Refused.error(why));
+    }
+    if entry.create.data_type.is_some() && asked.merge_on_put == Some(false) {
+        let why = "a bucket with a type always merges on put; remove `merge-on-put`";
         return Err(FailureKind::Refused.error(why));
     }
     let (params, fuel) = (&entry.params, [given.resolver_fuel, given.validator_fuel]);

@@ -52,6 +52,12 @@ impl BucketChanges {
         }
         changes.extend(changed_settings(&before, &plan.wanted));
         changes.retain(|change| action != DeployAction::Create || change.new.is_some());
+        // Where that is set, `n` only repeats it.
+        if plan.current.replicas_per_zone() + plan.wanted.replicas_per_zone() > 0
+            && plan.asked.n.is_none()
+        {
+            changes.retain(|change| change.property != "n");
+        }
         let activation = plan.found.as_ref().and_then(|it| it.activation.as_ref());
         Self {
             bucket: plan.name.clone(),

@@ -2,11 +2,11 @@
 //!
 //! Invariant: a new bucket has none, because it has no data.
 
-use super::plan::{BucketPlan, RESOLVER};
+use super::plan::{BucketPlan, ClusterMeans, RESOLVER};
 use rejoin_wire::proto::v1 as proto;
 
 /// One sentence for each.
-pub fn of(plan: &BucketPlan) -> Vec<String> {
+pub fn of(plan: &BucketPlan, means: ClusterMeans) -> Vec<String> {
     let Some(found) = &plan.found else {
         return Vec::new();
     };
@@ -14,6 +14,14 @@ pub fn of(plan: &BucketPlan) -> Vec<String> {
     let is_lower = |measure: fn(&proto::Properties) -> u64| measure(new) < measure(old);
     let enforces = |it: &proto::Properties| {
         it.validator.is_some() && it.validator_mode() != proto::ValidatorMode::Warn
+    };
+    let copies = |it: &proto::Properties| match it.replicas_per_zone() {
+        0 => it.n() as usize,
+        per_zone => per_zone as usize * means.zones,
+    };
+    let syncs = |it: &proto::Properties| match it.ack() {
+        proto::Ack::Buffered => it.dw.unwrap_or(0),
+        _ => it.dw.unwrap_or(it.w()),
     };
     let is_paused = found.activation.as_ref().is_some_and(|it| it.is_paused);
     let starts_epoch = ["validator", "merge_on_put"];
@@ -35,8 +43,18 @@ pub fn of(plan: &BucketPlan) -> Vec<String> {
             "of concurrent writes, all but the last would be lost",
         ),
         (
-            is_lower(|it| it.n().into()) || is_lower(|it| it.replicas_per_zone().into()),
+            copies(new) < copies(old),
             "each key would have fewer replicas",
+        ),
+        (
+            syncs(new) < syncs(old)
+                || is_lower(|it| it.w().into())
+                || is_lower(|it| it.write_zones().max(1).into()),
+            "a write would be acknowledged with fewer copies, or before they are on disk",
+        ),
+        (
+            is_lower(proto::Properties::value_bytes_max),
+            "stored values above the new size limit could not be written again",
         ),
         (
             is_lower(|it| it.ttl_ms.filter(|ms| *ms > 0).unwrap_or(u64::MAX)),

@@ -161,9 +161,12 @@ impl<'a> RuleBook<'a> {
             return Ok(());
         };
         let pushed = upload::send(&file.path, file.bytes.clone(), self.connection, format);
-        let pushed = pushed
-            .await
-            .with_context(|| format!("pushing {}", rule.label))?;
+        let pushed = pushed.await.with_context(|| {
+            format!(
+                "pushing {} (if another deploy was running, run this one again)",
+                rule.label
+            )
+        })?;
         let plugin = pushed.plugin.unwrap_or_default();
         let source = file.script.as_ref().map(|script| script.source.clone());
         self.sources.insert(plugin.digest, source);
@@ -184,7 +187,7 @@ impl<'a> RuleBook<'a> {
         if let Some(file) = self.files.get(path) {
             return Ok(Arc::clone(file));
         }
-        let bytes = read(path)?;
+        let bytes = read(path).map_err(|error| failed(path, error.root_cause()))?;
         let script = script_name(path).map(|name| Script::new(&name, &bytes));
         let script = script.transpose().map_err(|error| failed(path, error))?;
         let clashes = |other: &&Arc<RuleFile>| {
@@ -296,7 +299,7 @@ impl<'a> RuleBook<'a> {
             return Ok(rule);
         }
         let shipped = shipped.ok_or_else(|| {
-            FailureKind::NotFound.error(format!(
+            FailureKind::Refused.error(format!(
                 "there is no plugin {label:?}; name a .js or .wasm file, a built-in plugin, or one of `rejoin plugin list`"
             ))
         })?;

@@ -8,6 +8,7 @@ use crate::output::{warn_all, warn_unreached};
 use crate::staging::when_staged;
 use rejoin_wire::proto::v1 as proto;
 use tonic::Status;
+use tonic_types::StatusExt as _;
 
 /// The request that carries out a plan.
 pub enum DeployStep {
@@ -37,16 +38,7 @@ impl DeployStep {
             });
         }
         if let Some((role, wanted)) = activated(plan) {
-            return Self::Activate(proto::ActivateRequest {
-                bucket,
-                plugin: wanted.plugin.clone(),
-                role: role.into(),
-                params: Some(wanted.params.clone()),
-                fuel: wanted.fuel,
-                merge_on_put: properties.merge_on_put,
-                without: without.to_vec(),
-                dry_run: false,
-            });
+            return Self::Activate(activation(plan, role, wanted, without));
         }
         let mut paths = plan.changed.clone();
         if plan.rebinds(RESOLVER) || plan.rebinds(VALIDATOR) {
@@ -61,17 +53,51 @@ impl DeployStep {
         })
     }
 
-    /// Has the members check an activation. Changes nothing.
-    pub async fn rehearse(self, connection: &Connection) -> Result<(), Status> {
-        if let Self::Activate(mut request) = self {
-            request.dry_run = true;
+    pub fn needs_administrator(&self) -> bool {
+        !matches!(self, Self::Activate(_))
+    }
+
+    /// Has all members test the new rules of an existing bucket. Changes nothing.
+    pub async fn rehearse(
+        &self,
+        plan: &BucketPlan,
+        without: &[String],
+        connection: &Connection,
+    ) -> Result<(), Status> {
+        let try_out = async |request: proto::ActivateRequest| {
             let attempt = || async {
-                let request = connection.binding_request(request.clone());
-                connection.plugins().activate(request).await
+                let request = proto::ActivateRequest {
+                    dry_run: true,
+                    ..request.clone()
+                };
+                connection
+                    .plugins()
+                    .activate(connection.binding_request(request))
+                    .await
             };
-            when_staged(attempt, |_| ()).await?;
+            when_staged(attempt, |_| ()).await.map(drop)
+        };
+        match self {
+            Self::Create(_) => Ok(()),
+            Self::Activate(request) => try_out(request.clone()).await,
+            Self::Update(_) => {
+                let roles = [proto::PluginRole::Resolver, proto::PluginRole::Validator];
+                for (role, _) in plan.new_rules() {
+                    let wanted = binding(&plan.wanted, role)
+                        .map(|it| activation(plan, roles[role], it, without));
+                    // Any other objection may be one to the settings that the update replaces.
+                    if let Some(request) = wanted
+                        && let Err(status) = try_out(request).await
+                        && status
+                            .get_details_error_info()
+                            .is_some_and(|info| info.reason == "NOT_STAGED")
+                    {
+                        return Err(status);
+                    }
+                }
+                Ok(())
+            }
         }
-        Ok(())
     }
 
     pub async fn take(&self, connection: &Connection) -> Result<(), Status> {
@@ -98,6 +124,25 @@ impl DeployStep {
         warn_all(&warnings);
         warn_unreached(reached, total);
         Ok(())
+    }
+}
+
+fn activation(
+    plan: &BucketPlan,
+    role: proto::PluginRole,
+    wanted: &proto::Binding,
+    without: &[String],
+) -> proto::ActivateRequest {
+    let is_turned_off = plan.current.merge_on_put() && !plan.wanted.merge_on_put();
+    proto::ActivateRequest {
+        bucket: plan.name.clone(),
+        plugin: wanted.plugin.clone(),
+        role: role.into(),
+        params: Some(wanted.params.clone()),
+        fuel: wanted.fuel,
+        merge_on_put: plan.asked.merge_on_put.or(is_turned_off.then_some(false)),
+        without: without.to_vec(),
+        dry_run: false,
     }
 }
 

@@ -8,6 +8,7 @@ use crate::connection::Connection;
 use crate::failure::FailureKind;
 use crate::plugin::comparison::{excerpts, result_text};
 use crate::plugin::stored_keys::{StoredKey, StoredKeys};
+use crate::readable::count;
 use anyhow::Context as _;
 use bytes::Bytes;
 use rejoin_core::bucket::{Binding, Properties, Scaling, ValidatorMode, ValidatorSight};
@@ -28,6 +29,8 @@ use rejoin_wire::proto::v1 as proto;
 use serde::de::IgnoredAny;
 use tokio::task::block_in_place;
 
+const CALLERS_MAX: usize = 12;
+
 /// A plugin in one role of a bucket.
 struct BoundRule {
     admitted: Admitted,
@@ -46,9 +49,11 @@ struct CaseCount {
 /// The old and the new rule of each role that changes.
 struct RuleTrial<'a> {
     library: &'a Library,
-    resolvers: Option<[BoundRule; 2]>,
+    resolvers: Option<(Option<BoundRule>, BoundRule)>,
     validators: Option<(Option<BoundRule>, BoundRule)>,
     refused: CaseCount,
+    /// Keys that both validators refuse to write over themselves, as one that asks for a higher version does.
+    unjudged: u64,
     retained: CaseCount,
     shown: CaseCount,
 }
@@ -136,6 +141,7 @@ async fn try_on_keys(
         resolvers: None,
         validators: None,
         refused: CaseCount::default(),
+        unjudged: 0,
         retained: CaseCount::default(),
         shown: CaseCount::default(),
     };
@@ -154,14 +160,21 @@ async fn try_on_keys(
         let old = old.map(|old| BoundRule::new(old, &plan.current, role));
         let (old, new) = (old.transpose()?, BoundRule::new(new, &plan.wanted, role)?);
         if role == RESOLVER {
-            trial.resolvers = old.map(|old| [old, new]);
+            trial.resolvers = Some((old, new));
         } else if new.enforces() {
             trial.validators = Some((old.filter(BoundRule::enforces), new));
         }
     }
     while let Some(stored) = next {
-        block_in_place(|| trial.add(stored))?;
+        block_in_place(|| trial.add(&stored))?;
         next = keys.next().await?;
+    }
+    if trial.unjudged > 0 {
+        errln!(
+            "warning: {}: the new validator refuses to write {} again unchanged, so a further refusal would not show",
+            plan.name,
+            count(trial.unjudged, "sampled key")
+        );
     }
     let shown = match plan.wanted.r#type.is_empty() {
         true => "open conflicts would be resolved differently",
@@ -174,61 +187,123 @@ async fn try_on_keys(
 }
 
 impl RuleTrial<'_> {
-    fn add(&mut self, stored: StoredKey) -> anyhow::Result<()> {
-        let (key, library) = (&stored.key, self.library);
-        if let Some((old, new)) = self
-            .validators
-            .as_ref()
-            .filter(|_| !stored.shown.is_empty())
-        {
-            let mut refusal = None;
-            for (index, why) in new.refusals(library, &stored)?.into_iter().enumerate() {
-                let is_new = match old {
-                    _ if why.iter().all(Option::is_none) => continue,
-                    Some(old) => {
-                        let before = old.refusals(library, &stored)?.into_iter().nth(index);
-                        let before = before.unwrap_or_default();
-                        (0..2).any(|write| why[write].is_some() && before[write].is_none())
-                    }
-                    // A rule about the steps between values may rightly refuse one of the two writes.
-                    None => why.iter().all(Option::is_some),
-                };
-                refusal = refusal.or(why.into_iter().flatten().next().filter(|_| is_new));
-            }
-            self.refused.add(key, refusal);
-        }
-        let Some(resolvers) = &self.resolvers else {
+    fn add(&mut self, stored: &StoredKey) -> anyhow::Result<()> {
+        self.validate(stored)?;
+        self.merge(stored)
+    }
+
+    fn validate(&mut self, stored: &StoredKey) -> anyhow::Result<()> {
+        let validators = self.validators.as_ref();
+        let Some((old, new)) = validators.filter(|_| !stored.shown.is_empty()) else {
             return Ok(());
         };
-        let difference = |result: &dyn Fn(&BoundRule) -> anyhow::Result<String>| {
-            let (old, new) = (result(&resolvers[0])?, result(&resolvers[1])?);
-            anyhow::Ok((old != new).then(|| excerpts(&old, &new).join(" -> ")))
+        let is_shown_states = new.bucket.data_type.is_some()
+            && new.admitted.description.sight == ValidatorSight::Bytes;
+        let (mut refusal, mut is_unjudged) = (None, false);
+        for value in if is_shown_states {
+            &stored.live
+        } else {
+            &stored.shown
+        } {
+            // As a new key, and over itself.
+            let refusals = |rule: &BoundRule| {
+                let of = |previous| rule.refusal(self.library, &stored.key, value, previous);
+                anyhow::Ok([of(None)?, of(Some(value))?])
+            };
+            let now = refusals(new)?;
+            is_unjudged |= now[0].is_none() && now[1].is_some();
+            let found = match old {
+                _ if now == [None, None] => None,
+                Some(old) => {
+                    let mut writes = now.into_iter().zip(refusals(old)?);
+                    writes.find_map(|(now, before)| now.filter(|_| before.is_none()))
+                }
+                // A rule about the steps between values may rightly refuse one of the two writes.
+                None => now[0].clone().filter(|_| now[1].is_some()),
+            };
+            refusal = refusal.or(found);
+        }
+        self.unjudged += u64::from(is_unjudged && refusal.is_none());
+        self.refused.add(&stored.key, refusal);
+        Ok(())
+    }
+
+    fn merge(&mut self, stored: &StoredKey) -> anyhow::Result<()> {
+        let Some((old, new)) = &self.resolvers else {
+            return Ok(());
         };
-        let [bucket, _] = resolvers.each_ref().map(|rule| &rule.bucket);
+        let (key, library, bucket) = (&stored.key, self.library, &new.bucket);
+        let difference =
+            |old: String, new: String| (old != new).then(|| excerpts(&old, &new).join(" -> "));
         let siblings = |versions: &[Version]| {
             let mut siblings = Siblings::new(canonical(versions.to_vec()))?;
             siblings.are_variants = bucket.edits.is_some();
             Some(siblings)
         };
+        let compare = |inputs: &Siblings| {
+            let before = match old {
+                Some(old) => old.merge(library, key, inputs)?,
+                None => listed(&stored.shown),
+            };
+            anyhow::Ok(difference(before, new.merge(library, key, inputs)?))
+        };
         // The log of a document has the versions that a save has joined, which no resolver sees.
-        let retained = stored.retained.iter().filter(|_| bucket.edits.is_none());
-        for inputs in retained.filter_map(|inputs| siblings(inputs)) {
-            let found = difference(&|rule| rule.merge(library, key, &inputs))?;
-            self.retained.add(key, found);
+        let retained = stored
+            .retained
+            .iter()
+            .filter(|_| bucket.edits.is_none() && old.is_some());
+        for (inputs, merged_by) in retained {
+            let is_own = *merged_by == new.binding.digest.to_string()
+                && old
+                    .as_ref()
+                    .is_some_and(|old| old.binding.digest != new.binding.digest);
+            let inputs = siblings(inputs).filter(|_| !is_own);
+            self.retained
+                .add(key, inputs.as_ref().map(compare).transpose()?.flatten());
         }
         let mut found = match siblings(&stored.live) {
-            Some(live) => difference(&|rule| rule.merge(library, key, &live))?,
+            Some(live) => compare(&live)?,
             None if bucket.data_type.is_none() || stored.live.is_empty() => return Ok(()),
             None => None,
         };
-        let states = stored.live.iter().filter_map(Version::bytes);
-        for state in states.filter(|_| bucket.data_type.is_some()) {
-            let view = |rule: &BoundRule| rule.ask(library, key, Ask::View(state.clone()));
-            found = found.or(difference(&|rule| view(rule).map(result_text))?);
+        if let Some(old) = old.as_ref().filter(|_| bucket.data_type.is_some()) {
+            for state in stored.live.iter().filter_map(Version::bytes) {
+                let view = |rule: &BoundRule| {
+                    rule.ask(library, key, Ask::View(state.clone()))
+                        .map(result_text)
+                };
+                found = found.or(difference(view(old)?, view(new)?));
+            }
         }
         self.shown.add(key, found);
         Ok(())
     }
+}
+
+fn listed(versions: &[Version]) -> String {
+    let values = versions.iter().filter_map(Version::bytes);
+    match &Vec::from_iter(values.map(|it| printable_bytes(it)))[..] {
+        [] => "deleted".to_owned(),
+        values => values.join(" beside "),
+    }
+}
+
+/// Who may write a value, as far as can be guessed: nobody in particular, or somebody whom its key or one of its fields names.
+fn likely_callers(key: &Key, value: &Version) -> Vec<String> {
+    let json = value
+        .bytes()
+        .and_then(|bytes| serde_json::from_slice::<serde_json::Value>(bytes).ok());
+    let fields = json
+        .iter()
+        .filter_map(|json| json.as_object())
+        .flat_map(|object| object.values());
+    let key = String::from_utf8_lossy(key.bytes());
+    let names = key
+        .split(['/', ':'])
+        .take(2)
+        .chain(fields.filter_map(|field| field.as_str()));
+    let names = std::iter::once("").chain(names).take(CALLERS_MAX);
+    names.map(str::to_owned).collect()
 }
 
 impl BoundRule {
@@ -269,39 +344,19 @@ impl BoundRule {
             return Ok(format!("failed ({})", failure.code()));
         }
         let shown = ShownValues::answered(answer, &self.binding, siblings, &self.bucket);
-        let values = shown.versions.iter().filter_map(Version::bytes);
-        Ok(
-            match &Vec::from_iter(values.map(|it| printable_bytes(it)))[..] {
-                [] => "deleted".to_owned(),
-                values => values.join(" beside "),
-            },
-        )
+        Ok(listed(&shown.versions))
     }
 
-    /// For each of the key's values: why it would be refused as a new key, and why if it were written over itself.
-    fn refusals(
+    /// Why no likely caller may put this value, if none may.
+    fn refusal(
         &self,
         library: &Library,
-        stored: &StoredKey,
-    ) -> anyhow::Result<Vec<[Option<String>; 2]>> {
-        let sight = self.admitted.description.sight;
-        let is_typed = self.bucket.data_type.is_some();
-        let values = match is_typed && sight == ValidatorSight::Bytes {
-            true => &stored.live,
-            false => &stored.shown,
-        };
-        let judge = |value: &Version, previous: Option<&Version>| {
-            let is_json = |view: &Bytes| serde_json::from_slice::<IgnoredAny>(view).is_ok();
-            let ask = match sight < ValidatorSight::Writes {
-                true => Ask::Validate(value.clone()),
-                false => Ask::Review(Box::new(ReviewedWrite {
-                    caller: Some("".into()),
-                    previous: previous.cloned(),
-                    is_document: is_typed && !value.bytes().is_some_and(is_json),
-                    ..ReviewedWrite::new(WriteAction::Put, value.clone())
-                })),
-            };
-            anyhow::Ok(match self.ask(library, &stored.key, ask)? {
+        key: &Key,
+        value: &Version,
+        previous: Option<&Version>,
+    ) -> anyhow::Result<Option<String>> {
+        let judge = |ask| {
+            anyhow::Ok(match self.ask(library, key, ask)? {
                 Answer::Judged { judgement, .. } => match judgement {
                     Judgement::Accepted => None,
                     Judgement::Refused { message, .. } => Some(one_line(&message).into_owned()),
@@ -309,8 +364,26 @@ impl BoundRule {
                 other => Some(result_text(other)),
             })
         };
-        let both = |value| Ok([judge(value, None)?, judge(value, Some(value))?]);
-        values.iter().map(both).collect()
+        if self.admitted.description.sight < ValidatorSight::Writes {
+            return judge(Ask::Validate(value.clone()));
+        }
+        let is_json = |view: &Bytes| serde_json::from_slice::<IgnoredAny>(view).is_ok();
+        let mut reasons = Vec::new();
+        for caller in likely_callers(key, value) {
+            let write = ReviewedWrite {
+                caller: Some(caller.as_str().into()),
+                previous: previous.cloned(),
+                is_document: self.bucket.data_type.is_some() && !value.bytes().is_some_and(is_json),
+                ..ReviewedWrite::new(WriteAction::Put, value.clone())
+            };
+            let Some(reason) = judge(Ask::Review(Box::new(write)))? else {
+                return Ok(None);
+            };
+            reasons.push(reason);
+        }
+        // A caller who is told something else than a stranger has got further.
+        let telling = reasons.iter().find(|reason| **reason != reasons[0]);
+        Ok(telling.or(reasons.first()).cloned())
     }
 }
 

@@ -242,14 +242,14 @@ impl<'a> Comparison<'a> {
         if !self.is_typed {
             values.extend(
                 retained
-                    .iter()
+                    .keys()
                     .flatten()
                     .chain(&live)
                     .filter_map(Version::bytes)
                     .cloned(),
             );
         }
-        for inputs in retained {
+        for inputs in retained.into_keys() {
             self.report.changes_retained_merges |= self.merge(key, inputs)?;
         }
         for state in &live {

@@ -9,13 +9,13 @@ use rejoin_core::causality::version::Version;
 use rejoin_core::limits::CONFLICTS_PAGE_MAX;
 use rejoin_core::names::{BucketName, Key};
 use rejoin_wire::proto::v1 as proto;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// What the replicas of a key hold.
 pub struct StoredKey {
     pub key: Key,
-    /// The inputs of the merges in its log.
-    pub retained: BTreeSet<Vec<Version>>,
+    /// The inputs of the merges in its log, each with the digest of the plugin that merged them.
+    pub retained: BTreeMap<Vec<Version>, String>,
     /// What a get hands to the resolver.
     pub live: Vec<Version>,
     /// What a get returns.
@@ -106,7 +106,8 @@ impl StoredKey {
         let retained = merges.map(|merge| {
             // An entry of an early release does not say how many inputs the resolver saw.
             let shown = merge.inputs.get(..merge.shown as usize);
-            versions(shown.filter(|it| !it.is_empty()).unwrap_or(&merge.inputs))
+            let inputs = shown.filter(|it| !it.is_empty()).unwrap_or(&merge.inputs);
+            (versions(inputs), merge.merged_by.clone())
         });
         let answer = explained.answer.unwrap_or_default();
         // A get fails if the bound version cannot show the state, and that is a result too.
