@@ -63,7 +63,7 @@ func firstResponsive(ctx context.Context, nodes []*node) (int, *Error) {
 			}
 		}
 	}
-	return 0, unavailable("UNREACHABLE", "%s does not respond%s", nodes[0].address, proxyAdvice(nodes[0].address, nodes[0].cluster.config))
+	return 0, unavailable("UNREACHABLE", "%s does not respond%s", nodes[0].address, proxyAdvice(nodes[0].address))
 }
 
 // needsNoProbe holds too if a probe would expose the token. The attempt refuses such a node.

@@ -113,7 +113,8 @@ func dial(address string, config Config, origin *pinnedOrigin, extra ...grpc.Dia
 	if config.Token != "" {
 		options = append(options, grpc.WithPerRPCCredentials(bearer(config.Token)))
 	}
-	if avoidsProxy(address, config) {
+	warnOfPlainToken(address, config)
+	if isLoopback(address) {
 		options = append(options, grpc.WithNoProxy())
 	}
 	return grpc.NewClient("dns:///"+address, append(options, extra...)...)
@@ -230,7 +231,7 @@ func (n *node) connect(ctx context.Context, connection *grpc.ClientConn, wait ti
 		connection.Connect()
 		isConnecting := state == connectivity.Idle || state == connectivity.Connecting
 		if !isConnecting || !connection.WaitForStateChange(waiting, state) {
-			advice := proxyAdvice(n.address, n.cluster.config) + "; check the address, and the certificates if it uses TLS"
+			advice := proxyAdvice(n.address) + "; check the address, and the certificates if it uses TLS"
 			return unavailable("UNREACHABLE", "no connection to %s%s", n.address, advice)
 		}
 	}

@@ -49,9 +49,10 @@ def test_gunicorns_gevent_workers_serve_requests(preloads: bool, patches_parent:
                 server.terminate()
 
 
-def test_a_gevent_program_looks_up_a_name_and_exits() -> None:
-    ended = run("""
-from gevent import monkey; monkey.patch_all()
+@pytest.mark.parametrize("patches_threads", [True, False])
+def test_a_gevent_program_looks_up_a_name_and_exits(patches_threads: bool) -> None:
+    ended = run(f"""
+from gevent import monkey; monkey.patch_all(thread={patches_threads})
 import rejoin, rejoin.testing
 with rejoin.testing.start_dev_cluster() as cluster:
     client = rejoin.connect(cluster.nodes[0].replace("127.0.0.1", "localhost"), timeout=30)

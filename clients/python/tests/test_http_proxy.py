@@ -62,9 +62,12 @@ def test_loopback_goes_to_no_proxy(cluster: DevCluster, proxy: Proxy, host: str)
     assert proxy.connections == 0
 
 
-def test_a_token_in_plain_text_goes_to_no_proxy(cluster: DevCluster, proxy: Proxy) -> None:
+def test_a_token_in_plain_text_goes_to_a_proxy_with_a_warning(
+    cluster: DevCluster, proxy: Proxy, caplog: pytest.LogCaptureFixture
+) -> None:
     rejoin.connect(remote(cluster), token="token", plain_text="private-network", timeout=30).close()
-    assert proxy.connections == 0
+    assert proxy.connections > 0
+    assert "can read the token" in caplog.text
 
 
 def test_a_remote_node_is_reached_through_the_proxy(cluster: DevCluster, proxy: Proxy) -> None:

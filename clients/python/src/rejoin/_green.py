@@ -17,7 +17,7 @@ T = TypeVar("T")
 
 def is_gevent() -> bool:
     monkey = sys.modules.get("gevent.monkey")
-    return monkey is not None and bool(monkey.is_module_patched("threading"))
+    return monkey is not None and any(map(monkey.is_module_patched, ("threading", "selectors", "select", "socket")))
 
 
 def is_eventlet() -> bool:

@@ -1,12 +1,13 @@
 """Whether a connection goes through the HTTP proxy that the environment names.
 
-Invariant: no connection to loopback does, and none that carries a token in plain text.
+Invariant: no connection to loopback does, and a token in plain text never does without a warning.
 """
 
 from __future__ import annotations
 
 import contextlib
 import ipaddress
+import logging
 import os
 from dataclasses import dataclass
 from urllib.parse import urlsplit
@@ -30,11 +31,11 @@ def choose_proxy(address: str, *, has_plain_token: bool, can_tunnel: bool) -> Pr
     if _is_this_machine(host):
         return ProxyChoice(_DIRECT)
     proxy = _proxy_for(host)
-    if has_plain_token:
-        advice = f"{proxy} was not used, because it would see the token; pass `tls` to use it"
-        return ProxyChoice(_DIRECT, proxy and advice)
     if not can_tunnel:
         return ProxyChoice(_DIRECT, proxy and f"{proxy} was not used, because a forked or gevent process cannot")
+    if has_plain_token and proxy:
+        message = "%s can read the token on its way to %s; pass `tls`, or add the host to no_proxy"
+        logging.getLogger("rejoin").warning(message, proxy, address)
     return ProxyChoice((), proxy and f"check {proxy}, or add {host} to no_proxy")
 
 
