@@ -1,6 +1,6 @@
 /* Preload this library to give a process a slow or faulty disk that serves any number of reads at once.
  *
- * SLOW_DISK names a file with up to seven 64-bit numbers, which all processes share. See `struct disk`.
+ * SLOW_DISK names a file with up to eight 64-bit numbers, which all processes share. See `struct disk`.
  */
 #define _GNU_SOURCE
 #include <errno.h>
@@ -26,6 +26,8 @@ struct disk {
     /* Unless 0, only this process is affected. */
     _Atomic uint64_t process;
     _Atomic uint64_t syncs;
+    /* Unless 0, reads of the byte at this offset fail with EIO, in every file. */
+    _Atomic uint64_t bad_offset;
 };
 
 static struct disk unshared;
@@ -57,7 +59,8 @@ ssize_t pread64(int file, void *buffer, size_t bytes, off64_t offset) {
         return syscall(SYS_pread64, file, buffer, bytes, offset);
     }
     disk->reads++;
-    if (disk->fails_reads) {
+    uint64_t bad = disk->bad_offset;
+    if (disk->fails_reads || (bad != 0 && bad >= (uint64_t)offset && bad - (uint64_t)offset < bytes)) {
         errno = EIO;
         return -1;
     }

@@ -6,6 +6,7 @@
 //! Invariant: the file systems are gone when a test is over, also when it fails.
 #![cfg(target_os = "linux")]
 
+mod engines;
 mod moves;
 
 use crate::harness::{

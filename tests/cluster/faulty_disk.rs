@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 /// The delay that lasts until the disk is healed.
 pub const HUNG: u64 = u64::MAX;
-const CONTROL_BYTES: u64 = 56;
+const CONTROL_BYTES: u64 = 64;
 
 pub struct FaultyDisk {
     control: File,
@@ -28,6 +28,8 @@ pub enum Field {
     FailsReads = 32,
     Process = 40,
     Syncs = 48,
+    #[cfg(feature = "rocksdb")]
+    BadOffset = 56,
 }
 
 impl FaultyDisk {

@@ -3,6 +3,7 @@
 //! Invariant: a key in a damaged block is never reported as absent.
 
 use super::harness::{Harness, Node, converged, error_info, getting, putting, texts, until};
+use crate::faulty_disk::{FaultyDisk, Field};
 use futures_util::future::try_join_all;
 use rand::SeedableRng as _;
 use rand::distr::{Alphanumeric, SampleString as _};
@@ -121,6 +122,40 @@ async fn a_rocksdb_node_with_a_damaged_block_serves_until_it_is_refilled() {
     harness.end().await;
 }
 
+/// Most keys can be read, and a backup has at least those.
+async fn back_up_the_rest(harness: &Harness, round: usize) {
+    let readable = readable_keys(&harness.node(0).await).await;
+    assert!((KEYS * 8 / 10..KEYS).contains(&readable), "{readable}");
+    let file = harness.folder().join(format!("{round}.backup"));
+    let create = format!("backup create --out {}", file.display());
+    let output = harness.command(0, &create).output().await.expect("it runs");
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    let verified = harness
+        .run(0, &format!("backup verify {}", file.display()))
+        .await
+        .expect("the rest is saved");
+    let saved = verified[0]["values"].as_u64().expect("a count");
+    assert!((readable..KEYS).contains(&saved), "{saved} of {readable}");
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn an_only_copy_on_rocksdb_with_an_unreadable_sector_gives_a_backup_of_the_rest() {
+    let disk = FaultyDisk::build();
+    let settings = disk.settings(&[("REJOIN_PARTITIONS", "16")]);
+    let mut harness = Harness::with_settings(StorageEngine::Rocksdb, 1, 0, &settings).await;
+    fill(&harness, "notes", KEYS).await;
+    assert!(harness.cluster.stop_node(0).await.expect("it stops"));
+    harness.restart(0).await; // This turns the log into a table.
+    for round in 0..2 {
+        harness.kill(0).await;
+        disk.strike(0, Field::BadOffset, 60 * VALUE.len() as u64);
+        harness.restart(0).await;
+        back_up_the_rest(&harness, round).await;
+    }
+    harness.end().await;
+}
+
 #[tokio::test]
 async fn an_only_copy_on_rocksdb_with_a_damaged_block_gives_a_backup_of_the_rest() {
     let mut harness = start(1).await;
@@ -129,18 +164,7 @@ async fn an_only_copy_on_rocksdb_with_a_damaged_block_gives_a_backup_of_the_rest
     // Each start adds a table, and four of them call for a compaction, which would meet the block.
     for round in 0..4 {
         harness.restart(0).await;
-        let readable = readable_keys(&harness.node(0).await).await;
-        assert!((KEYS * 8 / 10..KEYS).contains(&readable), "{readable}");
-        let file = harness.folder().join(format!("{round}.backup"));
-        let create = format!("backup create --out {}", file.display());
-        let output = harness.command(0, &create).output().await.expect("it runs");
-        assert_eq!(output.status.code(), Some(1), "{output:?}");
-        let verified = harness
-            .run(0, &format!("backup verify {}", file.display()))
-            .await
-            .expect("the rest is saved");
-        let saved = verified[0]["values"].as_u64().expect("a count");
-        assert!((readable..KEYS).contains(&saved), "{saved} of {readable}");
+        back_up_the_rest(&harness, round).await;
         harness.kill(0).await;
     }
     assert!(paths_with(&harness.cluster.folder(0), "quarantine-").is_empty());

@@ -8,7 +8,7 @@ use crate::any_engine::AnyEngine;
 use crate::convert::{ConversionProgress, ConvertError, SCRATCH, copy_verified, marker_of};
 use crate::folder::{self, DataFolder, remove};
 use crate::marker::EngineName;
-use crate::open::{EngineOptions, OnLoss};
+use crate::open::{EngineOptions, OnLoss, OpenError};
 use crate::redb_engine::RedbStorage;
 use crate::sled_engine::SledStorage;
 use crate::space::{CRITICAL_BYTES, Space, allocated_bytes};
@@ -50,9 +50,11 @@ pub fn compact(
         return Err(ConvertError::NoRoom);
     }
     match engine {
-        EngineName::Redb => RedbStorage::compact(data, &options)?,
+        EngineName::Redb => RedbStorage::compact(data, &options).map_err(no_room)?,
         #[cfg(feature = "rocksdb")]
-        EngineName::Rocksdb => crate::rocksdb_engine::RocksdbStorage::compact(data, &options)?,
+        EngineName::Rocksdb => {
+            crate::rocksdb_engine::RocksdbStorage::compact(data, &options).map_err(no_room)?
+        }
         #[cfg(not(feature = "rocksdb"))]
         EngineName::Rocksdb => folder::require_built(engine)?,
         EngineName::Sled => {
@@ -68,6 +70,13 @@ pub fn compact(
         bytes_before,
         bytes_after: size(),
     })
+}
+
+fn no_room(error: OpenError) -> ConvertError {
+    match error {
+        OpenError::Full { .. } => ConvertError::NoRoom,
+        error => error.into(),
+    }
 }
 
 /// Keeps the original if the copy is no smaller.

@@ -53,7 +53,7 @@ pub enum ConvertError {
     #[error("the copy differs from the original after {0} items; check the disk and the memory")]
     Differs(u64),
     #[error(
-        "there is too little free space, and the database is unchanged; a copy needs 32 MiB and about twice the size of the live data, and compacting redb needs 1 MiB"
+        "there is too little free space, and the database has all its data; a copy needs 32 MiB and about twice the size of the live data, compacting RocksDB up to the size of the live data, and compacting redb 1 MiB"
     )]
     NoRoom,
     #[error("a node has used the folder meanwhile; keep it stopped, and convert again")]

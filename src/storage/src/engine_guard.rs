@@ -103,9 +103,10 @@ impl EngineGuard {
 
     /// Looks at the size of the engine's files, so it may block.
     pub fn reusable_bytes(&self) -> u64 {
-        if self.engine_name() != EngineName::Rocksdb
-            && let Some(size) = allocated_bytes(&self.engine())
-        {
+        if self.engine_name() == EngineName::Rocksdb {
+            return 0;
+        }
+        if let Some(size) = allocated_bytes(&self.engine()) {
             self.reusable.on_file_size(size);
         }
         self.reusable.bytes()

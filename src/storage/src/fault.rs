@@ -21,6 +21,8 @@ pub enum Fault {
     System(String),
     /// The database contradicts itself; it must not be opened again.
     Broken(String),
+    /// It has a hole. It opens, as an earlier state, only if that loss is accepted.
+    Incomplete(String),
     /// One block is damaged, and the engine vouches for the others.
     Unreadable(String),
     /// This build of the engine cannot open this database.
@@ -49,10 +51,12 @@ impl Fault {
             Self::Unreadable(text) => StorageError::Failed(format!(
                 "a block of the database is damaged: {text}; start this node again, and see \"A damaged block of RocksDB\" in the manual"
             )),
-            Self::Broken(text) | Self::Unsupported(text) => StorageError::Failed(format!(
-                "the database failed: {text}; start this node again, it puts a broken database aside and \
+            Self::Broken(text) | Self::Incomplete(text) | Self::Unsupported(text) => {
+                StorageError::Failed(format!(
+                    "the database failed: {text}; start this node again, it puts a broken database aside and \
                  refills from its peers"
-            )),
+                ))
+            }
         }
     }
 }

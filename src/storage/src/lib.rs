@@ -26,6 +26,7 @@ mod lanes;
 pub mod marker;
 pub mod memory;
 pub mod open;
+pub mod open_files;
 pub mod redb_engine;
 mod reusable;
 #[cfg(feature = "rocksdb")]

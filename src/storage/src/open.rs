@@ -111,18 +111,26 @@ pub enum OpenError {
     /// Only with [`OnLoss::Refuse`]; nothing was changed.
     #[error(
         "the database in {} is lost: {reason}; restore the folder, or let this node put it aside and \
-         refill from its peers, or keep what is left with `rejoin storage accept-rollback`", folder.display()
+         refill from its peers, or {} with `rejoin storage accept-rollback`", folder.display(), remains.offer()
     )]
-    Lost { folder: PathBuf, reason: String },
+    Lost {
+        folder: PathBuf,
+        reason: String,
+        remains: Remains,
+    },
     /// The database is lost or went backwards, and no other node has its data.
     #[error(
         "the database in {folder} has lost acknowledged writes: {reason}. It holds the only copy of some data, so \
-         this node does not start. Restore the folder from a copy, or go on with what is left by running \
+         this node does not start. Restore the folder from a copy, or {offer} by running \
          `rejoin storage accept-rollback --data {folder}`; then `rejoin backup restore` can bring back what a backup has. \
-         The database is unchanged, and that command keeps a copy of it if the disk has space for one",
-        folder = folder.display()
+         The database is unchanged, and that command {keeps}",
+        folder = folder.display(), offer = remains.offer(), keeps = remains.keeping()
     )]
-    OnlyCopy { folder: PathBuf, reason: String },
+    OnlyCopy {
+        folder: PathBuf,
+        reason: String,
+        remains: Remains,
+    },
     /// The disk has no room; nothing is known to be lost, and there may be some later.
     #[error("cannot open the database in {}: no space is left: {reason}; free some", folder.display())]
     Full { folder: PathBuf, reason: String },
@@ -131,6 +139,30 @@ pub enum OpenError {
     Engine { folder: PathBuf, reason: String },
     #[error("the new database does not work: {0}")]
     Selftest(#[from] StorageError),
+}
+
+/// What a node keeps of a database whose loss is accepted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Remains {
+    /// It opens, without some of its latest writes.
+    EarlierState,
+    Nothing,
+}
+
+impl Remains {
+    fn offer(self) -> &'static str {
+        match self {
+            Self::EarlierState => "go on with what is left",
+            Self::Nothing => "give up all of its data, which cannot be opened, and start empty",
+        }
+    }
+
+    fn keeping(self) -> &'static str {
+        match self {
+            Self::EarlierState => "keeps a copy of it if the disk has space for one",
+            Self::Nothing => "moves its files aside",
+        }
+    }
 }
 
 /// What opening asks of an engine. Its errors and panics are caught here.
@@ -181,7 +213,7 @@ struct Found<D> {
 
 /// Why an engine did not open.
 enum Stop {
-    Lost(String),
+    Lost(String, Remains),
     Failed(OpenError),
 }
 
@@ -214,7 +246,13 @@ pub fn open<D: Database>(folder: &Path, options: &EngineOptions) -> Result<Settl
                 MarkerState::Absent | MarkerState::Damaged => None,
             };
             let redundancy = redundancy(marker.as_ref(), witness);
-            lose(folder, options, redundancy, "its files are gone".to_owned())?
+            lose(
+                folder,
+                options,
+                redundancy,
+                "its files are gone".to_owned(),
+                Remains::Nothing,
+            )?
         }
     };
     selftest(&settled.engine_guard, &settled.database)?;
@@ -252,7 +290,7 @@ fn proceed<D: Database>(
 ) -> Result<Settled<D>, OpenError> {
     let redundancy = redundancy(marker.as_ref(), witness);
     if let Some(reason) = marker.as_ref().and_then(|marker| marker.condemned.clone()) {
-        return lose(folder, options, redundancy, reason);
+        return lose(folder, options, redundancy, reason, Remains::Nothing);
     }
     let may_roll_back = matches!(
         (options.on_loss, redundancy),
@@ -263,12 +301,12 @@ fn proceed<D: Database>(
         Err(stop) => {
             undo::<D>(&folder)?;
             match stop {
-                Stop::Lost(reason) => {
+                Stop::Lost(reason, remains) => {
                     let reason = match discarded::whole_copy(&folder)? {
                         Some(path) => format!("{reason} ({})", describe_copy(&path)),
                         None => reason,
                     };
-                    lose(folder, options, redundancy, reason)
+                    lose(folder, options, redundancy, reason, remains)
                 }
                 Stop::Failed(error) => Err(error),
             }
@@ -290,7 +328,7 @@ fn judge<D: Database>(
     let history = match loss {
         // A power failure may have torn the end of the log, but none of that was acknowledged as durable.
         None => History::Continued,
-        Some(reason) if !may_roll_back => return Err(Stop::Lost(reason)),
+        Some(reason) if !may_roll_back => return Err(Stop::Lost(reason, Remains::EarlierState)),
         Some(reason) => {
             let kept = if discarded::has_space_for_all(folder, options.on_loss == OnLoss::Accept)? {
                 drop(found);
@@ -368,17 +406,20 @@ fn lose<D: Database>(
     options: &EngineOptions,
     redundancy: Redundancy,
     reason: String,
+    remains: Remains,
 ) -> Result<Settled<D>, OpenError> {
     if redundancy == Redundancy::OnlyCopy && options.on_loss != OnLoss::Accept {
         return Err(OpenError::OnlyCopy {
             folder: folder.path().to_owned(),
             reason,
+            remains,
         });
     }
     if options.on_loss == OnLoss::Refuse {
         return Err(OpenError::Lost {
             folder: folder.path().to_owned(),
             reason,
+            remains,
         });
     }
     let there = folder.engine().exists();
@@ -414,7 +455,7 @@ fn create<D: Database>(
             settle(found, folder, options, Redundancy::default(), history)
         }
         Err(Stop::Failed(error)) => Err(error),
-        Err(Stop::Lost(reason)) => Err(OpenError::Engine {
+        Err(Stop::Lost(reason, _)) => Err(OpenError::Engine {
             folder: folder.path().to_owned(),
             reason,
         }),
@@ -455,13 +496,17 @@ fn identify<D: Database>(
     let Some((generation, session)) = read(RECORD)?.and_then(|stored| read_record(&stored)) else {
         return Err(Stop::Lost(
             "it opened without its generation record: it is empty".to_owned(),
+            Remains::Nothing,
         ));
     };
     if let Some(marker) = marker.filter(|marker| marker.generation != generation) {
-        return Err(Stop::Lost(format!(
-            "it is of generation {generation:016x}, the marker names {:016x}",
-            marker.generation
-        )));
+        return Err(Stop::Lost(
+            format!(
+                "it is of generation {generation:016x}, the marker names {:016x}",
+                marker.generation
+            ),
+            Remains::Nothing,
+        ));
     }
     let syncs = open_syncs(read(SYNCS_NOTE)?.as_deref());
     let marker = Marker {
@@ -590,7 +635,8 @@ fn read_record(stored: &[u8]) -> Option<(u64, u64)> {
 
 fn stop(folder: &DataFolder, fault: Fault) -> Stop {
     match fault {
-        Fault::Broken(reason) => Stop::Lost(reason),
+        Fault::Broken(reason) => Stop::Lost(reason, Remains::Nothing),
+        Fault::Incomplete(reason) => Stop::Lost(reason, Remains::EarlierState),
         fault => Stop::Failed(engine_error(folder, fault)),
     }
 }
@@ -605,7 +651,7 @@ fn engine_error(folder: &DataFolder, fault: Fault) -> OpenError {
         }
         Fault::System(text) => format!("{text}; check permissions and the disk, then start again"),
         Fault::Unsupported(text) => format!("{text}; use the release that created it"),
-        Fault::Broken(text) | Fault::Unreadable(text) => text,
+        Fault::Broken(text) | Fault::Incomplete(text) | Fault::Unreadable(text) => text,
     };
     OpenError::Engine {
         folder: folder.path().to_owned(),

@@ -16,9 +16,12 @@ use std::path::Path;
 pub const WARN_BYTES: u64 = 1024 * 1024 * 1024;
 /// Free bytes below which the engine cannot rewrite its own segments: eight of them.
 pub const FULL_BYTES: u64 = 64 * 1024 * 1024;
-/// Free bytes below which nothing is written: two of the engine's segments, the one that it is filling and the next. It is
-/// also what opening a database may take.
+/// Free bytes below which nothing is written: two of the engine's segments, the one that it is filling and the next.
 pub const CRITICAL_BYTES: u64 = 16 * 1024 * 1024;
+/// RocksDB writes a new manifest at each start.
+const MANIFEST_BYTES: u64 = 4 * 1024 * 1024;
+/// What a start may write before it looks at the free space.
+const TRIAL_BYTES: u64 = 1024 * 1024;
 const WARN_PER_MILLE: u128 = 100;
 const FULL_PER_MILLE: u128 = 50;
 /// Less than one hundredth of the disk: deletes get most of what clients' values had to leave.
@@ -101,6 +104,27 @@ impl Space {
             _ => Watermark::Full,
         }
     }
+}
+
+/// The free space with which the database in this data folder opens, whichever engine it has.
+pub fn bytes_to_open(data: &Path) -> u64 {
+    // sled writes a new snapshot before it deletes the old one.
+    let snapshots = sizes(&data.join("sled"), |name| name.starts_with("snap."));
+    (CRITICAL_BYTES + snapshots).max(bytes_to_replay(data) + TRIAL_BYTES)
+}
+
+/// RocksDB turns its logs into tables, which have indexes and filters too, before it deletes them.
+pub fn bytes_to_replay(data: &Path) -> u64 {
+    let logs = sizes(&data.join("rocksdb"), |name| name.ends_with(".log"));
+    logs + logs / 8 + MANIFEST_BYTES
+}
+
+fn sizes(folder: &Path, is_meant: fn(&str) -> bool) -> u64 {
+    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    let meant = entries.filter(|entry| entry.file_name().to_str().is_some_and(is_meant));
+    meant
+        .filter_map(|entry| Some(entry.metadata().ok()?.len()))
+        .sum()
 }
 
 /// The space that the files under a folder take. Follows no links, and skips files that vanish meanwhile.

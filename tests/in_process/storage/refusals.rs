@@ -140,11 +140,13 @@ fn accept(data: &Path) -> History {
 fn is_refused_and_kept(files: &Image, engine: EngineName, case: &str) -> bool {
     let folder = unpacked(files);
     let data = folder.path();
-    if open(data, engine).is_ok() {
+    let Err(refusal) = open(data, engine) else {
         return false;
-    }
+    };
     assert_holds(data, files, case);
-    accept(data);
+    let is_empty = matches!(accept(data), History::Lost { .. });
+    let has_warned = refusal.to_string().contains("start empty");
+    assert_eq!(has_warned, is_empty, "{case}: {refusal}");
     let kept = ["discarded-", "quarantine-"].map(|prefix| entries_named(data, prefix));
     assert_holds(&kept.concat()[0], &of_engine(files, engine), case);
     true

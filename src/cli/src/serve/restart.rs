@@ -11,7 +11,7 @@
 use anyhow::Context as _;
 use rejoin_core::limits::disk::{ROOM_DOUBT_MS, ROOM_LOOK_MS, ROOM_TOLD_MS};
 use rejoin_storage::open::OpenError;
-use rejoin_storage::space::{CRITICAL_BYTES, Space};
+use rejoin_storage::space::{CRITICAL_BYTES, Space, bytes_to_open};
 use rejoin_system::platform;
 use rejoin_system::supervisor::blocking;
 use std::io;
@@ -40,37 +40,40 @@ pub fn is_full(error: &anyhow::Error) -> bool {
     is_opening || causes().any(is_system)
 }
 
-/// Whether the disk has too little room for a database to be opened on it. What cannot be known is left to the opening.
-///
-/// Asked away from the asynchronous threads: a disk that hangs must not keep signals from being heard.
+/// Whether the disk has too little room even to try a start, which first deletes what failed ones have left.
 pub async fn lacks_room(folder: &Path) -> bool {
-    let free = free_apart(folder).await;
+    let (free, _) = free_and_needed(folder).await;
     free.is_some_and(|free| free < CRITICAL_BYTES)
 }
 
-async fn free_apart(folder: &Path) -> Option<u64> {
+/// Asked away from the asynchronous threads: a disk that hangs must not keep signals from being heard.
+async fn free_and_needed(folder: &Path) -> (Option<u64>, u64) {
     let folder = folder.to_owned();
-    let looked = blocking("a look at the free space", move || free_bytes(&folder));
-    looked.await.ok().flatten()
+    let look = move || (free_bytes(&folder), bytes_to_open(&folder));
+    let looked = blocking("a look at the free space", look).await;
+    looked.unwrap_or((None, CRITICAL_BYTES))
 }
 
 /// Resolves when there is room for a start, and says meanwhile how much is missing.
 pub async fn wait_for_room(folder: &Path, why: &str) {
     let begun = Instant::now();
-    // Where the numbers say that there was room, they say nothing.
-    let pause = match lacks_room(folder).await {
-        true => Duration::ZERO,
-        false => Duration::from_millis(ROOM_DOUBT_MS),
-    };
+    let mut has_lacked = false;
     let mut told: Option<Instant> = None;
-    while begun.elapsed() < pause || lacks_room(folder).await {
+    loop {
+        let (free, needed) = free_and_needed(folder).await;
+        let lacks = free.is_some_and(|free| free < needed);
+        has_lacked |= lacks;
+        // Where the numbers say that there was room, they say nothing.
+        if !lacks && (has_lacked || begun.elapsed() >= Duration::from_millis(ROOM_DOUBT_MS)) {
+            return;
+        }
         if told.is_none_or(|told| told.elapsed() >= Duration::from_millis(ROOM_TOLD_MS)) {
             told = Some(Instant::now());
             tracing::error!(
                 why,
                 folder = %folder.display(),
-                free_bytes = free_bytes(folder),
-                needed_bytes = CRITICAL_BYTES,
+                free_bytes = free,
+                needed_bytes = needed,
                 "the disk is full: free some space, and this node will restart automatically"
             );
         }

@@ -20,6 +20,7 @@ use crate::admission::budget::ListenerBudgets;
 use crate::admission::slots::ListenerSlots;
 use crate::buckets::rivals;
 use crate::config::Config;
+use crate::config::StorageEngine;
 use crate::conflicts::claims::Claims;
 use crate::membership::connector::meet_everybody;
 use crate::membership::copying;
@@ -69,6 +70,7 @@ use rejoin_core::repair::schedule::ShardShare;
 use rejoin_core::repair::settings::RepairSettings;
 use rejoin_core::ring::placement::Placement;
 use rejoin_sandbox::library::Library;
+use rejoin_storage::open_files::engine_descriptors;
 use rejoin_storage::space::Watermark;
 use rejoin_system::descriptors::raise_limit;
 use rejoin_system::opaque::Opaque;
@@ -117,7 +119,11 @@ impl Services {
         secrets: NodeSecrets,
         addresses: Addresses,
     ) -> anyhow::Result<(Arc<Self>, Running, RequestThreads)> {
-        let descriptors = raise_limit(descriptors_wanted(config.client_connections));
+        let for_engine = match config.storage {
+            StorageEngine::Rocksdb => engine_descriptors(config.client_connections),
+            _ => 0,
+        };
+        let descriptors = raise_limit(descriptors_wanted(config.client_connections)) - for_engine;
         let slots = ListenerSlots::within(descriptors, config.client_connections)?;
         let clock = Clock::start(config.clock_offset_ms);
         let (failing, failed) = watch::channel(None);

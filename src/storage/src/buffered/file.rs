@@ -14,7 +14,7 @@ pub type SealedWrite<'a> = (&'a Bytes, Option<Vec<u8>>);
 
 /// An open database. All values are in their envelopes.
 pub trait EngineFile: Database + 'static {
-    /// Whether a write can wait for minutes on a healthy disk. Then no shard ever waits for one.
+    /// Whether a write can wait for minutes on a healthy disk. Then no shard waits for one to end.
     const MAY_STALL: bool = false;
 
     /// Whether deletes return space to the file system. Then they do not wait in the buffer for a later write.
@@ -49,12 +49,12 @@ pub trait EngineFile: Database + 'static {
     fn compact(&mut self) -> Result<(), Fault>;
 
     /// The database was accepted, so it may start rewriting its files.
-    fn on_settled(&self) -> Result<(), Fault> {
+    fn on_settled(&self, _space: &ReusableSpace) -> Result<(), Fault> {
         Ok(())
     }
 
     /// Upkeep, about once a second.
-    fn tend(&self) -> Result<(), Fault> {
+    fn tend(&self, _space: &ReusableSpace) -> Result<(), Fault> {
         Ok(())
     }
 

@@ -5,10 +5,11 @@
 //! See `docs/design.md#storage-engines` for when to choose it.
 //!
 //! Does not decide when to sync: a buffer that is full asks for it, and is written at once only where nobody can be asked, or when
-//! the disk is too far behind. An engine that may stall refuses records then.
+//! the disk is too far behind. With an engine that may stall, the writer waits briefly instead, and is then refused.
 //!
 //! Invariant: after a fault of the library no write is acknowledged until the database is opened again.
 
+mod backlog;
 pub(crate) mod file;
 mod sealing;
 
@@ -26,8 +27,8 @@ use crate::lanes::{Lanes, Share, Total};
 use crate::open::{self, EngineOptions, OpenError, Opened};
 use crate::scrub::Scrubbed;
 use crate::witness::Redundancy;
+use backlog::Backlog;
 use bytes::Bytes;
-use rejoin_core::limits::{STORAGE_BUFFER_BYTES, STORAGE_BUFFER_BYTES_MAX};
 use rejoin_core::replica::layout::partition_prefix;
 use rejoin_core::replica::storage::{
     Batch, Item, KeyOrder, ReadLimit, Storage, StorageError, damaged_value,
@@ -56,8 +57,7 @@ struct Engine<F: EngineFile> {
     file: F,
     lanes: Lanes<Lane>,
     waiting_bytes: Total,
-    /// The buffer takes no records until the next write begins.
-    is_overfull: AtomicBool,
+    backlog: Backlog,
     has_deletes: AtomicBool,
     /// Held by who writes to the file; nobody awaits under it.
     turn: Mutex<()>,
@@ -81,7 +81,7 @@ impl<F: EngineFile> BufferedStorage<F> {
         let settled = open::open::<F>(folder, &options)?;
         settled
             .engine_guard
-            .call(|| settled.database.on_settled())?;
+            .call(|| settled.database.on_settled(settled.engine_guard.reusable()))?;
         let lane = || Lane {
             buffer: Buffer::default(),
             waiting_bytes: Share::default(),
@@ -90,7 +90,7 @@ impl<F: EngineFile> BufferedStorage<F> {
             file: settled.database,
             lanes: Lanes::new(options.shards, lane),
             waiting_bytes: Total::default(),
-            is_overfull: AtomicBool::default(),
+            backlog: Backlog::new(F::MAY_STALL, options.cache_bytes),
             has_deletes: AtomicBool::default(),
             turn: Mutex::default(),
             syncer: Syncer::default(),
@@ -141,9 +141,12 @@ impl<F: EngineFile> BufferedStorage<F> {
         settled
             .engine_guard
             .call(|| settled.database.compact())
-            .map_err(|error| OpenError::Engine {
-                folder: folder.to_owned(),
-                reason: error.to_string(),
+            .map_err(|error| {
+                let (folder, reason) = (folder.to_owned(), error.to_string());
+                match error {
+                    StorageError::Full(_) => OpenError::Full { folder, reason },
+                    _ => OpenError::Engine { folder, reason },
+                }
             })
     }
 
@@ -191,7 +194,7 @@ impl<F: EngineFile> BufferedStorage<F> {
         {
             ask();
         }
-        engine_guard.call(|| file.tend())
+        engine_guard.call(|| file.tend(engine_guard.reusable()))
     }
 
     /// An ascending scan that reads the file in its own way.
@@ -262,10 +265,12 @@ impl<F: EngineFile> Storage for BufferedStorage<F> {
         self.engine.engine_guard.check()?;
         let changes = last_changes(batch);
         // The node's own metadata always passes: it is small, and a refusal would stop the node.
-        if self.engine.is_overfull.load(Relaxed)
+        let backlog = &self.engine.backlog;
+        if backlog.is_overfull()
             && changes
                 .iter()
                 .any(|(key, _)| partition_prefix(key).is_some())
+            && !backlog.await_room()
         {
             return Err(StorageError::ReadOnly(
                 "the disk is too far behind; retry later".to_owned(),
@@ -277,11 +282,9 @@ impl<F: EngineFile> Storage for BufferedStorage<F> {
             self.engine.has_deletes.store(true, Relaxed);
         }
         match self.engine.syncer.0.get() {
-            _ if waiting <= STORAGE_BUFFER_BYTES => Ok(()),
-            Some(ask) if waiting <= STORAGE_BUFFER_BYTES_MAX || F::MAY_STALL => {
-                self.engine
-                    .is_overfull
-                    .fetch_or(waiting > STORAGE_BUFFER_BYTES_MAX, Relaxed);
+            _ if waiting <= backlog.bytes_for_sync() => Ok(()),
+            Some(ask) if waiting <= backlog.bytes_max || F::MAY_STALL => {
+                backlog.on_waiting(waiting);
                 ask();
                 Ok(())
             }
@@ -371,7 +374,7 @@ impl<F: EngineFile> Engine<F> {
     fn begin_writing(&self) -> Vec<Arc<Changes>> {
         let mut lanes: Vec<_> = self.lanes.lock_each().collect();
         self.waiting_bytes.reset();
-        self.is_overfull.store(false, Relaxed);
+        self.backlog.on_write_begun();
         let taken = lanes.iter_mut().filter_map(|lane| {
             lane.waiting_bytes = Share::default();
             lane.buffer.begin_writing()

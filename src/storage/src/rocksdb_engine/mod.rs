@@ -7,6 +7,7 @@
 mod log_blocks;
 mod lone_tables;
 mod manifest;
+mod reclaim;
 mod record_types;
 mod repair;
 mod salvage;
@@ -21,14 +22,17 @@ use crate::fault::Fault;
 use crate::folder::DataFolder;
 use crate::marker::EngineName;
 use crate::open::{Database, EngineOptions};
-use crate::reusable::ReusableSpace;
+use crate::reusable::{self, ReusableSpace};
+use crate::space::{Space, bytes_to_replay};
 use crate::witness::{SYNCS_NOTE, seal_syncs};
 use bytes::Bytes;
+use reclaim::Reclaimer;
 use rejoin_core::replica::storage::{Item, KeyOrder, Storage as _, StorageError};
 use rejoin_system::files;
 use repair::Repair;
 use rocksdb::{
-    BottommostLevelCompaction, CompactOptions, DB, ErrorKind, ReadOptions, WriteBatch, WriteOptions,
+    BottommostLevelCompaction, CompactOptions, DB, ErrorKind, ReadOptions, WriteBatch,
+    WriteOptions, properties,
 };
 use rustix::io::Errno;
 use std::collections::HashSet;
@@ -36,7 +40,7 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use upkeep::Upkeep;
 
 /// The first byte of a stored key.
@@ -58,13 +62,14 @@ pub type RocksdbStorage = BufferedStorage<RocksdbFiles>;
 /// An open database.
 #[derive(Debug)]
 pub struct RocksdbFiles {
-    database: DB,
+    database: Arc<DB>,
     /// On trial, the database is open for reading only, and these have not been made yet.
     repairs: Option<Vec<Repair>>,
     /// Held while a batch is written.
     batches: Mutex<u64>,
     is_damaged: AtomicBool,
     upkeep: Mutex<Upkeep>,
+    reclaimer: Mutex<Reclaimer>,
     progress: AtomicU64,
 }
 
@@ -106,8 +111,22 @@ impl Database for RocksdbFiles {
         let Some(repairs) = self.repairs.take() else {
             return Ok(self);
         };
+        let forgotten = self.discarded_files(folder)?;
         drop(self);
         let engine = folder.engine();
+        // RocksDB would delete them too, but only after it has written new ones. A start that fails leaves more of them.
+        for table in forgotten
+            .iter()
+            .filter(|path| path.extension() == Some("sst".as_ref()))
+        {
+            std::fs::remove_file(table).map_err(system)?;
+        }
+        let needed = bytes_to_replay(folder.path());
+        if Space::of(&engine).is_ok_and(|space| space.free < needed) {
+            return Err(Fault::Full(format!(
+                "RocksDB needs {needed} bytes to replay its log"
+            )));
+        }
         repair::remove_view(&engine).map_err(system)?;
         for repair in repairs {
             repair.apply(&engine).map_err(system)?;
@@ -189,34 +208,43 @@ impl EngineFile for RocksdbFiles {
         }))
     }
 
-    /// No space stays reusable: compaction returns it.
+    /// What `space` counts here cannot be reused: a compaction returns it.
     fn write<'a>(
         &self,
         changes: impl Iterator<Item = SealedWrite<'a>>,
         number: u64,
-        _space: &ReusableSpace,
+        space: &ReusableSpace,
     ) -> Result<(), Fault> {
         let mut batch = WriteBatch::default();
+        let is_counting = self.reclaimer().is_counting();
+        let mut replaced = 0;
         for (key, stored) in changes {
+            if is_counting && let Ok(Some(old)) = self.database.get_pinned(stored_key(ITEM, key)) {
+                replaced += (key.len() + old.len()) as u64;
+            }
             match stored {
                 Some(stored) => batch.put(stored_key(ITEM, key), stored),
                 None => batch.delete(stored_key(ITEM, key)),
             }
         }
         put_note(&mut batch, SYNCS_NOTE, &seal_syncs(number));
-        self.commit(batch)
+        if let Some(note) = space.take_note() {
+            put_note(&mut batch, reusable::NOTE, &note);
+        }
+        self.commit(batch)?;
+        self.reclaimer().on_replaced(replaced, space);
+        Ok(())
     }
 
     fn compact(&mut self) -> Result<(), Fault> {
         self.rewrite()
     }
 
-    fn on_settled(&self) -> Result<(), Fault> {
+    fn on_settled(&self, space: &ReusableSpace) -> Result<(), Fault> {
         if self.has_unreadable_block() {
             return Ok(());
         }
-        self.database
-            .set_options(&[("disable_auto_compactions", "false")])?;
+        self.reclaimer().tend(&self.database, space)?;
         // Each start adds a table. A node that keeps being refused for its configuration ends before any compaction does.
         let tables = self
             .database
@@ -227,12 +255,16 @@ impl EngineFile for RocksdbFiles {
         Ok(())
     }
 
-    fn tend(&self) -> Result<(), Fault> {
+    fn tend(&self, space: &ReusableSpace) -> Result<(), Fault> {
         let Ok(mut upkeep) = self.upkeep.try_lock() else {
             return Ok(());
         };
         self.progress
             .fetch_add(upkeep.is_catching_up(&self.database)?.into(), Relaxed);
+        if !self.has_unreadable_block() {
+            let tended = self.reclaimer().tend(&self.database, space);
+            tended.map_err(|error| self.fault(error))?;
+        }
         upkeep
             .flush_deletes(&self.database)
             .map_err(|error| self.fault(error))
@@ -251,7 +283,8 @@ impl RocksdbFiles {
     fn checked(database: DB, repairs: Option<Vec<Repair>>) -> Result<Self, Fault> {
         let files = Self {
             is_damaged: database.path().join(DAMAGED_FILE).exists().into(),
-            database,
+            database: Arc::new(database),
+            reclaimer: Mutex::default(),
             repairs,
             batches: Mutex::default(),
             upkeep: Mutex::default(),
@@ -261,6 +294,12 @@ impl RocksdbFiles {
             Ok(()) | Err(Fault::Unreadable(_)) => Ok(files),
             Err(fault) => Err(fault),
         }
+    }
+
+    fn reclaimer(&self) -> MutexGuard<'_, Reclaimer> {
+        self.reclaimer
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     fn commit(&self, mut batch: WriteBatch) -> Result<(), Fault> {
@@ -300,18 +339,27 @@ impl RocksdbFiles {
     }
 
     fn rewrite(&self) -> Result<(), Fault> {
+        let failures = || upkeep::number(&self.database, properties::BACKGROUND_ERRORS);
+        let failures_before = failures()?;
         let mut options = CompactOptions::default();
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
         self.database
             .compact_range_opt::<&[u8], &[u8]>(None, None, &options);
-        // The call above reports nothing, but the next write does.
-        self.commit(WriteBatch::default())
+        // The call above reports nothing. The next write does, unless the space that ran out is free again by then.
+        self.commit(WriteBatch::default())?;
+        match failures()? > failures_before {
+            true => Err(Fault::Full(
+                "rocksdb: a compaction ran out of space".to_owned(),
+            )),
+            false => Ok(()),
+        }
     }
 
     /// Sorts an error of the open database, and remembers a damaged block unless it is on trial.
     fn fault(&self, error: rocksdb::Error) -> Fault {
         let text = match Fault::from(error) {
             Fault::Broken(text) => text,
+            Fault::System(text) if is_bad_sector(&text) => text,
             fault => return fault,
         };
         if self.repairs.is_none() && !self.is_damaged.swap(true, Relaxed) {
@@ -331,6 +379,19 @@ impl RocksdbFiles {
         }
         Fault::Unreadable(text)
     }
+}
+
+/// Whether the disk could not read a part of a table. Nothing was written, so the rest is as good as before.
+fn is_bad_sector(text: &str) -> bool {
+    text.contains("While pread") && text.contains(".sst") && names(text, Errno::IO)
+}
+
+fn names(text: &str, errno: Errno) -> bool {
+    let system = io::Error::from(errno).to_string();
+    system
+        .split(" (")
+        .next()
+        .is_some_and(|name| text.contains(name))
 }
 
 fn system(error: io::Error) -> Fault {
@@ -357,13 +418,7 @@ fn stored_key(kind: u8, key: &[u8]) -> Vec<u8> {
 impl From<rocksdb::Error> for Fault {
     fn from(error: rocksdb::Error) -> Self {
         let text = repair::without_view(&format!("rocksdb: {error}"));
-        let names = |errno: Errno| {
-            let system = io::Error::from(errno).to_string();
-            system
-                .split(" (")
-                .next()
-                .is_some_and(|name| text.contains(name))
-        };
+        let names = |errno| names(&text, errno);
         match error.kind() {
             _ if [Errno::NOSPC, Errno::DQUOT, Errno::FBIG]
                 .into_iter()

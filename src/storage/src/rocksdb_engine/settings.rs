@@ -3,9 +3,8 @@
 //! Invariant: memtables, indexes and filters count towards the cache, and one compaction fits into the disk's reserve.
 
 use crate::open::EngineOptions;
+use crate::open_files::engine_descriptors;
 use crate::space::Space;
-use rejoin_core::limits::transport::descriptors_wanted;
-use rejoin_system::descriptors;
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, LogLevel,
     Options,
@@ -21,15 +20,19 @@ const TABLE_BYTES_MAX: u64 = 64 * MIB;
 /// The size of one compaction, in table files.
 const COMPACTION_TABLES: u64 = 16;
 const BLOCK_BYTES: usize = 8 * 1024;
-/// These come out of `DESCRIPTORS_RESERVED`. More are used only where the system allows more than connections need.
+/// These come out of `DESCRIPTORS_RESERVED`.
 const OPEN_FILES_MIN: usize = 64;
-const OPEN_FILES_EXTRA_MAX: usize = 4_096;
 /// A file with this share of deletes is compacted at once.
 const DELETES_RATIO: f64 = 0.3;
 
+/// The most that one compaction writes on this disk.
+pub fn compaction_bytes(space: Option<Space>) -> u64 {
+    let reserve = space.map_or(u64::MAX, Space::reserve);
+    reserve.min(COMPACTION_TABLES * TABLE_BYTES_MAX)
+}
+
 pub fn options(folder: &Path, engine: &EngineOptions) -> Result<Options, rocksdb::Error> {
-    let reserve = Space::of(folder).map_or(u64::MAX, Space::reserve);
-    let table_bytes = TABLE_BYTES_MAX.min(reserve / COMPACTION_TABLES);
+    let table_bytes = compaction_bytes(Space::of(folder).ok()) / COMPACTION_TABLES;
     let memtable_bytes = (engine.cache_bytes / 4)
         .min(table_bytes)
         .clamp(MEMTABLE_BYTES_MIN, MEMTABLE_BYTES_MAX);
@@ -58,9 +61,8 @@ pub fn options(folder: &Path, engine: &EngineOptions) -> Result<Options, rocksdb
     options.set_max_background_jobs((engine.shards / 2).clamp(2, 8) as i32);
     options.set_max_manifest_file_size(4 * MIB as usize);
 
-    let wanted = descriptors_wanted(engine.client_connections);
-    let extra = descriptors::raise_limit(wanted + OPEN_FILES_EXTRA_MAX).saturating_sub(wanted);
-    options.set_max_open_files((OPEN_FILES_MIN + extra.min(OPEN_FILES_EXTRA_MAX)) as i32);
+    let extra = engine_descriptors(engine.client_connections);
+    options.set_max_open_files((OPEN_FILES_MIN + extra) as i32);
     options.set_table_cache_num_shard_bits(2);
     options.set_log_level(LogLevel::Warn);
     options.set_max_log_file_size(MIB as usize);

@@ -63,6 +63,6 @@ fn is_busy(database: &DB) -> Result<bool, Error> {
         > 0)
 }
 
-fn number(database: &DB, property: &PropName) -> Result<u64, Error> {
+pub fn number(database: &DB, property: &PropName) -> Result<u64, Error> {
     Ok(database.property_int_value(property)?.unwrap_or_default())
 }

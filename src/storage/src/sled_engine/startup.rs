@@ -107,7 +107,10 @@ fn prepare(folder: &DataFolder, on_loss: OnLoss) -> Result<Option<String>, Fault
     let report = log_check::examine(&engine).map_err(failed("read its log"))?;
     if let Some(hole) = &report.hole {
         if on_loss != OnLoss::Accept {
-            return Err(Fault::Broken(hole.clone()));
+            return Err(match report.discards_all {
+                true => Fault::Broken(hole.clone()),
+                false => Fault::Incomplete(hole.clone()),
+            });
         }
         // With a hole, sled may take an intact segment for a free one, which no undo brings back.
         if discarded::has_space_for_all(folder, true)? {
