@@ -22,6 +22,8 @@ jobs:
       runner: macos-15
   draft:
     needs: [gate, linux-amd64, linux-arm64, macos-arm64]
+    # Rejoin is untested on macOS, so its packages are added only if they have passed.
+    if: ${{ !cancelled() && needs.gate.result == 'success' && needs.linux-amd64.result == 'success' && needs.linux-arm64.result == 'success' }}
     runs-on: ubuntu-24.04
     permissions:
       contents: write
@@ -38,7 +40,8 @@ jobs:
         with:
           artifact-ids: ${{ needs.linux-arm64.outputs.artifact }}
           path: platforms/linux-arm64
-      - uses: actions/download-artifact@v5
+      - if: needs.macos-arm64.result == 'success'
+        uses: actions/download-artifact@v5
         with:
           artifact-ids: ${{ needs.macos-arm64.outputs.artifact }}
           path: platforms/macos-arm64
