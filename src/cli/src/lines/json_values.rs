@@ -37,7 +37,7 @@ struct Level {
 }
 
 /// What is known of the value that is being read.
-struct ValueScan {
+pub struct ValueScan {
     bytes: RecordBytes,
     depth: u64,
     is_in_string: bool,
@@ -45,7 +45,7 @@ struct ValueScan {
     is_after_space: bool,
 }
 
-enum ScanStep {
+pub enum ScanStep {
     More,
     EndsBefore,
     EndsHere,
@@ -257,7 +257,7 @@ pub fn value_length(text: &[u8]) -> usize {
 }
 
 impl ValueScan {
-    fn new(bytes_max: usize) -> Self {
+    pub fn new(bytes_max: usize) -> Self {
         Self {
             bytes: RecordBytes::new(bytes_max),
             depth: 0,
@@ -267,7 +267,11 @@ impl ValueScan {
         }
     }
 
-    fn step(&mut self, byte: u8) -> ScanStep {
+    pub fn into_bytes(self) -> RecordBytes {
+        self.bytes
+    }
+
+    pub fn step(&mut self, byte: u8) -> ScanStep {
         if self.is_in_string {
             let is_escaped = std::mem::take(&mut self.is_escaped);
             match byte {

@@ -10,6 +10,7 @@ mod cells;
 pub mod fields;
 mod header;
 pub(crate) mod json_lines;
+mod json_objects;
 mod json_values;
 mod nesting;
 pub mod notes;

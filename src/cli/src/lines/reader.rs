@@ -6,6 +6,7 @@ use super::backslashes::unescaped;
 use super::cells::{filled_lines, is_line_end, trimmed};
 use super::header::TableHeader;
 use super::json_lines::LineReader;
+use super::json_objects::ObjectReader;
 use super::json_values::ValueReader;
 use super::nesting::RecordNesting;
 use super::options::InputOptions;
@@ -21,7 +22,7 @@ const COLUMNS_SHOWN_MAX: usize = 20;
 const SURVEY_BYTES: usize = 4 * VALUE_BYTES_MAX;
 
 pub enum RecordReader {
-    Lines(LineReader),
+    Lines(ObjectReader),
     /// JSON that a database has escaped once more, as it does any cell.
     EscapedLines(LineReader),
     Values(ValueReader),
@@ -32,7 +33,6 @@ impl RecordReader {
     /// The content decides. The name only tells a table with a fault from JSON Lines whose first line has one.
     pub fn new(source: Source, name: &Path, options: &InputOptions) -> io::Result<Self> {
         match Self::for_layout(source, name, options)? {
-            Self::Lines(reader) if options.has_escapes => Ok(Self::EscapedLines(reader)),
             Self::Values(_) if options.has_escapes => Err(unreadable(
                 "--quotes backslash needs a table, or one JSON record on each line; export other JSON with `psql -At` or `mysql --raw`",
             )),
@@ -75,10 +75,7 @@ impl RecordReader {
         if is_table_name(name) && !line.is_empty() {
             return Err(missing_columns(&header, wanted));
         }
-        Ok(Self::Lines(LineReader::new(
-            source,
-            options.record_bytes_max,
-        )))
+        Ok(Self::of_lines(source, options))
     }
 
     /// For an input whose first `line` begins with `{`.
@@ -113,8 +110,17 @@ impl RecordReader {
         Ok(if spans_lines {
             Self::Values(ValueReader::new(source, None, options))
         } else {
-            Self::Lines(LineReader::new(source, options.record_bytes_max))
+            Self::of_lines(source, options)
         })
+    }
+
+    fn of_lines(source: Source, options: &InputOptions) -> Self {
+        let lines = LineReader::new(source, options.record_bytes_max);
+        if options.has_escapes {
+            Self::EscapedLines(lines)
+        } else {
+            Self::Lines(ObjectReader::new(lines, options.record_bytes_max))
+        }
     }
 
     pub fn read(&mut self) -> io::Result<Option<InputRecord>> {
@@ -133,7 +139,11 @@ impl RecordReader {
 
     /// Whether the records so far should be handed over first. Only JSON Lines are written to a pipe one by one.
     pub fn may_wait(&self) -> bool {
-        matches!(self, Self::Lines(reader) | Self::EscapedLines(reader) if !reader.has_buffered_line())
+        match self {
+            Self::Lines(reader) => !reader.has_buffered_line(),
+            Self::EscapedLines(reader) => !reader.has_buffered_line(),
+            Self::Values(_) | Self::Table(_) => false,
+        }
     }
 }
 

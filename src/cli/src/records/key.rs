@@ -4,6 +4,7 @@
 
 use super::column::NumberStyle;
 use super::number::{is_abbreviated, localised, written_out};
+use super::time_form::TimeForm;
 use crate::lines::fields::{JsonFields, Scalar, is_json_number};
 use crate::lines::options::MEMBER_NAME;
 use crate::lines::record::{RecordOrigin, is_padding};
@@ -33,6 +34,8 @@ pub struct KeyMaker<'a> {
     ids: HashMap<u64, u64>,
     /// The digits of the first numeric sort key.
     width: Option<usize>,
+    /// The form of the first time in each part of the key.
+    times: HashMap<usize, TimeForm>,
 }
 
 impl<'a> KeyMaker<'a> {
@@ -41,6 +44,7 @@ impl<'a> KeyMaker<'a> {
             recipe,
             ids: HashMap::new(),
             width: None,
+            times: HashMap::new(),
         }
     }
 
@@ -69,7 +73,9 @@ impl<'a> KeyMaker<'a> {
                 return Err(format!("\"{path}\" is empty"));
             }
             if index + 1 == paths.len() {
-                key += &self.sortable(path, part, warn)?;
+                let part = self.sortable(path, part, warn)?;
+                self.check_time(index, TimeForm::new(json, &part, ""), warn);
+                key += &part;
                 break;
             }
             // Two records could otherwise get one key.
@@ -79,6 +85,7 @@ impl<'a> KeyMaker<'a> {
                     "\"{path}\" contains the separator \"{separator}\", which only the last part of a key may"
                 ));
             }
+            self.check_time(index, TimeForm::new(json, &part, separator), warn);
             key += &joined;
         }
         let hash = xxh3_64(key.as_bytes());
@@ -143,6 +150,18 @@ impl<'a> KeyMaker<'a> {
             _ => {}
         }
         Ok(text)
+    }
+
+    /// Warns if a part is a time that does not sort among the earlier ones of its field.
+    fn check_time(&mut self, index: usize, form: Option<TimeForm>, warn: &dyn Fn(&str)) {
+        let Some(form) = form else { return };
+        if form == TimeForm::Negative || self.times.get(&index).is_some_and(|it| *it != form) {
+            let path = &self.recipe.paths[index];
+            warn(&format!(
+                "\"{path}\" has times that do not sort as text, such as 12:00:01Z and 12:00:01.5Z, so a scan returns them out of order; export them with one time zone and the same number of digits"
+            ));
+        }
+        self.times.entry(index).or_insert(form);
     }
 
     /// The last part, by which the keys of a collection are ordered.

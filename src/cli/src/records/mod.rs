@@ -18,3 +18,4 @@ mod parser;
 mod rehearsal;
 #[cfg(test)]
 mod tests;
+mod time_form;

@@ -455,3 +455,71 @@ fn an_expiry_is_read_in_any_unit_and_a_duration_is_not_one() {
         );
     }
 }
+
+#[test]
+fn an_object_inside_one_that_spans_lines_is_no_record() {
+    let long = format!(
+        "{{\"id\":1,\"x\":[\n{}{{\"id\":9,\"v\":9}}\n],\"v\":1}}\n{{\"id\":2,\"v\":2}}",
+        "0,\n".repeat(100)
+    );
+    #[rustfmt::skip]
+    let cases = [
+        ("", "{\"id\":1,\"v\":\n {\"id\":9, \"v\":9}\n}\n{\"id\":2,\"v\":2}", r#"1={"id":9,"v":9}|2=2"#, ""),
+        ("", "{\"id\":1,\n\"v\":[\n{\"id\":9,\"v\":9}\n]}", r#"1=[{"id":9,"v":9}]"#, "--records v"),
+        ("", "{\"id\":1,\"v\":1}\r\n{\"id\":2,\r\n\r\n\"v\":[\r\n{\"id\":9,\"v\":9}\r\n]}", r#"1=1|2=[{"id":9,"v":9}]"#, ""),
+        ("", "{\"id\":1,\"v\":1}\n{\n\"id\":2,\"v\":\n{\"id\":9,\"v\":9}\n}", r#"1=1|2={"id":9,"v":9}"#, ""),
+        ("", "{ \"id\":1\n, \"v\":\"}\"\n}, {\"id\":2,\n\"v\":2},", "1=}|2=2", ""),
+        ("", long.as_str(), "1=1|2=2", ""),
+        // It is not valid, or not closed.
+        ("", "{\"id\":1,\"v\":\n{\"id\":9,\"v\":9}\n,}\n{\"id\":2,\"v\":2}", "!|2=2", "not a JSON object"),
+        ("", "{\"id\":1,\n\"v\":\n{\"id\":9,\"v\":9}\n{\"id\":2,\"v\":2}", "!|2=2", "goes on to line 3"),
+    ];
+    check(None, ID_AND_V, &cases);
+    let export = "{\"key\":\"a\",\"value\":\n{\"key\":\"b\",\"value\":1}\n}";
+    check(None, "", &[("", export, r#"a={"key":"b","value":1}"#, "")]);
+}
+
+#[test]
+fn a_line_that_is_cut_off_takes_no_other_with_it() {
+    let whole = r#"{"id":1,"x":[{"y":"z"},2],"v":1}"#;
+    for length in 1..whole.len() {
+        let cut = &whole[..length];
+        let file = format!(
+            "{{\"id\":0,\"v\":0}}\n{cut}\n{cut}\n{{\"id\":2,\"v\":2}}\n{{\"id\":3,\"v\":3}}\n{cut}\n{{\"id\":4,\"v\":4}}"
+        );
+        // Two such lines in a row look like the elements of an array.
+        if !cut.ends_with("},") {
+            let stored = "0=0|!|!|2=2|3=3|!|4=4";
+            check(None, ID_AND_V, &[("", &file, stored, "not a JSON object")]);
+        }
+    }
+}
+
+#[test]
+fn times_in_a_key_that_do_not_sort_cause_a_warning_and_stay_as_they_are() {
+    let date = |time: &str| format!("{{\"$date\":\"2026-01-31T12:00:{time}\"}}");
+    let text = |time: &str| format!("\"2026-01-31 12:00:{time}\"");
+    let number = |ms: &str| format!("{{\"$date\":{{\"$numberLong\":\"{ms}\"}}}}");
+    let (alone, first) = ("--key-field t", "--key-field t --key-field v");
+    let padded = "--key-field t --key-digits 13";
+    #[rustfmt::skip]
+    let cases = [
+        (alone, [date("01Z"), date("01.5Z")], "2026-01-31T12:00:01Z=0|2026-01-31T12:00:01.5Z=0", true),
+        ("--key-field v --key-field t", [date("01.5Z"), date("01.55Z")], "0/2026-01-31T12:00:01.5Z=0|0/2026-01-31T12:00:01.55Z=0", true),
+        (alone, [date("01.500Z"), date("01.550Z")], "2026-01-31T12:00:01.500Z=0|2026-01-31T12:00:01.550Z=0", false),
+        (alone, [text("01+01"), text("02+02")], "2026-01-31 12:00:01+01=0|2026-01-31 12:00:02+02=0", true),
+        (alone, [text("01+00"), text("01.5+00")], "2026-01-31 12:00:01+00=0|2026-01-31 12:00:01.5+00=0", false),
+        (alone, [text("01"), text("01.5")], "2026-01-31 12:00:01=0|2026-01-31 12:00:01.5=0", false),
+        (first, [text("01"), text("01.5")], "2026-01-31 12:00:01/0=0|2026-01-31 12:00:01.5/0=0", true),
+        (alone, [text("01Z#a"), text("02Z#bc")], "2026-01-31 12:00:01Z#a=0|2026-01-31 12:00:02Z#bc=0", false),
+        (alone, [text("01Z"), date("00Z")], "2026-01-31 12:00:01Z=0|2026-01-31T12:00:00Z=0", true),
+        (alone, [number("-1"), number("-2")], "-1=0|-2=0", true),
+        (alone, [number("9"), number("10")], "9=0|10=0", true),
+        (padded, [number("9"), number("10")], "0000000000009=0|0000000000010=0", false),
+    ];
+    for (options, times, keys, warns) in cases {
+        let file = String::from_iter(times.map(|time| format!("{{\"t\":{time},\"v\":0}}\n")));
+        let message = if warns { "out of order" } else { "" };
+        check(None, "--value-field v", &[(options, &file, keys, message)]);
+    }
+}
