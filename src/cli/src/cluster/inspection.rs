@@ -3,6 +3,7 @@
 //!
 //! Invariant: none of them changes anything.
 
+use super::obstacles::{ObstacleView, write_obstacles};
 use crate::arguments::KeyArgs;
 use crate::connection::Connection;
 use crate::copying::CopyView;
@@ -10,15 +11,12 @@ use crate::output::{Format, MergeView, SiblingView, UsageView, each, hex64, line
 use crate::plugin_names::PluginNames;
 use crate::readable::{count, duration, size};
 use crate::table::{Table, fields};
-use rejoin_core::escape::one_line;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
 
 /// Buckets without enough owners that the text names.
 const SHORTAGES_SHOWN: usize = 10;
-/// Obstacles that the text explains; the outage of a zone makes one for each of its nodes.
-const OBSTACLES_SHOWN: usize = 10;
 /// The largest buckets, whose usage the text shows.
 const BUCKETS_SHOWN: usize = 10;
 
@@ -44,15 +42,6 @@ views! {
         shortages: Vec<ShortageView> = each(&status.shortages, ShortageView::new),
         obstacles: Vec<ObstacleView> = each(&status.obstacles, ObstacleView::new),
         usage: BTreeMap<String, UsageView> = status.usage.iter().map(|(bucket, usage)| (bucket.clone(), UsageView::new(usage))).collect(),
-    }
-
-    struct ObstacleView from (obstacle: &proto::Obstacle) {
-        node: String,
-        cause: String,
-        delays: Vec<String>,
-        reason: String,
-        effect: String,
-        remedy: String,
     }
 
     struct PeerView from (peer: &proto::Peer) {
@@ -97,7 +86,7 @@ impl Display for StatusView {
             let peers = self.peers.iter().map(PeerView::row);
             write!(f, "\n{}", Table::new(["PEER", "ADDRESS", "STATE"], peers))?;
         }
-        self.write_obstacles(f)?;
+        write_obstacles(f, self.obstacles.iter())?;
         self.write_usage(f)?;
         for short in self.shortages.iter().take(SHORTAGES_SHOWN) {
             writeln!(
@@ -124,18 +113,6 @@ impl Display for StatusView {
 }
 
 impl StatusView {
-    fn write_obstacles(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        for obstacle in self.obstacles.iter().take(OBSTACLES_SHOWN) {
-            writeln!(f, "\n{}", one_line(&obstacle.reason))?;
-            writeln!(f, "  {}", one_line(&obstacle.effect))?;
-            writeln!(f, "  {}", one_line(&obstacle.remedy))?;
-        }
-        if let more @ 1.. = self.obstacles.len().saturating_sub(OBSTACLES_SHOWN) {
-            writeln!(f, "and {more} more; --json lists them all")?;
-        }
-        Ok(())
-    }
-
     fn write_usage(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let mut buckets = Vec::from_iter(&self.usage);
         if buckets.is_empty() {

@@ -1,6 +1,7 @@
 //! The commands of `rejoin cluster` that show and change the members: plan, look, commit, wait.
 
 use super::change_progress::{awaited, settle};
+use super::obstacles::{ObstacleView, write_obstacles};
 use crate::arguments::{ClusterCommand, Commit, PolicyArgs};
 use crate::connection::Connection;
 use crate::output::{Format, each, hex64};
@@ -155,6 +156,7 @@ views! {
         unknown_rows: u32,
         partitions_lost: u32,
         policy_holds: Vec<String>,
+        obstacles: Vec<ObstacleView> = each(&reply.obstacles, ObstacleView::new),
         nodes: Vec<NodeView> = each(&reply.nodes, |node| NodeView::new(node, &reply.node)),
         log: Vec<LogEntryView> = each(&reply.log, LogEntryView::new),
         policy: PolicyView = PolicyView::new(&reply.policy.unwrap_or_default()),
@@ -257,6 +259,12 @@ impl Display for MembersView {
         for node in &self.nodes {
             node.write_notes(f)?;
         }
+        if self.nodes.iter().any(|node| node.partitions_refilling > 0) {
+            writeln!(
+                f,
+                "if requests slow the refill down, raise `refill_rate_min` on all nodes"
+            )?;
+        }
         match self.partitions_moving {
             0 => writeln!(f, "no partitions move")?,
             moving => writeln!(
@@ -287,7 +295,9 @@ impl Display for MembersView {
             "protocol between nodes: version {}",
             self.cluster_version
         )?;
-        self.policy.fmt(f)
+        writeln!(f, "{}", self.policy)?;
+        let obstacles = self.obstacles.iter();
+        write_obstacles(f, obstacles.filter(|it| it.delays_key_removal()))
     }
 }
 
@@ -362,5 +372,26 @@ fn role(node: &proto::NodeInfo) -> &'static str {
         proto::Role::WantsToJoin => "wants to join",
         proto::Role::Past => "past",
         proto::Role::Draining => "draining",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn members_names_the_setting_that_speeds_a_refill_up() {
+        for partitions_refilling in [0, 1] {
+            let node = proto::NodeInfo {
+                partitions_refilling,
+                ..Default::default()
+            };
+            let reply = proto::MembersResponse {
+                nodes: vec![node],
+                ..Default::default()
+            };
+            let text = MembersView::new(&reply).to_string();
+            assert_eq!(text.contains("refill_rate_min"), partitions_refilling > 0);
+        }
     }
 }

@@ -6,6 +6,7 @@ mod init;
 mod inspection;
 mod loss;
 mod members;
+mod obstacles;
 mod rounds;
 
 use crate::arguments::{ClusterCommand, Server};

@@ -4,6 +4,7 @@
 //!
 //! Invariant: only a command that has waited for a round fails because of that round.
 
+use super::obstacles::{ObstacleView, write_obstacles};
 use crate::arguments::cluster::Round;
 use crate::connection::Connection;
 use crate::output::Format;
@@ -40,14 +41,16 @@ pub async fn repair(round: Round, connection: &Connection, format: Format) -> an
 pub async fn reap(round: Round, connection: &Connection, format: Format) -> anyhow::Result<()> {
     let ask = async |now| {
         let request = connection.request(proto::ReapRequest { now });
-        let reply = connection.cluster().reap(request).await?;
-        Ok(ReapView::new(reply.get_ref()))
+        anyhow::Ok(connection.cluster().reap(request).await?.into_inner())
     };
-    let progress = |view: &ReapView| {
-        let line = format!("looking for tombstones: {} keys pending", view.pending);
-        view.is_walking.then_some(line)
+    let progress = |reply: &proto::ReapResponse| {
+        let line = format!("looking for tombstones: {} keys pending", reply.pending);
+        reply.is_walking.then_some(line)
     };
-    format.print(&follow(&round, ask, progress, format).await?);
+    let reply = follow(&round, ask, progress, format).await?;
+    let request = connection.request(proto::MembersRequest {});
+    let members = connection.cluster().members(request).await?.into_inner();
+    format.print(&ReapView::new(&reply, &members.obstacles));
     Ok(())
 }
 
@@ -109,7 +112,7 @@ views! {
           {keys_repaired} keys repaired\n\
           {exchanges} comparisons, {exchanges_failed} of them failed"
 
-    struct ReapView from (reply: &proto::ReapResponse) {
+    struct ReapView from (reply: &proto::ReapResponse, obstacles: &[proto::Obstacle]) {
         walks_finished: u64,
         is_walking: bool,
         pending: u64,
@@ -117,13 +120,8 @@ views! {
         refused: u64,
         tombstones_reaped: u64,
         actors_retired: u64,
-        #[serde(skip)]
-        state: &'static str = if reply.is_walking { "looking for tombstones" } else { "idle" },
-        #[serde(skip)]
-        walks: String = count(reply.walks_finished, "round"),
-    } => "{state}; {walks} finished\n\
-          {pending} keys pending, {granted} granted by every node, {refused} refused\n\
-          {tombstones_reaped} tombstones removed here, {actors_retired} actors retired"
+        obstacles: Vec<ObstacleView> = obstacles.iter().map(ObstacleView::new).filter(ObstacleView::delays_key_removal).collect(),
+    }
 
     struct ScrubView from (reply: &proto::ScrubResponse) {
         walks_finished: u64,
@@ -131,6 +129,28 @@ views! {
         items: u64,
         corrupt: u64,
         failed: String,
+    }
+}
+
+impl Display for ReapView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let state = match self.is_walking {
+            true => "looking for tombstones",
+            false => "idle",
+        };
+        let walks = count(self.walks_finished, "round");
+        writeln!(f, "{state}; {walks} finished")?;
+        writeln!(
+            f,
+            "{} keys pending, {} granted by every node, {} refused",
+            self.pending, self.granted, self.refused
+        )?;
+        writeln!(
+            f,
+            "{} tombstones removed here, {} actors retired",
+            self.tombstones_reaped, self.actors_retired
+        )?;
+        write_obstacles(f, self.obstacles.iter())
     }
 }
 

@@ -266,6 +266,9 @@ pub(super) fn plan_beside(
         unproven,
     };
     let mut warnings = copies::warnings(catalog, placement, &change, &wish.given_up());
+    if !change.unproven.is_subset(&last.unproven) {
+        warnings.push("no majority agreed, so deleted and expired keys stay on disk until you confirm that the nodes are gone; `rejoin cluster members` shows the command".to_owned());
+    }
     let goal = Placement::new(&change, BTreeMap::new()).expect("the members were checked");
     warnings.extend(blockers(catalog, &goal, sick).iter().map(|node| {
         format!("this change may not finish until {node} has recovered or left; `rejoin cluster status` says what is wrong with it")

@@ -93,7 +93,7 @@ fn fresh(
     effects: &mut Vec<MembershipEffect>,
 ) -> Refill {
     effects.push(MembershipEffect::Tell(
-        "this node lacks data, and is being refilled from the other replicas; `rejoin cluster members` shows the progress".to_owned(),
+        "this node lacks data, and is being refilled from the other replicas; `rejoin cluster members` shows the progress, and the setting `refill_rate_min` limits how far requests slow it down".to_owned(),
     ));
     Refill::finished(cx.roll(), cx.identity().facts.disk.0, cause).begun(cx.identity().partitions)
 }

@@ -4,7 +4,7 @@
 //! closed loop of slow requests weighs little in a minute of fast ones. Above the threshold the rate is halved each second, below
 //! it grows by a sixteenth of its ceiling. A second without requests always counts as good, since work done in it delays no
 //! client. Waiting for other nodes does not count: holding back here would not shorten it. The floor rises with the writes,
-//! and to what the operator has set while lost copies are restored.
+//! and to `refill_rate_min` while lost copies are restored.
 //!
 //! Every kind of work gets its share: a kind that was refused comes before those that ask later.
 //!
@@ -141,7 +141,7 @@ impl Admission {
         if !self.has_clients(now) {
             return EXCHANGE_BATCH_KEYS;
         }
-        // Each batch waits for a sync, so small ones would keep a slow disk below the operator's minimum.
+        // Each batch waits for a sync, so small ones would keep a slow disk below `refill_rate_min`.
         let keys_max = if self.rate_min > BACKGROUND_RATE_MIN {
             EXCHANGE_BATCH_KEYS
         } else {

@@ -4,7 +4,8 @@
 //! The horizon is longer than any message lives, so nothing older is in flight by then. The members that hold anything of the
 //! partition then attest the keys, a batch at a time.
 //!
-//! While a member is away or sick, the collector asks only for clocks, and replaces expired values with tombstones.
+//! While a member is away, sick or given up without a majority, the collector asks only for clocks, and replaces expired values
+//! with tombstones.
 //!
 //! Invariant: a key is removed only if all members have answered both rounds, and all holders have attested the key.
 

@@ -256,6 +256,10 @@ impl Plan {
             } else {
                 self.settings.sign_of_life_ms
             },
+            refill_rate_min: match self.seed >= fresh(0) && self.seed % 5 < 3 {
+                true => 1_000,
+                false => 0,
+            },
             first_contact_ms: match self.tells_of_connections {
                 true => FIRST_CONTACT_MS,
                 false => 0,

@@ -2,7 +2,7 @@
 //!
 //! The command line and the console show these texts as they are. Asks no other node.
 //!
-//! Invariant: no remedy uses force or deletes a data folder, so the checks for last copies still apply.
+//! Invariant: no remedy uses force on a member or deletes its data folder, so the checks for last copies still apply.
 
 use super::attention;
 use super::handle::MembershipHandle;
@@ -14,6 +14,9 @@ use rejoin_core::names::NodeId;
 use rejoin_core::ring::replicas::Replicas;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The most nodes that one remedy names. Each of them repeats it.
+const NODES_PER_COMMAND: usize = 32;
 
 /// All that is in the way, as this node sees it. Sick nodes come first.
 pub fn obstacles(
@@ -46,7 +49,7 @@ pub fn obstacles(
         ));
     }
     all.extend(pending.behind_refills());
-    all.extend(behind_former_members(&snapshot));
+    all.extend(pending.behind_former_members());
     all.extend(pending.behind_move());
     all
 }
@@ -214,12 +217,13 @@ impl<'a> PendingWork<'a> {
     fn behind_refills(&self) -> Vec<proto::Obstacle> {
         let refilling = self.snapshot.placement.refills().keys();
         let mut all: Vec<proto::Obstacle> = refilling
-            .filter(|node| self.movers.contains_key(*node))
+            .filter(|node| self.movers.contains_key(*node) || self.changes_quorums)
             .map(|node| {
+                let moving = self.movers.contains_key(node).then_some(DelayedWork::Move);
                 obstacle(
                     Some(node),
                     "refilling",
-                    &[DelayedWork::Move],
+                    &Vec::from_iter(moving.into_iter().chain(self.quorum_change())),
                     format!("{node} is being refilled."),
                     "Keep it and the other owners running.".to_owned(),
                 )
@@ -244,6 +248,7 @@ impl<'a> PendingWork<'a> {
         if catalog.policy().paused && !placement.is_complete() {
             let mut delayed = vec![DelayedWork::Move, DelayedWork::KeyRemoval];
             delayed.extend(self.removes_member.then_some(DelayedWork::MemberRemoval));
+            delayed.extend(self.quorum_change().filter(|_| !placement.is_settled()));
             return Some(obstacle(
                 None,
                 "paused",
@@ -256,46 +261,69 @@ impl<'a> PendingWork<'a> {
             .awaited
             .iter()
             .max_by_key(|(_, partitions)| **partitions)?;
+        let mut delayed = vec![DelayedWork::KeyRemoval];
+        delayed.extend(self.quorum_change());
+        let mut remedy = "If the move stalls, run `rejoin cluster status` and `rejoin cluster transfers` at that node.".to_owned();
+        if placement.lacks_copies() {
+            remedy += " If requests slow it down, raise `refill_rate_min` on all nodes.";
+        }
         Some(obstacle(
             Some(*node),
             "moving",
-            &[DelayedWork::KeyRemoval],
+            &delayed,
             format!("Partitions are moving, and {node} has the most left."),
-            "If the move stalls, run `rejoin cluster status` and `rejoin cluster transfers` at that node.".to_owned(),
+            remedy,
         ))
     }
-}
 
-fn behind_former_members(snapshot: &Snapshot) -> Vec<proto::Obstacle> {
-    let Snapshot {
-        catalog, placement, ..
-    } = snapshot;
-    let mut all = Vec::new();
-    if placement.is_switched_everywhere() {
-        for node in catalog.draining_nodes().union(placement.owing()) {
-            all.push(obstacle(
-                Some(node),
-                "draining",
-                &[DelayedWork::MemberRemoval, DelayedWork::KeyRemoval],
-                format!("{node} is handing over its remaining records and hints."),
-                "Keep it running. Their owners must be up and have room.".to_owned(),
-            ));
+    fn behind_former_members(&self) -> Vec<proto::Obstacle> {
+        let Snapshot {
+            catalog, placement, ..
+        } = self.snapshot;
+        let mut all = Vec::new();
+        if placement.is_switched_everywhere() {
+            for node in catalog.draining_nodes().union(placement.owing()) {
+                let mut delayed = vec![DelayedWork::MemberRemoval, DelayedWork::KeyRemoval];
+                if placement.owing().contains(node) {
+                    delayed.extend(self.quorum_change());
+                }
+                all.push(obstacle(
+                    Some(node),
+                    "draining",
+                    &delayed,
+                    format!("{node} is handing over its remaining records and hints."),
+                    "Keep it running. Their owners must be up and have room.".to_owned(),
+                ));
+            }
         }
+        let mut delayed = vec![DelayedWork::KeyRemoval];
+        delayed.extend(self.quorum_change());
+        let unproven = catalog.change().into_iter().flat_map(|it| &it.unproven);
+        for nodes in Vec::from_iter(unproven).chunks(NODES_PER_COMMAND) {
+            let names = Vec::from_iter(nodes.iter().map(|node| node.as_str())).join(" ");
+            // These nodes still count for a majority, so there may be none without force.
+            let remedy = format!(
+                "If the data folders will never be used again, confirm that with `rejoin cluster remove {names} --force`. Or let each node rejoin with an empty folder."
+            );
+            all.extend(nodes.iter().map(|node| {
+                obstacle(
+                    Some(*node),
+                    "unconfirmed",
+                    &delayed,
+                    format!(
+                        "{node} was removed without a majority, and could bring deleted keys back."
+                    ),
+                    remedy.clone(),
+                )
+            }));
+        }
+        all
     }
-    for node in catalog
-        .change()
-        .into_iter()
-        .flat_map(|change| &change.unproven)
-    {
-        all.push(obstacle(
-            Some(node),
-            "unconfirmed",
-            &[DelayedWork::KeyRemoval],
-            format!("{node} was removed without a majority, and could bring deleted keys back."),
-            format!("If it is gone for good, run `rejoin cluster remove {node}` again."),
-        ));
+
+    /// A change of quorums ends only when the owners are certain and whole.
+    fn quorum_change(&self) -> Option<DelayedWork> {
+        self.changes_quorums.then_some(DelayedWork::QuorumChange)
     }
-    all
 }
 
 /// The nodes with an open refill, and those that share a partition with one. A refill closes once it has taken from them all.

@@ -256,13 +256,8 @@ fn decode_wish(wish: Option<Asks>, snapshot: &Snapshot) -> Result<Wish, Status> 
             decode_group(&group, members, "member").map(Wish::Leave)
         }
         Some(Asks::RemoveGroup(group)) => {
-            // A zone may die while it leaves.
-            let placement = &snapshot.placement;
-            let nodes = placement
-                .nodes()
-                .iter()
-                .map(|id| (id, placement.zone_of(id)));
-            decode_group(&group, nodes, "member").map(Wish::Remove)
+            let nodes = removable(snapshot, &group.zone);
+            decode_group(&group, nodes.into_iter(), "member").map(Wish::Remove)
         }
         Some(Asks::Replace(names)) => Ok(Wish::Replace {
             gone: decode_node(&names.gone)?,
@@ -285,6 +280,26 @@ fn decode_wish(wish: Option<Asks>, snapshot: &Snapshot) -> Result<Wish, Status> 
             Err(status::invalid(Reason::NoWish, error))
         }
     }
+}
+
+/// The nodes that take part, with their zones: a zone may die while it leaves. If this zone has none, the nodes that were given
+/// up without a majority, whose removal the same command confirms.
+fn removable<'a>(snapshot: &'a Snapshot, zone: &str) -> Vec<(&'a NodeId, &'a str)> {
+    let Snapshot {
+        catalog, placement, ..
+    } = snapshot;
+    if placement.zones().contains(&zone) {
+        let nodes = placement.nodes().iter();
+        return nodes.map(|id| (id, placement.zone_of(id))).collect();
+    }
+    let unproven = catalog.change().into_iter().flat_map(|it| &it.unproven);
+    unproven
+        .filter_map(|id| match placement.zone_of(id) {
+            // Later changes no longer record its zone.
+            "" => Some((id, catalog.node(id)?.zone.as_str())),
+            former => Some((id, former)),
+        })
+        .collect()
 }
 
 /// The named nodes, and those candidates that are in the named zone.

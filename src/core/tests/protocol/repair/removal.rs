@@ -7,7 +7,7 @@ use rejoin_core::bucket::Ack;
 use rejoin_core::causality::dot::{Actor, Incarnation};
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
-use rejoin_core::limits::ACTORS_RETIRE_FROM;
+use rejoin_core::limits::{ACTORS_RETIRE_FROM, CLOCK_SKEW_MS_MAX};
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::names::{Key, NodeId, RequestId};
@@ -204,5 +204,44 @@ fn nothing_is_reaped_while_a_node_is_given_up_without_a_majority() {
             .filter(|id| cluster.has(id, &key))
             .count();
         assert_eq!(kept, if is_forced { 3 } else { 0 });
+    }
+}
+
+#[test]
+fn expired_value_is_freed_beside_nodes_given_up_without_a_majority_and_a_renewal_there_survives() {
+    let mut cluster = Cluster::of(&["a", "b", "c", "d"], 1);
+    let key = key("notes", "session");
+    let mut expiring = Object::default();
+    let actor = |number| Actor {
+        incarnation: Incarnation(number),
+        epoch: 1,
+    };
+    let value = Version {
+        expires_at_ms: Some(1),
+        ..Version::value("milk", 0)
+    };
+    expiring.event(actor(1_000), value);
+    cluster.stop(&node("a"));
+    cluster.stop(&node("d"));
+    cluster.is_forced = true;
+    cluster.change(&["b", "c"], &["a", "d"]);
+    cluster.run(CLOCK_SKEW_MS_MAX + 70_000);
+    assert!(cluster.placement.is_settled());
+    for name in ["b", "c"] {
+        arrive(&mut cluster, name, &key, &expiring);
+        assert_eq!(cluster.object(&node(name), &key).values().count(), 1);
+    }
+    for _ in 0..2 {
+        reap(&mut cluster);
+    }
+    let mut renewed = expiring.clone();
+    renewed.discard(&renewed.context());
+    renewed.event(actor(1_001), Version::value("eggs", 0));
+    for name in ["b", "c"] {
+        assert!(cluster.has(&node(name), &key), "the tombstone stays");
+        for (returning, values) in [(&expiring, 0), (&renewed, 1)] {
+            arrive(&mut cluster, name, &key, returning);
+            assert_eq!(cluster.object(&node(name), &key).values().count(), values);
+        }
     }
 }

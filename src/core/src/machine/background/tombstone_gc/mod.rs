@@ -238,7 +238,9 @@ impl TombstoneGc {
             .nodes()
             .iter()
             .any(|node| !cx.can(node, Ability::Upkeep));
-        if is_any_unfit && (census.overdue_at.contains(cx.view.me()) || census.is_cut_short) {
+        // A node that was given up without a majority is as absent as one that is down. A tombstone is safe beside either.
+        let is_any_absent = is_any_unfit || (placement.is_settled() && !placement.may_reap());
+        if is_any_absent && (census.overdue_at.contains(cx.view.me()) || census.is_cut_short) {
             self.begin(cx, partition, ProofStep::Clocks, 0).then_proves = proves;
         } else if let Some(pending) = proves {
             self.begin(cx, partition, ProofStep::Open, pending);
