@@ -82,6 +82,10 @@ impl Reclaimer {
 
 impl Rewrite {
     /// What goes wrong in it makes the next write fail.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "like RocksDB's own threads, it is joined when the database closes"
+    )]
     fn start(database: &Arc<DB>) -> Option<Self> {
         let shared = Arc::clone(database);
         let compact = move || shared.compact_range::<&[u8], &[u8]>(None, None);
