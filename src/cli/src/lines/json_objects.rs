@@ -6,7 +6,7 @@
 //! Invariant: an object inside another that is closed never becomes a record of its own.
 
 use super::json_lines::LineReader;
-use super::json_values::{ScanStep, ValueScan};
+use super::json_values::{ValueScan, ValueScanStep};
 use super::record::{InputRecord, Place, RecordOrigin, Unit};
 use serde::de::IgnoredAny;
 use std::collections::VecDeque;
@@ -15,14 +15,14 @@ use std::io;
 /// An object that stays open for more lines than this is not a line that was cut off.
 const DOUBTFUL_LINES_MAX: usize = 64;
 
-pub struct ObjectReader {
+pub struct JsonObjectReader {
     lines: LineReader,
     bytes_max: usize,
     /// Lines that were read ahead, and belong to no earlier object.
     ahead: VecDeque<InputRecord>,
 }
 
-impl ObjectReader {
+impl JsonObjectReader {
     pub fn new(lines: LineReader, bytes_max: usize) -> Self {
         Self {
             lines,
@@ -59,7 +59,7 @@ impl ObjectReader {
     /// The object that begins with this line, or why it cannot be read. None if the line stands for itself.
     fn join(&mut self, first: &str, place: Place) -> io::Result<Option<Result<String, String>>> {
         let mut scan = ValueScan::new(self.bytes_max);
-        if !matches!(scan_line(&mut scan, first).0, ScanStep::More) {
+        if !matches!(scan_line(&mut scan, first).0, ValueScanStep::More) {
             return Ok(None);
         }
         // The lines so far, while they could still be records of their own.
@@ -74,7 +74,7 @@ impl ObjectReader {
                 break;
             };
             let (step, rest) = scan_line(&mut scan, text);
-            if matches!(step, ScanStep::EndsHere) {
+            if matches!(step, ValueScanStep::EndsHere) {
                 let rest = rest.trim_start().trim_start_matches(',').trim_start();
                 if !rest.is_empty() {
                     self.ahead.push_front(InputRecord {
@@ -93,7 +93,7 @@ impl ObjectReader {
             if let Some(lines) = &mut doubtful {
                 lines.push(line);
             }
-            if !matches!(step, ScanStep::More) {
+            if !matches!(step, ValueScanStep::More) {
                 break;
             }
         }
@@ -110,14 +110,14 @@ impl ObjectReader {
 }
 
 /// Scans a line and its end. Returns the last step, and the text after it.
-fn scan_line<'a>(scan: &mut ValueScan, line: &'a str) -> (ScanStep, &'a str) {
+fn scan_line<'a>(scan: &mut ValueScan, line: &'a str) -> (ValueScanStep, &'a str) {
     for (index, byte) in line.bytes().chain([b'\n']).enumerate() {
         let step = scan.step(byte);
-        if !matches!(step, ScanStep::More) {
+        if !matches!(step, ValueScanStep::More) {
             return (step, line.get(index + 1..).unwrap_or_default());
         }
     }
-    (ScanStep::More, "")
+    (ValueScanStep::More, "")
 }
 
 /// Whether a value may follow this line.

@@ -45,7 +45,7 @@ pub struct ValueScan {
     is_after_space: bool,
 }
 
-pub enum ScanStep {
+pub enum ValueScanStep {
     More,
     EndsBefore,
     EndsHere,
@@ -222,10 +222,10 @@ impl ValueReader {
             let mut end = None;
             for (index, byte) in buffer.iter().enumerate() {
                 end = match scan.step(*byte) {
-                    ScanStep::More => continue,
-                    ScanStep::EndsBefore => Some(index),
-                    ScanStep::EndsHere => Some(index + 1),
-                    ScanStep::OpenString => {
+                    ValueScanStep::More => continue,
+                    ValueScanStep::EndsBefore => Some(index),
+                    ValueScanStep::EndsHere => Some(index + 1),
+                    ValueScanStep::OpenString => {
                         return Err(unreadable(format!(
                             "it is not JSON: a string of record {number} is not closed on its line"
                         )));
@@ -249,9 +249,9 @@ pub fn value_length(text: &[u8]) -> usize {
         .iter()
         .enumerate()
         .find_map(|(index, byte)| match scan.step(*byte) {
-            ScanStep::More => None,
-            ScanStep::EndsBefore | ScanStep::OpenString => Some(index),
-            ScanStep::EndsHere => Some(index + 1),
+            ValueScanStep::More => None,
+            ValueScanStep::EndsBefore | ValueScanStep::OpenString => Some(index),
+            ValueScanStep::EndsHere => Some(index + 1),
         });
     end.unwrap_or(text.len())
 }
@@ -271,20 +271,20 @@ impl ValueScan {
         self.bytes
     }
 
-    pub fn step(&mut self, byte: u8) -> ScanStep {
+    pub fn step(&mut self, byte: u8) -> ValueScanStep {
         if self.is_in_string {
             let is_escaped = std::mem::take(&mut self.is_escaped);
             match byte {
-                b'\n' | b'\r' => return ScanStep::OpenString,
+                b'\n' | b'\r' => return ValueScanStep::OpenString,
                 b'\\' => self.is_escaped = !is_escaped,
                 b'"' => self.is_in_string = is_escaped,
                 _ => {}
             }
         } else if self.depth == 0 && matches!(byte, b',' | b']' | b'}') {
-            return ScanStep::EndsBefore;
+            return ValueScanStep::EndsBefore;
         } else if byte.is_ascii_whitespace() {
             self.is_after_space = true;
-            return ScanStep::More;
+            return ValueScanStep::More;
         } else {
             // `1 2` must not become `12`.
             let is_word = |byte: u8| !b"{}[],:\"".contains(&byte);
@@ -303,9 +303,9 @@ impl ValueScan {
         }
         self.bytes.push(&[byte]);
         if self.depth == 0 && !self.is_in_string && matches!(byte, b'"' | b'}' | b']') {
-            ScanStep::EndsHere
+            ValueScanStep::EndsHere
         } else {
-            ScanStep::More
+            ValueScanStep::More
         }
     }
 }

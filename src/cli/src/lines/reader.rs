@@ -6,7 +6,7 @@ use super::backslashes::unescaped;
 use super::cells::{filled_lines, is_line_end, trimmed};
 use super::header::TableHeader;
 use super::json_lines::LineReader;
-use super::json_objects::ObjectReader;
+use super::json_objects::JsonObjectReader;
 use super::json_values::ValueReader;
 use super::nesting::RecordNesting;
 use super::options::InputOptions;
@@ -22,7 +22,7 @@ const COLUMNS_SHOWN_MAX: usize = 20;
 const SURVEY_BYTES: usize = 4 * VALUE_BYTES_MAX;
 
 pub enum RecordReader {
-    Lines(ObjectReader),
+    Lines(JsonObjectReader),
     /// JSON that a database has escaped once more, as it does any cell.
     EscapedLines(LineReader),
     Values(ValueReader),
@@ -119,7 +119,7 @@ impl RecordReader {
         if options.has_escapes {
             Self::EscapedLines(lines)
         } else {
-            Self::Lines(ObjectReader::new(lines, options.record_bytes_max))
+            Self::Lines(JsonObjectReader::new(lines, options.record_bytes_max))
         }
     }
 

@@ -13,7 +13,7 @@ const PATIENCE: Duration = Duration::from_millis(700);
 const STALLING_BYTES: (u64, u64) = (24 * 1024 * 1024, 64 * 1024 * 1024);
 
 #[derive(Debug)]
-pub struct Backlog {
+pub struct BufferBound {
     pub bytes_max: usize,
     /// The buffer takes no records until the next write begins.
     is_overfull: AtomicBool,
@@ -22,7 +22,7 @@ pub struct Backlog {
     emptied: Condvar,
 }
 
-impl Backlog {
+impl BufferBound {
     pub fn new(may_stall: bool, cache_bytes: u64) -> Self {
         let (least, most) = STALLING_BYTES;
         Self {
@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn writer_is_refused_during_a_stall_and_let_in_after_it() {
-        let backlog = Backlog::new(true, 0);
+        let backlog = BufferBound::new(true, 0);
         backlog.on_waiting(backlog.bytes_max);
         assert!(backlog.await_room());
         backlog.on_waiting(backlog.bytes_max + 1);

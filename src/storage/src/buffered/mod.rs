@@ -27,7 +27,7 @@ use crate::lanes::{Lanes, Share, Total};
 use crate::open::{self, EngineOptions, OpenError, Opened};
 use crate::scrub::Scrubbed;
 use crate::witness::Redundancy;
-use backlog::Backlog;
+use backlog::BufferBound;
 use bytes::Bytes;
 use rejoin_core::replica::layout::partition_prefix;
 use rejoin_core::replica::storage::{
@@ -57,7 +57,7 @@ struct Engine<F: EngineFile> {
     file: F,
     lanes: Lanes<Lane>,
     waiting_bytes: Total,
-    backlog: Backlog,
+    backlog: BufferBound,
     has_deletes: AtomicBool,
     /// Held by who writes to the file; nobody awaits under it.
     turn: Mutex<()>,
@@ -90,7 +90,7 @@ impl<F: EngineFile> BufferedStorage<F> {
             file: settled.database,
             lanes: Lanes::new(options.shards, lane),
             waiting_bytes: Total::default(),
-            backlog: Backlog::new(F::MAY_STALL, options.cache_bytes),
+            backlog: BufferBound::new(F::MAY_STALL, options.cache_bytes),
             has_deletes: AtomicBool::default(),
             turn: Mutex::default(),
             syncer: Syncer::default(),
