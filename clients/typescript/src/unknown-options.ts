@@ -24,7 +24,8 @@ const MEANINGS: [RegExp, ...string[]][] = [
 export function checkOptions(call: string, options: unknown, known: Readonly<Record<string, true>>): void {
   if (options === undefined || options === null) return;
   if (typeof options !== "object") {
-    return warnOnce(call, `the options of ${call} must be an object, not a ${typeof options}`);
+    warnOnce(call, `the options of ${call} must be an object, not a ${typeof options}`);
+    return;
   }
   for (const name in options) {
     if (known[name] === true || (options as Record<string, unknown>)[name] === undefined) continue;
