@@ -42,7 +42,7 @@ func TestAProxyGetsNoLoopbackAndErrorsAndWarningsNameIt(t *testing.T) {
 	proxy, proxied := refusing(t)
 	t.Setenv("HTTPS_PROXY", "http://user:secret@"+proxy)
 	for _, c := range []struct {
-		host, token        string
+		host, token         string
 		isProxied, isWarned bool
 	}{{"127.0.0.1", "token", false, false}, {"0.0.0.0", "", true, false}, {"0.0.0.0", "token", true, true}} {
 		var logged strings.Builder
