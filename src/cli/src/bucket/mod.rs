@@ -70,7 +70,8 @@ async fn create(
     connection: &Connection,
     format: Format,
 ) -> anyhow::Result<()> {
-    let (given, data_type) = (create.properties.clone(), create.data_type.clone());
+    let given = create.properties.clone();
+    let data_type = create.data_type.clone();
     let has_resolver = given.resolver.is_some() || data_type.is_some();
     // Checking a plugin, or installing a shipped one, takes longer than other requests.
     let has_plugin = has_resolver || given.validator.is_some();

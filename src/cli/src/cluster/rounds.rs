@@ -134,9 +134,10 @@ views! {
 
 impl Display for ReapView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let state = match self.is_walking {
-            true => "looking for tombstones",
-            false => "idle",
+        let state = if self.is_walking {
+            "looking for tombstones"
+        } else {
+            "idle"
         };
         let walks = count(self.walks_finished, "round");
         writeln!(f, "{state}; {walks} finished")?;

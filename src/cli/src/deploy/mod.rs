@@ -124,7 +124,8 @@ impl<'a> Deployment<'a> {
         let mut buckets = Vec::new();
         for entry in &self.file.entries {
             let name = &entry.create.bucket;
-            let (keys, connection) = (self.arguments.keys, self.connection);
+            let keys = self.arguments.keys;
+            let connection = self.connection;
             let mut progress = ProgressLine::new(self.format);
             let testing = async {
                 let plan = self.plan_of(entry).await?;
@@ -213,7 +214,8 @@ impl<'a> Deployment<'a> {
                 self.book.push(rule, self.format).await?;
             }
         }
-        let (plan, without) = (self.plan_of(entry).await?, &self.arguments.without);
+        let plan = self.plan_of(entry).await?;
+        let without = &self.arguments.without;
         let step = DeployStep::of(&plan, without);
         step.rehearse(&plan, without, self.connection).await?;
         Ok(step)

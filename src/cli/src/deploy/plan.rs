@@ -138,7 +138,8 @@ impl BucketPlan {
                 field.replace('_', "-")
             ));
         }
-        let (n, nodes) = (self.wanted.n() as usize, means.nodes);
+        let n = self.wanted.n() as usize;
+        let nodes = means.nodes;
         if self.changed.contains(&"n") && n > nodes {
             return refused(format!(
                 "`n` would be {n}, but the cluster has {nodes} nodes"
@@ -233,7 +234,8 @@ fn ask(
         let why = "a bucket with a type always merges on put; remove `merge-on-put`";
         return Err(FailureKind::Refused.error(why));
     }
-    let (params, fuel) = (&entry.params, [given.resolver_fuel, given.validator_fuel]);
+    let params = &entry.params;
+    let fuel = [given.resolver_fuel, given.validator_fuel];
     let has_limits = [
         asked.resolver_limits.is_some(),
         asked.validator_limits.is_some() || given.validator_warns,

@@ -25,9 +25,10 @@ pub fn file_of(book: &RuleBook<'_>) -> String {
             text += &format!("{property} = {value}\n");
         }
     }
-    match text.contains('@') {
-        true => format!("{HEADER}{text}"),
-        false => text.trim_start().to_owned(),
+    if text.contains('@') {
+        format!("{HEADER}{text}")
+    } else {
+        text.trim_start().to_owned()
     }
 }
 

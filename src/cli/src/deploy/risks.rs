@@ -10,7 +10,8 @@ pub fn of(plan: &BucketPlan, means: ClusterMeans) -> Vec<String> {
     let Some(found) = &plan.found else {
         return Vec::new();
     };
-    let (old, new) = (&plan.current, &plan.wanted);
+    let old = &plan.current;
+    let new = &plan.wanted;
     let is_lower = |measure: fn(&proto::Properties) -> u64| measure(new) < measure(old);
     let enforces = |it: &proto::Properties| {
         it.validator.is_some() && it.validator_mode() != proto::ValidatorMode::Warn
