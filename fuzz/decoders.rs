@@ -21,6 +21,7 @@ pub mod lines {
     pub mod fields;
     mod header;
     mod json_lines;
+    mod json_objects;
     mod json_values;
     mod nesting;
     pub mod notes;
@@ -40,6 +41,7 @@ pub mod records {
     pub mod key;
     pub mod line;
     mod number;
+    mod time_form;
 }
 
 #[path = "../src/server/src/gateway"]

@@ -1,7 +1,8 @@
 # Builds and uploads the files of a release for one platform. Another job then checks a copy of them.
 #
 # Invariant: the job that builds restores no cache, and runs nothing from PyPI, npm or conda. It takes crates by their
-# checksums in Cargo.lock, and tools from its image, from Debian's signed archive and from rustup.
+# checksums in Cargo.lock, the libraries of an old glibc by theirs in deploy/sysroot, and tools from its image, from Debian's
+# signed archive, from rustup and from micromamba's own action.
 name: Packages
 on:
   workflow_call:
@@ -20,7 +21,7 @@ jobs:
   build:
     runs-on: ${{ inputs.runner }}
     timeout-minutes: 300
-    # Debian 12 sets the oldest glibc that the packages run on.
+    # The image of the release takes its glibc from Debian 12.
     container: ${{ startsWith(inputs.runner, 'ubuntu') && 'rust:1.95-bookworm' || '' }}
     outputs:
       artifact: ${{ steps.upload.outputs.artifact-id }}
@@ -32,7 +33,11 @@ jobs:
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           apt-get update
-          apt-get install --yes --no-install-recommends ca-certificates dpkg-dev g++ libclang-dev python3
+          apt-get install --yes --no-install-recommends ca-certificates dpkg-dev g++ libclang-dev python3 zstd
+      - if: runner.os == 'Linux'
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - if: runner.os == 'macOS'
         run: rustup toolchain install 1.95 --profile minimal --no-self-update && rustup default 1.95
       - run: deploy/release --tag "$GITHUB_REF_NAME"

@@ -13,7 +13,10 @@ class Rocksdb(ServiceTest):
     def test_the_binary_needs_only_glibc_and_libgcc(self) -> None:
         headers = run("objdump", "--private-headers", installed() / "usr/bin/rejoin")
         libraries = set(re.findall(r"NEEDED\s+(?!ld-)(\S+)\.so", headers))
-        self.assertEqual(libraries - {"libm", "libgcc_s"}, {"libc"})
+        # Before glibc 2.34, these parts of it were libraries of their own.
+        parts = {"libm", "libdl", "libpthread", "librt"}
+        self.assertEqual(libraries - parts, {"libc", "libgcc_s"})
+        self.assertLessEqual(max(map(int, re.findall(r"GLIBC_2\.(\d+)", headers))), 28)
         self.assertNotRegex(headers, "RPATH|RUNPATH")
 
     def test_the_package_runs_it_under_the_filters_of_the_unit(self) -> None:

@@ -21,6 +21,17 @@ class Tags(unittest.TestCase):
         }.items():
             self.assertEqual(PACK["read_platform"](headers).wheel_tag, tag)
 
+    def test_a_release_that_needs_more_than_the_oldest_glibc_fails(self) -> None:
+        for headers in (LINUX, MACOS + " minos 11.0"):
+            PACK["check_floor"](PACK["read_platform"](headers), "fail")
+        for more, needed in {
+            " GLIBC_2.29": "glibc 2.29",
+            " GLIBC_ABI_DT_RELR": "glibc 2.36",
+            " NEEDED libstdc++.so.6": "libraries other than",
+        }.items():
+            with self.assertRaisesRegex(SystemExit, needed):
+                PACK["check_floor"](PACK["read_platform"](LINUX + more), "fail")
+
     def test_a_library_that_macos_lacks_is_refused(self) -> None:
         with self.assertRaisesRegex(SystemExit, "liblzma"):
             PACK["read_platform"](MACOS + " minos 11.0\n name /opt/homebrew/lib/liblzma.5.dylib (offset 24)")
