@@ -5,11 +5,12 @@
 import { observer } from "../rules/rules.js";
 import { supply, undefinedParam, watchAbsent } from "./absent.js";
 import { prepare } from "./environment.js";
+import { checkFit, fitSummary } from "./fit.js";
 import { LOG_WARN, native } from "./native.js";
 import { nearestNumber } from "./numbers.js";
 import { paramWarnings } from "./params.js";
 import { Script, UnfitValue } from "./script.js";
-import { doubtfulTime, mayBeMixed, mixedTimes } from "./times.js";
+import { mayBeMixed, mixedTimes } from "./times.js";
 import { VariantMerge } from "./variants.js";
 import { seesOutcomes } from "./write.js";
 
@@ -31,6 +32,8 @@ const REFUSED = 1;
 const KEEP_SIBLINGS = 3;
 /** Of one merge, so that a large one needs hardly more fuel. */
 const TIME_CHECKS_MAX = 16;
+/** With three bytes for each character, the samples and extras of a plan and its `script-fit` still fit into a description. */
+const DESCRIBED_LENGTH_MAX = 64 * 1024;
 
 /** @type {Script} */
 let script;
@@ -50,6 +53,8 @@ export function install(request) {
   identity = [name, version];
   prepare(plan.domain.inherited);
   script = new Script(file, source, plan.domain);
+  const summary = fitSummary(script, plan.comparisons ?? []);
+  if (summary && planText.length + summary.length <= DESCRIBED_LENGTH_MAX) plan.extras.push(["script-fit", summary]);
   return "{}";
 }
 
@@ -78,7 +83,8 @@ export function checkParams(params) {
 export function resolve(key, siblings, extras, params) {
   try {
     if (extras.upgrade && siblings.length === 1) return [OK, script.upgraded(siblings[0] ?? "", call(key, params)), ""];
-    if (siblings.length === 1) return [OK, checkFit(siblings[0] ?? "", call(key, params)), ""];
+    // A node passes a single sibling to learn whether it could be merged.
+    if (siblings.length === 1) return [OK, checkFit(script, plan.comparisons ?? [], siblings[0] ?? "", call(key, params)), ""];
     logMixedTimes();
     if (extras.edits && script.rule) return [OK, new VariantMerge(script, call(key, params)).run(script.rule, siblings), ""];
     return [OK, script.merge(siblings, call(key, params), extras.ancestor), ""];
@@ -123,15 +129,6 @@ export function apply(key, state, operation, actor, counter, now, params) {
 /** @type {(key: string, state: ArrayBuffer, params: ArrayBuffer) => Answer} */
 export function view(key, state, params) {
   return refusing("application/json", () => script.view(state, call(key, params)));
-}
-
-/**
- * A node passes a single sibling to learn whether it could be merged. The answer is empty, or a warning for its writer.
- * @type {(text: import("./script.js").Json, given: import("./script.js").Call) => string}
- */
-function checkFit(text, given) {
-  const doubt = doubtfulTime(plan.comparisons ?? [], script.fitting(text, given));
-  return doubt ? script.explain(`warning: ${doubt}`) : "";
 }
 
 function logMixedTimes() {

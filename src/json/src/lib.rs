@@ -10,6 +10,7 @@ mod kinds;
 mod parser;
 mod tree;
 
+pub use parser::unquote;
 pub use tree::{DEPTH_MAX, Json, JsonError};
 
 use decimal::Decimal;

@@ -18,6 +18,7 @@ pub mod cases;
 pub mod compiler;
 pub mod engine;
 mod features;
+pub mod fit;
 pub mod fixtures;
 pub mod guest;
 pub mod inspection;

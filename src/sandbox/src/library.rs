@@ -490,6 +490,15 @@ impl Library {
             .is_some_and(|loaded| loaded.admitted.description.script.is_some())
     }
 
+    /// Whether the plugin is a script that may have a warning for this value. False for a plugin that is not loaded.
+    pub fn may_misfit(&self, digest: Digest, value: &[u8]) -> bool {
+        self.loaded(digest).is_some_and(|loaded| {
+            let description = &loaded.admitted.description;
+            description.script.is_some()
+                && !(description.script_fit.as_ref()).is_some_and(|test| test.passes(value))
+        })
+    }
+
     /// Whether its bytes are on the disk, as far as anybody has looked.
     pub fn contains(&self, digest: Digest) -> bool {
         self.plugin_store.contains(digest) && !self.is_damaged(digest)

@@ -11,6 +11,7 @@ mod compiling;
 mod data_types;
 mod determinism;
 mod editing;
+mod fitting;
 mod generated;
 mod inline;
 mod isolation;

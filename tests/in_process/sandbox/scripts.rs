@@ -23,14 +23,14 @@ export function merge(a, b) {
 }
 "#;
 
-struct Loaded {
-    library: Arc<Library>,
-    admitted: Admitted,
+pub struct Loaded {
+    pub library: Arc<Library>,
+    pub admitted: Admitted,
     _folder: tempfile::TempDir,
 }
 
 impl Loaded {
-    async fn new(source: &str) -> Self {
+    pub async fn new(source: &str) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         let library = open(folder.path(), script_settings());
         let admitted = library.admit(pack(source).expect("it is packed")).await;
@@ -41,20 +41,21 @@ impl Loaded {
         }
     }
 
-    fn answer(&self, values: &[&[u8]]) -> Answer {
+    pub fn ask(&self, ask: Ask) -> Answer {
         let mut binding = Binding::new(self.admitted.digest);
         binding.limits.wall_ms = GUEST_WALL_MS_MAX;
-        let siblings = values.iter().map(|value| Version::value(value.to_vec(), 1));
         let question = Question {
             key: Key::new(BucketName::new("b").expect("a name"), "k".into()).expect("a key"),
             binding,
-            ask: Ask::Resolve(
-                Vec::from_iter(siblings)
-                    .try_into()
-                    .expect("several siblings"),
-            ),
+            ask,
         };
         self.library.answer(&question).answer
+    }
+
+    fn answer(&self, values: &[&[u8]]) -> Answer {
+        let siblings = values.iter().map(|value| Version::value(value.to_vec(), 1));
+        let siblings = Vec::from_iter(siblings).try_into();
+        self.ask(Ask::Resolve(siblings.expect("several siblings")))
     }
 
     /// The merged value, or why the siblings are kept.

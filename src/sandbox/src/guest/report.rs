@@ -7,6 +7,7 @@
 use super::declared_limits::DeclaredLimits;
 use super::host::GuestLog;
 use super::wit_types::{DescriptionTaken, LawsTaken, SampleTaken};
+use crate::fit::FitTest;
 use bytes::Bytes;
 use rejoin_core::bucket::ValidatorSight;
 use rejoin_core::causality::version::Version;
@@ -113,6 +114,8 @@ pub struct Description {
     pub script_sizes: Option<Vec<usize>>,
     /// From a script's extra `script-upgrade`: whether values pass through its `upgrade`. Scripts of 0.4.0 lack it.
     pub script_upgrades: Option<bool>,
+    /// From a script's extra `script-fit`. Scripts of 0.4.0 lack it, and so do those with `upgrade`.
+    pub script_fit: Option<FitTest>,
     /// From a script's extras `fixture`: its cases, each as the JSON of a fixture.
     pub fixtures: Vec<String>,
     /// From a script's extras `warning`.
@@ -196,6 +199,7 @@ impl From<DescriptionTaken> for Description {
             script_upgrades: script_texts("script-upgrade")
                 .next()
                 .map(|text| text == "yes"),
+            script_fit: script_texts("script-fit").find_map(|summary| FitTest::parse(&summary)),
             layout: extra("fields").map(Layout::parse),
             fixtures: script_texts("fixture").collect(),
             warnings: script_texts("warning")

@@ -41,6 +41,7 @@ pub(super) static RUNTIME: &[RuntimeModule] = modules![
     "runtime/script.js",
 ];
 pub(super) static PLUGIN: &[RuntimeModule] = modules![
+    "runtime/fit.js",
     "runtime/params.js",
     "runtime/variants.js",
     "runtime/plugin.js"

@@ -15,7 +15,8 @@ use std::time::{Duration, Instant};
 pub struct FitCheck(Box<Question>);
 
 impl FitCheck {
-    /// `None` unless a script resolves the bucket, and may be called. A typed bucket refuses a state that does not fit.
+    /// `None` unless a script resolves the bucket, may be called, and may have a warning. A typed bucket refuses a state that
+    /// does not fit.
     pub fn new(host: &PluginHost, request: &PutRequest) -> Option<Self> {
         let snapshot = host.node.membership.peek();
         let catalog = &snapshot.catalog;
@@ -25,7 +26,7 @@ impl FitCheck {
         if bucket.has_one_state()
             || bucket.activation.is_paused
             || value.len() > FIT_CHECK_BYTES_MAX
-            || !host.plugins.is_script(resolver.digest)
+            || !host.plugins.library().may_misfit(resolver.digest, value)
             || catalog
                 .incident(resolver.digest, IncidentScope::Quarantine)
                 .is_some()

@@ -1,0 +1,53 @@
+//! Tells without calling a script that it could merge a value. `plugins/script/runtime/fit.js` has the script's own check, and
+//! writes the summary that this one follows.
+//!
+//! Invariant: a value passes only if the script has no warning for it. The script is asked about all others, so any doubt may
+//! count as a failure here.
+
+mod rule;
+mod scalar;
+mod shape;
+mod times;
+mod timestamp;
+
+use rejoin_json::Json;
+use rule::FitRule;
+use serde::Deserialize;
+use shape::FitShape;
+use times::ComparedTimes;
+
+/// From a script's extra `script-fit`.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct FitTest {
+    shape: FitShape,
+    /// If `merge` is a rule of the module "rejoin". Any other `merge` is not called for one value.
+    rule: Option<FitRule>,
+    times: Vec<ComparedTimes>,
+    /// The members of all objects that the script uses, and that no value may name.
+    clashes: Vec<String>,
+}
+
+impl FitTest {
+    /// None also for the summary of a later release that tests more.
+    pub fn parse(summary: &str) -> Option<Self> {
+        serde_json::from_str(summary).ok()
+    }
+
+    pub fn passes(&self, value: &[u8]) -> bool {
+        Json::parse(value).is_ok_and(|value| {
+            self.shape.admits(&value)
+                && self.rule.as_ref().is_none_or(|rule| rule.takes(&value))
+                && self.times.iter().all(|times| times.are_sound(&value))
+                && value.rounded_number().is_none()
+                && !self.may_clash(&value)
+        })
+    }
+
+    fn may_clash(&self, value: &Json) -> bool {
+        !self.clashes.is_empty() && {
+            let text = value.canonical();
+            self.clashes.iter().any(|name| text.contains(name))
+        }
+    }
+}

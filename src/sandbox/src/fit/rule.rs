@@ -1,0 +1,81 @@
+//! Whether a rule of `plugins/script/rules/rules.js` merges a value with itself.
+
+use super::scalar::{Scalar, digits, part};
+use super::timestamp::{IsoTime, ticks_per_second};
+use rejoin_json::Json;
+use serde::Deserialize;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(tag = "kind", rename_all = "camelCase", deny_unknown_fields)]
+pub enum FitRule {
+    Extreme,
+    Time,
+    Steps {
+        steps: Vec<Value>,
+    },
+    Union,
+    Newest {
+        field: String,
+    },
+    Same,
+    Edited,
+    Record {
+        fields: BTreeMap<String, Self>,
+        inner: Box<Self>,
+    },
+    ById {
+        field: String,
+        inner: Box<Self>,
+    },
+    /// A function of the user's.
+    Own,
+}
+
+impl FitRule {
+    pub fn takes(&self, value: &Json) -> bool {
+        match (self, value) {
+            (_, Json::Scalar("null"))
+            | (Self::Same | Self::Edited, _)
+            | (Self::Extreme, Json::Scalar(_))
+            | (Self::Union, Json::Array(_)) => true,
+            (Self::Time, _) => Scalar::of(value).is_some_and(|time| is_time(&time)),
+            (Self::Steps { steps }, _) => Scalar::of(value)
+                .is_some_and(|scalar| steps.iter().any(|step| is_step(step, &scalar))),
+            (Self::Newest { field }, _) => match part(value, field).and_then(Scalar::of) {
+                Some(Scalar::Number(_) | Scalar::BigInt(_)) => true,
+                Some(text @ Scalar::Text(_)) => is_time(&text),
+                _ => false,
+            },
+            (Self::Record { fields, inner }, Json::Object(given)) => (given.iter())
+                .all(|(name, field)| fields.get(&**name).unwrap_or(inner).takes(field)),
+            (Self::ById { field, inner }, Json::Array(items)) => {
+                let mut ids = BTreeSet::new();
+                items.iter().all(|item| {
+                    let id = part(item, field).filter(|id| !matches!(id, Json::Scalar("null")));
+                    id.is_some_and(|id| ids.insert(id.canonical())) && inner.takes(item)
+                })
+            }
+            _ => false,
+        }
+    }
+}
+
+fn is_time(scalar: &Scalar) -> bool {
+    match scalar {
+        Scalar::Number(time) | Scalar::BigInt(time) => ticks_per_second(*time).is_some(),
+        Scalar::Text(text) => digits(text).is_some() || IsoTime::parse(text).is_some(),
+        Scalar::Null | Scalar::Boolean(_) => false,
+    }
+}
+
+fn is_step(step: &Value, scalar: &Scalar) -> bool {
+    match scalar {
+        Scalar::Boolean(given) => step.as_bool() == Some(*given),
+        // `serde_json` may read the last digit of a fraction differently.
+        Scalar::Number(given) => step.as_i64().is_some_and(|step| step as f64 == *given),
+        Scalar::Text(given) => step.as_str() == Some(given),
+        Scalar::Null | Scalar::BigInt(_) => false,
+    }
+}
