@@ -100,6 +100,43 @@ async fn versions(node: &Node) -> BTreeSet<String> {
 }
 
 #[tokio::test]
+async fn a_new_rule_says_if_the_earlier_ones_choices_between_edits_stay() {
+    let harness = Harness::of(1).await;
+    let project = Project::new(harness.cluster.url(0));
+    let rule = |name: &str| {
+        format!("import {{ each, {name} }} from 'rejoin';\nexport const merge = each({name});")
+    };
+    project.write(
+        "any.js",
+        "export const validates = 'stored';\nexport function validate() {}",
+    );
+    project.write("min.js", rule("min"));
+    project.write("max.js", rule("max"));
+    for file in ["any.js", "min.js", "max.js"] {
+        project.run(0, &format!("plugin push {file}")).await;
+    }
+    for (bucket, validator) in [("open", ""), ("guarded", "--validator any")] {
+        let options = format!("--n 1 --r 1 --w 1 --edits --resolver min {validator}");
+        project
+            .run(0, &format!("bucket create {bucket} {options}"))
+            .await;
+        let activation = format!("plugin activate {bucket} max");
+        for line in [
+            activation,
+            format!("plugin rollback {bucket} --role resolver"),
+        ] {
+            let said = project.run(0, &line).await.errors;
+            assert_eq!(
+                said.contains("rejoin explain"),
+                bucket == "guarded",
+                "{line}: {said}"
+            );
+        }
+    }
+    harness.end().await;
+}
+
+#[tokio::test]
 async fn a_changed_rule_stops_at_its_findings_and_a_revert_returns_to_its_version() {
     let mut harness = Harness::of(3).await;
     harness.all_agree().await;

@@ -99,6 +99,16 @@ impl BindingChecks<'_> {
     ) -> Vec<String> {
         let catalog = self.node.membership.catalog();
         let mut warnings = list_warnings(before, after);
+        if before.edits.is_some()
+            && catalog.validator_sight(before) >= ValidatorSight::Writes
+            && let Some((old, new)) = before.policy.resolver().zip(after.policy.resolver())
+            && (old.digest != new.digest || old.params != new.params)
+        {
+            warnings.push(format!(
+                "what {} chose between concurrent values stays, because the validator sees whole writes and each save stores only what it has judged; to correct a document, find the other value with `rejoin explain {bucket} KEY`, and save it again",
+                self.label(old.digest)
+            ));
+        }
         if let (Some(old), Some(new)) = (&before.validator, &after.validator) {
             let earlier = self.label(old.digest);
             let plugin = self.label(new.digest);

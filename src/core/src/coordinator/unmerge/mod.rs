@@ -14,7 +14,7 @@ use crate::names::Key;
 use doubt::Doubt;
 
 /// Why a bucket that merges edits refuses it.
-pub const NO_UNMERGE_OF_EDITS: &str = "a bucket that merges edits has no `unmerge`: each get applies the current rule to the concurrent values, so `rejoin plugin rollback` is the undo";
+pub const NO_UNMERGE_OF_EDITS: &str = "a bucket that merges edits has no `unmerge`: each get applies the current rule to the concurrent values, so `rejoin plugin rollback` is the undo, unless a validator sees whole writes; then each save has stored what the rule chose, and `rejoin explain` shows the values that it dropped";
 
 /// A key in which bad merges are to be undone.
 #[derive(Debug, Clone, PartialEq, Eq)]
