@@ -22,6 +22,16 @@ pub struct JsonObjectReader {
     ahead: VecDeque<InputRecord>,
 }
 
+/// Follows the brackets of an object, also through what JSON does not allow.
+struct OpenObject {
+    scan: ValueScan,
+    /// Why it is no record, even if it is closed.
+    flaw: Option<&'static str>,
+    is_in_comment: bool,
+    /// Whether the last line ended where a value may follow.
+    takes_value: bool,
+}
+
 impl JsonObjectReader {
     pub fn new(lines: LineReader, bytes_max: usize) -> Self {
         Self {
@@ -36,7 +46,7 @@ impl JsonObjectReader {
             return Ok(None);
         };
         if let Ok(line) = &record.text
-            && line.starts_with('{')
+            && line.contains('{')
             && serde_json::from_str::<IgnoredAny>(line).is_err()
             && let Some(joined) = self.join(line, record.place)?
         {
@@ -58,23 +68,21 @@ impl JsonObjectReader {
 
     /// The object that begins with this line, or why it cannot be read. None if the line stands for itself.
     fn join(&mut self, first: &str, place: Place) -> io::Result<Option<Result<String, String>>> {
-        let mut scan = ValueScan::new(self.bytes_max);
-        if !matches!(scan_line(&mut scan, first).0, ValueScanStep::More) {
+        let Some(mut object) = OpenObject::left_by(first, self.bytes_max) else {
             return Ok(None);
-        }
+        };
         // The lines so far, while they could still be records of their own.
         let mut doubtful = Some(Vec::new());
         let mut bytes = 0;
         let mut last = place;
-        let mut may_nest = takes_value(first);
         while let Some(line) = self.next_line()? {
             let text = line.text.as_deref().ok();
-            let Some(text) = text.filter(|text| may_nest || !text.starts_with('{')) else {
+            let Some(text) = text.filter(|text| object.takes_value || !text.starts_with('{'))
+            else {
                 self.ahead.push_front(line);
                 break;
             };
-            let (step, rest) = scan_line(&mut scan, text);
-            if matches!(step, ValueScanStep::EndsHere) {
+            if let Some(rest) = object.scan_line(text) {
                 let rest = rest.trim_start().trim_start_matches(',').trim_start();
                 if !rest.is_empty() {
                     self.ahead.push_front(InputRecord {
@@ -83,18 +91,20 @@ impl JsonObjectReader {
                         text: Ok(rest.to_owned()),
                     });
                 }
-                return Ok(Some(scan.into_bytes().into_text(Unit::Record)));
+                return Ok(Some(match object.flaw {
+                    None => object.scan.into_bytes().into_text(Unit::Record),
+                    Some(flaw) => Err(format!(
+                        "not a JSON object: it goes on to {}, and {flaw}",
+                        line.place
+                    )),
+                }));
             }
             last = line.place;
-            may_nest = takes_value(text);
             bytes += text.len();
             let is_certain = is_inner(text) || bytes > self.bytes_max;
             doubtful = doubtful.filter(|lines| !is_certain && lines.len() < DOUBTFUL_LINES_MAX);
             if let Some(lines) = &mut doubtful {
                 lines.push(line);
-            }
-            if !matches!(step, ValueScanStep::More) {
-                break;
             }
         }
         let Some(lines) = doubtful else {
@@ -109,20 +119,66 @@ impl JsonObjectReader {
     }
 }
 
-/// Scans a line and its end. Returns the last step, and the text after it.
-fn scan_line<'a>(scan: &mut ValueScan, line: &'a str) -> (ValueScanStep, &'a str) {
-    for (index, byte) in line.bytes().chain([b'\n']).enumerate() {
-        let step = scan.step(byte);
-        if !matches!(step, ValueScanStep::More) {
-            return (step, line.get(index + 1..).unwrap_or_default());
+impl OpenObject {
+    /// The object that is still open at the end of this line, if any.
+    fn left_by(line: &str, bytes_max: usize) -> Option<Self> {
+        let mut rest = line;
+        loop {
+            rest = &rest[rest.find('{')?..];
+            let mut object = Self {
+                scan: ValueScan::new(bytes_max),
+                flaw: (rest.len() < line.len()).then_some("does not begin its line"),
+                is_in_comment: false,
+                takes_value: false,
+            };
+            match object.scan_line(rest) {
+                Some(after) => rest = after,
+                None => return Some(object),
+            }
         }
     }
-    (ValueScanStep::More, "")
-}
 
-/// Whether a value may follow this line.
-fn takes_value(line: &str) -> bool {
-    line.ends_with([':', '[', ','])
+    /// Scans a line and its end. If the object ends there, returns the text after it.
+    fn scan_line<'a>(&mut self, line: &'a str) -> Option<&'a str> {
+        let mut rest = line.as_bytes();
+        let mut is_after_word = false;
+        while let [byte, after @ ..] = rest {
+            let may_begin_comment = !self.scan.is_in_string() && !is_after_word;
+            rest = match rest {
+                [b'*', b'/', after @ ..] if self.is_in_comment => {
+                    self.is_in_comment = false;
+                    after
+                }
+                _ if self.is_in_comment => after,
+                [b'/', b'*', after @ ..] if may_begin_comment => {
+                    self.flaw = Some("has a comment");
+                    self.is_in_comment = true;
+                    after
+                }
+                [b'/', b'/', ..] | [b'#', ..] if may_begin_comment => {
+                    self.flaw = Some("has a comment");
+                    &[]
+                }
+                _ => {
+                    if matches!(self.scan.step(*byte), ValueScanStep::EndsHere) {
+                        return Some(&line[line.len() - after.len()..]);
+                    }
+                    if !byte.is_ascii_whitespace() {
+                        self.takes_value = b":[,".contains(byte) && !self.scan.is_in_string();
+                    }
+                    // As in `'http://` or `'#`, which are no comments.
+                    is_after_word = byte.is_ascii_alphabetic()
+                        || *byte == b'\''
+                        || (is_after_word && b":/".contains(byte));
+                    after
+                }
+            };
+        }
+        if matches!(self.scan.step(b'\n'), ValueScanStep::OpenString) {
+            self.flaw = Some("has a line break in a string");
+        }
+        None
+    }
 }
 
 /// Whether a line begins with a field or ends with an element, as no line of JSON Lines does.

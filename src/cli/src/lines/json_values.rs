@@ -271,6 +271,10 @@ impl ValueScan {
         self.bytes
     }
 
+    pub fn is_in_string(&self) -> bool {
+        self.is_in_string
+    }
+
     pub fn step(&mut self, byte: u8) -> ValueScanStep {
         if self.is_in_string {
             let is_escaped = std::mem::take(&mut self.is_escaped);

@@ -473,6 +473,11 @@ fn an_object_inside_one_that_spans_lines_is_no_record() {
         // It is not valid, or not closed.
         ("", "{\"id\":1,\"v\":\n{\"id\":9,\"v\":9}\n,}\n{\"id\":2,\"v\":2}", "!|2=2", "not a JSON object"),
         ("", "{\"id\":1,\n\"v\":\n{\"id\":9,\"v\":9}\n{\"id\":2,\"v\":2}", "!|2=2", "goes on to line 3"),
+        ("", "{\"id\":0} {\"id\":1,\"v\":\n{\"id\":9,\"v\":9}\n}\n{\"id\":2,\"v\":2}", "!|2=2", "does not begin its line"),
+        ("", "{\"id\":0,\"v\":0}\nx = {\"id\":1,\"v\":\n{\"id\":9,\"v\":9}\n}", "0=0|!", "does not begin its line"),
+        ("", "{\"id\":1,\"v\": // 5\" }\n{\"id\":9,\"v\":9}\n}\n{\"id\":2,\"v\":2}", "!|2=2", "has a comment"),
+        ("", "{\"id\":1,\"v\":\n# a\n/* b\n} */\n{\"id\":9,\"v\":9}\n}\n{\"id\":2,\"v\":2}", "!|2=2", "has a comment"),
+        ("", "{\"id\":1,\"s\":\"a\nb\",\"v\":\n{\"id\":9,\"v\":9}\n}\n{\"id\":2,\"v\":2}", "!|2=2", "a line break in a string"),
     ];
     check(None, ID_AND_V, &cases);
     let export = "{\"key\":\"a\",\"value\":\n{\"key\":\"b\",\"value\":1}\n}";
