@@ -64,13 +64,16 @@ pub struct TooFewDescriptors {
 }
 
 impl ListenerSlots {
-    /// Divides among the listeners the file descriptors that the node does not need itself.
+    /// Divides among the listeners the file descriptors that the node does not need itself. `for_engine` of the `limit` are its
+    /// storage engine's.
     pub fn within(
-        descriptors: usize,
+        limit: usize,
+        for_engine: usize,
         client_connections: usize,
     ) -> Result<Self, TooFewDescriptors> {
+        let descriptors = limit - for_engine;
         if descriptors < DESCRIPTORS_MIN {
-            return Err(TooFewDescriptors { found: descriptors });
+            return Err(TooFewDescriptors { found: limit });
         }
         let peers = SlotBounds {
             known: PEER_CONNECTIONS_FIRST,
@@ -87,8 +90,8 @@ impl ListenerSlots {
         let part = whole.min(descriptors - DESCRIPTORS_RESERVED);
         if part < whole || clients.known < client_connections {
             tracing::warn!(
-                descriptors,
-                wanted = descriptors_wanted(client_connections),
+                limit,
+                wanted = descriptors_wanted(client_connections) + for_engine,
                 connections = part,
                 "the open file limit is low, so the node accepts fewer connections"
             );
@@ -417,7 +420,7 @@ mod tests {
 
     #[test]
     fn burst_uses_the_free_slots_of_a_raised_limit_and_ends_no_known_connection() {
-        let slots = ListenerSlots::within(usize::MAX, 4_000)
+        let slots = ListenerSlots::within(usize::MAX, 0, 4_000)
             .expect("enough")
             .clients;
         let burst: Vec<_> = (0..3_000)
@@ -436,10 +439,10 @@ mod tests {
 
     #[test]
     fn few_descriptors_make_few_slots_and_leave_the_node_its_own() {
-        let refused = ListenerSlots::within(DESCRIPTORS_MIN - 1, 1).expect_err("too few");
+        let refused = ListenerSlots::within(DESCRIPTORS_MIN - 1, 0, 1).expect_err("too few");
         assert!(refused.to_string().contains("ulimit -n"));
         for descriptors in [DESCRIPTORS_MIN, 1_024, 4_096, usize::MAX] {
-            let slots = ListenerSlots::within(descriptors, 100_000).expect("enough");
+            let slots = ListenerSlots::within(descriptors, 0, 100_000).expect("enough");
             let (clients, peers) = (slots.clients.bounds, slots.peers.bounds);
             assert!(clients.all() + peers.all() <= descriptors - DESCRIPTORS_RESERVED);
             assert!(clients.new > 4 && clients.known >= clients.new && peers.known > 4);
@@ -449,10 +452,10 @@ mod tests {
     #[test]
     fn every_member_of_the_largest_cluster_has_a_slot_and_takes_none_from_clients() {
         let wanted = descriptors_wanted(5_000);
-        let slots = ListenerSlots::within(wanted, 5_000).expect("enough");
+        let slots = ListenerSlots::within(wanted, 0, 5_000).expect("enough");
         assert_eq!(slots.clients.bounds.known, 5_000);
         assert!(slots.peers.bounds.known >= rejoin_core::limits::MEMBERS_MAX);
-        let slots = ListenerSlots::within(2_048, CLIENT_CONNECTIONS_DEFAULT).expect("enough");
+        let slots = ListenerSlots::within(2_048, 0, CLIENT_CONNECTIONS_DEFAULT).expect("enough");
         assert_eq!(slots.clients.bounds.known, CLIENT_CONNECTIONS_DEFAULT);
     }
 }

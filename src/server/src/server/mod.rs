@@ -123,8 +123,8 @@ impl Services {
             StorageEngine::Rocksdb => engine_descriptors(config.client_connections),
             _ => 0,
         };
-        let descriptors = raise_limit(descriptors_wanted(config.client_connections)) - for_engine;
-        let slots = ListenerSlots::within(descriptors, config.client_connections)?;
+        let limit = raise_limit(descriptors_wanted(config.client_connections));
+        let slots = ListenerSlots::within(limit, for_engine, config.client_connections)?;
         let clock = Clock::start(config.clock_offset_ms);
         let (failing, failed) = watch::channel(None);
         let telling = failing.clone();
