@@ -2,7 +2,9 @@
 //!
 //! Invariant: a key in a damaged block is never reported as absent.
 
-use super::harness::{Harness, Node, converged, error_info, getting, putting, texts, until};
+use super::harness::{
+    Harness, Node, converged, error_info, getting, putting, rejoin_binary, texts, until,
+};
 use crate::faulty_disk::{FaultyDisk, Field};
 use futures_util::future::try_join_all;
 use rand::SeedableRng as _;
@@ -154,6 +156,72 @@ async fn an_only_copy_on_rocksdb_with_an_unreadable_sector_gives_a_backup_of_the
         back_up_the_rest(&harness, round).await;
     }
     harness.end().await;
+}
+
+/// Makes a sector of the largest such file unreadable, so many bytes before its end.
+fn strike_file(disk: &FaultyDisk, data: &Path, kind: &str, before_end: u64) {
+    let paths = paths_with(&data.join("rocksdb"), kind);
+    let lengths = paths.iter().map(|it| it.metadata().expect("a file").len());
+    let offset = lengths.max().expect("there is one") - before_end;
+    disk.strike(0, Field::BadOffset, offset);
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn a_sector_that_a_start_of_rocksdb_cannot_read_counts_as_damage() {
+    for (kind, before_end) in [(".log", 500_000), (".sst", 8), (".sst", 2_000)] {
+        let disk = FaultyDisk::build();
+        let settings = disk.settings(&[("REJOIN_PARTITIONS", "16")]);
+        let mut harness = Harness::with_settings(StorageEngine::Rocksdb, 1, 0, &settings).await;
+        let data = harness.cluster.folder(0);
+        fill(&harness, "notes", KEYS).await;
+        if kind == ".sst" {
+            assert!(harness.cluster.stop_node(0).await.expect("it stops"));
+            harness.restart(0).await; // This turns the log into a table.
+        }
+        assert!(harness.cluster.stop_node(0).await.expect("it stops"));
+        let run = |command: &str| {
+            let output = std::process::Command::new(rejoin_binary())
+                .args(["storage", command, "--data"])
+                .arg(&data)
+                .envs(settings.iter().copied())
+                .output()
+                .expect("it runs");
+            let text = [output.stdout, output.stderr].concat();
+            String::from_utf8_lossy(&text).into_owned()
+        };
+
+        // Nothing is given up without a person, so the data is still there when the error has passed.
+        strike_file(&disk, &data, kind, before_end);
+        let refusal = run("compact");
+        let is_explained = ["cannot read a sector", kind, "accept-rollback"]
+            .iter()
+            .all(|part| refusal.contains(part));
+        assert!(is_explained, "{refusal}");
+        assert_eq!(refusal.contains("start empty"), kind == ".sst", "{refusal}");
+        assert!(paths_with(&data, "quarantine-").is_empty());
+
+        // A disk that reads nothing has no bad sector.
+        disk.strike(0, Field::FailsReads, 1);
+        let failure = run("accept-rollback");
+        assert!(failure.contains("check permissions"), "{failure}");
+        disk.heal();
+
+        let accepted = run("accept-rollback");
+        disk.strike(0, Field::BadOffset, 0);
+        let outcome = if kind == ".sst" { "empty" } else { "as it is" };
+        assert!(accepted.contains(outcome), "{accepted}");
+        harness.restart(0).await;
+        if kind == ".log" {
+            let found = harness.node(0).await;
+            until("it has the first key", async || {
+                let reply = found.try_get(getting("notes", "0")).await;
+                reply.is_ok_and(|reply| texts(&reply) == [VALUE.as_str()])
+            })
+            .await;
+        }
+        harness.end().await;
+    }
 }
 
 #[tokio::test]

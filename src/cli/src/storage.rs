@@ -10,7 +10,7 @@ use rejoin_storage::accept::{Acceptance, accept_rollback};
 use rejoin_storage::compact::{Compaction, compact};
 use rejoin_storage::convert::{ConversionProgress, ItemCount, convert};
 use rejoin_storage::marker::EngineName;
-use rejoin_storage::open::{EngineOptions, History};
+use rejoin_storage::open::{EngineOptions, History, is_starting_engine};
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -19,6 +19,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 const REPORT_ITEMS: u64 = 1024;
 
 pub fn run(command: StorageCommand, format: Format) -> anyhow::Result<()> {
+    let show_panic = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        if !is_starting_engine() {
+            show_panic(panic);
+        }
+    }));
     match command {
         StorageCommand::Convert { data, to } => run_convert(&data, to, format),
         StorageCommand::Compact { data } => run_compact(&data, format),

@@ -9,6 +9,7 @@ use crate::redb_engine::RedbStorage;
 use crate::rocksdb_engine::RocksdbStorage;
 use crate::scrub::Scrubbed;
 use crate::sled_engine::SledStorage;
+use crate::space::{Space, Watermark};
 use bytes::Bytes;
 use rejoin_core::replica::layout::behind;
 use rejoin_core::replica::storage::{Item, KeyOrder, ReadLimit, Storage, StorageError};
@@ -95,6 +96,16 @@ impl AnyEngine {
 
     pub fn check(&self) -> Result<(), StorageError> {
         each!(self, engine => engine.check())
+    }
+
+    /// What this much space allows, given what the engine can reuse and what it needed at the last [`Self::check`].
+    pub fn watermark(&self, space: Space) -> Watermark {
+        let watermark = space.watermark(self.guard().reusable_bytes());
+        #[cfg(feature = "rocksdb")]
+        if matches!(self, Self::Rocksdb(engine) if engine.needs_free_space()) {
+            return watermark.max(Watermark::Full);
+        }
+        watermark
     }
 
     pub fn health(&self) -> EngineHealth {

@@ -11,7 +11,7 @@ use crate::marker::EngineName;
 use crate::open::{EngineOptions, OnLoss, OpenError};
 use crate::redb_engine::RedbStorage;
 use crate::sled_engine::SledStorage;
-use crate::space::{CRITICAL_BYTES, Space, allocated_bytes};
+use crate::space::{CRITICAL_BYTES, Space, allocated_bytes, mib};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use std::path::Path;
 
@@ -46,8 +46,14 @@ pub fn compact(
     } else {
         2 * CRITICAL_BYTES
     };
-    if Space::of(data).is_ok_and(|space| space.free < needed) {
-        return Err(ConvertError::NoRoom);
+    if let Ok(space) = Space::of(data)
+        && space.free < needed
+    {
+        return Err(ConvertError::NoRoom(format!(
+            "compacting it needs at least {} MiB, so free {} MiB or more",
+            mib(needed),
+            mib(needed - space.free)
+        )));
     }
     match engine {
         EngineName::Redb => RedbStorage::compact(data, &options).map_err(no_room)?,
@@ -74,7 +80,7 @@ pub fn compact(
 
 fn no_room(error: OpenError) -> ConvertError {
     match error {
-        OpenError::Full { .. } => ConvertError::NoRoom,
+        OpenError::Full { reason, .. } => ConvertError::NoRoom(reason),
         error => error.into(),
     }
 }

@@ -10,7 +10,7 @@ use crate::any_engine::AnyEngine;
 use crate::folder::{self, FolderError, move_durably, remove};
 use crate::marker::{EngineName, Marker, ParsedMarker};
 use crate::open::{EngineOptions, OnLoss, OpenError};
-use crate::space::{CRITICAL_BYTES, Space};
+use crate::space::{CRITICAL_BYTES, Space, mib};
 use crate::witness;
 use bytes::Bytes;
 use rejoin_core::replica::layout::is_checkpoint_item;
@@ -23,6 +23,8 @@ use std::path::{Path, PathBuf};
 pub(crate) const SCRATCH: &str = "converting";
 /// Bytes copied between two syncs, which bounds what the engine holds in memory.
 pub(crate) const SYNC_BYTES: u64 = 8 * 1024 * 1024;
+/// What a copy leaves free.
+const COPY_BYTES: u64 = CRITICAL_BYTES + 2 * SYNC_BYTES;
 
 /// An amount of items.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -52,10 +54,8 @@ pub enum ConvertError {
     Damaged(usize),
     #[error("the copy differs from the original after {0} items; check the disk and the memory")]
     Differs(u64),
-    #[error(
-        "there is too little free space, and the database has all its data; a copy needs 32 MiB and about twice the size of the live data, compacting RocksDB up to the size of the live data, and compacting redb 1 MiB"
-    )]
-    NoRoom,
+    #[error("there is too little free space, and the database has all its data: {0}")]
+    NoRoom(String),
     #[error("a node has used the folder meanwhile; keep it stopped, and convert again")]
     Used,
     #[error(
@@ -161,8 +161,15 @@ pub(crate) fn copy_verified(
         if count.bytes - synced >= SYNC_BYTES {
             copy.storage_mut().sync()?;
             synced = count.bytes;
-            if Space::of(scratch).is_ok_and(|space| space.free < CRITICAL_BYTES + 2 * SYNC_BYTES) {
-                return Err(ConvertError::NoRoom);
+            if Space::of(scratch).is_ok_and(|space| space.free < COPY_BYTES) {
+                let live = items()
+                    .flatten()
+                    .map(|(key, value)| key.len() + value.len());
+                let needed = COPY_BYTES + 2 * live.sum::<usize>() as u64;
+                return Err(ConvertError::NoRoom(format!(
+                    "a copy of it needs about {} MiB",
+                    mib(needed)
+                )));
             }
             progress(ConversionProgress::Copied(count));
         }

@@ -21,7 +21,7 @@ pub enum Fault {
     System(String),
     /// The database contradicts itself; it must not be opened again.
     Broken(String),
-    /// It has a hole. It opens, as an earlier state, only if that loss is accepted.
+    /// It has a hole. It is opened only if that loss is accepted, and may then turn out to be broken.
     Incomplete(String),
     /// One block is damaged, and the engine vouches for the others.
     Unreadable(String),

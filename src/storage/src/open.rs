@@ -24,6 +24,7 @@ use rejoin_core::limits::transport::CLIENT_CONNECTIONS_DEFAULT;
 use rejoin_core::replica::storage::StorageError;
 use rejoin_system::files;
 use rejoin_system::platform;
+use std::cell::Cell;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
@@ -31,6 +32,10 @@ use std::path::{Path, PathBuf};
 const RECORD: &[u8] = b"generation";
 /// What the self-test writes, where no caller looks.
 const SELFTEST: &[u8] = b"selftest";
+
+thread_local! {
+    static IS_STARTING: Cell<bool> = const { Cell::new(false) };
+}
 
 /// What an operator or a test may choose about a database.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -146,6 +151,8 @@ pub enum OpenError {
 pub enum Remains {
     /// It opens, without some of its latest writes.
     EarlierState,
+    /// Either of the two. Only opening it would tell, and that may change it.
+    Unknown,
     Nothing,
 }
 
@@ -153,6 +160,9 @@ impl Remains {
     fn offer(self) -> &'static str {
         match self {
             Self::EarlierState => "go on with what is left",
+            Self::Unknown => {
+                "risk all of its data (with this damage the database often does not open at all, and the node then starts empty)"
+            }
             Self::Nothing => "give up all of its data, which cannot be opened, and start empty",
         }
     }
@@ -160,6 +170,9 @@ impl Remains {
     fn keeping(self) -> &'static str {
         match self {
             Self::EarlierState => "keeps a copy of it if the disk has space for one",
+            Self::Unknown => {
+                "keeps a copy of it if the disk has space for one, which can be read only if you correct the damage"
+            }
             Self::Nothing => "moves its files aside",
         }
     }
@@ -185,8 +198,8 @@ pub trait Database: Sized {
     /// On trial: the files that hold what [`Self::confirm`] would discard, if the engine has it in files that it will not change.
     fn discarded_files(&self, folder: &DataFolder) -> Result<Vec<PathBuf>, Fault>;
 
-    /// On trial: a loss that [`OnLoss::Accept`] has let pass, and that the numbers in the database may not show.
-    fn accepted_loss(&self) -> Option<String> {
+    /// On trial: damage that it was opened without, and that the numbers in the database may not show.
+    fn known_loss(&self) -> Option<String> {
         None
     }
 
@@ -324,7 +337,10 @@ fn judge<D: Database>(
 ) -> Result<(Found<D>, History), Stop> {
     let trial = || identify(folder, start::<D>(folder, options)?, marker);
     let mut found = trial()?;
-    let loss = find_rollback(&found, marker, witness).or_else(|| found.database.accepted_loss());
+    let loss = found
+        .database
+        .known_loss()
+        .or_else(|| find_rollback(&found, marker, witness));
     let history = match loss {
         // A power failure may have torn the end of the log, but none of that was acknowledged as durable.
         None => History::Continued,
@@ -463,7 +479,15 @@ fn create<D: Database>(
 }
 
 fn start<D: Database>(folder: &DataFolder, options: &EngineOptions) -> Result<D, Stop> {
-    guarded(|| D::start(folder, options)).map_err(|fault| stop(folder, fault))
+    IS_STARTING.set(true);
+    let started = guarded(|| D::start(folder, options));
+    IS_STARTING.set(false);
+    started.map_err(|fault| stop(folder, fault))
+}
+
+/// Whether this thread is opening an engine. A panic then means a damaged database, and is reported as that.
+pub fn is_starting_engine() -> bool {
+    IS_STARTING.get()
 }
 
 fn confirm<D: Database>(
@@ -636,7 +660,7 @@ fn read_record(stored: &[u8]) -> Option<(u64, u64)> {
 fn stop(folder: &DataFolder, fault: Fault) -> Stop {
     match fault {
         Fault::Broken(reason) => Stop::Lost(reason, Remains::Nothing),
-        Fault::Incomplete(reason) => Stop::Lost(reason, Remains::EarlierState),
+        Fault::Incomplete(reason) => Stop::Lost(reason, Remains::Unknown),
         fault => Stop::Failed(engine_error(folder, fault)),
     }
 }

@@ -119,6 +119,16 @@ pub fn bytes_to_replay(data: &Path) -> u64 {
     logs + logs / 8 + MANIFEST_BYTES
 }
 
+/// The size of the tables in RocksDB's folder, finished or not.
+pub fn table_bytes(engine: &Path) -> u64 {
+    sizes(engine, |name| name.ends_with(".sst"))
+}
+
+/// Rounded up, for a message.
+pub fn mib(bytes: u64) -> u64 {
+    bytes.div_ceil(1024 * 1024)
+}
+
 fn sizes(folder: &Path, is_meant: fn(&str) -> bool) -> u64 {
     let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
     let meant = entries.filter(|entry| entry.file_name().to_str().is_some_and(is_meant));

@@ -50,7 +50,7 @@ fn count(database: &AnyEngine) -> usize {
 fn watermark(database: &AnyEngine) -> Watermark {
     database.check().expect("it runs");
     let space = Space::of(database.guard().folder()).expect("it is mounted");
-    space.watermark(database.guard().reusable_bytes())
+    database.watermark(space)
 }
 
 #[tokio::test]
@@ -73,6 +73,71 @@ async fn replacing_large_values_by_tombstones_makes_room_on_a_full_disk() {
         until(&claim, async || watermark(&database) < Watermark::Full).await;
         assert_eq!(count(&database), keys);
     }
+}
+
+#[tokio::test]
+#[ignore = "long, and needs root"]
+async fn values_that_were_deleted_before_the_disk_filled_make_room_too() {
+    for &engine in EngineName::BUILT {
+        let folder = tempfile::tempdir().expect("a folder");
+        let (disk, data) = (Disk::mount(folder.path()), folder.path().join("data"));
+        let mut database = open(&data, engine).expect("it opens");
+        for key in 0..120 {
+            store(&mut database, key..key + 1, VALUE_BYTES);
+        }
+        let free_before = disk.free();
+        for key in 0..120 {
+            store(&mut database, key..key + 1, 30);
+        }
+        drop(database);
+        let returned = disk.free().saturating_sub(free_before);
+        disk.leave(SCARCE_BYTES + 5 * MIB + returned);
+        let database = open(&data, engine).expect("it opens");
+        let claim = format!("{engine:?} takes values again");
+        until(&claim, async || watermark(&database) < Watermark::Full).await;
+        assert_eq!(count(&database), 120);
+    }
+}
+
+/// A compaction needs room for all that is live in its tables, which after a burst is more than the disk keeps free.
+#[cfg(feature = "rocksdb")]
+#[tokio::test]
+#[ignore = "long, and needs root"]
+async fn rocksdb_refuses_values_after_a_compaction_ran_out_of_space_and_deletes_end_that() {
+    const KEYS: usize = 300;
+    let folder = tempfile::tempdir().expect("a folder");
+    let (disk, data) = (Disk::mount(folder.path()), folder.path().join("data"));
+    disk.resize(1024 * MIB);
+    let start = || open(&data, EngineName::Rocksdb).expect("it opens");
+    store(&mut start(), 0..KEYS, VALUE_BYTES);
+    // This start turns the log into one table.
+    let mut database = start();
+    // Without a check, nothing holds back the compaction that these writes call for.
+    disk.leave(170 * MIB);
+    store(&mut database, 0..80, VALUE_BYTES);
+    store(&mut database, 0..1, VALUE_BYTES);
+    until("a compaction has failed", async || {
+        let log = std::fs::read_to_string(data.join("rocksdb/LOG"));
+        log.is_ok_and(|log| log.contains("Compaction too large"))
+    })
+    .await;
+    let halt = database
+        .check()
+        .expect_err("only a new start compacts again");
+    assert!(halt.to_string().contains("no space is left"), "{halt}");
+    drop(database);
+
+    let mut database = start();
+    assert!(disk.free() > 100 * MIB);
+    assert_eq!(watermark(&database), Watermark::Full);
+    for key in 0..KEYS / 2 {
+        store(&mut database, key..key + 1, 30);
+    }
+    until("it takes values again", async || {
+        watermark(&database) < Watermark::Full && disk.free() > 200 * MIB
+    })
+    .await;
+    assert_eq!(count(&database), KEYS);
 }
 
 #[test]
@@ -121,7 +186,7 @@ fn a_compaction_that_runs_out_of_space_fails_and_loses_nothing() {
         disk.leave(2 * CRITICAL_BYTES + MIB);
         let failed = compact(&data, &options(), drop).expect_err("50 MB do not fit");
         assert!(
-            matches!(failed, ConvertError::NoRoom),
+            matches!(&failed, ConvertError::NoRoom(why) if why.contains(" MiB")),
             "{engine:?}: {failed}"
         );
         disk.empty();

@@ -336,11 +336,18 @@ fn sled_keeps_a_log_of_several_segments() {
         let folder = unpacked(&sound);
         let data = folder.path();
         flip_at(&data.join("sled/db"), offset);
-        if open(data, EngineName::Sled).is_ok() {
+        let Err(refusal) = open(data, EngineName::Sled) else {
             continue;
-        }
+        };
         refusals += 1;
-        let told = format!("{:?}", accept(data));
+        let history = accept(data);
+        let told = format!("{history:?}");
+        if matches!(history, History::Lost { .. }) {
+            let refusal = refusal.to_string();
+            let has_warned = refusal.contains("start empty") || refusal.contains("starts empty");
+            assert!(has_warned, "{offset}: {refusal}");
+        }
+        assert!(!told.contains("panicked"), "{offset}: {told}");
         let kept = ["discarded-", "quarantine-"].map(|prefix| entries_named(data, prefix));
         for path in kept.concat() {
             assert!(told.contains(&*path.to_string_lossy()), "{told}");

@@ -392,7 +392,7 @@ fn a_panic_of_sled_at_open_is_a_loss() {
     // The check of the log finds this damage first, unless an operator has accepted it.
     for (on_loss, cause) in [
         (OnLoss::Quarantine, "log is damaged"),
-        (OnLoss::Accept, "panicked"),
+        (OnLoss::Accept, "sled cannot open it without that part"),
     ] {
         let folder = folder();
         fill(folder.path());

@@ -134,18 +134,16 @@ impl Store {
     /// How full the disk under the data folder is, if known. Memory is never full; an engine that has hit a full disk stays
     /// exhausted, even if space was freed since.
     pub fn watermark(&self, data: &Path) -> Option<Watermark> {
-        if matches!(self, Self::Memory(_)) {
+        let Self::Disk(engine) = self else {
             return Some(Watermark::Ok);
-        }
+        };
         if let Err(StorageError::Full(_) | StorageError::ReadOnly(_)) = self.check() {
             return Some(Watermark::Critical);
         }
         let space = Space::of(data).inspect_err(|error| {
             tracing::warn!(%error, "cannot determine the free disk space");
         });
-        space
-            .ok()
-            .map(|space| space.watermark(self.reusable_bytes()))
+        space.ok().map(|space| engine.watermark(space))
     }
 
     /// About how much space inside the database deletes have freed.

@@ -49,13 +49,18 @@ pub trait EngineFile: Database + 'static {
     fn compact(&mut self) -> Result<(), Fault>;
 
     /// The database was accepted, so it may start rewriting its files.
-    fn on_settled(&self, _space: &ReusableSpace) -> Result<(), Fault> {
+    fn on_settled(&self) -> Result<(), Fault> {
         Ok(())
     }
 
     /// Upkeep, about once a second.
-    fn tend(&self, _space: &ReusableSpace) -> Result<(), Fault> {
+    fn tend(&self) -> Result<(), Fault> {
         Ok(())
+    }
+
+    /// Whether it needs what is free on the disk for rewriting its files, as of the last upkeep.
+    fn needs_free_space(&self) -> bool {
+        false
     }
 
     /// Grows while the work that a stalled write waits for gets on.

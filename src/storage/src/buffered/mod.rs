@@ -81,7 +81,7 @@ impl<F: EngineFile> BufferedStorage<F> {
         let settled = open::open::<F>(folder, &options)?;
         settled
             .engine_guard
-            .call(|| settled.database.on_settled(settled.engine_guard.reusable()))?;
+            .call(|| settled.database.on_settled())?;
         let lane = || Lane {
             buffer: Buffer::default(),
             waiting_bytes: Share::default(),
@@ -120,6 +120,11 @@ impl<F: EngineFile> BufferedStorage<F> {
         self.engine.engine_guard.reusable_bytes()
     }
 
+    /// Whether it needs what is free on the disk for rewriting its files, as of the last [`Self::check`].
+    pub fn needs_free_space(&self) -> bool {
+        self.engine.file.needs_free_space()
+    }
+
     /// The files beside the database.
     pub fn guard(&self) -> &EngineGuard {
         &self.engine.engine_guard
@@ -138,16 +143,20 @@ impl<F: EngineFile> BufferedStorage<F> {
     /// Shrinks the file of a database that is not open, in place.
     pub(crate) fn compact(folder: &Path, options: &EngineOptions) -> Result<(), OpenError> {
         let mut settled = open::open::<F>(folder, options)?;
-        settled
-            .engine_guard
-            .call(|| settled.database.compact())
-            .map_err(|error| {
-                let (folder, reason) = (folder.to_owned(), error.to_string());
-                match error {
-                    StorageError::Full(_) => OpenError::Full { folder, reason },
-                    _ => OpenError::Engine { folder, reason },
-                }
-            })
+        let folder = folder.to_owned();
+        guarded(|| settled.database.compact()).map_err(|fault| match fault {
+            Fault::Full(reason) => OpenError::Full { folder, reason },
+            Fault::Unreadable(text) => OpenError::Engine {
+                folder,
+                reason: format!(
+                    "a block is damaged, so it cannot be compacted: {text}; see \"A damaged block of RocksDB\" in the manual"
+                ),
+            },
+            fault => OpenError::Engine {
+                folder,
+                reason: settled.engine_guard.halted(fault).to_string(),
+            },
+        })
     }
 
     /// What this engine has counted.
@@ -194,7 +203,7 @@ impl<F: EngineFile> BufferedStorage<F> {
         {
             ask();
         }
-        engine_guard.call(|| file.tend(engine_guard.reusable()))
+        engine_guard.call(|| file.tend())
     }
 
     /// An ascending scan that reads the file in its own way.

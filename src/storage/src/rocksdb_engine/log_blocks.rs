@@ -1,7 +1,9 @@
 //! The format that RocksDB's logs and manifests share: blocks of records, each with a checksum, a length and a type.
 
 use std::fs::File;
-use std::io::{self, Read as _};
+use std::io;
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
 
 /// No record crosses the end of a block, and RocksDB discards the rest of a block after a damaged one.
 const BLOCK_BYTES: usize = 32 * 1024;
@@ -26,12 +28,16 @@ pub struct LogRecord {
 }
 
 impl LogBlock {
-    /// Those of a file that has just been opened.
-    pub fn all(file: &File) -> io::Result<impl Iterator<Item = io::Result<Self>>> {
-        let offsets = (0..file.metadata()?.len()).step_by(BLOCK_BYTES);
-        Ok(offsets.map(move |offset| {
-            let mut bytes = Vec::with_capacity(BLOCK_BYTES);
-            file.take(BLOCK_BYTES as u64).read_to_end(&mut bytes)?;
+    /// Those of a file. An error names it.
+    pub fn all(path: &Path) -> io::Result<impl Iterator<Item = io::Result<Self>>> {
+        let file = File::open(path)?;
+        let length = file.metadata()?.len();
+        Ok((0..length).step_by(BLOCK_BYTES).map(move |offset| {
+            let mut bytes = vec![0; (length - offset).min(BLOCK_BYTES as u64) as usize];
+            file.read_exact_at(&mut bytes, offset).map_err(|error| {
+                let text = format!("cannot read {} at byte {offset}: {error}", path.display());
+                io::Error::new(error.kind(), text)
+            })?;
             Ok(Self { offset, bytes })
         }))
     }

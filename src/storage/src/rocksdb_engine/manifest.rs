@@ -51,7 +51,7 @@ pub fn repairs(folder: &Path) -> io::Result<Vec<Repair>> {
 
 /// The offset of the first damaged record, if a sector of that was never written. Other damage stays.
 fn torn_end(path: &Path) -> io::Result<Option<u64>> {
-    for block in LogBlock::all(&fs::File::open(path)?)? {
+    for block in LogBlock::all(path)? {
         let block = block?;
         if let Some(record) = block.records().find(|record| !block.is_sound(record)) {
             let offset = block.offset + record.start as u64;

@@ -4,6 +4,8 @@
 //!
 //! Invariant: a database that opens has a prefix of what was written, without holes.
 
+mod bad_sectors;
+mod demand;
 mod log_blocks;
 mod lone_tables;
 mod manifest;
@@ -22,10 +24,11 @@ use crate::fault::Fault;
 use crate::folder::DataFolder;
 use crate::marker::EngineName;
 use crate::open::{Database, EngineOptions};
-use crate::reusable::{self, ReusableSpace};
-use crate::space::{Space, bytes_to_replay};
+use crate::reusable::ReusableSpace;
+use crate::space::{Space, bytes_to_replay, mib};
 use crate::witness::{SYNCS_NOTE, seal_syncs};
 use bytes::Bytes;
+use demand::Demand;
 use reclaim::Reclaimer;
 use rejoin_core::replica::storage::{Item, KeyOrder, Storage as _, StorageError};
 use rejoin_system::files;
@@ -65,11 +68,15 @@ pub struct RocksdbFiles {
     database: Arc<DB>,
     /// On trial, the database is open for reading only, and these have not been made yet.
     repairs: Option<Vec<Repair>>,
+    /// On trial: why a log was cut short.
+    unread_log: Option<String>,
     /// Held while a batch is written.
     batches: Mutex<u64>,
     is_damaged: AtomicBool,
     upkeep: Mutex<Upkeep>,
     reclaimer: Mutex<Reclaimer>,
+    /// The reclaimer's verdict, for those who must not wait for it.
+    is_short: AtomicBool,
     progress: AtomicU64,
 }
 
@@ -99,12 +106,18 @@ impl Database for RocksdbFiles {
             settings.create_if_missing(true);
             return Self::checked(DB::open(&settings, &engine)?, None);
         }
-        let mut repairs = record_types::repairs(&engine).map_err(system)?;
-        repairs.extend(manifest::repairs(&engine).map_err(system)?);
-        let view = repair::view(&engine, &repairs).map_err(system)?;
-        let settings = settings::options(&engine, options)?;
-        let database = DB::open_for_read_only(&settings, view, false)?;
-        Self::checked(database, Some(repairs))
+        match Self::on_trial(&engine, options, &[]) {
+            Err(Fault::Broken(text)) if bad_sectors::is_failed_read(&text) => {
+                let cuts = bad_sectors::log_cuts(&engine).map_err(system)?;
+                if cuts.is_empty() {
+                    return Err(Fault::Broken(text));
+                }
+                let mut files = Self::on_trial(&engine, options, &cuts)?;
+                files.unread_log = Some(text);
+                Ok(files)
+            }
+            trial => trial,
+        }
     }
 
     fn confirm(mut self, folder: &DataFolder, options: &EngineOptions) -> Result<Self, Fault> {
@@ -152,13 +165,20 @@ impl Database for RocksdbFiles {
         Ok(paths)
     }
 
+    /// The witness may lag behind, so it cannot tell that the cut has cost nothing.
+    fn known_loss(&self) -> Option<String> {
+        self.unread_log.clone()
+    }
+
     fn read_note(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Fault> {
         match self
             .database
             .get(stored_key(NOTE, key))
             .map_err(|error| self.fault(error))
         {
-            Err(Fault::Unreadable(_)) => Ok(self.database.get(stored_key(SPARE_NOTE, key))?),
+            Err(Fault::Unreadable(_)) => bad_sectors::insist(self.database.path(), || {
+                Ok(self.database.get(stored_key(SPARE_NOTE, key))?)
+            }),
             read => read,
         }
     }
@@ -208,19 +228,20 @@ impl EngineFile for RocksdbFiles {
         }))
     }
 
-    /// What `space` counts here cannot be reused: a compaction returns it.
+    /// No space inside its files can be reused: a compaction returns it.
     fn write<'a>(
         &self,
         changes: impl Iterator<Item = SealedWrite<'a>>,
         number: u64,
-        space: &ReusableSpace,
+        _space: &ReusableSpace,
     ) -> Result<(), Fault> {
         let mut batch = WriteBatch::default();
         let is_counting = self.reclaimer().is_counting();
-        let mut replaced = 0;
+        let mut freed = 0;
         for (key, stored) in changes {
             if is_counting && let Ok(Some(old)) = self.database.get_pinned(stored_key(ITEM, key)) {
-                replaced += (key.len() + old.len()) as u64;
+                let kept = stored.as_ref().map_or(0, |new| key.len() + new.len());
+                freed += (key.len() + old.len()).saturating_sub(kept) as u64;
             }
             match stored {
                 Some(stored) => batch.put(stored_key(ITEM, key), stored),
@@ -228,23 +249,32 @@ impl EngineFile for RocksdbFiles {
             }
         }
         put_note(&mut batch, SYNCS_NOTE, &seal_syncs(number));
-        if let Some(note) = space.take_note() {
-            put_note(&mut batch, reusable::NOTE, &note);
-        }
         self.commit(batch)?;
-        self.reclaimer().on_replaced(replaced, space);
+        self.reclaimer().on_freed(freed);
         Ok(())
     }
 
     fn compact(&mut self) -> Result<(), Fault> {
-        self.rewrite()
+        match self.rewrite() {
+            Err(Fault::Full(_)) => {
+                let space = Space::of(self.database.path()).map_err(system)?;
+                let demand = Demand::of(&self.database, space)?;
+                let needed = demand.measure(&self.database, &AtomicBool::default());
+                let needed = needed.map_err(|error| self.fault(error))?;
+                Err(Fault::Full(format!(
+                    "compacting it needs about {} MiB",
+                    mib(needed)
+                )))
+            }
+            outcome => outcome,
+        }
     }
 
-    fn on_settled(&self, space: &ReusableSpace) -> Result<(), Fault> {
+    fn on_settled(&self) -> Result<(), Fault> {
         if self.has_unreadable_block() {
             return Ok(());
         }
-        self.reclaimer().tend(&self.database, space)?;
+        self.reclaim()?;
         // Each start adds a table. A node that keeps being refused for its configuration ends before any compaction does.
         let tables = self
             .database
@@ -255,19 +285,23 @@ impl EngineFile for RocksdbFiles {
         Ok(())
     }
 
-    fn tend(&self, space: &ReusableSpace) -> Result<(), Fault> {
+    fn tend(&self) -> Result<(), Fault> {
         let Ok(mut upkeep) = self.upkeep.try_lock() else {
             return Ok(());
         };
         self.progress
             .fetch_add(upkeep.is_catching_up(&self.database)?.into(), Relaxed);
         if !self.has_unreadable_block() {
-            let tended = self.reclaimer().tend(&self.database, space);
-            tended.map_err(|error| self.fault(error))?;
+            self.check_background_work()?;
+            self.reclaim().map_err(|error| self.fault(error))?;
         }
         upkeep
             .flush_deletes(&self.database)
             .map_err(|error| self.fault(error))
+    }
+
+    fn needs_free_space(&self) -> bool {
+        self.is_short.load(Relaxed) && !self.has_unreadable_block()
     }
 
     fn progress(&self) -> u64 {
@@ -280,11 +314,27 @@ impl EngineFile for RocksdbFiles {
 }
 
 impl RocksdbFiles {
+    /// Opens the database for reading, as it would be after these cuts and the repairs that it needs then.
+    fn on_trial(engine: &Path, options: &EngineOptions, cuts: &[Repair]) -> Result<Self, Fault> {
+        bad_sectors::insist(engine, || {
+            let mut repairs = cuts.to_vec();
+            let cut = repair::view(engine, cuts).map_err(system)?;
+            repairs.extend(record_types::repairs(&cut).map_err(system)?);
+            repairs.extend(manifest::repairs(&cut).map_err(system)?);
+            let view = repair::view(engine, &repairs).map_err(system)?;
+            let settings = settings::options(engine, options)?;
+            let database = DB::open_for_read_only(&settings, view, false)?;
+            Self::checked(database, Some(repairs))
+        })
+    }
+
     fn checked(database: DB, repairs: Option<Vec<Repair>>) -> Result<Self, Fault> {
         let files = Self {
             is_damaged: database.path().join(DAMAGED_FILE).exists().into(),
             database: Arc::new(database),
             reclaimer: Mutex::default(),
+            is_short: AtomicBool::default(),
+            unread_log: None,
             repairs,
             batches: Mutex::default(),
             upkeep: Mutex::default(),
@@ -300,6 +350,30 @@ impl RocksdbFiles {
         self.reclaimer
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn reclaim(&self) -> Result<(), rocksdb::Error> {
+        let mut reclaimer = self.reclaimer();
+        reclaimer.tend(&self.database)?;
+        self.is_short.store(reclaimer.is_short(), Relaxed);
+        Ok(())
+    }
+
+    /// Fails once a flush or a compaction has failed.
+    ///
+    /// After one that ran out of space, RocksDB takes writes, but compacts only where twice the input is free, however much of that
+    /// is dead. Opening it again is the only way to end that.
+    fn check_background_work(&self) -> Result<(), Fault> {
+        if upkeep::number(&self.database, properties::BACKGROUND_ERRORS)? == 0 {
+            return Ok(());
+        }
+        // Writes would wait for compactions that do not come. The option changes even if it cannot be saved.
+        drop(self.reclaimer().allow_compactions(&self.database, false));
+        // Any other error makes this write fail.
+        self.commit(WriteBatch::default())?;
+        Err(Fault::Full(
+            "rocksdb: a compaction ran out of space".to_owned(),
+        ))
     }
 
     fn commit(&self, mut batch: WriteBatch) -> Result<(), Fault> {
@@ -339,27 +413,20 @@ impl RocksdbFiles {
     }
 
     fn rewrite(&self) -> Result<(), Fault> {
-        let failures = || upkeep::number(&self.database, properties::BACKGROUND_ERRORS);
-        let failures_before = failures()?;
         let mut options = CompactOptions::default();
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
         self.database
             .compact_range_opt::<&[u8], &[u8]>(None, None, &options);
-        // The call above reports nothing. The next write does, unless the space that ran out is free again by then.
+        // The call above reports nothing, and a failed flush is counted only later.
         self.commit(WriteBatch::default())?;
-        match failures()? > failures_before {
-            true => Err(Fault::Full(
-                "rocksdb: a compaction ran out of space".to_owned(),
-            )),
-            false => Ok(()),
-        }
+        self.check_background_work()
     }
 
     /// Sorts an error of the open database, and remembers a damaged block unless it is on trial.
     fn fault(&self, error: rocksdb::Error) -> Fault {
         let text = match Fault::from(error) {
             Fault::Broken(text) => text,
-            Fault::System(text) if is_bad_sector(&text) => text,
+            Fault::System(text) if is_bad_table(&text) => text,
             fault => return fault,
         };
         if self.repairs.is_none() && !self.is_damaged.swap(true, Relaxed) {
@@ -382,8 +449,8 @@ impl RocksdbFiles {
 }
 
 /// Whether the disk could not read a part of a table. Nothing was written, so the rest is as good as before.
-fn is_bad_sector(text: &str) -> bool {
-    text.contains("While pread") && text.contains(".sst") && names(text, Errno::IO)
+fn is_bad_table(text: &str) -> bool {
+    bad_sectors::is_failed_read(text) && text.contains(".sst")
 }
 
 fn names(text: &str, errno: Errno) -> bool {
@@ -395,7 +462,7 @@ fn names(text: &str, errno: Errno) -> bool {
 }
 
 fn system(error: io::Error) -> Fault {
-    Fault::of_system(&error, error.to_string())
+    Fault::of_system(&error, repair::without_view(&error.to_string()))
 }
 
 fn bounds(range: &Range<Bytes>) -> ReadOptions {

@@ -7,7 +7,7 @@
 
 use super::log_blocks::LogBlock;
 use super::repair::{FileEdit, Repair};
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::Path;
 
@@ -38,7 +38,7 @@ pub fn repairs(folder: &Path) -> io::Result<Vec<Repair>> {
 /// The first in each block.
 fn recycled_offsets(path: &Path) -> io::Result<Vec<u64>> {
     let mut offsets = Vec::new();
-    for block in LogBlock::all(&File::open(path)?)? {
+    for block in LogBlock::all(path)? {
         let block = block?;
         let mut types = block.records().map(|record| record.type_at);
         let index = types.find(|at| RECYCLED_TYPES.contains(&block.bytes[*at]));

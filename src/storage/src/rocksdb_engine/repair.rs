@@ -1,10 +1,11 @@
 //! Changes that RocksDB's files need before it can open them, and a view of the folder in which they can be tried.
 //!
-//! `manifest` and `record_types` say which changes. The view is the subfolder `trial`, with a symbolic link to each file.
+//! `bad_sectors`, `manifest` and `record_types` say which changes. The view is the subfolder `trial`, with a symbolic link to each file.
 //!
 //! Invariant: a repair replaces a name and never writes into a file, so another link to that file still has the old bytes.
 
 use rejoin_system::files;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -12,13 +13,13 @@ const VIEW: &str = "trial";
 const SCRATCH: &str = "repair.new";
 
 /// A change of one file.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Repair {
     pub file: String,
     pub change: FileEdit,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub enum FileEdit {
     Replace(String),
     CutAt(u64),
@@ -28,11 +29,16 @@ pub enum FileEdit {
 impl Repair {
     pub fn apply(&self, folder: &Path) -> io::Result<()> {
         let path = folder.join(&self.file);
-        let mut bytes = fs::read(&path)?;
+        let mut bytes = Vec::new();
         match &self.change {
             FileEdit::Replace(text) => bytes = text.clone().into_bytes(),
-            FileEdit::CutAt(offset) => bytes.truncate(*offset as usize),
+            FileEdit::CutAt(offset) => {
+                // What follows may be unreadable.
+                let mut start = fs::File::open(&path)?.take(*offset);
+                start.read_to_end(&mut bytes)?;
+            }
             FileEdit::SetBytes { offsets, byte } => {
+                bytes = fs::read(&path)?;
                 for offset in offsets {
                     if let Some(old) = bytes.get_mut(*offset as usize) {
                         *old = *byte;

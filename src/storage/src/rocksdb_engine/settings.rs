@@ -1,6 +1,6 @@
 //! RocksDB's options, derived from the node's cache, its disk and its limit on open files.
 //!
-//! Invariant: memtables, indexes and filters count towards the cache, and one compaction fits into the disk's reserve.
+//! Invariant: memtables, indexes and filters count towards the cache, and a compaction that can be divided fits into the disk's reserve.
 
 use crate::open::EngineOptions;
 use crate::open_files::engine_descriptors;
@@ -18,14 +18,14 @@ const MEMTABLE_BYTES_MIN: u64 = 64 * KIB;
 const MEMTABLE_BYTES_MAX: u64 = 64 * MIB;
 const TABLE_BYTES_MAX: u64 = 64 * MIB;
 /// The size of one compaction, in table files.
-const COMPACTION_TABLES: u64 = 16;
+pub const COMPACTION_TABLES: u64 = 16;
 const BLOCK_BYTES: usize = 8 * 1024;
 /// These come out of `DESCRIPTORS_RESERVED`.
 const OPEN_FILES_MIN: usize = 64;
 /// A file with this share of deletes is compacted at once.
 const DELETES_RATIO: f64 = 0.3;
 
-/// The most that one compaction writes on this disk.
+/// The most that one compaction writes on this disk, unless it cannot be divided.
 pub fn compaction_bytes(space: Option<Space>) -> u64 {
     let reserve = space.map_or(u64::MAX, Space::reserve);
     reserve.min(COMPACTION_TABLES * TABLE_BYTES_MAX)

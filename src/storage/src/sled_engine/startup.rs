@@ -12,7 +12,7 @@ use super::segment_gc::SegmentGc;
 use super::undo::{self, Trial};
 use crate::discarded;
 use crate::durability::{self, NotDurable};
-use crate::fault::Fault;
+use crate::fault::{Fault, guarded};
 use crate::folder::DataFolder;
 use crate::marker::EngineName;
 use crate::open::{Database, EngineOptions, OnLoss};
@@ -45,20 +45,13 @@ impl Database for Started {
         } else {
             None
         };
-        let db = database::open_patiently(&database::config(&engine, options.cache_bytes))?;
-        let trees = Trees {
-            items: db.open_tree("items")?,
-            chunks: db.open_tree("chunks")?,
-            entries: db.open_tree("journal")?,
-        };
-        let identities = Identities::after(&trees)?;
-        let tidy = SegmentGc::new(db.open_tree("tidy")?, engine.join("db"), SEGMENT_BYTES)?;
-        Ok(Self {
-            db,
-            trees,
-            identities,
-            tidy,
-            hole,
+        // sled panics if the hole had the only state of a page.
+        let opened = guarded(|| Self::open(&engine, options, hole.clone()));
+        opened.map_err(|fault| match (fault, hole) {
+            (Fault::Broken(_), Some(hole)) => {
+                Fault::Broken(format!("{hole}, and sled cannot open it without that part"))
+            }
+            (fault, _) => fault,
         })
     }
 
@@ -80,7 +73,7 @@ impl Database for Started {
         Ok(undo::path(folder).into_iter().collect())
     }
 
-    fn accepted_loss(&self) -> Option<String> {
+    fn known_loss(&self) -> Option<String> {
         self.hole.clone()
     }
 
@@ -92,6 +85,26 @@ impl Database for Started {
         self.db.insert(key, content)?;
         self.db.flush()?;
         Ok(())
+    }
+}
+
+impl Started {
+    fn open(engine: &Path, options: &EngineOptions, hole: Option<String>) -> Result<Self, Fault> {
+        let db = database::open_patiently(&database::config(engine, options.cache_bytes))?;
+        let trees = Trees {
+            items: db.open_tree("items")?,
+            chunks: db.open_tree("chunks")?,
+            entries: db.open_tree("journal")?,
+        };
+        let identities = Identities::after(&trees)?;
+        let tidy = SegmentGc::new(db.open_tree("tidy")?, engine.join("db"), SEGMENT_BYTES)?;
+        Ok(Self {
+            db,
+            trees,
+            identities,
+            tidy,
+            hole,
+        })
     }
 }
 
@@ -107,9 +120,10 @@ fn prepare(folder: &DataFolder, on_loss: OnLoss) -> Result<Option<String>, Fault
     let report = log_check::examine(&engine).map_err(failed("read its log"))?;
     if let Some(hole) = &report.hole {
         if on_loss != OnLoss::Accept {
-            return Err(match report.discards_all {
-                true => Fault::Broken(hole.clone()),
-                false => Fault::Incomplete(hole.clone()),
+            return Err(if report.discards_all {
+                Fault::Broken(hole.clone())
+            } else {
+                Fault::Incomplete(hole.clone())
             });
         }
         // With a hole, sled may take an intact segment for a free one, which no undo brings back.
