@@ -4,16 +4,15 @@
 //!
 //! Invariant: a request goes on with a `Permission` in its extensions, or it needs none, or it is refused.
 
+use super::connection::Arrived;
 use super::permission::{KnownCaller, Permission};
 use super::request_trace::{request_id, say_name};
 use super::rules::rule;
-use super::slots::ConnectionUse;
 use crate::status;
 use rejoin_core::limits::access::ACCESS_LOOK_MS;
 use rejoin_security::access::{Access, Look};
 use rejoin_security::audit::{AuditEvent, AuditLine};
 use rejoin_security::caller::Attempt;
-use rejoin_security::connection::ConnectionInfo;
 use rejoin_security::policy::Requirement;
 use rejoin_system::supervisor::blocking;
 use std::sync::Arc;
@@ -30,15 +29,13 @@ pub fn authenticate<B>(access: &Arc<Access>, request: &mut http::Request<B>) -> 
         return Ok(());
     }
     let id = request_id(request.headers());
-    let connection = request.extensions().get::<ConnectionInfo>();
-    let connection = connection.cloned().unwrap_or_default();
+    let arrived = request.extensions().get::<Arrived>();
+    let arrived = arrived.ok_or_else(status::uncounted)?;
     let authorization = request.headers().get_all(http::header::AUTHORIZATION);
     let authorization = authorization.iter().map(|header| header.as_bytes());
-    match access.identify(&connection, authorization) {
+    match access.identify(&arrived.info, authorization) {
         Ok(caller) => {
-            if let Some(connection) = request.extensions().get::<Arc<ConnectionUse>>() {
-                connection.note_known();
-            }
+            arrived.connection.note_known();
             // The services need the caller's name, not the secret.
             request.headers_mut().remove(http::header::AUTHORIZATION);
             request.extensions_mut().insert(Permission {
@@ -54,7 +51,7 @@ pub fn authenticate<B>(access: &Arc<Access>, request: &mut http::Request<B>) -> 
         Err(refusal) => {
             let attempt = Attempt {
                 caller: None,
-                remote: connection.remote,
+                remote: arrived.info.remote,
                 rpc: request.uri().path(),
                 request: &id,
             };

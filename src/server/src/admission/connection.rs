@@ -116,6 +116,21 @@ pub struct Arrived {
     pub delay: Arc<SocketDelay>,
 }
 
+impl Arrived {
+    /// Every request that has passed the budget layer has it.
+    pub fn of<T>(request: &tonic::Request<T>) -> Option<&Self> {
+        request.extensions().get()
+    }
+
+    pub fn budget_of<T>(request: &tonic::Request<T>) -> Option<Arc<ConnectionBudget>> {
+        Self::of(request).map(|arrived| Arc::clone(&arrived.account))
+    }
+
+    pub fn use_of<T>(request: &tonic::Request<T>) -> Option<Arc<ConnectionUse>> {
+        Self::of(request).map(|arrived| Arc::clone(&arrived.connection))
+    }
+}
+
 impl Connected for ServedConnection {
     type ConnectInfo = Arrived;
 

@@ -157,8 +157,8 @@ impl PauseWatch {
     }
 
     /// The sum of all pauses so far.
-    fn paused_ms(&self) -> u64 {
-        self.paused_ms.load(SeqCst) + self.open_pause_ms(0, self.now())
+    fn paused_ms(&self, now: u64) -> u64 {
+        self.paused_ms.load(SeqCst) + self.open_pause_ms(0, now)
     }
 
     fn settled_at(&self) -> u64 {
@@ -220,10 +220,12 @@ impl SocketDelay {
 
     /// The arrival of a request that reaches the services now.
     pub fn arrival(self: Arc<Self>) -> Arrival {
+        let at = Instant::now();
+        let now = at.duration_since(self.watch.created).as_millis() as u64;
         Arrival {
-            at: Instant::now(),
-            paused_before_ms: self.watch.paused_ms(),
-            delay_ms: self.delay_ms(),
+            at,
+            paused_before_ms: self.watch.paused_ms(now),
+            delay_ms: self.delay_ms(now),
             socket: self,
         }
     }
@@ -239,14 +241,14 @@ impl SocketDelay {
     }
 
     /// The longest pause that what is being read now may have waited through.
-    fn delay_ms(&self) -> u64 {
+    fn delay_ms(&self, now: u64) -> u64 {
         let mut state = lock(&self.state);
         let checks = self.watch.checks.load(SeqCst);
         state
             .backlogs
             .retain(|backlog| backlog.unread_bytes > 0 || checks < backlog.settled_at);
         let probed_ms = state.backlogs.first().map_or(0, |backlog| backlog.pause_ms);
-        probed_ms.max(self.watch.unprobed_ms(&state, self.watch.now()))
+        probed_ms.max(self.watch.unprobed_ms(&state, now))
     }
 }
 
@@ -260,11 +262,9 @@ impl Arrival {
 
     /// The pauses that the request has waited through so far. The time that its client took to send it is not included.
     pub fn paused(&self) -> Duration {
-        let since_ms = self
-            .socket
-            .watch
-            .paused_ms()
-            .saturating_sub(self.paused_before_ms);
+        let watch = &self.socket.watch;
+        let paused_ms = watch.paused_ms(watch.now());
+        let since_ms = paused_ms.saturating_sub(self.paused_before_ms);
         Duration::from_millis(self.delay_ms + since_ms)
     }
 
@@ -300,10 +300,11 @@ impl<T: prost::Message> Stream for DelayedMessages<T> {
 impl<T> DelayedMessages<T> {
     /// The pause that a message of this size has waited through, in the socket or in the stream's buffer.
     fn take(&mut self, bytes: usize) -> u64 {
-        let paused_ms = self.socket.watch.paused_ms();
+        let now = self.socket.watch.now();
+        let paused_ms = self.socket.watch.paused_ms(now);
         let before_ms = self.paused_before_ms.replace(paused_ms);
         let missed_ms = before_ms.map_or(0, |before_ms| paused_ms.saturating_sub(before_ms));
-        let latest_ms = missed_ms.max(self.socket.delay_ms());
+        let latest_ms = missed_ms.max(self.socket.delay_ms(now));
         let (buffered_ms, buffered_bytes) = self.buffered;
         if buffered_bytes == 0 || latest_ms >= buffered_ms {
             self.buffered = (latest_ms, self.window_bytes);
@@ -355,20 +356,33 @@ mod tests {
         read(&socket, &ours, 2);
         settle();
         theirs.write_all(b"new").expect("room");
-        assert!(socket.delay_ms() >= PAUSE_MS, "one old byte is left");
+        assert!(
+            socket.delay_ms(socket.watch.now()) >= PAUSE_MS,
+            "one old byte is left"
+        );
         read(&socket, &ours, 1);
-        assert!(socket.delay_ms() >= PAUSE_MS, "it is on its way");
+        assert!(
+            socket.delay_ms(socket.watch.now()) >= PAUSE_MS,
+            "it is on its way"
+        );
         settle();
-        assert_eq!(socket.delay_ms(), 0, "the socket need not run empty");
+        assert_eq!(
+            socket.delay_ms(socket.watch.now()),
+            0,
+            "the socket need not run empty"
+        );
     }
 
     #[test]
     fn a_socket_that_was_empty_after_the_pause_is_not_charged() {
         let (socket, ours, mut theirs) = paused_connection();
-        assert!(socket.delay_ms() >= PAUSE_MS, "not probed yet");
+        assert!(
+            socket.delay_ms(socket.watch.now()) >= PAUSE_MS,
+            "not probed yet"
+        );
         socket.before_read(Waker::noop(), &ours);
         theirs.write_all(b"new").expect("room");
         read(&socket, &ours, 3);
-        assert_eq!(socket.delay_ms(), 0);
+        assert_eq!(socket.delay_ms(socket.watch.now()), 0);
     }
 }

@@ -5,11 +5,11 @@
 use super::batch::{BatchItem, Replies, Scale, answer_all};
 use super::watch::{self, WatchEvents};
 use super::{KvService, RequestTimer, listing, preview, unary, write_token};
-use crate::admission::budget::{ConnectionBudget, of_unread};
+use crate::admission::budget::of_unread;
+use crate::admission::connection::Arrived;
 use crate::admission::deadline::{Deadline, asked_ms, timeout_ms};
 use crate::admission::pauses::Arrival;
 use crate::admission::permission::Permission;
-use crate::admission::slots::ConnectionUse;
 use crate::reason::Reason;
 use crate::status;
 use crate::telemetry::metrics::label::Operation;
@@ -85,9 +85,9 @@ impl Kv for KvService {
         request: Request<proto::ChangesRequest>,
     ) -> Result<Response<proto::ChangesResponse>, Status> {
         let call_ms = asked_ms(request.metadata())?;
-        let budget = ConnectionBudget::of(&request);
+        let budget = Arrived::budget_of(&request);
         let permission = Permission::of(&request)?;
-        let connection = request.extensions().get::<Arc<ConnectionUse>>().cloned();
+        let connection = Arrived::use_of(&request);
         let asked = request.into_inner();
         let bucket = asked.bucket.clone();
         let mut timer = RequestTimer::new(&bucket, Operation::Changes);
@@ -212,7 +212,7 @@ impl KvService {
                 Q::reply(item.index, outcome.map_err(|error| status::of_item(&error)))
             }
         };
-        let Some(account) = ConnectionBudget::of(&request) else {
+        let Some(account) = Arrived::budget_of(&request) else {
             let error = "the connection has no response budget";
             return Err(status::internal(error.to_owned()));
         };

@@ -5,6 +5,7 @@
 use super::KvService;
 use crate::admission::authorization::Incoming;
 use crate::admission::budget::{ConnectionBudget, Reservation, of_unread};
+use crate::admission::connection::Arrived;
 use crate::admission::deadline::Deadline;
 use crate::admission::permission::Permission;
 use crate::admission::request_scope::RequestScope;
@@ -60,7 +61,7 @@ pub async fn serve_request<Q: Method>(
         Deadline::of_write(&request)?
     };
     let permission = Permission::of(&request)?;
-    let budget = ConnectionBudget::of(&request);
+    let budget = Arrived::budget_of(&request);
     let (metadata, _, message) = request.into_parts();
     let call = Call {
         message,

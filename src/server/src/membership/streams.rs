@@ -7,8 +7,8 @@
 use super::handle::{Hearing, MembershipHandle};
 use super::rollback::RollbackHandle;
 use crate::admission::authorization::ResponseStream;
+use crate::admission::connection::Arrived;
 use crate::admission::pauses::{Arrival, DelayedMessages};
-use crate::admission::slots::ConnectionUse;
 use crate::peers::client::messages;
 use crate::peers::forward_drain::StreamForwards;
 use crate::peers::handshake::{PeerIdentity, PeerProcess, check_named};
@@ -115,7 +115,7 @@ pub async fn accept(
     request: Request<Streaming<proto::Frame>>,
 ) -> Result<Response<ResponseStream<proto::Frame>>, Status> {
     let connection = connection(&request);
-    let used = request.extensions().get::<Arc<ConnectionUse>>().cloned();
+    let used = Arrived::use_of(&request);
     let arrival = request.extensions().get::<Arrival>().cloned();
     let arrival = arrival.ok_or_else(status::uncounted)?;
     let mut incoming = request.into_inner();
@@ -250,8 +250,8 @@ pub fn check_known<T>(context: &PeerContext, request: &Request<T>) -> Result<(),
 
 /// Information about the connection of a request.
 fn connection<T>(request: &Request<T>) -> ConnectionInfo {
-    let connection = request.extensions().get::<ConnectionInfo>();
-    connection.cloned().unwrap_or_default()
+    let info = Arrived::of(request).map(|arrived| arrived.info.clone());
+    info.unwrap_or_default()
 }
 
 /// Receives the messages of a stream that a peer dialled, until it ends.

@@ -46,14 +46,23 @@ impl Clock {
     }
 
     pub fn now(&self) -> Now {
+        self.read().0
+    }
+
+    /// The time, and the instant of the system at which it was read. The wall clock is read first, so that it never lies beyond a
+    /// pause that the others have missed.
+    pub fn read(&self) -> (Now, Instant) {
         let wall_ms = match self.source {
             Source::System(_) => system_ms(),
             Source::Virtual(time) => time.uptime_ms(),
         };
-        Now {
-            monotonic: Millis(self.uptime_ms()),
-            wall_ms: wall_ms.saturating_add_signed(self.offset_ms),
-        }
+        let at = Instant::now();
+        let monotonic = Millis(match self.source {
+            Source::System(start) => at.duration_since(start).as_millis() as u64,
+            Source::Virtual(time) => time.uptime_ms(),
+        });
+        let wall_ms = wall_ms.saturating_add_signed(self.offset_ms);
+        (Now { monotonic, wall_ms }, at)
     }
 
     pub fn uptime(&self) -> Duration {
@@ -67,10 +76,10 @@ impl Clock {
         self.uptime().as_millis() as u64
     }
 
-    /// What is left of a timeout that began at `since`. System time does not count on a test's clock.
-    pub fn left_ms(&self, timeout_ms: u64, since: Instant) -> u64 {
+    /// What is left of a timeout after this wait. System time does not count on a test's clock.
+    pub fn left_ms(&self, timeout_ms: u64, waited: Duration) -> u64 {
         match self.source {
-            Source::System(_) => timeout_ms.saturating_sub(since.elapsed().as_millis() as u64),
+            Source::System(_) => timeout_ms.saturating_sub(waited.as_millis() as u64),
             Source::Virtual(_) => timeout_ms,
         }
     }

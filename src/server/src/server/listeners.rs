@@ -5,6 +5,7 @@
 //!
 //! Invariant: each listener bounds its connections, streams, headers, messages, unread bytes and waiting.
 
+use super::keys_first::KeysFirstLayer;
 use super::peer_service::PeerService;
 use super::serving::Listener;
 use super::{Services, health};
@@ -145,10 +146,10 @@ pub async fn serve_clients(
                 node: Arc::clone(node),
             })
             .layer(admission(node))
+            .layer(KeysFirstLayer(kv()))
             .add_service(health_service.clone())
             .add_service(reflection.clone())
             .add_service(old_reflection.clone())
-            .add_service(kv())
             .add_service(pipeline())
             .add_service(buckets.clone())
             .add_service(plugins.clone())

@@ -9,6 +9,7 @@ mod bootstrap;
 #[cfg(feature = "otlp")]
 mod export;
 mod health;
+mod keys_first;
 pub mod listeners;
 pub mod monitoring;
 mod peer_service;

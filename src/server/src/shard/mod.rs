@@ -370,12 +370,13 @@ impl Shard {
             } => {
                 let client = self.clients.add_timed(reply);
                 self.traced.begin(client, trace);
+                let (now, at) = self.clock.read();
                 let event = Event::Get {
                     client,
                     request,
-                    timeout_ms: self.clock.left_ms(timeout_ms, since),
+                    timeout_ms: self.clock.left_ms(timeout_ms, at - since),
                 };
-                self.step_since(self.clock.now(), event, since);
+                self.step_since(now, event, since);
             }
             Input::Put {
                 request,
@@ -386,12 +387,12 @@ impl Shard {
             } => {
                 let client = self.clients.add_timed(reply);
                 self.traced.begin(client, trace);
-                // The put is stamped with `now`. Read after the timeout, it could lie beyond a pause that the timeout has missed.
-                let now = self.clock.now();
+                // The put is stamped with `now`, which must not lie beyond a pause that the timeout has missed.
+                let (now, at) = self.clock.read();
                 let event = Event::Put {
                     client,
                     request,
-                    timeout_ms: self.clock.left_ms(timeout_ms, since),
+                    timeout_ms: self.clock.left_ms(timeout_ms, at - since),
                 };
                 self.step_since(now, event, since);
             }
@@ -407,7 +408,7 @@ impl Shard {
                     client,
                     key_range,
                     options,
-                    timeout_ms: self.clock.left_ms(timeout_ms, since),
+                    timeout_ms: self.clock.left_ms(timeout_ms, since.elapsed()),
                 });
             }
             Input::Scan {
@@ -422,7 +423,7 @@ impl Shard {
                 self.step(Event::Scan {
                     client,
                     request,
-                    timeout_ms: self.clock.left_ms(timeout_ms, since),
+                    timeout_ms: self.clock.left_ms(timeout_ms, since.elapsed()),
                 });
             }
             Input::Feed {
@@ -435,7 +436,7 @@ impl Shard {
                 self.step(Event::Feed {
                     client,
                     request,
-                    timeout_ms: self.clock.left_ms(timeout_ms, since),
+                    timeout_ms: self.clock.left_ms(timeout_ms, since.elapsed()),
                 });
             }
             Input::OpenJournals { bucket, reply } => {
@@ -482,14 +483,14 @@ impl Shard {
                 since,
                 room: _held,
             } => {
-                let now = self.clock.now(); // First, as for a put.
+                let (now, at) = self.clock.read();
                 if let Message::Forward { timeout_ms, .. } = &mut message {
-                    *timeout_ms = self.clock.left_ms(*timeout_ms, since);
+                    *timeout_ms = self.clock.left_ms(*timeout_ms, at - since);
                 }
-                match refused(&message, since.elapsed()) {
+                match refused(&message, at - since) {
                     Some(message) => self.emit(now, Effect::Send { to: from, message }),
                     // The age of a message includes its wait at the sender.
-                    None => self.step_since(now, Event::Message { from, message }, Instant::now()),
+                    None => self.step_since(now, Event::Message { from, message }, at),
                 }
             }
             Input::Answered { request_id, answer } => {

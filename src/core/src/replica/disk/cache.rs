@@ -15,8 +15,9 @@ use xxhash_rust::xxh3::xxh3_64;
 const WAYS: usize = 8;
 /// The budget for each slot, which is about what an entry with a value of 100 bytes takes.
 const BYTES_PER_SLOT: usize = 384;
-/// An entry may take this fraction of the budget. A larger one would displace too many others.
-const ENTRY_DIVISOR: usize = 16;
+/// An entry may take this fraction of the budget. A larger one would displace too many others. With the default cache and two
+/// shards, the largest value fits, so that an operation on it need not read and decompress it on each replica.
+const ENTRY_DIVISOR: usize = 4;
 
 /// Entries by key, within a budget of bytes.
 #[derive(Debug, Default)]

@@ -3,7 +3,7 @@
 //! A request is refused before any work is done for it. A read-only request that was admitted along with too many others may also
 //! be refused after its response is built; a write always gets its outcome. Decodes no message.
 //!
-//! Invariant: a request proceeds only with its connection budget, its `Arrival` and its `ConnectionInfo` in its extensions.
+//! Invariant: a request proceeds only with `Arrived` and its `Arrival` in its extensions.
 
 use super::chunked_body::ChunkedBody;
 use super::request_body::{RequestBody, RequestReservation};
@@ -80,22 +80,13 @@ pub struct CountedRequest {
 impl CountedRequest {
     #[allow(clippy::result_large_err)] // Its callers turn it into a response.
     pub fn begin(request: &mut http::Request<Body>) -> Result<Self, Status> {
-        let Some(Arrived {
-            info,
-            account,
-            connection,
-            delay,
-            ..
-        }) = request.extensions_mut().remove()
-        else {
-            return Err(status::uncounted());
-        };
-        request.extensions_mut().insert(info);
-        request.extensions_mut().insert(delay.arrival());
-        let open = connection.begin();
-        request.extensions_mut().insert(connection); // For identifying the caller.
+        let arrived = request.extensions().get::<Arrived>();
+        let arrived = arrived.ok_or_else(status::uncounted)?;
+        let arrival = Arc::clone(&arrived.delay).arrival();
+        let open = arrived.connection.begin();
+        let account = Arc::clone(&arrived.account);
         let under_way = account.begin().map_err(of_unread)?;
-        request.extensions_mut().insert(Arc::clone(&account)); // For batches, whose replies wait.
+        request.extensions_mut().insert(arrival);
         let held = RequestReservation::default();
         if let Some(requests) = account.requests().cloned() {
             let body = std::mem::take(request.body_mut());

@@ -178,11 +178,6 @@ pub struct ConnectionBudget {
 }
 
 impl ConnectionBudget {
-    /// The budget of a request's connection; every request that passed the budget layer has one.
-    pub fn of<T>(request: &tonic::Request<T>) -> Option<Arc<Self>> {
-        request.extensions().get::<Arc<Self>>().cloned()
-    }
-
     pub fn listener_budget(&self) -> &ListenerBudget {
         &self.listener_budget
     }

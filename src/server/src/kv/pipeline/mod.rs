@@ -11,7 +11,8 @@ mod stream;
 
 use super::KvService;
 use crate::admission::authorization::ResponseStream;
-use crate::admission::budget::{ConnectionBudget, of_arrival};
+use crate::admission::budget::of_arrival;
+use crate::admission::connection::Arrived;
 use crate::admission::permission::Permission;
 use crate::status;
 use dispatch::Dispatcher;
@@ -37,7 +38,7 @@ impl Pipeline for PipelineService {
         &self,
         request: Request<Streaming<PipelineCallsRequest>>,
     ) -> Result<Response<Self::CallsStream>, Status> {
-        let budget = ConnectionBudget::of(&request).ok_or_else(status::uncounted)?;
+        let budget = Arrived::budget_of(&request).ok_or_else(status::uncounted)?;
         let reservation = budget
             .requests()
             .ok_or_else(status::uncounted)?
