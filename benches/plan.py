@@ -20,7 +20,7 @@ class Plan:
     fault_runs: int = 5
     feature_rounds: int = 3
     feed_keys: int = 50_000
-    set_members: tuple[int, ...] = (10_000, 100_000)
+    set_members: tuple[int, ...] = (2_000, 20_000)
     merges: int = 200
     keystrokes: int = 10_000
 

@@ -1,4 +1,4 @@
-"""The CPU of a request that uses a feed, a data type or a scan, beside the plain request that it competes with.
+"""The CPU of a request that uses a rule, a feed, a data type or a scan, beside the plain request that it competes with.
 
 Invariant: a figure counts only if every request succeeded.
 """
@@ -9,6 +9,7 @@ import json
 import subprocess
 import time
 import urllib.parse
+import uuid
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from statistics import median
@@ -18,9 +19,16 @@ from local_cluster import PORT, Cluster, wait_until
 from pages import Blocks, Row, ratio, table
 from plan import CLIENTS, Plan
 from programs import Programs
+from table_merging import CART, CART_RULES, push
 
 SET_REQUESTS = 10
-FILL_MEMBERS = 10_000
+FILL_MEMBERS = 2_000
+# By the name of the script: what the table calls it, and its source.
+SCRIPTS = {
+    "rules": ("the module's rules", CART_RULES),
+    "function": ("a script's function", CART),
+    "upgrading": ("rules and `upgrade`", f"{CART_RULES}export const upgrade = ({{ note, ...cart }}) => cart;\n"),
+}
 
 # A request and its microseconds of CPU, and the same for the plain one.
 Pair = tuple[str, float, str, float]
@@ -49,6 +57,16 @@ def put_us(programs: Programs, plan: Plan, *, has_feed: bool) -> float:
         return cpu_us(json.loads(report.splitlines()[-1]))
 
 
+def puts_without_conflicts(cluster: Cluster, plan: Plan) -> Iterator[Pair]:
+    options = f"--workload put --keys {plan.keys} --clients {CLIENTS} --duration {plan.seconds * 1000:.0f}ms"
+    for name, (_, source) in SCRIPTS.items():
+        push(cluster, name, source)
+    for ack in ("durable", "buffered"):
+        for name, (description, _) in SCRIPTS.items():
+            plain, ruled = (cpu_us(cluster.bench(f"{options} --ack {ack} {rule}")) for rule in ("", f"--resolver {name}"))
+            yield f"{ack} put with {description}", ruled, "put without", plain
+
+
 def increments_and_scans(cluster: Cluster, plan: Plan) -> Iterator[Pair]:
     options = f"--keys {plan.keys} --clients {CLIENTS} --coordination client --duration {plan.seconds * 1000:.0f}ms"
     spread, one_key, put = map(cpu_us, cluster.bench(f"--keep --workload increment {options}")["comparison"])
@@ -63,6 +81,7 @@ def increments_and_scans(cluster: Cluster, plan: Plan) -> Iterator[Pair]:
 
 def large_set(cluster: Cluster, connection: http.client.HTTPConnection, members: int) -> Iterator[Pair]:
     key = f"sets/keys/{members}"
+    ids = [str(uuid.uuid4()) for _ in range(members + SET_REQUESTS)]
 
     def send(method: str, path: str, body: bytes | None = None) -> bytes:
         connection.request(method, f"/v1/buckets/{path}", body, {"Prefer": "return=minimal"})
@@ -72,8 +91,8 @@ def large_set(cluster: Cluster, connection: http.client.HTTPConnection, members:
             raise SystemExit(f"{method} {path}: {response.status} {content.decode()}")
         return content
 
-    def add(*numbers: int) -> None:
-        send("PATCH", key, json.dumps({"add": numbers}).encode())
+    def add(first: int, count: int) -> None:
+        send("PATCH", key, json.dumps({"add": ids[first : first + count]}).encode())
 
     def cost(request: Callable[[int], object]) -> float:
         before = cluster.cpu_seconds()
@@ -83,20 +102,22 @@ def large_set(cluster: Cluster, connection: http.client.HTTPConnection, members:
         return float(cluster.cpu_seconds() - before) * 1e6 / SET_REQUESTS
 
     for first in range(0, members, FILL_MEMBERS):
-        add(*range(first, min(first + FILL_MEMBERS, members)))
+        add(first, min(FILL_MEMBERS, members - first))
     state = send("GET", f"{key}?raw=true&r=3")
     put = cost(lambda number: send("PUT", f"plain/keys/{members}-{number}", state))
-    yield f"add to a set of {members:,}", cost(lambda number: add(members + number)), "put of its state", put
-    query = f"{key}?query=" + urllib.parse.quote('{"contains":[7]}')
+    yield f"add to a set of {members:,}", cost(lambda number: add(members + number, 1)), "put of its state", put
+    query = f"{key}?query=" + urllib.parse.quote(json.dumps({"contains": ids[:1]}))
     get = cost(lambda _: send("GET", key))
     yield f"query for one member of {members:,}", cost(lambda _: send("GET", query)), "get of the set", get
-    if json.loads(send("GET", key)) != list(range(members + SET_REQUESTS)):
+    if json.loads(send("GET", key)) != sorted(ids):
         raise SystemExit("the set lacks some of its members")
 
 
 def one_round(programs: Programs, plan: Plan) -> Iterator[Pair]:
     without, with_feed = (put_us(programs, plan, has_feed=has_feed) for has_feed in (False, True))
     yield f"put with a feed, {plan.feed_keys:,} keys", with_feed, "put without", without
+    with Cluster(3, binary=programs.rejoin) as cluster:
+        yield from puts_without_conflicts(cluster, plan)
     # Background rounds would be charged to whichever load they happen to meet.
     with Cluster(3, binary=programs.rejoin, anti_entropy_interval="0s", reap_interval="0s") as cluster:
         cluster.run("bucket create sets --type set")

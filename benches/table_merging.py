@@ -86,10 +86,10 @@ def measure(programs: Programs, plan: Plan) -> Blocks:
     with Cluster(1, binary=programs.rejoin) as today, Cluster(1, PORT + 10, binary=programs.previous) as previous:
         pushes = [push(today, *script) for script in PUSHES.values()]
         push(previous, "carts", CART)
+        push(previous, "cart-rules", CART_RULES)
         costs: dict[tuple[Cluster, str], list[float]] = {
             (cluster, bucket): [] for bucket in BUCKETS for cluster in (today, previous)
         }
-        del costs[previous, "cart-rules"]  # That release lacks the module.
         for cluster, bucket in costs:
             resolver = "" if bucket == "siblings" else f"--resolver {bucket}"
             cluster.run(f"bucket create {bucket} {ONE_COPY} {resolver}")
@@ -100,8 +100,7 @@ def measure(programs: Programs, plan: Plan) -> Blocks:
     for bucket, name in BUCKETS.items():
         own = costs[today, bucket]
         over_rust = ratio(own, costs[today, "shopping-cart"])
-        earlier = costs.get((previous, bucket))
-        rows.append([name, median(own), over_rust, change(own, earlier) if earlier else ""])
+        rows.append([name, median(own), over_rust, change(own, costs[previous, bucket])])
     return {
         "merging": table(["A put beside a sibling of 1 KB", "CPU, ms", "Over Rust", f"Over {PREVIOUS}"], rows),
         "pushes": table(["One push", *PUSHES], [["CPU, s", *pushes]]),
