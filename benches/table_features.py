@@ -63,7 +63,8 @@ def puts_without_conflicts(cluster: Cluster, plan: Plan) -> Iterator[Pair]:
         push(cluster, name, source)
     for ack in ("durable", "buffered"):
         for name, (description, _) in SCRIPTS.items():
-            plain, ruled = (cpu_us(cluster.bench(f"{options} --ack {ack} {rule}")) for rule in ("", f"--resolver {name}"))
+            plain = cpu_us(cluster.bench(f"{options} --ack {ack}"))
+            ruled = cpu_us(cluster.bench(f"{options} --ack {ack} --resolver {name}"))
             yield f"{ack} put with {description}", ruled, "put without", plain
 
 

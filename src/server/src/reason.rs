@@ -113,7 +113,7 @@ reasons! {
         TypeFailed = "TYPE_FAILED", [FailedPrecondition], [NotStored], "The plugin of the bucket's type failed on this input, or is paused.", "See [failed plugin calls](#failed-plugin-calls).";
         WriteConflict = "WRITE_CONFLICT", [Aborted], [NotStored], "The bucket's validator judges outcomes, and the write would leave siblings, or remove only some.", "Get the key, and write with the new context.";
         BaseRequired = "BASE_REQUIRED", [Aborted], [NotStored], "The bucket merges edits, and the key has changed since the put's context, so the node cannot tell what the put has changed.", "Send a save with `from` and `to`.";
-        DocumentGone = "DOCUMENT_GONE", [Aborted], [NotStored], "The document that the save started from was deleted, has expired, or was replaced by an import.", "Get the key again, or save without `from` to create it anew.";
+        DocumentGone = "DOCUMENT_GONE", [Aborted], [NotStored], "The document that the save started from was deleted, has expired, was replaced by an import, or is newer than a restored backup.", "Get the key again, or save without `from` to create it anew.";
         KeyFull = "KEY_FULL", [ResourceExhausted], [NotStored], "The write would make the key's state too large. In an exact bucket every operation adds to it.", "Remove something, or continue under another key.";
         ObjectTooLarge = "OBJECT_TOO_LARGE", [ResourceExhausted], [NotStored], "The key's siblings would exceed their limit, 48 MiB in total.", "Get the key, and put one value with its context.";
         BadName = "BAD_NAME", [InvalidArgument], [NotStored], "A bucket name, node name or key is empty, too long or malformed.", "Fix the name.";

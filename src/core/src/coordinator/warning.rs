@@ -83,7 +83,7 @@ Self::Unconfirmed => f.write_str("no owner with the whole partition answered, so
                 )
             }
             Self::NoAncestor => f.write_str("the concurrent values share a history, but were merged without their common ancestor, so a removal or a change may have been undone; a bucket that is created with `--edits` needs no ancestor"),
-            Self::Voided { paths } => write!(f, "the changes to {paths} have no effect, because another save has removed or replaced what they change"),
+            Self::Voided { paths } => write!(f, "the changes to {paths} have no effect, because another save has removed or replaced what they change, or because this node lacks it, as after a restore"),
             Self::Caution { message } => f.write_str(message),
             Self::Unjudged { reason } => {
                 write!(f, "{reason}; it is stored, since the bucket only warns")

@@ -263,7 +263,7 @@ impl<'a> Drafting<'a> {
             return Err(PutError::NotStored(why.to_owned()));
         }
         if is_unknown && !is_behind {
-            return Err(Rejection::DocumentGone.error("nothing was stored: the document that this save started from was deleted, has expired, or was replaced by an import; get the key again, or save without `from` to create it anew"));
+            return Err(Rejection::DocumentGone.error("nothing was stored: the document that this save started from was deleted, has expired, was replaced by an import, or is newer than a restored backup; get the key again, or save without `from` to create it anew"));
         }
         Ok(())
     }
