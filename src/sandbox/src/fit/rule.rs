@@ -1,6 +1,6 @@
 //! Whether a rule of `plugins/script/rules/rules.js` merges a value with itself.
 
-use super::scalar::{Scalar, digits, part};
+use super::scalar::{ScriptScalar, digits, part};
 use super::timestamp::{IsoTime, ticks_per_second};
 use rejoin_json::Json;
 use serde::Deserialize;
@@ -40,12 +40,12 @@ impl FitRule {
             | (Self::Same | Self::Edited, _)
             | (Self::Extreme, Json::Scalar(_))
             | (Self::Union, Json::Array(_)) => true,
-            (Self::Time, _) => Scalar::of(value).is_some_and(|time| is_time(&time)),
-            (Self::Steps { steps }, _) => Scalar::of(value)
+            (Self::Time, _) => ScriptScalar::of(value).is_some_and(|time| is_time(&time)),
+            (Self::Steps { steps }, _) => ScriptScalar::of(value)
                 .is_some_and(|scalar| steps.iter().any(|step| is_step(step, &scalar))),
-            (Self::Newest { field }, _) => match part(value, field).and_then(Scalar::of) {
-                Some(Scalar::Number(_) | Scalar::BigInt(_)) => true,
-                Some(text @ Scalar::Text(_)) => is_time(&text),
+            (Self::Newest { field }, _) => match part(value, field).and_then(ScriptScalar::of) {
+                Some(ScriptScalar::Number(_) | ScriptScalar::BigInt(_)) => true,
+                Some(text @ ScriptScalar::Text(_)) => is_time(&text),
                 _ => false,
             },
             (Self::Record { fields, inner }, Json::Object(given)) => (given.iter())
@@ -62,20 +62,22 @@ impl FitRule {
     }
 }
 
-fn is_time(scalar: &Scalar) -> bool {
+fn is_time(scalar: &ScriptScalar) -> bool {
     match scalar {
-        Scalar::Number(time) | Scalar::BigInt(time) => ticks_per_second(*time).is_some(),
-        Scalar::Text(text) => digits(text).is_some() || IsoTime::parse(text).is_some(),
-        Scalar::Null | Scalar::Boolean(_) => false,
+        ScriptScalar::Number(time) | ScriptScalar::BigInt(time) => {
+            ticks_per_second(*time).is_some()
+        }
+        ScriptScalar::Text(text) => digits(text).is_some() || IsoTime::parse(text).is_some(),
+        ScriptScalar::Null | ScriptScalar::Boolean(_) => false,
     }
 }
 
-fn is_step(step: &Value, scalar: &Scalar) -> bool {
+fn is_step(step: &Value, scalar: &ScriptScalar) -> bool {
     match scalar {
-        Scalar::Boolean(given) => step.as_bool() == Some(*given),
+        ScriptScalar::Boolean(given) => step.as_bool() == Some(*given),
         // `serde_json` may read the last digit of a fraction differently.
-        Scalar::Number(given) => step.as_i64().is_some_and(|step| step as f64 == *given),
-        Scalar::Text(given) => step.as_str() == Some(given),
-        Scalar::Null | Scalar::BigInt(_) => false,
+        ScriptScalar::Number(given) => step.as_i64().is_some_and(|step| step as f64 == *given),
+        ScriptScalar::Text(given) => step.as_str() == Some(given),
+        ScriptScalar::Null | ScriptScalar::BigInt(_) => false,
     }
 }

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 const SAFE_INTEGER_MAX: f64 = 9_007_199_254_740_991.0;
 
 #[derive(Debug, PartialEq)]
-pub enum Scalar<'a> {
+pub enum ScriptScalar<'a> {
     Null,
     Boolean(bool),
     Number(f64),
@@ -15,7 +15,7 @@ pub enum Scalar<'a> {
     Text(Cow<'a, str>),
 }
 
-impl<'a> Scalar<'a> {
+impl<'a> ScriptScalar<'a> {
     /// None for an array or an object.
     pub fn of(value: &Json<'a>) -> Option<Self> {
         let Json::Scalar(token) = *value else {

@@ -1,6 +1,6 @@
 //! The test of `plugins/script/runtime/shape.js`, which says what each property allows.
 
-use super::scalar::{Scalar, part};
+use super::scalar::{ScriptScalar, part};
 use super::timestamp::IsoTime;
 use rejoin_json::Json;
 use serde::Deserialize;
@@ -29,7 +29,9 @@ impl FitShape {
     pub fn admits(&self, value: &Json) -> bool {
         match value {
             _ if self.any => true,
-            Json::Scalar(_) => Scalar::of(value).is_some_and(|scalar| self.admits_scalar(&scalar)),
+            Json::Scalar(_) => {
+                ScriptScalar::of(value).is_some_and(|scalar| self.admits_scalar(&scalar))
+            }
             Json::Array(items) => (self.items.as_ref())
                 .is_some_and(|shape| items.iter().all(|item| shape.admits(item))),
             Json::Object(fields) => self.fields.as_ref().is_some_and(|named| {
@@ -41,16 +43,18 @@ impl FitShape {
         }
     }
 
-    fn admits_scalar(&self, scalar: &Scalar) -> bool {
+    fn admits_scalar(&self, scalar: &ScriptScalar) -> bool {
         match scalar {
-            Scalar::Null => self.null,
-            Scalar::Boolean(_) => self.boolean,
-            Scalar::Number(number) | Scalar::BigInt(number) if self.unsigned && *number < 0.0 => {
+            ScriptScalar::Null => self.null,
+            ScriptScalar::Boolean(_) => self.boolean,
+            ScriptScalar::Number(number) | ScriptScalar::BigInt(number)
+                if self.unsigned && *number < 0.0 =>
+            {
                 false
             }
-            Scalar::Number(number) => self.number || (self.integer && number.fract() == 0.0),
-            Scalar::BigInt(_) => self.bigint,
-            Scalar::Text(text) => {
+            ScriptScalar::Number(number) => self.number || (self.integer && number.fract() == 0.0),
+            ScriptScalar::BigInt(_) => self.bigint,
+            ScriptScalar::Text(text) => {
                 self.string
                     || self.words.contains(&**text)
                     || (self.date && IsoTime::parse(text).is_some())

@@ -1,6 +1,6 @@
 //! Whether `plugins/script/runtime/times.js` would doubt a time. That looks at a few members of a collection, and this at all.
 
-use super::scalar::{Scalar, digits, part};
+use super::scalar::{ScriptScalar, digits, part};
 use super::timestamp::{IsoTime, may_be_timestamp, ticks_per_second};
 use rejoin_json::Json;
 use serde::Deserialize;
@@ -42,7 +42,7 @@ impl ComparedTimes {
 
     fn are_sound_at(&self, steps: &[Step], value: &Json) -> bool {
         let Some((step, rest)) = steps.split_first() else {
-            return Scalar::of(value).is_none_or(|scalar| self.is_sound(&scalar));
+            return ScriptScalar::of(value).is_none_or(|scalar| self.is_sound(&scalar));
         };
         let is_sound = |inner: &Json| self.are_sound_at(rest, inner);
         match (step, value) {
@@ -54,16 +54,16 @@ impl ComparedTimes {
         }
     }
 
-    fn is_sound(&self, scalar: &Scalar) -> bool {
+    fn is_sound(&self, scalar: &ScriptScalar) -> bool {
         match (scalar, &self.form) {
-            (Scalar::Number(number) | Scalar::BigInt(number), Some(form)) => {
+            (ScriptScalar::Number(number) | ScriptScalar::BigInt(number), Some(form)) => {
                 has_unit(*number, form)
             }
-            (Scalar::Text(text), Some(form)) => match IsoTime::parse(text) {
+            (ScriptScalar::Text(text), Some(form)) => match IsoTime::parse(text) {
                 Some(time) => self.kind == Comparer::Newest || has_form(&time, form),
                 None => digits(text).is_some_and(|number| has_unit(number, form)),
             },
-            (Scalar::Text(text), None) => {
+            (ScriptScalar::Text(text), None) => {
                 !may_be_timestamp(text) || IsoTime::parse(text).is_some_and(|time| is_steady(&time))
             }
             _ => true,

@@ -2,8 +2,8 @@
 //!
 //! Invariant: a failed read counts as damage only if it fails again and again, while another file can be read.
 
+use super::errors::names;
 use super::log_blocks::LogBlock;
-use super::names;
 use super::repair::{FileEdit, Repair};
 use crate::fault::Fault;
 use rustix::io::Errno;

@@ -19,7 +19,7 @@ const ENTRY_BYTES: u64 = 24;
 const DELETE_BYTES: u64 = 128;
 
 #[derive(Debug, Clone, Copy)]
-pub struct Demand {
+pub struct SpaceDemand {
     /// As before the running compactions began.
     pub space: Space,
     /// The most that one compaction needs, if nothing that it reads is dead.
@@ -28,7 +28,7 @@ pub struct Demand {
     pub stored: u64,
 }
 
-impl Demand {
+impl SpaceDemand {
     pub fn of(database: &DB, mut space: Space) -> Result<Self, Error> {
         let memtables = number(database, properties::CUR_SIZE_ALL_MEM_TABLES)?;
         let stored = number(database, properties::LIVE_SST_FILES_SIZE)? + memtables;

@@ -6,6 +6,7 @@
 
 mod bad_sectors;
 mod demand;
+mod errors;
 mod log_blocks;
 mod lone_tables;
 mod manifest;
@@ -28,16 +29,15 @@ use crate::reusable::ReusableSpace;
 use crate::space::{Space, bytes_to_replay, mib};
 use crate::witness::{SYNCS_NOTE, seal_syncs};
 use bytes::Bytes;
-use demand::Demand;
+use demand::SpaceDemand;
 use reclaim::Reclaimer;
 use rejoin_core::replica::storage::{Item, KeyOrder, Storage as _, StorageError};
 use rejoin_system::files;
 use repair::Repair;
 use rocksdb::{
-    BottommostLevelCompaction, CompactOptions, DB, ErrorKind, ReadOptions, WriteBatch,
-    WriteOptions, properties,
+    BottommostLevelCompaction, CompactOptions, DB, ReadOptions, WriteBatch, WriteOptions,
+    properties,
 };
-use rustix::io::Errno;
 use std::collections::HashSet;
 use std::io;
 use std::ops::Range;
@@ -258,7 +258,7 @@ impl EngineFile for RocksdbFiles {
         match self.rewrite() {
             Err(Fault::Full(_)) => {
                 let space = Space::of(self.database.path()).map_err(system)?;
-                let demand = Demand::of(&self.database, space)?;
+                let demand = SpaceDemand::of(&self.database, space)?;
                 let needed = demand.measure(&self.database, &AtomicBool::default());
                 let needed = needed.map_err(|error| self.fault(error))?;
                 Err(Fault::Full(format!(
@@ -453,14 +453,6 @@ fn is_bad_table(text: &str) -> bool {
     bad_sectors::is_failed_read(text) && text.contains(".sst")
 }
 
-fn names(text: &str, errno: Errno) -> bool {
-    let system = io::Error::from(errno).to_string();
-    system
-        .split(" (")
-        .next()
-        .is_some_and(|name| text.contains(name))
-}
-
 fn system(error: io::Error) -> Fault {
     Fault::of_system(&error, repair::without_view(&error.to_string()))
 }
@@ -482,34 +474,6 @@ fn stored_key(kind: u8, key: &[u8]) -> Vec<u8> {
 }
 
 /// The C interface gives only a text, which ends with the system's own for an error number.
-impl From<rocksdb::Error> for Fault {
-    fn from(error: rocksdb::Error) -> Self {
-        let text = repair::without_view(&format!("rocksdb: {error}"));
-        let names = |errno| names(&text, errno);
-        match error.kind() {
-            _ if [Errno::NOSPC, Errno::DQUOT, Errno::FBIG]
-                .into_iter()
-                .any(names) =>
-            {
-                Self::Full(text)
-            }
-            // A start calls any table corrupt that it cannot open.
-            _ if [Errno::ACCESS, Errno::IO, Errno::MFILE, Errno::NFILE]
-                .into_iter()
-                .any(names) =>
-            {
-                Self::System(text)
-            }
-            ErrorKind::Corruption | ErrorKind::NotFound => Self::Broken(text),
-            _ if names(Errno::NOENT) || text.contains("create_if_missing is false") => {
-                Self::Broken(text)
-            }
-            ErrorKind::NotSupported | ErrorKind::InvalidArgument => Self::Unsupported(text),
-            _ => Self::System(text),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

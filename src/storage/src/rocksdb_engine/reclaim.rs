@@ -7,7 +7,7 @@
 //! Invariant: each rewrite but the first of a shortage follows the deletion of a hundredth of the database, or of half of
 //! what is free.
 
-use super::demand::Demand;
+use super::demand::SpaceDemand;
 use super::upkeep::number;
 use crate::space::{Space, Watermark, mib};
 use rocksdb::{DB, Error, properties};
@@ -64,7 +64,7 @@ impl Reclaimer {
         let Ok(space) = Space::of(database.path()) else {
             return self.allow_compactions(database, true);
         };
-        let demand = Demand::of(database, space)?;
+        let demand = SpaceDemand::of(database, space)?;
         self.is_short = space.watermark(0) >= Watermark::Full || demand.takes_all();
         if self.is_short {
             self.last_short = Some(Instant::now());
@@ -98,7 +98,7 @@ impl Reclaimer {
         database.set_options(&[("disable_auto_compactions", is_disabled)])
     }
 
-    fn is_rewrite_due(&self, demand: Demand) -> bool {
+    fn is_rewrite_due(&self, demand: SpaceDemand) -> bool {
         if !self.is_short {
             return self.is_counting() && self.newly_dead >= DEAD_BYTES_MIN.max(demand.stored / 10);
         }
@@ -114,7 +114,7 @@ impl Reclaimer {
         !self.has_tried || self.newly_dead >= worthwhile.max(DEAD_BYTES_MIN)
     }
 
-    fn on_ended(&mut self, needed: Option<u64>, demand: Demand) {
+    fn on_ended(&mut self, needed: Option<u64>, demand: SpaceDemand) {
         let before = std::mem::replace(&mut self.awaited, needed);
         if let Some(needed) = needed
             && needed > demand.space.free
@@ -135,7 +135,7 @@ impl Rewrite {
         clippy::disallowed_methods,
         reason = "like RocksDB's own threads, it is joined when the database closes"
     )]
-    fn start(database: &Arc<DB>, demand: Demand) -> Option<Self> {
+    fn start(database: &Arc<DB>, demand: SpaceDemand) -> Option<Self> {
         let is_cancelled = Arc::<AtomicBool>::default();
         let cancelled = Arc::clone(&is_cancelled);
         let shared = Arc::clone(database);
