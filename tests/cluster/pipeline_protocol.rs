@@ -216,12 +216,11 @@ async fn call_that_waited_beyond_its_deadline_is_not_started() {
 async fn small_reply_overtakes_a_large_one() {
     let (harness, mut stream) = one_node().await;
     let large = "x".repeat(1_000_000);
-    harness
-        .node(0)
-        .await
-        .try_put(putting("notes", "large", &large))
-        .await
-        .unwrap();
+    let node = harness.node(0).await;
+    // Both are in the cache then, so that neither waits for the disk.
+    for (key, value) in [("large", &*large), ("small", "x")] {
+        node.try_put(putting("notes", key, value)).await.unwrap();
+    }
     stream.send(
         [
             call(1, getting("notes", "large")),
