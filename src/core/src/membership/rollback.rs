@@ -433,6 +433,18 @@ pub fn is_trusted(snapshot: &Snapshot, me: &NodeId, peer: &PeerLedger) -> bool {
         && snapshot.departed(me).is_none()
 }
 
+/// A stored ledger as a handshake shows it: without the disks that have departed, which the guard forgets only at its next tick.
+///
+/// A process on such a disk must hear of its departure. Its old mark would make it set its records aside, start empty, and take the
+/// name from the member that has replaced it.
+pub fn ledger_for_handshake(stored: &Ledger, snapshot: &Snapshot) -> Ledger {
+    let mut shown = Ledger::default();
+    shown.merge(stored, |node, disk| {
+        snapshot.catalog.departed(node, disk).is_some()
+    });
+    shown
+}
+
 /// Whether some keys are kept by this node alone: it is the only member, or a bucket has N = 1.
 pub fn has_only_copy(snapshot: &Snapshot, me: &NodeId) -> bool {
     snapshot.catalog.change().is_some() && replica_sets(snapshot, me).any(|nodes| nodes.len() == 1)

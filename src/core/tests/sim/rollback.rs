@@ -16,9 +16,10 @@ use rand::seq::SliceRandom;
 use rejoin_core::machine::event::Event;
 use rejoin_core::membership::rollback::{
     DiskActivity, DiskAtStart, PeerLedger, RollbackEffect, RollbackGuard, is_trusted,
+    ledger_for_handshake,
 };
 use rejoin_core::metadata::departure::DiskId;
-use rejoin_core::metadata::ledger::Ledger;
+use rejoin_core::metadata::ledger::{Ledger, Mark, Setback};
 use rejoin_core::replica::storage::Batch;
 use rejoin_core::replica::stored_ledger::{LEDGER_KEY, load_ledger};
 use rejoin_core::ring::refill::RefillCause;
@@ -108,16 +109,10 @@ impl World {
         }
         for (from, to) in pairs {
             let sender = &self.cluster.nodes[from];
-            let ledger = Arc::clone(
-                sender
-                    .notes
-                    .rollback
-                    .guard
-                    .as_ref()
-                    .expect("checked")
-                    .stored(),
-            );
-            let disk = sender.membership.as_ref().expect("it runs").snapshot().disk;
+            let guard = sender.notes.rollback.guard.as_ref().expect("checked");
+            let snapshot = sender.membership.as_ref().expect("it runs").snapshot();
+            let ledger = Arc::new(ledger_for_handshake(guard.stored(), snapshot));
+            let disk = snapshot.disk;
             let life = sender.life;
             self.on_ledger((from, disk), to, ledger, false);
             self.cluster.nodes[to]
@@ -442,6 +437,32 @@ fn nodes_that_do_not_remember_disks_are_caught() {
             .violations
     });
     assert!(violations.any(|violation| violation.check == Check::Resurrected));
+}
+
+#[test]
+fn a_handshake_does_not_accuse_a_disk_that_has_just_departed() {
+    let world = (0..SEEDS)
+        .map(|seed| run(seed, Mutant::None, Trace::hashed()))
+        .find(|world| world.count(|state| state.set_aside) > 0)
+        .expect("a run sets a disk aside");
+    let member = &world.cluster.nodes[0];
+    let snapshot = member.membership.as_ref().expect("it runs").snapshot();
+    let mut departures = snapshot.catalog.departures();
+    let (node, departed, _) = departures.next().expect("that disk has departed");
+    let later = Mark {
+        proofs: 1,
+        writes: 0,
+    };
+    let mut before_the_tick = Ledger::default();
+    before_the_tick.raise(node, departed, later);
+    before_the_tick.raise(&member.id, snapshot.disk, later);
+    let shown = ledger_for_handshake(&before_the_tick, snapshot);
+    let old_copy = Ledger::default();
+    assert_eq!(old_copy.setback(&shown, node, departed), None);
+    assert_eq!(
+        old_copy.setback(&shown, &member.id, snapshot.disk),
+        Some(Setback::Proof)
+    );
 }
 
 /// All disks are copied seconds apart while tombstones are attested, and are put back together.

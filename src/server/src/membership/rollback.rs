@@ -17,7 +17,7 @@ use bytes::Bytes;
 use rejoin_core::health::Health;
 use rejoin_core::membership::rollback::{
     DiskActivity, DiskAtStart, LEDGER_SINCE, OnlyCopies, PeerLedger, RollbackEffect, RollbackGuard,
-    has_only_copy, is_trusted,
+    has_only_copy, is_trusted, ledger_for_handshake,
 };
 use rejoin_core::metadata::ledger::{Ledger, Setback};
 use rejoin_core::names::NodeId;
@@ -88,11 +88,10 @@ pub struct RollbackTask {
 impl RollbackHandle {
     /// The ledger for this node's handshakes; an excerpt for a peer that has had the whole.
     pub fn ledger(&self, excerpt_for: Option<&NodeId>) -> Bytes {
-        let stored = self.stored.borrow();
-        match excerpt_for {
-            Some(peer) => stored.excerpt([&self.me, peer]).encode(),
-            None => stored.encode(),
-        }
+        let stored = Arc::clone(&self.stored.borrow());
+        let excerpt = excerpt_for.map(|peer| stored.excerpt([&self.me, peer]));
+        let ledger = excerpt.as_ref().unwrap_or(&stored);
+        ledger_for_handshake(ledger, &self.membership.snapshot()).encode()
     }
 
     /// Checks a handshake. It does not wait for the task, so a stale disk never sends a message to a node that knows better.
