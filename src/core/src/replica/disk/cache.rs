@@ -1,13 +1,15 @@
 //! The records and merge logs that clients have used lately, and the keys that are known to have none.
 //!
 //! An entry can stand in one of a few slots, chosen by its hash. Keys that collide only displace each other, so no choice of keys
-//! makes a lookup slow. A clock hand makes space, and passes once over the entries that were used since its last round.
+//! makes a lookup slow. A clock hand makes space, and passes once over the entries that were used since its last round. A few large
+//! entries could displace thousands of small ones, so they have a share of the budget, in which they displace each other.
 //!
 //! Invariant: after `trim`, its slots and entries together take no more than its budget. `update` evicts nothing.
 
 use super::window::Stretch;
 use crate::owned_bytes::ALLOCATION_BYTES;
 use bytes::Bytes;
+use std::collections::VecDeque;
 use std::ops::Range;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -15,9 +17,10 @@ use xxhash_rust::xxh3::xxh3_64;
 const WAYS: usize = 8;
 /// The budget for each slot, which is about what an entry with a value of 100 bytes takes.
 const BYTES_PER_SLOT: usize = 384;
-/// An entry may take this fraction of the budget. A larger one would displace too many others. With the default cache and two
-/// shards, the largest value fits, so that an operation on it need not read and decompress it on each replica.
-const ENTRY_DIVISOR: usize = 4;
+/// An entry that takes more than this fraction of the budget is large.
+const LARGE_DIVISOR: usize = 16;
+/// The fraction of the budget that all large entries may take together.
+const LARGE_SHARE_DIVISOR: usize = 4;
 
 /// Entries by key, within a budget of bytes.
 #[derive(Debug, Default)]
@@ -29,7 +32,8 @@ pub struct RecordCache {
     hand: usize,
     bytes: usize,
     bytes_max: usize,
-    oversized: Vec<usize>,
+    /// The slots of the large entries, in the order in which they were written.
+    large: VecDeque<usize>,
 }
 
 #[derive(Debug, Clone)]
@@ -70,15 +74,20 @@ impl RecordCache {
             is_used: false,
         };
         if self.slots.is_empty()
-            || entry.bytes() > self.bytes_max / ENTRY_DIVISOR
+            || entry.bytes() > self.bytes_max / LARGE_SHARE_DIVISOR
             || self.find(&entry.key).is_some()
         {
             return;
         }
         let hash = xxh3_64(&entry.key);
         let index = self.free_slot(hash);
+        let is_large = entry.bytes() > self.bytes_max / LARGE_DIVISOR;
+        if is_large {
+            self.trim_large(entry.bytes());
+        }
         self.bytes += entry.bytes();
         self.trim();
+        self.large.extend(is_large.then_some(index));
         self.tags[index] = hash as u16;
         self.slots[index] = Some(Box::new(entry));
     }
@@ -91,8 +100,9 @@ impl RecordCache {
             self.bytes -= entry.bytes();
             change(&mut entry.content);
             self.bytes += entry.bytes();
-            self.oversized
-                .extend((entry.bytes() > self.bytes_max / ENTRY_DIVISOR).then_some(index));
+            self.large.retain(|other| *other != index);
+            self.large
+                .extend((entry.bytes() > self.bytes_max / LARGE_DIVISOR).then_some(index));
         }
     }
 
@@ -104,15 +114,27 @@ impl RecordCache {
 
     /// Makes space for the entries that have grown.
     pub fn trim(&mut self) {
-        while let Some(index) = self.oversized.pop() {
-            self.evict(index);
-        }
+        self.trim_large(0);
         while self.bytes > self.bytes_max {
             self.hand = (self.hand + 1) % self.slots.len();
             if !self.was_used(self.hand) {
                 self.evict(self.hand);
             }
         }
+    }
+
+    /// Leaves so many bytes of the large entries' share free.
+    fn trim_large(&mut self, free_bytes: usize) {
+        while let Some(&oldest) = self.large.front()
+            && self.large_bytes() + free_bytes > self.bytes_max / LARGE_SHARE_DIVISOR
+        {
+            self.evict(oldest);
+        }
+    }
+
+    fn large_bytes(&self) -> usize {
+        let entries = self.large.iter().flat_map(|&index| &self.slots[index]);
+        entries.map(|entry| entry.bytes()).sum()
     }
 
     fn ways(&self, hash: u64) -> Range<usize> {
@@ -150,6 +172,7 @@ impl RecordCache {
     }
 
     fn evict(&mut self, index: usize) {
+        self.large.retain(|other| *other != index);
         self.bytes -= self.slots[index].take().map_or(0, |entry| entry.bytes());
     }
 }
@@ -185,6 +208,9 @@ mod tests {
                 model.insert(key, item(length));
                 let bytes: usize = cache.slots.iter().flatten().map(|entry| entry.bytes()).sum();
                 prop_assert_eq!(bytes, cache.bytes());
+                let sizes = cache.slots.iter().flatten().map(|entry| entry.bytes());
+                let large: usize = sizes.filter(|size| *size > cache.bytes_max / LARGE_DIVISOR).sum();
+                prop_assert!(large <= cache.bytes_max / LARGE_SHARE_DIVISOR);
                 prop_assert!(bytes + size_of_val(&cache.slots[..]) + size_of_val(&cache.tags[..]) <= budget);
                 for other in [key, key / 2] {
                     if let Some(found) = cache.get(&[other], true) {
@@ -193,6 +219,19 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn large_entries_that_pass_through_leave_the_small_ones() {
+        let mut cache = RecordCache::new(1024 * 1024);
+        let small = || (0..500).map(|number| format!("small-{number}"));
+        small().for_each(|key| cache.insert(key.into(), item(1_000)));
+        for number in 0..40 {
+            cache.insert(format!("large-{number}").into(), item(200_000));
+        }
+        assert!(cache.get(b"large-39", true).is_some());
+        let kept = small().filter(|key| cache.get(key.as_bytes(), true).is_some());
+        assert_eq!(kept.count(), 500);
     }
 
     #[test]
