@@ -5,7 +5,7 @@
 name: rejoin
 
 x-node: &node
-  image: rejoin:0.5.0
+  image: rejoin:0.6.0
   read_only: true
   cap_drop: [ALL]
   security_opt: [no-new-privileges:true]
