@@ -87,7 +87,7 @@ reasons! {
         FirstPrimaryUnreachable = "FIRST_PRIMARY_UNREACHABLE", [Unavailable], [NotStored], "The write requires the key's first primary, which is unreachable.", "Retry when it is back, or let another node coordinate.";
         Deadline = "DEADLINE", [DeadlineExceeded], [NotStored, Unknown], "The deadline passed.", "Allow more time. Retry according to the outcome.";
         Overloaded = "OVERLOADED", [ResourceExhausted], [NotStored], "The node, the connection or the replicas have too many requests.", "Retry after a pause, or at another node.";
-        UnreadAnswers = "UNREAD_ANSWERS", [ResourceExhausted], [NotStored], "Too many responses are [waiting to be read](security.md#resource-limits).", "Read the pending responses, then retry.";
+        UnreadAnswers = "UNREAD_ANSWERS", [ResourceExhausted], [NotStored], "Too many responses are [waiting to be read](reference/security.md#resource-limits).", "Read the pending responses, then retry.";
         DiskFull = "DISK_FULL", [ResourceExhausted], [NotStored], "The nodes that could take the write have no disk space.", "Free space, or add nodes.";
         Stopping = "STOPPING", [Unavailable], [NotStored, Unknown], "The node is shutting down.", "Use another node.";
         NoNews = "NO_NEWS", [Unavailable], [NotStored], "The node does not know the bucket, and has not heard from a member since it started.", "Retry, or use another node.";
