@@ -156,7 +156,7 @@ async fn the_authority_in_aws_ca_bundle_is_trusted() {
     let file = |name: &str| folder.path().join(name);
     let certificate = CertificateDer::from_pem_file(file("store/store.crt"));
     let key = PrivateKeyDer::from_pem_file(file("store/store.key")).expect("a key");
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = rejoin_security::cryptography::provider();
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("the defaults")

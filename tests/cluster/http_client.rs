@@ -22,7 +22,7 @@ pub struct Reply {
 
 impl Http {
     pub fn at(url: String) -> Self {
-        drop(rustls::crypto::ring::default_provider().install_default()); // Another test may have.
+        rejoin_security::cryptography::install_as_default();
         let client = reqwest::Client::builder().no_proxy().tls_certs_only([]);
         let client = client.timeout(WAIT_MAX).build().expect("a client");
         Self { client, url }

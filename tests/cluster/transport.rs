@@ -586,7 +586,7 @@ async fn shown(harness: &Secured, place: usize) -> Vec<u8> {
             roots.add(certificate).expect("an authority");
         }
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = rejoin_security::cryptography::provider();
     let config = rustls::ClientConfig::builder_with_provider(provider);
     let config = config
         .with_safe_default_protocol_versions()

@@ -15,7 +15,7 @@ fn connector(registry: &Registry) -> TlsConnector {
     let authority = CertificateDer::from_pem_file(registry.path("authority/client-ca.crt"));
     let mut roots = rustls::RootCertStore::empty();
     roots.add(authority.expect("one")).expect("an authority");
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = rejoin_security::cryptography::provider();
     let config = rustls::ClientConfig::builder_with_provider(provider);
     let config = config.with_safe_default_protocol_versions();
     let config = config.expect("versions").with_root_certificates(roots);

@@ -35,8 +35,7 @@ const BACKOFF: BackoffConfig = BackoffConfig {
 
 /// A client for requests that carry up to `body_bytes`. Sends no request yet.
 pub fn connect(url: &Url, body_bytes: u64) -> anyhow::Result<Arc<dyn ObjectStore>> {
-    // It fails only if a provider is installed already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    rejoin_security::cryptography::install_as_default();
     let options = ClientOptions::new().with_timeout(request_timeout(body_bytes));
     let retry = RetryConfig {
         backoff: BACKOFF,
