@@ -8,6 +8,7 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use rejoin_client::save::{SaveBase, as_put_reply};
 use rejoin_core::limits::edits::SAVE_BASE_BYTES_MAX;
+use rejoin_system::by_name::ByName;
 use rejoin_wire::proto::v1 as proto;
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
@@ -42,8 +43,9 @@ pub fn read_base(file: &Path) -> anyhow::Result<SaveBase> {
         bytes.len() <= PRINTED_BYTES_MAX,
         "{name} has more than {PRINTED_BYTES_MAX} bytes"
     );
-    let printed: PrintedGet = serde_json::from_slice(&input::normalise_json(bytes.into()))
-        .with_context(|| format!("{name} is not the output of `rejoin get --json`"))?;
+    let ByName::<PrintedGet>(printed) =
+        serde_json::from_slice(&input::normalise_json(bytes.into()))
+            .with_context(|| format!("{name} is not the output of `rejoin get --json`"))?;
     let documents = printed.values.into_iter().map(|it| Bytes::from(it.value));
     Ok(SaveBase::new(
         input::context(&printed.context)?,

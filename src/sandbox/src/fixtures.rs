@@ -21,6 +21,7 @@ use rejoin_core::reconcile::question::{Ask, Question, canonical};
 use rejoin_core::reconcile::review::{ReviewedWrite, WriteAction};
 use rejoin_core::reconcile::siblings::Siblings;
 use rejoin_core::reconcile::update::{Update, UpdateOutcome, UpdateWriter};
+use rejoin_system::by_name::ByName;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -62,7 +63,7 @@ pub struct MalformedFixture(String);
 impl PreparedFixture {
     /// The fixture's own name and params replace the given ones.
     pub fn parse(json: &str, name: &str, plugin: &Binding) -> Result<Self, MalformedFixture> {
-        let fixture: Fixture = serde_json::from_str(json).map_err(malformed)?;
+        let ByName::<Fixture>(fixture) = serde_json::from_str(json).map_err(malformed)?;
         let (question, listed) = question(&fixture, plugin)?;
         Ok(Self {
             parts: fixture.parts(),

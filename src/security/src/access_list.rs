@@ -18,6 +18,7 @@ use crate::tokens::{TokenHash, without_tokens};
 use rejoin_core::limits::access::{
     ACCESS_FILE_BYTES_MAX, CALLERS_MAX, GRANTS_PER_CALLER_MAX, TOKENS_PER_CALLER_MAX,
 };
+use rejoin_system::by_name::ByName;
 use rejoin_system::text;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -78,11 +79,12 @@ impl AccessList {
             ),
         })?;
         let bytes = text.as_bytes();
-        let file: AccessFile = toml::from_str(&text).map_err(|error| AccessListError::Wrong {
-            line: error.span().map_or(1, |span| line_of(bytes, span.start)),
-            // The parser may quote the file, which may contain a token by mistake.
-            what: without_tokens(error.message()).replace('\n', " "),
-        })?;
+        let ByName::<AccessFile>(file) =
+            toml::from_str(&text).map_err(|error| AccessListError::Wrong {
+                line: error.span().map_or(1, |span| line_of(bytes, span.start)),
+                // The parser may quote the file, which may contain a token by mistake.
+                what: without_tokens(error.message()).replace('\n', " "),
+            })?;
         let mut access_list = Self::default();
         for (name, table) in file.callers {
             let at = table.span().start;

@@ -8,6 +8,7 @@
     allow(clippy::disallowed_methods, reason = "tests start their own threads")
 )]
 
+pub mod by_name;
 pub mod descriptors;
 pub mod exit;
 pub mod files;

@@ -8,6 +8,7 @@ use super::new::check_name;
 use super::template::{FULL_WORLD, LIBRARY_WORLD, RESOLVER_WORLD, TYPE_WORLD, VALIDATOR_WORLD};
 use crate::arguments::author::Language;
 use anyhow::{Context as _, bail, ensure};
+use rejoin_system::by_name::ByName;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -53,7 +54,8 @@ impl Manifest {
             bail!("there is no {shown}; start with `rejoin plugin new NAME --lang LANGUAGE`");
         }
         let text = rejoin_system::text::read(&path).with_context(|| format!("reading {shown}"))?;
-        let manifest: Self = toml::from_str(&text).with_context(|| format!("reading {shown}"))?;
+        let ByName::<Self>(manifest) =
+            toml::from_str(&text).with_context(|| format!("reading {shown}"))?;
         manifest.check().with_context(|| format!("{shown}"))?;
         Ok(manifest)
     }

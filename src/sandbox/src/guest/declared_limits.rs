@@ -10,6 +10,7 @@ use rejoin_core::limits::{
     GUEST_MEMORY_SCALED_BYTES_MAX,
 };
 use rejoin_core::reconcile::answer::shown;
+use rejoin_system::by_name::ByName;
 use serde::{Deserialize, Serialize};
 
 /// What a call with a small input needs, by the plugin's author.
@@ -29,7 +30,7 @@ impl DeclaredLimits {
                 shown(why)
             )
         };
-        let read: Self =
+        let ByName::<Self>(read) =
             serde_json::from_slice(json).map_err(|error| malformed(&error.to_string()))?;
         if read.fuel == Some(0) {
             return Err(malformed("`fuel` is 0"));

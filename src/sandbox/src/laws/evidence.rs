@@ -16,6 +16,7 @@ use super::written::{EvidenceFile, JsonBytes, WrittenSibling};
 use rejoin_core::bucket::{Binding, GuestLimits, Scaling};
 use rejoin_core::limits::FUEL_MAX;
 use rejoin_core::names::Digest;
+use rejoin_system::by_name::ByName;
 use serde::{Deserialize, Serialize};
 
 /// The form of the file.
@@ -159,8 +160,8 @@ impl Evidence {
     }
 
     pub fn from_json(text: &str) -> Result<Self, EvidenceError> {
-        let read: Result<Self, _> = serde_json::from_str(text);
-        let evidence = read.map_err(|error| EvidenceError::Form(error.to_string()))?;
+        let ByName::<Self>(evidence) =
+            serde_json::from_str(text).map_err(|error| EvidenceError::Form(error.to_string()))?;
         match evidence.format == FORMAT {
             true => Ok(evidence),
             false => Err(EvidenceError::Unknown {

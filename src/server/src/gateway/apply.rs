@@ -20,6 +20,7 @@ use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use rejoin_core::limits::VALUE_BYTES_MAX;
 use rejoin_core::limits::edits::SAVE_BYTES_MAX;
+use rejoin_system::by_name::ByName;
 use rejoin_system::text::TextEncoding;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::write_options::WriteMessage as _;
@@ -107,7 +108,7 @@ pub async fn apply(
     let request = async move {
         let operation = without_byte_order_mark(body.whole(SAVE_BYTES_MAX).await?);
         if operation.len() > VALUE_BYTES_MAX
-            && serde_json::from_slice::<SaveShape>(&operation).is_err()
+            && serde_json::from_slice::<ByName<SaveShape>>(&operation).is_err()
         {
             return Err(status::body_too_large("the body", VALUE_BYTES_MAX));
         }

@@ -10,6 +10,7 @@ use crate::reason::Reason;
 use crate::status;
 use axum::response::{IntoResponse as _, Response};
 use rejoin_core::limits::feeds::CURSOR_BYTES_MAX;
+use rejoin_system::by_name::ByName;
 use rejoin_system::units::parse_duration;
 use rejoin_wire::proto::v1 as proto;
 use serde::{Deserialize, Serialize};
@@ -103,7 +104,8 @@ pub async fn post(
         let query = if text.trim_ascii().is_empty() {
             ChangesQuery::default()
         } else {
-            serde_json::from_str(&text).map_err(json::bad_json)?
+            let ByName(query) = serde_json::from_str(&text).map_err(json::bad_json)?;
+            query
         };
         query.into_request(bucket)
     };

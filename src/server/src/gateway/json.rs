@@ -12,6 +12,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use http::header::{self, HeaderMap};
+use rejoin_system::by_name::ByName;
 use rejoin_wire::proto::v1 as proto;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -35,7 +36,8 @@ pub fn line(content: &impl Serialize) -> String {
 
 /// Parses a line of a batch.
 pub fn parse_line<T: DeserializeOwned>(number: usize, text: &str) -> Result<T, Status> {
-    serde_json::from_str(text).map_err(|error| {
+    let parsed = serde_json::from_str(text).map(|ByName(line)| line);
+    parsed.map_err(|error| {
         let message = error.to_string();
         // The parser has seen only this line, so its own position always says line 1.
         let position = format!(" at line {} column {}", error.line(), error.column());

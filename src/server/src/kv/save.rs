@@ -6,6 +6,7 @@ use crate::reason::Reason;
 use crate::status;
 use bytes::Bytes;
 use rejoin_core::coordinator::request::PutRequest;
+use rejoin_system::by_name::ByName;
 use rejoin_wire::key_value::decode_save;
 use rejoin_wire::proto::v1 as proto;
 use serde_json::value::RawValue;
@@ -24,7 +25,7 @@ pub fn decode(request: proto::ApplyRequest) -> Result<PutRequest, Status> {
     let json = operation
         .strip_prefix("\u{feff}".as_bytes())
         .unwrap_or(&operation);
-    let save: Save = serde_json::from_slice(json).map_err(|error| {
+    let ByName::<Save>(save) = serde_json::from_slice(json).map_err(|error| {
         let error = format!(r#"the bucket merges edits, so an operation must be {{"from": OLD, "to": NEW}}: {:.200}"#, error.to_string());
         status::invalid(Reason::OperationRefused, error)
     })?;

@@ -15,6 +15,7 @@ use anyhow::{Context as _, ensure};
 use layout::{ACCESS_FILE, ClusterRecord, JOIN_TOKEN, METRICS_TOKEN, NodeLayout};
 use rejoin_core::limits::transport::AUTHORITY_DAYS_DEFAULT;
 use rejoin_security::tokens::TokenText;
+use rejoin_system::by_name::ByName;
 use rejoin_system::{files, text};
 use serde::Serialize;
 use std::fmt::{self, Display, Formatter};
@@ -124,7 +125,7 @@ fn read_record(out: &Path, nodes: &[NodeLayout]) -> anyhow::Result<ClusterRecord
             path.display()
         )
     };
-    let record: ClusterRecord =
+    let ByName::<ClusterRecord>(record) =
         toml::from_str(&text::read(&path).with_context(context)?).with_context(context)?;
     // A node may take the address of a founder that it replaces, but needs another one to ask.
     for node in nodes {

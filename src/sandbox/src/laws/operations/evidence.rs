@@ -14,6 +14,7 @@ use crate::laws::examiner::{Candidate, CheckAbort, Examiner, Frame, GuestRunner}
 use crate::laws::written::{EvidenceFile, JsonBytes};
 use rejoin_core::limits::{FUEL_MAX, VALUE_BYTES_MAX};
 use rejoin_core::names::Digest;
+use rejoin_system::by_name::ByName;
 use serde::{Deserialize, Serialize};
 
 const FORMAT: &str = "rejoin-history/2";
@@ -66,7 +67,7 @@ impl HistoryEvidence {
     pub fn from_json(text: &str) -> Option<Result<Self, String>> {
         let value: serde_json::Value = serde_json::from_str(text).ok()?;
         (value["format"] == FORMAT || value["format"] == FIRST_FORMAT).then(|| {
-            let evidence: Self =
+            let ByName::<Self>(evidence) =
                 serde_json::from_value(value).map_err(|error| error.to_string())?;
             evidence.history.check()?;
             evidence.frame()?;
