@@ -62,6 +62,12 @@ pub fn narrow<'a>(variants: &[Json<'a>], answer: &Json<'a>, layout: &Layout) -> 
     )
 }
 
+/// Whether a reader may have been shown this value, whatever the resolver has chosen.
+pub(crate) fn is_outcome<'a>(variants: &[Json<'a>], value: &Json<'a>, layout: &Layout) -> bool {
+    let variants = Vec::from_iter(variants);
+    choose(&variants, Some(value), layout, "", &mut Vec::new()).contains(value)
+}
+
 /// Returns a value for each variant.
 fn choose<'a>(
     variants: &[&Json<'a>],

@@ -4,8 +4,9 @@
 //!
 //! Invariant: where the two documents are equal, nothing is noted.
 
-use crate::layout::{Layout, Members, Split};
+use crate::layout::{Layout, Members, Name, Split};
 use crate::node::{Addition, FieldNode, FieldValue, Intent, Stamp, insert};
+use crate::resplit;
 use crate::seen::{SaveDot, SeenSaves};
 use rejoin_json::Json;
 use std::collections::BTreeMap;
@@ -28,6 +29,10 @@ pub enum DocumentError {
         "each item of {path:.200} must be an object with a field `{id}`, and no two may have the same"
     )]
     Ids { path: String, id: String },
+    #[error(
+        "the bucket's rule has changed how {path:.200} is merged, and another save has changed it since you read it"
+    )]
+    Resplit { path: String },
 }
 
 pub struct SaveDifference<'s> {
@@ -95,13 +100,19 @@ impl SaveDifference<'_> {
         if from.iter().all(|old| old.is_identical(to)) {
             return Ok(false);
         }
-        if let Some(split) = position.layout.split()
+        let split = position.layout.split().filter(|it| it.has_kind_of(to));
+        let is_conversion = resplit::needs_conversion(node, to, split.as_ref());
+        if !is_conversion
+            && let Some(split) = split
             && let Some(new) = split.members(to)
         {
             let old = Vec::from_iter(from.iter().filter_map(|old| split.members(old)));
             if !old.is_empty() && self.can_enter(node, &split) {
                 let is_implied =
                     self.compare_members(node, &old, &new, position)? && position.is_collection;
+                if resplit::misses_conversion(node, &split, self.dot, self.seen) {
+                    return Err(DocumentError::resplit());
+                }
                 if is_implied {
                     self.add(
                         node,
@@ -121,13 +132,22 @@ impl SaveDifference<'_> {
                 return Ok(is_implied);
             }
         }
-        if from.iter().all(|old| *old == to) {
+        let text = to.canonical();
+        if from.iter().all(|old| old.canonical() == text) {
             return Ok(false);
         }
         let value = FieldValue::Whole(checked(to, position.layout)?);
+        if is_conversion {
+            if !self.is_current && !resplit::has_seen_all(node, from[0], self.seen, position.layout)
+            {
+                return Err(DocumentError::resplit());
+            }
+            resplit::drop_united(node);
+        }
         node.intents.insert(self.dot, Intent::Replace);
         // A collection that takes the place of null has new members like any other.
         let is_implied = position.is_collection
+            && !is_conversion
             && position
                 .layout
                 .split()
@@ -140,8 +160,7 @@ impl SaveDifference<'_> {
         Ok(is_implied)
     }
 
-    /// Not if the resolver has made the container up, or an earlier layout has split it in another way. A writer who is up to date
-    /// can replace it without undoing anything.
+    /// Not if the resolver has made the container up. A writer who is up to date can replace it without undoing anything.
     fn can_enter(&self, node: &mut FieldNode, split: &Split) -> bool {
         node.open(split, |dot| self.seen.covers(dot));
         !self.is_current
@@ -158,16 +177,13 @@ impl SaveDifference<'_> {
         new: &Members<'_, 'a>,
         position: Position,
     ) -> Result<bool, DocumentError> {
-        let place = |node: &mut FieldNode<'a>, members: &Members<'_, 'a>| {
-            node.place(&Vec::from_iter(members.iter().map(|(name, _)| name)))
-        };
-        for members in old {
-            place(node, members);
-        }
+        let (old_names, mut froms) = distinct(old);
+        let new_names = Vec::from_iter(new.iter().map(|(name, _)| name));
+        node.place(&old_names);
         if position.layout.split() != Some(Split::Fields) {
-            node.append(&Vec::from_iter(new.iter().map(|(name, _)| name)));
+            node.append(&new_names);
         }
-        let mut indices = place(node, new);
+        let mut indices = node.place(&new_names);
         if position.layout.split() != Some(Split::Fields)
             && !indices.is_sorted()
             && (self.is_current
@@ -180,13 +196,9 @@ impl SaveDifference<'_> {
         for (index, (_, value)) in indices.into_iter().zip(new) {
             tos[index] = Some(*value);
         }
-        let mut froms = Vec::new();
-        for members in old {
-            froms.extend(
-                place(node, members)
-                    .into_iter()
-                    .zip(members.iter().map(|(_, value)| *value)),
-            );
+        let owners = node.place(&old_names);
+        for (index, _) in &mut froms {
+            *index = owners[*index];
         }
         froms.sort_by_key(|(index, _)| *index);
         let mut froms = froms.into_iter().peekable();
@@ -246,12 +258,40 @@ impl SaveDifference<'_> {
 }
 
 impl DocumentError {
+    fn resplit() -> Self {
+        Self::Resplit {
+            path: String::new(),
+        }
+    }
+
     fn within(mut self, name: &str) -> Self {
-        if let Self::Ids { path, .. } = &mut self {
+        if let Self::Ids { path, .. } | Self::Resplit { path } = &mut self {
             *path = format!("/{name}{path}");
         }
         self
     }
+}
+
+/// The names that any of the siblings has, and each of their members with the index of its name.
+///
+/// Placing one sibling after another would cost their number times that of all names.
+fn distinct<'m, 'j, 'a>(
+    siblings: &'m [Members<'j, 'a>],
+) -> (Vec<&'m Name<'a>>, Vec<(usize, &'j Json<'a>)>) {
+    let mut names = Vec::new();
+    let mut known = BTreeMap::new();
+    let mut members = Vec::new();
+    for (name, member) in siblings.iter().flatten() {
+        let index = match siblings {
+            [_] => names.len(),
+            _ => *known.entry(name).or_insert(names.len()),
+        };
+        if index == names.len() {
+            names.push(name);
+        }
+        members.push((index, *member));
+    }
+    (names, members)
 }
 
 /// A new value, with each member of a set once. Fails if a list in it could not be merged.

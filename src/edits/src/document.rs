@@ -11,6 +11,7 @@ use crate::layout::Layout;
 use crate::node::{
     Addition, FieldNode, FieldValue, GROUND, Stamp, dots, find, has, insert, supports,
 };
+use crate::resplit;
 use crate::seen::{SaveActor, SaveDot, SeenSaves};
 use crate::view::View;
 use rejoin_json::Json;
@@ -71,9 +72,9 @@ impl<'a> Document<'a> {
         )
     }
 
-    /// None if the document does not exist.
+    /// None if the document does not exist. Afterwards, the document is only fit for reading.
     pub fn view(&mut self, layout: &Layout) -> Option<View<'_, 'a>> {
-        self.root.open_concurrent(layout);
+        resplit::unite_remnants(&mut self.root, layout);
         View::new(&self.root, &[GROUND], layout)
     }
 
@@ -95,9 +96,11 @@ impl<'a> Document<'a> {
             .any(|addition| seen.covers(addition.dot))
     }
 
-    /// Where the two differ in the order of a list, that of `self` prevails.
-    pub fn join(&mut self, other: Self) {
-        self.root.join(other.root, [&self.clock, &other.clock]);
+    /// Where the two differ in the order of a list, that of `self` prevails. The result is stored only as a part of a save.
+    pub fn join(&mut self, mut other: Self) {
+        let clocks = [&self.clock, &other.clock];
+        resplit::unite_diverged(&mut self.root, &mut other.root, clocks);
+        self.root.join(other.root, clocks);
         self.deferred.extend(other.deferred);
         for (actor, counter) in other.clock.clock {
             self.clock.advance(SaveDot { actor, counter });
@@ -142,6 +145,8 @@ impl<'a> Document<'a> {
         let dropped = self.prune();
         saved.has_dropped_unseen = dropped.iter().any(|dropped| !seen.covers(*dropped));
         saved.cautions = cautions.finish(&dropped);
+        resplit::adopt_united(&mut self.root, dot, at_ms, layout, false)
+            .map_err(|path| DocumentError::Resplit { path })?;
         self.root.drop_spent_additions();
         Ok(saved)
     }
@@ -232,6 +237,10 @@ fn keep_only<'a>(node: &mut FieldNode<'a>, winner: &Json<'a>, dot: SaveDot, at_m
     splits.dedup();
     let parts = splits
         .into_iter()
+        .filter(|split| {
+            let mut values = node.shown_values();
+            !values.any(|value| value.content.is_split_otherwise(split))
+        })
         .find_map(|split| Some((split, split.members(winner)?)));
     if let Some((split, members)) = parts {
         let needless = node.prefer(&split.clone(), &dots(&node.values));

@@ -30,7 +30,7 @@ pub enum Layout {
 pub struct LayoutError(String);
 
 /// How a value is taken apart.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Split {
     Fields,
     Set,
@@ -198,12 +198,38 @@ impl Split {
                 }
                 Some(members)
             }
-            (Self::Keyed(id), Json::Array(items)) => items
+            (Self::Keyed(_), Json::Array(items)) => items
                 .iter()
-                .map(|item| Some((name(field(item, id)?), item)))
+                .map(|item| Some((self.name_of(item)?, item)))
                 .collect::<Option<_>>()
                 .filter(|members| !has_repeats(members)),
             _ => None,
+        }
+    }
+
+    /// Like `members`, but moves the fields out of an object. Copying them at each level of a deep document would multiply its cost.
+    pub fn take_members<'a>(&self, value: &mut Json<'a>) -> Option<Vec<(Name<'a>, Json<'a>)>> {
+        if let (Self::Fields, Json::Object(fields)) = (self, &mut *value) {
+            return Some(std::mem::take(fields));
+        }
+        let members = self.members(value)?.into_iter();
+        Some(members.map(|(name, item)| (name, item.clone())).collect())
+    }
+
+    /// The name that an item would have in a list with this split.
+    pub fn name_of<'a>(&self, item: &Json<'a>) -> Option<Name<'a>> {
+        match self {
+            Self::Fields => None,
+            Self::Set => Some(name(item)),
+            Self::Keyed(id) => field(item, id).map(name),
+        }
+    }
+
+    /// Whether it is for objects and this is one, or likewise for arrays.
+    pub fn has_kind_of(&self, value: &Json) -> bool {
+        match self {
+            Self::Fields => matches!(value, Json::Object(_)),
+            Self::Set | Self::Keyed(_) => matches!(value, Json::Array(_)),
         }
     }
 

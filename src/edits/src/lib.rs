@@ -13,6 +13,7 @@ mod hidden;
 mod inspection;
 mod layout;
 mod node;
+mod resplit;
 mod seen;
 mod view;
 

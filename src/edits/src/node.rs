@@ -124,9 +124,32 @@ impl FieldValue<'_> {
             Self::Parts(split) => Some(split),
         }
     }
+
+    pub fn is_list(&self) -> bool {
+        match self {
+            Self::Whole(json) => matches!(json, Json::Array(_)),
+            Self::Parts(split) => *split != Split::Fields,
+        }
+    }
+
+    /// Whether it is a container of the kind that `split` is for, but is not split that way.
+    pub fn is_split_otherwise(&self, split: &Split) -> bool {
+        match self {
+            Self::Whole(json) => split.has_kind_of(json),
+            Self::Parts(own) => own != split && self.is_list() && *split != Split::Fields,
+        }
+    }
 }
 
 impl<'a> FieldNode<'a> {
+    /// The values that a reader gets if all the field's additions are shown: the spare ones only if there is no other.
+    pub fn shown_values(&self) -> impl Iterator<Item = &Stamp<FieldValue<'a>>> {
+        let serving = self.values.iter();
+        let serving = serving.filter(|value| value.serves().next().is_some());
+        let are_spare = serving.clone().all(Stamp::is_spare);
+        serving.filter(move |value| are_spare || !value.is_spare())
+    }
+
     /// The index of the child for each of these distinct names. A missing one is made right after its predecessor.
     pub fn place(&mut self, names: &[&Name<'a>]) -> Vec<usize> {
         let found = self.look_up(names);
@@ -203,22 +226,21 @@ impl<'a> FieldNode<'a> {
         );
         chosen.sort_by_key(|value| value.at_ms);
         for value in chosen {
-            if let FieldValue::Whole(json) = &value.content
-                && let Some(members) = split.members(json)
-            {
-                let mut indices = self.place(&Vec::from_iter(members.iter().map(|(name, _)| name)));
-                if !indices.is_sorted() {
-                    self.reorder(&mut indices);
-                }
-                for (index, (_, member)) in indices.into_iter().zip(members) {
-                    let child = &mut self.children[index];
-                    insert(&mut child.additions, value.carrying(Addition::Written));
-                    insert(
-                        &mut child.values,
-                        value.carrying(FieldValue::Whole(member.clone())),
-                    );
-                }
-                value.content = FieldValue::Parts(split.clone());
+            let FieldValue::Whole(json) = &mut value.content else {
+                continue;
+            };
+            let Some(members) = split.take_members(json) else {
+                continue;
+            };
+            value.content = FieldValue::Parts(split.clone());
+            let mut indices = self.place(&Vec::from_iter(members.iter().map(|(name, _)| name)));
+            if !indices.is_sorted() {
+                self.reorder(&mut indices);
+            }
+            for (index, (_, member)) in indices.into_iter().zip(members) {
+                let child = &mut self.children[index];
+                insert(&mut child.additions, value.carrying(Addition::Written));
+                insert(&mut child.values, value.carrying(FieldValue::Whole(member)));
             }
         }
         self.values = values;
@@ -318,6 +340,8 @@ impl<'a> FieldNode<'a> {
     }
 
     /// Sets aside those of `rivals` that are of another kind than the container, and returns those that can go.
+    ///
+    /// A list with another split is no rival: it may be the very list that the writer has edited.
     pub fn prefer(&mut self, split: &Split, rivals: &[SaveDot]) -> Vec<SaveDot> {
         if self
             .values
@@ -330,6 +354,7 @@ impl<'a> FieldNode<'a> {
             .values
             .iter()
             .filter(|value| has(rivals, value.dot))
+            .filter(|value| value.is_spare() || !value.content.is_split_otherwise(split))
             .partition(|value| value.content.split() == Some(split));
         let served = supports(winners.into_iter().filter(|value| !value.is_spare()));
         self.set_aside(&dots(losers), &served, |_| false)

@@ -3,6 +3,7 @@
 mod ancestors;
 mod cautions;
 mod copies;
+mod layouts;
 mod lists;
 mod partitions;
 mod requests;

@@ -8,7 +8,9 @@
 #[allow(dead_code, reason = "the simulator uses the rest")]
 #[path = "../../../../tests/checker/edits/mod.rs"]
 mod checker;
+mod cost;
 mod histories;
+mod layouts;
 mod replica;
 mod results;
 mod stored;

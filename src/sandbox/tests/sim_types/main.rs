@@ -16,6 +16,7 @@ mod clients;
 mod consumer;
 mod documents;
 mod guarded;
+mod layouts;
 mod lifelong;
 mod plugins;
 mod recipes;

@@ -12,6 +12,7 @@ use crate::causality::stamps::Stamps;
 use crate::causality::trail::Trail;
 use crate::causality::version::{Content, Version};
 use crate::coordinator::condition::WriteCondition;
+use crate::coordinator::put::outcome::conflict;
 use crate::coordinator::request::{PutError, PutRequest, Rejection, WriteKind};
 use crate::coordinator::warning::Warning;
 use crate::limits::VALUE_BYTES_MAX;
@@ -20,7 +21,9 @@ use crate::limits::edits::{
     HOPELESS_DEFERRALS_MAX, STAMPS_BYTES_FULL, STAMPS_BYTES_MAX, STAMPS_WORK_MAX,
     VARIANTS_BYTES_MAX, VOIDED_PATHS_MAX,
 };
-use rejoin_edits::{Document, DocumentEdit, Layout, Save, Saved, SeenSaves, StoredDocument};
+use rejoin_edits::{
+    Document, DocumentEdit, DocumentError, Layout, Save, Saved, SeenSaves, StoredDocument,
+};
 use rejoin_json::Json;
 use std::sync::Arc;
 
@@ -91,7 +94,10 @@ impl<'a> Drafting<'a> {
                 },
                 self.layout,
             )
-            .map_err(refused)?;
+            .map_err(|error| match error {
+                DocumentError::Resplit { .. } => conflict(&format!("nothing was stored: {error}")),
+                _ => refused(error),
+            })?;
         let mut abandoned = if has_heard_all { hopeless } else { Vec::new() };
         abandoned.extend((is_missing && self.properties.needs_previous()).then_some(dot));
         if !abandoned.is_empty() {
