@@ -40,6 +40,7 @@ async fn what_cannot_work_is_refused_by_name() {
         r#"{"increment": 1}"#,
         r#"{"to": 1}"#,
         r#"{"from": {"a": 1}, "to": {}}"#,
+        r#"[null, {"a": 1}]"#,
     ] {
         list.send("PATCH", &[], body)
             .await
@@ -203,4 +204,34 @@ async fn writer_who_sees_no_document_goes_on_from_its_own_and_the_validator_sees
         );
         assert_eq!(forum.get("").await.json(), json!({"tea": 1}));
     }
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn json_patch_of_two_steps_is_not_taken_for_a_save() {
+    let (harness, list) = lists("").await;
+    let first = list.create(json!({"milk": 1})).await;
+    let patch = r#"[{"op": "remove", "path": "/milk"}, {"op": "add", "path": "/tea", "value": 1}]"#;
+    list.send("PATCH", &[("rejoin-context", &first.context)], patch)
+        .await
+        .is_problem(400, "OPERATION_REFUSED");
+    assert_eq!(list.get().await.value, first.value);
+    harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn save_with_another_from_is_no_repetition() {
+    let (harness, list) = lists("").await;
+    let first = list.create(json!({"milk": 1})).await;
+    let second = list.save(&first, json!({"milk": 1, "tea": 1})).await;
+    let send = async |from: &Read| {
+        let headers = [("rejoin-context", &*from.context), ("idempotency-key", "1")];
+        let save = json!({"from": from.value, "to": {}});
+        list.send("PATCH", &headers, &save.to_string()).await
+    };
+    assert_eq!(send(&first).await.json(), json!({"tea": 1}));
+    assert_eq!(send(&first).await.header("idempotent-replayed"), "true");
+    send(&second).await.is_problem(422, "REQUEST_ID_REUSED");
+    harness.end().await;
 }

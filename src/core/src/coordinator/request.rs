@@ -97,6 +97,8 @@ pub struct WriteTerms {
     pub sender: Option<Arc<str>>,
     /// With one, a peer stores the write before its coordinator does.
     pub token: Option<TokenUse>,
+    /// The coordinator sets this while the cluster has nodes of the previous release.
+    pub is_beside_previous_release: bool,
 }
 
 /// What the coordinator does with a request's version.
@@ -159,13 +161,32 @@ impl PutRequest {
 
     /// Tells a repetition from another write with the same request id or token.
     pub fn content_hash(&self) -> u32 {
+        if self.terms.is_beside_previous_release {
+            self.value_hash() as u32
+        } else {
+            self.whole_hash()
+        }
+    }
+
+    /// Whether a receipt or a token with this hash is for the same write.
+    pub fn has_content(&self, hash: u32) -> bool {
+        hash == self.whole_hash() || hash == self.value_hash() as u32
+    }
+
+    /// It also tells saves apart by their `from`, and a delete from an empty value. Receipts are stored, so it must not change.
+    fn whole_hash(&self) -> u32 {
+        let seed = self.value_hash() ^ u64::from(self.version.is_tombstone());
+        xxh3_64_with_seed(&self.terms.base, seed) as u32
+    }
+
+    /// What the receipts of peer protocol 10 and earlier have.
+    fn value_hash(&self) -> u64 {
         let value = self.version.bytes().map_or(&[][..], |bytes| bytes);
-        // Receipts are stored, so these numbers must not change.
         let seed = match self.terms.kind {
             WriteKind::Version => 0,
             WriteKind::Operation => 1,
         };
-        xxh3_64_with_seed(value, seed) as u32
+        xxh3_64_with_seed(value, seed)
     }
 
     pub fn token_id(&self) -> Option<TokenId> {

@@ -3,7 +3,7 @@
 //! Invariant: a process backs at most one attempt for a token, unless that attempt is known never to be stored. A token that it may
 //! have forgotten is below its floor, and is never backed again.
 
-use super::offer::{TokenClaim, content_of};
+use super::offer::TokenClaim;
 use crate::causality::dot::Dot;
 use crate::causality::object::Object;
 use crate::coordinator::request::{PutError, PutRequest, Rejection};
@@ -117,7 +117,7 @@ impl Backings {
         let Some(backing) = self.of(request) else {
             return Ok(None);
         };
-        if backing.claim.content != content_of(request) {
+        if !backing.claim.is_for(request) {
             return Err(Rejection::TokenReused.error(
                 "this attempt has stored nothing: its write token was used for a different write to the key, and each write needs a new one",
             ));

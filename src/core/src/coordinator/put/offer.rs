@@ -121,10 +121,15 @@ impl TokenClaim {
     pub fn of(request: &PutRequest) -> Option<Self> {
         Some(Self {
             id: request.token_id()?,
-            content: content_of(request),
+            content: request.content_hash() ^ u32::from(request.version.is_tombstone()),
             dot: None,
             answer: None,
         })
+    }
+
+    /// Contexts, quorums and times may differ between attempts.
+    pub fn is_for(&self, request: &PutRequest) -> bool {
+        request.has_content(self.content ^ u32::from(request.version.is_tombstone()))
     }
 }
 
@@ -159,11 +164,6 @@ impl From<RefusalCause> for OfferRefusal {
             object: Object::default(),
         }
     }
-}
-
-/// Contexts, quorums and times may differ between attempts.
-pub fn content_of(request: &PutRequest) -> u32 {
-    request.content_hash() ^ u32::from(request.version.is_tombstone())
 }
 
 fn encode_id(id: TokenId, writer: &mut Writer) {

@@ -8,7 +8,7 @@ use super::answers::FirstAnswer;
 use crate::causality::dot::{Actor, Dot, Incarnation};
 use crate::causality::object::Object;
 use crate::causality::trail::RequestTag;
-use crate::coordinator::request::{PutError, Rejection};
+use crate::coordinator::request::{PutError, PutRequest, Rejection};
 use crate::limits::writes::RECENT_RECEIPTS_MAX;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -57,10 +57,10 @@ impl RecentReceipts {
     /// The dot under which this request went into `object`, if that is remembered here or in the object.
     pub(super) fn find(
         &self,
-        tag: Option<RequestTag>,
+        request: &PutRequest,
         object: &Object,
     ) -> Result<Option<Dot>, PutError> {
-        let Some(tag) = tag else {
+        let Some(tag) = request.tag() else {
             return Ok(None);
         };
         let stored = object
@@ -76,7 +76,7 @@ impl RecentReceipts {
             .filter(|(dot, _)| object.count_of(dot.actor) >= dot.counter);
         match stored.chain(recent).next() {
             None => Ok(None),
-            Some((dot, content)) if content == tag.content => Ok(Some(dot)),
+            Some((dot, content)) if request.has_content(content) => Ok(Some(dot)),
             Some(_) => Err(Rejection::RequestIdReused.error(
                 "nothing was stored: this request id was used for a different write to the key; use a new id for each write",
             )),

@@ -81,7 +81,7 @@ impl LocalCopy<'_> {
     /// The dot under which this request went into the object, if its token or its id shows that it did.
     pub(super) fn earlier_dot(&self, request: &PutRequest) -> Result<Option<Dot>, PutError> {
         match self.backings.find(request, self.object)? {
-            None => self.recent.find(request.tag(), self.object),
+            None => self.recent.find(request, self.object),
             found => Ok(found),
         }
     }
