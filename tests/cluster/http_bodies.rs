@@ -5,6 +5,7 @@ use super::http_client::Http;
 use super::raw_http::RawHttp;
 use crate::shared;
 use serde_json::json;
+use tokio::net::TcpStream;
 
 const BATCH: &str = "POST /v1/buckets/notes/batch/put";
 
@@ -231,5 +232,59 @@ async fn loopback_names_are_answered_in_any_case_and_domains_are_not() {
             "{site}"
         );
     }
+    harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn array_in_place_of_an_object_is_refused() {
+    let harness = shared::cluster().await;
+    let http = notes(&harness).await;
+    let line = r#"["k", null, null, null, null, false, null, null]"#;
+    http.send("POST /v1/buckets/notes/batch/get", &[], line)
+        .await
+        .is_problem(400, "BAD_JSON");
+    let problem = http.send("POST /v1/buckets/notes/changes", &[], "[]").await;
+    let problem = problem.is_problem(400, "BAD_JSON").to_string();
+    assert!(problem.contains("expected named fields"), "{problem}");
+    harness.end().await;
+}
+
+/// Node's `fetch` gives up on a request with NO_ERROR.
+#[tokio::test]
+async fn upload_that_is_abandoned_over_http_2_is_not_stored() {
+    let harness = shared::cluster().await;
+    let http = notes(&harness).await;
+    let url = harness.cluster.url(0);
+    let stream = TcpStream::connect(url.trim_start_matches("http://")).await;
+    let (requests, connection) = h2::client::handshake(stream.unwrap()).await.unwrap();
+    let connection = tokio::spawn(connection);
+    let put = async |key: &str, length: Option<&str>, is_whole| {
+        let mut request = http::Request::put(format!("{url}/v1/buckets/notes/keys/{key}"));
+        if let Some(length) = length {
+            request = request.header("content-length", length);
+        }
+        let mut requests = requests.clone().ready().await.unwrap();
+        let (response, mut body) = requests
+            .send_request(request.body(()).unwrap(), false)
+            .unwrap();
+        body.send_data("milk".into(), is_whole).unwrap();
+        (response, body)
+    };
+    // The node has what was sent before a request that it has answered.
+    let whole = async || {
+        let (response, _) = put("whole", None, true).await;
+        assert!(response.await.unwrap().status().is_success());
+    };
+    for reason in [h2::Reason::NO_ERROR, h2::Reason::CANCEL] {
+        for length in [None, Some("12")] {
+            let (_response, mut body) = put("cut", length, false).await;
+            whole().await;
+            body.send_reset(reason);
+            whole().await;
+        }
+    }
+    assert_eq!(http.ask("GET /v1/buckets/notes/keys/cut").await.status, 404);
+    connection.abort();
     harness.end().await;
 }

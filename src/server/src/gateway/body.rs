@@ -43,6 +43,7 @@ pub struct BodyReader {
     chunks: BodyDataStream,
     account: Arc<ConnectionBudget>,
     length: Option<usize>,
+    received: usize,
     expects_continue: bool,
     /// The deadline, if the request has set one.
     until: Option<Instant>,
@@ -95,6 +96,7 @@ impl BodyReader {
             chunks: body.into_data_stream(),
             account,
             length: length.map(|length| usize::try_from(length).unwrap_or(usize::MAX)),
+            received: 0,
             expects_continue: false,
             until: None,
             buffer: Vec::new(),
@@ -245,13 +247,14 @@ impl BodyReader {
                 .map_err(|_| too_slow())?,
             None => self.chunks.next().await,
         };
-        let broken = |error| {
-            status::invalid(
-                Reason::BadMessage,
-                format!("the request body was cut off: {error}"),
-            )
-        };
-        chunk.transpose().map_err(broken)
+        let chunk = chunk.transpose().map_err(cut_off)?;
+        self.received += chunk.as_ref().map_or(0, Bytes::len);
+        match self.length {
+            Some(length) if chunk.is_none() && self.received != length => Err(cut_off(
+                format_args!("it has {} of {length} bytes", self.received),
+            )),
+            _ => Ok(chunk),
+        }
     }
 
     fn reserve(&mut self) -> Result<(), Status> {
@@ -266,6 +269,11 @@ impl BodyReader {
 /// A body that is neither UTF-8 nor UTF-16.
 pub fn not_text(error: TextError) -> Status {
     status::invalid(Reason::BadJson, error)
+}
+
+fn cut_off(why: impl std::fmt::Display) -> Status {
+    let error = format!("the request body was cut off: {why}");
+    status::invalid(Reason::BadMessage, error)
 }
 
 fn too_slow() -> Status {
@@ -322,6 +330,21 @@ mod tests {
                 assert_eq!(lines, expected, "{bytes:?} in chunks of {size}");
             }
         }
+    }
+
+    #[tokio::test]
+    async fn body_that_ends_before_its_announced_length_is_refused_however_it_is_read() {
+        let short = || BodyReader {
+            length: Some(9),
+            ..reader(vec![b"one\ntw".to_vec()])
+        };
+        assert!(short().whole(100).await.is_err());
+        assert!(short().chunks().try_collect::<Vec<_>>().await.is_err());
+        let lines = short().lines().map(|line| line.ok().map(|line| line.text));
+        assert_eq!(
+            lines.collect::<Vec<_>>().await,
+            [Some("one".to_owned()), None]
+        );
     }
 
     #[tokio::test]
