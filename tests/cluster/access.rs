@@ -292,6 +292,30 @@ async fn metrics_name_only_the_buckets_that_their_caller_may_read() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn status_names_only_the_buckets_that_its_caller_may_see_when_copies_are_missing() {
+    let secured = SecuredNode::open(&[]).await;
+    let admin = secured.node(Kind::Admin).await;
+    for bucket in ["mine", "other"] {
+        let two_copies = proto::Properties {
+            n: Some(2),
+            ..callers::of_one_node()
+        };
+        admin.create(bucket, two_copies).await;
+    }
+    for (kind, expected) in [
+        (Kind::Nothing, &[][..]),
+        (Kind::Reader, &["mine"]),
+        (Kind::Admin, &["mine", "other"]),
+    ] {
+        let shortages = secured.node(kind).await.status().await.shortages;
+        let named = Vec::from_iter(shortages.iter().map(|shortage| &shortage.bucket));
+        assert_eq!(named, expected, "{kind:?}");
+    }
+    secured.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn bytes_that_are_no_message_and_two_tokens_are_the_callers_fault_in_every_request() {
     let secured = SecuredNode::open(&[]).await;
     let token = || secured.header(Kind::Admin).expect("a token");

@@ -42,7 +42,7 @@ pub struct PolicyView<'a> {
     pub now: Millis,
 }
 
-/// Why the policy leaves a member that is overdue to the operator.
+/// Why the policy leaves a member that is overdue to the operator. Any caller may read it, so it names no bucket.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the policy does not replace {node}, because {reason}. {remedy}")]
 pub struct PolicyHold {
@@ -132,16 +132,13 @@ pub fn doubt_about_zone(catalog: &Catalog, zone: &str) -> Option<String> {
     if let Err(error) = zone_rules::check_spelling(zone, members) {
         return Some(error.to_string());
     }
-    let (bucket, _) = catalog
-        .buckets()
-        .find(|(_, bucket)| bucket.zoning != Zoning::default())?;
+    let mut buckets = catalog.buckets();
+    buckets.find(|(_, bucket)| bucket.zoning != Zoning::default())?;
     Some(if zone.is_empty() {
-        format!(
-            "it has no zone, and the bucket {bucket} relies on zones; set its `zone`, and restart it"
-        )
+        "it has no zone, and a bucket relies on zones; set its `zone`, and restart it".to_owned()
     } else {
         format!(
-            "no member is in its zone {zone:?}, and the bucket {bucket} relies on zones; correct its `zone` and restart it, or add the zone with `rejoin cluster join --zone`"
+            "no member is in its zone {zone:?}, and a bucket relies on zones; correct its `zone` and restart it, or add the zone with `rejoin cluster join --zone`"
         )
     })
 }
@@ -257,12 +254,9 @@ impl PolicyView<'_> {
         if is_recovering || self.placement.refills().keys().any(|node| node != gone) {
             return Err("the copies of another node are still being restored".to_owned());
         }
-        if let Some((name, _)) =
-            copies::sole_witnesses(self.catalog, self.placement, &[gone], self.unreachable)
+        if copies::sole_witnesses(self.catalog, self.placement, &[gone], self.unreachable).is_some()
         {
-            return Err(format!(
-                "it may hold the only copy of some writes to the bucket {name}: W is 1, or another node has been emptied meanwhile"
-            ));
+            return Err("it may hold the only copy of some writes: a bucket's W is 1, or another node has been emptied meanwhile".to_owned());
         }
         let zone_of = |node| {
             self.catalog
@@ -281,14 +275,11 @@ impl PolicyView<'_> {
             ..Member::new(node.clone())
         }));
         let loses_copies = |n| copies::count(n, &members) < copies::count(n, &change.members);
-        if let Some((name, _)) = self
-            .catalog
-            .buckets()
-            .find(|(_, bucket)| loses_copies(bucket.chosen_replicas()))
-        {
-            return Err(format!(
-                "the bucket {name} would have fewer copies, and no suitable node waits to join"
-            ));
+        let mut buckets = self.catalog.buckets();
+        if buckets.any(|(_, bucket)| loses_copies(bucket.chosen_replicas())) {
+            return Err(
+                "a bucket would have fewer copies, and no suitable node waits to join".to_owned(),
+            );
         }
         let gone = gone.clone();
         Ok(match new.cloned() {

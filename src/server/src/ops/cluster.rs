@@ -78,6 +78,8 @@ impl Cluster for ClusterService {
             .filter(|(id, link)| link.is_connected() && !suspected.contains(id))
             .map(|(id, _)| id.clone());
         let reached = reached.chain([node.id().clone()]).collect();
+        let mut shortages = shortages(&snapshot, &reached);
+        shortages.retain(|shortage| permission.shows(&shortage.bucket));
         let peers = links.into_iter().map(|(id, link)| proto::Peer {
             node: id.as_str().to_owned(),
             address: match snapshot.catalog.node(&id) {
@@ -99,7 +101,7 @@ impl Cluster for ClusterService {
             counters: by_name(counters),
             departed: snapshot.departure_cause(node.id()).unwrap_or_default(),
             obstacles: obstacles(&node.membership, &node.reachability),
-            shortages: shortages(&snapshot, &reached),
+            shortages,
             usage: estimate
                 .by_name(&snapshot)
                 .into_iter()
