@@ -77,6 +77,7 @@ mod large_values;
 mod late_requests;
 mod laws;
 mod listing;
+mod loading_plugins;
 mod logs;
 mod lookups;
 mod members;

@@ -106,6 +106,8 @@ pub struct Library {
     // Dropped in this order: compiled code before the engine that it belongs to.
     /// Loaded plugins. No other lock is taken and nothing is awaited while it is held.
     loaded: RwLock<BTreeMap<Digest, Arc<Loaded>>>,
+    /// The keys of `loaded`, for those who wait for one.
+    ready: watch::Sender<BTreeSet<Digest>>,
     engine: GuestEngine,
     plugin_store: PluginStore,
     compiler: Compiler,
@@ -165,6 +167,7 @@ impl Library {
         let script_engine = ScriptEngineStore::new(plugin_store.clone(), engine.compatibility());
         Ok(Self {
             loaded: RwLock::default(),
+            ready: watch::Sender::default(),
             engine,
             plugin_store,
             compiler,
@@ -484,6 +487,11 @@ impl Library {
         self.loaded(digest).is_some()
     }
 
+    /// The plugins that are ready in memory.
+    pub fn watch_loaded(&self) -> watch::Receiver<BTreeSet<Digest>> {
+        self.ready.subscribe()
+    }
+
     /// False for a plugin that is not loaded.
     pub fn is_script(&self, digest: Digest) -> bool {
         self.loaded(digest)
@@ -574,6 +582,7 @@ impl Library {
         self.note_whole(digest);
         let mut loaded = self.loaded.write().unwrap_or_else(PoisonError::into_inner);
         loaded.remove(&digest);
+        self.ready.send_if_modified(|ready| ready.remove(&digest));
         Ok(())
     }
 
@@ -600,6 +609,8 @@ impl Library {
         let admitted = new.admitted.clone();
         let mut loaded = self.loaded.write().unwrap_or_else(PoisonError::into_inner);
         loaded.insert(admitted.digest, Arc::new(new));
+        self.ready
+            .send_if_modified(|ready| ready.insert(admitted.digest));
         admitted
     }
 

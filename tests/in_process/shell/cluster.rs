@@ -510,7 +510,12 @@ fn start(
     let serving = committing.clone().serve(disk, Arc::clone(&peers), failed);
     drop(supervisor.task("commit", serving));
     let workers = Workers::in_tasks(Arc::new(guest), 2, 64, &supervisor);
-    let guests = Arc::new(Guests::new(Arc::new(workers), clock, Default::default()));
+    let guests = Arc::new(Guests::new(
+        Arc::new(workers),
+        watch::channel(Default::default()).1,
+        clock,
+        Default::default(),
+    ));
     let (progress, progressed) = mpsc::channel(1_024);
     let (feed, shadows) = (ChangeFeed::default(), Arc::new(Shadows::default()));
     let (mut lines, mut killers) = (Vec::new(), Vec::new());

@@ -7,7 +7,7 @@ use crate::coordinator::feed::FeedRequest;
 use crate::coordinator::request::{GetRequest, PutRequest, ReadOptions};
 use crate::coordinator::scan::ScanRequest;
 use crate::coordinator::unmerge::UnmergeRequest;
-use crate::names::{BucketName, ClientId, Millis, NodeId, RequestId};
+use crate::names::{BucketName, ClientId, Digest, Millis, NodeId, RequestId};
 use crate::reconcile::answer::Answer;
 use crate::repair::admission::ClientWork;
 use crate::repair::settings::RepairSettings;
@@ -17,6 +17,7 @@ use crate::replica::disk_space::{DiskReport, DiskSpace};
 use crate::replica::key_range::KeyRange;
 use crate::ring::placement::Placement;
 use bytes::Bytes;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// One input to a shard.
@@ -108,6 +109,8 @@ pub enum Event {
     Settings(RepairSettings),
     /// The disk space level has changed.
     Room(DiskSpace),
+    /// The plugins that this node can run now. Until the first of these events, all count as ready.
+    PluginsReady(BTreeSet<Digest>),
     /// What the shell has measured of the disk has changed.
     Disk(DiskReport),
     /// All nodes remember a mark that the disk made at this time, so attestations from before it count.

@@ -81,6 +81,8 @@ pub struct NodeState {
     /// It has tried to reach every other node since it started.
     pub(crate) has_dialled: AtomicBool,
     pub(crate) has_news: AtomicBool,
+    /// It has loaded the plugins that its buckets had when it started, or has given up on them.
+    pub(crate) has_plugins: AtomicBool,
     pub(crate) copying: watch::Sender<CopyProgress>,
     pub(crate) scrub: scrub_status::ScrubStatus,
     /// How full the disk is.
@@ -97,6 +99,8 @@ pub enum Readiness {
     Dialling,
     /// It has not learned the buckets from another node yet, so it could report an existing bucket as unknown.
     NoNews,
+    /// It is fetching or compiling plugins that its buckets need.
+    LoadingPlugins,
     /// It reaches too few members, itself included, for a quorum.
     NoQuorum {
         up: usize,
@@ -210,6 +214,7 @@ impl Node {
             (false, _) => Readiness::NoCluster,
             (true, _) if !self.has_dialled() => Readiness::Dialling,
             (true, _) if !self.has_news() => Readiness::NoNews,
+            (true, _) if !self.has_plugins.load(Ordering::Relaxed) => Readiness::LoadingPlugins,
             (true, _) if up < needed => Readiness::NoQuorum { up, needed },
             (true, true) => Readiness::ReadOnly,
             (true, false) => Readiness::Serving,

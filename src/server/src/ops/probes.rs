@@ -43,6 +43,9 @@ pub fn ready(node: Option<&Node>) -> ProbeAnswer {
         Some(Readiness::NoNews) => {
             "starting: no other node has told this one yet which buckets there are"
         }
+        Some(Readiness::LoadingPlugins) => {
+            "starting: this node is fetching or compiling the plugins of its buckets"
+        }
         Some(Readiness::NoQuorum { up, needed }) => &format!(
             "no quorum: this node reaches {up} of the {needed} members that a quorum needs, itself included"
         ),

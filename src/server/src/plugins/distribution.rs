@@ -218,7 +218,9 @@ impl Plugins {
         }
         let catalog = self.membership.catalog();
         let mut all_ready = true;
-        for (digest, _) in catalog.plugins() {
+        let listed = catalog.plugins().map(|(digest, _)| digest);
+        // Requests wait for the bound ones.
+        for digest in catalog.bound_plugins().into_iter().chain(listed) {
             if let Err(error) = self.stage(digest).await {
                 let error = format!("{error:#}");
                 tracing::debug!(?digest, error, "a plugin is not ready");

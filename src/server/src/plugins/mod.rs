@@ -15,6 +15,7 @@ pub mod guests;
 pub mod host;
 pub mod law_check;
 pub mod layout;
+pub(crate) mod loading;
 pub mod merging;
 pub(crate) mod monitor;
 pub mod params;

@@ -22,7 +22,7 @@ use rejoin_core::health::Health;
 use rejoin_core::machine::activity::Activity;
 use rejoin_core::machine::message::Message;
 use rejoin_core::membership::opinions::Suspicion;
-use rejoin_core::names::{BucketName, Key, Millis, NodeId, RequestId};
+use rejoin_core::names::{BucketName, Digest, Key, Millis, NodeId, RequestId};
 use rejoin_core::reconcile::answer::Answer;
 use rejoin_core::repair::backfill::Reported;
 use rejoin_core::repair::hash_trees::Verification;
@@ -44,7 +44,7 @@ use rejoin_core::ring::change::ChangeId;
 use rejoin_core::ring::partition::PartitionId;
 use rejoin_core::ring::placement::Placement;
 use rejoin_core::ring::refill::Refilled;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
@@ -217,6 +217,8 @@ pub enum Input {
     },
     /// The new level of disk space.
     Room(DiskSpace),
+    /// The plugins that this node can run now.
+    PluginsReady(BTreeSet<Digest>),
     /// What the disk watcher has measured.
     Disk(DiskReport),
     /// The shard's own health under this node's name, and the peers that it finds sick.

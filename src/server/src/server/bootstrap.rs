@@ -147,6 +147,10 @@ impl Bootstrap {
             ..LibrarySettings::new(compiler, threads, config.plugin_bytes_max)
         };
         let library = Arc::new(Library::open(&config.data, settings)?);
+        // Those that need no compilation, so that a plain restart passes no write on.
+        for digest in catalog.1.bound_plugins() {
+            drop(library.admitted(digest));
+        }
         let waiting_max = threads * GUEST_QUEUE_PER_THREAD;
         let workers = Workers::start(Arc::clone(&library), threads, waiting_max, supervisor)
             .context("starting the guest threads")?;
@@ -160,6 +164,7 @@ impl Bootstrap {
             peers: Arc::new(Peers::new(me)),
             guests: Arc::new(Guests::new(
                 Arc::new(workers),
+                library.watch_loaded(),
                 clock,
                 Sampler::new(config.audit_one_in),
             )),

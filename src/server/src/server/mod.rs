@@ -40,6 +40,7 @@ use crate::peers::links::Peers;
 use crate::plugins::auditor::Auditor;
 use crate::plugins::distribution::Plugins;
 use crate::plugins::host::PluginHost;
+use crate::plugins::loading;
 use crate::plugins::monitor::LawMonitor;
 use crate::plugins::shadow::Shadows;
 use crate::runtime::clock::Clock;
@@ -212,6 +213,7 @@ impl Services {
             usage: UsageCache::default(),
             has_dialled: AtomicBool::new(false),
             has_news: AtomicBool::new(false),
+            has_plugins: AtomicBool::new(false),
             copying: watch::Sender::default(),
             scrub,
             watermark,
@@ -272,6 +274,8 @@ impl Services {
         drop(supervisor.service("dialler", meeting));
         let ready = Arc::clone(&plugins).keep_as_listed(stop.clone());
         drop(supervisor.service("plugins", ready));
+        let loading = loading::report(Arc::clone(node), Arc::clone(&plugins));
+        drop(supervisor.service("loaded-plugins", until_stopped(loading, stop.clone())));
         let reading = keep_reading(Arc::clone(&node.access), stop.clone());
         drop(supervisor.service("access-file", reading));
         let monitor = LawMonitor {
@@ -381,7 +385,8 @@ fn start_shards(
             process: bootstrap.peers.process(),
             ..config.settings(share)
         });
-        for event in [settings, Event::Room(room), Event::Tick] {
+        let plugins = Event::PluginsReady(bootstrap.library.watch_loaded().borrow().clone());
+        for event in [settings, Event::Room(room), plugins, Event::Tick] {
             machine.step(clock.now(), event, &mut Vec::new());
         }
         if bootstrap.store.opens_without_reading() {

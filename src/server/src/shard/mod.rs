@@ -508,6 +508,7 @@ impl Shard {
             Input::InTransit { peer, requests } => self.step(Event::InTransit { peer, requests }),
             Input::Witnessed(time) => self.step(Event::Witnessed(time)),
             Input::Room(room) => self.step(Event::Room(room)),
+            Input::PluginsReady(digests) => self.step(Event::PluginsReady(digests)),
             Input::Disk(report) => self.step(Event::Disk(report)),
             Input::Health(reply) => {
                 let mut nodes = self.machine.ailing_peers();

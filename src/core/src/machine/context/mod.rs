@@ -23,7 +23,7 @@ use crate::coordinator::quorum::WaitRound;
 use crate::coordinator::request::PutRequest;
 use crate::limits::DEADLINE_MAX_MS;
 use crate::limits::reads::{DISK_WAIT_MS, PUT_DISK_WAIT_MS};
-use crate::names::{Key, Millis, NodeId, Now, RequestId};
+use crate::names::{Digest, Key, Millis, NodeId, Now, RequestId};
 use crate::reconcile::question::{Question, Sender};
 use crate::repair::admission::{Admission, WorkKind};
 use crate::repair::hash_trees::HashTrees;
@@ -44,6 +44,7 @@ use disk_queue::{DeferredWork, DiskQueue, MissedWrite};
 use in_flight::RequestTable;
 use outbox::{Notice, Outbox};
 use peer_health::PeerHealth;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use view::ShardView;
 use vitals::Vitals;
@@ -55,6 +56,8 @@ pub struct ShardContext<S: ?Sized = dyn Storage> {
     pub view: ShardView,
     pub peers: PeerHealth,
     pub vitals: Vitals,
+    /// None: all plugins are ready.
+    pub ready_plugins: Option<BTreeSet<Digest>>,
     pub in_flight: RequestTable,
     pub backings: Backings,
     pub disk_queue: DiskQueue,
@@ -85,6 +88,7 @@ impl<S: Storage> ShardContext<S> {
             },
             peers: PeerHealth::new(view.settings()),
             vitals: Vitals::default(),
+            ready_plugins: None,
             view,
             in_flight: RequestTable::new(incarnation),
             backings: Backings::default(),

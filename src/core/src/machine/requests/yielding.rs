@@ -1,4 +1,4 @@
-//! Decides whether a sick primary leaves a put to the next one (invariant 19).
+//! Decides whether a primary leaves a put to the next one, because it is sick (invariant 19) or has yet to load the bucket's plugins.
 //!
 //! Only the node itself decides that, so no difference of opinion gives a key two coordinators.
 //!
@@ -27,7 +27,7 @@ impl YieldedKeys {
     /// Whether `check` may turn a write away.
     pub fn may_yield(&self, cx: &ShardContext, key: &Key, is_ordered: bool) -> bool {
         let is_away = self.until.get(key).is_some_and(|at| *at > cx.now.monotonic);
-        is_unfit(cx, is_ordered) || (is_ordered && is_away)
+        is_unfit(cx, key, is_ordered) || (is_ordered && is_away)
     }
 
     /// Whether this node coordinates a write. `is_open` says whether it is coordinating another of that key.
@@ -49,9 +49,9 @@ impl YieldedKeys {
         }
         if needs_first {
             self.recalled
-                .extend((!is_unfit(cx, true)).then(|| key.clone()));
+                .extend((!is_unfit(cx, key, true)).then(|| key.clone()));
             return Err(Rejection::FirstPrimaryUnreachable.error(format!(
-                "nothing was stored: the disk of {}, the key's first primary, was in trouble, and another node has its writes; retry",
+                "nothing was stored: {}, the key's first primary, had trouble with its disk or was loading a plugin, and another node has its writes; retry",
                 cx.view.me()
             )));
         }
@@ -85,8 +85,16 @@ impl YieldedKeys {
 }
 
 /// A nearly full node could take a delete, but the key's ordered puts go elsewhere.
-fn is_unfit(cx: &ShardContext, is_ordered: bool) -> bool {
+fn is_unfit(cx: &ShardContext, key: &Key, is_ordered: bool) -> bool {
     let health = cx.health();
-    (!health.can(Ability::Read) || (is_ordered && health.lacks_room()))
+    (!health.can(Ability::Read) || (is_ordered && health.lacks_room()) || lacks_plugin(cx, key))
         && cx.view.placement().nodes().len() > 1
+}
+
+/// After an upgrade or on a new disk, fetching and compiling a plugin can take longer than a request may.
+fn lacks_plugin(cx: &ShardContext, key: &Key) -> bool {
+    let ready = cx.ready_plugins.as_ref();
+    ready
+        .zip(cx.view.properties(key))
+        .is_some_and(|(ready, bucket)| bucket.plugins().any(|digest| !ready.contains(&digest)))
 }

@@ -67,6 +67,12 @@ pub fn needs(properties: &Properties, digest: Digest) -> bool {
 }
 
 impl Catalog {
+    /// The resolvers, types and validators that requests need now.
+    pub fn bound_plugins(&self) -> BTreeSet<Digest> {
+        let buckets = self.buckets();
+        buckets.flat_map(|(_, bucket)| bucket.plugins()).collect()
+    }
+
     pub fn plugins(&self) -> impl Iterator<Item = (Digest, &PluginFacts)> {
         let used = match self.removals().next() {
             Some(_) => self.used_plugins(),

@@ -1,7 +1,7 @@
 //! Cases of invariant 19 that no comparison with dead nodes shows: all nodes sick at once, and hints on a crowded disk.
 
 use super::cluster::{Cluster, key, node};
-use rejoin_core::bucket::Ack;
+use rejoin_core::bucket::{Ack, Binding};
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::condition::WriteCondition;
 use rejoin_core::coordinator::request::PutRequest;
@@ -9,7 +9,7 @@ use rejoin_core::health::Ailment;
 use rejoin_core::limits::disk::{RECOVERED_AFTER_MS, SICK_AFTER_MS};
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
-use rejoin_core::names::{ClientId, Key, NodeId};
+use rejoin_core::names::{ClientId, Digest, Key, NodeId};
 use rejoin_core::repair::inquiry::{TreeAnswer, TreeQuery};
 use rejoin_core::repair::settings::RepairSettings;
 use rejoin_core::replica::disk_space::{DiskReport, DiskSpace};
@@ -321,4 +321,34 @@ fn hints_do_not_pass_for_progress_on_a_tree_that_cannot_be_read() {
         });
     let no_progress = &TreeAnswer::Building { records: 0 };
     assert_eq!(Vec::from_iter(answers), [no_progress; 2]);
+}
+
+#[test]
+fn primary_that_lacks_the_validator_passes_writes_on_unless_all_do() {
+    const VALIDATOR: Digest = Digest([7; 32]);
+    let ordered: fn(&mut PutRequest) = |request| request.terms.request_id = "1".into();
+    for (lacking, coordinator) in [(1, 1), (2, 2), (3, 0)] {
+        for (via, adjust) in [(0, ordered), (2, ordered), (0, |_| {})] {
+            let mut cluster = cluster(&NODES[..3]);
+            cluster.edit("notes", |bucket| {
+                bucket.validator = Some(Binding::new(VALIDATOR));
+            });
+            let key = key("notes", "cart");
+            let primaries = cluster.primaries(&key);
+            for (index, id) in primaries.iter().enumerate() {
+                let ready = (index >= lacking).then_some(VALIDATOR);
+                cluster.step(id, Event::PluginsReady(ready.into_iter().collect()));
+            }
+            begin_put(&mut cluster, &primaries[via], &key, adjust);
+            cluster.run(100);
+            let asked = Vec::from_iter(cluster.asked.iter().map(|(node, ..)| node));
+            let mut request = PutRequest::new(key, Default::default(), Version::tombstone(0));
+            adjust(&mut request);
+            if request.is_ordered() || lacking == 3 {
+                assert_eq!(asked, [&primaries[coordinator]], "{lacking} via {via}");
+            } else {
+                assert!(matches!(asked[..], [only] if primaries[lacking..].contains(only)));
+            }
+        }
+    }
 }

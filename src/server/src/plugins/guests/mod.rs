@@ -12,17 +12,21 @@ pub mod sampler;
 use crate::runtime::clock::Clock;
 use meter::{Measured, Meter};
 use plugin_log::PluginLog;
+use rejoin_core::names::Digest;
 use rejoin_core::reconcile::answer::Answer;
 use rejoin_core::reconcile::question::{Ask, Question, Sender};
 use rejoin_sandbox::guest::CallReport;
 use rejoin_sandbox::workers::{Tenant, Workers, WorkersStatus};
 use sampler::Sampler;
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+use tokio::sync::watch;
 
 /// The guests of one node.
 pub struct Guests {
     workers: Arc<Workers>,
+    loaded: watch::Receiver<BTreeSet<Digest>>,
     clock: Clock,
     pub(crate) sampler: Sampler,
     /// Held to add one report or to read all; nothing is awaited meanwhile.
@@ -36,10 +40,16 @@ pub struct Guests {
 }
 
 impl Guests {
-    pub fn new(workers: Arc<Workers>, clock: Clock, sampler: Sampler) -> Self {
+    pub fn new(
+        workers: Arc<Workers>,
+        loaded: watch::Receiver<BTreeSet<Digest>>,
+        clock: Clock,
+        sampler: Sampler,
+    ) -> Self {
         Self {
             sampler,
             workers,
+            loaded,
             clock,
             meter: Mutex::default(),
             journal: Mutex::default(),
@@ -51,6 +61,7 @@ impl Guests {
     /// Calls a guest, with a timeout.
     pub async fn ask(&self, sender: Option<Sender>, question: Question, timeout_ms: u64) -> Answer {
         let deadline = Instant::now() + Duration::from_millis(timeout_ms);
+        self.await_plugin(question.binding.digest, timeout_ms).await;
         let (tenant, role) = (Tenant::of(&question), role(&question));
         let key = question.key.clone();
         let audited = self.sampler.on_question(&question);
@@ -62,6 +73,16 @@ impl Guests {
         }
         self.sampler.on_answer(key, audited, &report.answer);
         report.answer
+    }
+
+    /// Waits while the plugin is fetched or compiled. The last quarter of the time is left for the call, or for saying why it fails.
+    async fn await_plugin(&self, digest: Digest, timeout_ms: u64) {
+        if !self.loaded.borrow().contains(&digest) {
+            let mut loaded = self.loaded.clone();
+            let is_loaded = async { loaded.wait_for(|all| all.contains(&digest)).await.is_ok() };
+            let wait = Duration::from_millis(timeout_ms - timeout_ms / 4);
+            drop(Box::pin(tokio::time::timeout(wait, is_loaded)).await);
+        }
     }
 
     /// The workers, for calling an unbound plugin; such calls are not counted.
@@ -84,11 +105,7 @@ impl Guests {
     }
 
     /// What a plugin has logged here, the latest last.
-    pub fn log(
-        &self,
-        plugin: rejoin_core::names::Digest,
-        lines_max: usize,
-    ) -> Vec<plugin_log::PluginLogLine> {
+    pub fn log(&self, plugin: Digest, lines_max: usize) -> Vec<plugin_log::PluginLogLine> {
         lock(&self.journal).of(plugin, lines_max)
     }
 }
