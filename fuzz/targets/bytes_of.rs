@@ -381,10 +381,7 @@ fn answers() -> Vec<TreeAnswer> {
     vec![
         TreeAnswer::Root(u128::MAX - 5),
         TreeAnswer::Building { records: 12 },
-        TreeAnswer::Leaves {
-            leaves: Box::new(*Tree::default().leaves()),
-            has_sums: false,
-        },
+        TreeAnswer::Leaves(Box::new(*Tree::default().leaves())),
         TreeAnswer::Keys {
             keys: vec![(key("a"), 1)],
             covered: Some(key("b")),

@@ -52,8 +52,8 @@ pub fn run(bytes: &[u8]) {
         _ => {
             // They have no form but protobuf's; a frame is taken apart by the other targets.
             read::<proto::Frame>(body);
-            read::<proto::FetchPluginRequest>(body);
-            read::<proto::FetchPluginResponse>(body);
+            read::<proto::PullPluginRequest>(body);
+            read::<proto::PullPluginResponse>(body);
             read::<proto::StagePluginRequest>(body);
             read::<proto::StagePluginResponse>(body);
             read::<proto::ListOwnRequest>(body);

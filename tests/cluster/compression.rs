@@ -1,8 +1,6 @@
 //! Nodes compress values only once all have been upgraded, and agree whatever each of them stores.
 
 use crate::harness::{Harness, converged, texts, until};
-use crate::upgrading::restart_speaking;
-use rejoin_core::metadata::facts::PROTOCOL_MAX;
 use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
 
@@ -25,22 +23,12 @@ async fn nodes_with_different_settings_hold_equal_replicas() -> anyhow::Result<(
     harness.configure(2, |config| {
         drop(config.insert("compression".into(), "none".into()))
     });
-    harness.configure(1, |config| {
-        drop(config.insert("protocol_max".into(), 7.into()))
-    });
-    for place in [1, 2] {
-        harness.wipe(place).await;
-        harness.restart(place).await;
-        harness
-            .run(0, "cluster members --wait")
-            .await
-            .expect("the refill ends");
-    }
-    assert!(
-        !is_marked(&harness, 1),
-        "one member is of an earlier release"
-    );
-    restart_speaking(&mut harness, 1, PROTOCOL_MAX, 2).await;
+    harness.wipe(2).await;
+    harness.restart(2).await;
+    harness
+        .run(0, "cluster members --wait")
+        .await
+        .expect("the refill ends");
     until("two nodes compress", async || {
         is_marked(&harness, 0) && is_marked(&harness, 1)
     })
@@ -67,7 +55,9 @@ async fn nodes_with_different_settings_hold_equal_replicas() -> anyhow::Result<(
     harness.configure(0, |config| {
         drop(config.insert("compression".into(), "none".into()))
     });
-    restart_speaking(&mut harness, 0, PROTOCOL_MAX, 2).await;
+    harness.cluster.stop_node(0).await?;
+    harness.restart(0).await;
+    harness.all_connected().await;
     let node = harness.node(0).await;
     let nodes = harness.nodes().await;
     converged(&nodes, "notes", "a").await;

@@ -1,18 +1,15 @@
 //! Collection feeds in the Rust client and in `rejoin export --follow`; and that command's output after a failed write.
 
-use crate::harness::{Harness, WAIT_MAX, rejoin_binary};
+use crate::harness::{Harness, WAIT_MAX};
 use crate::shared;
-use bytes::{BufMut as _, Bytes};
+use bytes::Bytes;
 use futures_util::future::join_all;
-use prost::Message as _;
-use rejoin_client::{Client, Error, FeedReader, Options};
-use rejoin_wire::proto::v1 as proto;
+use rejoin_client::{Client, FeedReader};
 use serde_json::Value;
 use std::fs::File;
 use std::path::Path;
 use std::process::{Output, Stdio};
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Command;
 use tokio::time::timeout;
 
@@ -60,79 +57,6 @@ async fn client_and_export_follow_only_their_collection() {
     assert_eq!(keys_of(&lines), ["ann", "ann/1"]);
     let unfollowed = harness.run(0, "export notes --collection ann --r 2").await;
     assert!(unfollowed.unwrap_err().contains("--follow"));
-    harness.end().await;
-}
-
-/// Answers every call with a page of the whole bucket, as a node before 0.4.0 does.
-async fn ignore_collections(stream: TcpStream) -> Result<(), h2::Error> {
-    let page = proto::ChangesResponse {
-        changes: vec![proto::FeedChange {
-            key: "bob/1".into(),
-            ..proto::FeedChange::default()
-        }],
-        caught_up: true,
-        ..proto::ChangesResponse::default()
-    };
-    let mut frame = vec![0_u8];
-    frame.put_u32(page.encoded_len() as u32);
-    frame.extend(page.encode_to_vec());
-    let mut connection = h2::server::handshake(stream).await?;
-    // Dropping an unread request would reset its stream.
-    let mut requests = Vec::new();
-    while let Some(call) = connection.accept().await {
-        let (request, mut respond) = call?;
-        requests.push(request);
-        let head = http::Response::builder().header("content-type", "application/grpc");
-        let mut body = respond.send_response(head.body(()).unwrap(), false)?;
-        body.send_data(Bytes::from(frame.clone()), false)?;
-        let mut trailers = http::HeaderMap::new();
-        trailers.insert("grpc-status", http::HeaderValue::from_static("0"));
-        body.send_trailers(trailers)?;
-    }
-    Ok(())
-}
-
-#[tokio::test]
-async fn nothing_is_delivered_from_a_node_that_ignores_the_collection() {
-    let harness = shared::cluster().await;
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    tokio::spawn(async move {
-        while let Ok((stream, _)) = listener.accept().await {
-            tokio::spawn(ignore_collections(stream));
-        }
-    });
-    let names = harness.cluster.names();
-    let options = Options {
-        addresses: names.map(|name| (name.to_string(), url.clone())).collect(),
-        ..Options::default()
-    };
-    let client = Client::with_options([harness.cluster.url(0)], options)
-        .await
-        .unwrap();
-    let notes = client.bucket("notes");
-    assert_eq!(catch_up(&mut notes.changes("")).await, ["bob/1"]);
-    for (name, expected, advice) in [
-        ("ann", "CLUSTER_VERSION", "upgrade"),
-        ("", "BAD_COLLECTION", "empty"),
-    ] {
-        let page = notes.changes("").collection(name).next().await;
-        assert!(
-            matches!(&page, Err(Error::Refused { reason, .. }) if reason == expected),
-            "{page:?}"
-        );
-        let mut command = Command::new(rejoin_binary());
-        command.args(["--server", &url]).args(FOLLOW.split(' '));
-        let output = command.args(["--collection", name]).output().await.unwrap();
-        assert!(
-            !output.status.success() && output.stdout.is_empty(),
-            "{output:?}"
-        );
-        assert!(
-            String::from_utf8_lossy(&output.stderr).contains(advice),
-            "{output:?}"
-        );
-    }
     harness.end().await;
 }
 

@@ -362,7 +362,7 @@ async fn every_mistake_gets_a_problem_with_its_reason_and_stores_nothing() {
         ("POST /v1/rpc/Kv/Get", None, "{} {}", 400, "BAD_JSON"),
         ("POST /v1/rpc/Kv/BatchPut", None, "", 404, "NO_SUCH_METHOD"),
         (
-            "POST /v1/rpc/Peer/FetchPlugin",
+            "POST /v1/rpc/Peer/StagePlugin",
             None,
             "",
             404,

@@ -89,35 +89,6 @@ async fn default_fuel_grows_with_the_input_and_chosen_fuel_does_not() {
 }
 
 #[tokio::test]
-#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
-async fn beside_an_earlier_release_fuel_stays_fixed_and_only_the_large_key_fails() {
-    let mut harness = Harness::of(3).await;
-    let file = harness.cluster.config_file(2);
-    let config = std::fs::read_to_string(&file).expect("its configuration");
-    let others = config
-        .lines()
-        .filter(|line| !line.starts_with("protocol_max"));
-    let lines: Vec<&str> = ["protocol_max = 5"].into_iter().chain(others).collect();
-    std::fs::write(&file, lines.join("\n")).expect("written");
-    harness.cluster.stop_node(2).await.expect("it stops");
-    harness.restart(2).await;
-    harness.all_connected().await;
-    let node = harness.node(0).await;
-    until("the cluster version is 5", async || {
-        node.members().await.cluster_version == 5
-    })
-    .await;
-    fill(&harness, "default", bound(&burner(&node).await)).await;
-    assert_eq!(reason(&node, "default", "large").await, "R002");
-    until("the large key rests", async || {
-        reason(&node, "default", "large").await == "R010"
-    })
-    .await;
-    assert_eq!(reason(&node, "default", "small").await, "help");
-    harness.end().await;
-}
-
-#[tokio::test]
 #[ignore = "long"]
 async fn set_near_the_size_limit_is_validated_and_merged_on_put() {
     let harness = Harness::of(3).await;

@@ -64,7 +64,7 @@ fn odd_requests() -> Vec<Odd> {
             ..odd("a service that nobody has", unknown)
         },
         Odd {
-            path: "/rejoin.peer.v1.Peer/FetchPlugin",
+            path: "/rejoin.peer.v1.Peer/StagePlugin",
             ..odd("a service of the other listener", unknown)
         },
         Odd {

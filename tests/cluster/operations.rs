@@ -1,11 +1,10 @@
-//! Operations on typed buckets: replays, refusals, partitions, backups, unmerges, and clusters with older nodes.
+//! Operations on typed buckets: replays, refusals, partitions, backups and unmerges.
 
 use super::conditions::primaries;
 use super::harness::{
     Harness, Node, error_info, getting, most_time, plugin_bytes, putting, texts, until,
 };
 use super::shared;
-use super::upgrading::{cluster_works_by, restart_speaking};
 use bytes::Bytes;
 use futures_util::stream;
 use rejoin_wire::proto::v1 as proto;
@@ -310,33 +309,5 @@ async fn counter_goes_on_across_an_activation_a_rollback_and_an_unmerge() {
     assert_eq!(in_doubt, 1);
     apply(&nodes[2], operation("likes", ONE, "")).await;
     shows(&nodes, "likes", "6").await;
-    harness.end().await;
-}
-
-#[tokio::test]
-#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
-async fn cluster_with_an_older_node_checks_conditions_and_stores_no_receipts() {
-    let mut harness = Harness::of(3).await;
-    restart_speaking(&mut harness, 2, 5, 2).await;
-    let nodes = harness.nodes().await;
-    cluster_works_by(&nodes, 5).await;
-    nodes[0].create("notes", proto::Properties::default()).await;
-    harness.all_agree().await;
-    let put = proto::PutRequest {
-        condition: proto::Condition::IfAbsent.into(),
-        request_id: "id".into(),
-        ..putting("notes", "key", "first")
-    };
-    nodes[0].try_put(put.clone()).await.expect("absent");
-    assert_refused(nodes[1].try_put(put.clone()).await, "CONDITION_FAILED");
-    let strict = proto::PutRequest {
-        require_first_primary: true,
-        ..put
-    };
-    assert_refused(nodes[0].try_put(strict).await, "CLUSTER_VERSION");
-    assert_refused(
-        try_apply(&nodes[0], operation("notes", ONE, "")).await,
-        "CLUSTER_VERSION",
-    );
     harness.end().await;
 }

@@ -6,7 +6,6 @@ use super::harness::{Harness, putting};
 use super::scripts::{PATIENT, push};
 use super::typed_answers::Key;
 use futures_util::future::join_all;
-use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
 use serde_json::json;
 
@@ -209,21 +208,6 @@ async fn large_post_does_not_pay_for_a_value_that_would_lock_its_owner_out() {
         forum.send(Kind::Admin, "DELETE", "", &[], "").await.status,
         200
     );
-}
-
-#[tokio::test]
-#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
-async fn level_waits_for_the_cluster_version() {
-    let harness =
-        Harness::with_settings(StorageEngine::Sled, 1, 0, &[("REJOIN_PROTOCOL_MAX", "8")]).await;
-    let file = harness.folder().join("seats.js");
-    std::fs::write(&file, SEATS).unwrap();
-    let error = harness
-        .run(0, &format!("plugin push {}", file.display()))
-        .await
-        .unwrap_err();
-    assert!(error.contains("a validator of outcomes"), "{error}");
-    harness.end().await;
 }
 
 #[tokio::test]

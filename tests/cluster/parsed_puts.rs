@@ -1,7 +1,6 @@
 //! Buckets whose resolver exports `equality` and `editor`: `plugins/corpus/types/edit-log.rs`.
 
 use crate::harness::{Harness, Node, converged, error_info, plugin_bytes, putting, texts, until};
-use rejoin_cli::plugin::push;
 use rejoin_server::config::StorageEngine;
 use std::collections::BTreeSet;
 
@@ -129,20 +128,5 @@ async fn type_without_operations_takes_updates_and_its_next_version_must_read_th
         .await
         .expect_err("it reads another format");
     assert!(refused.contains("cannot read the states"), "{refused}");
-    harness.end().await;
-}
-
-#[tokio::test]
-#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
-async fn library_waits_until_all_nodes_are_upgraded() {
-    let harness =
-        Harness::with_settings(StorageEngine::Sled, 1, 0, &[("REJOIN_PROTOCOL_MAX", "5")]).await;
-    let node = harness.node(0).await;
-    let refused = push(plugin_bytes(PLUGIN), &node.connection)
-        .await
-        .expect_err("too early");
-    let refused = refused.downcast::<tonic::Status>().expect("a status");
-    assert_eq!(error_info(&refused).0, "CLUSTER_VERSION", "{refused}");
-    assert!(node.plugins().await.is_empty());
     harness.end().await;
 }

@@ -1,13 +1,12 @@
 //! What a put without a time to live does to the expiry of a typed key.
 
 use crate::batches::put_batch;
-use crate::harness::{Harness, Node, getting, putting, until};
+use crate::harness::{Node, getting, putting, until};
 use crate::http_client::Http;
 use crate::shared;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
 use serde_json::json;
 use std::time::{Duration, UNIX_EPOCH};
@@ -186,20 +185,5 @@ async fn bucket_can_keep_the_expiry_on_a_put() {
     let untyped = harness.run(0, "bucket create notes --keep-expiry true");
     let refusal = untyped.await.expect_err("it needs a type");
     assert!(refusal.contains("has no type"), "{refusal}");
-    harness.end().await;
-}
-
-#[tokio::test]
-async fn keep_expiry_waits_for_cluster_version_9() {
-    let settings = [("REJOIN_PROTOCOL_MAX", "8")];
-    let harness = Harness::with_settings(StorageEngine::Sled, 1, 0, &settings).await;
-    harness.edit(CREATE).await;
-    for line in [
-        "bucket set hits --keep-expiry true",
-        "bucket create other --type counter --n 1 --keep-expiry true",
-    ] {
-        let refusal = harness.run(0, line).await.expect_err(line);
-        assert!(refusal.contains("version 9"), "{refusal}");
-    }
     harness.end().await;
 }

@@ -8,7 +8,7 @@ use rejoin_core::limits::scans::SCAN_EXAMINED_KEYS;
 use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeSet;
-use tonic::{Code, Status};
+use tonic::Status;
 
 /// Writes under way at a time.
 const AT_ONCE: usize = 16;
@@ -287,31 +287,6 @@ async fn a_watch_reports_only_the_keys_with_its_prefix() {
     assert_eq!(key, "anna/21");
     drop(events);
     cluster.end().await;
-}
-
-#[tokio::test]
-#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
-async fn scans_and_collections_wait_for_cluster_version_6() {
-    let settings = [("REJOIN_PROTOCOL_MAX", "5")];
-    let harness = Harness::with_settings(StorageEngine::Memory, 1, 0, &settings).await;
-    let node = harness.node(0).await;
-    let properties = |separator| proto::Properties {
-        n: Some(1),
-        ..separated_by(separator)
-    };
-    node.create("flat", properties("")).await;
-    let create = node.try_create(proto::CreateBucketRequest {
-        bucket: "feed".to_owned(),
-        properties: Some(properties("/")),
-        ..Default::default()
-    });
-    let scan = page(&node, scanning("flat", "")).await;
-    for refusal in [create.await.map(drop), scan.map(drop)] {
-        let status = refusal.expect_err("a member is too old");
-        assert_eq!(status.code(), Code::FailedPrecondition);
-        assert_eq!(error_info(&status).0, "CLUSTER_VERSION");
-    }
-    harness.end().await;
 }
 
 #[tokio::test]

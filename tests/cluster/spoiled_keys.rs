@@ -72,7 +72,7 @@ async fn puts_cannot_fill_a_key_beyond_repair() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
-async fn late_retries_count_once_in_any_spelling_and_across_the_upgrade() {
+async fn late_retries_count_once_in_any_spelling() {
     let mut harness = Harness::stored_in(StorageEngine::Sled, 1).await;
     harness
         .edit(&format!(
@@ -84,15 +84,12 @@ async fn late_retries_count_once_in_any_spelling_and_across_the_upgrade() {
         r#"{"increment": 50}"#,
         "{ \"\\u0069ncrement\":\n50 }",
     ];
-    for (protocol, attempts, count) in [
-        (8, &[("a", compact), ("b", spaced)][..], 100),
-        (9, &[("a", spaced), ("b", spaced), ("c", odd)], 150),
-        (9, &[("a", odd), ("c", compact)], 150),
+    for (attempts, count) in [
+        (&[("a", compact), ("b", spaced)][..], 100),
+        (&[("a", spaced), ("b", spaced), ("c", odd)], 150),
+        (&[("a", odd), ("c", compact)], 150),
     ] {
         harness.kill(0).await;
-        harness.configure(0, |settings| {
-            drop(settings.insert("protocol_max".to_owned(), protocol.into()))
-        });
         harness.restart(0).await;
         let key = Key::at(&harness, 0, "hits");
         for (id, operation) in attempts {

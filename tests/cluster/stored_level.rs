@@ -2,11 +2,9 @@
 
 use super::access::callers::Kind;
 use super::forum::{Forum, assert_refused};
-use super::harness::Harness;
 use super::http_client::Reply;
 use super::scripts::PATIENT;
 use crate::checker::strangers::SCRIPT as POSTS;
-use rejoin_server::config::StorageEngine;
 use serde_json::json;
 
 const POST: &str = r#"{"owner": "admin", "total": 1000, "roles": ["member"], "likes": []}"#;
@@ -217,21 +215,6 @@ export const view = ({ names = [], bans = [] }) => names.filter((name) => !bans.
     };
     apply("set").await.unwrap();
     assert!(apply("add").await.unwrap_err().contains("nearly full"));
-}
-
-#[tokio::test]
-#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
-async fn level_waits_for_the_cluster_version() {
-    let harness =
-        Harness::with_settings(StorageEngine::Sled, 1, 0, &[("REJOIN_PROTOCOL_MAX", "9")]).await;
-    let file = harness.folder().join("orders.js");
-    std::fs::write(&file, NO_DELETES).unwrap();
-    let error = harness
-        .run(0, &format!("plugin push {}", file.display()))
-        .await
-        .unwrap_err();
-    assert!(error.contains("the level `stored`"), "{error}");
-    harness.end().await;
 }
 
 #[tokio::test]

@@ -2,7 +2,6 @@
 
 use crate::harness::{Harness, converged, getting, putting, texts};
 use crate::shared;
-use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
 
 fn cart(items: &str) -> String {
@@ -157,29 +156,6 @@ async fn siblings_of_two_formats_merge_into_the_newer_one() {
         node.put(bucket, "k", "v1:pear,apple").await;
         assert_eq!(node.put(bucket, "k", "v2:plum").await.siblings, siblings);
         assert_eq!(texts(&node.get(bucket, "k").await), ["v2:apple;pear;plum"]);
-    }
-    harness.end().await;
-}
-
-#[tokio::test]
-#[ignore = "long"]
-async fn ancestors_and_upcasters_wait_until_all_nodes_are_upgraded() {
-    let harness =
-        Harness::with_settings(StorageEngine::Sled, 1, 0, &[("REJOIN_PROTOCOL_MAX", "4")]).await;
-    harness
-        .node(0)
-        .await
-        .push_file("../corpus/bin/upgraded-tags.wasm")
-        .await;
-    for (setting, why) in [
-        ("--ancestors 1", "retaining ancestors"),
-        ("--resolver upgraded-tags", "binding an upcaster"),
-    ] {
-        let refused = harness
-            .run(0, &format!("bucket create b {setting}"))
-            .await
-            .unwrap_err();
-        assert!(refused.contains(why), "{refused}");
     }
     harness.end().await;
 }

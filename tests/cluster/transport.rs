@@ -415,7 +415,6 @@ async fn introduced(
         is_resumed: false,
         cluster: "dev".to_owned(),
         node: name.to_owned(),
-        version: 3,
         partitions: 256,
         version_min: 1,
         version_max: 1_000,

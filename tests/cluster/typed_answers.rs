@@ -558,24 +558,6 @@ async fn request_ids_are_shared_unless_the_bucket_keeps_them_per_caller() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
-async fn what_an_older_node_would_ignore_waits_for_the_cluster_version() {
-    let harness =
-        Harness::with_settings(StorageEngine::Sled, 1, 0, &[("REJOIN_PROTOCOL_MAX", "7")]).await;
-    harness
-        .edit("bucket create hits --n 1 --type counter")
-        .await;
-    for line in [
-        r#"apply hits k {"increment":1} --if-absent"#,
-        "bucket create own --n 1 --request-ids per-caller",
-    ] {
-        let refusal = harness.run(0, line).await.expect_err(line);
-        assert!(refusal.contains("version 8"), "{refusal}");
-    }
-    harness.end().await;
-}
-
-#[tokio::test]
-#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn exact_retry_does_not_fail_on_its_own_condition() {
     let mut harness = cluster(1, &["hits --type counter --exact"]).await;
     let create = async |harness: &Harness, id| {

@@ -353,21 +353,6 @@ async fn expensive_views_end_a_page_before_its_bytes_do() {
 }
 
 #[tokio::test]
-#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
-async fn types_wait_until_all_nodes_are_upgraded() {
-    let settings = [("REJOIN_PROTOCOL_MAX", "5")];
-    let harness = Harness::with_settings(StorageEngine::Sled, 1, 0, &settings).await;
-    let node = harness.node(0).await;
-    let refused = refusal(&node, "likes", typed("counter")).await;
-    assert!(
-        refused.message().contains("a bucket with a type"),
-        "{refused}"
-    );
-    assert_eq!(node.plugins().await, []);
-    harness.end().await;
-}
-
-#[tokio::test]
 #[ignore = "long"]
 async fn shipped_plugins_are_bound_by_name_unless_an_upload_has_it() {
     let harness = Harness::of(3).await;

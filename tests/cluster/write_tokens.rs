@@ -3,10 +3,8 @@
 use crate::harness::{Harness, Node, converged, error_info, most_time, putting, texts, until};
 use crate::http_client::Http;
 use crate::shared;
-use crate::upgrading::{cluster_works_by, restart_speaking};
 use bytes::Bytes;
 use rejoin_client::Client;
-use rejoin_core::coordinator::token::TOKENS_SINCE;
 use rejoin_testkit::proxy::Link;
 use rejoin_wire::proto::v1 as proto;
 use std::time::{Duration, UNIX_EPOCH};
@@ -229,7 +227,7 @@ async fn http_writes_with_one_token_are_stored_once() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
-async fn a_token_outlasts_a_restart_but_not_a_return_to_an_earlier_protocol() {
+async fn a_token_outlasts_a_restart() {
     let mut harness = Harness::of(3).await;
     let nodes = create_buckets(&harness).await;
     let used = put_with_token(&nodes[0], "used").await;
@@ -248,7 +246,6 @@ async fn a_token_outlasts_a_restart_but_not_a_return_to_an_earlier_protocol() {
         assert_eq!(converged(&nodes, "notes", key).await.siblings.len(), 1);
     }
 
-    let put = put_with_token(&nodes[1], "late").await;
     assert!(token_time_ms(&nodes[1]).await > 0);
     assert!(!uses_tokens(&nodes[1], "notes").await);
     harness.edit("bucket set notes --write-tokens true").await;
@@ -258,17 +255,6 @@ async fn a_token_outlasts_a_restart_but_not_a_return_to_an_earlier_protocol() {
     for bucket in ["notes", "exact"] {
         assert!(uses_tokens(&nodes[1], bucket).await, "{bucket}");
     }
-    restart_speaking(&mut harness, 0, TOKENS_SINCE - 1, 2).await;
-    let nodes = harness.nodes().await;
-    cluster_works_by(&nodes, TOKENS_SINCE - 1).await;
-    for node in &nodes {
-        assert_eq!(token_time_ms(node).await, 0);
-        assert!(!uses_tokens(node, "notes").await && !uses_tokens(node, "exact").await);
-        let status = try_issue(node, "notes", "late").await.expect_err("too old");
-        assert_eq!(error_info(&status).0, "CLUSTER_VERSION");
-        refusal(node, put.clone(), Code::Unavailable, "TOKEN_UNUSABLE").await;
-    }
-    assert_eq!(texts(&nodes[0].get("notes", "late").await), NOTHING);
     harness.end().await;
 }
 

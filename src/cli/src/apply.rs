@@ -16,7 +16,6 @@ use crate::lines::{LineError, LineJob};
 use crate::output::{BytesView, Format, ValueView};
 use crate::retry::retrying;
 use bytes::Bytes;
-use rejoin_client::retry::check_condition;
 use rejoin_core::escape::{escape, one_line};
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::write_options::WriteMessage as _;
@@ -66,7 +65,6 @@ pub async fn run(apply: ApplyArgs, server: &Server) -> anyhow::Result<()> {
     };
     let reply = send(&request, &connection).await;
     let reply = reply.map_err(|status| with_retry_advice(status, &request))?;
-    check_condition(&request, &reply, &server.server)?;
     format.print(&AppliedView::new(&reply, &request));
     if reply.replayed {
         format.note("this request id was applied before; nothing has changed");

@@ -9,7 +9,6 @@ use crate::key_value::{condition, current_context, replicas_text};
 use crate::readable::count;
 use crate::{bucket, input};
 use bytes::Bytes;
-use rejoin_client::retry::check_zones;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::write_options::WriteMessage as _;
 
@@ -67,7 +66,6 @@ pub async fn run(delete: DeleteArgs, server: &Server) -> anyhow::Result<()> {
         request.context.clear();
         reply = send(&request, &connection).await?;
     }
-    check_zones(delete.write.write_zones, &reply.zones, &server.server)?;
     let format = server.format();
     let survivors = count(reply.siblings, "value");
     if reply.siblings > 0 || !reply.zones.is_empty() {

@@ -13,7 +13,6 @@ use crate::save;
 use crate::streams;
 use anyhow::Context as _;
 use bytes::Bytes;
-use rejoin_client::retry::{QUERY_IGNORED, check_zones};
 use rejoin_core::causality::context::Context;
 use rejoin_core::escape::{escape, one_line, printable_bytes};
 use rejoin_core::limits::PAGE_KEYS_MAX;
@@ -96,9 +95,6 @@ pub async fn get(get: GetArgs, server: &Server) -> anyhow::Result<()> {
     };
     let reply = connection.kv().get(connection.request(request)).await;
     let reply = connection.shown(reply)?;
-    if get.query.is_some() && !reply.is_query_answer {
-        return Err(FailureKind::Refused.error(QUERY_IGNORED));
-    }
     let format = server.format();
     let names = names_for(&reply.resolved, &reply.siblings, &connection, format).await;
     let view = GetView::new(&reply, &names);
@@ -192,7 +188,6 @@ pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
         return Ok(());
     }
     let reply = save::put_or_save(request, base, &connection).await?;
-    check_zones(put.write.write_zones, &reply.zones, &server.server)?;
     let names = names_for(&reply.resolved, &[], &connection, format).await;
     let view = PutView::new(&reply, &names);
     format.print(&view);

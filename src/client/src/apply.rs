@@ -8,7 +8,7 @@ use crate::bucket::{Bucket, ttl_ms};
 use crate::calls::{self, WriteRoute};
 use crate::error::Error;
 use crate::lateness::TimedMethod;
-use crate::retry::{backoff, check_condition, check_zones};
+use crate::retry::backoff;
 use crate::value::OpaqueContext;
 use crate::write_options::write_option_setters;
 use bytes::Bytes;
@@ -120,7 +120,7 @@ impl<V> Apply<V> {
         self
     }
 
-    /// Refuses the operation with `CONDITION_FAILED` unless the condition holds. Needs all nodes on 0.3.0 or later.
+    /// Refuses the operation with `CONDITION_FAILED` unless the condition holds.
     pub fn condition(mut self, condition: proto::Condition) -> Self {
         self.request.condition = condition.into();
         self
@@ -241,8 +241,6 @@ pub(crate) async fn send(
                         None => bucket.remember(&key, &context),
                     }
                 }
-                check_zones(request.write_zones, &reply.zones, &target.url)?;
-                check_condition(request, &reply, &target.url)?;
                 return Ok((reply, target.url.to_string()));
             }
             Err(error) => error,

@@ -13,7 +13,6 @@ use crate::lateness::TimedMethod;
 use crate::listing::KeyListing;
 use crate::refresh::Fresh;
 use crate::resolver::{ResolverModule, download};
-use crate::retry::{QUERY_IGNORED, check_zones};
 use crate::session_contexts::{Seen, SessionContexts, covers};
 use crate::value::{DetailedRead, DetailedWrite, Fetched, OpaqueContext, Read, Written, Zoned};
 use crate::write_options::write_option_setters;
@@ -245,8 +244,7 @@ impl Get {
         self
     }
 
-    /// In a bucket that has a type: the type's answer to this query instead of its view. A node before 0.3.0 cannot answer, which
-    /// is refused with `CLUSTER_VERSION`.
+    /// In a bucket that has a type: the type's answer to this query instead of its view.
     pub fn query(mut self, query: impl Into<Bytes>) -> Self {
         self.query = Some(query.into());
         self
@@ -287,7 +285,6 @@ impl Get {
             is_raw,
             query,
         } = self;
-        let has_query = query.is_some();
         let end = bucket.end();
         let key = bucket.key(&key)?;
         let asked = proto::GetRequest {
@@ -308,12 +305,6 @@ impl Get {
         };
         let placed = bucket.description(end).await.placed_as(&key);
         let fetched = calls::get(&bucket.fresh.membership, &placed, asked, end, wanted).await?;
-        if has_query && !fetched.is_query_answer {
-            return Err(Error::Refused {
-                reason: "CLUSTER_VERSION".to_owned(),
-                message: QUERY_IGNORED.to_owned(),
-            });
-        }
         for warning in &fetched.warnings {
             tracing::warn!(bucket = %bucket.name, key = ?key.bytes(), "{warning}");
         }
@@ -344,7 +335,7 @@ impl Delete {
         self
     }
 
-    /// Skips the bucket's validator. Only for administrators, and audited. Needs all nodes on 0.4.0 or later.
+    /// Skips the bucket's validator. Only for administrators, and audited.
     pub fn force(mut self) -> Self {
         self.asked.force = true;
         self
@@ -401,7 +392,6 @@ impl Delete {
         let warnings = std::mem::take(&mut reply.warnings);
         let written = Written::of_delete(reply, &target.url);
         bucket.remember(&key, &written.context);
-        check_zones(asked.write_zones, &zones, &target.url)?;
         Ok(DetailedWrite {
             written,
             zones,

@@ -13,10 +13,6 @@ use rejoin_core::limits::feeds::FEED_WAIT_MS_MAX;
 use rejoin_wire::proto::v1 as proto;
 use std::time::{Duration, Instant};
 
-/// The error for a caller who asked for a collection and was answered with the whole bucket.
-pub const COLLECTION_IGNORED: &str =
-    "the node ignored the collection; upgrade it to 0.4.0 or later";
-
 /// A consumer of a change feed. It has no end.
 #[derive(Debug)]
 #[must_use = "a feed sends nothing until its first page is asked for"]
@@ -115,13 +111,6 @@ impl FeedReader {
     pub async fn next(&mut self) -> Result<ChangePage, Error> {
         let request = &self.request;
         let collection = request.collection.as_ref();
-        // The echo of an empty name could not be told from that of a node that ignores it.
-        if collection.is_some_and(Bytes::is_empty) {
-            return Err(Error::Refused {
-                reason: "BAD_COLLECTION".to_owned(),
-                message: "the collection's name is empty".to_owned(),
-            });
-        }
         // Each renewal costs a read, and a client may follow thousands of collections.
         let wait = if collection.is_some() && request.wait_ms > 0 {
             Duration::from_millis(FEED_WAIT_MS_MAX)
@@ -140,12 +129,6 @@ impl FeedReader {
             send,
         )
         .await?;
-        if collection.is_some_and(|name| *name != page.collection) {
-            return Err(Error::Refused {
-                reason: "CLUSTER_VERSION".to_owned(),
-                message: COLLECTION_IGNORED.to_owned(),
-            });
-        }
         self.request.cursor = page.cursor.clone();
         self.request.wait_ms = if page.caught_up { u32::MAX } else { 0 };
         let change = |change: proto::FeedChange| FeedChange {

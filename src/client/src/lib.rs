@@ -93,7 +93,6 @@ mod write_token;
 pub use apply::{AppliedView, Apply, FailedApply, batch_apply};
 pub use bucket::{Bucket, Delete, Get, Put, batch};
 #[doc(hidden)]
-pub use changes::COLLECTION_IGNORED;
 pub use changes::{ChangePage, FeedChange, FeedReader};
 pub use cluster::{CallRouting, Client, Options, Session};
 pub use document::OpenDocument;

@@ -255,7 +255,7 @@ async fn download(
                     Ok(placement) => {
                         // A node that is cut off has a ring too.
                         line.health().on_probe_answered(Instant::now());
-                        // A member of an earlier release names none.
+                        // It is empty while no data folder has an id.
                         if !origin.is_empty() {
                             nodes.pin(&origin);
                         }

@@ -3,7 +3,6 @@
 use crate::bucket::{Bucket, Put, RequestFuture, ttl_ms};
 use crate::error::Error;
 use crate::put_or_save;
-use crate::retry::check_zones;
 use crate::value::{DetailedWrite, OpaqueContext, Written, Zoned};
 use crate::write_options::write_option_setters;
 use bytes::Bytes;
@@ -123,7 +122,6 @@ impl Put {
         let warnings = std::mem::take(&mut reply.warnings);
         let written = Written::of_put(reply, &url);
         bucket.remember_with(&key, &written.context, [&asked.value]);
-        check_zones(asked.write_zones, &zones, &url)?;
         Ok(DetailedWrite {
             written,
             zones,

@@ -7,14 +7,10 @@
 
 use crate::error::Error;
 use rejoin_core::limits::{CLIENT_BACKOFF_MS, CLIENT_BACKOFF_MS_MAX};
-use rejoin_wire::proto::v1::{ApplyRequest, ApplyResponse};
 use std::error::Error as _;
 use std::time::Duration;
 use tonic::{Code, ConnectError, Status};
 use tonic_types::StatusExt as _;
-
-/// What to tell a caller whose query was answered with the whole value.
-pub const QUERY_IGNORED: &str = "the node ignored the query; upgrade it to 0.3.0 or later";
 
 /// The decision about a failed attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -258,40 +254,6 @@ pub fn backoff(attempt: u32, jitter: f64) -> Duration {
     Duration::from_secs_f64(longest * (0.5 + 0.5 * jitter.clamp(0.0, 1.0)) / 1000.0)
 }
 
-/// Fails a write that fewer zones acknowledged than it asked for: a node before 0.2.0 ignores `write_zones`.
-pub fn check_zones(wanted: Option<u32>, zones: &[String], node: &str) -> Result<(), Error> {
-    // Any acknowledgement is from one zone, although a cluster without zones names none.
-    match wanted {
-        Some(wanted) if wanted as usize > zones.len().max(1) => Err(Error::UnknownOutcome {
-            node: node.to_owned(),
-            message: format!(
-                "the reply names {} of the {wanted} zones that must acknowledge; upgrade nodes before 0.2.0, which ignore write_zones",
-                zones.len()
-            ),
-        }),
-        _ => Ok(()),
-    }
-}
-
-/// Fails a conditional operation that a node before 0.3.0 has applied without its condition. Only a reply with a view shows that.
-pub fn check_condition(
-    request: &ApplyRequest,
-    reply: &ApplyResponse,
-    node: &str,
-) -> Result<(), Error> {
-    if request.condition == 0
-        || reply.view.is_none()
-        || reply.changed.is_some()
-        || reply.view_is_later
-    {
-        return Ok(());
-    }
-    Err(Error::UnknownOutcome {
-        node: node.to_owned(),
-        message: "the operation was applied without its condition; upgrade nodes before 0.3.0, which ignore it".to_owned(),
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -394,18 +356,6 @@ mod tests {
                 !judged.may_go_on && judged.error.may_be_stored(),
                 "{judged:?}"
             );
-        }
-    }
-
-    #[test]
-    fn write_with_fewer_zones_than_it_asked_for_has_an_unknown_outcome() {
-        let zones = ["east", "west"].map(str::to_owned);
-        for (wanted, named) in [(None, 0), (Some(0), 0), (Some(1), 0), (Some(2), 2)] {
-            assert_eq!(check_zones(wanted, &zones[..named], "n1"), Ok(()));
-        }
-        for (wanted, named) in [(2, 0), (2, 1), (3, 2)] {
-            let error = check_zones(Some(wanted), &zones[..named], "n1").expect_err("too few");
-            assert!(error.may_be_stored() && !error.is_retry_safe(), "{error}");
         }
     }
 

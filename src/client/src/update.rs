@@ -8,10 +8,9 @@ use crate::save::SaveBase;
 use crate::value::{Value, Written, Zoned};
 use crate::write_options::write_option_setters;
 use bytes::Bytes;
-use rejoin_core::limits::TTL_MS_MAX;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::write_options::{WriteFields, WriteMessage as _};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 /// Conditional puts before the condition may be dropped, so that a slow machine is not taken for endless contention.
 const CONDITIONAL_PUTS_MIN: u32 = 32;
@@ -166,16 +165,9 @@ impl Bucket {
             put.asked.content_type.clone_from(&first.content_type);
             put.asked.metadata.extend(first.metadata.clone());
             put.asked.expires_at_ms = fetched.expires_at_ms;
-            // Zero keeps the bucket's time to live from applying. Any other number is for nodes before 0.2.0.
-            put.asked.ttl_ms = Some(fetched.expires_at_ms.map_or(0, time_left_ms));
+            // Zero keeps the bucket's time to live from applying.
+            put.asked.ttl_ms = fetched.expires_at_ms.is_none().then_some(0);
         }
         Ok(put)
     }
-}
-
-/// The time to live that ends at `expires_at_ms` by this machine's clock.
-fn time_left_ms(expires_at_ms: u64) -> u64 {
-    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    let left = Duration::from_millis(expires_at_ms).saturating_sub(now);
-    (left.as_millis() as u64).clamp(1, TTL_MS_MAX)
 }

@@ -74,7 +74,6 @@ pub(crate) struct Fetched {
     pub zones: Vec<String>,
     /// The value is the view of a data type, which cannot be put back.
     pub is_view: bool,
-    pub is_query_answer: bool,
     /// When the last of the values expires; `None` if one never does, or there is none.
     pub expires_at_ms: Option<u64>,
     pub warnings: Vec<String>,
@@ -170,7 +169,6 @@ impl Fetched {
         Self {
             expires_at_ms: times.and_then(|times| times.into_iter().max()),
             is_view: reply.is_view,
-            is_query_answer: reply.is_query_answer,
             is_unconfirmed: reply.is_unconfirmed,
             zones: std::mem::take(&mut reply.zones),
             warnings: std::mem::take(&mut reply.warnings),

@@ -417,11 +417,6 @@ impl Follower {
                     if std::mem::take(&mut self.is_late) {
                         told = Told::Resync(proto::Resync {});
                     }
-                    // Nodes before 0.2.0 ignore the prefix.
-                    if matches!(&told, Told::Changed(changed) if !changed.key.starts_with(&self.request.prefix))
-                    {
-                        continue;
-                    }
                     let told = Heard::Told(Arc::clone(&self.url), told);
                     self.heard.send(told).await.ok()?;
                 }

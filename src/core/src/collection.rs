@@ -8,9 +8,6 @@
 use crate::limits::SEPARATOR_BYTES_MAX;
 use std::fmt;
 
-/// The cluster version from which a bucket may have collections.
-pub const COLLECTIONS_SINCE: u32 = 6;
-
 /// What ends the name of a collection within a key: 1 to 4 bytes of UTF-8.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Separator {

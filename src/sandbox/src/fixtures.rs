@@ -132,7 +132,7 @@ impl PreparedFixture {
                 level.name()
             ));
         }
-        // A script's failed case would refuse a push that 0.4.0 accepts.
+        // A script is exempt, because a failed case refuses its push.
         let has_caller = write.caller.as_ref().is_some_and(|name| !name.is_empty());
         (has_caller && !is_from_client(write.action) && !is_script).then(|| {
             format!(

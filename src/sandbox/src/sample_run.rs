@@ -23,26 +23,10 @@ pub struct SampleRun {
     pub calls: u32,
 }
 
-/// How a failure enters the hash.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FailureForm {
-    /// Its code, which no release changes.
-    Code,
-    /// Its message as nodes before `FAILURE_CODES_SINCE` word it, which is what they hash.
-    Text,
-}
-
-/// From this version of the peer protocol on, nodes can compare sample runs by the codes of their failures.
-pub const FAILURE_CODES_SINCE: u32 = 6;
-
 impl Library {
     /// Resolves and validates a plugin's samples, on this thread: each with its own params and with those of the
     /// binding, and two plain values for plugins that have none.
-    pub fn rehearse(
-        &self,
-        binding: &Binding,
-        form: FailureForm,
-    ) -> Result<SampleRun, GuestFailure> {
+    pub fn rehearse(&self, binding: &Binding) -> Result<SampleRun, GuestFailure> {
         let admitted = self.admitted(binding.digest)?;
         let plain = [Version::value("", 0), Version::value("rejoin", 1)];
         let mut cases = vec![(Bytes::new(), plain.to_vec(), binding.params.clone())];
@@ -74,7 +58,6 @@ impl Library {
                 };
                 note(
                     self.turns.share(|| self.answer(&question)).answer,
-                    form,
                     &mut writer,
                 )?;
                 calls += 1;
@@ -106,7 +89,7 @@ fn asks(siblings: Vec<Version>, resolves: bool, validates: bool) -> Vec<Ask> {
     asks
 }
 
-fn note(answer: Answer, form: FailureForm, writer: &mut Writer) -> Result<(), GuestFailure> {
+fn note(answer: Answer, writer: &mut Writer) -> Result<(), GuestFailure> {
     match answer {
         Answer::Resolved { resolution, fuel } => {
             match resolution {
@@ -141,33 +124,12 @@ fn note(answer: Answer, form: FailureForm, writer: &mut Writer) -> Result<(), Gu
         Answer::Applied { fuel, .. } | Answer::Viewed { fuel, .. } => writer.number(fuel),
         Answer::Failed(failure) if failure.is_deterministic() => {
             writer.byte(b'f');
-            match form {
-                FailureForm::Code => writer.bytes(failure.code().as_bytes()),
-                FailureForm::Text => writer.bytes(released_text(&failure).as_bytes()),
-            }
+            // Its wording may change between releases.
+            writer.bytes(failure.code().as_bytes());
         }
         Answer::Failed(failure) => return Err(failure),
     }
     Ok(())
-}
-
-/// The message of a deterministic failure in release 0.1.0. One changed letter would fail activations in a mixed cluster.
-fn released_text(failure: &GuestFailure) -> String {
-    match failure {
-        GuestFailure::Trap { digest, message } => format!(
-            "R001 the plugin {digest} trapped: {message}; its author has to mend it, and can replay this call with the siblings"
-        ),
-        GuestFailure::OutOfFuel { digest, fuel } => format!(
-            "R002 the plugin {digest} used all of its {fuel} units of fuel; its author can make it cheaper, its operator can raise the bucket's fuel"
-        ),
-        GuestFailure::BadAnswer { digest, message } => format!(
-            "R004 the plugin {digest} gave an answer that cannot be used: {message}; its author has to mend it"
-        ),
-        GuestFailure::WrongRole { digest, role } => format!(
-            "R007 the plugin {digest} does not export the {role} interface; the operator has to bind one that does"
-        ),
-        other => other.to_string(),
-    }
 }
 
 #[cfg(test)]
@@ -176,9 +138,9 @@ mod tests {
 
     const DIGEST: Digest = Digest([0; 32]);
 
-    fn noted(failure: GuestFailure, form: FailureForm) -> Bytes {
+    fn noted(failure: GuestFailure) -> Bytes {
         let mut writer = Writer::default();
-        note(Answer::Failed(failure), form, &mut writer).unwrap();
+        note(Answer::Failed(failure), &mut writer).unwrap();
         writer.finish()
     }
 
@@ -197,41 +159,8 @@ mod tests {
     }
 
     #[test]
-    fn code_form_ignores_the_wording_of_a_failure() {
-        let by_code = |failure| noted(failure, FailureForm::Code);
-        assert_eq!(by_code(trap("one way")), by_code(trap("another way")));
-        assert_ne!(by_code(trap("one way")), by_code(out_of_fuel()));
-    }
-
-    #[test]
-    fn text_form_is_worded_as_in_earlier_releases() {
-        let bad_answer = GuestFailure::BadAnswer {
-            digest: DIGEST,
-            message: "x".to_owned(),
-        };
-        let released = [
-            (
-                trap("x"),
-                "R001",
-                "trapped: x; its author has to mend it, and can replay this call with the siblings",
-            ),
-            (
-                out_of_fuel(),
-                "R002",
-                "used all of its 7 units of fuel; its author can make it cheaper, its operator can raise the bucket's fuel",
-            ),
-            (
-                bad_answer,
-                "R004",
-                "gave an answer that cannot be used: x; its author has to mend it",
-            ),
-        ];
-        for (failure, code, words) in released {
-            let text = format!("{code} the plugin {DIGEST} {words}");
-            assert!(
-                noted(failure, FailureForm::Text).ends_with(text.as_bytes()),
-                "{text}"
-            );
-        }
+    fn hash_ignores_the_wording_of_a_failure() {
+        assert_eq!(noted(trap("one way")), noted(trap("another way")));
+        assert_ne!(noted(trap("one way")), noted(out_of_fuel()));
     }
 }

@@ -448,7 +448,7 @@ pub fn of_item(status: &Status) -> ItemError {
     }
 }
 
-/// Some nodes run an earlier release.
+/// Some nodes run the previous release.
 pub fn of_too_early(error: TooEarly) -> Status {
     new(
         Code::FailedPrecondition,

@@ -3,15 +3,10 @@
 use crate::clocks::WALL_MS;
 use bytes::Bytes;
 use rejoin_core::causality::context::Context;
-use rejoin_core::replica::candidates::RemovalCandidate;
 use rejoin_core::replica::record::Record;
 use rejoin_core::replica::storage::{Batch, Mutation};
 
 pub const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
-
-pub fn is_of_the_index(batch: &Batch) -> bool {
-    matches!(&batch.changes[..], [Mutation::Put { key, .. } | Mutation::Delete { key }] if RemovalCandidate::at(key).is_some())
-}
 
 /// The batch, with what it puts and nothing else.
 pub fn without_deletes(mut batch: Batch) -> Batch {

@@ -41,8 +41,6 @@ pub enum Defect {
     Hoards,
     /// Forgets what has expired by one clock.
     ForgetsExpired,
-    /// As in release 0.2.0, there is no index of removable records.
-    KeepsNoIndex,
 }
 
 /// One applied batch, for the oracle.
@@ -330,8 +328,7 @@ impl Storage for Handle {
     fn apply(&mut self, batch: Batch) -> Result<(), StorageError> {
         let mut disk = self.0.borrow_mut();
         match disk.defect {
-            Defect::KeepsNoIndex if defects::is_of_the_index(&batch) => Ok(()),
-            Defect::None | Defect::KeepsNoIndex => disk.take(batch),
+            Defect::None => disk.take(batch),
             Defect::Swallows => Ok(()),
             Defect::Hoards => disk.take(defects::without_deletes(batch)),
             Defect::DropsSiblings => disk.take(defects::without_a_sibling(batch)),

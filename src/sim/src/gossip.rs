@@ -18,7 +18,7 @@ use rejoin_core::membership::node::MembershipNode;
 use rejoin_core::membership::snapshot::{MembershipEffect, NodeIdentity};
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::metadata::departure::DiskId;
-use rejoin_core::metadata::facts::{NodeFacts, Speaks};
+use rejoin_core::metadata::facts::{NodeFacts, PROTOCOL_MAX, Speaks};
 use rejoin_core::metadata::journal::{CatalogJournal, StoredItem, WHOLE_KEY};
 use rejoin_core::names::{NodeId, Now};
 use rejoin_core::replica::storage::{Batch, Storage as _, StorageError};
@@ -32,7 +32,6 @@ const TOKEN: &[u8] = b"open sesame";
 /// What a node's configuration says.
 pub struct Configuration {
     pub zone: String,
-    pub speaks: Speaks,
     pub partitions: Partitions,
     /// For a disk without a catalog. It is empty unless the node is a founder.
     pub founding: Catalog,
@@ -55,7 +54,7 @@ pub trait GossipShell: Scenario + Sized {
                 weight: 1,
                 zone: configuration.zone,
                 disk: name_disk(&state.disk, unused_name),
-                speaks: configuration.speaks,
+                speaks: Speaks::upto(PROTOCOL_MAX),
                 ..NodeFacts::default()
             },
             token: Some(Bytes::from_static(TOKEN).into()),

@@ -11,8 +11,6 @@ use rejoin_core::limits::OBJECT_BYTES_MAX;
 use std::cell::RefCell;
 use zstd::bulk::{Compressor, Decompressor};
 
-/// From this cluster version on, every member runs a release that reads compressed values.
-pub const COMPRESSION_SINCE: u32 = 8;
 /// A shorter value has too few repetitions.
 const PACKED_BYTES_MIN: usize = 256;
 /// A longer value is stored as it is.

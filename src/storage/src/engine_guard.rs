@@ -70,8 +70,7 @@ impl EngineGuard {
         self.is_compressing.load(Ordering::Acquire)
     }
 
-    /// Compresses new values until the database is closed. The first time, it blocks to mark the folder, which earlier releases then
-    /// refuse.
+    /// Compresses new values until the database is closed. The first time, it blocks to mark the folder.
     pub fn start_compressing(&self) -> Result<(), FolderError> {
         if !self.is_marked_compressed() {
             self.change_marker(|marker| marker.is_compressed = true)?;

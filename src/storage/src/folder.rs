@@ -234,7 +234,7 @@ pub fn at<'a>(what: &'static str, path: &'a Path) -> impl FnOnce(io::Error) -> F
     }
 }
 
-/// Keeps others out of a data folder that an earlier release has made, or somebody else for us. A folder that holds other things
+/// Keeps others out of a data folder that exists already. A folder that holds other things
 /// stays as it is: what we put into it is closed by itself.
 fn restrict(folder: &Path) {
     let is_ours = folder.join("marker").exists()

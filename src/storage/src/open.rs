@@ -388,7 +388,7 @@ fn keep_part<D: Database>(folder: &DataFolder, database: &D) -> Result<String, S
     ))
 }
 
-/// What the witness says of the marker's database. An earlier release may have replaced the database and left the witness.
+/// What the witness says of the marker's database. It may have been left by a database that was replaced.
 fn redundancy(marker: Option<&Marker>, witness: Option<WitnessRecord>) -> Redundancy {
     witness
         .filter(|witness| marker.is_none_or(|marker| marker.generation == witness.generation))
@@ -620,7 +620,7 @@ fn record_session<D: Database>(
     Ok(witness)
 }
 
-/// An earlier release, or a copy of the folder, may have let others read the database.
+/// The files of an existing or copied folder may be readable by others.
 fn restrict_files(engine: &Path) -> Result<(), FolderError> {
     for path in folder::entries(engine)? {
         match files::restrict(&path) {

@@ -179,7 +179,7 @@ pub(crate) fn seal_syncs(syncs: u64) -> Vec<u8> {
     envelope::seal_number(SYNCS_NOTE, syncs)
 }
 
-/// The number in [`SYNCS_NOTE`]; 0 for a database that has none, as those of earlier releases.
+/// The number in [`SYNCS_NOTE`]; 0 for a database that has none.
 pub(crate) fn open_syncs(stored: Option<&[u8]>) -> u64 {
     envelope::open_number(SYNCS_NOTE, stored)
 }

@@ -8,7 +8,6 @@ use crate::bucket::encode_binding;
 use crate::proto::v1 as proto;
 use rejoin_core::bucket::activation::{Activation, Past};
 use rejoin_core::bucket::{Policy, Properties};
-use rejoin_core::coordinator::token::TOKENS_SINCE;
 use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::metadata::incident::IncidentScope;
 use rejoin_core::names::BucketName;
@@ -64,8 +63,7 @@ pub fn encode_bucket_at(
         is_merge_on_put_withheld: incident.is_some() || catalog.withholds_merging(properties),
         transition,
         incident,
-        uses_write_tokens: (properties.has_write_tokens || properties.is_exact())
-            && snapshot.cluster_version() >= TOKENS_SINCE,
+        uses_write_tokens: properties.has_write_tokens || properties.is_exact(),
         validator_level: if properties.validator.is_some() {
             catalog.validator_sight(properties).name().to_owned()
         } else {

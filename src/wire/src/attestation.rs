@@ -32,7 +32,6 @@ pub(super) fn encode_attest(
     }
 }
 
-/// The request of an earlier release names no open proof, and is refused for that.
 pub(super) fn decode_attest(ask: proto::AttestAsk) -> Decoded<TreeQuery> {
     let step = match ask.step {
         0 => AttestStep::Keys(decode_meant(ask.meant.unwrap_or_default())?),

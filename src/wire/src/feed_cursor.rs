@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use xxhash_rust::xxh3::xxh3_64;
 
 const FORMAT: u8 = 1;
-/// The same with the name of a collection in front. Other cursors keep format 1, which 0.3.0 reads.
+/// The same with the name of a collection in front.
 const COLLECTION_FORMAT: u8 = 2;
 /// The number of stages, which share a number with the count of a partition's journals.
 const STAGES: u64 = 3;

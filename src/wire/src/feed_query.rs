@@ -211,7 +211,7 @@ fn read_flag(reader: &mut Reader) -> Result<bool, DecodeError> {
     Ok(reader.number_max("a flag", 1)? == 1)
 }
 
-/// A second bit says that an item follows. Only the feeds of collections have one, so the others keep the form of version 8.
+/// A second bit says that an item follows. Only the feeds of collections have one.
 fn write_extended_flag<T>(
     writer: &mut Writer,
     flag: bool,

@@ -130,7 +130,7 @@ pub fn encode_answer(answer: &TreeAnswer, holding: Holding) -> proto::Repaired {
     let body = match answer {
         TreeAnswer::Root(root) => Body::Root(encode_hash(*root)),
         TreeAnswer::Building { records } => Body::Building(*records),
-        TreeAnswer::Leaves { leaves, .. } => Body::Leaves(encode_fingerprints(leaves.iter())),
+        TreeAnswer::Leaves(leaves) => Body::Leaves(encode_fingerprints(leaves.iter())),
         TreeAnswer::Sum { is_equal } => Body::IsSumEqual(*is_equal),
         TreeAnswer::Keys { keys, covered } => Body::Keys(proto::KeysReply {
             keys: keys.iter().map(|(key, _)| encode_key(key)).collect(),
@@ -168,7 +168,7 @@ pub fn encode_answer(answer: &TreeAnswer, holding: Holding) -> proto::Repaired {
             Holding::Behind => 1,
             Holding::Emptied => 2,
         },
-        has_sums: matches!(answer, TreeAnswer::Leaves { has_sums: true, .. }),
+        has_sums: matches!(answer, TreeAnswer::Leaves(_)),
     }
 }
 
@@ -187,10 +187,7 @@ pub fn decode_answer(request_id: RequestId, repaired: proto::Repaired) -> Decode
                 Ok(leaves) => leaves,
                 Err(_) => return Err(RepairDecodeError::Missing("leaves")),
             };
-            TreeAnswer::Leaves {
-                leaves: Box::new(leaves),
-                has_sums: repaired.has_sums,
-            }
+            TreeAnswer::Leaves(Box::new(leaves))
         }
         Body::Keys(reply) => {
             let limit = SLICE_ITEMS_MAX;
@@ -431,14 +428,7 @@ mod tests {
         let answers = [
             TreeAnswer::Root(u128::MAX - 5),
             TreeAnswer::Building { records: 12 },
-            TreeAnswer::Leaves {
-                leaves: Box::new([3; TREE_LEAVES]),
-                has_sums: false,
-            },
-            TreeAnswer::Leaves {
-                leaves: Box::new([3; TREE_LEAVES]),
-                has_sums: true,
-            },
+            TreeAnswer::Leaves(Box::new([3; TREE_LEAVES])),
             TreeAnswer::Sum { is_equal: false },
             TreeAnswer::Sum { is_equal: true },
             TreeAnswer::Keys {

@@ -68,7 +68,6 @@ pub fn encode_request(
         keys: keys.to_vec(),
         digests: digests.map(|d| Bytes::copy_from_slice(&d.0)).collect(),
         epochs: blame.epochs.iter().copied().collect(),
-        // Releases up to 0.4.0 send 0 to 2. They plan from their own replica alone, so they must refuse these.
         effort: match effort {
             Effort::Look => 3,
             Effort::Whole => 4,
@@ -102,9 +101,9 @@ pub fn decode_request(
         epochs: epochs.into_iter().collect(),
     };
     let effort = match effort {
-        0 | 3 => Effort::Look,
-        1 | 4 => Effort::Whole,
-        2 | 5 => Effort::Best,
+        3 => Effort::Look,
+        4 => Effort::Whole,
+        5 => Effort::Best,
         unknown => return Err(UnmergeDecodeError::Effort(unknown)),
     };
     let of = |bytes: Bytes| {

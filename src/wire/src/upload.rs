@@ -1,7 +1,7 @@
 //! The texts of an upload that both the node and the command line know.
 
 /// A plugin from a backup was accepted once, so today's rules for new uploads do not apply to it. Counts only if an
-/// administrator sends it. Earlier releases ignore it.
+/// administrator sends it.
 pub const RESTORED_HEADER: &str = "rejoin-restored-plugin";
 
 /// The remark on a compiled three-way resolver, for which the command line suggests `--ancestors`.

@@ -22,7 +22,7 @@ const SHARDS_MAX: usize = 64;
 /// How far a watcher is.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Position {
-    /// The bucket as it was then; none in a position of an earlier release.
+    /// The bucket as it was then; none in a position of format 1.
     pub reading: Option<ReadPolicy>,
     /// Per life of a shard, how many changes the watcher was told.
     pub counts: Vec<(u64, u64)>,

@@ -15,6 +15,7 @@ use rejoin_core::membership::gossip::{Gossip, Reply};
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::metadata::departure::DiskId;
 use rejoin_core::metadata::facts::NodeFacts;
+use rejoin_core::metadata::facts::PROTOCOL_MIN;
 use rejoin_core::metadata::row::{Fact, Subject};
 use rejoin_core::names::{BucketName, Key, NodeId, RequestId};
 use rejoin_core::repair::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
@@ -59,9 +60,8 @@ impl Speaker {
             cluster: "dev".to_owned(),
             node: name.to_owned(),
             partitions: PARTITIONS,
-            version: 3,
-            version_min: 3,
-            version_max: 4,
+            version_min: PROTOCOL_MIN,
+            version_max: PROTOCOL_MIN,
             disk: DISK,
             process: 7,
             ..Default::default()
@@ -264,15 +264,6 @@ impl Speaker {
         };
         let calls = &mut self.calls;
         let outcomes = [
-            (
-                "FetchPlugin",
-                calls
-                    .fetch_plugin(peer_proto::FetchPluginRequest {
-                        digest: digest.clone(),
-                    })
-                    .await
-                    .map(drop),
-            ),
             (
                 "PullPlugin",
                 calls

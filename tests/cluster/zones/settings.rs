@@ -37,25 +37,6 @@ async fn settings_that_the_zones_cannot_meet_are_refused() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
-async fn zone_settings_wait_until_all_nodes_are_upgraded() {
-    let harness = Harness::in_zones(2, 2, 0, &[("REJOIN_PROTOCOL_MAX", "6")]).await;
-    harness.edit("bucket create plain --n 2").await;
-    for line in [
-        "bucket create b --replicas-per-zone 1",
-        "bucket set plain --write-zones 2",
-        "put plain k v --write-zones 2",
-    ] {
-        assert_refused(&harness, line, "version 7").await;
-    }
-    harness
-        .run(0, "put plain k v --quorum global")
-        .await
-        .expect("it asks for nothing new");
-    harness.end().await;
-}
-
-#[tokio::test]
-#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn the_environment_gives_zones_to_founders_and_to_nodes_that_join() {
     let settings = [
         ("REJOIN_MEMBERS", "n1=127.0.0.1:1@east"),

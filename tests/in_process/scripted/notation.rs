@@ -125,7 +125,7 @@ impl Names {
         match answer {
             TreeAnswer::Root(_) => "root".to_owned(),
             TreeAnswer::Building { records } => format!("tree is built, at {records} records"),
-            TreeAnswer::Leaves { .. } => "leaves".to_owned(),
+            TreeAnswer::Leaves(_) => "leaves".to_owned(),
             TreeAnswer::Sum { is_equal } => format!("the same: {is_equal}"),
             TreeAnswer::Keys { keys, .. } => {
                 let names: Vec<String> = keys.iter().map(|(key, _)| name(key)).collect();

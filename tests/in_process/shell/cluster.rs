@@ -28,8 +28,9 @@ use rejoin_core::ring::partition::Partitions;
 use rejoin_core::ring::placement::Placement;
 use rejoin_sandbox::guest::{CallReport, ReportSource};
 use rejoin_sandbox::workers::{Answering, Workers};
-use rejoin_server::peers::client::{frames, messages};
+use rejoin_server::peers::client::messages;
 use rejoin_server::peers::links::Peers;
+use rejoin_server::peers::pacing;
 use rejoin_server::peers::queue::{OutgoingMessage, Queued};
 use rejoin_server::plugins::guests::Guests;
 use rejoin_server::plugins::shadow::Shadows;
@@ -590,7 +591,8 @@ fn carry(
 ) -> BoxFuture<'static, ()> {
     let executor = executor.clone();
     Box::pin(async move {
-        let mut frames = Box::pin(frames(queue, Box::new(|_| {})));
+        // The messages are small, so none waits for a confirmation.
+        let (mut frames, _reader) = pacing::open(queue, Box::new(|_| {}));
         while let Some(frame) = frames.next().await {
             executor.sleep(executor.draw(8)).await;
             for received in messages(frame) {

@@ -7,9 +7,7 @@
 
 use super::block::{Block, Census, Header};
 use super::chain::BackupChain;
-use super::file::{
-    FORMAT_WITH_INDEX, FORMAT_WITHOUT_INDEX, FORMATS_WITH_STAMPS, FileOffset, FileWriter,
-};
+use super::file::{FileOffset, FileWriter};
 use super::gaps::{BackupGaps, uncovered_blocks};
 use super::generations::removed_since;
 use super::increment::{Increment, IncrementCounts, UNREADABLE_BASE};
@@ -35,7 +33,6 @@ use crate::readable::size;
 use crate::streams;
 use anyhow::Context as _;
 use bytes::{Bytes, BytesMut};
-use rejoin_core::bucket::ValidatorSight;
 use rejoin_core::limits::PLUGIN_BYTES_MAX;
 use rejoin_core::limits::operations::BACKUP_SELECTORS_MAX;
 use rejoin_core::metadata::catalog::Catalog;
@@ -324,20 +321,11 @@ impl Run {
         sources: &[BackupSource],
     ) -> anyhow::Result<Self> {
         let increment = target.increment;
-        let is_recent = catalog.buckets().any(|(_, bucket)| bucket.edits.is_some())
-            || catalog
-                .plugins()
-                .any(|(_, facts)| facts.sight == ValidatorSight::Stored);
-        let formats = if is_recent {
-            FORMATS_WITH_STAMPS
+        let mut output = if target.needs_index {
+            FileWriter::begin_with_index(target.sink, header)?
         } else {
-            [FORMAT_WITHOUT_INDEX, FORMAT_WITH_INDEX]
+            FileWriter::begin(target.sink, header)?
         };
-        let mut output = FileWriter::begin_new(
-            formats[usize::from(target.needs_index)],
-            target.sink,
-            header,
-        )?;
         if let Some(increment) = &increment {
             output.block(&Block::Base(increment.link()))?;
         }

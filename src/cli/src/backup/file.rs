@@ -19,13 +19,11 @@ use std::ops::Range;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The latest format. Any new kind of block, and any change to a payload, needs a new number and a golden file.
-/// Format 1 has two forms: the earlier one has no ring hash in its header, and no blocks `B`, `I` and `D`.
+/// Format 1 has two forms: the earlier one has no ring hash in its header, and no blocks `B`, `I` and `D`. Formats 2 and 3 are
+/// read as 4 and 5.
 pub const FORMAT: u8 = 5;
-/// The format of a file that needs no key index, so that earlier releases read it.
-pub const FORMAT_WITHOUT_INDEX: u8 = 2;
-pub const FORMAT_WITH_INDEX: u8 = 3;
-/// Those two, for a file with a bucket that release 0.4.0 cannot read.
-pub const FORMATS_WITH_STAMPS: [u8; 2] = [4, FORMAT];
+pub const FORMAT_WITHOUT_INDEX: u8 = 4;
+pub const FORMAT_WITH_INDEX: u8 = FORMAT;
 /// Enough of the end of a file to hold its last two blocks.
 pub const TAIL_BYTES: u64 = 64 * 1024;
 
@@ -116,7 +114,7 @@ struct OpenIndex {
 }
 
 pub fn has_index(format: u8) -> bool {
-    matches!(format, FORMAT_WITH_INDEX | FORMAT)
+    matches!(format, 3 | FORMAT_WITH_INDEX)
 }
 
 impl<W: Write> FileWriter<W> {
@@ -127,13 +125,8 @@ impl<W: Write> FileWriter<W> {
 
     /// Begins a new backup with a key index, which `end_index` completes.
     pub fn begin_with_index(out: W, header: Header) -> io::Result<Self> {
-        Self::begin_new(FORMAT_WITH_INDEX, out, header)
-    }
-
-    /// Begins a new backup, with a key index if its format has one.
-    pub fn begin_new(format: u8, out: W, header: Header) -> io::Result<Self> {
-        let mut writer = Self::begin_in_format(format, out, header)?;
-        writer.index = has_index(format).then(OpenIndex::default);
+        let mut writer = Self::begin_in_format(FORMAT_WITH_INDEX, out, header)?;
+        writer.index = Some(OpenIndex::default());
         Ok(writer)
     }
 

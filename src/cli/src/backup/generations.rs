@@ -1,6 +1,6 @@
 //! Tells the records of a bucket from those of a removed bucket with the same name.
 //!
-//! Releases before 0.2.0 could write both into one backup, if a node had not heard of the removal.
+//! A backup of format 1 can hold both, if a node had not heard of the removal.
 //!
 //! Invariant: of each name, only the latest generation that the backup mentions is restored.
 

@@ -3,7 +3,7 @@
 //! Invariant: one run at a time writes a `.part` file, which gets its final name when it is synced and replaces no file.
 
 use super::block::{Block, Header};
-use super::file::{FORMAT_WITHOUT_INDEX, FileOffset, FileReader, has_index};
+use super::file::{FORMAT_WITHOUT_INDEX, FileOffset, FileReader};
 use super::generations::removed_since;
 use super::sink::BackupSink;
 use anyhow::Context as _;
@@ -101,7 +101,7 @@ impl Checkpoint {
             "the members have changed since {} was begun, and a key that moved may be missing; remove it, or pass --while-members-change",
             part.display()
         );
-        if reader.format() < FORMAT_WITHOUT_INDEX || has_index(reader.format()) {
+        if reader.format() != FORMAT_WITHOUT_INDEX {
             return Ok(None);
         }
         let mut catalog = None;

@@ -272,11 +272,6 @@ impl Restore {
                 .insert(wire::MERGE_WITHHELD, 1.into());
         }
         let created = self.connection.buckets().create(request).await?;
-        anyhow::ensure!(
-            created.get_ref().bucket.as_ref().is_some_and(merges_edits)
-                == properties.edits.is_some(),
-            "this node runs an earlier release, and has created it without `--edits`; remove it, and upgrade all nodes"
-        );
         for warning in &created.get_ref().warnings {
             errln!("{name}: warning: {}", one_line(warning));
         }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
-/// The records of a small request. Releases before 0.4.0 refuse more.
+/// The records of a small request.
 const RECORDS_MIN: usize = 512;
 /// After a request that took less, one of twice its size is still far from its deadline.
 const QUICK: Duration = Duration::from_secs(5);
@@ -21,7 +21,6 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The series of requests that carries the records.
 pub struct RestoreRequests {
     size: usize,
-    size_max: usize,
     restored: u64,
 }
 
@@ -29,7 +28,6 @@ impl Default for RestoreRequests {
     fn default() -> Self {
         Self {
             size: RECORDS_MIN,
-            size_max: RESTORE_RECORDS_MAX,
             restored: 0,
         }
     }
@@ -57,11 +55,8 @@ impl RestoreRequests {
             let begun = Instant::now();
             if first.len() <= RECORDS_MIN {
                 patiently(async || request(first).await).await?;
-            } else if let Err(error) = request(first).await {
+            } else if request(first).await.is_err() {
                 self.size = RECORDS_MIN;
-                if !is_passing(&error) {
-                    self.size_max = RECORDS_MIN;
-                }
                 continue;
             }
             let size = if begun.elapsed() < QUICK {
@@ -69,7 +64,7 @@ impl RestoreRequests {
             } else {
                 first.len() / 2
             };
-            self.size = size.clamp(RECORDS_MIN, self.size_max);
+            self.size = size.clamp(RECORDS_MIN, RESTORE_RECORDS_MAX);
             self.restored += first.len() as u64;
             records = rest;
         }
@@ -133,14 +128,6 @@ mod tests {
     async fn requests_grow_to_the_limit() {
         let sizes = vec![512, 1024, 2048, 4096, 8192, 8192, 1];
         assert_eq!(restore(24_065, |_, _| None).await, (true, sizes));
-    }
-
-    #[tokio::test]
-    async fn earlier_release_is_sent_only_one_large_request() {
-        let sent = restore(2048, |_, size| {
-            (size > 512).then_some(Code::InvalidArgument)
-        });
-        assert_eq!(sent.await, (true, vec![512, 1024, 512, 512, 512]));
     }
 
     #[tokio::test]

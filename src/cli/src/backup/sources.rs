@@ -143,11 +143,9 @@ impl BackupSource {
         let response = tokio::time::timeout(SILENCE_TIMEOUT, backups.read(request))
             .await
             .context("the node stopped responding")??;
-        match response.metadata().get(NODE_HEADER) {
-            Some(answered) => WrongNode::check(&self.node, answered.to_str()?)?,
-            // Nodes before 0.2.0 do not send the header.
-            None => self.connection.check_node(&self.node).await?,
-        }
+        let answered = response.metadata().get(NODE_HEADER);
+        let answered = answered.context("the answer does not name its node")?;
+        WrongNode::check(&self.node, answered.to_str()?)?;
         Ok(response.into_inner())
     }
 

@@ -168,7 +168,7 @@ async fn outline_of(
             outline.cluster
         );
         WrongNode::check(node, &outline.node)?;
-        if have_same_ring(&outline, entry) || create.while_members_change {
+        if outline.ring_hash == entry.ring_hash || create.while_members_change {
             return Ok(outline);
         }
         tokio::time::sleep(RING_POLL_INTERVAL).await;
@@ -177,18 +177,6 @@ async fn outline_of(
         "it disagrees with {} about the members, so the backup might miss some; compare `rejoin cluster members` on both",
         entry.node
     )
-}
-
-/// The first release computes another hash of the same ring, so beside a node before 0.2.0 the members are compared.
-fn have_same_ring(one: &proto::OutlineResponse, other: &proto::OutlineResponse) -> bool {
-    let has_old_node = one.removed_buckets.is_none() || other.removed_buckets.is_none();
-    let have_same_nodes = one
-        .nodes
-        .iter()
-        .map(|it| &it.node)
-        .eq(other.nodes.iter().map(|it| &it.node));
-    one.ring_hash == other.ring_hash
-        || (has_old_node && have_same_nodes && one.partitions_moving == other.partitions_moving)
 }
 
 /// The buckets as they will be once all nodes have heard from each other, with their plugins.
@@ -206,21 +194,16 @@ fn wanted_catalog(
             merged.merge(rows).with_context(why)?;
         }
     }
-    // Nodes before 0.2.0 do not report removals, so a bucket that such an entry node lacks may be a removed one.
-    let exists = |name: &BucketName| {
-        merged.bucket(name).is_some()
-            && (entry.removed_buckets.is_some() || own.bucket(name).is_some())
-    };
     if !buckets.is_empty() {
         let names = buckets.iter().map(|name| BucketName::new(name));
         let names = names.collect::<Result<Vec<_>, _>>()?;
         for name in &names {
-            anyhow::ensure!(exists(name), "there is no bucket {name}");
+            anyhow::ensure!(merged.bucket(name).is_some(), "there is no bucket {name}");
         }
         return Ok(merged.of_buckets(&names));
     }
     let names = merged.buckets().map(|(name, _)| name.clone());
-    let mut catalog = merged.of_buckets(&names.filter(exists).collect::<Vec<_>>());
+    let mut catalog = merged.of_buckets(&names.collect::<Vec<_>>());
     // Unbound plugins are taken from the entry node alone, because removals of plugins are not reported.
     let plugins = own.plugins().map(|(digest, _)| Subject::Plugin(digest));
     catalog.merge(merged.only(&plugins.collect::<Vec<_>>()))?;

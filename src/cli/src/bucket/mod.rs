@@ -10,7 +10,6 @@ use crate::output::{Format, each, warn_all, warn_unreached};
 use crate::plugin::list::binding;
 use crate::progress::ProgressLine;
 use crate::staging::when_staged;
-use rejoin_wire::bucket::CALLER_IDS;
 use rejoin_wire::proto::v1 as proto;
 use views::{BucketView, ChangesView, CreationView, RemovalView};
 
@@ -82,7 +81,7 @@ async fn create(
     #[allow(deprecated)]
     let request = proto::CreateBucketRequest {
         bucket,
-        properties: Some(asked.clone()),
+        properties: Some(asked),
         replace,
     };
     let reply = if has_plugin {
@@ -108,12 +107,6 @@ async fn create(
     };
     let reply = reply?.into_inner();
     let bucket = reply.bucket.unwrap_or_default();
-    if let Some(option) = ignored_option(&asked, &bucket.properties.clone().unwrap_or_default()) {
-        anyhow::bail!(
-            "this node runs an earlier release, and has created {name} without `{option}`; remove it with `rejoin bucket remove {name}`, and create it again when all nodes are upgraded",
-            name = bucket.bucket
-        );
-    }
     let names = connection.plugin_names(format).await;
     format.print(&CreationView(BucketView::new(&bucket, &names)));
     warn_all(&reply.warnings);
@@ -124,21 +117,6 @@ async fn create(
         reply.nodes_total,
     );
     Ok(())
-}
-
-/// An option that was asked for and that the bucket lacks. A node ignores the properties of later releases.
-fn ignored_option(asked: &proto::Properties, made: &proto::Properties) -> Option<&'static str> {
-    let options = |properties: &proto::Properties| {
-        [
-            ("--edits", properties.edits()),
-            ("--request-ids", properties.request_ids == CALLER_IDS),
-            ("--changes", properties.changes_ms() > 0),
-            ("--keep-expiry", properties.keep_expiry()),
-            ("--write-tokens", properties.write_tokens()),
-        ]
-    };
-    let mut pairs = options(asked).into_iter().zip(options(made));
-    pairs.find_map(|((option, is_asked), (_, is_made))| (is_asked && !is_made).then_some(option))
 }
 
 /// A bucket may be made before all the nodes are there that are to keep it.
@@ -413,26 +391,4 @@ fn limits(given: &[GuestLimit]) -> Option<proto::GuestLimits> {
         }
     }
     (!given.is_empty()).then_some(limits)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn property_that_an_earlier_release_drops_is_named() {
-        let plain = proto::Properties::default();
-        let with_feed = proto::Properties {
-            changes_ms: Some(1_000),
-            ..plain.clone()
-        };
-        let asked = proto::Properties {
-            keep_expiry: Some(true),
-            ..with_feed.clone()
-        };
-        assert_eq!(ignored_option(&asked, &plain), Some("--changes"));
-        assert_eq!(ignored_option(&asked, &with_feed), Some("--keep-expiry"));
-        assert_eq!(ignored_option(&asked, &asked), None);
-        assert_eq!(ignored_option(&plain, &asked), None);
-    }
 }

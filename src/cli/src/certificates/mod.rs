@@ -187,7 +187,7 @@ impl Files {
         Ok(())
     }
 
-    /// The lists of both authorities, by the fields that name them; an authority of an earlier release has none.
+    /// The lists of both authorities, by the fields that name them; an existing authority may have none.
     fn lists(&mut self, from: &Path, out: &Path) -> anyhow::Result<Vec<(&'static str, PathBuf)>> {
         let mut lists = Vec::new();
         for (field, realm) in [("client_crl", Realm::Clients), ("peer_crl", Realm::Peers)] {

@@ -40,7 +40,7 @@ pub fn run(which: &Which, folder: &Path, format: Format) -> anyhow::Result<()> {
         let serials = serials.context("a serial number")?;
         let serials: Vec<&[u8]> = serials.iter().map(Vec::as_slice).collect();
         let file = list(folder, name(realm));
-        // An authority of an earlier release has no list yet; from now on nodes are given both.
+        // An existing authority may have no list yet; from now on nodes are given both.
         if serials.is_empty() && file.exists() {
             continue;
         }
@@ -115,7 +115,7 @@ fn found(which: &Which, folder: &Path, register: &mut Register) -> anyhow::Resul
         .collect();
     anyhow::ensure!(
         !found.is_empty(),
-        "`issued.jsonl` in {} lists no certificate of {command} {holder_name}; if an earlier release made it, give --certificate FILE or --serial",
+        "`issued.jsonl` in {} lists no certificate of {command} {holder_name}; if it has one, give --certificate FILE or --serial",
         folder.display()
     );
     Ok(found)

@@ -24,22 +24,6 @@ pub async fn run(
         zone: zone.unwrap_or_default(),
     };
     let (wish, commit) = match command {
-        // Nodes of earlier releases know no groups.
-        ClusterCommand::Join {
-            nodes,
-            zone: None,
-            commit,
-        } => (Wish::Join(proto::Nodes { nodes }), commit),
-        ClusterCommand::Leave {
-            mut nodes,
-            zone: None,
-            commit,
-        } if nodes.len() == 1 => (Wish::Leave(nodes.remove(0)), commit),
-        ClusterCommand::Remove {
-            mut nodes,
-            zone: None,
-            commit,
-        } if nodes.len() == 1 => (Wish::Remove(nodes.remove(0)), commit),
         ClusterCommand::Join {
             nodes,
             zone,

@@ -22,7 +22,7 @@ const HEAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 const LIKES: &str = "likes";
 const POST: &str = "post-1";
-/// The demo of an earlier release may have left a bucket `carts` in the folder, which cannot be made to merge edits.
+/// The folder may have a bucket `carts` already, which cannot be made to merge edits.
 const CARTS: &str = "demo-carts";
 const ANNA: &str = "anna";
 const FIRST: &str = r#"{"items":{"eggs":6,"milk":1}}"#;

@@ -2,7 +2,6 @@
 
 use crate::arguments::plugin::{Activate, RoleChoice};
 use crate::connection::Connection;
-use crate::failure::FailureKind;
 use crate::input::plugin_input;
 use crate::output::{Format, each, warn_all, warn_unreached};
 use crate::plugin_names::{PluginLabel, PluginNames, short};
@@ -107,13 +106,9 @@ pub async fn rollback(
         });
         connection.plugins().rollback_role(request).await
     };
-    let reply = match when_staged(attempt, |why| format.note(why)).await {
-        Err(status) if role.is_some() && status.code() == tonic::Code::Unimplemented => {
-            let error = "--role needs a node of 0.4.0 or later; nothing was changed";
-            return Err(FailureKind::Refused.error(error));
-        }
-        reply => reply?.into_inner(),
-    };
+    let reply = when_staged(attempt, |why| format.note(why))
+        .await?
+        .into_inner();
     let may_unmerge = reply.bucket.as_ref().is_some_and(|bucket| {
         has_replaced_resolver(bucket)
             && !bucket

@@ -27,7 +27,7 @@ pub fn record(project: &Path) -> anyhow::Result<()> {
     written.with_context(|| format!("writing {}", path.display()))
 }
 
-/// False without a record, as after the build of an earlier release.
+/// False without a record.
 pub fn is_stale(project: &Path) -> bool {
     let recorded = std::fs::read_to_string(project.join(RECORD));
     recorded.is_ok_and(|recorded| fingerprint(project).ok() != Some(recorded))

@@ -68,7 +68,7 @@ pub fn meant_by(
     lookup(wanted, plugins)
 }
 
-/// Whether this is a version of the shipped plugin `name` that the name no longer means. The first release lists no references.
+/// Whether this is a version of the shipped plugin `name` that the name no longer means.
 fn is_superseded(status: &proto::PluginStatus, name: &str) -> bool {
     let digest = status
         .plugin
@@ -77,7 +77,6 @@ fn is_superseded(status: &proto::PluginStatus, name: &str) -> bool {
     digest
         .and_then(ShippedBuild::by_digest)
         .is_some_and(|build| build.name == name)
-        && !status.references.is_empty()
         && status.references.iter().all(|reference| reference != name)
 }
 

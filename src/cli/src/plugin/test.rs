@@ -169,8 +169,8 @@ fn failure_views(
         .ok()
         .filter(|_| !admitted.is_upcaster && !admitted.has_equality);
     each(&laws.failures, |failure| {
-        let unit_test = language
-            .and_then(|language| render(language, project, &Equation::of(library, failure)?));
+        let unit_test =
+            language.and_then(|language| render(language, &Equation::of(library, failure)?));
         FailureView::new(
             failure,
             unit_test,

@@ -9,7 +9,6 @@ use crate::arguments::author::Language;
 use rejoin_core::causality::version::Version;
 use rejoin_sandbox::laws::equation::{Equation, Term};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::path::Path;
 
 /// A test that fails while the two sides of an equation differ.
 #[derive(serde::Serialize)]
@@ -23,8 +22,8 @@ pub struct UnitTest {
 }
 
 /// The test for an equation. There is none for WebAssembly text, which has no test runner.
-pub fn render(language: Language, project: &Path, equation: &Equation) -> Option<UnitTest> {
-    let mut syntax = match language {
+pub fn render(language: Language, equation: &Equation) -> Option<UnitTest> {
+    let syntax = match language {
         Language::Rust => RUST,
         Language::C => C,
         Language::Zig => ZIG,
@@ -35,26 +34,11 @@ pub fn render(language: Language, project: &Path, equation: &Equation) -> Option
         Language::Go => GO,
         Language::Wat => return None,
     };
-    if lacks_ancestor_argument(language, project) {
-        syntax.ancestor = "";
-        syntax.no_ancestor = "";
-    }
     Some(UnitTest {
         file: syntax.file,
         command: syntax.command,
         code: syntax.code(equation),
     })
-}
-
-/// A project keeps the glue that it was created with, which up to 0.4.0 passed no ancestor in three languages.
-fn lacks_ancestor_argument(language: Language, project: &Path) -> bool {
-    let glue = match language {
-        Language::Go => "rejoin.go",
-        Language::Zig => "rejoin.zig",
-        Language::Assemblyscript => "exports.ts",
-        _ => return false,
-    };
-    std::fs::read_to_string(project.join(glue)).is_ok_and(|text| !text.contains("ancestor"))
 }
 
 /// How a test is written in one language.
@@ -316,31 +300,6 @@ mod tests {
             assert!(code.is_ascii() && code.contains("\"$left$\""), "{code}");
             assert!(code.contains("18446744073709551615"), "{code}");
         }
-        assert!(render(Language::Wat, Path::new("."), &equation).is_none());
-    }
-
-    #[test]
-    fn ancestor_is_passed_only_if_the_glue_of_the_project_passes_it() {
-        let equation = Equation {
-            law: "idempotent",
-            key: "key".into(),
-            params: "params".into(),
-            ancestor: None,
-            siblings: vec![Version::value("a", 0)],
-            left: Term::Sibling(0),
-            right: Term::Sibling(0),
-        };
-        let project = tempfile::tempdir().unwrap();
-        for (glue, call) in [
-            ("resolve(key, siblings, params)", r#"list, "params")"#),
-            (
-                "resolve(key, siblings, ancestor, params)",
-                r#"list, null, "params")"#,
-            ),
-        ] {
-            std::fs::write(project.path().join("rejoin.zig"), glue).unwrap();
-            let test = render(Language::Zig, project.path(), &equation).unwrap();
-            assert!(test.code.contains(call), "{}", test.code);
-        }
+        assert!(render(Language::Wat, &equation).is_none());
     }
 }

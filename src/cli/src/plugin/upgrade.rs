@@ -46,22 +46,9 @@ pub async fn run(
         }
     }
     if !has_found_any && failures.is_empty() {
-        check_reports_upgrades(connection).await?;
         format.note("nothing to upgrade: this node ships no newer version");
     }
     first_kind.map_or(Ok(()), |kind| Err(kind.error(failures.join("\n"))))
-}
-
-/// A node before 0.3.0 reports no upgrades, whatever the other nodes ship. Not every caller may ask for its release.
-async fn check_reports_upgrades(connection: &Connection) -> anyhow::Result<()> {
-    let request = connection.request(proto::StatusRequest::default());
-    if let Ok(status) = connection.cluster().status(request).await
-        && let version @ ("0.1.0" | "0.2.0") = status.get_ref().version.as_str()
-    {
-        let error = format!("this node runs Rejoin {version}; upgrade the nodes first");
-        return Err(FailureKind::Refused.error(error));
-    }
-    Ok(())
 }
 
 async fn chosen_buckets(

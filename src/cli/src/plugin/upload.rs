@@ -1,7 +1,5 @@
 //! `rejoin plugin push`: sends a plugin in chunks, and says how far the nodes are with it if that takes long.
 //!
-//! Nodes of an earlier release do not tell; with them it waits for the end.
-//!
 //! Invariant: it ends when the node has been silent for `SILENCE_TIMEOUT`, however long the work may take.
 
 use super::freshness;
@@ -22,12 +20,12 @@ use rejoin_wire::upload::{EDITS_REMARK, RESTORED_HEADER, THREE_WAY_REMARK};
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 use std::time::Duration;
+use tonic::Request;
 use tonic::metadata::MetadataValue;
-use tonic::{Code, Request};
 
 /// Bytes of a plugin in one message.
 const CHUNK_BYTES: usize = 512 * 1024;
-/// Until the node has all bytes; one of an earlier release has compiled them by then.
+/// Until the node has all bytes.
 const SEND_TIMEOUT: Duration = Duration::from_secs(180);
 /// A node at work says so every second.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -176,21 +174,8 @@ async fn upload(
     connection: &Connection,
     mut on_progress: impl FnMut(&proto::UploadProgress),
 ) -> anyhow::Result<proto::PushResponse> {
-    let begun = connection
-        .plugins()
-        .upload(parts(&bytes, content, origin))
-        .await;
-    let mut updates = match begun {
-        Ok(updates) => updates.into_inner(),
-        Err(status) if status.code() == Code::Unimplemented => {
-            let pushed = connection
-                .plugins()
-                .push(parts(&bytes, content, origin))
-                .await;
-            return Ok(pushed?.into_inner());
-        }
-        Err(status) => return Err(status.into()),
-    };
+    let parts = parts(&bytes, content, origin);
+    let mut updates = connection.plugins().upload(parts).await?.into_inner();
     loop {
         let waited = tokio::time::timeout(SILENCE_TIMEOUT, updates.message()).await;
         let message =

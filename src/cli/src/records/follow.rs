@@ -14,7 +14,6 @@ use anyhow::Context as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
-use rejoin_client::COLLECTION_IGNORED;
 use rejoin_wire::proto::v1 as proto;
 use std::io::{ErrorKind, Write as _};
 use std::path::Path;
@@ -49,13 +48,6 @@ pub async fn run(bucket: String, follow: FollowArgs, server: &Server) -> anyhow:
             page = next_page(&connection, &request) => page?,
             _ = signals.received() => return Ok(()),
         };
-        if request
-            .collection
-            .as_ref()
-            .is_some_and(|name| *name != page.collection)
-        {
-            return Err(FailureKind::Refused.error(COLLECTION_IGNORED));
-        }
         let lines = line::write_changes(&page);
         match &mut output {
             Some(output) => output.append(lines.as_bytes()).context(WRITING)?,

@@ -18,7 +18,6 @@ use crate::lines::LineError;
 use crate::readable::count;
 use crate::retry::retrying;
 use bytes::Bytes;
-use rejoin_client::retry::check_zones;
 use rejoin_core::causality::document;
 use rejoin_core::escape::escape;
 use rejoin_core::limits::TTL_MS_MAX;
@@ -284,8 +283,6 @@ impl Importer<'_> {
             }
             let reply = self.write(&record.key, &request).await;
             let reply = reply.map_err(|status| after_siblings(status, index))?;
-            check_zones(request.write_zones, &reply.zones, &reply.coordinator)
-                .map_err(|error| Status::unknown(error.to_string()))?;
             warnings.extend(reply.warnings);
         }
         Ok(if is_news {
@@ -371,8 +368,6 @@ impl Importer<'_> {
             request.context = found.context.clone();
         }
         let reply = self.write(&record.key, &request).await?;
-        check_zones(request.write_zones, &reply.zones, &reply.coordinator)
-            .map_err(|error| Status::unknown(error.to_string()))?;
         Ok(RecordOutcome::Stored {
             warnings: reply.warnings,
         })
@@ -391,7 +386,7 @@ impl Importer<'_> {
             RecordExpiry::Unspecified => (None, None),
             RecordExpiry::Never => (None, Some(0)),
             RecordExpiry::AfterMs(ttl) => (None, Some(ttl)),
-            // Nodes before 0.2.0 know only the time to live.
+            // An operation takes only the time to live.
             RecordExpiry::AtMs(at) => {
                 let left = at.saturating_sub(now_ms()).clamp(1, TTL_MS_MAX);
                 (Some(at), Some(left))

@@ -1,6 +1,6 @@
 //! What one call of a plugin may use: the bucket's limits, of which the defaults grow with the input.
 //!
-//! The catalog decides which limits are defaults, and the cluster version whether they grow.
+//! The catalog decides which limits are defaults.
 //!
 //! Invariant: fuel and memory follow from the binding and the input alone, so they are the same on every node (law 7). A change
 //! of these formulas, or of `Version::size_bytes`, needs a new cluster version.

@@ -51,7 +51,7 @@ pub enum Scaling {
 }
 
 impl Scaling {
-    /// Writes nothing for `Off`, which is all that earlier releases read.
+    /// Writes nothing for `Off`.
     pub(crate) fn encode_last(self, writer: &mut Writer) {
         match self {
             Self::Off => {}

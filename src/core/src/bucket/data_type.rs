@@ -2,9 +2,6 @@
 //!
 //! Data only; `fixed` encodes it.
 
-/// The cluster version from which an exact bucket names an operation by its JSON value instead of its bytes.
-pub const RESPELLINGS_SINCE: u32 = 9;
-
 /// The data type of a bucket. The bucket's resolver is the plugin that defines it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DataType {

@@ -3,11 +3,6 @@
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::feeds::{FEED_AGE_MS_MAX, FEED_BYTES_MIN};
 
-/// The cluster version from which a bucket may have a change feed.
-pub const FEEDS_SINCE: u32 = 8;
-/// The one from which a collection can be followed, and owners keep a listener for a whole wait.
-pub const COLLECTION_FEEDS_SINCE: u32 = 9;
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FeedLimits {
     pub age_ms: u64,

@@ -1,36 +1,23 @@
 //! The properties that are fixed when a bucket is created, and their encoding, which the zone settings, the change feed and
 //! `keeps_expiry` share.
 //!
-//! A release that does not know them would misread the bucket's keys. So a row that has one gets a tag of its own
-//! (`metadata::row`), which such a release keeps and passes on without seeing a bucket in it.
+//! A row that has one of them gets a tag of its own (`metadata::row`).
 //!
-//! Invariant: a bucket without these properties is encoded as in earlier releases.
+//! Invariant: a bucket without these properties keeps the bytes of its row.
 
 use super::data_type::DataType;
-use super::feed::{FEEDS_SINCE, FeedLimits};
-use super::zones::{ZONES_SINCE, Zoning};
+use super::feed::FeedLimits;
+use super::zones::Zoning;
 use super::{Properties, PropertiesError};
 use crate::causality::lifetime::with_shared_expiry;
 use crate::causality::object::Object;
 use crate::codec::{DecodeError, Reader, Writer};
-use crate::collection::{COLLECTIONS_SINCE, Separator};
+use crate::collection::Separator;
 use crate::limits::edits::LAYOUT_BYTES_MAX;
 use crate::limits::{PLUGIN_NAME_BYTES_MAX, SEPARATOR_BYTES_MAX};
 use crate::names::BucketName;
 use rejoin_edits::Layout;
 use std::borrow::Cow;
-
-/// The cluster version from which a bucket may have a type.
-pub const DATA_TYPES_SINCE: u32 = 6;
-
-/// The cluster version from which a bucket may give each caller its own request ids.
-pub const CALLER_IDS_SINCE: u32 = 8;
-
-/// The cluster version from which a bucket may keep the expiry of its typed keys on a put.
-pub const KEEP_EXPIRY_SINCE: u32 = 9;
-
-/// The cluster version from which a bucket may merge edits.
-pub const EDITS_SINCE: u32 = 10;
 
 const TYPED: u8 = 1;
 const EXACT: u8 = 2;
@@ -76,27 +63,6 @@ impl Properties {
     /// Whether any of the fixed properties is set.
     pub fn has_fixed(&self) -> bool {
         self.fixed_flags() != 0
-    }
-
-    /// The lowest peer protocol version whose nodes understand the fixed properties; 0 without any.
-    pub fn protocol_needed(&self) -> u32 {
-        if self.edits.is_some() {
-            return EDITS_SINCE;
-        }
-        if self.keeps_expiry {
-            return KEEP_EXPIRY_SINCE;
-        }
-        if self.has_caller_ids {
-            return CALLER_IDS_SINCE;
-        }
-        if self.feed.is_some() {
-            return FEEDS_SINCE;
-        }
-        if self.uses_zones() {
-            return ZONES_SINCE;
-        }
-        let typed = self.data_type.as_ref().map_or(0, |_| DATA_TYPES_SINCE);
-        typed.max(self.collection_separator.map_or(0, |_| COLLECTIONS_SINCE))
     }
 
     pub fn encode_fixed(&self, writer: &mut Writer) {

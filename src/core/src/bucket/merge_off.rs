@@ -1,6 +1,6 @@
 //! Why a bucket with a resolver does not merge on put: its operator's choice is kept apart from the verdict of the law check.
 //!
-//! The causes end a bucket's row. An earlier release passes them on unread, and drops them when it edits the row.
+//! The causes end a bucket's row. A stored row may lack them.
 //!
 //! Invariant: a cause decides only what the next binding gets. Requests follow `merge_on_put` alone.
 

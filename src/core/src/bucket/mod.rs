@@ -37,8 +37,8 @@ pub mod zones;
 pub use activation::MergeOff;
 pub use allowance::Allowance;
 pub use binding::{Binding, Policy, Scaling};
-pub use data_type::{DataType, RESPELLINGS_SINCE};
-pub use sight::{OUTCOMES_SINCE, SIGHT_SINCE, ValidatorSight};
+pub use data_type::DataType;
+pub use sight::ValidatorSight;
 
 use activation::{Activation, Retention, RetentionError};
 use binding::decode_flag;
@@ -75,7 +75,7 @@ pub struct Properties {
     pub policy: Policy,
     /// Whether a put stores the policy's merge of its value with the siblings it did not cover.
     pub merge_on_put: bool,
-    /// Why a resolver does not; none also if an earlier release wrote the row.
+    /// Why a resolver does not; none also if the row has no cause.
     pub merge_off: Option<MergeOff>,
     pub validator: Option<Binding>,
     /// What a refusal of the validator means.
@@ -116,12 +116,6 @@ pub struct Properties {
     pub has_built_in_resolver: bool,
     /// Likewise derived, from the validator's row.
     pub validator_sight: ValidatorSight,
-    /// An exact bucket recognises a retry whose JSON is spelt differently. Derived from the cluster version.
-    pub knows_respellings: bool,
-    /// A member runs a release in which merge logs do not expire. Derived from the cluster version.
-    pub keeps_expired_merges: bool,
-    /// A member cannot read a version's trail. Likewise derived.
-    pub lacks_trails: bool,
 }
 
 impl Default for Properties {
@@ -158,9 +152,6 @@ impl Default for Properties {
             feed: None,
             parses_puts: false,
             has_built_in_resolver: false,
-            knows_respellings: false,
-            keeps_expired_merges: false,
-            lacks_trails: false,
             validator_sight: ValidatorSight::Bytes,
         }
     }
@@ -497,9 +488,6 @@ impl Properties {
             feed: None,
             parses_puts: false,
             has_built_in_resolver: false,
-            knows_respellings: false,
-            keeps_expired_merges: false,
-            lacks_trails: false,
             validator_sight: ValidatorSight::Bytes,
         };
         if tag & TAG_GRANTS != 0 {

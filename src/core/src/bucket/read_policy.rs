@@ -52,13 +52,10 @@ impl ReadPolicy {
             keeps_expiry: _,
             has_write_tokens: _,
             retention: _,
-            keeps_expired_merges: _,
-            lacks_trails: _,
             ancestors: _,
             feed: _,
             parses_puts: _,
             has_built_in_resolver: _,
-            knows_respellings: _,
         } = properties;
         let mut writer = Writer::default();
         policy.encode(&mut writer);
@@ -66,7 +63,7 @@ impl ReadPolicy {
             resolver.limits.encode(&mut writer);
         }
         writer.byte(u8::from(properties.paused().is_some()));
-        // Left out at its default, so that the cursors of earlier releases stay valid.
+        // Left out at its default, so that the cursors which clients hold stay valid.
         if policy.resolver().is_some() && *value_bytes_max != VALUE_BYTES_MAX {
             writer.number(*value_bytes_max as u64);
         }

@@ -26,7 +26,7 @@ pub enum TransitionReport {
 /// The transition from one setting of N, R and W to the next.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transition {
-    /// Names the edit that began it. Its low bits record `Self::settled`, for which release 0.2.0 would refuse another field.
+    /// Names the edit that began it. Its low bits record `Self::settled`.
     pub id: u64,
     /// The most replicas that the bucket has had since the last transition that came to its end.
     pub replicas: u8,
@@ -52,7 +52,7 @@ pub struct ZonedTransition {
     pub is_moving: bool,
 }
 
-/// Flags in the byte that earlier releases read as a boolean.
+/// The flags of an encoded transition.
 const OVER: u8 = 1;
 const ZONED: u8 = 2;
 const WAS_SPREAD: u8 = 4;
@@ -90,7 +90,7 @@ impl Transition {
         }
     }
 
-    /// Stands in a row that has no transition, but has fields behind it. To an earlier release it is over, and moved nothing.
+    /// Stands in a row that has no transition, but has fields behind it. It is over, and moved nothing.
     pub(super) fn placeholder() -> Self {
         Self {
             is_over: true,
@@ -104,7 +104,7 @@ impl Transition {
         Self { id, ..self }
     }
 
-    /// The replicas that had all of the bucket when it began. If an earlier release began it, only a lower bound is known.
+    /// The replicas that had all of the bucket when it began. If its id does not record them, only a lower bound is known.
     pub fn settled(&self) -> Replicas {
         let recorded = Replicas {
             spread: self.id as u8 >> 4,
@@ -188,7 +188,7 @@ impl Transition {
         }
     }
 
-    /// More progress encodes to greater bytes: nodes of an earlier release keep the greater of two rows.
+    /// More progress encodes to greater bytes.
     pub fn encode(&self, writer: &mut Writer) {
         writer.fixed(self.id);
         for number in [self.replicas, self.written, self.kept] {

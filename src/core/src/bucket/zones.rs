@@ -1,6 +1,6 @@
 //! How a bucket uses zones: where its replicas are, and which of them a request waits for (Dynamo 4.6).
 //!
-//! Invariant: a bucket without these settings is placed and encoded as in earlier releases.
+//! Invariant: a bucket without these settings keeps its placement and the bytes of its row.
 
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::N_MAX;
@@ -8,9 +8,6 @@ use crate::names::NodeId;
 use crate::ring::member::Member;
 use crate::ring::zone_holders::ZONE_ASSIGNMENT_VERSION;
 use std::collections::BTreeMap;
-
-/// The cluster version from which buckets and requests may use zones.
-pub const ZONES_SINCE: u32 = 7;
 
 /// The zone settings of a bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -13,7 +13,7 @@ use std::cmp::Reverse;
 /// When a key began and when it ends, by wall clocks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Lifetime {
-    /// 0 if an earlier release created the key.
+    /// 0 if the key has no mark of its beginning.
     pub since_ms: u64,
     pub expires_at_ms: Option<u64>,
 }

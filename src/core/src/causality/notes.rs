@@ -1,6 +1,6 @@
 //! Dots that a version notes about itself: the context of its put, or the versions that it stands in for.
 //!
-//! A note is a mark with the reserved incarnation, so that earlier releases read it and no merge takes it over. Its epoch is a hash of
+//! A note is a mark with the reserved incarnation, so that no merge takes it over. Its epoch is a hash of
 //! the dot's actor, with the kind of note in the two highest bits. So a note can be compared with a dot, but not turned back into one.
 //!
 //! Invariant: the hashes are stored, and must not change (`docs/formats.md#the-trail-of-a-version`).

@@ -8,9 +8,6 @@ use crate::limits::writes::{MARKS_MAX, RECEIPT_AGE_MS_MAX, RECEIPTS_MAX};
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-/// The cluster version from which writes are ordered, and versions may have a trail.
-pub const ORDERED_WRITES_SINCE: u32 = 6;
-
 /// The optional part of a version that operations and request ids need.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Trail {

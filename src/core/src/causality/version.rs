@@ -329,7 +329,7 @@ mod tests {
 
     #[test]
     fn what_was_stored_before_there_was_expiry_is_still_read() {
-        // A tag, the write time, no type, no metadata, the value: the bytes of the release before.
+        // A tag, the write time, no type, no metadata, the value.
         let old = Bytes::from_static(b"\x00\x07\x00\x00\x04milk");
         assert_eq!(encoded(&Version::value("milk", 7)), old);
         let mut reader = Reader::new(old);

@@ -10,9 +10,6 @@ use crate::causality::object::Object;
 use crate::causality::version::Version;
 use crate::limits::writes::CONDITION_DOTS_MAX;
 
-/// The cluster version from which an operation may have a condition.
-pub const CONDITIONAL_OPERATIONS_SINCE: u32 = 8;
-
 /// What has to be true of a key for a write to be stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WriteCondition {

@@ -9,7 +9,7 @@ use super::request::{PutError, PutReply, PutRequest, Rejection, UnknownCause};
 use crate::names::{ClientId, Millis, NodeId};
 use std::collections::VecDeque;
 
-/// Why a sick primary has left a put to the others. Peers recognize the text, which to an earlier release is a refusal like any.
+/// Why a sick primary has left a put to the others. Peers recognize the text.
 pub const YIELDED: &str = "its disk is slow, failing or nearly full";
 
 /// What the router has to do next.

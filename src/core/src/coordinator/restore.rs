@@ -11,9 +11,6 @@ use crate::replica::backup_record::BackupRecord;
 use crate::ring::placement::PreferenceList;
 use std::collections::BTreeSet;
 
-/// The peer protocol version from which a node takes whole batches, and says whether its replica is whole.
-pub const BATCHES_SINCE: u32 = 8;
-
 /// Why a record was not restored. Some of its owners may have it; restoring it again is safe.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {

@@ -9,8 +9,6 @@ use crate::names::Key;
 use bytes::Bytes;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-/// The cluster version from which nodes know tokens.
-pub const TOKENS_SINCE: u32 = 10;
 /// Any two pairs among so many overlap.
 pub const DECIDERS: usize = 3;
 const TOKEN_BYTES: usize = 8 * (2 + DECIDERS);

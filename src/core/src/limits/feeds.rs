@@ -28,8 +28,6 @@ pub const FEED_SCANS_MAX: usize = 4;
 pub const FEED_SCAN_KEYS_MIN: usize = 16;
 /// Entries that an owner examines at a time for those of one collection.
 pub const FEED_FILTER_ENTRIES: usize = 2 * 1024;
-/// How often a waiting request asks again in a cluster with nodes of 0.3.0, which forget a listener after twice this time.
-pub const FEED_POLL_MS: u64 = 1_000;
 /// The longest that a request waits for a change. Proxies commonly allow 60 s.
 pub const FEED_WAIT_MS_MAX: u64 = 30_000;
 /// How long an owner keeps a listener: for its wait, and until the next request renews it.

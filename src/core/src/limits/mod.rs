@@ -72,13 +72,13 @@ pub const TTL_MS_MAX: u64 = 10 * 365 * 24 * 60 * 60 * 1_000;
 pub const N_MAX: u8 = 9;
 /// Equal partitions of the ring (6.2, strategy 3): four for each member of the largest ring.
 pub const PARTITIONS_MAX: u16 = 8192;
-/// The most partitions that earlier clients accept. A cluster opts into a large ring by having more.
+/// The most partitions of a standard ring, whose hash names every owner. A cluster opts into a large ring by having more.
 pub const STANDARD_PARTITIONS_MAX: u16 = 4096;
 /// Default number of partitions.
 pub const PARTITIONS_DEFAULT: u16 = 256;
 /// Members of a large ring; about as many as were simulated (`docs/scale.md`).
 pub const MEMBERS_MAX: usize = 2048;
-/// Members of any other ring: the most that earlier clients accept.
+/// Members of a standard ring: each has at least four partitions of the largest one.
 pub const STANDARD_MEMBERS_MAX: usize = 1000;
 /// Relative capacity of a node.
 pub const WEIGHT_MAX: u16 = 1000;

@@ -53,8 +53,6 @@ pub const TYPICAL_OPERATIONS_MAX: usize = 32;
 pub const TYPICAL_QUERIES_MAX: usize = 8;
 /// The query of one get: some thousand members or names.
 pub const QUERY_BYTES_MAX: usize = 64 * 1024;
-/// From this cluster version on, every node's law check knows queries and the extra `whole-state`.
-pub const QUERIES_SINCE: u32 = 8;
 /// What a data type may hand over at a time. It is above the limit of a value so that a key whose siblings are too large together
 /// can still be read and shrunk, and below the 4 MiB that gRPC clients accept by default.
 pub const TYPE_OUTPUT_BYTES_MAX: usize = 3 * 1024 * 1024;

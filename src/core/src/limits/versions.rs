@@ -20,8 +20,6 @@ pub const RETAINED_AGE_MS_SET_MAX: u64 = 30 * 24 * 60 * 60 * 1_000;
 pub const RETAINED_BYTES_DEFAULT: usize = 4 * 1024 * 1024;
 /// The most bytes that an operator may have kept of a key: what one message of an exchange carries.
 pub const RETAINED_BYTES_SET_MAX: usize = EXCHANGE_RETAINED_BYTES_MAX;
-/// The cluster version from which merge log entries expire. Earlier releases keep them, so their hash trees would never match.
-pub const MERGE_EXPIRY_SINCE: u32 = 9;
 /// The sweeps within one retention. An entry is read in each, and by default outlives its retention by at most an hour.
 pub const MERGE_EXPIRY_STEPS: u64 = 24;
 /// How often a shard with merge logs checks, in memory, whether a sweep is due. Replicas begin theirs this far apart.

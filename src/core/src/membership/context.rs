@@ -9,7 +9,7 @@ use super::heard::Heard;
 use super::memo::MembershipMemo;
 use super::node_set::NodeSet;
 use super::open_departures;
-use super::overlay::{OVERLAY_SINCE, Overlay, Shape};
+use super::overlay::Overlay;
 use super::plan::{ChangePlan, PlanError, Requester, Wish, check_survivors, plan_beside};
 use super::snapshot::{CommitError, MembershipEffect, NodeIdentity, Snapshot, placement_of};
 use crate::health::{Ability, Ailment};
@@ -19,7 +19,7 @@ use crate::limits::gossip::{
 };
 use crate::metadata::catalog::{Catalog, EditError};
 use crate::metadata::departure::{Departure, DiskId};
-use crate::metadata::journal::{CatalogJournal, StoredItem};
+use crate::metadata::journal::CatalogJournal;
 use crate::metadata::origin;
 use crate::metadata::row::{Fact, Subject};
 use crate::names::{Millis, NodeId, Now};
@@ -181,14 +181,6 @@ impl MembershipContext {
         &self.snapshot
     }
 
-    /// The items to store at a clean shutdown, so that an earlier release finds the whole catalog.
-    pub fn last_items(&mut self) -> Vec<StoredItem> {
-        match self.journal.has_rows() {
-            true => self.journal.write_whole(&self.snapshot.catalog),
-            false => Vec::new(),
-        }
-    }
-
     /// Whether the node knows a cluster, as a member or not.
     pub fn has_cluster(&self) -> bool {
         self.snapshot.catalog.change().is_some()
@@ -277,14 +269,13 @@ impl MembershipContext {
     }
 
     pub fn is_sparse(&self) -> bool {
-        self.overlay.shape == Shape::Sparse
+        self.overlay.is_sparse
     }
 
-    /// Whether this node and a peer pull rows from each other, instead of exchanging whole catalogs.
+    /// Whether this node and a peer pull rows from each other. A newcomer exchanges whole catalogs instead.
     pub fn pulls_with(&self, peer: &NodeId) -> bool {
-        self.overlay.shape != Shape::Legacy
-            && self.identity.facts.speaks.max >= OVERLAY_SINCE
-            && self.snapshot.speaks(peer).max >= OVERLAY_SINCE
+        let catalog = &self.snapshot.catalog;
+        catalog.change().is_some() && catalog.node(peer).is_some()
     }
 
     /// The pause between two pulls, or two announcements, in which news gather.

@@ -39,7 +39,7 @@ pub enum Gossip {
         hash: u64,
         reply: Reply,
     },
-    /// Takes the place of a digest from `OVERLAY_SINCE` on: a receiver with another catalog pulls.
+    /// Takes the place of a digest between nodes that know each other: a receiver with another catalog pulls.
     Round(GossipRound),
     /// Asks for the rows that the sender lacks, by a summary of its catalog (`difference`).
     Pull { hash: u64, summary: Bytes },
@@ -53,7 +53,7 @@ pub enum Gossip {
     Question { request_id: u64, hash: u64 },
     /// Confirms that the sender's catalog had the requested hash when this request arrived.
     Agreed { request_id: u64 },
-    /// The marks of disks that the sender has stored; for `rollback`, and only between nodes of `LEDGER_SINCE`.
+    /// The marks of disks that the sender has stored, for `rollback`.
     Ledger {
         ledger: Arc<Ledger>,
         wants_answer: bool,

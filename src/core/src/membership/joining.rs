@@ -92,7 +92,6 @@ impl Joining {
             .filter_map(|node| Some((node, catalog.node(node)?)));
         let wanting = waiting.filter(|(node, facts)| {
             catalog.departure(node, facts.disk).is_none()
-                && catalog.check_protocol(node, facts.speaks.max).is_ok()
                 && doubt_about_zone(catalog, &facts.zone).is_none()
         });
         let wanting: BTreeSet<NodeId> = wanting.map(|(node, _)| node.clone()).collect();

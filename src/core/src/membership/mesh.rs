@@ -8,13 +8,9 @@ use super::snapshot::Snapshot;
 use crate::limits::links::{FULL_MESH_NODES_MAX, LINK_CHECKS_MAX, SUCCESSORS_WATCHED};
 use crate::names::NodeId;
 
-/// From this version on, nodes close idle connections and send excerpts of their ledgers.
-const SPARSE_SINCE: u32 = 7;
-
 /// Whether the nodes of this cluster close idle connections.
 pub fn is_sparse(snapshot: &Snapshot) -> bool {
     snapshot.placement.nodes().len() > FULL_MESH_NODES_MAX
-        && snapshot.cluster_version() >= SPARSE_SINCE
 }
 
 /// The other nodes of a sorted list, beginning after `me` and wrapping around.

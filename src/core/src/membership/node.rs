@@ -30,7 +30,7 @@ use crate::health::Ability;
 use crate::limits::{POLICY_INTERVAL_MS, STANDSTILL_MS};
 use crate::metadata::catalog::{Catalog, EditError};
 use crate::metadata::departure::DiskId;
-use crate::metadata::journal::{CatalogJournal, StoredItem};
+use crate::metadata::journal::CatalogJournal;
 use crate::metadata::row::{Fact, Subject};
 use crate::names::{Millis, NodeId, Now};
 use crate::ring::change::ChangeId;
@@ -99,11 +99,6 @@ impl MembershipNode {
 
     pub fn snapshot(&self) -> &Arc<Snapshot> {
         self.cx.snapshot()
-    }
-
-    /// The items to store at a clean shutdown, so that an earlier release finds the whole catalog.
-    pub fn last_items(&mut self) -> Vec<StoredItem> {
-        self.cx.last_items()
     }
 
     /// Whether the node knows a cluster, as a member or not.

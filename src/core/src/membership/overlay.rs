@@ -13,28 +13,15 @@ use crate::ring::member;
 use std::collections::BTreeSet;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// From this version of the peer protocol on, nodes pull rows and pass news on.
-pub const OVERLAY_SINCE: u32 = 7;
-
 /// One node's place in the overlay.
 #[derive(Debug)]
 pub struct Overlay {
-    pub shape: Shape,
+    /// Each node has a few neighbours, and passes news on to them. Otherwise all are neighbours.
+    pub is_sparse: bool,
     /// In ascending order. A node that takes no part has neighbours, but in a sparse overlay it is not one of theirs.
     pub neighbours: Vec<NodeId>,
     /// The nodes that want to join and are not members.
     pub waiting: Vec<NodeId>,
-}
-
-/// How news travel.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Shape {
-    /// A participating node runs an earlier release: all are neighbours, and exchange whole catalogs.
-    Legacy,
-    /// All are neighbours.
-    Complete,
-    /// Each node has a few neighbours, and passes news on to them.
-    Sparse,
 }
 
 impl Overlay {
@@ -51,25 +38,17 @@ impl Overlay {
             .map(|(node, _)| node.clone())
             .collect();
         let takes_part = |node: &NodeId| placement.nodes().binary_search(node).is_ok();
-        let has_old_node = catalog.nodes().any(|(node, facts)| {
-            facts.speaks.max < OVERLAY_SINCE && (node == me || takes_part(node))
-        });
         let outside = waiting.iter().filter(|node| !takes_part(node));
-        let shape = if has_old_node || catalog.change().is_none() {
-            Shape::Legacy
-        } else if placement.nodes().len() + outside.count() <= COMPLETE_OVERLAY_NODES_MAX {
-            Shape::Complete
-        } else {
-            Shape::Sparse
-        };
-        let mut neighbours = if shape == Shape::Sparse {
+        let is_sparse = catalog.change().is_some()
+            && placement.nodes().len() + outside.count() > COMPLETE_OVERLAY_NODES_MAX;
+        let mut neighbours = if is_sparse {
             ring_neighbours(snapshot, me)
         } else {
             placement.nodes().iter().chain(&waiting).cloned().collect()
         };
         neighbours.remove(me);
         Self {
-            shape,
+            is_sparse,
             neighbours: neighbours.into_iter().collect(),
             waiting,
         }

@@ -14,7 +14,6 @@ use crate::limits::{
     CHANGE_TEXT_BYTES_MAX, CHANGES_INTERRUPTED_MAX, CHANGES_REMEMBERED_MAX, STANDARD_MEMBERS_MAX,
 };
 use crate::metadata::catalog::Catalog;
-use crate::metadata::catalog::protocol::NodeTooOld;
 use crate::metadata::catalog::remembered::Remembered;
 use crate::names::NodeId;
 use crate::ring::change::{ChangeId, ChangeLogEntry, Interrupted, RingChange};
@@ -136,8 +135,6 @@ pub enum PlanError {
     #[error(transparent)]
     Members(#[from] MembersError),
     #[error(transparent)]
-    TooOld(#[from] NodeTooOld),
-    #[error(transparent)]
     Zones(#[from] ZonePlanError),
 }
 
@@ -222,9 +219,7 @@ pub(super) fn plan_beside(
     if members.len() < last.members.len()
         && !catalog.has_room(Remembered::DepartedDisks, departing.len())
     {
-        return Err(PlanError::Departures(
-            catalog.lifetime_limit(Remembered::DepartedDisks),
-        ));
+        return Err(PlanError::Departures(Remembered::DepartedDisks.limit()));
     }
     if !asked.force && members.len() < last.members.len() {
         check_copies(catalog, members.len())?;
@@ -393,7 +388,6 @@ fn newcomer(catalog: &Catalog, node: &NodeId) -> Result<Member, PlanError> {
         Some(_) => return Err(PlanError::Draining(node.clone())),
         None => {}
     }
-    catalog.check_protocol(node, facts.speaks.max)?;
     Ok(Member {
         id: node.clone(),
         weight: facts.weight.max(1),

@@ -7,14 +7,11 @@ use super::context::MembershipContext;
 use super::gossip::Gossip;
 use super::plan::{Wish, check_survivors, electorate};
 use super::progress::Progress;
-use super::snapshot::{CommitError, MembershipEffect, ProposalId, TooEarly};
+use super::snapshot::{CommitError, MembershipEffect, ProposalId};
 use crate::limits::gossip::MAJORITY_TIMEOUT_MS_PER_MEMBER;
 use crate::limits::{MAJORITY_TIMEOUT_MS, PROPOSALS_MAX};
 use crate::names::{Millis, NodeId};
 use std::collections::BTreeSet;
-
-/// From this version of the peer protocol on, nodes answer [`Gossip::Question`].
-const CONFIRMS_SINCE: u32 = 5;
 
 /// The changes that wait for confirmation.
 #[derive(Debug)]
@@ -170,7 +167,11 @@ impl Proposals {
                     let (wish, expected) = (&proposal.wish, proposal.expected);
                     commit(cx, progress, wish, expected, asked, effects)
                 }
-                (false, _) => Err(why_no_majority(cx, &all, &proposal.agreeing)),
+                (false, _) => Err(CommitError::Minority {
+                    agreeing,
+                    needed: all.len() / 2 + 1,
+                    of: all.len(),
+                }),
             };
             effects.push(MembershipEffect::Decided {
                 id: proposal.id,
@@ -220,36 +221,5 @@ impl Proposal {
         )
         .err()
         .map(CommitError::from)
-    }
-}
-
-/// A node of an earlier release never confirms, so its silence is no sign of a partition and no reason to use force.
-fn why_no_majority(
-    cx: &MembershipContext,
-    all: &BTreeSet<NodeId>,
-    agreeing: &BTreeSet<NodeId>,
-) -> CommitError {
-    let needed = all.len() / 2 + 1;
-    let lacking: Vec<NodeId> = all
-        .difference(agreeing)
-        .filter(|node| {
-            let facts = cx.snapshot().catalog.node(node);
-            facts.is_some_and(|facts| facts.speaks.max < CONFIRMS_SINCE)
-        })
-        .cloned()
-        .collect();
-    let agreeing = all.intersection(agreeing).count();
-    if agreeing + lacking.len() >= needed {
-        return CommitError::TooEarly(TooEarly {
-            what: "a change of the members",
-            needed: CONFIRMS_SINCE,
-            are_unheard: false,
-            lacking,
-        });
-    }
-    CommitError::Minority {
-        agreeing,
-        needed,
-        of: all.len(),
     }
 }

@@ -24,8 +24,6 @@ use crate::names::{Millis, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// From this version on nodes remember each other's disks.
-pub const LEDGER_SINCE: u32 = 6;
 /// For [`RollbackEffect::Witnessed`]: all attestations count.
 const ALWAYS: Millis = Millis(u64::MAX);
 
@@ -222,7 +220,6 @@ impl RollbackGuard {
         if self.is_held() {
             return self.tick_held(now, snapshot, effects);
         }
-        let is_on = snapshot.cluster_version() >= LEDGER_SINCE;
         let peers: Vec<&NodeId> = snapshot
             .placement
             .nodes()
@@ -230,10 +227,10 @@ impl RollbackGuard {
             .filter(|node| **node != self.me)
             .collect();
         self.merge(&Ledger::default(), snapshot);
-        if is_on && !self.is_volatile {
-            self.advance_mark(now, snapshot, &peers, effects);
-        } else {
+        if self.is_volatile {
             self.set_witnessed(ALWAYS, effects);
+        } else {
+            self.advance_mark(now, snapshot, &peers, effects);
         }
         // Only now, so that the mark which covers them is made at a later time than they were.
         self.has_new_attestations |= activity.attestations != self.activity.attestations;
@@ -259,7 +256,7 @@ impl RollbackGuard {
             let is_current = self.confirmed.get(peer).is_some_and(|known| {
                 known.proofs == own.proofs && (known.writes == own.writes || !follows_writes)
             });
-            if is_on && !is_current && (follows_writes || rank % turns == self.turn) {
+            if !is_current && (follows_writes || rank % turns == self.turn) {
                 recipients.insert(peer.clone(), true);
             }
         }

@@ -158,7 +158,7 @@ impl GossipRounds {
         }
     }
 
-    /// Sends this node's hash, in the form that the receiver understands.
+    /// Sends this node's hash.
     pub fn send(
         &mut self,
         cx: &MembershipContext,

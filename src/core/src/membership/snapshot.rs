@@ -5,9 +5,7 @@
 use super::gossip::Gossip;
 use super::memo::MembershipMemo;
 use super::plan::{ChangePlan, PlanError};
-use crate::bucket::{Binding, BucketTable, Policy, Properties, RESPELLINGS_SINCE};
-use crate::causality::trail::ORDERED_WRITES_SINCE;
-use crate::limits::versions::MERGE_EXPIRY_SINCE;
+use crate::bucket::{Binding, BucketTable, Policy, Properties};
 use crate::metadata::catalog::groups::{CHANGE_GROUP, PROGRESS_GROUP};
 use crate::metadata::catalog::{Catalog, EditError};
 use crate::metadata::departure::{Departure, DiskId};
@@ -18,9 +16,6 @@ use crate::ring::partition::Partitions;
 use crate::ring::placement::{Leavers, Placement};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// From this version on, the default fuel and memory of a plugin call grow with its input.
-const SCALING_SINCE: u32 = 6;
 
 /// An action for the shell; actions are performed in order.
 #[derive(Debug, Clone)]
@@ -79,7 +74,7 @@ impl Snapshot {
     }
 }
 
-/// A feature that nodes of an earlier release would not understand.
+/// A feature that nodes of the previous release would not understand.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{what} needs version {needed} of the protocol between nodes, and {lacking:?} {}",
@@ -97,28 +92,27 @@ impl Snapshot {
     /// The peer protocol version that all participating nodes support, and that the cluster uses.
     pub fn cluster_version(&self) -> u32 {
         let nodes = self.placement.nodes().iter();
-        let versions = nodes.map(|node| self.speaks(node).max);
+        let versions = nodes.map(|node| self.version_of(node));
         versions.min().unwrap_or(PROTOCOL_MIN)
+    }
+
+    /// After an upgrade of all nodes at once, a row may name a lower version than any node that can connect.
+    fn version_of(&self, node: &NodeId) -> u32 {
+        self.speaks(node).max.max(PROTOCOL_MIN)
     }
 
     /// The buckets as shards use them.
     pub fn bucket_table(&self) -> BucketTable {
         let mut table = self.catalog.bucket_table();
-        let keeps_expired_merges = self.cluster_version() < MERGE_EXPIRY_SINCE;
-        let lacks_trails = self.cluster_version() < ORDERED_WRITES_SINCE;
         for bucket in table.values_mut() {
-            bucket.lacks_trails = lacks_trails;
             self.apply_plugin_facts(bucket);
-            bucket.keeps_expired_merges = keeps_expired_merges;
         }
         table
     }
 
-    /// Lets the default limits of a binding grow with the input, once every node does so (law 7).
+    /// Lets the default limits of a binding grow with the input.
     pub fn scale(&self, binding: &mut Binding) {
-        if self.cluster_version() >= SCALING_SINCE {
-            binding.scaling = self.catalog.scaling_of(binding);
-        }
+        binding.scaling = self.catalog.scaling_of(binding);
     }
 
     /// Adds to a bucket what follows from the rows of its plugins: whether puts are parsed, what the validator sees, and which
@@ -126,7 +120,6 @@ impl Snapshot {
     pub fn apply_plugin_facts(&self, bucket: &mut Properties) {
         bucket.parses_puts = self.catalog.parses_puts(bucket);
         bucket.validator_sight = self.catalog.validator_sight(bucket);
-        bucket.knows_respellings = bucket.is_exact() && self.cluster_version() >= RESPELLINGS_SINCE;
         if let Policy::Resolver(resolver) = &mut bucket.policy {
             bucket.has_built_in_resolver = self.catalog.is_shipped(resolver.digest);
             self.scale(resolver);
@@ -199,7 +192,7 @@ impl Snapshot {
     /// Checks that all participating nodes support a version; the error names those that do not.
     pub fn require(&self, what: &'static str, needed: u32) -> Result<(), TooEarly> {
         let nodes = self.placement.nodes().iter();
-        let lacking = nodes.filter(|node| self.speaks(node).max < needed);
+        let lacking = nodes.filter(|node| self.version_of(node) < needed);
         let lacking: Vec<NodeId> = lacking.cloned().collect();
         match lacking.is_empty() {
             true => Ok(()),
@@ -264,9 +257,6 @@ pub enum CommitError {
     SeveralAway(Vec<NodeId>),
     #[error("{0} answers again, and is not replaced")]
     Returned(NodeId),
-    /// The nodes that are missing for a majority cannot confirm a change.
-    #[error(transparent)]
-    TooEarly(TooEarly),
     #[error("{0} changes of the members wait for a majority already; try again in a moment")]
     Busy(usize),
 }

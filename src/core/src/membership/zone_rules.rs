@@ -2,9 +2,9 @@
 //!
 //! Invariant: a rule refuses only a change that breaks it, so a cluster that already breaks it can still be repaired.
 
-use crate::bucket::zones::{ZONES_SINCE, ZoneError, zone_sizes};
+use crate::bucket::zones::{ZoneError, zone_sizes};
 use crate::metadata::catalog::Catalog;
-use crate::names::{BucketName, NodeId};
+use crate::names::BucketName;
 use crate::ring::member::Member;
 use crate::ring::placement::Placement;
 use crate::ring::zone_holders::ZonedBefore;
@@ -89,29 +89,19 @@ pub(super) fn check_spelling(zone: &str, members: &[Member]) -> Result<(), ZoneP
     }
 }
 
-/// A change moves replicas per zone if a bucket has them, or could get them meanwhile. Nodes of earlier releases would not wait for
-/// these moves, and beside them there is no such bucket.
+/// A change moves replicas per zone if a bucket has them, or could get them meanwhile.
 pub(super) fn zoned_before(
     catalog: &Catalog,
     placement: &Placement,
     members: &[Member],
 ) -> ZonedBefore {
-    let knows_zones = |node: &NodeId| {
-        catalog
-            .node(node)
-            .is_some_and(|facts| facts.speaks.max >= ZONES_SINCE)
-    };
-    let mut nodes = placement
-        .nodes()
-        .iter()
-        .chain(members.iter().map(|member| &member.id));
     let has_zones = members.iter().any(|member| !member.zone.is_empty());
     let continues = !placement.is_switched_everywhere()
         && catalog
             .change()
             .is_some_and(|last| last.zoned_before.is_tracked());
     if continues
-        || (has_zones && nodes.all(knows_zones))
+        || has_zones
         || catalog
             .buckets()
             .any(|(_, bucket)| bucket.replicas().per_zone > 0)

@@ -14,19 +14,16 @@ pub struct Speaks {
     pub max: u32,
 }
 
-/// The first version whose catalogs say how long each of their rows is.
-pub const PROTOCOL_MIN: u32 = 3;
+/// The version of the previous release, which is the only one that can share a cluster with this one.
+pub const PROTOCOL_MIN: u32 = 10;
 /// The version of this release.
 pub const PROTOCOL_MAX: u32 = 10;
 
-/// From this version on nodes read versions that have a lineage, audit merges and hold claims.
-pub const LINEAGE_SINCE: u32 = 5;
-
-/// From this version on nodes answer what they have of a key.
-pub const INSPECT_SINCE: u32 = 4;
+/// What a row of catalog format 1 stands for. It has no range of its own.
+const SPEAKS_OF_BARE_ROW: Speaks = Speaks { min: 3, max: 3 };
 
 impl Default for Speaks {
-    /// The versions assumed for a node that reports none.
+    /// The versions assumed for a node that has never reported any.
     fn default() -> Self {
         Self {
             min: PROTOCOL_MIN,
@@ -220,7 +217,7 @@ impl NodeFacts {
                 1 => true,
                 _ => return Err(DecodeError::Malformed("a flag")),
             },
-            speaks: Speaks::default(),
+            speaks: SPEAKS_OF_BARE_ROW,
             disk: DiskId::default(),
         })
     }

@@ -1,6 +1,6 @@
 //! The disks that a cluster's members had when it got its first bucket. They are its identity (`origin`).
 //!
-//! Invariant: a union encodes to no lesser bytes than its parts, so an earlier release, which keeps the greater row, keeps the union.
+//! Invariant: a union encodes to no lesser bytes than its parts.
 
 use super::departure::DiskId;
 use crate::codec::{DecodeError, Reader, Writer};

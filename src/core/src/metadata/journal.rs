@@ -7,7 +7,6 @@
 //! full copy changes nothing: it loses to the row in the current one, or equals it.
 
 use super::catalog::Catalog;
-use crate::bucket::ValidatorSight;
 use crate::codec::DecodeError;
 use crate::limits::CATALOG_WHOLE_BYTES_MAX;
 use bytes::Bytes;
@@ -20,15 +19,10 @@ pub const WHOLE_KEY: &[u8] = b"m/catalog";
 const ROW_PREFIX: &[u8] = b"m/row/";
 /// After all of them: `0` comes after `/`.
 const ROWS_END: &[u8] = b"m/row0";
-/// Precedes the full copy while a bucket has a type, collections or an editor. Earlier releases take it for a newer format and do not
-/// start, instead of treating that bucket's keys as damaged.
-const FORMAT_GUARDED: u8 = 3;
-/// The same for release 0.2.0, while a bucket has request ids per caller or a change feed.
-const FORMAT_CALLER_IDS: u8 = 4;
-/// The same for release 0.3.0, while a bucket keeps its keys' expiry on a put, or has a validator of outcomes.
-const FORMAT_KEEP_EXPIRY: u8 = 5;
-/// The same for release 0.4.0, while a bucket merges edits, or has a validator of the level `stored`.
-const FORMAT_STORED: u8 = 6;
+/// Precedes the full copy, so that a release which would misread the data takes it for a newer format and does not start.
+const GUARD: u8 = 6;
+/// A stored copy may also begin with a lower guard, down to this one, or with none.
+const GUARD_MIN: u8 = 3;
 
 /// What is to be done under a key: a value to put there, or none to delete it.
 pub type StoredItem = (Bytes, Option<Bytes>);
@@ -37,8 +31,6 @@ pub type StoredItem = (Bytes, Option<Bytes>);
 #[derive(Debug, Default)]
 pub struct CatalogJournal {
     whole_bytes: usize,
-    /// The byte before the full copy.
-    guard: Option<u8>,
     /// The keys of the separate rows.
     rows: BTreeSet<Bytes>,
     row_bytes: usize,
@@ -55,16 +47,14 @@ impl CatalogJournal {
         whole: Bytes,
         rows: impl IntoIterator<Item = (Bytes, Bytes)>,
     ) -> Result<(Self, Catalog), DecodeError> {
-        let guard = whole
-            .first()
-            .copied()
-            .filter(|byte| (FORMAT_GUARDED..=FORMAT_STORED).contains(byte));
-        let mut journal = Self {
-            whole_bytes: whole.len(),
-            guard,
-            ..Self::default()
-        };
-        let mut catalog = Catalog::decode(whole.slice(usize::from(guard.is_some())..))?;
+        let first = whole.first().copied().unwrap_or_default();
+        let mut journal = Self::default();
+        // Otherwise the next write is a full copy, which has the guard.
+        if first == GUARD {
+            journal.whole_bytes = whole.len();
+        }
+        let has_guard = (GUARD_MIN..=GUARD).contains(&first);
+        let mut catalog = Catalog::decode(whole.slice(usize::from(has_guard)..))?;
         let mut beside = Catalog::default();
         for (key, row) in rows {
             journal.note(key, row.len());
@@ -80,7 +70,7 @@ impl CatalogJournal {
         let written = now.written_since(before);
         let row_bytes = self.row_bytes + written.size_bytes();
         let is_small = now.size_bytes() <= CATALOG_WHOLE_BYTES_MAX;
-        if is_small || row_bytes > self.whole_bytes || guard_for(now) != self.guard {
+        if is_small || row_bytes > self.whole_bytes {
             return self.write_whole(now);
         }
         let rows = written.single_rows();
@@ -101,13 +91,9 @@ impl CatalogJournal {
         self.whole_bytes = 0;
     }
 
-    /// Writes a full copy without separate rows, the form that earlier releases read.
+    /// Writes a full copy, and deletes the separate rows.
     pub fn write_whole(&mut self, now: &Catalog) -> Vec<StoredItem> {
-        let mut whole = now.encode();
-        self.guard = guard_for(now);
-        if let Some(guard) = self.guard {
-            whole = [&[guard][..], &whole[..]].concat().into();
-        }
+        let whole = Bytes::from([&[GUARD][..], &now.encode()].concat());
         self.whole_bytes = whole.len();
         self.row_bytes = 0;
         let rows = std::mem::take(&mut self.rows).into_iter();
@@ -115,34 +101,10 @@ impl CatalogJournal {
         rows.map(|key| (key, None)).chain([whole]).collect()
     }
 
-    /// Whether an earlier release would miss something.
-    pub fn has_rows(&self) -> bool {
-        !self.rows.is_empty()
-    }
-
     fn note(&mut self, key: Bytes, bytes: usize) {
         self.row_bytes += bytes;
         self.rows.insert(key);
     }
-}
-
-fn guard_for(catalog: &Catalog) -> Option<u8> {
-    let guards = catalog.buckets().filter_map(|(_, properties)| {
-        let sight = catalog.validator_sight(properties);
-        if sight == ValidatorSight::Stored || properties.edits.is_some() {
-            return Some(FORMAT_STORED);
-        }
-        if properties.keeps_expiry || sight == ValidatorSight::Outcomes {
-            return Some(FORMAT_KEEP_EXPIRY);
-        }
-        let sees_more = sight != ValidatorSight::Bytes;
-        if properties.has_caller_ids || properties.feed.is_some() || sees_more {
-            return Some(FORMAT_CALLER_IDS);
-        }
-        (properties.protocol_needed() > 0 || catalog.parses_puts(properties))
-            .then_some(FORMAT_GUARDED)
-    });
-    guards.max()
 }
 
 #[cfg(test)]
@@ -228,7 +190,7 @@ mod tests {
             if number % 250 == 0 {
                 let (read, found) = disk.read();
                 assert_eq!(found, catalog, "{number}");
-                assert_eq!(read.has_rows(), journal.has_rows());
+                assert_eq!(read.rows.is_empty(), journal.rows.is_empty());
                 journal = match number % 500 {
                     0 => read,
                     _ => CatalogJournal::default(), // It does not know which rows there are.
@@ -237,12 +199,26 @@ mod tests {
         }
         disk.apply(journal.write_whole(&catalog));
         assert_eq!(disk.read().1, catalog);
-        let whole = disk.0[WHOLE_KEY].clone();
-        assert_eq!(
-            Catalog::decode(whole),
-            Ok(catalog),
-            "as earlier releases do"
-        );
+    }
+
+    #[test]
+    fn large_catalog_gets_the_guard_with_its_next_write() {
+        let mut catalog = Catalog::default();
+        while catalog.size_bytes() <= CATALOG_WHOLE_BYTES_MAX {
+            let number = catalog.buckets().count();
+            catalog = edited(&catalog, number, Fact::Bucket(Properties::default()));
+        }
+        for guard in [&[][..], &[3], &[4], &[5]] {
+            let mut disk = Disk::default();
+            let whole = [guard, &catalog.encode()].concat();
+            disk.0.insert(Bytes::from_static(WHOLE_KEY), whole.into());
+            let (mut journal, found) = disk.read();
+            assert_eq!(found, catalog);
+            let next = edited(&catalog, 0, Fact::Removed { generation: 0 });
+            disk.apply(journal.write(&catalog, &next));
+            assert_eq!(disk.0[WHOLE_KEY][0], GUARD);
+            assert_eq!(disk.read().1, next);
+        }
     }
 
     /// The stored bytes of a catalog with this bucket, in hexadecimal. Checks that they are read back.
@@ -267,8 +243,8 @@ mod tests {
     }
 
     #[test]
-    fn request_ids_per_caller_are_stored_in_format_4() {
-        const GOLDEN: &str = "0402010362016201026e310e6603020201008080400000000010";
+    fn request_ids_per_caller_keep_their_bytes() {
+        const GOLDEN: &str = "0602010362016201026e310e6603020201008080400000000010";
         let bucket = Properties {
             has_caller_ids: true,
             ..Properties::default()
@@ -277,9 +253,9 @@ mod tests {
     }
 
     #[test]
-    fn typed_bucket_is_stored_in_format_5_only_if_it_keeps_the_expiry() {
-        const RENEWING: &str = "0302010362016201026e31386603020205008080400207070707070707070707070707070707070707070707070707070707070707070080e1eb17000000640103736574";
-        const KEEPING: &str = "0502010362016201026e31386603020205008080400207070707070707070707070707070707070707070707070707070707070707070080e1eb17000000644103736574";
+    fn typed_bucket_keeps_its_bytes() {
+        const RENEWING: &str = "0602010362016201026e31386603020205008080400207070707070707070707070707070707070707070707070707070707070707070080e1eb17000000640103736574";
+        const KEEPING: &str = "0602010362016201026e31386603020205008080400207070707070707070707070707070707070707070707070707070707070707070080e1eb17000000644103736574";
         let mut bucket = Properties {
             policy: Policy::Resolver(Binding::new(Digest([7; 32]))),
             data_type: Some(DataType {

@@ -1,4 +1,4 @@
-//! Tests of rows written by later and earlier releases.
+//! Tests of rows that another release has written.
 //!
 //! Writes the bytes of other releases by hand.
 //!

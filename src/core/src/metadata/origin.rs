@@ -255,7 +255,7 @@ fn to_record(catalog: &Catalog) -> Option<FirstDisks> {
     )
 }
 
-/// An earlier release may send a new disk single rows before the whole catalog.
+/// A new disk may get single rows before the whole catalog.
 fn has_own_buckets(catalog: &Catalog) -> bool {
     catalog
         .bucket_rows()

@@ -43,7 +43,7 @@ pub enum Subject {
     Departure(NodeId, DiskId),
     /// What running a resolver has shown against it.
     Incident(Digest, IncidentScope),
-    /// Who uploaded a plugin. Earlier releases did not record it.
+    /// Who uploaded a plugin. A stored plugin may have no such row.
     Author(Digest),
     /// What a node's disk still lacks.
     Refill(NodeId),
@@ -103,7 +103,7 @@ pub struct PluginFacts {
     pub fuel: u64,
     /// It exports `editor`, so its grade holds only for values that its `parse` accepts.
     pub is_editor: bool,
-    /// What it sees as a validator. `Bytes` for every plugin until the cluster has reached `SIGHT_SINCE`.
+    /// What it sees as a validator. A stored row may say `Bytes` for a plugin that sees more; binding it corrects that.
     pub sight: ValidatorSight,
 }
 
@@ -131,9 +131,6 @@ pub struct Row {
     /// Fields that a later release appends to the fact.
     pub more: OwnedBytes,
 }
-
-/// The cluster version from which a resolver may export `equality` or `editor`, or declare its limits.
-pub const LIBRARIES_SINCE: u32 = 6;
 
 const TEXT_BYTES_MAX: usize = 256;
 const LAWS_MAX: usize = 16;
@@ -431,7 +428,6 @@ impl Fact {
                 facts.encode_more(writer);
             }
             Self::RemovedPlugin(removed) => {
-                // An earlier release keeps it as it is, and has no such plugin.
                 removed.facts.encode_kind(writer, *b"xzWYT");
                 writer.number(removed.number);
                 removed.facts.encode(writer);
@@ -577,8 +573,7 @@ impl Fact {
 }
 
 impl PluginFacts {
-    /// An earlier release would store writes without parsing them, or without showing them to the validator. So such plugins have
-    /// kinds of rows in which it sees no plugin.
+    /// The kind of a plugin's row says whether it has an editor, and what it sees as a validator.
     fn encode_kind(
         &self,
         writer: &mut Writer,
@@ -660,7 +655,7 @@ impl PluginFacts {
         })
     }
 
-    /// A plugin with the default fuel is encoded as in earlier releases.
+    /// The default fuel is left out.
     fn encode_more(&self, writer: &mut Writer) {
         if self.fuel != FUEL_DEFAULT {
             writer.number(self.fuel);
@@ -707,7 +702,7 @@ mod tests {
 
     #[test]
     fn a_plugin_that_was_stored_before_there_were_grades_is_unchecked() {
-        // A name, a version, a size, the roles, no laws: the bytes of the release before.
+        // A name, a version, a size, the roles, no laws.
         let old = Bytes::from_static(b"\x03max\x051.0.0\x07\x01\x00");
         assert_eq!(encoded(&facts(None)), old);
         let mut reader = Reader::new(old);

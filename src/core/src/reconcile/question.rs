@@ -19,8 +19,7 @@ use crate::names::{BucketName, Key};
 use bytes::Bytes;
 use std::sync::Arc;
 
-/// Stands where a merge has its scaling, and is none of its values, so that an earlier release refuses the question. Release
-/// 0.2.0 has `o` here; it batches operations differently, so the two do not audit each other's.
+/// Stands where a merge has its scaling, and is none of its values.
 const OPERATIONS_FOLLOW: u8 = b'p';
 /// Stands in the same place if the siblings are the variants of a document.
 const ARE_VARIANTS: u8 = b'e';

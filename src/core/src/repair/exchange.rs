@@ -335,11 +335,11 @@ impl Exchange {
                 Some(_) => self.stage = Stage::Leaves,
                 None => {} // It was lost meanwhile: build it, and ask again.
             },
-            (Stage::Leaves, TreeAnswer::Leaves { leaves, has_sums }) => match tree {
+            (Stage::Leaves, TreeAnswer::Leaves(leaves)) => match tree {
                 Some(tree) => {
                     self.leaves = tree.differing(&leaves);
                     let count = self.leaves.count();
-                    if has_sums && ranges.is_some_and(|ranges| ranges.is_worth_searching(count)) {
+                    if ranges.is_some_and(|ranges| ranges.is_worth_searching(count)) {
                         self.searches_left = 2 * count + 2;
                     }
                     match self.leaves.is_empty() {

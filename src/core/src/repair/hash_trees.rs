@@ -524,7 +524,7 @@ impl PartitionTrees {
 
     fn write(&self, partition: PartitionId, writer: &mut Writer) {
         writer.number(partition.0.into());
-        writer.number(SCRUB_INTERVAL_MS); // How long an earlier release may trust the trees; it takes no more than a day.
+        writer.number(SCRUB_INTERVAL_MS); // A field of the format that readers skip.
         writer.number(self.records);
         writer.list(self.sums.trees.iter(), |writer, (n, tree)| {
             n.write(writer);

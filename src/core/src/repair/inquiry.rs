@@ -90,11 +90,7 @@ pub enum TreeAnswer {
     Building {
         records: u64,
     },
-    Leaves {
-        leaves: Box<Leaves>,
-        /// It understands [`TreeQuery::Sum`], which a node of an earlier release does not.
-        has_sums: bool,
-    },
+    Leaves(Box<Leaves>),
     /// Whether the sums are known to be equal.
     Sum {
         is_equal: bool,
@@ -158,7 +154,7 @@ impl TreeAnswer {
     /// Bytes that the answer takes in a queue, roughly.
     pub fn size_bytes(&self) -> usize {
         match self {
-            Self::Leaves { leaves, .. } => size_of_val(leaves.as_slice()),
+            Self::Leaves(leaves) => size_of_val(leaves.as_slice()),
             Self::Keys { keys, .. } => keys.iter().map(|(key, _)| key.bytes().len() + 64).sum(),
             Self::Copies(copies) => copies.iter().map(RecordCopy::size_bytes).sum(),
             Self::Granted(granted) => granted.len(),

@@ -155,7 +155,7 @@ impl KeyRanges {
         let ends: Vec<Key> = reader.list(Reader::key)?;
         let mut sums: BTreeMap<Replicas, Vec<u128>> =
             reader.list(|reader| Ok((Replicas::read(reader)?, reader.list(Reader::hash)?)))?;
-        // Earlier releases leave out the sums of a single range, and zeros at the end.
+        // A stored summary may leave out the sums of a single range, and zeros at the end.
         if ends.is_empty() {
             for (n, tree) in trees {
                 let sum = tree.leaves().iter().copied().fold(0, u128::wrapping_add);

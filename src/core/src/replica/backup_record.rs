@@ -98,13 +98,6 @@ impl BackupRecord {
             .retain(|merge| wall_ms.saturating_sub(merge.merged_at_ms) <= age_ms);
     }
 
-    /// Whether only nodes of `ORDERED_WRITES_SINCE` can read it.
-    pub fn has_trail(&self) -> bool {
-        let stored = self.object.versions().map(|(_, version)| version);
-        let logged = self.replaced.iter().flat_map(|merge| &merge.inputs);
-        stored.chain(logged).any(|version| version.trail.is_some())
-    }
-
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::with_capacity(self.object.size_bytes() + 64);
         writer.byte(FORMAT);

@@ -1,8 +1,7 @@
 //! The index of the records that tombstone collection may remove, so that it finds them without reading live data (law 18).
 //!
-//! The index is derived: an entry is checked against its record before use, and the first walk of a process adds missing ones. So
-//! an earlier release may ignore it. An entry is written before its record and deleted after it, each in a batch of its own, which
-//! spares sled's journal.
+//! The index is derived: an entry is checked against its record before use, and the first walk of a process adds missing ones.
+//! An entry is written before its record and deleted after it, each in a batch of its own, which spares sled's journal.
 //!
 //! Invariant: each write of a removable record first renews the stamp in its entry.
 
@@ -48,7 +47,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         if Removable::of(&object) == Some(candidate.removable) {
             return Ok(Some(object));
         }
-        // An earlier release has listed it as deleted.
+        // A stored index may list it as deleted.
         if let Some(removable @ Removable::IdleActors) = Removable::of(&object) {
             self.index(&RemovalCandidate {
                 removable,

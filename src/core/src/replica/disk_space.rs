@@ -6,7 +6,7 @@
 
 use crate::health::{Ailment, Health};
 
-/// Why a repair was refused. Peers recognize the text, because an earlier release could not decode a new kind of refusal.
+/// Why a repair was refused. Peers recognize the text.
 pub const NEARLY_FULL: &str =
     "the disk of this node is nearly full; delete data or free some space";
 

@@ -14,7 +14,7 @@ pub struct MergeAges {
     /// The operator has turned periodic removal off.
     pub keeps_all: bool,
     pub(super) sections: BTreeMap<LogSection, SectionAge>,
-    /// The known buckets whose entries expire on all members.
+    /// The known buckets; entries of others do not expire.
     pub(super) expiring: BTreeSet<BucketName>,
 }
 
@@ -63,11 +63,7 @@ impl MergeAges {
     }
 
     pub(super) fn on_buckets(&mut self, buckets: &BucketTable) {
-        self.expiring = buckets
-            .iter()
-            .filter(|(_, known)| !known.keeps_expired_merges)
-            .map(|(name, _)| name.clone())
-            .collect();
+        self.expiring = buckets.keys().cloned().collect();
     }
 }
 

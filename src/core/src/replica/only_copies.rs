@@ -10,7 +10,6 @@ use crate::ring::placement::Placement;
 use bytes::Bytes;
 use std::ops::Range;
 
-/// Earlier releases ignore this key.
 const NOTE_KEY: &[u8] = b"m/rollback";
 
 /// What a node and `rejoin storage accept-rollback` tell each other.

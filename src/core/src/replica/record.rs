@@ -17,7 +17,7 @@ use xxhash_rust::xxh3::xxh3_128;
 const FORMAT: u8 = 1;
 /// An incarnation, and an epoch at its longest.
 const HEADER_BYTES_MAX: usize = 8 + 10;
-/// The formats of a merge log entry: without provenance, as earlier releases wrote it, and with it.
+/// The formats of a merge log entry: without provenance, and with it.
 const FORMAT_PLAIN: u8 = 1;
 const FORMAT_NOTED: u8 = 2;
 
@@ -68,7 +68,7 @@ pub struct MergeLogEntry {
     pub merged_at_ms: u64,
     /// The siblings and the client's own value, in the order in which the resolver saw them, and the concurrent tombstones.
     pub inputs: Vec<Version>,
-    /// None: an older release kept it.
+    /// None in an entry of the plain format.
     pub provenance: Option<Provenance>,
 }
 
@@ -125,7 +125,7 @@ impl MergeLogEntry {
         dots.zip(&self.inputs)
     }
 
-    /// The inputs that the resolver saw. An older release stored no count, and put tombstones last.
+    /// The inputs that the resolver saw. An entry without provenance has no count, and its tombstones come last.
     pub fn shown(&self) -> Vec<Version> {
         let count = self
             .provenance

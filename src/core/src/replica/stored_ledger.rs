@@ -6,7 +6,6 @@ use super::storage::{Batch, Storage, StorageError};
 use crate::metadata::ledger::Ledger;
 use bytes::Bytes;
 
-/// Earlier releases ignore this key.
 pub const LEDGER_KEY: &[u8] = b"m/ledger";
 
 pub fn load_ledger(storage: &(impl Storage + ?Sized)) -> Result<Option<Ledger>, StorageError> {

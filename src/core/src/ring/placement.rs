@@ -541,7 +541,7 @@ impl Placement {
         for node in &self.owing {
             writer.node(node);
         }
-        // The owners follow from the change. Other rings keep the hash that earlier releases compute, which names them.
+        // The owners follow from the change. The hash of a standard ring names them all the same: nodes and backups compare it.
         let omits_owners =
             !self.switchover.interrupts() && self.partitions().count() > STANDARD_PARTITIONS_MAX;
         for partition in self.partitions().all() {

@@ -30,7 +30,7 @@ pub struct ZoneHolder {
 /// Where the replicas per zone were when a change was committed.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum ZonedBefore {
-    /// There were none, so the change moves none. Earlier releases commit only such changes.
+    /// There were none, so the change moves none.
     #[default]
     Untracked,
     /// Where the earlier members put them, or where the interrupted change left them.

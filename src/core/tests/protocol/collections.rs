@@ -28,7 +28,6 @@ fn golden_bytes_of_a_bucket_with_collections_are_read_and_written() {
     assert_eq!(catalog.bucket(&name), Some(&separated_by("/")));
     assert_eq!(catalog.encode(), golden);
 
-    // On a disk it has format 3, which earlier releases refuse.
     let stored = Bytes::from([b"\x03", &golden[..]].concat());
     let (mut journal, read) = CatalogJournal::read(stored.clone(), []).expect("a stored catalog");
     assert_eq!(read, catalog);

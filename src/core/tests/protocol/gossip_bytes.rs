@@ -1,4 +1,4 @@
-//! The golden bytes of the gossip of peer protocol 7: rounds, pulls and their answers.
+//! The golden bytes of gossip: rounds, pulls and their answers.
 //!
 //! Invariant: these bytes never change, because the nodes of a rolling upgrade exchange them. A new form needs a new version.
 

@@ -11,8 +11,6 @@ use crate::gossip_network::GossipNetwork;
 use bytes::Bytes;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use rejoin_core::bucket::Properties;
-use rejoin_core::collection::Separator;
 use rejoin_core::membership::gossip::{Gossip, Reply};
 use rejoin_core::membership::node::MembershipNode;
 use rejoin_core::membership::plan::{PlanError, Requester, Wish, plan};
@@ -24,9 +22,8 @@ use rejoin_core::metadata::departure::DiskId;
 use rejoin_core::metadata::facts::{
     MembershipPolicy, NodeFacts, PROTOCOL_MAX, PROTOCOL_MIN, Speaks,
 };
-use rejoin_core::metadata::journal::{CatalogJournal, WHOLE_KEY};
 use rejoin_core::metadata::row::{Fact, Subject};
-use rejoin_core::names::{BucketName, NodeId, Now};
+use rejoin_core::names::{NodeId, Now};
 use rejoin_core::ring::change::{ChangeProgress, RingChange};
 use rejoin_core::ring::duties::Duty;
 use rejoin_core::ring::member::Member;
@@ -66,8 +63,6 @@ struct Town {
     decided: BTreeMap<(NodeId, ProposalId), Result<u64, CommitError>>,
     /// What the data folders are called; those that are not here have no name.
     names_of_disks: BTreeMap<NodeId, DiskId>,
-    /// The highest protocol version of the nodes that run an earlier release.
-    protocols: BTreeMap<NodeId, u32>,
     /// A node that cannot become an owner of further partitions.
     full: Option<NodeId>,
 }
@@ -83,7 +78,6 @@ impl Town {
             drains: true,
             decided: BTreeMap::new(),
             names_of_disks: BTreeMap::new(),
-            protocols: BTreeMap::new(),
             full: None,
         };
         for place in 0..founders {
@@ -117,10 +111,7 @@ impl Town {
                 peer_address: format!("127.0.0.1:{}", 7101 + place),
                 weight: 1,
                 disk: self.names_of_disks.get(&id).copied().unwrap_or_default(),
-                speaks: Speaks {
-                    min: PROTOCOL_MIN,
-                    max: self.protocols.get(&id).copied().unwrap_or(PROTOCOL_MAX),
-                },
+                speaks: Speaks::upto(PROTOCOL_MAX),
                 ..NodeFacts::default()
             },
             token: token.map(|token| Bytes::from_static(token).into()),
@@ -134,16 +125,6 @@ impl Town {
             .expect("in bounds");
         self.memberships.insert(id.clone(), membership);
         self.carry_out(&id, effects);
-    }
-
-    /// Restarts nodes with this as their highest protocol version, and lets the others hear of it.
-    fn restart_speaking(&mut self, places: &[usize], protocol: u32) {
-        for &place in places {
-            self.protocols.insert(node(place), protocol);
-            let catalog = Catalog::clone(&self.memberships[&node(place)].snapshot().catalog);
-            self.start(place, catalog, Some(TOKEN));
-        }
-        self.run(5_000);
     }
 
     /// A node without a catalog that knows one seed.
@@ -883,109 +864,31 @@ fn a_node_that_hears_late_how_far_an_interrupted_change_came_takes_back_what_it_
 }
 
 #[test]
-fn pause_is_where_protocol_4_reads_it_and_outlasts_the_upgrade() {
-    let paused = |paused| MembershipPolicy {
-        paused,
-        ..MembershipPolicy::default()
-    };
-    // What a node of protocol 4 reads, and what this release reads.
-    let read = |town: &Town| {
-        let catalog = &town.memberships[&node(1)].snapshot().catalog;
-        let old = catalog.fact(&Subject::Policy) == Some(&Fact::Policy(paused(true)));
-        (old, catalog.policy().paused)
-    };
-    for was_paused_before in [false, true] {
-        let mut town = Town::of(5, 3);
-        town.run(5_000);
-        if was_paused_before {
-            town.set_policy(0, paused(true));
-            town.run(5_000);
-        }
-        town.restart_speaking(&[1, 2], 4);
-        for wanted in [true, false, true] {
-            town.set_policy(0, paused(wanted));
-            town.run(5_000);
-            assert_eq!(read(&town), (wanted, wanted));
-        }
-        town.restart_speaking(&[1, 2], PROTOCOL_MAX);
-        assert!(read(&town).1);
-        town.set_policy(0, paused(false));
-        town.run(5_000);
-        assert!(!read(&town).1);
-    }
-}
-
-fn bucket_row(name: &str, fact: Fact) -> (Subject, Fact) {
-    let name = BucketName::new(name).expect("a good name");
-    (Subject::Bucket(name), fact)
-}
-
-fn with_collections() -> Fact {
-    Fact::Bucket(Properties {
-        collection_separator: Separator::new("/").ok(),
-        ..Properties::default()
-    })
-}
-
-#[test]
-fn old_node_cannot_join_while_a_bucket_has_collections_and_holds_up_no_other() {
+fn cluster_version_is_never_below_the_lowest_that_can_connect() {
     let mut town = Town::of(11, 3);
-    town.edit(0, vec![bucket_row("feed", with_collections())]);
-    town.run(5_000);
-    town.protocols.insert(node(3), 5);
-    town.arrive(3, Some(TOKEN));
-    town.arrive(4, Some(TOKEN));
-    town.run(30_000);
-    assert_eq!(town.member_names(0), ["n0", "n1", "n2", "n4"]);
-    let replace = Wish::Replace {
-        gone: node(2),
-        new: node(3),
+    let check = |town: &Town| {
+        let snapshot = town.memberships[&node(0)].snapshot();
+        assert_eq!(snapshot.cluster_version(), PROTOCOL_MIN);
+        assert_eq!(snapshot.require("it", PROTOCOL_MIN), Ok(()));
+        snapshot.require("it", PROTOCOL_MAX + 1).expect_err("none")
     };
-    for wish in [Wish::Join([node(3)].into()), replace] {
-        let refused = town.force(0, &wish);
-        let Err(CommitError::Plan(PlanError::TooOld(error))) = refused else {
-            panic!("{refused:?}");
-        };
-        assert_eq!((error.found, error.needed), (5, 6));
-    }
-    town.edit(0, vec![bucket_row("feed", Fact::Removed { generation: 0 })]);
-    town.run(30_000);
-    assert_eq!(town.member_names(0), ["n0", "n1", "n2", "n3", "n4"]);
-}
-
-#[test]
-fn stored_catalog_has_format_3_exactly_while_a_bucket_has_collections() {
-    // The larger catalog is usually stored row by row.
-    for plain in [0, 2_000] {
-        let mut town = Town::of(11, 1);
-        let row = |index| bucket_row(&format!("b{index}"), Fact::Bucket(Properties::default()));
-        town.edit(0, (0..plain).map(row).collect());
-        for (fact, head) in [
-            (with_collections(), &[3, 2][..]),
-            (Fact::Removed { generation: 0 }, &[2]),
-        ] {
-            town.edit(0, vec![bucket_row("feed", fact)]);
-            let whole = town.disks[&node(0)][WHOLE_KEY].clone();
-            assert!(whole.starts_with(head), "{plain} buckets");
-            let (_, read) = CatalogJournal::read(whole, []).expect("readable");
-            assert_eq!(read, *town.memberships[&node(0)].snapshot().catalog);
-        }
-    }
-}
-
-#[test]
-fn change_that_lacks_the_votes_of_old_nodes_names_them_and_does_not_advise_force() {
-    let mut town = Town::of(11, 3);
-    town.run(5_000);
-    town.restart_speaking(&[1, 2], 4);
-    // To the question for a majority, such nodes are silent.
     town.cut(&[0], &[1, 2]);
-    let refused = town.propose(0, &Wish::Leave([node(2)].into()), false);
-    let Err(CommitError::TooEarly(error)) = refused else {
-        panic!("{refused:?}");
+    assert!(
+        town.memberships[&node(0)]
+            .snapshot()
+            .catalog
+            .node(&node(1))
+            .is_none()
+    );
+    check(&town);
+    // As after a stop of all nodes, when the others have not started yet.
+    let stored = NodeFacts {
+        speaks: Speaks { min: 3, max: 4 },
+        ..NodeFacts::default()
     };
-    assert_eq!(error.lacking, [node(1), node(2)]);
-    assert!(!error.to_string().contains("force"), "{error}");
+    let row = |place| (Subject::Node(node(place)), Fact::Node(stored.clone()));
+    town.edit(0, vec![row(1), row(2)]);
+    assert_eq!(check(&town).lacking, [node(0), node(1), node(2)]);
 }
 
 #[test]
@@ -1374,15 +1277,13 @@ fn with_wiped_leaver(paused: bool) -> Town {
 
 #[test]
 fn wiped_leaver_completes_the_departure_of_its_lost_disk_once_the_new_one_is_empty() {
-    // The members of the last case run the protocol of an earlier release.
-    for (is_founder, protocol) in [(true, PROTOCOL_MAX), (false, PROTOCOL_MAX), (true, 5)] {
+    for is_founder in [true, false] {
         let mut town = with_wiped_leaver(false);
         if is_founder {
             town.found(3, 4);
         } else {
             town.arrive(3, Some(TOKEN));
         }
-        town.restart_speaking(&[0, 1, 2], protocol);
         town.run(30_000);
         // The new disk may have accepted writes before it heard of the change.
         assert!(town.placement(0).is_draining(&node(3)));

@@ -76,7 +76,7 @@ fn request_tag_keeps_its_hashes() {
 }
 
 #[test]
-fn context_that_saw_no_value_has_the_format_of_the_first_release() {
+fn context_that_saw_no_value_has_format_1() {
     let mut context = Context::from_clock([(ACTOR, 3)].into_iter());
     context.note_no_value();
     let bytes = context.encode(&key());

@@ -15,7 +15,6 @@ impl World {
     /// Decides whether a node that goes down does so cleanly, and saves its summary if so.
     pub fn stops_cleanly(&mut self, place: usize) -> bool {
         let is_clean = self.setup.plan.has_clean_stops
-            && !self.is_earlier_release(place)
             && self.cluster.nodes[place].disk.borrow().health == Health::Good
             && self.cluster.rng.random_bool(0.5);
         let node = &mut self.cluster.nodes[place];

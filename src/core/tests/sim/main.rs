@@ -31,7 +31,6 @@ mod plan;
 mod quorums;
 mod reads;
 mod reaping;
-mod releases;
 mod replies;
 mod requests;
 mod returning;

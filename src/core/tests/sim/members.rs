@@ -9,12 +9,10 @@ use super::plan::Plan;
 use super::world::{Cue, World};
 use rand::RngExt;
 use rand::seq::IndexedRandom;
-use rejoin_core::bucket::Properties;
 use rejoin_core::membership::node::MembershipNode;
 use rejoin_core::membership::plan::Wish;
 use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::metadata::catalog::Catalog;
-use rejoin_core::metadata::facts::{PROTOCOL_MAX, Speaks};
 use rejoin_core::metadata::row::{Fact, Subject};
 use rejoin_core::names::NodeId;
 use rejoin_core::ring::change::RingChange;
@@ -71,15 +69,8 @@ impl World {
             return (Arc::clone(&setup.placement), Arc::clone(&setup.buckets));
         }
         let plan = &self.setup.plan;
-        let needs_newest =
-            plan.guards_disks || plan.zones > 0 || plan.buckets.values().any(Properties::has_fixed);
         let configuration = Configuration {
             zone: plan.zone_of(node),
-            speaks: if needs_newest {
-                Speaks::upto(PROTOCOL_MAX)
-            } else {
-                Speaks::default()
-            },
             partitions: self.setup.placement.partitions(),
             founding: self.founding_catalog(node),
         };

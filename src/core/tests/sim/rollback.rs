@@ -214,7 +214,7 @@ impl World {
         }
     }
 
-    /// Time passes while nodes crash or are upgraded, and one at a time is cut off.
+    /// Time passes while nodes crash, and one at a time is cut off.
     fn run_roughly(&mut self, total_ms: u64, may_cut: bool) {
         let end_ms = self.cluster.now_ms + total_ms;
         while self.cluster.now_ms < end_ms {
@@ -222,10 +222,6 @@ impl World {
             match self.cluster.rng.random_range(0..24) {
                 0 => self.crash(node),
                 1 if may_cut => self.cut_off(node),
-                2..=7 => {
-                    self.cluster.network.heal();
-                    self.upgrade_one();
-                }
                 _ => self.cluster.network.heal(),
             }
             let pause_ms = self.cluster.rng.random_range(200..2_000);
@@ -311,12 +307,8 @@ fn work(world: &mut World, early: &[usize]) {
 }
 
 /// Fewer than N disks are copied before or while all keys are deleted, and put back before or after the tombstones are removed.
-/// With an odd seed, a rolling upgrade goes on meanwhile.
 fn run(seed: u64, mutant: Mutant, trace: Trace) -> World {
     let mut world = World::new(plan(seed), mutant, trace);
-    if seed % 2 == 1 {
-        world.mix_releases();
-    }
     let n = world
         .setup
         .plan

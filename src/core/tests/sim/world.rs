@@ -415,7 +415,6 @@ impl Scenario for World {
     }
 
     fn on_arrival(&mut self, from: usize, to: usize, message: Message) -> Message {
-        let message = self.across_releases(from, to, message);
         if self.mutant == Mutant::ForwardsTwice {
             self.forward_again(from, to, &message);
         }

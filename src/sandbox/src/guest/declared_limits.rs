@@ -57,7 +57,7 @@ impl DeclaredLimits {
 
     /// The memory of one call. The declared amount grows by the same factor as the default.
     ///
-    /// Without scaling, a node of an earlier release may be asked the same question, and it grants the default.
+    /// A binding without scaling gets the default.
     pub(super) fn memory_for(self, binding: &Binding, allowance: &Allowance) -> usize {
         let is_default = binding.scaling != Scaling::Off
             && binding.limits.memory_bytes == GUEST_MEMORY_BYTES_MAX;

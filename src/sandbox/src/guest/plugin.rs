@@ -70,12 +70,6 @@ impl Admitted {
     pub fn upgrades(&self) -> bool {
         self.is_upcaster || self.description.script_upgrades == Some(true)
     }
-
-    /// Whether a release before `LIBRARIES_SINCE` would give it another grade.
-    pub fn is_graded_as_library(&self) -> bool {
-        let has_limits = self.description.limits != DeclaredLimits::default();
-        self.has_equality || self.is_editor || (self.roles.resolver && has_limits)
-    }
 }
 
 /// What a plugin can be asked to do.

@@ -110,11 +110,11 @@ pub struct Description {
     pub script: Option<String>,
     /// From a script's extra `script-rule`: the rule of the module "rejoin" that fits its values.
     pub script_rule: Option<String>,
-    /// From a script's extra `script-sizes`: the numbers in its source that may limit a size. Scripts of 0.3.0 lack it.
+    /// From a script's extra `script-sizes`: the numbers in its source that may limit a size. A stored script may lack it.
     pub script_sizes: Option<Vec<usize>>,
-    /// From a script's extra `script-upgrade`: whether values pass through its `upgrade`. Scripts of 0.4.0 lack it.
+    /// From a script's extra `script-upgrade`: whether values pass through its `upgrade`. A stored script may lack it.
     pub script_upgrades: Option<bool>,
-    /// From a script's extra `script-fit`. Scripts of 0.4.0 lack it, and so do those with `upgrade`.
+    /// From a script's extra `script-fit`. A stored script may lack it, and one with `upgrade` always does.
     pub script_fit: Option<FitTest>,
     /// From a script's extras `fixture`: its cases, each as the JSON of a fixture.
     pub fixtures: Vec<String>,

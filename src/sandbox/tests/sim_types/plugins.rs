@@ -92,7 +92,6 @@ impl Compiled {
         let mut bucket = Properties {
             policy: Policy::Resolver(self.binding.clone()),
             merge_on_put: true,
-            knows_respellings: true,
             has_built_in_resolver: true,
             data_type: combination.is_typed().then_some(data_type),
             ttl_ms: combination.bucket_ttl_ms(),

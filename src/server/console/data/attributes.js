@@ -18,6 +18,5 @@ export function keptAttributes(bucket, values) {
   const last = Math.max(...values.map(({ expires_at_ms }) => Number(expires_at_ms ?? Infinity)));
   // A time to live of 0 keeps the bucket's from applying.
   if (last === Infinity) return { content_type, metadata, ttl_ms: "0" };
-  // `ttl_ms` is for a coordinator before 0.2.0, which ignores `expires_at_ms`.
-  return { content_type, metadata, expires_at_ms: String(last), ttl_ms: String(Math.max(1, last - Date.now())) };
+  return { content_type, metadata, expires_at_ms: String(last) };
 }

@@ -11,7 +11,7 @@ const STEPS = [
   ["Lawful", "Grouping and repeating siblings do not matter either. Allows merging on put."],
 ];
 
-/** The parts of a finding that has a counterexample. A finding of another form is shown whole. Those that 0.1.0 stored say "mend". */
+/** The parts of a finding that has a counterexample. A finding of another form is shown whole. A stored one may say "mend". */
 const COUNTEREXAMPLE =
   /^(.*?)\. Siblings: (.*?)(?:; expected: (.*))?; got: (.*) \(from (.*?)\)\. Its author should (?:fix|mend) it: (.*)$/s;
 /** The same for a script, whose finding has calls of `merge`. */

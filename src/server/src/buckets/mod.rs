@@ -273,7 +273,6 @@ impl BucketsService {
         let mut properties = wire::decode(asked.clone()).map_err(status::of_properties)?;
         let mut warnings = development::fit_defaults(&self.node, &asked, &mut properties);
         lookup::check_durability(&self.node, &properties)?;
-        lookup::check_version(&self.node, &properties)?;
         self.check_zones(&properties)?;
         for digest in Vec::from_iter(properties.plugins()) {
             checks.provide(digest).await?;
@@ -349,7 +348,6 @@ impl BucketsService {
     ) -> Result<Vec<String>, Status> {
         check_fixed(before, wanted)?;
         protection::check_refills(&self.node.snapshot().placement, before, wanted)?;
-        lookup::check_version(&self.node, wanted)?;
         let replication = |it: &Properties| (it.n, it.r, it.w, it.zoning);
         if replication(wanted) != replication(before) {
             self.check_zones(wanted)?;

@@ -73,6 +73,10 @@ pub enum ConfigError {
     #[error("`clock_offset` is more than a day; it is for tests only: leave it out")]
     ClockOffset,
     #[error(
+        "`protocol_max` is {0}, which this release does not speak; it is for tests only: delete that line, or unset REJOIN_PROTOCOL_MAX"
+    )]
+    Protocol(u32),
+    #[error(
         "`client` is {found}, which is not a loopback address, and without `file` in `[access]` everybody who reaches it may do everything; make an access file (docs/security.md), or listen on 127.0.0.0/8 or [::1]"
     )]
     OpenToAll { found: SocketAddr },

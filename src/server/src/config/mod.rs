@@ -207,7 +207,7 @@ pub struct Config {
     /// For tests: the offset of this node's wall clock, in milliseconds.
     #[serde(default, rename = "clock_offset", with = "offset")]
     pub clock_offset_ms: i64,
-    /// For tests: speak no later version of the protocol between nodes, as a node of an earlier release.
+    /// For tests: speak no later version of the protocol between nodes, as a node of the previous release.
     #[serde(default = "defaults::protocol")]
     pub protocol_max: u32,
     /// The time between two runs of tombstone garbage collection; 0: only on command.
@@ -418,6 +418,9 @@ impl Config {
         if self.clock_offset_ms.unsigned_abs() > CLOCK_OFFSET_MS_MAX {
             return Err(ConfigError::ClockOffset);
         }
+        if !(PROTOCOL_MIN..=PROTOCOL_MAX).contains(&self.protocol_max) {
+            return Err(ConfigError::Protocol(self.protocol_max));
+        }
         if let Some(found) = self.cors_origins.iter().find(|one| !is_origin(one)) {
             return Err(ConfigError::Origin(found.clone()));
         }
@@ -486,11 +489,9 @@ impl Config {
     }
 
     fn bounded_amounts(&self) -> Vec<RangeCheck> {
-        let protocols = PROTOCOL_MIN.into()..=PROTOCOL_MAX.into();
         let plugin_bytes = 1..=PLUGIN_BYTES_MAX as u64;
         vec![
             RangeCheck::number("weight", self.weight.into(), 1..=WEIGHT_MAX.into()),
-            RangeCheck::number("protocol_max", self.protocol_max.into(), protocols),
             RangeCheck::number(
                 "client_connections",
                 self.client_connections as u64,

@@ -32,7 +32,6 @@ use rejoin_core::limits::resolving::{
     CLAIM_MS_DEFAULT, CLAIM_MS_MAX, CLAIM_OWNER_BYTES_MAX, CLAIMS_MAX,
 };
 use rejoin_core::limits::{DEADLINE_DEFAULT_MS, TTL_MS_MAX};
-use rejoin_core::metadata::facts::LINEAGE_SINCE;
 use rejoin_core::metadata::incident::IncidentScope;
 use rejoin_core::names::Key;
 use rejoin_core::reconcile::field_verdict::believe_in;
@@ -146,10 +145,6 @@ impl Inbox for InboxService {
             .entry(&bucket, key, deadline)
             .await?
             .ok_or_else(no_conflict)?;
-        self.node
-            .snapshot()
-            .require("claiming a conflict", LINEAGE_SINCE)
-            .map_err(status::of_too_early)?;
         let request = ClaimRequest {
             conflict: entry.id,
             owner: owner.clone(),

@@ -4,7 +4,6 @@
 
 pub mod batch;
 mod changes;
-mod condition;
 mod fit;
 pub mod listing;
 pub(crate) mod pipeline;

@@ -11,7 +11,7 @@ use crate::plugins::host::PluginHost;
 use crate::reason::Reason;
 use crate::status;
 use prost::Message as _;
-use rejoin_core::coordinator::scan::{SCANS_SINCE, ScanRequest, ScannedKey, ScannedPage};
+use rejoin_core::coordinator::scan::{ScanRequest, ScannedKey, ScannedPage};
 use rejoin_core::coordinator::shown::ShownValues;
 use rejoin_core::limits::scans::{GUEST_RETRIES_MAX, SCAN_PAGE_BYTES, SCAN_PAGE_FUEL};
 use rejoin_core::names::Key;
@@ -135,7 +135,6 @@ async fn read(
     request: ScanRequest,
     deadline: Deadline,
 ) -> Result<ScannedPage, Status> {
-    lookup::require_version(node, &request.bucket, "scanning", SCANS_SINCE)?;
     let page = node.shards.scan(request, deadline.left_ms()).await;
     Ok(*page.map_err(|error| lookup::of_get(node, error))?)
 }

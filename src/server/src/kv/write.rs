@@ -1,22 +1,18 @@
 //! Puts, operations and deletes: decodes one, passes it to the shard of its key, and encodes the answer.
 //!
-//! Invariant: a cluster below `ORDERED_WRITES_SINCE` is never given an ordered write, which its older nodes would misread.
-//!
 //! `omit_value` is applied here, by the node that was asked, so it holds whichever node coordinates, and of whichever release.
 
 use super::fit::FitCheck;
-use super::{condition, save};
+use super::save;
 use crate::admission::deadline::Deadline;
 use crate::admission::permission::Permission;
-use crate::node::{Node, lookup, token_facts};
+use crate::node::{Node, lookup};
 use crate::plugins::host::PluginHost;
 use crate::plugins::{ancestors, upgrades};
 use crate::reason::Reason;
 use crate::status;
-use rejoin_core::bucket::{Ack, OUTCOMES_SINCE, Properties, ValidatorSight};
+use rejoin_core::bucket::{Ack, Properties, ValidatorSight};
 use rejoin_core::causality::context::Context;
-use rejoin_core::causality::trail::ORDERED_WRITES_SINCE;
-use rejoin_core::coordinator::condition::CONDITIONAL_OPERATIONS_SINCE;
 use rejoin_core::coordinator::request::{PutError, PutReply, PutRequest, Rejection, WriteKind};
 use rejoin_core::coordinator::warning::Warning;
 use rejoin_core::names::Key;
@@ -70,14 +66,6 @@ pub async fn apply(
     };
     scope_request_id(node, &mut request, permission.caller_name())?;
     let key = request.key.clone();
-    if request.terms.condition.is_some() {
-        lookup::require_version(
-            node,
-            key.bucket(),
-            "an operation with a condition",
-            CONDITIONAL_OPERATIONS_SINCE,
-        )?;
-    }
     let mut reply = store(node, request, deadline, permission).await?;
     if omit_value && !is_save {
         omit_view(&mut reply);
@@ -99,15 +87,7 @@ pub async fn delete(
 ) -> Result<proto::DeleteResponse, Status> {
     let is_forced = request.force;
     let mut request = wire::decode_delete(request).map_err(status::of_request)?;
-    if is_forced {
-        lookup::require_version(
-            node,
-            request.key.bucket(),
-            "a forced delete",
-            OUTCOMES_SINCE,
-        )?;
-        request.terms.is_forced = true;
-    }
+    request.terms.is_forced = is_forced;
     let key = request.key.clone();
     let reply = store(node, request, deadline, permission).await?;
     let survivors = (reply.siblings > 0).then(|| survivors_warning(node, &key).to_owned());
@@ -212,16 +192,7 @@ async fn store(
         let error = "this node keeps its data in memory, or does not run on Linux, and cannot acknowledge durably; ask for `buffered`, and for no dw";
         return Err(status::invalid(Reason::NotDurable, error));
     }
-    lookup::check_zone_terms(node, request.key.bucket(), request.options.zones)?;
     let token = request.terms.token;
-    if token.is_some() && !token_facts::is_supported(node) {
-        let error = PutError::token_unusable("not all nodes run 0.5.0 or later");
-        return Err(status::of_put(error));
-    }
-    if request.is_ordered() && node.membership.peek().cluster_version() < ORDERED_WRITES_SINCE {
-        // Boxed, so that other writes have no room for it in their futures.
-        request = Box::pin(without_order(node, request, deadline)).await?;
-    }
     let operated =
         (request.terms.kind == WriteKind::Operation).then(|| request.key.bucket().clone());
     let mut reply = node.shards.put(request, deadline.instant()).await;
@@ -243,25 +214,4 @@ async fn store(
         Err(error) if token.is_some_and(|it| !it.is_sole) => Err(status::of_repeat(error)),
         reply => Ok(*reply?),
     }
-}
-
-/// The write as earlier releases make it: its condition is checked here, and its request id is ignored.
-async fn without_order(
-    node: &Node,
-    mut request: PutRequest,
-    deadline: Deadline,
-) -> Result<PutRequest, Status> {
-    let terms = std::mem::take(&mut request.terms);
-    let needs_order = match (terms.kind, request.options.require_first_primary) {
-        (WriteKind::Operation, _) => Some("an operation"),
-        (_, true) => Some("requiring the first primary"),
-        _ => None,
-    };
-    if let Some(what) = needs_order {
-        lookup::require_version(node, request.key.bucket(), what, ORDERED_WRITES_SINCE)?;
-        request.terms = terms; // The last node has just been upgraded.
-    } else if let Some(condition) = terms.condition {
-        request.context = condition::check(node, &request, condition, deadline).await?;
-    }
-    Ok(request)
 }

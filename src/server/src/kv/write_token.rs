@@ -2,12 +2,11 @@
 //!
 //! Invariant: it stores and reserves nothing.
 
-use crate::node::token_facts::{process_of, time_ms};
 use crate::node::{Node, lookup};
 use crate::status;
 use rejoin_core::coordinator::request::PutError;
 use rejoin_core::coordinator::scope::{ReplicaScope, ScopeKind};
-use rejoin_core::coordinator::token::{DECIDERS, TOKENS_SINCE, WriteToken};
+use rejoin_core::coordinator::token::{DECIDERS, WriteToken};
 use rejoin_wire::bucket::decode_quorum;
 use rejoin_wire::key_value::decode_key;
 use rejoin_wire::proto::v1 as proto;
@@ -22,7 +21,6 @@ pub fn issue(
     let key = decode_key(&request.bucket, request.key).map_err(status::of_request)?;
     let quorum = decode_quorum(request.quorum).map_err(|error| status::of_request(error.into()))?;
     let (_, properties) = lookup::known_bucket(node, &request.bucket)?;
-    lookup::require_version(node, key.bucket(), "a write token", TOKENS_SINCE)?;
     let snapshot = node.snapshot();
     let placement = &snapshot.placement;
     let partition = placement.partition_of(&snapshot.catalog.stored_key(key));
@@ -34,9 +32,9 @@ pub fn issue(
         return Err(status::of_put(PutError::token_unusable(why)));
     };
     let token = WriteToken {
-        at_ms: time_ms(node),
+        at_ms: node.clock.now().wall_ms,
         nonce: rand::random(),
-        deciders: deciders.each_ref().map(|member| process_of(node, member)),
+        deciders: deciders.each_ref().map(|member| node.process_of(member)),
     };
     Ok(proto::IssueWriteTokenResponse {
         write_token: token.encode(),

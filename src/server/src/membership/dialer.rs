@@ -422,7 +422,7 @@ struct Opened {
 
 impl Opened {
     fn start(&self, queue: mpsc::Receiver<Queued<OutgoingMessage>>) -> anyhow::Result<FrameReader> {
-        let (frames, reader) = pacing::open(queue, self.peer.is_paced, Box::new(|_| {}));
+        let (frames, reader) = pacing::open(queue, Box::new(|_| {}));
         self.first
             .try_send(frames)
             .ok()

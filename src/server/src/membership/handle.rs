@@ -600,14 +600,6 @@ impl From<MembershipError> for Status {
                 Outcome::NotStored,
             ),
             MembershipError::Storage(_) => (Code::Internal, Reason::Storage, Outcome::Unknown),
-            MembershipError::Plan(PlanError::TooOld(_))
-            | MembershipError::Commit(
-                CommitError::TooEarly(_) | CommitError::Plan(PlanError::TooOld(_)),
-            ) => (
-                Code::FailedPrecondition,
-                Reason::ClusterVersion,
-                Outcome::NotStored,
-            ),
             MembershipError::Plan(_) | MembershipError::Commit(CommitError::Plan(_)) => (
                 Code::FailedPrecondition,
                 Reason::NoSuchChange,

@@ -16,7 +16,7 @@ use crate::runtime::store::Store;
 use bytes::Bytes;
 use rejoin_core::health::Health;
 use rejoin_core::membership::rollback::{
-    DiskActivity, DiskAtStart, LEDGER_SINCE, OnlyCopies, PeerLedger, RollbackEffect, RollbackGuard,
+    DiskActivity, DiskAtStart, OnlyCopies, PeerLedger, RollbackEffect, RollbackGuard,
     has_only_copy, is_trusted, ledger_for_handshake,
 };
 use rejoin_core::metadata::ledger::{Ledger, Setback};
@@ -277,10 +277,8 @@ impl RollbackTask {
         let snapshot = self.io.membership.snapshot();
         let redundancy = if has_only_copy(&snapshot, self.io.peers.me()) {
             Redundancy::OnlyCopy
-        } else if snapshot.cluster_version() >= LEDGER_SINCE {
-            Redundancy::CheckedByPeers
         } else {
-            Redundancy::Unchecked
+            Redundancy::CheckedByPeers
         };
         if self.redundancy.replace(redundancy) != Some(redundancy) {
             let store = self.io.store.clone();

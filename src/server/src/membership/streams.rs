@@ -23,7 +23,6 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use rejoin_core::limits::transport::PEER_STREAM_WINDOW_BYTES;
 use rejoin_core::machine::message::Message;
 use rejoin_core::membership::gossip::Gossip;
-use rejoin_core::metadata::catalog::protocol::NodeTooOld;
 use rejoin_core::metadata::departure::DiskId;
 use rejoin_core::metadata::origin::{ClusterOrigin, OtherCluster};
 use rejoin_core::names::NodeId;
@@ -71,28 +70,22 @@ impl PeerContext {
 
 /// Why this node does not talk to a peer.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum PeerMisfit {
-    #[error(transparent)]
-    TooOld(#[from] NodeTooOld),
-    #[error(
-        "{0} and its peer {1}; check `data` and `members` on both. Stop all nodes of the wrong side, keep the folders that they have now, and only then start them on their own folders or on empty ones"
-    )]
-    Foreign(NodeId, OtherCluster),
-}
+#[error(
+    "{0} and its peer {1}; check `data` and `members` on both. Stop all nodes of the wrong side, keep the folders that they have now, and only then start them on their own folders or on empty ones"
+)]
+pub(super) struct PeerMisfit(NodeId, OtherCluster);
 
-/// Checks that a peer is of this cluster, and understands every bucket. The catalog may still list a downgraded member with its
-/// earlier version.
+/// Checks that a peer is of this cluster.
 pub(super) fn check_fit(
     membership: &MembershipHandle,
     peer: &PeerProcess,
 ) -> Result<(), PeerMisfit> {
-    let catalog = membership.catalog();
-    if let Some(origin) = &peer.origin {
-        origin
-            .check(&catalog)
-            .map_err(|why| PeerMisfit::Foreign(peer.node.clone(), why))?;
-    }
-    Ok(catalog.check_protocol(&peer.node, peer.protocol_max)?)
+    let Some(origin) = &peer.origin else {
+        return Ok(());
+    };
+    origin
+        .check(&membership.catalog())
+        .map_err(|why| PeerMisfit(peer.node.clone(), why))
 }
 
 /// Resolves when a connected peer no longer fits the catalog.
@@ -122,7 +115,14 @@ pub async fn accept(
     let first = tokio::time::timeout(HELLO_TIMEOUT, incoming.message())
         .await
         .map_err(|_| Status::deadline_exceeded("no hello within 5 s"))??;
-    let peer = context.identity.check(first.unwrap_or_default())?;
+    let peer = context
+        .identity
+        .check(first.unwrap_or_default())
+        .inspect_err(|refusal| {
+            context
+                .access
+                .refused_peer(connection.remote, refusal.message());
+        })?;
     if let Some(named) = &connection.certificate {
         check_named(&peer.node, named).inspect_err(|refusal| {
             context
@@ -157,7 +157,7 @@ pub async fn accept(
     let forwards = context.peers.forwards.add_stream(&link);
     let (framed, ending) = (Arc::clone(&forwards), Arc::clone(&forwards));
     let on_framed = Box::new(move |sent: &OutgoingMessage| framed.on_framed(sent));
-    let (frames, reader) = pacing::open(queue, peer.is_paced, on_framed);
+    let (frames, reader) = pacing::open(queue, on_framed);
     let (shard_router, membership) = (
         context.shard_router.clone(),
         Arc::clone(&context.membership),

@@ -92,8 +92,8 @@ pub fn stored_catalog(store: &Store) -> anyhow::Result<Option<(CatalogJournal, C
     }
 }
 
-/// The id of the data folder. A new folder gets an id, synced before anything else is written; a folder of an earlier release has
-/// none.
+/// The id of the data folder. A new folder gets an id, synced before anything else is written; one that has a catalog but no
+/// id stays without.
 pub fn stored_disk(store: &mut Store, has_catalog: bool) -> anyhow::Result<DiskId> {
     let stored = match store.get(DISK_KEY) {
         Err(StorageError::Corrupt(why)) => {
@@ -179,12 +179,6 @@ impl MembershipTask {
                 Next::Tick => self.membership_node.tick(self.clock.now(), &mut effects),
                 Next::Stop => break,
             }
-        }
-        let items = self.membership_node.last_items();
-        if !items.is_empty()
-            && let Err(error) = self.store(items).await
-        {
-            tracing::error!(%error, "cannot store the metadata in the format of earlier releases");
         }
     }
 

@@ -8,19 +8,10 @@
 use super::Node;
 use crate::reason::{Outcome, Reason};
 use crate::status;
-use rejoin_core::bucket::feed::FEEDS_SINCE;
-use rejoin_core::bucket::fixed::{
-    CALLER_IDS_SINCE, DATA_TYPES_SINCE, EDITS_SINCE, KEEP_EXPIRY_SINCE,
-};
-use rejoin_core::bucket::zones::{QuorumScope, ZONES_SINCE, Zoning};
+use rejoin_core::bucket::zones::QuorumScope;
 use rejoin_core::bucket::{Ack, Properties};
-use rejoin_core::collection::COLLECTIONS_SINCE;
-use rejoin_core::coordinator::request::{
-    GetError, GetReply, GetRequest, PutError, ReadOptions, ZoneTerms,
-};
+use rejoin_core::coordinator::request::{GetError, GetReply, GetRequest, PutError, ReadOptions};
 use rejoin_core::coordinator::restore::RestoreError;
-use rejoin_core::coordinator::token::TOKENS_SINCE;
-use rejoin_core::metadata::facts::LINEAGE_SINCE;
 use rejoin_core::names::{BucketName, Key, NodeId};
 use tonic::{Code, Status};
 
@@ -229,82 +220,4 @@ pub fn check_durability(node: &Node, properties: &Properties) -> Result<(), Stat
     }
     let error = "this node keeps its data in memory, or does not run on Linux; choose `ack` buffered, and no dw";
     Err(status::invalid(Reason::NotDurable, error))
-}
-
-/// An earlier release could read neither the bucket nor its versions.
-pub fn check_version(node: &Node, properties: &Properties) -> Result<(), Status> {
-    if properties.zoning != Zoning::default() {
-        node.snapshot()
-            .require("a bucket with zone settings", ZONES_SINCE)
-            .map_err(status::of_too_early)?;
-    }
-    if properties.data_type.is_some() {
-        let able = node
-            .snapshot()
-            .require("a bucket with a type", DATA_TYPES_SINCE);
-        able.map_err(status::of_too_early)?;
-    }
-    if properties.collection_separator.is_some() {
-        let able = node
-            .snapshot()
-            .require("a bucket with collections", COLLECTIONS_SINCE);
-        able.map_err(status::of_too_early)?;
-    }
-    if properties.has_caller_ids {
-        node.snapshot()
-            .require("a bucket with request ids per caller", CALLER_IDS_SINCE)
-            .map_err(status::of_too_early)?;
-    }
-    if properties.feed.is_some() {
-        node.snapshot()
-            .require("a change feed", FEEDS_SINCE)
-            .map_err(status::of_too_early)?;
-    }
-    if properties.edits.is_some() {
-        node.snapshot()
-            .require("a bucket that merges edits", EDITS_SINCE)
-            .map_err(status::of_too_early)?;
-    }
-    if properties.has_write_tokens {
-        node.snapshot()
-            .require("a bucket with `write_tokens`", TOKENS_SINCE)
-            .map_err(status::of_too_early)?;
-    }
-    if properties.keeps_expiry {
-        node.snapshot()
-            .require("a bucket with `keep_expiry`", KEEP_EXPIRY_SINCE)
-            .map_err(status::of_too_early)?;
-    }
-    match properties.ancestors {
-        0 => Ok(()),
-        _ => node
-            .snapshot()
-            .require("retaining ancestors", LINEAGE_SINCE)
-            .map_err(status::of_too_early),
-    }
-}
-
-/// A coordinator of an earlier release would ignore these options of a request, and acknowledge less than was asked for.
-pub fn check_zone_terms(node: &Node, bucket: &BucketName, terms: ZoneTerms) -> Result<(), Status> {
-    if terms.quorum != Some(QuorumScope::Local) && terms.write_zones.unwrap_or(0) == 0 {
-        return Ok(());
-    }
-    require_version(node, bucket, "a write with zone options", ZONES_SINCE)
-}
-
-/// Checks the cluster version for a request to a bucket. A node with an empty disk knows neither the bucket nor the versions of
-/// the members, and must send the client elsewhere instead of asking for an upgrade.
-pub fn require_version(
-    node: &Node,
-    bucket: &BucketName,
-    what: &'static str,
-    needed: u32,
-) -> Result<(), Status> {
-    let snapshot = node.snapshot();
-    snapshot
-        .require(what, needed)
-        .map_err(|error| match snapshot.catalog.bucket(&bucket.of(0)) {
-            Some(_) => status::of_too_early(error),
-            None => unknown(node, bucket),
-        })
 }

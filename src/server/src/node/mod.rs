@@ -8,7 +8,6 @@
 
 pub mod lookup;
 pub(crate) mod scrub_status;
-pub mod token_facts;
 pub mod usage;
 pub mod usage_estimate;
 
@@ -115,6 +114,16 @@ pub enum Readiness {
 }
 
 impl Node {
+    /// The process of a member that this node has last heard from, for write tokens; 0 if there was none. It need not be up to
+    /// date: a wrong token is at worst unusable.
+    pub fn process_of(&self, member: &NodeId) -> u64 {
+        if member == self.id() {
+            return self.peers.process();
+        }
+        let link = self.peers.link(member);
+        link.map_or(0, |link| link.name.last_process())
+    }
+
     pub fn id(&self) -> &NodeId {
         self.peers.me()
     }

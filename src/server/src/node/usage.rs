@@ -18,8 +18,6 @@ use rejoin_wire::proto::peer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-/// The protocol version from which nodes report their counts.
-const USAGE_SINCE: u32 = 6;
 /// How long an estimate is reused, so that many callers cost one call to each node.
 const ESTIMATE_LIFE: Duration = Duration::from_secs(1);
 /// How long a node has to report. Clients describe a bucket before they use it, so a stalled node must cost them little.
@@ -35,7 +33,6 @@ pub async fn estimate(node: &Node) -> UsageEstimate {
     }
     let snapshot = node.snapshot();
     let nodes = snapshot.placement.nodes().iter();
-    let nodes = nodes.filter(|id| *id == node.id() || snapshot.speaks(id).max >= USAGE_SINCE);
     let reports = join_all(nodes.map(|id| report_of(node, id))).await;
     let reports: Vec<_> = reports.into_iter().flatten().collect();
     let estimate = match &*cached {

@@ -15,7 +15,6 @@ use crate::runtime::salvage::Salvage;
 use crate::status;
 use bytes::{Bytes, BytesMut};
 use rejoin_core::causality::object::Object;
-use rejoin_core::causality::trail::ORDERED_WRITES_SINCE;
 use rejoin_core::limits::operations::{
     BACKUP_BUCKETS_MAX, BACKUP_PIECE_BYTES, BACKUP_SELECTORS_MAX, BACKUP_STREAMS_MAX,
     RESTORE_RECORDS_MAX, SAVED_BYTES_MAX,
@@ -217,12 +216,6 @@ impl Backups for BackupsService {
             if records > RESTORE_RECORDS_MAX {
                 let error = format!("send at most {RESTORE_RECORDS_MAX} records in one request");
                 return Err(status::invalid(Reason::TooManyRecords, error));
-            }
-            if saved.has_trail() {
-                self.node
-                    .snapshot()
-                    .require("restoring request ids and operations", ORDERED_WRITES_SINCE)
-                    .map_err(status::of_too_early)?;
             }
             window.send(saved, bytes).await?;
         }

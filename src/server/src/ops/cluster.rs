@@ -16,7 +16,6 @@ use crate::membership::obstacles::obstacles;
 use crate::membership::rpc as membership;
 use crate::membership::rpc::Observer;
 use crate::node::lookup::properties_of;
-use crate::node::token_facts;
 use crate::node::{Node, usage};
 use crate::plugins::host::PluginHost;
 use crate::runtime::inbox::Input;
@@ -145,11 +144,11 @@ impl Cluster for ClusterService {
         };
         let mut members = members(&snapshot);
         for (told, member) in members.iter_mut().zip(placement.members()) {
-            told.process = token_facts::process_of(&self.node, &member.id);
+            told.process = self.node.process_of(&member.id);
         }
         Ok(Response::new(proto::RingResponse {
             members,
-            token_time_ms: token_facts::time_ms(&self.node),
+            token_time_ms: self.node.clock.now().wall_ms,
             partitions: placement.partitions().all().map(owners).collect(),
             ring_hash: placement.hash(),
             partition_count: u32::from(placement.partitions().count()),

@@ -18,7 +18,6 @@ use rejoin_core::causality::dot::Actor;
 use rejoin_core::causality::object::Object;
 use rejoin_core::coordinator::request::{GetRequest, ReadOptions};
 use rejoin_core::coordinator::warning::Warning;
-use rejoin_core::metadata::facts::{INSPECT_SINCE, Speaks};
 use rejoin_core::names::{Key, NodeId};
 use rejoin_core::replica::backup_record::hints_of;
 use rejoin_core::replica::merge_log::as_much_as_fits;
@@ -46,8 +45,6 @@ pub async fn explain(
     let key = decode_key(&asked.bucket, asked.key).map_err(status::of_request)?;
     let snapshot = node.snapshot();
     let properties = properties_of(node, key.bucket())?;
-    let able = snapshot.require("explaining a key", INSPECT_SINCE);
-    able.map_err(status::of_too_early)?;
     let stored = snapshot.catalog.stored_key(key.clone());
     let partition = snapshot.placement.partition_of(&stored);
     let list = snapshot
@@ -269,9 +266,6 @@ pub async fn serve_inspect(
     node: &Node,
     request: peer::InspectRequest,
 ) -> Result<peer::InspectResponse, Status> {
-    if Speaks::upto(node.config.protocol_max).max < INSPECT_SINCE {
-        return Err(Status::unimplemented("this node speaks an earlier version"));
-    }
     let key = decode_request(request);
     let key = key.map_err(|error| Status::invalid_argument(format!("the question {error}")))?;
     let held = inspect_here(node, key).await;

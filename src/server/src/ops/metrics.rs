@@ -209,12 +209,7 @@ fn write_cluster(node: &Node, page: &mut Page) {
     );
     page.samples(
         &metric::REMEMBERED_LIMIT,
-        Remembered::ALL.map(|kind| {
-            (
-                [Label::remembered(kind)],
-                catalog.lifetime_limit(kind) as u64,
-            )
-        }),
+        Remembered::ALL.map(|kind| ([Label::remembered(kind)], kind.limit() as u64)),
     );
 }
 

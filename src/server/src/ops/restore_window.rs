@@ -7,7 +7,7 @@ use crate::runtime::inbox::RestoreOutcome;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
-use rejoin_core::coordinator::restore::{BATCHES_SINCE, fits_in_batch};
+use rejoin_core::coordinator::restore::fits_in_batch;
 use rejoin_core::limits::operations::{
     RESTORE_WINDOW_BYTES, RESTORE_WINDOW_MESSAGES, RESTORE_WINDOW_RECORDS,
 };
@@ -63,9 +63,7 @@ impl<'a> RestoreWindow<'a> {
             node,
             link,
             partitions: snapshot.placement.partitions(),
-            is_batching: snapshot.placement.is_settled()
-                && !snapshot.placement.lacks_copies()
-                && snapshot.require("batches", BATCHES_SINCE).is_ok(),
+            is_batching: snapshot.placement.is_settled() && !snapshot.placement.lacks_copies(),
             gathered: BTreeMap::new(),
             gathered_bytes: 0,
             under_way: FuturesUnordered::new(),

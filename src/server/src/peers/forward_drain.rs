@@ -17,7 +17,7 @@ use std::time::Duration;
 use tonic::Status;
 use tonic::metadata::MetadataValue;
 
-/// The metadata of a drained stream's last status. Releases before 0.5.0 ignore it.
+/// The metadata of a drained stream's last status.
 const DRAINED: &str = "rejoin-drained";
 /// How long new writes are held back for the started ones. A healthy cluster finishes those far sooner.
 const HOLD: Duration = Duration::from_secs(1);

@@ -15,11 +15,8 @@ use rejoin_wire::proto::peer::{Frame, Hello};
 use std::sync::Arc;
 use tonic::Status;
 
-/// The most capabilities that a handshake may name.
-const CAPABILITIES_MAX: usize = 64;
-/// The capability to take large messages in pieces, and the protocol version from which a node has it.
+/// Every stream is paced, but 0.5.0 paces one only if the handshake names this capability.
 const PACING: &str = "pacing";
-const PACING_VERSION: u32 = 9;
 
 /// The identity that this node presents to its peers.
 #[derive(Debug, Clone)]
@@ -39,8 +36,6 @@ pub struct PeerIdentity {
 pub struct PeerProcess {
     pub node: NodeId,
     pub disk: DiskId,
-    /// The highest protocol version that it speaks.
-    pub protocol_max: u32,
     /// 0 if the handshake has no process id.
     pub process: u64,
     pub takes_over_ms: u64,
@@ -48,8 +43,6 @@ pub struct PeerProcess {
     pub ledger: Arc<Ledger>,
     /// The stream ends the rest of a link.
     pub is_resumed: bool,
-    /// Both sides pace their large messages.
-    pub is_paced: bool,
     pub origin: Option<ClusterOrigin>,
 }
 
@@ -66,11 +59,10 @@ impl PeerIdentity {
             hello: Some(Hello {
                 cluster: self.cluster.clone(),
                 node: self.node.as_str().to_owned(),
-                version: self.speaks.min,
                 partitions: u32::from(self.partitions.count()),
                 version_min: self.speaks.min,
                 version_max: self.speaks.max,
-                capabilities: Vec::from_iter(self.paces().then(|| PACING.to_owned())),
+                capabilities: vec![PACING.to_owned()],
                 disk: disk.0,
                 origin: origin.map(|origin| origin.encode()).unwrap_or_default(),
                 process: self.process,
@@ -101,7 +93,6 @@ impl PeerIdentity {
                 hello.partitions
             )));
         }
-        let protocol_max = speaks_of(&hello).max;
         let ledger = if hello.ledger.is_empty() {
             Ledger::default()
         } else {
@@ -116,35 +107,24 @@ impl PeerIdentity {
         Ok(PeerProcess {
             node: node.map_err(|error| Status::invalid_argument(error.to_string()))?,
             disk: DiskId(hello.disk),
-            protocol_max,
             process: hello.process,
             takes_over_ms: hello.takes_over_ms,
             ledger: Arc::new(ledger),
             is_resumed: hello.is_resumed,
-            is_paced: self.paces() && hello.capabilities.iter().any(|name| name == PACING),
             origin: origin.map_err(|error| {
                 Status::invalid_argument(format!("the origin in the hello {error}"))
             })?,
         })
     }
 
-    fn paces(&self) -> bool {
-        self.speaks.max >= PACING_VERSION
-    }
-
     /// Two nodes use the highest version that both speak; without one they do not talk.
     #[allow(clippy::result_large_err)] // Its caller returns it as it is.
     fn check_speech(&self, hello: &Hello) -> Result<u32, Status> {
-        let (ours, theirs) = (self.speaks, speaks_of(hello));
-        if hello.capabilities.len() > CAPABILITIES_MAX {
-            return Err(Status::invalid_argument(
-                "the hello has too many capabilities",
-            ));
-        }
-        ours.common(theirs).ok_or_else(|| {
+        let (ours, min, max) = (self.speaks, hello.version_min, hello.version_max);
+        ours.common(Speaks { min, max }).ok_or_else(|| {
             Status::failed_precondition(format!(
-                "this node speaks versions {} to {} of the peer protocol, not {} to {}; upgrade one release at a time",
-                ours.min, ours.max, theirs.min, theirs.max
+                "node {} speaks versions {} to {} of the peer protocol, and its peer {min} to {max}; only consecutive releases can share a cluster, so stop all nodes, upgrade them all, and start them",
+                self.node, ours.min, ours.max
             ))
         })
     }
@@ -158,20 +138,6 @@ pub fn check_named(peer: &NodeId, certificate: &str) -> Result<(), Status> {
         false => Err(Status::permission_denied(format!(
             "this peer says that it is node {peer}, and its certificate names node {certificate}; give each node its own certificate"
         ))),
-    }
-}
-
-/// A node that predates version ranges names a single version.
-fn speaks_of(hello: &Hello) -> Speaks {
-    match hello.version_max {
-        0 => Speaks {
-            min: hello.version,
-            max: hello.version,
-        },
-        max => Speaks {
-            min: hello.version_min,
-            max,
-        },
     }
 }
 
@@ -209,15 +175,12 @@ mod tests {
     }
 
     #[test]
-    fn stream_is_paced_only_if_both_sides_can() {
-        for (ours, theirs, is_paced) in [(9, 9, true), (9, 8, false), (8, 9, false)] {
-            let frame = Frame {
-                hello: Some(hello(3, theirs)),
-                ..Frame::default()
-            };
-            let peer = identity(Speaks { min: 3, max: ours }).check(frame);
-            assert_eq!(peer.expect("they talk").is_paced, is_paced);
-        }
+    fn node_older_than_the_previous_release_is_told_to_stop_all_nodes() {
+        let ours = identity(Speaks::upto(u32::MAX));
+        assert_eq!(ours.check_speech(&hello(3, 10)).ok(), Some(10));
+        let refused = ours.check_speech(&hello(3, 9)).expect_err("too old");
+        let advice = "stop all nodes, upgrade them all, and start them";
+        assert!(refused.message().contains(advice), "{refused}");
     }
 
     #[test]
@@ -229,18 +192,5 @@ mod tests {
             assert_eq!(refused.code(), tonic::Code::PermissionDenied);
             assert!(refused.message().contains("its own certificate"));
         }
-    }
-
-    #[test]
-    fn a_hello_that_names_one_version_means_that_one() {
-        let old = |version| Hello {
-            version,
-            version_min: 0,
-            version_max: 0,
-            ..hello(3, 3)
-        };
-        let ours = identity(Speaks { min: 3, max: 5 });
-        assert_eq!(ours.check_speech(&old(3)).ok(), Some(3));
-        assert!(ours.check_speech(&old(2)).is_err());
     }
 }

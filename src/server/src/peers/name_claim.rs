@@ -162,14 +162,12 @@ mod tests {
     fn process(process: u64, takes_over_ms: u64) -> PeerProcess {
         PeerProcess {
             origin: None,
-            protocol_max: rejoin_core::metadata::facts::PROTOCOL_MAX,
             node: NodeId::new("n2").expect("a good name"),
             disk: DiskId(process),
             process,
             takes_over_ms,
             ledger: Arc::default(),
             is_resumed: false,
-            is_paced: false,
         }
     }
 

@@ -4,7 +4,7 @@
 //! Invariant: a message is reported to be in transit only just after the receiver has confirmed a shipment, so a link that stands
 //! still extends no timeout.
 
-use super::client::{BATCH_BYTES, BATCH_MAX, OnFramed, enclose, frames};
+use super::client::{BATCH_BYTES, BATCH_MAX, OnFramed, enclose};
 use super::queue::{OutgoingMessage, Queued};
 use crate::runtime::wake_batches::woken_in_batches;
 use bytes::Bytes;
@@ -48,10 +48,9 @@ struct ShipmentCounts {
     confirmed: u64,
 }
 
-/// The frames to send for a queue, and the reader of the same stream. `is_paced`: the peer confirms shipments.
+/// The frames to send for a queue, and the reader of the same stream.
 pub fn open(
     queue: mpsc::Receiver<Queued<OutgoingMessage>>,
-    is_paced: bool,
     on_framed: OnFramed,
 ) -> (BoxStream<'static, Frame>, FrameReader) {
     let (counts, watched_counts) = watch::channel(ShipmentCounts::default());
@@ -61,9 +60,6 @@ pub fn open(
         counts,
         late_requests,
     };
-    if !is_paced {
-        return (frames(queue, on_framed).boxed(), reader);
-    }
     let writer = FrameWriter {
         queue,
         on_framed,
@@ -345,7 +341,6 @@ fn is_catalog(outgoing: &OutgoingMessage) -> bool {
 fn move_messages(from: Frame, to: &mut Frame) {
     to.envelopes = from.envelopes;
     to.gossip = from.gossip;
-    to.is_full = from.is_full;
     to.health = from.health;
 }
 
@@ -390,26 +385,22 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn small_message_passes_a_large_one_except_to_an_earlier_release() {
-        for is_paced in [true, false] {
-            let (near, far) = (PeerLink::default(), PeerLink::default());
-            let (mut forth, mut near_reader) = open(near.accept().1, is_paced, Box::new(|_| {}));
-            let (mut back, mut far_reader) = open(far.accept().1, is_paced, Box::new(|_| {}));
-            let mut sent = [reply(1, 50_000), reply(2, 1)];
-            let mut arrived = Vec::new();
-            for message in &sent {
-                near.send_reply(message.clone()).unwrap();
-                arrived.extend(carry(&mut forth, &mut far_reader));
-            }
-            if is_paced {
-                sent.reverse();
-                for _ in 0..50 {
-                    carry(&mut back, &mut near_reader);
-                    arrived.extend(carry(&mut forth, &mut far_reader));
-                }
-            }
-            assert!(arrived == sent, "paced: {is_paced}");
-            assert_eq!(near.counts().queued_bytes, 0);
+    async fn small_message_passes_a_large_one() {
+        let (near, far) = (PeerLink::default(), PeerLink::default());
+        let (mut forth, mut near_reader) = open(near.accept().1, Box::new(|_| {}));
+        let (mut back, mut far_reader) = open(far.accept().1, Box::new(|_| {}));
+        let mut sent = [reply(1, 50_000), reply(2, 1)];
+        let mut arrived = Vec::new();
+        for message in &sent {
+            near.send_reply(message.clone()).unwrap();
+            arrived.extend(carry(&mut forth, &mut far_reader));
         }
+        for _ in 0..50 {
+            carry(&mut back, &mut near_reader);
+            arrived.extend(carry(&mut forth, &mut far_reader));
+        }
+        sent.reverse();
+        assert!(arrived == sent);
+        assert_eq!(near.counts().queued_bytes, 0);
     }
 }

@@ -219,7 +219,7 @@ pub async fn rollback(
     })
 }
 
-/// A method of its own, because an earlier release would ignore a new field, and roll back both roles.
+/// Rolls back one role, and keeps the other.
 pub async fn rollback_role(
     host: &PluginHost,
     request: proto::RollbackRoleRequest,

@@ -171,20 +171,12 @@ fn outcome(answer: &Answer) -> Option<proto::AuditResponse> {
 
 /// `None` if the peer's outcome proves nothing.
 fn agree(mine: &proto::AuditResponse, theirs: &proto::AuditResponse) -> Option<bool> {
-    let is_same_outcome = without_wording(&mine.outcome) == without_wording(&theirs.outcome);
+    let is_same_outcome = mine.outcome == theirs.outcome;
     if mine.release == theirs.release {
         return Some(is_same_outcome && mine.fuel == theirs.fuel);
     }
     // Another release may count fuel differently, so running out of it on either side proves nothing.
     mine.fuel.and(theirs.fuel).map(|_| is_same_outcome)
-}
-
-/// Earlier releases send a failure's whole message, which begins with its code.
-fn without_wording(outcome: &str) -> &str {
-    match outcome.split_once(' ') {
-        Some((code, _)) if code.starts_with('R') => code,
-        _ => outcome,
-    }
 }
 
 /// The evidence, as a fixture of `rejoin plugin test` that expects this node's answer. A third machine can then decide.
@@ -260,12 +252,12 @@ mod tests {
         let earlier = |outcome: &str| proto::AuditResponse {
             outcome: outcome.to_owned(),
             fuel: Some(0),
-            release: "0.1.0".to_owned(),
+            release: "0.5.0".to_owned(),
         };
         let mine = trap("one wording");
         assert_eq!(agree(&mine, &trap("another wording")), Some(true));
-        assert_eq!(agree(&mine, &earlier("R001 it trapped")), Some(true));
-        assert_eq!(agree(&mine, &earlier("R004 a bad answer")), Some(false));
+        assert_eq!(agree(&mine, &earlier("R001")), Some(true));
+        assert_eq!(agree(&mine, &earlier("R004")), Some(false));
         assert_eq!(agree(&mine, &earlier("picked 0")), Some(false));
         let out_of_fuel = failed(GuestFailure::OutOfFuel { digest, fuel: 1 });
         assert_eq!(agree(&out_of_fuel, &earlier("picked 0")), None);

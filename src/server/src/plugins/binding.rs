@@ -10,7 +10,6 @@ use crate::reason::Reason;
 use crate::status;
 use rejoin_core::bucket::{Binding, Policy, Properties, ValidatorSight};
 use rejoin_core::limits::versions::STAGE_TIMEOUT_MS;
-use rejoin_core::metadata::facts::LINEAGE_SINCE;
 use rejoin_core::metadata::grade::Action;
 use rejoin_core::metadata::row::PluginFacts;
 use rejoin_core::names::{BucketName, Digest};
@@ -43,7 +42,6 @@ impl BindingChecks<'_> {
     /// nodes: it gets one per node, and more when nodes join. Returns the plugins' warnings about their params.
     pub async fn check(&self, properties: &Properties) -> Result<Vec<String>, Status> {
         lookup::check_durability(self.node, properties)?;
-        lookup::check_version(self.node, properties)?;
         let mut warnings = Vec::new();
         if let Policy::Resolver(binding) = &properties.policy {
             warnings.extend(self.check_binding("resolver", binding).await?);
@@ -176,17 +174,16 @@ impl BindingChecks<'_> {
         self.stage(digest).await?;
         let library = self.plugins.library();
         if let Ok(admitted) = library.admitted(digest) {
-            self.plugins.check_cluster_version(&admitted)?;
             // Its row decides whether puts are parsed, and the law check relies on that.
             if admitted.is_editor && !facts.is_editor {
                 let error = format!(
-                    "the plugin {} was uploaded to an earlier release, which ignored its `editor`; push it again",
+                    "the plugin {} was recorded without its `editor`; push it again",
                     facts.name
                 );
                 return Err(status::invalid(Reason::WrongRole, error));
             }
-            // It was uploaded before all nodes could read such a row.
-            let sight = self.plugins.usable_sight(&admitted);
+            // A stored row may lack the level.
+            let sight = admitted.description.sight;
             if sight != facts.sight && sight != ValidatorSight::Bytes {
                 let facts = PluginFacts {
                     sight,
@@ -194,16 +191,6 @@ impl BindingChecks<'_> {
                 };
                 self.node.membership.set_plugin(digest, facts).await?;
             }
-        }
-        // An earlier release would merge without upgrading, and get other bytes (law 7).
-        if library
-            .admitted(digest)
-            .is_ok_and(|admitted| admitted.is_upcaster)
-        {
-            self.node
-                .snapshot()
-                .require("binding an upcaster", LINEAGE_SINCE)
-                .map_err(status::of_too_early)?;
         }
         self.check_params(role, binding.clone()).await
     }

@@ -16,7 +16,6 @@ use bytes::Bytes;
 use rand::seq::SliceRandom as _;
 use rejoin_core::limits::links::FETCH_DIALS_MAX;
 use rejoin_core::limits::versions::UPLOADS_MAX;
-use rejoin_core::membership::snapshot::TooEarly;
 use rejoin_core::metadata::incident::{Incident, IncidentScope};
 use rejoin_core::names::{BucketName, Digest};
 use rejoin_sandbox::library::{Library, Origin, name_of};
@@ -57,8 +56,6 @@ pub enum PushError {
     Upload(#[from] UploadError),
     #[error(transparent)]
     Registry(#[from] crate::membership::handle::MembershipError),
-    #[error(transparent)]
-    TooEarly(#[from] TooEarly),
     /// Nothing was begun.
     #[error(
         "this node has {UPLOADS_MAX} uploads in progress; retry when one has finished, or push to another node"
@@ -272,7 +269,6 @@ impl From<PushError> for Status {
         match error {
             PushError::Upload(error) => status::of_upload(error),
             PushError::Registry(error) => error.into(),
-            PushError::TooEarly(error) => status::of_too_early(error),
             PushError::TooMany => status::too_many(Reason::Uploads, error),
             PushError::Taken { .. } => status::new(
                 Code::AlreadyExists,

@@ -91,7 +91,7 @@ impl BindingChecks<'_> {
             it.description.script.is_some() && it.description.script_upgrades.is_none()
         }) {
             Some(
-                "a resolver that a release before 0.5.0 has packed, which cannot show a value in its current format; run `rejoin plugin upgrade BUCKET --scripts`, or push a changed version of it",
+                "a resolver that was packed with an older engine, which cannot show a value in its current format; run `rejoin plugin upgrade BUCKET --scripts`, or push a changed version of it",
             )
         } else if validator.upgrades()
             && !validator.is_updater

@@ -86,7 +86,7 @@ impl ShippedPlugin {
         Self::by_any_version(digest).filter(|plugin| plugin.build().digest == digest)
     }
 
-    /// The plugin that has these bytes, or had them in an earlier release.
+    /// The plugin that has these bytes, or had them in an earlier version.
     pub fn by_any_version(digest: Digest) -> Option<&'static Self> {
         let build = ShippedBuild::by_digest(digest)?;
         SHIPPED.iter().find(|plugin| plugin.name == build.name)
@@ -164,7 +164,7 @@ impl ShippedPlugin {
             .copied()
     }
 
-    /// An earlier release's version counts too: a program that pins it must still work on a new cluster.
+    /// An earlier version counts too: a program that pins it must still work on a new cluster.
     fn is_called(&self, name: &str, wanted: &str) -> bool {
         let (wanted, pinned) = split_reference(wanted);
         wanted == name
@@ -198,7 +198,7 @@ pub fn find(catalog: &Catalog, wanted: &str) -> Result<Digest, Status> {
     let is_shipped =
         |digest| catalog.is_shipped(digest) || ShippedBuild::by_digest(digest).is_some();
     match (catalog.find_newest(wanted), shipped) {
-        // The catalog may have the version that an earlier release shipped.
+        // The catalog may have an earlier version of the shipped plugin.
         (Ok(found), Some(shipped)) if is_shipped(found) => Ok(shipped),
         (Ok(found), _) | (Err(FindError::Nothing(_)), Some(found)) => Ok(found),
         (Err(error), _) => Err(status::missing(Reason::NoSuchPlugin, error)),

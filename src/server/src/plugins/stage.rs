@@ -14,7 +14,7 @@ use rejoin_core::bucket::Binding;
 use rejoin_core::limits::FUEL_MAX;
 use rejoin_core::limits::versions::STAGE_TIMEOUT_MS;
 use rejoin_core::names::{Digest, NodeId};
-use rejoin_sandbox::sample_run::{FAILURE_CODES_SINCE, FailureForm, SampleRun};
+use rejoin_sandbox::sample_run::SampleRun;
 use rejoin_wire::proto::peer as proto;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -110,21 +110,16 @@ pub fn judge(staged: &[(NodeId, Staged)], without: &BTreeSet<NodeId>) -> Result<
 pub async fn stage_everywhere(host: &PluginHost, binding: &Binding) -> Vec<(NodeId, Staged)> {
     let node = &host.node;
     let snapshot = node.snapshot();
-    let form = if snapshot.cluster_version() >= FAILURE_CODES_SINCE {
-        FailureForm::Code
-    } else {
-        FailureForm::Text
-    };
     let members = snapshot.placement.nodes().iter().cloned();
     let staged = members.map(|member| async move {
         let limit = Duration::from_millis(STAGE_TIMEOUT_MS);
         let said = match node.peers.reach(&member).await {
             _ if member == *node.id() => {
-                let rehearsed = host.plugins.rehearse(binding.clone(), form);
+                let rehearsed = host.plugins.rehearse(binding.clone());
                 tokio::time::timeout(limit, rehearsed).await
             }
             None => return (member, Staged::Down),
-            Some(channel) => tokio::time::timeout(limit, stage_at(channel, binding, form)).await,
+            Some(channel) => tokio::time::timeout(limit, stage_at(channel, binding)).await,
         };
         let said = match said {
             Ok(Ok(rehearsal)) => Staged::Ready(rehearsal),
@@ -143,16 +138,12 @@ pub struct RehearseError(pub String);
 
 impl Plugins {
     /// Makes a plugin ready on this node and tries it on its samples, away from the asynchronous threads.
-    pub async fn rehearse(
-        self: &Arc<Self>,
-        binding: Binding,
-        form: FailureForm,
-    ) -> Result<SampleRun, RehearseError> {
+    pub async fn rehearse(self: &Arc<Self>, binding: Binding) -> Result<SampleRun, RehearseError> {
         let staged = self.stage(binding.digest).await;
         staged.map_err(|error| RehearseError(format!("{error:#}")))?;
         let rehearsed = self
             .law_checks()
-            .in_turn(move |library| library.rehearse(&binding, form));
+            .in_turn(move |library| library.rehearse(&binding));
         match rehearsed.await {
             Ok(rehearsed) => rehearsed.map_err(|failure| RehearseError(failure.to_string())),
             Err(error) => Err(RehearseError(error.to_string())),
@@ -160,17 +151,13 @@ impl Plugins {
     }
 }
 
-async fn stage_at(
-    channel: Channel,
-    binding: &Binding,
-    form: FailureForm,
-) -> Result<SampleRun, RehearseError> {
+async fn stage_at(channel: Channel, binding: &Binding) -> Result<SampleRun, RehearseError> {
     let request = proto::StagePluginRequest {
         digest: Bytes::copy_from_slice(&binding.digest.0),
         rehearse: Some(proto::Rehearse {
             params: binding.params.clone(),
             fuel: binding.fuel,
-            failures_by_code: form == FailureForm::Code,
+            failures_by_code: true,
         }),
     };
     let failed = |why: &str| Err(RehearseError(why.to_owned()));
@@ -187,7 +174,7 @@ async fn stage_at(
             hash: Digest(hash),
             calls: reply.calls,
         }),
-        Err(_) => failed("its release cannot run a plugin's samples; upgrade it"),
+        Err(_) => failed("its answer has no hash of the samples"),
     }
 }
 
@@ -203,22 +190,13 @@ pub async fn serve_stage(
             Ok(()) => Ok(None),
             Err(error) => Err(format!("{error:#}")),
         },
-        Some(proto::Rehearse {
-            params,
-            fuel,
-            failures_by_code,
-        }) => {
+        Some(proto::Rehearse { params, fuel, .. }) => {
             let binding = Binding {
                 params,
                 fuel: fuel.clamp(1, FUEL_MAX),
                 ..Binding::new(digest)
             };
-            let form = if failures_by_code {
-                FailureForm::Code
-            } else {
-                FailureForm::Text
-            };
-            let rehearsed = plugins.rehearse(binding, form).await;
+            let rehearsed = plugins.rehearse(binding).await;
             rehearsed.map(Some).map_err(|error| error.to_string())
         }
     };

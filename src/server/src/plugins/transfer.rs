@@ -14,13 +14,13 @@ use rejoin_core::limits::links::{LANE_QUEUE_MS, LANE_WINDOW_BYTES_FIRST};
 use rejoin_core::names::Digest;
 use rejoin_core::repair::link_window::LinkWindow;
 use rejoin_sandbox::library::Library;
-use rejoin_wire::proto::peer::{FetchPluginRequest, FetchPluginResponse, PullPluginRequest};
+use rejoin_wire::proto::peer::{PullPluginRequest, PullPluginResponse};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
-use tonic::{Code, Status, Streaming};
+use tonic::{Status, Streaming};
 
 /// How long either side waits for the other's next message.
 pub(super) const CHUNK_TIMEOUT: Duration = Duration::from_secs(20);
@@ -33,7 +33,6 @@ pub(super) async fn fetch_from(channel: Channel, digest: Digest) -> Result<Bytes
     let mut peer = client(channel);
     let mut window = LinkWindow::starting_at(LANE_WINDOW_BYTES_FIRST);
     let (pulls, queue) = mpsc::channel(1);
-    // An earlier release takes no such requests, and sends all chunks at once.
     let pull = |chunk_bytes: usize| {
         drop(pulls.try_send(PullPluginRequest {
             digest: digest.clone(),
@@ -42,13 +41,9 @@ pub(super) async fn fetch_from(channel: Channel, digest: Digest) -> Result<Bytes
         Instant::now()
     };
     let mut asked_at = pull(window.bytes());
-    let mut response = in_time(peer.pull_plugin(ReceiverStream::new(queue))).await;
-    if matches!(&response, Err(status) if !matches!(status.code(), Code::NotFound | Code::DeadlineExceeded))
-    {
-        let digest = digest.clone();
-        response = in_time(peer.fetch_plugin(FetchPluginRequest { digest })).await;
-    }
-    let mut chunks = response?.into_inner();
+    let mut chunks = in_time(peer.pull_plugin(ReceiverStream::new(queue)))
+        .await?
+        .into_inner();
     let mut bytes = BytesMut::new();
     while let Some(next) = in_time(chunks.message()).await? {
         let length = next.chunk.len();
@@ -73,50 +68,28 @@ pub(super) async fn fetch_from(channel: Channel, digest: Digest) -> Result<Bytes
 pub async fn serve_pull(
     library: &Arc<Library>,
     mut pulls: Streaming<PullPluginRequest>,
-) -> Result<ResponseStream<FetchPluginResponse>, Status> {
+) -> Result<ResponseStream<PullPluginResponse>, Status> {
     let first = in_time(pulls.message()).await?.unwrap_or_default();
-    let bytes = read(library, first.digest).await?;
+    let mut bytes = library
+        .upload(decode_digest(first.digest)?)
+        .await
+        .map_err(|error| Status::not_found(error.to_string()))?;
     let later = futures_util::stream::unfold(pulls, |mut pulls| async move {
         let pull = in_time(pulls.message()).await.ok()??;
         Some((pull.chunk_bytes as usize, pulls))
     });
-    Ok(in_chunks(
-        bytes,
-        tokio_stream::once(first.chunk_bytes as usize).chain(later),
-    ))
-}
-
-/// All chunks at once, for a peer of an earlier release.
-pub async fn serve_fetch(
-    library: &Arc<Library>,
-    request: FetchPluginRequest,
-) -> Result<ResponseStream<FetchPluginResponse>, Status> {
-    let bytes = read(library, request.digest).await?;
-    Ok(in_chunks(bytes, futures_util::stream::repeat(CHUNK_BYTES)))
+    let lengths = tokio_stream::once(first.chunk_bytes as usize).chain(later);
+    let size_bytes = bytes.len() as u64;
+    let chunks = tokio_stream::StreamExt::map_while(lengths, move |length: usize| {
+        let chunk = bytes.split_to(length.min(CHUNK_BYTES).min(bytes.len()));
+        (!chunk.is_empty()).then_some(PullPluginResponse { size_bytes, chunk })
+    });
+    Ok(Box::pin(chunks.map(Ok)))
 }
 
 pub(super) fn decode_digest(bytes: Bytes) -> Result<Digest, Status> {
     let digest = Reader::new(bytes).digest();
     digest.map_err(|error| Status::invalid_argument(format!("the digest {error}")))
-}
-
-async fn read(library: &Arc<Library>, digest: Bytes) -> Result<Bytes, Status> {
-    library
-        .upload(decode_digest(digest)?)
-        .await
-        .map_err(|error| Status::not_found(error.to_string()))
-}
-
-fn in_chunks(
-    mut bytes: Bytes,
-    lengths: impl tokio_stream::Stream<Item = usize> + Send + 'static,
-) -> ResponseStream<FetchPluginResponse> {
-    let size_bytes = bytes.len() as u64;
-    let chunks = tokio_stream::StreamExt::map_while(lengths, move |length: usize| {
-        let chunk = bytes.split_to(length.min(CHUNK_BYTES).min(bytes.len()));
-        (!chunk.is_empty()).then_some(FetchPluginResponse { size_bytes, chunk })
-    });
-    Box::pin(chunks.map(Ok))
 }
 
 async fn in_time<T>(step: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {

@@ -165,11 +165,6 @@ impl BindingChecks<'_> {
         let admitted = self.plugins.library().admitted(validator.digest);
         let sight = admitted.map_or(ValidatorSight::Bytes, |admitted| admitted.description.sight);
         let sees_views = sight != ValidatorSight::Bytes;
-        if sees_views {
-            let snapshot = self.node.snapshot();
-            let ready = snapshot.require("a validator of views", sight.since());
-            ready.map_err(status::of_too_early)?;
-        }
         let shipped = |binding: &Binding| ShippedPlugin::by_any_version(binding.digest);
         let has_shipped_type = properties.policy.resolver().and_then(shipped).is_some();
         let reads_only_json = shipped(validator).is_some()

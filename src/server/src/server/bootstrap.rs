@@ -123,8 +123,6 @@ impl Bootstrap {
                 found => found?,
             },
         };
-        let understood = catalog.1.check_protocol(&me, config.protocol_max);
-        understood.context("`protocol_max` is too low")?;
         let identity = NodeIdentity {
             me: me.clone(),
             facts: NodeFacts {

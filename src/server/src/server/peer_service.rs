@@ -12,7 +12,7 @@ use crate::plugins::auditor;
 use crate::plugins::host::PluginHost;
 use crate::plugins::shadow::rpc::serve_report;
 use crate::plugins::stage::serve_stage;
-use crate::plugins::transfer::{serve_fetch, serve_pull};
+use crate::plugins::transfer::serve_pull;
 use crate::plugins::unmerge::step::{serve_list, serve_step};
 use rejoin_core::reconcile::question::Question;
 use rejoin_system::opaque::Opaque;
@@ -40,24 +40,13 @@ impl PeerService {
 #[tonic::async_trait]
 impl Peer for PeerService {
     type LinkStream = ResponseStream<proto::Frame>;
-    type FetchPluginStream = ResponseStream<proto::FetchPluginResponse>;
-    type PullPluginStream = ResponseStream<proto::FetchPluginResponse>;
+    type PullPluginStream = ResponseStream<proto::PullPluginResponse>;
 
     async fn link(
         &self,
         request: Request<Streaming<proto::Frame>>,
     ) -> Result<Response<Self::LinkStream>, Status> {
         streams::accept(&self.streams, &self.request_tasks, request).await
-    }
-
-    async fn fetch_plugin(
-        &self,
-        request: Request<proto::FetchPluginRequest>,
-    ) -> Result<Response<Self::FetchPluginStream>, Status> {
-        self.check_known(&request)?;
-        serve_fetch(self.host.plugins.library(), request.into_inner())
-            .await
-            .map(Response::new)
     }
 
     async fn pull_plugin(

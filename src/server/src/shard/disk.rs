@@ -14,7 +14,6 @@ use crate::runtime::store::Store;
 use rejoin_core::limits::disk::{DISK_LOOK_MS, DISK_LOOK_NEAR_MS};
 use rejoin_core::replica::disk_space::DiskReport;
 use rejoin_core::replica::storage::StorageError;
-use rejoin_storage::compression::COMPRESSION_SINCE;
 use rejoin_storage::space::{Space, Watermark};
 use rejoin_system::running_time::RunningTime;
 use rejoin_system::supervisor::blocking;
@@ -91,7 +90,7 @@ pub async fn watch_disk(
         tell(&node, report, &mut reported).await;
         let (store, data) = (node.store.clone(), node.config.data.clone());
         let looked = looking.get_or_insert_with(|| {
-            let may_compress = may_compress(&node);
+            let may_compress = node.config.compression == ValueCompression::Zstd;
             blocking("a look at the disk", move || {
                 // Until it succeeds, values are stored as they are.
                 if may_compress && let Err(error) = store.start_compressing() {
@@ -134,14 +133,6 @@ async fn tell(node: &Node, report: DiskReport, reported: &mut DiskReport) {
     if report != *reported && tokio::time::timeout(patience, telling).await.is_ok() {
         *reported = report;
     }
-}
-
-/// Compression rules out a downgrade, so it waits until the last node has been upgraded.
-fn may_compress(node: &Node) -> bool {
-    node.config.compression == ValueCompression::Zstd
-        // After a lost disk, gossip may still describe the earlier process.
-        && node.config.protocol_max >= COMPRESSION_SINCE
-        && node.membership.peek().cluster_version() >= COMPRESSION_SINCE
 }
 
 /// A nearly full disk is checked more often, because it may be full soon.

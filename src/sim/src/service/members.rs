@@ -8,7 +8,7 @@ use crate::node::Node;
 use rand::RngExt as _;
 use rejoin_core::membership::plan::Wish;
 use rejoin_core::membership::snapshot::Snapshot;
-use rejoin_core::metadata::facts::{PROTOCOL_MAX, Speaks};
+use rejoin_core::metadata::facts::PROTOCOL_MAX;
 use rejoin_core::ring::placement::Placement;
 use std::sync::Arc;
 
@@ -115,7 +115,6 @@ impl Service {
         let founding = self.directory.founding_catalog(is_first_start);
         Configuration {
             zone: self.layout.zones[node].to_owned(),
-            speaks: Speaks::upto(PROTOCOL_MAX),
             partitions: self.directory.placement.partitions(),
             founding,
         }

@@ -211,7 +211,7 @@ impl ApplyAttempt {
             }
         };
         Update {
-            request_id: (is_exact && properties.knows_respellings).then(|| id.clone()),
+            request_id: is_exact.then(|| id.clone()),
             ..Update::new(operation, by)
         }
     }

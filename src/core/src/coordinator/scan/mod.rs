@@ -27,9 +27,6 @@ use crate::ring::partition::{PartitionId, Partitions, Token};
 use bytes::Bytes;
 use round::{RoundKeys, ScanRound};
 
-/// The cluster version from which nodes answer the queries of scans.
-pub const SCANS_SINCE: u32 = 6;
-
 /// What one actor adds to a context at most.
 const ACTOR_BYTES: usize = 28;
 

@@ -1,7 +1,7 @@
 //! Moves the records of one exchange in batches (Dynamo 4.7, 4.9).
 //!
-//! A peer may handle only the first keys of a batch: because they are large, because the next one fails, or because it runs a release
-//! before 0.3.0, which sees just one. The others go into a later batch.
+//! A peer may handle only the first keys of a batch: because they are large, or because the next one fails. The others go into
+//! a later batch.
 //!
 //! Invariant: a batch is in flight until it is on the receiver's disk, and each answer settles at least one key (laws 5, 8, 12).
 

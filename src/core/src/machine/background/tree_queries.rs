@@ -152,10 +152,7 @@ pub fn answer(
                         },
                 },
                 (Some(tree), TreeQuery::Root) => TreeAnswer::Root(tree.root()),
-                (Some(tree), _) => TreeAnswer::Leaves {
-                    leaves: Box::new(*tree.leaves()),
-                    has_sums: true,
-                },
+                (Some(tree), _) => TreeAnswer::Leaves(Box::new(*tree.leaves())),
             })
         }
         TreeQuery::Sum { span, sum } => Ok(TreeAnswer::Sum {

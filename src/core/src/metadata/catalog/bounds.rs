@@ -32,7 +32,7 @@ impl Catalog {
     pub(super) fn check(&self, subject: &Subject, row: &Row) -> Result<(), EditError> {
         let known = self.fact(subject);
         let exceeded =
-            |kind| (known.is_none() && !self.has_room(kind, 1)).then(|| self.lifetime_limit(kind));
+            |kind: Remembered| (known.is_none() && !self.has_room(kind, 1)).then(|| kind.limit());
         match subject {
             Subject::Node(_) => {
                 return exceeded(Remembered::NodeNames)
@@ -62,11 +62,7 @@ impl Catalog {
             _ => return Ok(()),
         }
         let size = self.rows.size_with(subject, row);
-        let found = size.saturating_sub(if self.allows_long_history() {
-            self.rows.history_bytes()
-        } else {
-            0
-        });
+        let found = size.saturating_sub(self.rows.history_bytes());
         if found > CATALOG_BYTES_MAX && size > self.rows.size_bytes() {
             return Err(EditError::Bytes { found });
         }

@@ -16,7 +16,7 @@ impl Catalog {
         if let Some(cause) = bucket.merge_off {
             return cause == MergeOff::Withheld;
         }
-        // Up to 0.3.0, only the first of a series of resolvers could lose merge on put without the operator's word.
+        // In a row without a cause, only the first of a series of resolvers can have lost merge on put without the operator's word.
         let past = bucket.activation.past.iter();
         once((&bucket.policy, false))
             .chain(past.map(|past| (&past.policy, past.merge_on_put)))
@@ -40,7 +40,7 @@ mod tests {
     use crate::metadata::row::{Fact, PluginFacts, Subject};
     use crate::names::{Digest, NodeId};
 
-    /// A bucket as 0.3.0 stores it, with merge on put off and a resolver of this grade.
+    /// A bucket whose row has no cause, with merge on put off and a resolver of this grade.
     fn bound(catalog: &mut Catalog, grade: Grade) -> Properties {
         let digest = Digest([grade.number(); 32]);
         let facts = PluginFacts {

@@ -28,19 +28,14 @@ mod bounds;
 mod departures;
 pub mod groups;
 mod incidents;
-mod lifetime;
 mod merge_off;
 pub mod plugins;
-pub mod protocol;
 mod reach;
 pub mod refills;
 pub mod remembered;
 mod rows;
 pub mod short_forms;
 mod transitions;
-
-/// From this version of the peer protocol on, nodes know [`Subject::Pause`].
-const PAUSE_ROW_SINCE: u32 = 5;
 
 const FORMAT: u8 = 2;
 /// Its rows have no lengths. Data folders may hold one; nothing writes it any more.
@@ -89,14 +84,7 @@ pub struct Catalog {
 impl Catalog {
     /// Makes an edit that wins over everything known here. The catalog sets a bucket's generation and its transition.
     pub fn edit(&mut self, subject: Subject, mut fact: Fact, by: NodeId) -> Result<(), EditError> {
-        if let Fact::Policy(policy) = &fact
-            && self.has_node_without_pause_row()
-        {
-            // Such a node reads and writes only the row of the policy. A new row for the pause would hide its edits.
-            if self.fact(&Subject::Pause) == Some(&Fact::Pause(!policy.paused)) {
-                self.edit(Subject::Pause, Fact::Pause(policy.paused), by.clone())?;
-            }
-        } else if let Fact::Policy(policy) = &mut fact {
+        if let Fact::Policy(policy) = &mut fact {
             let has_row = self.rows.contains_key(&Subject::Pause);
             let known = self.policy();
             let is_pressed = policy.paused != known.paused || (policy.paused && !has_row);
@@ -284,20 +272,9 @@ impl Catalog {
             _ => MembershipPolicy::default(),
         };
         if let Some(Fact::Pause(is_paused)) = self.rows.get(&Subject::Pause).map(|row| &row.fact) {
-            policy.paused = *is_paused || (policy.paused && self.has_node_without_pause_row());
+            policy.paused = *is_paused;
         }
         policy
-    }
-
-    /// Whether a member, or a node that is leaving, keeps the pause in the row of the policy.
-    fn has_node_without_pause_row(&self) -> bool {
-        let members = self.change().into_iter().flat_map(|change| &change.members);
-        let draining = self.draining_nodes();
-        members
-            .map(|member| &member.id)
-            .chain(&draining)
-            .filter_map(|node| self.node(node))
-            .any(|facts| facts.speaks.max < PAUSE_ROW_SINCE)
     }
 
     pub(super) fn row(&self, subject: &Subject) -> Option<&Row> {

@@ -1,6 +1,6 @@
 //! The refills that a catalog knows, and the partitions that they leave without a whole copy (invariant 17).
 //!
-//! Invariant: a node without a row counts as whole, as do all nodes of earlier releases.
+//! Invariant: a node without a row counts as whole.
 
 use super::Catalog;
 use crate::metadata::row::{Edit, Fact, Row, Subject};

@@ -79,13 +79,13 @@ fn one_no_keeps_the_key_and_no_other() {
 
 #[test]
 fn a_node_that_is_silent_refuses_or_answers_another_question_keeps_everything() {
-    let of_earlier_release = TreeAnswer::Granted(Vec::new());
+    let too_few = TreeAnswer::Granted(Vec::new());
     let too_many = TreeAnswer::Granted(vec![true, true]);
     for last in [
         None,
         Some(TreeAnswer::Refused(TreeRefusal::NotKept)),
         Some(said(None, 0, false)),
-        Some(of_earlier_release),
+        Some(too_few),
         Some(too_many),
     ] {
         for (step, keys, yes) in [

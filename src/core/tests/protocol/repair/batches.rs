@@ -73,7 +73,7 @@ fn large_records_end_a_batch_early_and_none_is_skipped() {
 }
 
 #[test]
-fn earlier_release_that_sees_one_key_of_a_batch_gets_and_gives_them_all() {
+fn peer_that_handles_one_key_of_a_batch_gets_and_gives_them_all() {
     each_direction(600, 10, |mut cluster, keys| {
         cluster.alter = first_key_only;
         cluster.run(1_000);

@@ -211,11 +211,11 @@ fn replica_that_cannot_delete_spreads_no_expired_entry_and_catches_up() {
 #[test]
 fn hint_carries_no_expired_entry() {
     let settings = RepairSettings {
+        reap_interval_ms: 0,
         anti_entropy_interval_ms: 0,
         ..RepairSettings::default()
     };
     let mut cluster = merging(Cluster::with(&ALL, 2, settings));
-    cluster.edit("notes", |bucket| bucket.keeps_expired_merges = true);
     cluster.silence(node("c"));
     overwrite(&mut cluster, &cart());
     cluster.run(AGE_MS + LATE_MS);
@@ -247,17 +247,6 @@ fn restore_brings_back_an_entry_only_within_its_retention() {
         assert!(cluster.has(&node("c"), &cart()));
         assert_eq!(holders(&cluster), wanted);
     }
-}
-
-#[test]
-fn expiry_waits_for_members_of_earlier_releases() {
-    let mut cluster = with_logged_secret();
-    cluster.edit("notes", |bucket| bucket.keeps_expired_merges = true);
-    cluster.run(AGE_MS + LATE_MS);
-    assert_eq!(holders(&cluster), ALL);
-    cluster.edit("notes", |bucket| bucket.keeps_expired_merges = false);
-    cluster.run(LATE_MS);
-    assert_eq!(holders(&cluster), NONE);
 }
 
 #[test]

@@ -90,7 +90,7 @@ fn batch_sizes(cluster: &Cluster) -> Vec<usize> {
     sizes.collect()
 }
 
-/// What a release before 0.3.0 sees of a batch. It also makes a transfer slow enough to be interrupted.
+/// Cuts a batch down to one key, which makes a transfer slow enough to be interrupted.
 fn first_key_only(message: &mut Message) {
     if let Message::Repair { ask, .. } = message {
         match &mut **ask {

@@ -260,7 +260,7 @@ fn few_proofs_ask_at_a_time() {
     assert_eq!(asked.count(), rejoin_core::limits::PROOFS_ACTIVE_MAX);
 }
 
-/// An earlier release neither writes entries nor deletes them.
+/// A stored index may lack entries, and have outdated ones.
 #[test]
 fn missing_entries_are_added_and_outdated_ones_remove_nothing() {
     let mut cluster = cluster(&["a", "b", "c"]);

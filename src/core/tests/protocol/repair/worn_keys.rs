@@ -23,7 +23,7 @@ fn actor(epoch: u64) -> Actor {
     }
 }
 
-/// What release 0.3.0 has made of a rate limit after so many windows.
+/// What a stored rate limit may look like after so many windows.
 fn worn(windows: u64) -> Object {
     let mut object = Object::default();
     for epoch in 1..windows {

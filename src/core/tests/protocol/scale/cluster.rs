@@ -29,8 +29,6 @@ pub const ZONES: usize = 3;
 pub struct Cluster {
     pub nodes: Vec<Node>,
     pub network: GossipNetwork<usize>,
-    /// Messages that only protocol 7 knows.
-    pub new_messages: u64,
     partitions: Partitions,
     memo: Arc<SharedResults>,
     /// When each node is to be ticked.
@@ -128,7 +126,6 @@ impl Cluster {
         let mut cluster = Self {
             nodes: Vec::new(),
             network: GossipNetwork::new(seed, 1..31),
-            new_messages: 0,
             partitions,
             memo: Arc::default(),
             due: BTreeSet::new(),
@@ -297,10 +294,6 @@ impl Cluster {
     fn send(&mut self, from: usize, to: usize, gossip: &Gossip) {
         let before = self.network.sent.bytes;
         self.network.send(from, to, gossip);
-        self.new_messages += u64::from(matches!(
-            gossip,
-            Gossip::Round(_) | Gossip::Pull { .. } | Gossip::Pulled { .. }
-        ));
         let node = &mut self.nodes[from];
         node.sent.messages += 1;
         node.sent.bytes += self.network.sent.bytes - before;

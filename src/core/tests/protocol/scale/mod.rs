@@ -6,11 +6,11 @@ mod cluster;
 mod costs;
 mod limits;
 
-use cluster::{Cluster, Node, ZONES, facts, index, name};
+use cluster::{Cluster, Node, ZONES, index, name};
 use rejoin_core::bucket::Properties;
 use rejoin_core::membership::overlay::neighbours;
 use rejoin_core::membership::plan::Wish;
-use rejoin_core::metadata::facts::{MembershipPolicy, NodeFacts, Speaks};
+use rejoin_core::metadata::facts::MembershipPolicy;
 use rejoin_core::metadata::row::{Fact, Subject};
 use rejoin_core::names::BucketName;
 
@@ -268,19 +268,4 @@ fn hundred_nodes_that_start_over_half_a_minute_join_in_one_change() {
     }
     cluster.run_until(60_000, |node| is_settled_at(node, 2));
     assert_eq!(cluster.snapshot(0).placement.members().len(), 103);
-}
-
-#[test]
-fn cluster_with_a_member_of_protocol_6_sends_only_the_old_messages() {
-    let mut cluster = Cluster::new(20, 64, 1);
-    let old = NodeFacts {
-        speaks: Speaks::upto(6),
-        ..facts(5)
-    };
-    cluster.edit(5, Subject::Node(name(5)), Fact::Node(old));
-    cluster.run_for(3_000);
-    let before = cluster.new_messages;
-    commit(&mut cluster, &Wish::Leave([name(9)].into()));
-    cluster.run_until(SPREAD_MS_MAX, |node| is_settled_at(node, 2));
-    assert_eq!(cluster.new_messages, before);
 }

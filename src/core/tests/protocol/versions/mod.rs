@@ -335,25 +335,6 @@ fn input_that_a_client_has_replaced_or_deleted_is_not_merged_again() {
     }
 }
 
-/// Release 0.1.0 would refuse the whole write.
-#[test]
-fn context_is_noted_only_if_all_members_can_read_that() {
-    for lacks_trails in [true, false] {
-        let properties = Properties {
-            lacks_trails,
-            ..bound(FIRST, true)
-        };
-        let mut town = Town::of(3, &properties);
-        for word in ["apple", "bread"] {
-            let stored = town.put(0, &key(0), word, Context::default());
-            stored.expect("all are there");
-        }
-        let (_, merge) = town.retained(&key(0)).remove(0);
-        let has_trail = merge.inputs.iter().any(|input| input.trail.is_some());
-        assert_eq!(has_trail, !lacks_trails);
-    }
-}
-
 #[test]
 fn every_record_of_a_merge_makes_the_same_bytes_when_it_is_made_again() {
     let mut seen = 0;

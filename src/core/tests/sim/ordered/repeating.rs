@@ -18,7 +18,7 @@ pub struct Repeaters {
     /// After so long, and twice as long each time, an attempt is late.
     pub late_ms: u64,
     pub timeout_ms: u64,
-    /// Otherwise the next writes are sent once, as by a client of 0.4.0.
+    /// Otherwise the next writes are sent once.
     pub has_tokens: bool,
     writes: Vec<Write>,
     /// The write of each attempt and alarm.

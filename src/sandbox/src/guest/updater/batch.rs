@@ -131,7 +131,7 @@ impl Steps<'_> {
             .filter(|_| !self.batch.is_full())
         {
             let (outcome, effect) = match respelled(update) {
-                // Before cluster version 9, a first attempt had the writer of its bytes.
+                // A stored state may hold the first attempt under the writer of its bytes.
                 Some(other) if !self.holds(update).await? => self.apply(&other).await?,
                 _ => self.apply(update).await?,
             };

@@ -11,10 +11,9 @@ use crate::node::lookup;
 use crate::plugins::host::PluginHost;
 use crate::reason::Reason;
 use crate::status;
-use rejoin_core::bucket::feed::COLLECTION_FEEDS_SINCE;
 use rejoin_core::coordinator::request::GetError;
 use rejoin_core::limits::DEADLINE_DEFAULT_MS;
-use rejoin_core::limits::feeds::{FEED_POLL_MS, FEED_READS_MAX, FEED_WAIT_MS_MAX};
+use rejoin_core::limits::feeds::{FEED_READS_MAX, FEED_WAIT_MS_MAX};
 use rejoin_wire::proto::v1 as proto;
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
@@ -79,11 +78,7 @@ impl FeedService {
             else {
                 return Ok(response);
             };
-            let mut pause = left(wait_ms);
-            if node.snapshot().cluster_version() < COLLECTION_FEEDS_SINCE {
-                pause = pause.min(Duration::from_millis(FEED_POLL_MS));
-            }
-            let is_woken = timeout(pause, waiter.woken()).await.is_ok();
+            let is_woken = timeout(left(wait_ms), waiter.woken()).await.is_ok();
             *read_at = Instant::now();
             if node.feed.is_closed() || (!is_woken && left(wait_ms).is_zero()) {
                 return Ok(response);

@@ -10,7 +10,6 @@ use crate::plugins::host::PluginHost;
 use crate::reason::Reason;
 use crate::runtime::feed_waiters::FeedWaiter;
 use crate::status;
-use rejoin_core::bucket::feed::COLLECTION_FEEDS_SINCE;
 use rejoin_core::bucket::read_policy::ReadPolicy;
 use rejoin_core::coordinator::feed::FeedRequest;
 use rejoin_core::coordinator::feed::wake::FeedInterest;
@@ -43,14 +42,6 @@ pub async fn read<'a>(
     let reading = ReadPolicy::of(&node.membership.catalog().restricted(&properties));
     let partitions = node.snapshot().placement.partitions();
     let mut start = start::cursor(asked, saved, (&bucket, &properties), reading, partitions)?;
-    if start.cursor.collection.is_some() {
-        lookup::require_version(
-            node,
-            &bucket,
-            "following a collection",
-            COLLECTION_FEEDS_SINCE,
-        )?;
-    }
     // Another resolver shows other values although nothing was written. As with any reset, the cursor says so first.
     if start.reading != reading {
         start.reading = reading;

@@ -112,10 +112,8 @@ pub async fn report(
         };
         async move {
             let mut client = client(channel);
-            let wanted = request.replay;
             let reply = tokio::time::timeout(limit, client.shadow_report(request)).await;
-            let reply = reply.ok()?.ok()?.into_inner();
-            (reply.is_replay == wanted).then_some(reply)
+            Some(reply.ok()?.ok()?.into_inner())
         }
     });
     let theirs = futures_util::future::join_all(asked);

@@ -25,9 +25,9 @@ use rejoin_wire::unmerge::KeyOutcome;
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
 use std::sync::Arc;
-use step::{StepError, key_range};
+use step::key_range;
 use tokio_stream::Stream;
-use tonic::{Code, Status};
+use tonic::Status;
 
 /// The progress stream for the operator.
 pub type Steps = Pin<Box<dyn Stream<Item = Result<proto::UnmergeProgress, Status>> + Send>>;
@@ -43,8 +43,6 @@ struct PartitionWalk {
     after: Bytes,
     /// Until they have been sent.
     warnings: Vec<String>,
-    /// The primaries that are known to run this release or a later one.
-    checked: BTreeSet<NodeId>,
 }
 
 /// Opens the walk, at its start or where a token left it.
@@ -79,7 +77,6 @@ pub fn unmerge(node: &Arc<Node>, request: proto::UnmergeRequest) -> Result<Steps
     let (partition, after) = decode_token(request.token)?;
     let walk = PartitionWalk {
         warnings: Vec::from_iter(properties.unblamed(&blame).map(|past| left_out(node, past))),
-        checked: BTreeSet::new(),
         node: Arc::clone(node),
         bucket: name,
         blame,
@@ -127,7 +124,6 @@ impl PartitionWalk {
 
     async fn try_step(&mut self) -> Result<proto::UnmergeProgress, Status> {
         let primaries = self.primaries()?;
-        self.check_releases(&primaries).await?;
         let (keys, is_last) = self.keys(&primaries).await?;
         let mut told = proto::UnmergeProgress {
             warnings: std::mem::take(&mut self.warnings),
@@ -168,32 +164,6 @@ impl PartitionWalk {
             )),
             None => Ok(list.primaries),
         }
-    }
-
-    /// An earlier release would plan from its own replica alone, and would let a stand-in survive the delete of its original. It refuses
-    /// even a step without keys.
-    async fn check_releases(&mut self, primaries: &[NodeId]) -> Result<(), Status> {
-        for primary in primaries {
-            if !self.checked.insert(primary.clone()) {
-                continue;
-            }
-            let node = &self.node;
-            let effort = Effort::Look;
-            match step::unmerge_at(node, primary, &self.bucket, &[], &self.blame, effort).await {
-                Ok(_) => {}
-                Err(StepError::Refused(status)) if status.code() == Code::InvalidArgument => {
-                    let error = format!(
-                        "{primary} runs a release before 0.5.0, with which an unmerge could bring deleted data back; finish the upgrade first"
-                    );
-                    return Err(status::not_now(Reason::ClusterVersion, error));
-                }
-                Err(error) => {
-                    let error = format!("{primary}: {error}");
-                    return Err(status::not_now(Reason::NoPrimary, error));
-                }
-            }
-        }
-        Ok(())
     }
 
     /// The next keys that any of them holds, and whether they are the last.

@@ -12,11 +12,9 @@ use super::distribution::{Plugins, PushError};
 use super::shipped::ShippedPlugin;
 use crate::peers::client::client;
 use bytes::Bytes;
-use rejoin_core::bucket::ValidatorSight;
 use rejoin_core::limits::FUEL_DEFAULT;
-use rejoin_core::limits::resolving::QUERIES_SINCE;
 use rejoin_core::limits::versions::{STAGE_TIMEOUT_MS, UPLOAD_STAGE_MS_MAX};
-use rejoin_core::metadata::row::{LIBRARIES_SINCE, PluginFacts};
+use rejoin_core::metadata::row::PluginFacts;
 use rejoin_core::metadata::versions::SHIPPED_AUTHOR;
 use rejoin_core::names::{Digest, NodeId};
 use rejoin_sandbox::cases;
@@ -93,14 +91,6 @@ pub struct Upload {
     pub end: JoinHandle<Result<(), PushError>>,
 }
 
-/// What a failed case does to a push.
-#[derive(Clone, Copy)]
-enum FailedCase {
-    Refuses,
-    /// Release 0.3.0 accepts a compiled plugin whatever its extra `fixture` holds.
-    Warns,
-}
-
 impl Plugins {
     /// An upload permit, taken before the first byte: each upload may hold as many bytes as the operator allows.
     pub fn place(&self) -> Result<OwnedSemaphorePermit, PushError> {
@@ -120,11 +110,7 @@ impl Plugins {
                         .take_in_script(name, &received.bytes, received.repack, &uploader, &told)
                         .await?
                 }
-                None => {
-                    plugins
-                        .take_in(received.bytes, FailedCase::Warns, &uploader, &told)
-                        .await?
-                }
+                None => plugins.take_in(received.bytes, &uploader, &told).await?,
             };
             plugins.spread(accepted, &told).await;
             Ok(())
@@ -145,9 +131,7 @@ impl Plugins {
             };
             let told = watch::Sender::default();
             let bytes = Bytes::from_static(shipped.bytes);
-            let accepted = plugins
-                .take_in(bytes, FailedCase::Warns, &uploader, &told)
-                .await?;
+            let accepted = plugins.take_in(bytes, &uploader, &told).await?;
             plugins.spread(accepted, &told).await;
             Ok(())
         })
@@ -157,7 +141,6 @@ impl Plugins {
     async fn take_in(
         &self,
         bytes: Bytes,
-        failed_case: FailedCase,
         uploader: &Uploader,
         told: &watch::Sender<UploadProgress>,
     ) -> Result<Accepted, PushError> {
@@ -165,16 +148,15 @@ impl Plugins {
         let was_here = self.library().has(name_of(&bytes).await?).await?;
         let admitted = self.library().admit_from(bytes, uploader.origin).await?;
         told.send_modify(|progress| progress.phase = Phase::Checking);
-        let warning = match uploader.origin {
-            Origin::Upload => self.check_cases(&admitted, failed_case).await,
-            Origin::Stored => Ok(None),
-        };
-        if warning.is_err() && !was_here {
-            self.forget(admitted.digest).await?;
+        if matches!(uploader.origin, Origin::Upload)
+            && let Err(error) = self.check_cases(&admitted).await
+        {
+            if !was_here {
+                self.forget(admitted.digest).await?;
+            }
+            return Err(error.into());
         }
-        let warning = warning?;
         let mut accepted = self.accept(&admitted, uploader, was_here).await?;
-        accepted.remarks.extend(warning);
         if matches!(&admitted.description.layout, Some(Ok(layout)) if layout.has_latest()) {
             accepted.remarks.push(EDITS_REMARK.to_owned());
         } else if admitted.description.is_three_way
@@ -186,14 +168,10 @@ impl Plugins {
         Ok(accepted)
     }
 
-    /// Runs a plugin's own cases. Returns the warning, if there is one.
-    async fn check_cases(
-        &self,
-        admitted: &Admitted,
-        failed_case: FailedCase,
-    ) -> Result<Option<String>, UploadError> {
+    /// Runs a plugin's own cases.
+    async fn check_cases(&self, admitted: &Admitted) -> Result<(), UploadError> {
         if admitted.description.fixtures.is_empty() {
-            return Ok(None);
+            return Ok(());
         }
         let admitted = admitted.clone();
         let results = self
@@ -203,15 +181,7 @@ impl Plugins {
         let results = results.map_err(|error| UploadError::LawsUnchecked {
             message: format!("its cases ended early: {error}"),
         })?;
-        match (results.map(|results| cases::finding(&results)), failed_case) {
-            (Ok(None), _) => Ok(None),
-            (Ok(Some(message)), FailedCase::Refuses) => Err(UploadError::Script { message }),
-            (Err(error), FailedCase::Refuses) => Err(error),
-            (Ok(Some(message)), FailedCase::Warns) => Ok(Some(format!("warning: {message}"))),
-            (Err(error), FailedCase::Warns) => {
-                Ok(Some(format!("warning: its cases were not run: {error}")))
-            }
-        }
+        cases::finding(&results?).map_or(Ok(()), |message| Err(UploadError::Script { message }))
     }
 
     /// Waits for the nodes that can be reached.
@@ -233,13 +203,7 @@ impl Plugins {
     ) -> Result<Accepted, PushError> {
         let digest = admitted.digest;
         let known = self.membership.catalog().plugin(digest).cloned();
-        if let Err(too_early) = self.check_cluster_version(admitted) {
-            if !was_here {
-                self.forget(digest).await?;
-            }
-            return Err(too_early);
-        }
-        // An earlier release may have accepted it without noticing its editor.
+        // A stored row may lack its editor.
         if let Some(facts) = &known
             && facts.is_editor == admitted.is_editor
             && (facts.graded.is_some() || !facts.is_resolver)
@@ -265,7 +229,7 @@ impl Plugins {
             }
             return Err(taken);
         }
-        // A shipped type that comes back from a backup has its recorded grade too, also in an earlier release's version.
+        // A shipped type that comes back from a backup has its recorded grade too, also in an earlier version.
         let shipped = shipped
             .filter(|shipped| &*uploader.author == SHIPPED_AUTHOR || shipped.type_name.is_some());
         let graded = match shipped {
@@ -282,7 +246,7 @@ impl Plugins {
             self.forget(digest).await?;
         }
         let report = graded?;
-        let mut facts = facts(admitted, report.as_ref(), self.usable_sight(admitted));
+        let mut facts = facts(admitted, report.as_ref());
         if let Some(shipped) = shipped {
             facts.graded = shipped.graded();
             facts.fuel = admitted.description.limits.fuel.unwrap_or(shipped.fuel());
@@ -317,41 +281,6 @@ impl Plugins {
     async fn forget(&self, digest: Digest) -> Result<(), PushError> {
         let is_unused = || self.membership.catalog().plugin(digest).is_none();
         Ok(self.library().remove_if(digest, is_unused).await?)
-    }
-
-    /// Every node has to give a plugin the same grade (invariant 15).
-    pub(super) fn check_cluster_version(&self, admitted: &Admitted) -> Result<(), PushError> {
-        if admitted.is_graded_as_library() {
-            let what = "a resolver with `equality`, `editor` or declared limits";
-            self.membership.snapshot().require(what, LIBRARIES_SINCE)?;
-        }
-        // A shipped type has its recorded grade on every node.
-        let has_later_laws = admitted.has_queries || admitted.description.is_delta_whole;
-        if has_later_laws && ShippedPlugin::by_any_version(admitted.digest).is_none() {
-            let what = "a data type with queries or the extra `whole-state`";
-            self.membership.snapshot().require(what, QUERIES_SINCE)?;
-        }
-        let sight = admitted.description.sight;
-        let what = match sight {
-            ValidatorSight::Bytes | ValidatorSight::Views => return Ok(()),
-            ValidatorSight::Writes => "a validator that sees whole writes",
-            ValidatorSight::Outcomes => "a validator of outcomes",
-            ValidatorSight::Stored => "a validator of the level `stored`",
-        };
-        self.membership.snapshot().require(what, sight.since())?;
-        Ok(())
-    }
-
-    /// What a plugin's row may say that it sees. Only `Views` has a fallback, which is the same in a bucket without a type.
-    pub(super) fn usable_sight(&self, admitted: &Admitted) -> ValidatorSight {
-        let sight = admitted.description.sight;
-        if sight == ValidatorSight::Views
-            && self.membership.snapshot().cluster_version() < sight.since()
-        {
-            ValidatorSight::Bytes
-        } else {
-            sight
-        }
     }
 
     /// A name and version name one plugin for good.
@@ -414,7 +343,7 @@ async fn stage_until(channel: Channel, digest: Digest, end: Instant) -> Result<(
     ))
 }
 
-fn facts(admitted: &Admitted, report: Option<&LawReport>, sight: ValidatorSight) -> PluginFacts {
+fn facts(admitted: &Admitted, report: Option<&LawReport>) -> PluginFacts {
     PluginFacts {
         name: admitted.description.name.clone(),
         version: admitted.description.version.clone(),
@@ -429,6 +358,6 @@ fn facts(admitted: &Admitted, report: Option<&LawReport>, sight: ValidatorSight)
             .fuel
             .unwrap_or_else(|| report.map_or(FUEL_DEFAULT, LawReport::fuel_granted)),
         is_editor: admitted.is_editor,
-        sight,
+        sight: admitted.description.sight,
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Invariant: an author has at most `SCRIPT_VERSIONS_KEPT` versions of a script that no bucket needs.
 
-use super::{Accepted, FailedCase, UploadProgress, Uploader};
+use super::{Accepted, UploadProgress, Uploader};
 use crate::plugins::distribution::{Plugins, PushError};
 use bytes::Bytes;
 use rejoin_core::limits::versions::SCRIPT_VERSIONS_KEPT;
@@ -28,9 +28,7 @@ impl Plugins {
             _ => self.pack(script).await?,
         };
         let is_outdated = !is_current(&bytes);
-        let mut accepted = self
-            .take_in(bytes, FailedCase::Refuses, uploader, told)
-            .await?;
+        let mut accepted = self.take_in(bytes, uploader, told).await?;
         if is_outdated {
             accepted.remarks.push("warning: the source is unchanged, so this version keeps its older JavaScript engine; `rejoin plugin upgrade BUCKET` shows what the current one changes, and `--scripts` switches to it".to_owned());
         }

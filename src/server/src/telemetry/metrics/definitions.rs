@@ -318,7 +318,7 @@ metrics! {
             alert "it keeps growing under a steady load";
         DEAD_KEY_AGE = Gauge "oldest_dead_key_age" in Seconds:
             "Time since the oldest of those keys was deleted or expired";
-            alert "above the merge log's retention by some hours: a member is away, restarts often, or runs a release before 0.3.0";
+            alert "above the merge log's retention by some hours: a member is away, or restarts often";
         EXPIRED_KEYS_RELEASED = Counter "expired_keys_released":
             "Expired keys whose values this node replaced with a tombstone, because an absent member prevents their removal";
             alert "(informational)";

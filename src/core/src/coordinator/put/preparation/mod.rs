@@ -441,7 +441,7 @@ impl Preparation {
 
     /// Whether an unmerge may want to know what this write has replaced. The states of a type say that themselves.
     fn notes_context(&self) -> bool {
-        self.properties.data_type.is_none() && !self.properties.lacks_trails
+        self.properties.data_type.is_none()
     }
 
     fn base(&self) -> &Object {
