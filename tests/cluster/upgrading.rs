@@ -2,9 +2,10 @@
 //!
 //! `tests/upgrade` runs the binaries of other releases.
 
-use super::harness::{Harness, error_info, putting, texts};
+use super::harness::{Harness, error_info, putting, texts, until};
+use super::http_client::Http;
 use futures_util::future::join_all;
-use rejoin_core::metadata::facts::PROTOCOL_MIN;
+use rejoin_core::metadata::facts::{PROTOCOL_MAX, PROTOCOL_MIN};
 use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
 
@@ -62,5 +63,47 @@ async fn protocol_max_from_a_saved_configuration_is_refused_with_the_fix() {
     harness.cluster.start_node(0).await.expect_err("too low");
     let line = harness.logs(0, "`protocol_max` is 9").await;
     assert!(line.contains("delete that line"), "{line}");
+    harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn receipts_cover_from_once_the_last_node_is_upgraded_and_older_ones_still_count() {
+    let mut harness = Harness::of(2).await;
+    let restart_with = async |harness: &mut Harness, version: u32| {
+        harness.cluster.stop_node(1).await.expect("it stops");
+        harness.configure(1, |config| {
+            config.insert("protocol_max".into(), version.into());
+        });
+        harness.restart(1).await;
+        let node = harness.node(0).await;
+        until("the cluster has that version", async || {
+            node.members().await.cluster_version == version
+        })
+        .await;
+        harness.all_agree().await;
+    };
+    harness.edit("bucket create lists --edits --n 2").await;
+    let http = Http::at(harness.cluster.url(0));
+    let save = async |key: &str, body: &'static str| {
+        let line = format!("PATCH /v1/buckets/lists/keys/{key}");
+        http.send(&line, &[("idempotency-key", "1")], body).await
+    };
+    let [first, other] = [r#"{"to": {}}"#, r#"{"from": {}, "to": {}}"#];
+
+    restart_with(&mut harness, PROTOCOL_MIN).await;
+    assert_eq!(save("old", first).await.status, 200);
+    restart_with(&mut harness, PROTOCOL_MAX).await;
+    // Only the hash of the previous release takes these two for the same.
+    for body in [first, other] {
+        assert_eq!(
+            save("old", body).await.header("idempotent-replayed"),
+            "true"
+        );
+    }
+    assert_eq!(save("new", first).await.status, 200);
+    save("new", other)
+        .await
+        .is_problem(422, "REQUEST_ID_REUSED");
     harness.end().await;
 }

@@ -28,6 +28,7 @@ pub mod metadata;
 pub mod names;
 pub mod owned_bytes;
 pub mod pem;
+pub mod previous_release;
 pub mod reconcile;
 pub mod repair;
 pub mod replica;

@@ -493,7 +493,7 @@ fn decode_forward(request_id: RequestId, forward: proto::Forward) -> Decoded<Mes
             condition: decode_condition(forward.condition)?,
             request_id: decode_request_id(&forward.request_id)?,
             token: decode_token(&forward.write_token, forward.is_sole_attempt)?,
-            is_beside_previous_release: false, // Each coordinator decides that.
+            ..WriteTerms::default()
         },
         options,
     };

@@ -87,7 +87,7 @@ const SERVER: &[&[&str]] = &[
 /// The core from the ground up. Membership changes catalogs, so it is above them; shards know nothing of it.
 const CORE: &[&[&str]] = &[
     &["limits"],
-    &["escape", "collection", "pem", "health"],
+    &["escape", "collection", "pem", "health", "previous_release"],
     &["owned_bytes"],
     &["names"],
     &["codec"],

@@ -10,6 +10,7 @@ use crate::collection::Separator;
 use crate::limits::resolving::ANCESTORS_MAX;
 use crate::limits::{FUEL_MAX, N_MAX, PARAMS_BYTES_MAX, TTL_MS_MAX, VALUE_BYTES_MAX};
 use crate::names::{BucketName, Digest};
+use crate::previous_release::PreviousRelease;
 use guests::Granted;
 pub use guests::{GuestLimitError, GuestLimits, ValidatorMode};
 use rejoin_edits::Layout;
@@ -116,6 +117,8 @@ pub struct Properties {
     pub has_built_in_resolver: bool,
     /// Likewise derived, from the validator's row.
     pub validator_sight: ValidatorSight,
+    /// Likewise derived, from the cluster version.
+    pub previous_release: PreviousRelease,
 }
 
 impl Default for Properties {
@@ -151,6 +154,7 @@ impl Default for Properties {
             has_caller_ids: false,
             feed: None,
             parses_puts: false,
+            previous_release: PreviousRelease::default(),
             has_built_in_resolver: false,
             validator_sight: ValidatorSight::Bytes,
         }
@@ -487,6 +491,7 @@ impl Properties {
             has_caller_ids: false,
             feed: None,
             parses_puts: false,
+            previous_release: PreviousRelease::default(),
             has_built_in_resolver: false,
             validator_sight: ValidatorSight::Bytes,
         };

@@ -55,6 +55,7 @@ impl ReadPolicy {
             ancestors: _,
             feed: _,
             parses_puts: _,
+            previous_release: _,
             has_built_in_resolver: _,
         } = properties;
         let mut writer = Writer::default();

@@ -15,6 +15,7 @@ use crate::causality::trail::RequestTag;
 use crate::causality::version::{Version, VersionError};
 use crate::limits::{SHARD_WAITING_MAX, TTL_MS_MAX};
 use crate::names::{BucketName, Digest, Key, NodeId};
+use crate::previous_release::PreviousRelease;
 use crate::reconcile::question::Sender;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -97,8 +98,8 @@ pub struct WriteTerms {
     pub sender: Option<Arc<str>>,
     /// With one, a peer stores the write before its coordinator does.
     pub token: Option<TokenUse>,
-    /// The coordinator sets this while the cluster has nodes of the previous release.
-    pub is_beside_previous_release: bool,
+    /// The coordinator copies it from the bucket.
+    pub previous_release: PreviousRelease,
 }
 
 /// What the coordinator does with a request's version.
@@ -161,7 +162,7 @@ impl PutRequest {
 
     /// Tells a repetition from another write with the same request id or token.
     pub fn content_hash(&self) -> u32 {
-        if self.terms.is_beside_previous_release {
+        if self.terms.previous_release.hashes_only_values() {
             self.value_hash() as u32
         } else {
             self.whole_hash()

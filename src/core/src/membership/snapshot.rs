@@ -12,6 +12,7 @@ use crate::metadata::departure::{Departure, DiskId};
 use crate::metadata::facts::{NodeFacts, PROTOCOL_MIN, Speaks};
 use crate::metadata::journal::StoredItem;
 use crate::names::{JoinToken, NodeId};
+use crate::previous_release::PreviousRelease;
 use crate::ring::partition::Partitions;
 use crate::ring::placement::{Leavers, Placement};
 use std::collections::{BTreeMap, BTreeSet};
@@ -104,7 +105,9 @@ impl Snapshot {
     /// The buckets as shards use them.
     pub fn bucket_table(&self) -> BucketTable {
         let mut table = self.catalog.bucket_table();
+        let previous_release = PreviousRelease::new(self.cluster_version());
         for bucket in table.values_mut() {
+            bucket.previous_release = previous_release;
             self.apply_plugin_facts(bucket);
         }
         table

@@ -17,7 +17,7 @@ pub struct Speaks {
 /// The version of the previous release, which is the only one that can share a cluster with this one.
 pub const PROTOCOL_MIN: u32 = 10;
 /// The version of this release.
-pub const PROTOCOL_MAX: u32 = 10;
+pub const PROTOCOL_MAX: u32 = 11;
 
 /// What a row of catalog format 1 stands for. It has no range of its own.
 const SPEAKS_OF_BARE_ROW: Speaks = Speaks { min: 3, max: 3 };

@@ -453,7 +453,8 @@ impl Puts {
         }
     }
 
-    fn begin(&mut self, cx: &mut ShardContext, write: ClientWrite, route: PutRoute) {
+    fn begin(&mut self, cx: &mut ShardContext, mut write: ClientWrite, route: PutRoute) {
+        write.request.terms.previous_release = route.properties.previous_release;
         if let Some(write) = self.join_queue(cx, write) {
             let id = self.open(cx, write, route);
             self.step(cx, id, PutCoordinator::begin);

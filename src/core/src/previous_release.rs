@@ -1,0 +1,25 @@
+//! What nodes do as 0.5.0 does until all of them have been upgraded. The next release deletes this module, with its callers.
+//!
+//! Invariant: no other code asks whether the cluster is mixed.
+
+/// The peer protocol of 0.5.0.
+const PROTOCOL: u32 = 10;
+
+/// Whether the cluster may have a node of the previous release. By default it has none.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct PreviousRelease {
+    is_present: bool,
+}
+
+impl PreviousRelease {
+    pub fn new(cluster_version: u32) -> Self {
+        Self {
+            is_present: cluster_version <= PROTOCOL,
+        }
+    }
+
+    /// Whether new receipts leave a save's `from` out of their hash. Otherwise such a node would take a retry for a reused id.
+    pub fn hashes_only_values(self) -> bool {
+        self.is_present
+    }
+}
