@@ -8,13 +8,18 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from nodes import Cluster, Node
+from nodes import GOLDEN, Cluster, Node
 
 ENGINES = ("redb", "sled")
 # Fields that describe a process, a moment or a text for people, and not what is stored.
 VOLATILE = {"finding", "is_ready", "usage"}
 # Logs, inputs of commands, and the native code that a node compiles again.
 LEFT_OUT = re.compile(r".*/(n\d\.log|n\d/plugins/native|plugin\.wasm|operation|schema\.json|[\w-]+\.js)")
+
+
+def source_of(commit: str, name: str) -> str:
+    """A script of a release's manual. Its file ends in `.txt`, so that no formatter or linter changes it."""
+    return (GOLDEN / commit / "scripts" / f"{name}.js.txt").read_text()
 
 
 def pack(folder: Path, archive: Path) -> None:
@@ -39,15 +44,21 @@ def save_addresses(cluster: Cluster) -> None:
     (cluster.folder / "addresses.json").write_text(json.dumps(addresses(cluster)))
 
 
+def with_todays_settings(config: str) -> str:
+    """Takes the changelog's upgrade steps for the settings that earlier releases' files have."""
+    config = re.sub(r"^converge_quiet = .*\n", "", config, flags=re.MULTILINE)
+    return re.sub(r"^(\w+)_ms = (\d+)$", r'\1 = "\2ms"', config, flags=re.MULTILINE)
+
+
 def readdress(folder: Path, binary: Path) -> Cluster:
-    """The cluster in an unpacked folder. Of its configuration files, only the addresses are changed."""
+    """The cluster in an unpacked folder. Its configuration files get new addresses, and the upgrade steps."""
     cluster = Cluster(folder, len(list(folder.glob("n?.toml"))), binary)
     moved = dict(zip(json.loads((folder / "addresses.json").read_text()), addresses(cluster), strict=True))
     # The catalog has the old addresses, and no node is still at one from which the others could learn the new ones.
     routes = "".join(f'{node.name} = "{node.peer}"\n' for node in cluster.nodes)
     for node in cluster.nodes:
         config = re.sub(r"127[\d.]+:\d+", lambda found: moved[found[0]], node.config.read_text())
-        node.config.write_text(f"{config}\n[routes]\n{routes}")
+        node.config.write_text(f"{with_todays_settings(config)}\n[routes]\n{routes}")
     return cluster
 
 

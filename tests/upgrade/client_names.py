@@ -130,10 +130,7 @@ def rust_names(root: Path) -> Iterator[str]:
             yield from items(f"{path}::{name}", re.sub(r"^    ", "", body, flags=re.MULTILINE), folder / name)
 
     source = root / "src/client/src"
-    paths = [
-        *items("rejoin_client", read(source / "lib.rs"), source),
-        *items("rejoin", read(root / "src/lib.rs"), root),
-    ]
+    paths = list(items("rejoin_client", read(source / "lib.rs"), source))
     yield from paths
     public = {path.rpartition("::")[2] for path in paths}
     text = "".join(file.read_text() for file in sorted(source.rglob("*.rs")))

@@ -1,7 +1,4 @@
-"""Finds the commands, flags, settings and variables that a binary takes. Starts no node.
-
-Deprecated spellings are in no help text, so each function also tries those of `released` that it has not found.
-"""
+"""Finds the commands, flags, settings and variables that a binary takes. Starts no node."""
 
 import re
 import tempfile
@@ -10,20 +7,9 @@ from pathlib import Path
 
 from nodes import execute, require
 
-# Milliseconds that are within the bounds of at least one duration each, and the default of none.
-DURATIONS = ("7777", "77777")
 
-
-def command_names(binary: Path, released: set[str]) -> set[str]:
-    names = set(from_help(binary, [], set()))
-    for name in released - names:
-        kind, *words = name.split()
-        if kind in ("command", "flag", "value"):
-            # `--help` ends the parsing, so nothing is carried out. A flag may complain that its value is missing.
-            done = execute(binary, *words[1:], "--help")
-            if done.returncode == 0 or (kind == "flag" and "a value is required for" in done.stderr):
-                names.add(name)
-    return names
+def command_names(binary: Path) -> set[str]:
+    return set(from_help(binary, [], set()))
 
 
 def from_help(binary: Path, path: list[str], inherited: set[str]) -> Iterator[str]:
@@ -49,7 +35,7 @@ def from_help(binary: Path, path: list[str], inherited: set[str]) -> Iterator[st
             yield from from_help(binary, [*path, below], inherited or flags)
 
 
-def setting_names(binary: Path, released: set[str]) -> set[str]:
+def setting_names(binary: Path) -> set[str]:
     with tempfile.TemporaryDirectory(prefix="rejoin-names-") as folder:
         file = Path(folder) / "node.toml"
 
@@ -63,9 +49,6 @@ def setting_names(binary: Path, released: set[str]) -> set[str]:
             require(listed, f"an unknown setting under {header!r} is no longer refused with a list of the known ones")
             return re.findall(r"`(\w+)`", listed.partition(" for key")[0])
 
-        def has_effect(outcome: tuple[int, str]) -> bool:
-            return outcome[0] == 0 and outcome != plain
-
         plain = check()
         require(plain[0] == 0, plain[1])
         tables = ("access", "otlp", "tls")
@@ -77,10 +60,4 @@ def setting_names(binary: Path, released: set[str]) -> set[str]:
             # Whether it is accepted or refused, a variable that is read changes the outcome.
             if check(variables={variable: "?"}) != plain:
                 names.add(f"variable {variable}")
-        for name in released - names:
-            kind, _, word = name.partition(" ")
-            if kind == "setting" and any(has_effect(check(f"{word} = {ms}")) for ms in DURATIONS):
-                names.add(name)
-            if kind == "variable" and any(has_effect(check(variables={word: ms})) for ms in DURATIONS):
-                names.add(name)
         return names

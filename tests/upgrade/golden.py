@@ -4,7 +4,8 @@ usage: golden.py BINARY [ARCHIVE...]     checks the binary against these archive
        golden.py --write COMMIT BINARY   makes the archives of a release with its binary; never replaces one
 
 An archive holds the files of a stopped cluster, and the release's own answers about them. A later release must give
-the same answers; it may add fields. This file has the archives of plain buckets, and typed_archive.py the others.
+the same answers; it may add fields. This file has the archives of plain buckets. typed_archive.py and
+changing_members.py have the others.
 
 Invariant: each node is first read alone, so that repair hides nothing.
 """
@@ -18,18 +19,20 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
+import changing_members
+import full_stop
 import typed_archive
 from archives import ENGINES, differences, hints, pack, readdress, save_addresses, stable, unpack
-from nodes import ROOT, CheckError, Cluster, Node, duration_flag, execute, require, takes_durations, until
+from edit_data import EDITS
+from nodes import GOLDEN, ROOT, CheckError, Cluster, Node, execute, require, until
 from rule_data import RULES
 from script_data import SCRIPTS
 from storage_data import STORAGE
 from typed_data import SCENARIOS
+from validator_data import VALIDATORS
 
-GOLDEN = ROOT / "tests/golden"
 # The fourth node has left.
 MEMBERS = 3
-DAY_MS = 86_400_000
 # Longer than what either engine stores in one piece.
 LARGE = "0123456789abcdef" * 12_800
 CART = '{"items":{"milk":1}}'
@@ -48,8 +51,7 @@ KEYS = {
 def fill(cluster: Cluster, commit: str) -> dict[str, str]:
     """Stores one of each kind of record. Returns the contexts that a client holds."""
     first, second, third, fourth = cluster.nodes
-    is_first_release = not takes_durations(first.command)
-    wall = "wall_ms=2000" if is_first_release else "wall=2s"
+    wall = "wall=2s"
 
     def edit(line: str) -> None:
         first.lines(line)
@@ -69,23 +71,21 @@ def fill(cluster: Cluster, commit: str) -> dict[str, str]:
     edit("cluster policy --paused true --auto-join false")
     for name in ("max", "last-writer", "cart-validator"):
         push(name)
-    if not is_first_release:
-        push("pn-counter")
-        edit("plugin remove pn-counter")
+    push("pn-counter")
+    edit("plugin remove pn-counter")
 
     resolver = f"--resolver max --resolver-limit {wall}"
-    retain = duration_flag(first.command, "retain", 30 * DAY_MS)
     for line in (
         "notes",
         "latest --last-write-wins",
-        f"merged {resolver} --merge-on-put true --retain-merges 8 {retain}",
+        f"merged {resolver} --merge-on-put true --retain-merges 8 --retain 30d",
         f"viewed --resolver last-writer --resolver-limit {wall} --merge-on-put false",
         f"paused {resolver} --merge-on-put false",
         f"carts --validator cart-validator --validator-limit {wall}",
         "reused",
         "removed",
         "tuned --r 1 --w 3 --pr 1 --pw 2 --ack buffered --dw 1 --value-bytes-max 5000 --value-bytes-warn 4000"
-        + ("" if is_first_release else " --ancestors 2"),
+        " --ancestors 2",
     ):
         edit(f"bucket create {line}")
     edit("plugin activate viewed max --merge-on-put false")
@@ -98,15 +98,14 @@ def fill(cluster: Cluster, commit: str) -> dict[str, str]:
     edit("bucket create reused")
     put("reused after new")
 
-    if not is_first_release:
-        (cluster.folder / "backup").mkdir()
-        first.lines("backup create --out backup --incremental")
+    (cluster.folder / "backup").mkdir()
+    first.lines("backup create --out backup --incremental")
     put("notes plain milk --content-type text/plain --meta colour=red")
     put("notes siblings left")
     put("notes siblings right", second)
     first.lines(f"delete notes deleted --w 3 --context {put('notes deleted soon')}")
     put("notes large -", stdin=LARGE)
-    put(f"notes expired soon {duration_flag(first.command, 'ttl', 1)}")
+    put("notes expired soon --ttl 1ms")
     put("notes schlüssel wert")
     put("notes held seen")
     contexts = {"get": first.ask("get notes held --r 3")["context"], "put": put("notes held written", second)}
@@ -118,8 +117,8 @@ def fill(cluster: Cluster, commit: str) -> dict[str, str]:
     put("latest word last")
     put(f"carts anna {CART}")
     draft = put("tuned lasting draft")
-    put(f"tuned lasting final --context {draft} {duration_flag(first.command, 'ttl', 3650 * DAY_MS)}")
-    first.lines("backup create --out backup" + ("" if is_first_release else " --incremental"))
+    put(f"tuned lasting final --context {draft} --ttl 3650d")
+    first.lines("backup create --out backup --incremental")
 
     third.kill()
     until("two nodes take a write", lambda: first.lines("put notes hinted missed --replace"))
@@ -139,12 +138,6 @@ def read_alone(node: Node) -> dict[str, Any]:
     answers = {line: stable(node.lines(line)) for line in lines}
     members = [each["node"] for each in roles(node) if each["role"] == "member"]
     return answers | {"members": members, "policy": node.ask("cluster members")["policy"], "hints": hints(node)}
-
-
-def values(node: Node, bucket: str, key: str) -> list[str]:
-    done = node.run(f"get {bucket} {key} --r 3")
-    require(done.stdout, f"get {bucket} {key}: {done.stderr}")
-    return sorted(value["value"] for value in json.loads(done.stdout)["values"])
 
 
 def require_values(node: Node, *, is_restored: bool) -> None:
@@ -168,7 +161,7 @@ def require_values(node: Node, *, is_restored: bool) -> None:
     if not is_restored:
         expected["paused", "score"] = ["20", "3", "7"]
     for (bucket, key), wanted in expected.items():
-        found = values(node, bucket, key)
+        found = node.texts(bucket, key, "--r 3")
         require(found == wanted, f"{bucket}/{key} is {str(found)[:200]}, not {str(wanted)[:200]}")
 
 
@@ -195,7 +188,7 @@ def check(archive: Path, binary: Path) -> None:
             changed = list(differences(expected, read_each_alone(cluster, binary), archive.name))
             require(not changed, "\n".join(changed))
 
-            cluster.start(binary, MEMBERS)
+            full_stop.start(cluster, binary, MEMBERS)
             first, _, third, _ = cluster.nodes
             until("the hint is delivered", lambda: third.ask("cluster record notes hinted")["siblings"])
             require_values(third, is_restored=False)
@@ -205,13 +198,14 @@ def check(archive: Path, binary: Path) -> None:
                 ("put", ["after-get", "after-put", "unseen"]),
             ):
                 third.lines(f"put notes held after-{kind} --w 3 --context {contexts[kind]}")
-                require(values(first, "notes", "held") == wanted, f"the context of a {kind} replaces what it saw")
+                found = first.texts("notes", "held", "--r 3")
+                require(found == wanted, f"the context of a {kind} replaces what it saw")
             require(first.ask("put merged score 15 --w 3")["merged"]["value"] == "20", "a put is merged")
             require("not-json" in first.run("put carts anna nonsense").stderr, "the validator refuses")
             first.lines("token check access.toml")
 
         with Cluster(folder / "restored", MEMBERS, binary) as cluster:
-            cluster.configure(binary, archive.name.partition(".")[0])
+            cluster.configure(archive.name.partition(".")[0])
             cluster.start(binary)
             cluster.nodes[0].lines("backup verify ../backup")
             cluster.nodes[0].lines("backup restore ../backup")
@@ -223,7 +217,7 @@ def write(archive: Path, binary: Path) -> None:
     with tempfile.TemporaryDirectory(prefix="rejoin-golden-") as name:
         folder, copy, packed = Path(name) / "written", Path(name) / "copy", Path(name) / archive.name
         with Cluster(folder, MEMBERS + 1, binary) as cluster:
-            cluster.configure(binary, archive.name.partition(".")[0])
+            cluster.configure(archive.name.partition(".")[0])
             cluster.start(binary)
             contexts = fill(cluster, archive.parent.name)
         token = json.loads(execute(binary, "--json", "token", "new", "operator").stdout)
@@ -251,15 +245,18 @@ def main() -> None:
     arguments = parser.parse_args()
     binary = arguments.binary.resolve()
 
-    typed = {f"{scenario.name}.tar.xz": scenario for scenario in (*SCENARIOS, STORAGE, SCRIPTS, RULES)}
+    scenarios = (*SCENARIOS, STORAGE, SCRIPTS, RULES, EDITS, VALIDATORS)
+    typed = {f"{scenario.name}.tar.xz": scenario for scenario in scenarios}
     if arguments.write:
         folder = GOLDEN / arguments.write
         folder.mkdir(exist_ok=True)
-        for name in (*(f"{engine}.tar.xz" for engine in ENGINES), *typed):
+        for name in (*(f"{engine}.tar.xz" for engine in ENGINES), changing_members.ARCHIVE, *typed):
             if (folder / name).exists():
                 continue
             if name in typed:
                 typed_archive.write(folder / name, typed[name], binary)
+            elif name == changing_members.ARCHIVE:
+                changing_members.write(folder / name, binary)
             else:
                 write(folder / name, binary)
             print(f"wrote {folder / name}", flush=True)
@@ -269,6 +266,8 @@ def main() -> None:
     for archive in archives:
         if archive.name in typed:
             typed_archive.check(archive, typed[archive.name], binary)
+        elif archive.name == changing_members.ARCHIVE:
+            changing_members.check(archive, binary)
         else:
             check(archive, binary)
         print(f"{archive.parent.name}/{archive.name} opens whole", flush=True)

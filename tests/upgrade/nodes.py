@@ -1,11 +1,10 @@
-"""Runs the binary of any release: as a command, and as the nodes of a cluster on loopback.
+"""Runs the binary of a release: as a command, and as the nodes of a cluster on loopback.
 
 Invariant: no node outlives its `Cluster`, or this process.
 """
 
 import contextlib
 import dataclasses
-import functools
 import json
 import os
 import random
@@ -15,10 +14,14 @@ import time
 import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator, Mapping
+from email.message import Message
 from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).resolve().parents[2]
+GOLDEN = ROOT / "tests/golden"
+# Compiling takes most of the time, so nodes share their native code.
+NATIVE_CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "rejoin/native"
 # Generous, for busy machines: it only keeps a failure from hanging.
 WAIT_SECONDS_MAX = 120
 # A restore, or the first start on old folders, compiles every plugin, and the libraries are large.
@@ -26,17 +29,26 @@ COMPILE_SECONDS_MAX = 600
 # Each poll starts processes, so a long wait polls less often.
 POLL_SECONDS_MIN = 0.05
 POLL_SECONDS_MAX = 1.0
-# The exit status of a write that may or may not have been stored.
-UNKNOWN_OUTCOME = 5
+HAS_SIBLINGS = 300
 
 
 class CheckError(Exception):
     """A command failed, or a claim does not hold."""
 
 
+@dataclasses.dataclass
+class Reply:
+    headers: Message
+    body: bytes
+
+
 def require(holds: object, claim: str) -> None:
     if not holds:
         raise CheckError(claim)
+
+
+def require_equal(what: str, found: object, wanted: object) -> None:
+    require(found == wanted, f"{what} is {found!r}, not {wanted!r}")
 
 
 def until(claim: str, holds: Callable[[], object], seconds: int = WAIT_SECONDS_MAX) -> None:
@@ -75,22 +87,9 @@ def execute(
     )
 
 
-@functools.cache
-def takes_durations(binary: Path) -> bool:
-    """The first release has numbers of milliseconds where the later ones have durations."""
-    return "--ttl-ms" not in execute(binary, "put", "--help").stdout
-
-
-@functools.cache
-def shared_native_code(binary: Path) -> Mapping[str, str]:
-    """Compiling takes most of the time, so nodes share their native code if their release can."""
-    version = tuple(map(int, execute(binary, "--version").stdout.split()[1].split(".")[:2]))
-    caches = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache"))
-    return {"REJOIN_NATIVE_CACHE": str(caches / "rejoin/native")} if version >= (0, 4) else {}
-
-
-def duration_flag(binary: Path, name: str, milliseconds: int) -> str:
-    return f"--{name}={milliseconds}ms" if takes_durations(binary) else f"--{name}-ms={milliseconds}"
+def latest_release() -> str:
+    """Its commit, which names its folder in tests/golden."""
+    return (GOLDEN / "releases.txt").read_text().splitlines()[-1].split()[0]
 
 
 def free_addresses(count: int) -> list[str]:
@@ -99,6 +98,20 @@ def free_addresses(count: int) -> list[str]:
     with contextlib.ExitStack() as stack:
         sockets = [stack.enter_context(socket.create_server((host, 0))) for _ in range(count)]
         return [f"{host}:{each.getsockname()[1]}" for each in sockets]
+
+
+def fetch(url: str, method: str = "GET", body: bytes | None = None, headers: Mapping[str, str] | None = None) -> Reply:
+    request = urllib.request.Request(url, body, dict(headers or {}), method=method)
+    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    try:
+        with direct.open(request, timeout=WAIT_SECONDS_MAX) as response:
+            return Reply(response.headers, response.read())
+    except urllib.error.HTTPError as error:
+        if error.code == HAS_SIBLINGS:
+            return Reply(error.headers, error.read())
+        raise CheckError(f"{method} {url} has status {error.code}: {error.read()[:500]!r}") from error
+    except OSError as error:
+        raise CheckError(f"{method} {url} fails: {error}") from error
 
 
 @dataclasses.dataclass
@@ -110,7 +123,6 @@ class Node:
     metrics: str
     # The release whose command line talks to the node.
     command: Path
-    binary: Path | None = None
     process: subprocess.Popen[bytes] | None = None
     # For the node, and for the commands that talk to it.
     variables: Mapping[str, str] = dataclasses.field(default_factory=dict)
@@ -124,12 +136,11 @@ class Node:
         return self.folder / f"{self.name}.log"
 
     def start(self, binary: Path, variables: Mapping[str, str] | None = None) -> None:
-        self.binary = binary
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(
                 [binary, "serve", "--with-parent", "--config", self.config],
                 cwd=self.folder,
-                env=environment({**shared_native_code(binary), **self.variables, **(variables or {})}),
+                env=environment({"REJOIN_NATIVE_CACHE": str(NATIVE_CACHE), **self.variables, **(variables or {})}),
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -157,7 +168,7 @@ class Node:
 
     def run(self, line: str, *more: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
         """Runs a command line, split at spaces, against this node."""
-        options = ["--json", "--server", f"http://{self.client}", duration_flag(self.command, "timeout", 30_000)]
+        options = ["--json", "--server", f"http://{self.client}", "--timeout=30s"]
         words = [*options, *line.split(), *more]
         return execute(self.command, *words, cwd=self.folder, variables=self.variables, stdin=stdin)
 
@@ -170,18 +181,29 @@ class Node:
         """The last line that a command prints."""
         return self.lines(line, *more, stdin=stdin)[-1]
 
+    def texts(self, bucket: str, key: str, options: str = "") -> list[str]:
+        """The values that a get shows, sorted."""
+        done = self.run(f"get {bucket} {key} {options}")
+        require(done.stdout, f"`get {bucket} {key}` at {self.name} exits {done.returncode}: {done.stderr.strip()}")
+        return sorted(each["value"] for each in json.loads(done.stdout)["values"])
+
+    def require_refused(self, line: str, argument: str, *reasons: str) -> None:
+        done = self.run(line, argument)
+        holds = done.returncode != 0 and all(reason in done.stderr for reason in reasons)
+        require(holds, f"`{line} {argument[:100]}` should fail with {reasons}, and gives: {done.stdout}{done.stderr}")
+
+    def push(self, name: str, source: str) -> Any:
+        (self.folder / f"{name}.js").write_text(source)
+        return self.ask(f"plugin push {name}.js")
+
+    def request(self, method: str, path: str, body: bytes | None = None, **headers: str) -> Reply:
+        """Sends a request for a path below `/v1/buckets/`. An underscore in a header's name stands for a hyphen."""
+        named = {name.replace("_", "-"): value for name, value in headers.items() if value}
+        return fetch(f"http://{self.client}/v1/buckets/{path}", method, body, {"Rejoin-Timeout": "30s", **named})
+
     def http(self, path: str, *, put: bytes | None = None, request_id: str = "") -> bytes:
-        """Gets or puts a path below `/v1/buckets/`, for what the command line lacks, such as page tokens."""
-        url = f"http://{self.client}/v1/buckets/{path}"
-        request = urllib.request.Request(url, put, {"Rejoin-Timeout": "30s"}, method="GET" if put is None else "PUT")
-        if request_id:
-            request.add_header("Idempotency-Key", request_id)
-        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        try:
-            with direct.open(request, timeout=WAIT_SECONDS_MAX) as response:
-                return bytes(response.read())
-        except urllib.error.HTTPError as error:
-            raise CheckError(f"{path} at {self.name} has status {error.code}: {error.read()[:500]!r}") from error
+        """Gets or puts a path, for what the command line lacks, such as page tokens."""
+        return self.request("GET" if put is None else "PUT", path, put, idempotency_key=request_id).body
 
 
 class Cluster:
@@ -207,12 +229,11 @@ class Cluster:
             if error and node.log.exists():
                 print(f"--- {node.name} logged:", *node.log.read_text(errors="replace").splitlines()[-20:], sep="\n")
 
-    def configure(self, binary: Path, engine: str, *, partitions: int = 8, zones: int = 0) -> None:
-        """Writes the configuration files in the syntax of this binary's release. Nodes take the zones in turns."""
+    def configure(self, engine: str, *, partitions: int = 8, zones: int = 0) -> None:
+        """Writes the configuration files. Nodes take the zones in turns."""
         # Without reaping, what the merge log and the tombstones hold stays, however old it is.
         times = {"probe": 250, "hint_retry": 500, "foreground_p99": 3000, "reap_interval": 0}
-        form = '{} = "{}ms"\n' if takes_durations(binary) else "{}_ms = {}\n"
-        settings = "".join(form.format(name, ms) for name, ms in times.items())
+        settings = "".join(f'{name} = "{ms}ms"\n' for name, ms in times.items())
         members = ""
         for index, node in enumerate(self.nodes):
             members += f'\n[[members]]\nnode = "{node.name}"\npeer = "{node.peer}"\n'
@@ -229,8 +250,10 @@ class Cluster:
         return (node for node in self.nodes if node.process)
 
     def start(self, binary: Path, count: int | None = None) -> None:
+        """Starts those of the first `count` nodes that do not run yet."""
         for node in self.nodes[:count]:
-            node.start(binary)
+            if not node.process:
+                node.start(binary)
         for node in self.running():
             node.wait_until_up()
         self.settle()
@@ -242,14 +265,10 @@ class Cluster:
             statuses = [node.ask("cluster status") for node in self.running()]
             names = {status["node"] for status in statuses}
             for status in statuses:
-                peers = [peer for peer in status["peers"] if peer["is_connected"] and not peer.get("is_suspected")]
+                peers = [peer for peer in status["peers"] if peer["is_connected"] and not peer["is_suspected"]]
                 if names - {peer["node"] for peer in peers} != {status["node"]}:
                     return False
-            if len({status["metadata_hash"] for status in statuses}) != 1:
-                return False
-            # Releases compute the ring's hash differently, so each binary may have one of its own.
-            rings = {(node.binary, status["ring_hash"]) for node, status in zip(self.running(), statuses, strict=True)}
-            if len(rings) != len({binary for binary, _ in rings}):
+            if len({(status["metadata_hash"], status["ring_hash"]) for status in statuses}) != 1:
                 return False
             return all(plugin["is_ready"] for node in self.running() for plugin in node.lines("plugin list"))
 

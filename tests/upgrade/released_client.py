@@ -1,9 +1,8 @@
-"""Uses buckets with collections and replicas per zone through the Python client of a release.
+"""Uses buckets with collections and replicas per zone through the Python client of the latest release.
 
 usage: PYTHONPATH=SOURCES_OF_THAT_CLIENT released_client.py NEW_BINARY
 
-The client of 0.1.0 places a key by all its bytes and without zones, so it often asks a node that keeps no replica.
-Later ones also use data types and scans.
+It also uses data types, scans and documents. rolling.py has its write tokens.
 """
 
 import os
@@ -12,8 +11,7 @@ import tempfile
 from pathlib import Path
 
 import rejoin
-from nodes import CheckError, Cluster, require, until
-from rolling import texts
+from nodes import CheckError, Cluster, require
 
 KEYS = [f"{user}/{item:02}" for user in ("anna", "ben", "carla", "dev") for item in range(10)]
 
@@ -50,29 +48,42 @@ def use_types(client: rejoin.Client, cluster: Cluster) -> None:
     print("the released Python client applied operations, and scanned their views")
 
 
+def use_documents(client: rejoin.Client, cluster: Cluster) -> None:
+    client.create_bucket("lists", edits=True, write_tokens=True)
+    cluster.settle()
+    lists = client.bucket("lists")
+    lists.put("family", '{"milk": 1}', w=3)
+    anna, ben = lists.open("family"), lists.open("family")
+    del anna.value["milk"]
+    anna.save()
+    ben.value["jam"] = 1
+    ben.save()
+    require(ben.value == {"jam": 1}, f"two concurrent saves give {ben.value}")
+
+
 def main(new: Path) -> None:
     require(
         Path(rejoin.__file__).is_relative_to(Path(os.environ["PYTHONPATH"]).absolute()),
         f"{rejoin.__file__} is not the released client",
     )
     with tempfile.TemporaryDirectory(prefix="rejoin-client-") as folder, Cluster(Path(folder), 6, new) as cluster:
-        cluster.configure(new, "sled", zones=2)
+        cluster.configure("sled", zones=2)
         cluster.start(new)
         first = cluster.nodes[0]
         first.lines("bucket create feed --collection-separator / --pr 2 --pw 2")
-        until("all nodes know of zones", lambda: first.lines("bucket create zoned --replicas-per-zone 2"))
+        first.lines("bucket create zoned --replicas-per-zone 2")
         cluster.settle()
         with rejoin.connect(f"http://{first.client}", timeout=60) as client:
             use(client.bucket("feed"))
             use(client.bucket("zoned"))
-            if hasattr(client, "counter"):
-                use_types(client, cluster)
+            use_types(client, cluster)
+            use_documents(client, cluster)
         # Reads one range from the collection's replicas, so it finds only what was stored in the right place.
         scanned = [item["key"] for item in first.lines("scan feed --prefix anna/") if "key" in item]
         require(scanned == KEYS[1:10], f"the collection has {scanned}")
         for node in cluster.nodes[:2]:
             for key in KEYS[1:]:
-                read = texts(node.run(f"get zoned {key} --quorum local --r 2").stdout)
+                read = node.texts("zoned", key, "--quorum local --r 2")
                 require(read == [f"{key}!"], f"in the zone of {node.name}, {key} reads {read}")
     print(f"the released Python client wrote and read {len(KEYS)} keys of collections, and as many in zones")
 

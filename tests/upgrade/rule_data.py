@@ -8,12 +8,14 @@ Invariant: nothing is pushed after the upgrade, and every script has work to do,
 import dataclasses
 import json
 
-from manual_rules import COMMIT
-from manual_scripts import require_refused, source_of, texts
-from nodes import Cluster, Node, require, until
-from script_data import QUORUMS, push, put_while_paused, require_unmerged
+from archives import source_of
+from nodes import Cluster, Node, require, require_equal, until
+from script_data import QUORUMS, put_while_paused, require_unmerged
 from storage_data import Consumer
-from typed_data import LASTING, Data, Held, Scenario, require_equal
+from typed_data import LASTING, Data, Held, Scenario
+
+# The release whose manual has the scripts.
+MANUAL = "5071c5f"
 
 
 @dataclasses.dataclass
@@ -29,7 +31,7 @@ class Rule(Data):
         return [f"{self.name} {key}" for key in ("unmerged", "split")]
 
     def create(self, node: Node) -> None:
-        push(node, self.name, source_of(self.name, COMMIT))
+        node.push(self.name, source_of(MANUAL, self.name))
         node.lines(f"bucket create {self.name} {QUORUMS} --resolver {self.name} --resolver-limit wall=2s")
 
     def write(self, cluster: Cluster, held: Held) -> None:
@@ -48,7 +50,7 @@ class Rule(Data):
         self.require_merged(node, "unmerged")
 
     def require_merged(self, node: Node, key: str) -> None:
-        require_equal(f"{self.name}/{key}", [json.loads(text) for text in texts(node, self.name, key)], [self.merged])
+        require_equal(f"{self.name}/{key}", [json.loads(text) for text in node.texts(self.name, key)], [self.merged])
 
 
 class OutcomeValidator(Data):
@@ -60,7 +62,7 @@ class OutcomeValidator(Data):
         return ["orders 17"]
 
     def create(self, node: Node) -> None:
-        push(node, "orders", source_of("orders", COMMIT))
+        node.push("orders", source_of(MANUAL, "orders"))
         node.lines(f"bucket create orders {QUORUMS} --validator orders --validator-limit wall=2s")
 
     def write_more(self, node: Node, held: Held) -> None:
@@ -68,9 +70,9 @@ class OutcomeValidator(Data):
 
     def check(self, node: Node, held: Held) -> None:
         line = "put orders 17 --replace"
-        require_refused(node, line, '{"status":"paid"}', "a shipped order cannot go back to paid (orders.js:8)")
-        require_refused(node, f"{line} --ttl 1m", self.SHIPPED, "orders are never deleted")
-        require_refused(node, "put orders 17", self.SHIPPED, "WRITE_CONFLICT")
+        node.require_refused(line, '{"status":"paid"}', "a shipped order cannot go back to paid (orders.js:8)")
+        node.require_refused(f"{line} --ttl 1m", self.SHIPPED, "orders are never deleted")
+        node.require_refused("put orders 17", self.SHIPPED, "WRITE_CONFLICT")
         node.lines(line, self.SHIPPED)
 
 

@@ -6,22 +6,19 @@ Invariant: nothing is pushed after the upgrade, and every script has siblings to
 import dataclasses
 import json
 
+from archives import source_of
 from histories import TOP_TEN
-from manual_scripts import require_refused, source_of, texts
-from nodes import Cluster, Node
-from typed_data import Data, Held, Scenario, TypedBucket, require_equal
+from nodes import Cluster, Node, require_equal
+from typed_data import Data, Held, Scenario, TypedBucket
 
+# The release whose manual has the scripts.
+MANUAL = "d10366e"
 NEEDS_A_TAG = """export function validate(next) {
   if (!next.tags?.length) throw Object.assign(new Error("add a tag"), { code: "untagged" });
 }
 """
 QUORUMS = "--n 2 --r 2 --w 2"
 TAGGED = ('{"tags": ["rust"]}', '{"tags": ["dynamo"]}')
-
-
-def push(node: Node, name: str, source: str) -> None:
-    (node.folder / f"{name}.js").write_text(source)
-    node.lines(f"plugin push {name}.js")
 
 
 def put_while_paused(cluster: Cluster, bucket: str, values: list[bytes]) -> None:
@@ -51,7 +48,7 @@ class Resolver(Data):
         return [f"{self.name} {key}" for key in ("merged", "unmerged", "split")]
 
     def create(self, node: Node) -> None:
-        push(node, self.name, source_of("tags") + (NEEDS_A_TAG if self.validates else ""))
+        node.push(self.name, source_of(MANUAL, "tags") + (NEEDS_A_TAG if self.validates else ""))
         validator = f" --validator {self.name} --validator-limit wall=2s"
         limits = "--resolver-limit wall=2s" + (validator if self.validates else "")
         node.lines(f"bucket create {self.name} {QUORUMS} --resolver {self.name} {limits}")
@@ -68,15 +65,15 @@ class Resolver(Data):
         require_unmerged(node, self.name)
 
     def check_reopened(self, node: Node, held: Held) -> None:
-        require_equal(f"{self.name}/split", texts(node, self.name, "split"), ['{"tags":["left","right"]}'])
+        require_equal(f"{self.name}/split", node.texts(self.name, "split"), ['{"tags":["left","right"]}'])
 
     def check(self, node: Node, held: Held) -> None:
         for key in ("merged", "unmerged"):
-            require_equal(f"{self.name}/{key}", texts(node, self.name, key), ['{"tags":["dynamo","rust"]}'])
+            require_equal(f"{self.name}/{key}", node.texts(self.name, key), ['{"tags":["dynamo","rust"]}'])
             merged = node.ask(f'put {self.name} {key} {{"tags":["wasm"]}}')["merged"]["value"]
             require_equal(f"the merge on put of {self.name}/{key}", merged, '{"tags":["dynamo","rust","wasm"]}')
         if self.validates:
-            require_refused(node, f"put {self.name} new", '{"tags":[]}', "untagged", f"add a tag ({self.name}.js:6)")
+            node.require_refused(f"put {self.name} new", '{"tags":[]}', "untagged", f"add a tag ({self.name}.js:6)")
 
 
 class PlainValidator(Data):
@@ -84,7 +81,7 @@ class PlainValidator(Data):
         return ["limited unmerged"]
 
     def create(self, node: Node) -> None:
-        push(node, "limit", source_of("validate-template"))
+        node.push("limit", source_of(MANUAL, "validate-template"))
         node.lines(f"bucket create limited {QUORUMS} --validator limit --validator-limit wall=2s")
 
     def write_more(self, node: Node, held: Held) -> None:
@@ -95,9 +92,9 @@ class PlainValidator(Data):
         require_unmerged(node, "limited")
 
     def check(self, node: Node, held: Held) -> None:
-        require_refused(node, "put limited unmerged", json.dumps("x" * 10_000), "the value is too large")
+        node.require_refused("put limited unmerged", json.dumps("x" * 10_000), "the value is too large")
         node.lines("put limited unmerged 3")
-        require_equal("limited/unmerged", texts(node, "limited", "unmerged"), ["1", "2", "3"])
+        require_equal("limited/unmerged", node.texts("limited", "unmerged"), ["1", "2", "3"])
         # It is not shown deletes.
         node.lines("delete limited unmerged")
 
@@ -109,7 +106,7 @@ class WriteValidator(Data):
         return ["orders unmerged"]
 
     def create(self, node: Node) -> None:
-        push(node, "orders", source_of("orders"))
+        node.push("orders", source_of(MANUAL, "orders"))
         node.lines(f"bucket create orders {QUORUMS} --validator orders --validator-limit wall=2s")
 
     def write_more(self, node: Node, held: Held) -> None:
@@ -121,10 +118,10 @@ class WriteValidator(Data):
 
     def check(self, node: Node, held: Held) -> None:
         line = "put orders unmerged --replace"
-        require_refused(node, line, '{"status":"paid"}', "a shipped order cannot go back to paid (orders.js:7)")
-        require_refused(node, "delete orders", "unmerged", "orders are never deleted")
+        node.require_refused(line, '{"status":"paid"}', "a shipped order cannot go back to paid (orders.js:7)")
+        node.require_refused("delete orders", "unmerged", "orders are never deleted")
         node.lines(line, '{"status":"shipped"}')
-        require_equal("orders/unmerged", texts(node, "orders", "unmerged"), ['{"status":"shipped"}'])
+        require_equal("orders/unmerged", node.texts("orders", "unmerged"), ['{"status":"shipped"}'])
 
 
 class DataType(TypedBucket):
@@ -132,7 +129,7 @@ class DataType(TypedBucket):
         return [*super().records(), f"{self.name} unmerged"]
 
     def create(self, node: Node) -> None:
-        push(node, self.history.type, source_of(self.history.type))
+        node.push(self.history.type, source_of(MANUAL, self.history.type))
         super().create(node)
 
     def write(self, cluster: Cluster, held: Held) -> None:

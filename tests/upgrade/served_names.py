@@ -99,7 +99,7 @@ FAILURES = ("token check missing.toml", "get", "get notes missing", "get nowhere
 def served_names(binary: Path) -> set[str]:
     with tempfile.TemporaryDirectory(prefix="rejoin-names-") as folder, Cluster(Path(folder), 2, binary) as cluster:
         shutil.copy(ROOT / "plugins/bin/max.wasm", folder)
-        cluster.configure(binary, "redb")
+        cluster.configure("redb")
         cluster.start(binary)
         node = cluster.nodes[0]
         return {*answers(cluster), *metrics(node), *routes(node), *failures(cluster)}
@@ -167,7 +167,7 @@ def metrics(node: Node) -> Iterator[str]:
 
 def routes(node: Node) -> Iterator[str]:
     for address, paths in (
-        (node.metrics, ("/healthz", "/livez", "/metrics", "/readyz", "/startupz")),
+        (node.metrics, ("/livez", "/metrics", "/readyz", "/startupz")),
         (node.client, ("/console/", "/v1/openapi.json")),
     ):
         yield from (f"route GET {path}" for path in paths if fetch(address, path) is not None)

@@ -1,6 +1,6 @@
 """Writes and checks the archives with typed buckets and zones, which releases have from 0.2.0 on.
 
-Each is a `Scenario` of typed_data.py, storage_data.py, script_data.py or rule_data.py.
+Each is a `Scenario` of one of the files *_data.py.
 
 An archive has a folder for each engine, so that it holds each plugin once. Its two zones were last written while
 the other was down: they have concurrent states, and hints for each other.
@@ -15,6 +15,7 @@ import time
 from pathlib import Path
 from typing import Any
 
+import full_stop
 import shifted_clock
 from archives import ENGINES, differences, hints, pack, readdress, save_addresses, stable, unpack
 from nodes import Cluster, require, until
@@ -83,9 +84,9 @@ def replicas_agree(cluster: Cluster, key: str) -> bool:
 
 
 def start_empty(cluster: Cluster, binary: Path, engine: str) -> None:
-    cluster.configure(binary, engine, zones=ZONES)
+    cluster.configure(engine, zones=ZONES)
     for node in cluster.nodes:
-        node.config.write_text(f'anti_entropy_interval = "0"\nconverge_quiet = "0"\n{node.config.read_text()}')
+        node.config.write_text(f'anti_entropy_interval = "0"\n{node.config.read_text()}')
     cluster.start(binary)
 
 
@@ -112,7 +113,7 @@ def check_folder(folder: Path, scenario: Scenario, binary: Path) -> None:
         expected = json.loads((folder / "answers.json").read_text())
         changed = list(differences(expected, read_each_alone(cluster, scenario, binary), folder.name))
         require(not changed, "\n".join(changed))
-        cluster.start(binary)
+        full_stop.start(cluster, binary, scenario.members)
         until("the hints are delivered", lambda: not any(map(hints, cluster.nodes)))
         for key in split_keys(scenario):
             until(f"the replicas of {key} agree", lambda key=key: replicas_agree(cluster, key))

@@ -10,7 +10,7 @@ from typing import Any
 
 from archives import ENGINES
 from histories import DOCUMENTS, TYPES, History
-from nodes import Cluster, Node, require, until
+from nodes import Cluster, Node, require, require_equal, until
 
 # The longest time to live, ten years.
 LASTING = "3650d"
@@ -52,10 +52,6 @@ class Data:
 
     def check(self, node: Node, held: Held) -> None:
         """Then on those folders, and on the restored backups."""
-
-
-def require_equal(what: str, found: object, wanted: object) -> None:
-    require(found == wanted, f"{what} is {found!r}, not {wanted!r}")
 
 
 @dataclasses.dataclass
