@@ -54,10 +54,27 @@ def may_go(finding: Any, deprecated_paths: set[str]) -> bool:
     return bool(name) and (".".join([*parents, name]) in deprecated_paths or is_announced(name))
 
 
+def files_of(buf: str, source: str) -> list[Any]:
+    return list(json.loads(run(buf, "build", source, "--output=-#format=json"))["file"])
+
+
+def fields_of(files: list[Any], name: str) -> list[Any]:
+    messages = {f"{file['package']}.{each['name']}": each for file in files for each in file.get("messageType", [])}
+    return list(messages[name].get("field", []))
+
+
+def is_only_renamed(finding: Any, released: list[Any], todays: list[Any]) -> bool:
+    """Whether a method's request or response has another name, but the same fields."""
+    if finding["type"] not in ("RPC_SAME_REQUEST_TYPE", "RPC_SAME_RESPONSE_TYPE"):
+        return False
+    old, new = re.findall(r'"([\w.]+)"', finding["message"])[-2:]
+    return fields_of(released, old) == fields_of(todays, new)
+
+
 def main(buf: str) -> None:
-    files = json.loads(run(buf, "build", str(DESCRIPTORS), "--output=-#format=json"))["file"]
-    deprecated_paths = {path for file in files if file["package"] == "rejoin.v1" for path in deprecated(file)}
-    encodings = breaking(buf, "WIRE", "rejoin")
+    released, todays = files_of(buf, str(DESCRIPTORS)), files_of(buf, ".")
+    deprecated_paths = {path for file in released if file["package"] == "rejoin.v1" for path in deprecated(file)}
+    encodings = [each for each in breaking(buf, "WIRE", "rejoin") if not is_only_renamed(each, released, todays)]
     names = [finding for finding in breaking(buf, "FILE", "rejoin/v1") if not may_go(finding, deprecated_paths)]
     if encodings or names:
         sys.exit("\n".join([*(finding["message"] for finding in encodings + names), *([ADVICE] if names else [])]))
