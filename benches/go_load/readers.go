@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"rejoin"
+	"rejoin.example/rejoin.git/clients/go/rejoin"
 )
 
 const (

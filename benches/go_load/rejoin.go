@@ -10,8 +10,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"rejoin"
-	"rejoin/rejoinpb"
+	"rejoin.example/rejoin.git/clients/go/rejoin"
+	"rejoin.example/rejoin.git/clients/go/rejoin/rejoinpb"
 )
 
 type rejoinStore struct {

@@ -6,8 +6,8 @@ import (
 	"context"
 	"time"
 
-	"rejoin"
-	"rejoin/rejoinpb"
+	"rejoin.example/rejoin.git/clients/go/rejoin"
+	"rejoin.example/rejoin.git/clients/go/rejoin/rejoinpb"
 )
 
 const (

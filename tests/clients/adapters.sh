@@ -12,8 +12,8 @@ trap 'jobs -p | xargs --no-run-if-empty kill; wait; rm -rf "$folder"' EXIT
 .ci/npm-workspace
 go_environment=$(clients/go/check --environment "$folder/offline")
 eval "$go_environment"
-cat clients/go/go.mod "$folder/offline" >"$folder/go.mod"
-go build -C clients/go -modfile "$folder/go.mod" -o "$folder/go" ./internal/adapter
+cat clients/go/rejoin/go.mod "$folder/offline" >"$folder/go.mod"
+go build -C clients/go/rejoin -modfile "$folder/go.mod" -o "$folder/go" ./internal/adapter
 # The copy stays as it is while Cargo builds, and the commands below have no space in a path.
 cp "$1" "$folder/rust"
 ln -s "$python" "$folder/python"

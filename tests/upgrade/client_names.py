@@ -13,7 +13,7 @@ def client_names(root: Path) -> set[str]:
     return {
         *(f"python {name}" for name in python_names(root / "clients/python/src")),
         *(f"typescript {name}" for name in typescript_names(root / "clients/typescript/src")),
-        *(f"go {name}" for name in go_names(root / "clients/go")),
+        *(f"go {name}" for name in go_names(root / "clients/go/rejoin")),
         *(f"rust {name}" for name in rust_names(root)),
     }
 

@@ -8,7 +8,7 @@ import (
 	"os"
 	"time"
 
-	"rejoin"
+	"rejoin.example/rejoin.git/clients/go/rejoin"
 )
 
 func main() {

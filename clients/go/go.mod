@@ -1,9 +1,0 @@
-module rejoin
-
-go 1.23
-
-require (
-	google.golang.org/genproto/googleapis/rpc v0.0.0-20240318140521-94a12d6c2237
-	google.golang.org/grpc v1.64.0
-	google.golang.org/protobuf v1.36.5
-)

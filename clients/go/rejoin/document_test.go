@@ -1,0 +1,49 @@
+// What the conformance script cannot ask of documents.
+
+package rejoin
+
+import (
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"rejoin.example/rejoin.git/clients/go/rejoin/rejoinpb"
+)
+
+func TestWhatAStructRoundsDropsOrAddsIsNoChange(t *testing.T) {
+	type item struct{ Price float64 }
+	type known struct {
+		Items      []item
+		Set, Unset int
+	}
+	ctx, _, bucket := newBucket(t, &rejoinpb.Properties{Edits: proto.Bool(true)})
+	const first = `{"Note":"x","Price":0.1234567890123456789012}`
+	_, err := bucket.Put(ctx, "k", []byte(`{"Items":[`+first+`],"Other":1}`))
+	must(t, err)
+	document, err := OpenAs[known](ctx, bucket, "k")
+	must(t, err)
+	document.Value.Items = append(document.Value.Items, item{2})
+	must(t, document.Save(ctx, WithOmitValue()))
+	document.Value.Set = 1
+	must(t, document.Save(ctx))
+	read, err := bucket.Get(ctx, "k")
+	must(t, err)
+	expect(t, `{"Items":[`+first+`,{"Price":2}],"Other":1,"Set":1}`)(string(read.Values[0].Data), nil)
+}
+
+func TestAnUpdateWorksWithAWrongDescription(t *testing.T) {
+	for name, edits := range map[string]bool{"edits": true, "plain": false} {
+		t.Run(name, func(t *testing.T) {
+			ctx, _, bucket := newBucket(t, &rejoinpb.Properties{Edits: &edits})
+			_, err := bucket.Put(ctx, "k", []byte(`{"a":1}`))
+			must(t, err)
+			bucket.cluster.descriptions.remember(bucket.name, description{isKnown: true, mergesEdits: !edits, until: time.Now().Add(time.Hour)})
+			_, err = bucket.Update(ctx, "k", func([]byte) ([]byte, error) { return []byte(`{"b":1}`), nil }, nil)
+			must(t, err)
+			read, err := bucket.Get(ctx, "k")
+			must(t, err)
+			expect(t, `{"b":1}`)(string(read.Values[0].Data), nil)
+		})
+	}
+}

@@ -1,0 +1,101 @@
+// Scripts and their warnings, against the cluster that `cluster.py --tls` has started.
+
+package rejoin
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	"rejoin.example/rejoin.git/clients/go/rejoin/rejoinpb"
+)
+
+func TestAnUnlawfulScriptIsPushedAndBoundWithWarnings(t *testing.T) {
+	ctx, client, plain := newBucket(t, nil)
+	var logged strings.Builder
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&logged)
+
+	source, err := os.ReadFile("../../conformance/append.js")
+	must(t, err)
+	plugin, err := client.PushScript(ctx, "append.js", source)
+	must(t, err)
+	expect(t, "[append 1.0.0 0]")([]any{plugin.Name, plugin.Version, plugin.LawCheck.Grade}, nil)
+	if !regexp.MustCompile("WARN rejoin: `validates` has no effect.* plugin=append").MatchString(logged.String()) {
+		t.Errorf("the log has no warning about the push: %q", logged.String())
+	}
+
+	name := plain.name + "-script"
+	must(t, client.CreateBucket(ctx, name, &rejoinpb.Properties{Resolver: &rejoinpb.Binding{Plugin: plugin.Digest}}))
+	if !regexp.MustCompile("WARN rejoin: .*not commutative.* bucket=" + name).MatchString(logged.String()) {
+		t.Errorf("the log has no warning about the binding: %q", logged.String())
+	}
+	written, err := client.Bucket(name).Put(ctx, "k", []byte(`{"items": [], "title": "new"}`))
+	must(t, err)
+	if !strings.Contains(strings.Join(written.Warnings, ""), "title") {
+		t.Errorf("the put has no warning about its unknown field: %q", written.Warnings)
+	}
+}
+
+func TestAForcedDeleteSkipsTheValidator(t *testing.T) {
+	ctx, client, plain := newBucket(t, nil)
+	source, err := os.ReadFile("../../conformance/keep.js")
+	must(t, err)
+	plugin, err := client.PushScript(ctx, "keep.js", source)
+	must(t, err)
+	kept := client.Bucket(plain.name + "-kept")
+	must(t, client.CreateBucket(ctx, kept.name, &rejoinpb.Properties{Validator: &rejoinpb.Binding{Plugin: plugin.Digest}}))
+	_, err = kept.Put(ctx, "k", []byte("1"))
+	must(t, err)
+	expect(t, "REFUSED_BY_VALIDATOR")(kept.Delete(ctx, "k"))
+	deleted, err := kept.ForceDelete(ctx, "k")
+	expect(t, "0")(deleted.Survivors, err)
+}
+
+func TestEnsureBucketWarnsOfWhatAnExistingBucketKeeps(t *testing.T) {
+	ctx, client, counters := newBucket(t, &rejoinpb.Properties{Type: "counter"})
+	source, err := os.ReadFile("../../conformance/keep.js")
+	must(t, err)
+	name := counters.name + "-rule"
+	push := func(message string) {
+		_, err := client.PushScript(ctx, name+".js", []byte(strings.Replace(string(source), "kept", name+message, 1)))
+		must(t, err)
+	}
+	var logged strings.Builder
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&logged)
+	ensure := func(bucket string, properties *rejoinpb.Properties, kept string) {
+		t.Helper()
+		logged.Reset()
+		must(t, client.EnsureBucket(ctx, bucket, properties))
+		_, rest, _ := strings.Cut(logged.String(), "keeps its own ")
+		if got, _, _ := strings.Cut(rest, "; to change a bucket, use `rejoin deploy`"); got != kept {
+			t.Errorf("%v: the log has %q; want the differences %q", properties, logged.String(), kept)
+		}
+	}
+	two, no := uint32(2), false
+	ensure(counters.name, &rejoinpb.Properties{Type: "counter", Exact: &no}, "")
+	ensure(counters.name, &rejoinpb.Properties{Type: "set", N: &two}, "n, type")
+
+	ruled := &rejoinpb.Properties{Validator: &rejoinpb.Binding{Plugin: name}}
+	push("first")
+	ensure(name, ruled, "")
+	ensure(name, ruled, "")
+	push("second")
+	ensure(name, ruled, "validator")
+}
+
+func TestAnOperationWarnsOfAStringThatIsNotUTF8(t *testing.T) {
+	var logged strings.Builder
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&logged)
+	for text, warnings := range map[string]int{"\xff": 1, "\\\xff": 1, `\ufffd`: 0, "\ufffd": 0} {
+		logged.Reset()
+		_, err := encodeJSON(context.Background(), "b", []string{text})
+		expect(t, fmt.Sprint(warnings))(strings.Count(logged.String(), "not UTF-8"), err)
+	}
+}
