@@ -6,7 +6,6 @@
 package rejoin
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -27,8 +26,7 @@ type Applied struct {
 	// Changed says whether the operation changed the view or created the key. It is nil without a view, and with
 	// IsViewLater.
 	Changed *bool
-	// IsViewLater says that the view may include later operations: a replay's first answer is forgotten, or a node
-	// predates 0.3.0.
+	// IsViewLater says that the view may include later operations: a replay's first answer is forgotten.
 	IsViewLater bool
 	// Warnings are for people, as those of a put.
 	Warnings []string
@@ -85,9 +83,6 @@ func (b *Bucket) apply(ctx context.Context, request *rejoinpb.ApplyRequest) (*re
 	for attempt := range attemptsMax {
 		reply, hadToken, err := operation.run(ctx, b)
 		if err == nil {
-			if failed := cmp.Or(checkZones(request.GetWriteZones(), reply.Zones), checkCondition(request, reply)); failed != nil {
-				return nil, &UnknownApplyError{request.RequestId, failed}
-			}
 			return reply, nil
 		}
 		if !errors.Is(err, ErrUnknownOutcome) {
@@ -109,7 +104,6 @@ func (b *Bucket) apply(ctx context.Context, request *rejoinpb.ApplyRequest) (*re
 // BatchApply applies many operations, as [Bucket.BatchPut] stores values. The Value of an item is its operation. One
 // whose outcome stays unknown fails with an [UnknownApplyError].
 func (b *Bucket) BatchApply(ctx context.Context, items []Item) []Result[Applied] {
-	unchecked := map[*rejoinpb.ApplyRequest]*Error{}
 	operations := batch[*rejoinpb.ApplyRequest, *rejoinpb.BatchApplyResponse, Applied]{
 		call: call{effect: writes, kind: kind{b.name, "BatchApply"}},
 		open: func(ctx context.Context, l *link) (stream[*rejoinpb.ApplyRequest, *rejoinpb.BatchApplyResponse], error) {
@@ -117,17 +111,12 @@ func (b *Bucket) BatchApply(ctx context.Context, items []Item) []Result[Applied]
 		},
 		isAnswer: func(reply *rejoinpb.BatchApplyResponse) bool { return reply.GetResponse() != nil },
 		answer: func(request *rejoinpb.ApplyRequest, reply *rejoinpb.BatchApplyResponse) Applied {
-			if failed := checkCondition(request, reply.GetResponse()); failed != nil {
-				unchecked[request] = failed
-			}
 			return b.onApplied(request, reply.GetResponse())
 		},
 	}
 	requests, results := runWrites(ctx, b, operations, items, b.applyRequest)
 	for index, result := range results {
-		if failed := unchecked[requests[index]]; failed != nil {
-			results[index] = Result[Applied]{Err: &UnknownApplyError{requests[index].RequestId, failed}}
-		} else if errors.Is(result.Err, ErrUnknownOutcome) {
+		if errors.Is(result.Err, ErrUnknownOutcome) {
 			results[index].Err = &UnknownApplyError{requests[index].RequestId, result.Err}
 		}
 	}
@@ -149,20 +138,8 @@ func (b *Bucket) onApplied(request *rejoinpb.ApplyRequest, reply *rejoinpb.Apply
 		IsReplayed:  reply.Replayed,
 		Zones:       reply.Zones,
 		Changed:     reply.Changed,
-		IsViewLater: reply.ViewIsLater || isFromOlderNode(reply),
+		IsViewLater: reply.ViewIsLater,
 		Warnings:    reply.Warnings,
 		Siblings:    int(reply.Siblings),
 	}
-}
-
-// isFromOlderNode recognises a node before 0.3.0, which says nothing about the view that it sends.
-func isFromOlderNode(reply *rejoinpb.ApplyResponse) bool {
-	return reply.View != nil && reply.Changed == nil && !reply.ViewIsLater
-}
-
-func checkCondition(request *rejoinpb.ApplyRequest, reply *rejoinpb.ApplyResponse) *Error {
-	if request.Condition == rejoinpb.Condition_CONDITION_UNSPECIFIED || !isFromOlderNode(reply) {
-		return nil
-	}
-	return &Error{Class: ErrUnknownOutcome, Message: "the operation was applied without its condition; upgrade nodes before 0.3.0"}
 }

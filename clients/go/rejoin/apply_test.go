@@ -143,17 +143,6 @@ func TestResetAndClearEmptyAKey(t *testing.T) {
 	}
 }
 
-func TestTheRepliesOfAnOlderNodeAreUnderstood(t *testing.T) {
-	_, _, bucket := newBucket(t, nil)
-	expect(t, "2")(deletedOf(&rejoinpb.DeleteResponse{Siblings: 2}).Survivors, nil)
-	plain, reply := &rejoinpb.ApplyRequest{}, &rejoinpb.ApplyResponse{View: &rejoinpb.Value{}}
-	expect(t, "true")(bucket.onApplied(plain, reply).IsViewLater, nil)
-	conditional := &rejoinpb.ApplyRequest{Condition: rejoinpb.Condition_CONDITION_IF_ABSENT}
-	if checkCondition(conditional, reply) == nil || checkCondition(plain, reply) != nil {
-		t.Error("only the conditional operation should fail")
-	}
-}
-
 func TestAnOperationReturnsItsWarnings(t *testing.T) {
 	ctx, _, bucket := newTypedBucket(t, "max")
 	applied, err := bucket.Apply(ctx, "k", []byte(`{"offer":1}`))

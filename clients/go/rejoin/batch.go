@@ -84,13 +84,8 @@ func (b *Bucket) BatchPut(ctx context.Context, items []Item) []Result[Written] {
 	return results
 }
 
-type writeAnswer interface{ zones() []string }
-
-func (w Written) zones() []string { return w.Zones }
-func (a Applied) zones() []string { return a.Zones }
-
 // runWrites returns the request and the result of each item. An item that build refuses is not sent.
-func runWrites[Request writeRequest, Reply itemReply, Answer writeAnswer](
+func runWrites[Request writeRequest, Reply itemReply, Answer any](
 	ctx context.Context, bucket *Bucket, b batch[Request, Reply, Answer], items []Item, build func(Item) (Request, error),
 ) ([]Request, []Result[Answer]) {
 	requests := make([]Request, len(items))
@@ -107,9 +102,6 @@ func runWrites[Request writeRequest, Reply itemReply, Answer writeAnswer](
 		b.scope = func(request Request) tokenScope { return bucket.tokenScope(found, request) }
 	}
 	for position, result := range b.run(ctx, bucket.cluster, valid) {
-		if failed := checkZones(valid[position].GetWriteZones(), result.Answer.zones()); result.Err == nil && failed != nil {
-			result = Result[Answer]{Err: failed}
-		}
 		results[indexes[position]] = result
 	}
 	return requests, results

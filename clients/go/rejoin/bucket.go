@@ -27,15 +27,12 @@ func (b *Bucket) Get(ctx context.Context, key string, options ...GetOption) (Rea
 }
 
 // Query returns the answer of the bucket's type to a query, instead of the view. A missing key has no answer, and is no
-// error. A node before 0.3.0 cannot answer, which is refused with CLUSTER_VERSION.
+// error.
 func (b *Bucket) Query(ctx context.Context, key string, query []byte, options ...GetOption) (Read, error) {
 	withQuery := func(request *rejoinpb.GetRequest) { request.Query = append([]byte{}, query...) }
 	reply, err := b.get(ctx, key, append([]GetOption{withQuery}, options...))
 	if err != nil {
 		return Read{}, err
-	}
-	if !reply.IsQueryAnswer {
-		return Read{}, &Error{ErrRefused, "CLUSTER_VERSION", "the node ignored the query; upgrade it to 0.3.0 or later"}
 	}
 	return readOf(reply), nil
 }
@@ -104,9 +101,6 @@ func (b *Bucket) put(ctx context.Context, request *rejoinpb.PutRequest) (Written
 	}
 	b.onReply(key, reply)
 	b.keep(key, reply.Context, request.Value)
-	if failed := checkZones(request.GetWriteZones(), reply.Zones); failed != nil {
-		return Written{}, failed
-	}
 	return writtenOf(reply), nil
 }
 
@@ -116,8 +110,7 @@ func (b *Bucket) Delete(ctx context.Context, key string, options ...WriteOption)
 	return b.delete(ctx, key, false, options)
 }
 
-// ForceDelete is [Bucket.Delete] without the bucket's validator. It is only for administrators, and audited. All nodes
-// must run 0.4.0 or later.
+// ForceDelete is [Bucket.Delete] without the bucket's validator. It is only for administrators, and audited.
 func (b *Bucket) ForceDelete(ctx context.Context, key string, options ...WriteOption) (Written, error) {
 	return b.delete(ctx, key, true, options)
 }
@@ -136,9 +129,6 @@ func (b *Bucket) delete(ctx context.Context, key string, force bool, options []W
 		return Written{}, err
 	}
 	b.onReply(key, reply)
-	if failed := checkZones(request.GetWriteZones(), reply.Zones); failed != nil {
-		return Written{}, failed
-	}
 	return deletedOf(reply), nil
 }
 

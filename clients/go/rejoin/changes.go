@@ -5,7 +5,6 @@
 package rejoin
 
 import (
-	"bytes"
 	"context"
 	"iter"
 	"time"
@@ -64,7 +63,6 @@ func (b *Bucket) Changes(ctx context.Context, from Feed) iter.Seq2[ChangePage, e
 // CollectionChanges is like [Bucket.Changes] for one collection. Its name has no separator and is not empty, and the
 // feed has no slices. A page waits for up to 30 s, and has 45 s on top of the client's timeout. Cancel ctx to stop.
 func (b *Bucket) CollectionChanges(ctx context.Context, collection string, from Feed) iter.Seq2[ChangePage, error] {
-	// An older node's page of the whole bucket would pass for that of the empty name.
 	if collection == "" {
 		return func(yield func(ChangePage, error) bool) {
 			yield(ChangePage{}, &Error{ErrRefused, "BAD_COLLECTION", "the collection's name is empty"})
@@ -126,9 +124,6 @@ func (b *Bucket) readChanges(ctx context.Context, request *rejoinpb.ChangesReque
 		}
 		return rejoinpb.NewKvClient(leased).Changes(ctx, request)
 	})
-	if err == nil && request.Collection != nil && !bytes.Equal(reply.Collection, request.Collection) {
-		return nil, &Error{ErrRefused, "CLUSTER_VERSION", "the node ignored the collection; upgrade it to 0.4.0 or later"}
-	}
 	return reply, err
 }
 

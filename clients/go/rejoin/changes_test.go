@@ -60,13 +60,11 @@ func TestWaitingCollectionsBlockNoPutAndEndWithTheirContextOrClient(t *testing.T
 	expect(followers/2, "ended")
 }
 
-func TestACollectionsFeedDeliversNothingFromANodeThatIgnoresTheCollection(t *testing.T) {
-	client, _ := scriptedClient(t, succeed, succeed)
-	for name, reason := range map[string]string{"ann": "CLUSTER_VERSION", "": "BAD_COLLECTION"} {
-		for _, err := range client.Bucket("b").CollectionChanges(context.Background(), name, Feed{}) {
-			if Reason(err) != reason {
-				t.Fatalf("collection %q: got %v, not %s", name, err, reason)
-			}
+func TestACollectionWithoutANameIsRefused(t *testing.T) {
+	client, _ := scriptedClient(t, succeed)
+	for _, err := range client.Bucket("b").CollectionChanges(context.Background(), "", Feed{}) {
+		if Reason(err) != "BAD_COLLECTION" {
+			t.Fatalf("got %v", err)
 		}
 	}
 }

@@ -190,7 +190,7 @@ func (c *cluster) refresh() {
 		return told, err
 	})
 	if err == nil {
-		// A member of an earlier release names no origin.
+		// A reply without an origin does not unpin the client.
 		_ = c.take(told, cmp.Or(told.Origin, c.origin.get()))
 	} else if hasMetForeign.Load() && !hasMetOwn.Load() {
 		c.adopt()

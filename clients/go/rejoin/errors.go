@@ -90,16 +90,6 @@ func errNegativeTTL() *Error {
 	return &Error{ErrRefused, "BAD_TTL", "the time to live is negative"}
 }
 
-// checkZones fails a write that fewer zones acknowledged than it asked for.
-func checkZones(wanted uint32, zones []string) *Error {
-	// Any acknowledgement is from one zone, although a cluster without zones names none.
-	if int64(wanted) <= int64(max(len(zones), 1)) {
-		return nil
-	}
-	const format = "the reply names %d of the %d zones that must acknowledge; upgrade nodes before 0.2.0, which ignore write_zones"
-	return &Error{ErrUnknownOutcome, "", fmt.Sprintf(format, len(zones), wanted)}
-}
-
 // allowsAnotherNode holds for a missing bucket too: the node may not have heard of a new one yet.
 func (e *Error) allowsAnotherNode() bool {
 	if e.Reason == "FIRST_PRIMARY_UNREACHABLE" {

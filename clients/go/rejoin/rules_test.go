@@ -55,20 +55,6 @@ func TestAWriteThatWasNotStoredIsUnavailableOnlyIfAnotherNodeMayTakeIt(t *testin
 	}
 }
 
-func TestAWriteWithFewerZonesThanItAskedForHasAnUnknownOutcome(t *testing.T) {
-	zones := []string{"east", "west"}
-	for _, row := range []struct {
-		wanted   uint32
-		named    int
-		isEnough bool
-	}{{0, 0, true}, {1, 0, true}, {2, 2, true}, {2, 0, false}, {2, 1, false}, {3, 2, false}} {
-		failed := checkZones(row.wanted, zones[:row.named])
-		if (failed == nil) != row.isEnough || failed != nil && !errors.Is(failed, ErrUnknownOutcome) {
-			t.Errorf("%d of %d zones became %v", row.named, row.wanted, failed)
-		}
-	}
-}
-
 func TestASessionForgetsTheKeyThatItUsedLongestAgo(t *testing.T) {
 	session := newSession(nil)
 	key := func(number int) bucketKey { return bucketKey{"notes", strconv.Itoa(number)} }

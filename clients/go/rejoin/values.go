@@ -120,7 +120,7 @@ func writtenOf(reply *rejoinpb.PutResponse) Written {
 
 func deletedOf(reply *rejoinpb.DeleteResponse) Written {
 	written := Written{Context: reply.Context, Siblings: int(reply.Siblings), Dot: reply.Dot, Warnings: reply.Warnings, Zones: reply.Zones}
-	written.Survivors = int(cmp.Or(reply.Survivors, reply.Siblings)) // Nodes before 0.3.0 report only Siblings.
+	written.Survivors = int(reply.Survivors)
 	return written
 }
 
@@ -220,10 +220,7 @@ func withAttributesOf(values []*rejoinpb.Value) WriteOption {
 				last = value
 			}
 		}
-		request.ExpiresAtMs = last.ExpiresAtMs
-		// For nodes before 0.2.0, which ignore ExpiresAtMs.
-		now := max(time.Now().UnixMilli(), int64(last.WrittenAtMs))
-		*request.TtlMs = uint64(max(1, int64(*last.ExpiresAtMs)-now))
+		request.TtlMs, request.ExpiresAtMs = nil, last.ExpiresAtMs
 	}
 }
 
@@ -247,7 +244,6 @@ func WithOmitValue() WriteOption {
 
 // WithCondition refuses a write with the reason CONDITION_FAILED unless the condition holds. Of concurrent
 // conditional writes one wins while the key's primaries are up; during a failure several may, as siblings.
-// For an operation, all nodes must run 0.3.0 or later.
 func WithCondition(condition rejoinpb.Condition) WriteOption {
 	return func(request *rejoinpb.PutRequest) { request.Condition = condition }
 }

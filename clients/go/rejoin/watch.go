@@ -11,7 +11,6 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -225,8 +224,7 @@ func (w *Watch) listen(ctx context.Context, n *node, position []byte, onPosition
 		if w.hasBegun.Load() && len(position) == 0 || reply.GetResync() != nil {
 			w.forward(ctx, nil)
 		}
-		// Nodes before 0.2.0 ignore the prefix.
-		if changed := reply.GetChanged(); changed != nil && strings.HasPrefix(string(changed.Key), w.prefix) {
+		if changed := reply.GetChanged(); changed != nil {
 			w.forward(ctx, changed)
 		}
 		position = reply.Position

@@ -74,13 +74,6 @@ def test_a_feed_has_only_its_collection(posts: rejoin.Bucket) -> None:
             next(posts.changes(collection=name))
 
 
-def test_the_page_of_a_node_that_ignores_the_collection_is_refused(client: rejoin.Client) -> None:
-    with mock.patch.object(Node, "changes", return_value=kv_pb2.ChangesResponse()):
-        for name in ("ann", ""):
-            with pytest.raises(rejoin.RefusedError, match="CLUSTER_VERSION"):
-                next(client.bucket("any").changes(collection=name))
-
-
 def test_a_collection_waits_longest_unless_it_has_a_timeout(client: rejoin.Client) -> None:
     page = kv_pb2.ChangesResponse(collection=b"ann", caught_up=True)
     with mock.patch.object(Node, "changes", return_value=page) as changes:

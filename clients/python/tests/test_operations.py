@@ -13,7 +13,6 @@ from grpc import StatusCode
 import rejoin
 from rejoin._errors import call_error
 from rejoin._node import Node
-from rejoin.v1 import kv_pb2
 
 
 @pytest.fixture(scope="module")
@@ -124,16 +123,6 @@ def test_reset_and_clear_empty_a_key(db: rejoin.Client) -> None:
     assert [members.add("k", "a"), members.clear("k")] == [["a"], []]
     for handle in db.map(create(db, type="map")), db.map(create(db, type="lww-map")), db.cart(create(db, type="cart")):
         assert [handle.set("k", "a", 2), handle.clear("k")] == [{"a": 2}, {}]
-
-
-def test_the_replies_of_an_older_node_are_understood(db: rejoin.Client) -> None:
-    bucket = db.bucket(create(db))
-    with mock.patch.object(Node, "call", mock.AsyncMock(return_value=kv_pb2.DeleteResponse(siblings=2))) as call:
-        assert bucket.delete("k").survivors == 2
-        call.return_value = kv_pb2.ApplyResponse(view=kv_pb2.Value(value=b"1"))
-        assert bucket.apply("k", "{}").is_view_later
-        with pytest.raises(rejoin.UnknownOutcomeError, match="without its condition"):
-            bucket.apply("k", "{}", condition="if-absent")
 
 
 def test_a_feed_begins_with_the_content_and_resumes_at_its_cursor(db: rejoin.Client) -> None:

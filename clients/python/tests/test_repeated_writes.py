@@ -378,7 +378,7 @@ async def check_that_a_put_is_sent_once(stage: Stage) -> None:
 
 
 test_tokens_can_be_turned_off = scenario(write_tokens=False)(check_that_a_put_is_sent_once)
-test_an_older_cluster_gets_no_tokens = scenario(token_time_ms=0)(check_that_a_put_is_sent_once)
+test_a_ring_without_a_time_gives_no_tokens = scenario(token_time_ms=0)(check_that_a_put_is_sent_once)
 
 
 @scenario()

@@ -18,13 +18,6 @@ export function randomRequestId(): Key {
   return Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, "0")).join("");
 }
 
-/** The error of a conditional operation whose reply is that of a node before 0.3.0. */
-export function conditionError(request: ApplyRequest, response: ApplyResponse): UnknownOutcomeError | undefined {
-  if (!request.condition || !response.view || response.changed !== undefined || response.viewIsLater) return undefined;
-  const message = "the operation was applied without its condition; upgrade nodes before 0.3.0";
-  return new UnknownOutcomeError({ reason: "OUTCOME_UNKNOWN", message });
-}
-
 export async function sendOperation(
   request: ApplyRequest,
   { nodes, descriptions, deadline }: { nodes: Nodes; descriptions: Descriptions; deadline: Deadline },

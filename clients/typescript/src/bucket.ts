@@ -4,7 +4,7 @@
 
 import { create } from "@bufbuild/protobuf";
 import { createClient } from "@connectrpc/connect";
-import { conditionError, randomRequestId, sendOperation } from "./apply.js";
+import { randomRequestId, sendOperation } from "./apply.js";
 import { type Batch, type BatchResult, runBatch, sizeOf } from "./batch.js";
 import { type ChangePage, type ChangesOptions, changePages } from "./changes.js";
 import type { Attempt, Channel } from "./channel.js";
@@ -120,7 +120,7 @@ export interface DeleteOptions extends WriteOptions {
 }
 
 export interface ForceOption {
-  /** Skips the bucket's validator. Only for administrators, and audited. All nodes must run 0.4.0 or later. */
+  /** Skips the bucket's validator. Only for administrators, and audited. */
   force?: boolean;
 }
 
@@ -145,7 +145,7 @@ export interface ApplyOptions extends WriteOptions, OmitValueOption {
   requestId?: Key;
   /** A new time to live; 0 is for ever. Default: the key keeps its expiry. */
   ttlMs?: number;
-  /** What `onlyIf` is to a put; an operation ignores `onlyIf`. All nodes must run 0.3.0 or later. */
+  /** What `onlyIf` is to a put; an operation ignores `onlyIf`. */
   applyIf?: keyof typeof CONDITIONS;
   /** That of a save's `from`, or for `applyIf: "unchanged"`, where the default is the session's latest. */
   context?: Context;
@@ -264,9 +264,7 @@ export class Bucket<T> {
   async query(key: Key, query: object | string | Uint8Array, options: GetOptions = {}): Promise<T | undefined> {
     this.#check("query", options, known.READ);
     const response = await this.#get(key, options, encodeOperation(query));
-    if (response.isQueryAnswer) return readViewOf(response, this.#codec).view;
-    const message = "the node ignored the query; upgrade it to 0.3.0 or later";
-    throw new RefusedError({ reason: "CLUSTER_VERSION", message });
+    return readViewOf(response, this.#codec).view;
   }
 
   async #get(key: Key, options: GetOptions & RawOption, query?: Uint8Array): Promise<kv.GetResponse> {
@@ -358,9 +356,7 @@ export class Bucket<T> {
     const response = await this.#write("put", request, deadline, ({ kv }, stamped, attempt) =>
       kv.put(stamped, attempt),
     );
-    const stored = this.#remember(request.key, storedOf(response, this.#codec), [request.value], request.value);
-    checkZones(request, response);
-    return stored;
+    return this.#remember(request.key, storedOf(response, this.#codec), [request.value], request.value);
   }
 
   /** Deletes the versions that the context covers. Without a context: all that a majority of replicas holds. */
@@ -370,9 +366,7 @@ export class Bucket<T> {
     const response = await this.#write("delete", request, this.#nodes.deadline(options), ({ kv }, stamped, attempt) =>
       kv.delete(stamped, attempt),
     );
-    const written = this.#remember(request.key, deletedOf(response));
-    checkZones(request, response);
-    return written;
+    return this.#remember(request.key, deletedOf(response));
   }
 
   /**
@@ -387,8 +381,6 @@ export class Bucket<T> {
     const request = this.#applyRequest({ ...options, key, operation });
     const deadline = this.#nodes.deadline(options);
     const response = await sendOperation(request, { nodes: this.#nodes, descriptions: this.#descriptions, deadline });
-    const error = zonesError(request, response) ?? conditionError(request, response);
-    if (error) throw error.withRequestId(textOrBytes(request.requestId));
     return this.#applied(request, response);
   }
 
@@ -590,8 +582,7 @@ export class Bucket<T> {
       if (!item.ok) return item;
       const { key, value } = requests[index]!;
       const result = this.#remember(key, storedOf(item.result, this.#codec), [value], value);
-      const error = zonesError(requests[index]!, item.result);
-      return error ? { ok: false, error } : { ok: true, result };
+      return { ok: true, result };
     });
   }
 
@@ -632,11 +623,9 @@ export class Bucket<T> {
     });
     return results.map((item, index) => {
       const request = requests[index]!;
-      const error = item.ok ? (zonesError(request, item.result) ?? conditionError(request, item.result)) : item.error;
-      if (error instanceof UnknownOutcomeError) {
-        return { ok: false, error: error.withRequestId(textOrBytes(request.requestId)) };
-      }
-      return item.ok ? { ok: true, result: this.#applied(request, item.result) } : item;
+      if (item.ok) return { ok: true, result: this.#applied(request, item.result) };
+      if (!(item.error instanceof UnknownOutcomeError)) return item;
+      return { ok: false, error: item.error.withRequestId(textOrBytes(request.requestId)) };
     });
   }
 
@@ -765,20 +754,6 @@ function choice<T>(option: string, choices: Record<string, T>, name: string | un
   if (!name) return undefined;
   if (Object.hasOwn(choices, name)) return choices[name];
   throw new TypeError(`${option} must be ${Object.keys(choices).join(" or ")}, not ${name}`);
-}
-
-/** The error of a write that fewer zones acknowledged than it asked for. */
-function zonesError({ writeZones = 0 }: { writeZones?: number }, { zones }: { zones: string[] }) {
-  // Any acknowledgement is from one zone, although a cluster without zones names none.
-  if (writeZones <= Math.max(zones.length, 1)) return undefined;
-  const found = `the reply names ${zones.length} of the ${writeZones} zones that must acknowledge`;
-  const message = `${found}; upgrade nodes before 0.2.0, which ignore writeZones`;
-  return new UnknownOutcomeError({ reason: "OUTCOME_UNKNOWN", message });
-}
-
-function checkZones(request: { writeZones?: number }, response: { zones: string[] }): void {
-  const error = zonesError(request, response);
-  if (error) throw error;
 }
 
 function isRefusal(error: unknown, ...reasons: string[]): boolean {

@@ -242,7 +242,7 @@ export class Call<T> {
       if (this.#plan.effect === "write") await this.#connect(link.channel, controller?.signal);
       const isAlone = flight !== this.#flights[0];
       const attempt: Attempt = { timeoutMs: this.#attemptMs(), signal: controller?.signal, isAlone };
-      // The node then holds back a large reply.
+      // The node then holds back a large reply. In a page, the header would delay the copy by a preflight request.
       const isCopy = this.#plan.effect === "read" && flight.copies > 0;
       if (isCopy && !link.channel.isOfPage) attempt.headers = { [COPIES_HEADER]: `${flight.copies}` };
       const result = await this.#send(link.channel, attempt, flight.stamps);

@@ -59,17 +59,12 @@ export async function* changePages<T>(
   const request = create(kv.ChangesRequestSchema, { bucket, cursor, slice, slices, pageSize, raw });
   if (collection !== undefined) {
     request.collection = encodeKey(collection);
-    // An older node's page of the whole bucket would pass for that of the empty name.
     if (!request.collection.length) {
       throw new RefusedError({ reason: "BAD_COLLECTION", message: "the collection's name is empty" });
     }
   }
   for (;;) {
     const page = await readPage(nodes, request, options);
-    if (request.collection && request.collection.join() !== page.collection.join()) {
-      const message = "the node ignored the collection; upgrade it to 0.4.0 or later";
-      throw new RefusedError({ reason: "CLUSTER_VERSION", message });
-    }
     const changes = page.changes.map((change) => changeOf(change, codec));
     yield { resets: page.resets, changes, resetsDone: page.resetsDone, cursor: page.cursor, caughtUp: page.caughtUp };
     request.cursor = page.cursor;

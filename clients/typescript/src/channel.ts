@@ -61,7 +61,7 @@ export type KeyCalls = {
 };
 
 export interface Channel {
-  /** An earlier release would refuse a page's request with a header that it does not know. */
+  /** A browser sends its requests. */
   readonly isOfPage?: boolean;
   readonly url: string;
   readonly kv: KeyCalls;

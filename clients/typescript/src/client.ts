@@ -11,7 +11,7 @@ import { Buckets, Policy, PropertiesSchema } from "./gen/rejoin/v1/buckets_pb.js
 import { encodeJson } from "./json-encoder.js";
 import * as known from "./known-options.js";
 import { type ClusterOptions, type Dial, Nodes, type RequestOptions } from "./nodes.js";
-import { referenceOf, type Plugin, PLUGIN_TIMEOUT_MS, pushPlugin } from "./plugins.js";
+import { type Plugin, PLUGIN_TIMEOUT_MS, pushPlugin } from "./plugins.js";
 import type { Effect } from "./retry.js";
 import { SessionContexts } from "./session.js";
 import { CartHandle, CounterHandle, ExtremeHandle, type Json, MapHandle, SetHandle } from "./types.js";
@@ -165,8 +165,8 @@ export class Client {
       ttlMs: ttlMs === undefined ? undefined : BigInt(Math.ceil(ttlMs)),
       changesMs: options.changesMs === undefined ? undefined : BigInt(Math.ceil(options.changesMs)),
       policy: options.lastWriteWins ? Policy.LAST_WRITE_WINS : undefined,
-      resolver: await this.#bind(resolver, options),
-      validator: await this.#bind(validator, options),
+      resolver: encodeBinding(resolver),
+      validator: encodeBinding(validator),
     };
     const timeoutMs = options.timeoutMs ?? (type || resolver || validator ? PLUGIN_TIMEOUT_MS : undefined);
     const effect = options.ifAbsent ? "idempotent" : "write";
@@ -180,9 +180,6 @@ export class Client {
     } catch (error) {
       if (!(options.ifAbsent && error instanceof RefusedError)) throw error;
       const wanted = create(PropertiesSchema, properties);
-      // A built-in plugin's name also means its earlier versions, which its digest does not.
-      if (wanted.resolver && resolver) wanted.resolver.plugin = pluginOf(resolver);
-      if (wanted.validator && validator) wanted.validator.plugin = pluginOf(validator);
       const differing = await differences(this.#nodes, bucket, wanted, error, { timeoutMs: options.timeoutMs, signal });
       if (differing.length === 0) return;
       const advice = "it stays as it is; to change a bucket, use `rejoin deploy`";
@@ -226,21 +223,13 @@ export class Client {
   close(): void {
     this.#nodes.close();
   }
-
-  async #bind(binding: string | Binding | undefined, options: RequestOptions) {
-    if (binding === undefined) return undefined;
-    if (typeof binding !== "string") checkOptions("a resolver or validator", binding, known.BINDING);
-    const { plugin, params = "", fuel = 0 } = typeof binding === "string" ? { plugin: binding } : binding;
-    return {
-      plugin: await referenceOf(this.#nodes, plugin, options),
-      params: encodeParams(params),
-      fuel: BigInt(fuel),
-    };
-  }
 }
 
-function pluginOf(binding: string | Binding): string {
-  return typeof binding === "string" ? binding : binding.plugin;
+function encodeBinding(binding: string | Binding | undefined) {
+  if (binding === undefined) return undefined;
+  if (typeof binding !== "string") checkOptions("a resolver or validator", binding, known.BINDING);
+  const { plugin, params = "", fuel = 0 } = typeof binding === "string" ? { plugin: binding } : binding;
+  return { plugin, params: encodeParams(params), fuel: BigInt(fuel) };
 }
 
 function encodeParams(params: string | Uint8Array | object): Uint8Array {

@@ -300,7 +300,7 @@ export class Nodes implements Fleet {
   }
 
   #take(asked: string, ring: RingResponse): void {
-    // A member of an earlier release names no origin.
+    // A reply without an origin does not unpin the client.
     this.#origin.pinned = ring.origin || this.#origin.pinned;
     this.#ringHash = ring.ringHash;
     this.#issuer = ring.tokenTimeMs && this.#options.writeTokens !== false ? new TokenIssuer(ring) : undefined;

@@ -48,15 +48,6 @@ export async function pushPlugin(nodes: Nodes, upload: Upload, options: RequestO
   });
 }
 
-/** The digest of an uploaded plugin, which is all that nodes before 0.2.0 take. Any other name is left to the node. */
-export async function referenceOf(nodes: Nodes, reference: string, { signal }: RequestOptions): Promise<string> {
-  if (/^[0-9a-f]{64}$/.test(reference)) return reference;
-  const { plugins } = await nodes.call({ signal, effect: "read", kind: "plugins" }, ({ transport }, attempt) =>
-    createClient(Plugins, transport).list({}, attempt),
-  );
-  return plugins.find(({ references }) => references.includes(reference))?.plugin?.digest ?? reference;
-}
-
 export function downloadResolver(nodes: Nodes, bucket: string, options: RequestOptions) {
   const plan = { timeoutMs: PLUGIN_TIMEOUT_MS, ...options, effect: "idempotent", kind: `resolver ${bucket}` } as const;
   return nodes.call(plan, async ({ transport }, attempt): Promise<ResolverModule | undefined> => {

@@ -89,7 +89,7 @@ export interface Applied<T> extends Zones {
   isReplayed: boolean;
   /** The operation changed the view or created the key. Missing if no view was sent, and with `isViewLater`. */
   changed?: boolean;
-  /** The view may include later operations: a replay's first answer is forgotten, or a node predates 0.3.0. */
+  /** The view may include later operations: a replay's first answer is forgotten. */
   isViewLater?: boolean;
   /** For people, as those of a put. */
   warnings?: string[];
@@ -148,9 +148,7 @@ export function expiryOf(versions: Version<unknown>[]): Pick<kv.PutRequest, "ttl
   const expiresAtMs = Math.max(...versions.map(({ expiresAt }) => expiresAt?.getTime() ?? Infinity));
   // 0 keeps the bucket's time to live from applying.
   if (expiresAtMs === Infinity) return { ttlMs: 0n };
-  const now = Math.max(Date.now(), ...versions.map(({ writtenAt }) => writtenAt.getTime()));
-  // `ttlMs` is for nodes before 0.2.0, which ignore `expiresAtMs`.
-  return { expiresAtMs: BigInt(expiresAtMs), ttlMs: BigInt(Math.max(1, expiresAtMs - now)) };
+  return { expiresAtMs: BigInt(expiresAtMs) };
 }
 
 /** The values of a read, however many there are. */
@@ -196,8 +194,7 @@ function writtenOf(response: kv.PutResponse | kv.DeleteResponse): Written {
 }
 
 export function deletedOf(response: kv.DeleteResponse): Deleted {
-  // Nodes before 0.3.0 report only `siblings`.
-  return { ...writtenOf(response), survivors: response.survivors || response.siblings, warnings: response.warnings };
+  return { ...writtenOf(response), survivors: response.survivors, warnings: response.warnings };
 }
 
 export function storedOf<T>(response: kv.PutResponse, codec: Codec<T>): Stored<T> {
@@ -213,14 +210,12 @@ export function savedOf<T>(response: kv.ApplyResponse): Stored<T> {
 
 export function appliedOf<T>(response: kv.ApplyResponse, codec: Codec<T>): Applied<T> {
   const { view, replayed, changed, warnings } = response;
-  // Nodes before 0.3.0 set neither field.
-  const isViewLater = response.viewIsLater || (view !== undefined && changed === undefined);
   const applied = {
     view: undefined,
     ...seenBy(response),
     isReplayed: replayed,
     changed,
-    isViewLater,
+    isViewLater: response.viewIsLater,
     warnings,
     ...(response.siblings > 0 && { siblings: response.siblings }),
   };

@@ -162,8 +162,7 @@ export class Watch implements AsyncIterable<WatchEvent> {
     Object.assign(follower, { position, failures: 0, lacksBucket: false });
     follower.onAttempt(undefined);
     if (isLate || event.case === "resync") await this.#events.put({ kind: "resync" });
-    else if (event.case === "changed" && this.#isWanted(event.value) && this.#isNews(event.value))
-      await this.#events.put(eventOf(event.value));
+    else if (event.case === "changed" && this.#isNews(event.value)) await this.#events.put(eventOf(event.value));
   }
 
   /** A refusal ends the watch. That there is no such bucket takes most nodes: one may just not have heard of it. */
@@ -176,11 +175,6 @@ export class Watch implements AsyncIterable<WatchEvent> {
     if (!(follower.lacksBucket ? isGone : error instanceof RefusedError)) return;
     this.#failure ??= error;
     this.close();
-  }
-
-  /** Nodes before 0.2.0 ignore the prefix. */
-  #isWanted({ key }: Changed): boolean {
-    return this.#prefix.every((byte, index) => key[index] === byte);
   }
 
   /** Whether the change names a dot that was not reported, or has more dots than it names. Remembers them. */

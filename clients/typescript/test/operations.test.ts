@@ -4,12 +4,8 @@ import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { after, describe, test } from "node:test";
-import { create } from "@bufbuild/protobuf";
-import { conditionError } from "../src/apply.js";
 import { Buckets } from "../src/gen/rejoin/v1/buckets_pb.js";
-import * as kv from "../src/gen/rejoin/v1/kv_pb.js";
 import * as rejoin from "../src/node.js";
-import { appliedOf, deletedOf } from "../src/values.js";
 import * as web from "../src/web.js";
 import { fetchTrusting } from "./fetch.js";
 
@@ -221,7 +217,7 @@ for (const [transport, client] of Object.entries(clients)) {
       }
     });
 
-    test("a handle sends the bytes of earlier releases", async () => {
+    test("a handle sends the bytes that other callers can repeat", async () => {
       const members = client.set(await newBucket({ type: "set" }));
       await members.add("k", ["é<", "a", { z: 1, b: null }], { requestId: "one" });
       const item = { key: "k", operation: '{"add":["é<","a",{"z":1,"b":null}]}', requestId: "one" };
@@ -240,11 +236,3 @@ for (const [transport, client] of Object.entries(clients)) {
     });
   });
 }
-
-test("the replies of an older node are understood", () => {
-  assert.equal(deletedOf(create(kv.DeleteResponseSchema, { siblings: 2 })).survivors, 2);
-  const reply = create(kv.ApplyResponseSchema, { view: {} });
-  assert.ok(appliedOf(reply, rejoin.text).isViewLater);
-  assert.ok(conditionError(create(kv.ApplyRequestSchema, { condition: kv.Condition.IF_ABSENT }), reply));
-  assert.equal(conditionError(create(kv.ApplyRequestSchema), reply), undefined);
-});

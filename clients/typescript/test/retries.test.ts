@@ -110,9 +110,8 @@ test("a put that is still queued at a GOAWAY is sent on a new connection", async
   assert.equal(served.length, STREAMS_MAX + 1);
 });
 
-test("a collection's feed delivers nothing from a node that ignores the collection", async (t) => {
-  const { bucket } = await serve(t, succeed, succeed);
-  await assert.rejects(bucket.changes({ collection: "ann" }).next(), { reason: "CLUSTER_VERSION" });
+test("a collection without a name is refused", async (t) => {
+  const { bucket } = await serve(t, succeed);
   await assert.rejects(bucket.changes({ collection: "" }).next(), { reason: "BAD_COLLECTION" });
 });
 
@@ -120,20 +119,6 @@ test("a proxy's 503 is no proof that a put was not stored", async (t) => {
   const { bucket, served } = await serve(t, failAsProxy, succeed);
   await assert.rejects(bucket.put("k", "v"), { name: "UnknownOutcomeError", outcome: "unknown" });
   assert.equal(served.length, 1);
-});
-
-test("a write whose reply names fewer zones than it asked for has an unknown outcome", async (t) => {
-  // The operation asks for the bucket's description first.
-  const { bucket, served } = await serve(t, succeed, succeed, succeed, succeed, succeedItem, succeedItem, succeed);
-  const unknown = { name: "UnknownOutcomeError", message: /0 of the 2 zones/ };
-  await assert.rejects(bucket.put("k", "v", { writeZones: 2 }), unknown);
-  assert.equal(served.length, 1);
-  await assert.rejects(bucket.delete("k", { writeZones: 2 }), unknown);
-  await assert.rejects(bucket.apply("k", {}, { writeZones: 2, requestId: "id" }), { ...unknown, requestId: "id" });
-  const [put] = await bucket.batchPut([{ key: "k", value: "v" }], { writeZones: 2 });
-  const [applied] = await bucket.batchApply([{ key: "k", operation: {} }], { writeZones: 2 });
-  for (const item of [put!, applied!]) assert.match(item.ok ? "stored" : item.error.message, unknown.message);
-  await bucket.put("k", "v", { writeZones: 1 });
 });
 
 test("a put that is aborted in flight has an unknown outcome", async (t) => {

@@ -30,8 +30,6 @@ from rejoin._errors import (
     RefusedError,
     RejoinError,
     UnknownOutcomeError,
-    condition_failure,
-    zones_failure,
 )
 from rejoin._listing import Listing, Page
 from rejoin._node import Node
@@ -112,10 +110,7 @@ class Bucket:
         request = kv_pb2.GetRequest(bucket=self.name, key=as_bytes(key), r=r, pr=pr, raw=raw, quorum=as_quorum(quorum))
         if query is not None:
             request.query = as_document(query)
-        reply = await self._get(request, timeout)
-        if query is not None and not reply.is_query_answer:
-            raise RefusedError("the node ignored the query; upgrade it to 0.3.0 or later", "CLUSTER_VERSION")
-        return Read._of(reply)
+        return Read._of(await self._get(request, timeout))
 
     async def _get(self, request: kv_pb2.GetRequest, timeout: float | None) -> kv_pb2.GetResponse:
         async def send(node: Node, timeout: float) -> kv_pb2.GetResponse:
@@ -213,7 +208,6 @@ class Bucket:
     async def _put(self, request: kv_pb2.PutRequest, deadline: float) -> Written:
         reply = await self._write(_pipeline.PUT, request, deadline)
         self._on_reply(request.key, reply, [request.value])
-        _check_zones(request.write_zones, reply.zones)
         return Written._of(reply)
 
     async def delete(self, key: str | bytes, **options: Unpack[DeleteOptions]) -> Written:
@@ -225,7 +219,6 @@ class Bucket:
         request = kv_pb2.DeleteRequest(**self._addressed(key, request_fields(options, DeleteOptions)))
         reply = await self._write(_pipeline.DELETE, request, self._deadline(options.get("timeout")))
         self._on_reply(request.key, reply)
-        _check_zones(request.write_zones, reply.zones)
         return Written._of_delete(reply)
 
     async def apply(
@@ -238,10 +231,6 @@ class Bucket:
         """
         request = self._apply_request(key, operation, request_fields(options, ApplyOptions))
         reply = await self._apply(request, self._deadline(options.get("timeout")))
-        if failure := condition_failure(request, reply):
-            error = UnknownOutcomeError(failure.message)
-            error.request_id = request.request_id
-            raise error
         return self._on_applied(request, reply)
 
     def _apply_request(
@@ -267,9 +256,7 @@ class Bucket:
             write: Write[kv_pb2.ApplyRequest, kv_pb2.ApplyResponse]
             write = Write(request, self._issuer(description) if unknown is None else _no_token)
             try:
-                reply = await self._send(_pipeline.APPLY, write, description, deadline, description.is_exact)
-                _check_zones(request.write_zones, reply.zones)
-                return reply
+                return await self._send(_pipeline.APPLY, write, description, deadline, description.is_exact)
             except UnknownOutcomeError as error:
                 unknown = error
                 unknown.request_id = request.request_id
@@ -484,10 +471,9 @@ class Bucket:
         options apply to each item that does not set its own.
         """
 
-        def answer(request: kv_pb2.PutRequest, reply: kv_pb2.PutResponse) -> Written | RejoinError:
+        def answer(request: kv_pb2.PutRequest, reply: kv_pb2.PutResponse) -> Written:
             self._on_reply(request.key, reply, [request.value])
-            failure = zones_failure(request.write_zones, reply.zones)
-            return failure.error(Effect.WRITE) if failure else Written._of(reply)
+            return Written._of(reply)
 
         shared = request_fields(options, WriteOptions)
         timeout = options.get("timeout")
@@ -521,15 +507,10 @@ class Bucket:
 
         After an unknown outcome, one is sent again only if it has a write token. Its error has its `request_id`.
         """
-
-        def answer(request: kv_pb2.ApplyRequest, reply: kv_pb2.ApplyResponse) -> Applied | RejoinError:
-            failure = zones_failure(request.write_zones, reply.zones) or condition_failure(request, reply)
-            return failure.error(Effect.WRITE) if failure else self._on_applied(request, reply)
-
         shared = request_fields(options, WriteOptions)
         timeout = options.get("timeout")
         requests = [self._apply_request(item.key, item.operation, shared | item_fields(item)) for item in operations]
-        results = await self._write_batch("BatchApply", requests, answer, timeout)
+        results = await self._write_batch("BatchApply", requests, self._on_applied, timeout)
         for index, result in enumerate(results):
             if isinstance(result, UnknownOutcomeError):
                 # Several items may share the error of their stream.
@@ -649,11 +630,6 @@ def _stream(method: str, answer: Callable[[_Request, Any], _T]) -> _batch.Stream
 
 def _no_token(request: AnyWrite, node: Node) -> bytes:
     return b""
-
-
-def _check_zones(wanted: int, zones: Sequence[str]) -> None:
-    if failure := zones_failure(wanted, zones):
-        raise failure.error(Effect.WRITE)
 
 
 async def _result_of(function: str, result: _T | Awaitable[_T]) -> _T:

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from rejoin._cluster import Cluster
-from rejoin._errors import Effect, RefusedError, UnavailableError
+from rejoin._errors import Effect, UnavailableError
 from rejoin._node import Node
 from rejoin._routing import Route
 from rejoin._values import Read
@@ -75,9 +75,6 @@ async def pages(cluster: Cluster, request: kv_pb2.ChangesRequest, timeout: float
     while True:
         page_timeout = waiting_timeout if request.wait_ms else timeout
         page = await cluster.call(Effect.FEED, send, (request.bucket, "Changes"), page_timeout, route)
-        # Only a node that ignores the field answers for an empty name.
-        if is_collection and (not page.collection or page.collection != request.collection):
-            raise RefusedError("the node ignored the collection; upgrade it to 0.4.0 or later", "CLUSTER_VERSION")
         changes = tuple(map(FeedChange._of, page.changes))
         yield ChangePage(tuple(page.resets), changes, tuple(page.resets_done), page.cursor, page.caught_up)
         request.cursor = page.cursor

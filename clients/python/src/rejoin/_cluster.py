@@ -228,7 +228,7 @@ class Cluster:
         return Request(self, Effect.READ, send, self._waiting_times[_RING], self.timeout, nodes, has_one_round=True)
 
     def _take(self, asked: Node, ring: cluster_pb2.RingResponse) -> None:
-        # A member of an earlier release names no origin.
+        # A reply without an origin does not unpin the client.
         self._origin.pinned = ring.origin or self._origin.pinned
         self._ring = ring
         self._routing = Routing(self._ring, self._zone)

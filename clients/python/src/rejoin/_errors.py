@@ -8,7 +8,6 @@ Invariant: an attempt to write gets an error other than `UnknownOutcomeError` on
 from __future__ import annotations
 
 import enum
-from collections.abc import Sequence
 from dataclasses import dataclass
 
 from google.protobuf.message import DecodeError
@@ -125,22 +124,6 @@ class Failure:
         error = (RefusedError if is_refused else UnavailableError)(self.message, self.reason)
         error._is_node_overloaded = self.reason == "OVERLOADED"
         return error
-
-
-def zones_failure(wanted: int, zones: Sequence[str]) -> Failure | None:
-    """The failure of a write that fewer zones acknowledged than it asked for."""
-    # Any acknowledgement is from one zone, although a cluster without zones names none.
-    if wanted <= max(len(zones), 1):
-        return None
-    message = f"the reply names {len(zones)} of the {wanted} zones that must acknowledge"
-    return Failure(StatusCode.UNKNOWN, f"{message}; upgrade nodes before 0.2.0, which ignore write_zones")
-
-
-def condition_failure(request: kv_pb2.ApplyRequest, reply: kv_pb2.ApplyResponse) -> Failure | None:
-    """The failure of a conditional operation whose reply is that of a node before 0.3.0."""
-    if not request.condition or not reply.HasField("view") or reply.HasField("changed") or reply.view_is_later:
-        return None
-    return Failure(StatusCode.UNKNOWN, "the operation was applied without its condition; upgrade nodes before 0.3.0")
 
 
 def call_error(code: StatusCode, message: str, details: bytes | None = None) -> AioRpcError:

@@ -29,7 +29,7 @@ class DeleteOptions(WriteOptions, total=False):
     context: bytes | None
     condition: Literal["if-context", "if-present"] | None
     force: bool
-    """Skip the bucket's validator. Only for administrators, and audited. All nodes must run 0.4.0 or later."""
+    """Skip the bucket's validator. Only for administrators, and audited."""
 
 
 class UpdateOptions(WriteOptions, total=False):
@@ -52,7 +52,7 @@ class ApplyOptions(UpdateOptions, total=False):
     omit_value: bool
     """Leave the view out of the answer. Its context then covers nothing, and a session keeps the one that it had."""
     condition: Condition | None
-    """As for a put. All nodes must run 0.3.0 or later."""
+    """As for a put."""
     context: bytes | None
     """That of a save's `from`, or for `condition="if-context"`, where a session's default is the key's latest."""
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import time
 from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import UTC, datetime, timedelta
@@ -38,7 +37,7 @@ def as_bytes(data: str | bytes) -> bytes:
 
 def as_document(document: Mapping[str, Any] | str | bytes) -> bytes:
     """A mapping as JSON; text and bytes as they are."""
-    # Nodes recognise a retry by its bytes, so this encoding must stay that of earlier releases.
+    # Nodes recognise a retry by its bytes, so this encoding must not change.
     if isinstance(document, Mapping):
         return json.dumps(dict(document), separators=(",", ":"), ensure_ascii=False, allow_nan=False).encode()
     return as_bytes(document)
@@ -63,13 +62,11 @@ def kept_attributes(values: Sequence[kv_pb2.Value]) -> kv_pb2.PutRequest:
     """What a put needs to keep the first value's content type and metadata, and the latest expiry."""
     if not values:
         return kv_pb2.PutRequest()
-    # A `ttl_ms` of 0 keeps the bucket's time to live from applying.
-    kept = kv_pb2.PutRequest(content_type=values[0].content_type, metadata=values[0].metadata, ttl_ms=0)
+    kept = kv_pb2.PutRequest(content_type=values[0].content_type, metadata=values[0].metadata)
     if all(value.HasField("expires_at_ms") for value in values):
-        last = max(values, key=lambda value: value.expires_at_ms)
-        kept.expires_at_ms = last.expires_at_ms
-        # For nodes before 0.2.0, which ignore `expires_at_ms`.
-        kept.ttl_ms = max(1, last.expires_at_ms - max(last.written_at_ms, int(time.time() * 1000)))
+        kept.expires_at_ms = max(value.expires_at_ms for value in values)
+    else:
+        kept.ttl_ms = 0  # Keeps the bucket's time to live from applying.
     return kept
 
 
@@ -169,7 +166,7 @@ class Applied:
     changed: bool | None = field(default=None, compare=False)
     """Whether the operation changed the view or created the key. None without a view, and with `is_view_later`."""
     is_view_later: bool = field(default=False, compare=False)
-    """Whether the view may include later operations: a replay's first answer is forgotten, or a node predates 0.3.0."""
+    """Whether the view may include later operations: a replay's first answer is forgotten."""
     warnings: tuple[str, ...] = field(default=(), compare=False)
     siblings: int = field(default=0, compare=False)
     """After a save that leaves a field undecided: how many siblings a get returns. Otherwise 0."""
@@ -178,15 +175,13 @@ class Applied:
     def _of(cls, reply: kv_pb2.ApplyResponse) -> Applied:
         view = reply.view.value if reply.HasField("view") else None
         changed = reply.changed if reply.HasField("changed") else None
-        # Nodes before 0.3.0 set neither field.
-        is_view_later = reply.view_is_later or (view is not None and changed is None)
         return cls(
             view,
             reply.context,
             reply.replayed,
             tuple(reply.zones),
             changed,
-            is_view_later,
+            reply.view_is_later,
             tuple(reply.warnings),
             reply.siblings,
         )
@@ -253,15 +248,13 @@ class Written:
 
     @classmethod
     def _of_delete(cls, reply: kv_pb2.DeleteResponse) -> Written:
-        # Nodes before 0.3.0 report only `siblings`.
-        survivors = reply.survivors or reply.siblings
         return cls(
             reply.context,
             reply.siblings,
             reply.dot,
             warnings=tuple(reply.warnings),
             zones=tuple(reply.zones),
-            survivors=survivors,
+            survivors=reply.survivors,
         )
 
 

@@ -162,9 +162,7 @@ class Watch:
                 # What this node stored between the start of the watch and its first event was not reported.
                 if (self._has_begun and not request.position) or reply.HasField("resync"):
                     await self._events.put(Resync())
-                # Nodes before 0.2.0 ignore the prefix.
-                is_wanted = reply.HasField("changed") and reply.changed.key.startswith(self._prefix)
-                if is_wanted and self._is_news(reply.changed):
+                if reply.HasField("changed") and self._is_news(reply.changed):
                     await self._report(reply.changed)
                 request.position = reply.position
         except AioRpcError as error:
