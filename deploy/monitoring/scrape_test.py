@@ -104,9 +104,7 @@ def lint_page(cluster: Cluster, target: str) -> None:
     request = urllib.request.Request(f"https://{target}/metrics", headers={"Authorization": f"Bearer {token}"})
     trust = ssl.create_default_context(cafile=cluster.credentials["REJOIN_CA"])
     with urllib.request.urlopen(request, context=trust, timeout=WAIT_S) as response:
-        families = response.read().split(b"# HELP ")
-    # Deprecated names predate the naming rules.
-    page = b"# HELP ".join(family for family in families if b" Deprecated: " not in family.partition(b"\n")[0])
+        page = response.read()
     subprocess.run([os.environ["PROMTOOL"], "check", "metrics"], input=page, check=True)
     print("ok: promtool accepts the page")
 

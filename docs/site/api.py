@@ -24,7 +24,7 @@ listener, with reflection and gRPC's health service. See also [errors](../errors
 
 BLOCK = re.compile(r"(service|message|enum|oneof|extend) ([\w.]+) \{(\})?")
 RPC = re.compile(r"(rpc) (\w+)\(([\w. ]+)\) returns \(([\w. ]+)\) \{")
-FIELD = re.compile(r"((?:optional |repeated )?[\w.]+|map<\w+, \w+>) (\w+) = (\d+)(?: \[deprecated = true\])?;")
+FIELD = re.compile(r"((?:optional |repeated )?[\w.]+|map<\w+, \w+>) (\w+) = (\d+);")
 VALUE = re.compile(r"(\w+) = (\d+);")
 ACCESS = re.compile(r"option \(access\) = \{(.*)\};")
 IGNORED = re.compile(r"(syntax|package|import|reserved|option) .*;")

@@ -1,4 +1,4 @@
-//! What a node is given and does not use as written gets a warning, and still starts the node.
+//! A setting without an effect gets a warning. A value that would not be used as written is refused.
 
 use super::cluster_init::{fails, rejoin, succeeds};
 use super::harness::Harness;
@@ -19,63 +19,71 @@ async fn check(lines: &[u8], variables: &[(&str, &str)], options: &str) -> (Valu
     (serde_json::from_str(&output).expect("JSON"), warnings)
 }
 
+/// Why the check fails, with these lines added to the file.
+async fn refusal(lines: &[u8], variables: &[(&str, &str)]) -> String {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    std::fs::write(folder.path().join("n1.toml"), [PLAIN, lines].concat()).expect("written");
+    let mut command = rejoin(folder.path(), "serve --check --config n1");
+    fails(command.envs(variables.iter().copied())).await
+}
+
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
-async fn lossy_values_keep_their_released_meaning_and_get_a_warning() {
-    let member = b"[[members]]\nnode = 'n1'\npeer = 'a:1'\nzone = 1.50";
-    let cases: [(&[u8], &str, Value, &str); 8] = [
-        (
-            b"weight = 2.7",
-            "/weight",
-            json!(3),
-            "`weight` is 2.7, which is read as 3",
-        ),
-        (
-            b"cluster = 1.10",
-            "/cluster",
-            json!("1.1"),
-            "`cluster` is 1.10, which is read as \"1.1\"",
-        ),
-        (b"zone = 0x10", "/zone", json!("16"), "`zone` is 0x10"),
-        (
-            b"hints_max = true",
-            "/hints_max",
-            json!(1),
-            "`hints_max` is true",
-        ),
-        (
-            b"hints_max = -5.0",
-            "/hints_max",
-            json!(0),
-            "`hints_max` is -5.0",
-        ),
-        (
-            b"quarantine = 2",
-            "/quarantine",
-            json!(true),
-            "`quarantine` is 2",
-        ),
-        (
-            member,
-            "/members/0/zone",
-            json!("1.5"),
-            "`members[0].zone` is 1.50",
-        ),
-        (
-            b"access.audit_file = 'caf\xe9'",
-            "/access/audit_file",
-            json!("caf\u{fffd}"),
-            "not UTF-8",
-        ),
+async fn value_that_would_not_be_used_as_written_is_refused() {
+    #[rustfmt::skip]
+    let lines: [(&[u8], &str); 11] = [
+        (b"weight = 2.7", "`weight` is 2.7, which would be read as 3; give a whole number"),
+        (b"cluster = 1.10", "`cluster` is 1.10, which would be read as \"1.1\"; put it in quotes"),
+        (b"zone = 0x10", "`zone` is 0x10"),
+        (b"zone = 'east '", "`zone` is 'east ', which begins or ends with white space"),
+        (b"hints_max = true", "`hints_max` is true"),
+        (b"hints_max = -5.0", "`hints_max` is -5.0"),
+        (b"quarantine = 2", "`quarantine` is 2"),
+        (b"otlp.sample_one_in = 0.1", "`otlp.sample_one_in` is 0.1"),
+        (b"shards = 100", "`shards` is 100; give 0 to 64"),
+        (b"[[members]]\nnode = 'n1'\npeer = 'a:1'\nzone = 1.50", "`members[0].zone` is 1.50"),
+        (b"access.audit_file = 'caf\xe9'", "UTF-8"),
     ];
-    for (line, field, value, warning) in cases {
-        let (config, warnings) = check(line, &[], "").await;
-        assert_eq!(config.pointer(field), Some(&value));
-        assert!(
-            warnings.contains(warning) && warnings.lines().count() == 1,
-            "{warning}: {warnings}"
-        );
+    for (line, why) in lines {
+        let refusal = refusal(line, &[]).await;
+        assert!(refusal.contains(why), "{why}: {refusal}");
     }
+    for (variable, value, why) in [
+        ("REJOIN_CLUSTER", "shop\r", "`cluster` is \"shop\\r\""),
+        ("REJOIN_HINTS_MAX", "yes", "`hints_max` is \"yes\""),
+        ("REJOIN_ROUTES", "n2=a:1,n2=b:1", "names n2 twice"),
+    ] {
+        let refusal = refusal(b"cluster = 'shop'", &[(variable, value)]).await;
+        assert!(refusal.contains(why), "{why}: {refusal}");
+    }
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn name_with_white_space_can_be_written_with_an_escape() {
+    let (config, warnings) = check(br#"cluster = "shop\r""#, &[], "").await;
+    assert_eq!((&config["cluster"], &*warnings), (&json!("shop\r"), ""));
+}
+
+#[tokio::test]
+async fn unknown_setting_is_refused_with_its_line_and_its_variable_gets_a_warning() {
+    let refusal = refusal(b"\nconverge_quiet = \"10s\"\nweight = 1", &[]).await;
+    let why = "delete or correct line 6 of n1.toml: unknown field `converge_quiet`";
+    assert!(refusal.contains(why), "{refusal}");
+    for variable in ["REJOIN_CONVERGE_QUIET", "REJOIN_STAND_IN_AFTER_MS"] {
+        let (_, warnings) = check(b"", &[(variable, "10")], "").await;
+        assert!(warnings.contains(&format!("{variable} is not a setting")));
+    }
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn byte_order_mark_does_not_make_a_short_token_long_enough() {
+    let file = tempfile::NamedTempFile::new().expect("a private file");
+    std::fs::write(&file, "\u{feff}thirteen-long").expect("written");
+    let path = file.path().to_str().expect("text");
+    let refusal = refusal(b"", &[("REJOIN_JOIN_TOKEN_FILE", path)]).await;
+    assert!(refusal.contains("the token has 13 bytes"), "{refusal}");
 }
 
 #[tokio::test]
@@ -102,21 +110,11 @@ async fn unknown_variables_are_named_with_the_likely_setting_and_without_their_v
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn settings_without_effect_get_a_warning() {
-    let variables = [
-        ("REJOIN_PORT", "7001"),
-        ("REJOIN_CLUSTER", "shop\r"),
-        ("REJOIN_HINTS_MAX", "yes"),
-        ("REJOIN_ROUTES", "n2=a:1,n2=b:1"),
-        ("REJOIN_MEMBERS", "n1=a:1"),
-    ];
-    let lines = b"shards = 100\nmetrics_open = true\nzone = 'east'\notlp.sample_one_in = 1";
+    let variables = [("REJOIN_PORT", "7001"), ("REJOIN_MEMBERS", "n1=a:1")];
+    let lines = b"metrics_open = true\nzone = 'east'\notlp.sample_one_in = 1";
     let (_, warnings) = check(lines, &variables, " --cert n1.crt").await;
     for warning in [
         "REJOIN_PORT is not a setting",
-        "`cluster` is \"shop\\r\"",
-        "`hints_max` is \"yes\", which is read as 1",
-        "names n2 twice",
-        "`shards` is 100, which is read as 64",
         "`metrics_open` has no effect without `metrics`",
         "`zone` has no effect on a founding member",
         "`otlp` has no effect without `otlp.endpoint`",

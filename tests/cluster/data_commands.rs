@@ -1,7 +1,7 @@
 //! `rejoin apply` and `scan`, conditions, and the command line's handling of what users type and save.
 
 use super::command_line::{Shell, exit};
-use super::harness::{Harness, getting, rejoin_binary, texts, until};
+use super::harness::{Harness, getting, texts, until};
 use super::shared;
 use super::terminal::Terminal;
 use base64::Engine as _;
@@ -204,23 +204,36 @@ async fn terminal_gets_errors_wrapped_between_words_and_no_context_that_it_does_
 
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
-async fn options_without_an_effect_get_a_warning() {
+async fn options_without_an_effect_are_refused() {
     let harness = shared::cluster().await;
     let shell = shell_with(&harness, "notes").await;
-    for (line, warning) in [
-        ("bucket list --trace", "--trace has no effect"),
+    #[rustfmt::skip]
+    let cases = [
+        ("bucket list --trace", "unexpected argument '--trace'"),
         ("put notes k v --meta a=1 --meta a=2", "--meta sets a twice"),
-        ("plugin shadow notes --off --fuel 5", "--fuel has no effect"),
-        ("bucket set notes --ttl 1h --reset ttl", "--reset has no"),
-    ] {
-        let errors = stderr(&shell.run(&words(line), "").await);
-        assert!(errors.contains(warning), "{line}: {errors}");
+        ("put notes k v --dry-run --require-first-primary", "cannot be used with"),
+        ("plugin shadow notes --off --fuel 5", "cannot be used with"),
+        ("plugin shadow notes --off --percent 5", "cannot be used with"),
+        ("bucket set notes --ttl 1h --reset ttl", "--reset names ttl"),
+        ("bucket set notes --resolver-limit wall=1s --resolver-limit wall=2s", "sets wall twice"),
+        ("backup create --out /dev/null/backup --part-size 5MiB", "remove --part-size"),
+        ("dev --demo --nodes 5", "cannot be used with"),
+        ("dev --faults --port 0", "cannot be used with"),
+        ("--json dev --demo", "remove --json"),
+        ("--json completions bash", "remove --json"),
+        ("completions bash --json", "remove --json"),
+        ("cluster resize n1", "required arguments"),
+        (r"put notes c:\k v", "invalid value"),
+    ];
+    for (line, fix) in cases {
+        let output = shell.run(&words(line), "").await;
+        let errors = stderr(&output);
+        assert!(
+            !output.status.success() && errors.contains(fix),
+            "{line}: {errors}"
+        );
     }
-    let quiet = shell.run(&words("--trace get notes k"), "").await;
-    assert!(!stderr(&quiet).contains("warning"), "{quiet:?}");
-    let mut completions = std::process::Command::new(rejoin_binary());
-    let output = completions.args(words("--json completions bash")).output();
-    assert!(stderr(&output.unwrap()).contains("--json has no effect"));
+    assert_eq!(shell.text(&words("keys notes")).await, "");
     harness.end().await;
 }
 

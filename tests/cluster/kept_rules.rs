@@ -3,7 +3,6 @@
 use super::faulty_rules::{assert_warns, warnings};
 use super::harness::{Harness, putting, texts};
 use super::scripts::{PATIENT, push, read};
-use rejoin_wire::proto::v1 as proto;
 
 const MERGE: &str =
     "export const examples = [1, 2]; export const merge = (a, b) => Math.max(a, b);";
@@ -106,17 +105,14 @@ async fn each_step_that_weakens_a_validator_warns() {
         assert_warns(&harness, line, &[warning]).await;
     }
     harness.edit("plugin rollback b --role validator").await;
-    #[allow(deprecated)]
-    let replace = proto::CreateBucketRequest {
-        bucket: "b".to_owned(),
-        properties: Some(super::access::callers::of_one_node()),
-        replace: true,
-    };
-    let replaced = harness.node(0).await.try_create(replace).await.unwrap();
-    let said = replaced.warnings.concat();
-    assert!(
-        said.contains("no resolver now") && said.contains("no validator now"),
-        "{said}"
-    );
+    // The first binding of this bucket is to nothing.
+    harness.edit("bucket create d --n 1").await;
+    harness
+        .edit(&format!(
+            "bucket set d --resolver rule@1.0.0 --validator rule@1.0.0 {PATIENT}"
+        ))
+        .await;
+    let removals = ["no resolver now", "no validator now"];
+    assert_warns(&harness, "plugin rollback d", &removals).await;
     harness.end().await;
 }

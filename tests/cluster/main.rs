@@ -111,7 +111,6 @@ mod quorums;
 mod raw_http;
 mod reaping;
 mod refused_starts;
-mod released;
 mod removed_plugins;
 mod removing;
 mod renewal;

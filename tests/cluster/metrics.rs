@@ -7,7 +7,6 @@ mod rules;
 use super::harness::{Harness, WAIT_MAX, error_info, getting, putting, until};
 use rejoin_server::config::StorageEngine;
 use rejoin_server::telemetry::metrics::definitions::{Metric, SECTIONS};
-use rejoin_server::telemetry::metrics::deprecated;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -70,11 +69,9 @@ pub fn samples(page: &Page) -> BTreeMap<String, f64> {
         "{}",
         page.head
     );
-    let (families, mut wrong) = rules::read(&page.body);
-    wrong.retain(|why| why != "rejoin_conflicts_open_by_bucket: ends like a part of a histogram");
+    let (families, wrong) = rules::read(&page.body);
     assert!(wrong.is_empty(), "{wrong:#?}");
-    let mut defined = defined();
-    defined.extend(deprecated::ALL.iter().map(|old| (old.full_name(), *old)));
+    let defined = defined();
     for (name, family) in &families {
         let metric = defined.get(name).expect("it is defined");
         assert_eq!(family.kind, metric.kind.as_str(), "{name}");
@@ -273,10 +270,6 @@ async fn the_rpc_has_the_samples_of_the_page() {
     assert_eq!(answer.node, "n1");
     for (series, value) in shown {
         let (name, labels) = series.split_once('{').unwrap_or((&series, ""));
-        let is_of = |old: &&Metric| name.starts_with(&old.full_name());
-        if deprecated::ALL.iter().any(is_of) {
-            continue; // Only the page has them.
-        }
         let labels = labels.trim_end_matches('}').split(',');
         let labels = labels.filter_map(|label| label.split_once('='));
         let labels = labels.map(|(name, text)| (name.to_owned(), text.replace('"', "")));

@@ -187,8 +187,8 @@ async fn a_wrong_configuration_is_refused_with_its_fix_and_makes_no_folder() {
         ),
         (
             client,
-            "converge_quiet = \"500us\"",
-            &["not a whole number of milliseconds", "`converge_quiet`"],
+            "reap_interval = \"500us\"",
+            &["not a whole number of milliseconds", "`reap_interval`"],
         ),
         (
             client,

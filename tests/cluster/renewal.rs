@@ -174,8 +174,8 @@ async fn bucket_can_keep_the_expiry_on_a_put() {
         expiry(&node).await.expect("an expiry")
     };
     let first = put().await;
-    // A program that does not know the property leaves it as it is.
-    harness.edit(&format!("{CREATE} --ttl 1h --replace")).await;
+    // A change of another property leaves this one as it is.
+    harness.edit("bucket set hits --ttl 1h").await;
     assert_eq!(put().await, first);
     let described = harness.run(2, "bucket describe hits").await;
     assert_eq!(described.expect("the bucket")[0]["keep_expiry"], true);

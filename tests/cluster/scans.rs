@@ -235,26 +235,23 @@ async fn bad_scans_and_separators_are_refused() {
         assert_eq!(error_info(&status).0, reason, "{status}");
     }
 
-    #[allow(deprecated)]
-    let replace = async |bucket: &str, separator| {
-        let request = proto::CreateBucketRequest {
-            bucket: bucket.to_owned(),
-            properties: Some(separated_by(separator)),
-            replace: true,
-        };
-        node.try_create(request).await.map(drop)
+    let request = proto::CreateBucketRequest {
+        bucket: "other".to_owned(),
+        properties: Some(separated_by("-----")),
     };
-    let update = node.update("feed", separated_by(""), &["collection_separator"]);
+    let update = async |separator| {
+        let updated = node.update("feed", separated_by(separator), &["collection_separator"]);
+        updated.await.map(drop)
+    };
     let refusals = [
-        update.await.map(drop),
-        replace("feed", ":").await,
-        replace("other", "-----").await,
+        update("").await,
+        update(":").await,
+        node.try_create(request).await.map(drop),
     ];
     for refusal in refusals {
         let status = refusal.expect_err("a bad separator");
         assert_eq!(error_info(&status).0, "BAD_PROPERTIES", "{status}");
     }
-    replace("feed", "").await.expect("it names no separator");
     let properties = node.properties("feed").await.expect("the bucket");
     assert_eq!(properties.collection_separator, "/");
     cluster.end().await;

@@ -122,7 +122,7 @@ async fn a_check_binds_nothing_and_prints_a_file_that_means_the_same() {
 async fn a_check_finds_wrong_variables_and_missing_files() {
     for (variable, value, hint) in [
         ("REJOIN_HEDGE_AFTER_MS", "5", "`REJOIN_HEDGE_AFTER=5ms`"),
-        ("REJOIN_PROBE_MS", "1s", "a whole number of milliseconds"),
+        ("REJOIN_PROBE_MS", "250", "`REJOIN_PROBE=250ms`"),
         ("REJOIN_MEMBERS", "host:7101", "as in n1=host1:7101"),
         ("REJOIN_MEMBERS", "n2=host:7101", "needs `seeds`"),
         ("REJOIN_LOG_FORMAT", "xml", "give \"text\" or \"json\""),

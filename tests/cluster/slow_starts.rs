@@ -151,12 +151,7 @@ async fn a_start_that_makes_progress_outlasts_its_timeout_and_shows_it() -> anyh
     assert!(start.last_extension_us() > FULL_EXTENSION_US - 8_000_000);
     assert!(!start.notifications.contains("READY=1"));
     assert_eq!(ask(start.probes, "GET", "/livez").await.body, "live\n");
-    for path in [
-        "/startupz",
-        "/readyz",
-        "/readyz?allow=read-only",
-        "/healthz",
-    ] {
+    for path in ["/startupz", "/readyz", "/readyz?allow=read-only"] {
         let page = ask(start.probes, "GET", path).await;
         assert_eq!(page.status, 503, "{path}");
         assert!(

@@ -45,11 +45,9 @@ pub async fn add(node: &Node, bucket: &str, amount: i64) -> String {
 }
 
 async fn refusal(node: &Node, bucket: &str, properties: proto::Properties) -> Status {
-    #[allow(deprecated)]
     let asked = proto::CreateBucketRequest {
         bucket: bucket.to_owned(),
         properties: Some(properties),
-        replace: true,
     };
     node.try_create(asked).await.expect_err("it is refused")
 }
@@ -203,12 +201,6 @@ async fn type_is_fixed_and_a_bad_one_is_refused() {
         ..proto::Properties::default()
     };
     for (bucket, properties, why) in [
-        (
-            "likes",
-            proto::Properties::default(),
-            "fixed when a bucket is created",
-        ),
-        ("plain", typed("counter"), "fixed when a bucket is created"),
         ("new", only_exact, "has no type"),
         ("new", other, "omit the policy"),
         (
@@ -221,6 +213,17 @@ async fn type_is_fixed_and_a_bad_one_is_refused() {
         let refused = refusal(&node, bucket, properties).await;
         assert!(refused.message().contains(why), "{refused}");
     }
+    for (bucket, properties) in [
+        ("likes", proto::Properties::default()),
+        ("plain", typed("counter")),
+    ] {
+        let refused = node.update(bucket, properties, &["type"]).await;
+        let refused = refused.expect_err(bucket);
+        assert!(
+            refused.message().contains("fixed when a bucket is created"),
+            "{refused}"
+        );
+    }
     assert_eq!(node.properties("new").await, None);
     harness.end().await;
 }
@@ -228,23 +231,25 @@ async fn type_is_fixed_and_a_bad_one_is_refused() {
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn view_that_fails_is_an_error_and_the_state_stays_readable() {
-    let harness = shared::cluster().await;
+    let harness = Harness::of(3).await;
     let node = harness.node(0).await;
     node.create("likes", typed("counter")).await;
     harness.all_agree().await;
     add(&node, "likes", 1).await;
+    let backup = harness.folder().join("likes.backup").display().to_string();
+    harness.edit(&format!("backup create --out {backup}")).await;
     // A fuel that fails the law check gets in only the way a restore brings it.
     let mut starved = node.properties("likes").await.expect("it is there");
     starved.resolver.as_mut().expect("the type's plugin").fuel = 10;
     starved.merge_on_put = Some(false);
-    #[allow(deprecated)]
+    harness.edit("bucket remove likes --force").await;
     let asked = proto::CreateBucketRequest {
         bucket: "likes".to_owned(),
         properties: Some(starved),
-        replace: true,
     };
     node.try_create(asked).await.expect("the bucket");
     harness.all_agree().await;
+    harness.edit(&format!("backup restore {backup}")).await;
 
     let failed = node
         .try_get(getting("likes", "k"))

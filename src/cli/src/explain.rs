@@ -43,8 +43,6 @@ views! {
         node: String,
         zone: String,
         role: &'static str = role(replica),
-        // The deprecated name of `role`.
-        seat: &'static str = role(replica),
         unreached: String,
         object_hash: String = hex64(replica.object_hash),
         actors: u32,

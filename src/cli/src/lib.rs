@@ -48,7 +48,7 @@ pub mod tokens;
 mod top;
 pub mod watch;
 
-use arguments::{Arguments, Command, deprecated, ignored};
+use arguments::{Arguments, Command};
 use failure::{CommandEffect, FailureView};
 use output::Format;
 use rejoin_sandbox::compiler::child;
@@ -67,11 +67,7 @@ pub fn main() -> ExitCode {
     if words.next().as_deref() == Some(child::SUBCOMMAND) {
         return child::main(words);
     }
-    let (arguments, matches) =
-        deprecated::parse_with_matches(std::env::args_os()).unwrap_or_else(|error| error.exit());
-    for warning in ignored::warnings(&matches) {
-        errln!("warning: {warning}");
-    }
+    let arguments = Arguments::parse_checked();
     let effect = CommandEffect::of(&arguments.command);
     let format = match arguments.command {
         Command::Serve(_) => Format::Text, // Its standard error is its log.

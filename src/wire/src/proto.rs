@@ -1,7 +1,7 @@
 //! The generated types of `proto/`. Documented there.
 
 /// For clients and operators.
-#[allow(missing_docs, deprecated)]
+#[allow(missing_docs)]
 #[allow(clippy::large_enum_variant)] // A reply that is good is large, and nearly all are good.
 pub mod v1 {
     tonic::include_proto!("rejoin.v1");

@@ -54,7 +54,7 @@ type KvClient interface {
 	// loses no concurrent operation.
 	Apply(ctx context.Context, in *ApplyRequest, opts ...grpc.CallOption) (*ApplyResponse, error)
 	// A token for one write of a key, with which the write can be repeated at any node and is stored at most once. Stores nothing,
-	// and asks no other node. Needs all nodes on 0.5.0 or later. See docs/reference/write-tokens.md.
+	// and asks no other node. See docs/reference/write-tokens.md.
 	IssueWriteToken(ctx context.Context, in *IssueWriteTokenRequest, opts ...grpc.CallOption) (*IssueWriteTokenResponse, error)
 	// What a put would do to the versions on R replicas now: its validation, its merge, its siblings. Stores nothing. Needs the
 	// roles `write` and `read`. The put itself merges with what its coordinator holds then, which may be more or less.
@@ -336,7 +336,7 @@ type KvServer interface {
 	// loses no concurrent operation.
 	Apply(context.Context, *ApplyRequest) (*ApplyResponse, error)
 	// A token for one write of a key, with which the write can be repeated at any node and is stored at most once. Stores nothing,
-	// and asks no other node. Needs all nodes on 0.5.0 or later. See docs/reference/write-tokens.md.
+	// and asks no other node. See docs/reference/write-tokens.md.
 	IssueWriteToken(context.Context, *IssueWriteTokenRequest) (*IssueWriteTokenResponse, error)
 	// What a put would do to the versions on R replicas now: its validation, its merge, its siblings. Stores nothing. Needs the
 	// roles `write` and `read`. The put itself merges with what its coordinator holds then, which may be more or less.

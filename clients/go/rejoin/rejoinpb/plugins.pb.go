@@ -839,7 +839,7 @@ type PluginStatus struct {
 	References []string `protobuf:"bytes,4,rep,name=references,proto3" json:"references,omitempty"`
 	// Two nodes got different results from it, and it resolves nothing.
 	IsQuarantined bool `protobuf:"varint,5,opt,name=is_quarantined,json=isQuarantined,proto3" json:"is_quarantined,omitempty"`
-	// The fuel of a call in a bucket that sets none. 0 before 0.5.0.
+	// The fuel of a call in a bucket that sets none.
 	DefaultFuel   uint64 `protobuf:"varint,6,opt,name=default_fuel,json=defaultFuel,proto3" json:"default_fuel,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -68,7 +68,7 @@ type PluginsClient interface {
 	Activate(ctx context.Context, in *ActivateRequest, opts ...grpc.CallOption) (*ActivateResponse, error)
 	// Restores the binding of an earlier epoch immediately, under a new epoch: its plugin was activated before.
 	Rollback(ctx context.Context, in *RollbackRequest, opts ...grpc.CallOption) (*RollbackResponse, error)
-	// Like Rollback, for the resolver or the validator alone. Nodes before 0.4.0 refuse it, and change nothing.
+	// Like Rollback, for the resolver or the validator alone.
 	RollbackRole(ctx context.Context, in *RollbackRoleRequest, opts ...grpc.CallOption) (*RollbackResponse, error)
 	// Pauses or resumes a bucket's resolver. While it is paused, gets return siblings and puts add siblings; the validator still
 	// runs.
@@ -366,7 +366,7 @@ type PluginsServer interface {
 	Activate(context.Context, *ActivateRequest) (*ActivateResponse, error)
 	// Restores the binding of an earlier epoch immediately, under a new epoch: its plugin was activated before.
 	Rollback(context.Context, *RollbackRequest) (*RollbackResponse, error)
-	// Like Rollback, for the resolver or the validator alone. Nodes before 0.4.0 refuse it, and change nothing.
+	// Like Rollback, for the resolver or the validator alone.
 	RollbackRole(context.Context, *RollbackRoleRequest) (*RollbackResponse, error)
 	// Pauses or resumes a bucket's resolver. While it is paused, gets return siblings and puts add siblings; the validator still
 	// runs.

@@ -84,21 +84,10 @@ impl Language {
         }
     }
 
-    /// The language's deprecated name, which is still accepted in both places.
-    pub fn former_word(self) -> Option<&'static str> {
-        match self {
-            Self::Assemblyscript => Some("as"),
-            Self::JavaScript => Some("javascript"),
-            Self::TypeScript => Some("typescript"),
-            Self::Python => Some("py"),
-            Self::Rust | Self::C | Self::Zig | Self::Wat | Self::Go => None,
-        }
-    }
-
     /// The language with this name.
     pub fn of(word: &str) -> Option<Self> {
         let mut all = Self::value_variants().iter().copied();
-        all.find(|language| language.word() == word || language.former_word() == Some(word))
+        all.find(|language| language.word() == word)
     }
 }
 

@@ -50,9 +50,6 @@ pub struct CreateBucket {
     pub request_ids: Option<String>,
     #[command(flatten)]
     pub properties: BucketProperties,
-    /// Set by the deprecated `--replace`.
-    #[arg(skip)]
-    pub replace: bool,
 }
 
 #[derive(Debug, Args)]
@@ -195,7 +192,7 @@ impl GuestLimit {
         }
     }
 
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    fn parse(text: &str) -> Result<Self, String> {
         let (name, value) = name_and_value(text)?;
         let count = || value.parse().map_err(|_| "give a whole number".to_owned());
         match name.as_str() {

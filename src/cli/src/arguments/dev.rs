@@ -8,10 +8,10 @@ use std::path::PathBuf;
 #[derive(Debug, Args)]
 pub struct Dev {
     /// Run a demo and exit: a counter and a shopping cart stay writable during a partition, and are merged afterwards.
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["nodes", "port"])]
     pub demo: bool,
     /// Read `isolate NODE` and `heal` from standard input, to cut the links between nodes and restore them. Uses free ports.
-    #[arg(long, conflicts_with = "demo")]
+    #[arg(long, conflicts_with_all = ["demo", "port"])]
     pub faults: bool,
     /// Deploy this file of buckets at the start, and whenever it or one of its rules is saved. Findings are shown, and accepted.
     #[arg(long, value_name = "FILE", conflicts_with = "demo")]

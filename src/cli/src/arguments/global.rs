@@ -8,7 +8,7 @@ use clap::Args;
 use std::path::PathBuf;
 
 /// The longest deadline of a request that a node accepts.
-pub(super) const TIMEOUT_MS_MAX: u64 = 60_000;
+const TIMEOUT_MS_MAX: u64 = 60_000;
 
 /// The node to contact, and the output format.
 #[derive(Debug, Args)]

@@ -6,13 +6,12 @@ pub mod bench;
 pub mod bucket;
 pub mod certificate;
 pub mod cluster;
+mod combinations;
 pub mod data;
 pub mod deploy;
-pub mod deprecated;
 pub mod dev;
 pub mod global;
 pub mod help;
-pub mod ignored;
 pub mod inbox;
 pub mod init;
 pub mod plugin;
@@ -28,7 +27,8 @@ use bucket::name_and_value;
 pub use bucket::{AckChoice, BucketProperties, CreateBucket, QuorumChoice, SetBucket};
 use bytes::Bytes;
 use certificate::Certificate;
-use clap::{Args, CommandFactory as _, Parser, Subcommand};
+use clap::error::ErrorKind;
+use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::Shell;
 pub use cluster::{ClusterCommand, Commit, KeyArgs, PolicyArgs};
 use data::{ApplyArgs, ExportArgs, ImportArgs, ScanArgs, WriteArgs};
@@ -57,6 +57,15 @@ pub struct Arguments {
 }
 
 impl Arguments {
+    /// Parses this process's command line, or exits with a usage error.
+    pub fn parse_checked() -> Self {
+        let matches = Self::command().get_matches();
+        if let Some(conflict) = combinations::conflict(&matches) {
+            clap::Error::raw(ErrorKind::ArgumentConflict, conflict + "\n").exit();
+        }
+        Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
+    }
+
     /// All commands with their global options, as completions, man pages and the reference show them.
     pub fn definition() -> clap::Command {
         let mut definition = Self::command().disable_help_subcommand(true);
@@ -274,7 +283,7 @@ pub struct PutArgs {
     #[arg(long)]
     pub omit_value: bool,
     /// Only show what the put would do: whether it conflicts with stored values, and the result of the merge.
-    #[arg(long, conflicts_with = "omit_value")]
+    #[arg(long, conflicts_with_all = ["omit_value", "require_first_primary"])]
     pub dry_run: bool,
     #[command(flatten)]
     pub write: WriteArgs,

@@ -165,6 +165,6 @@ pub struct ShadowArgs {
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u8).range(1..=100))]
     pub percent: u8,
     /// Stop running the shadow resolver.
-    #[arg(long, conflicts_with = "plugin")]
+    #[arg(long, conflicts_with_all = ["plugin", "params", "fuel", "percent"])]
     pub off: bool,
 }

@@ -75,14 +75,9 @@ async fn create(
     // Checking a plugin, or installing a shipped one, takes longer than other requests.
     let has_plugin = has_resolver || given.validator.is_some();
     let asked = create.with_fixed(new_properties(given, data_type, connection).await?);
-    let CreateBucket {
-        bucket, replace, ..
-    } = create;
-    #[allow(deprecated)]
     let request = proto::CreateBucketRequest {
-        bucket,
+        bucket: create.bucket,
         properties: Some(asked),
-        replace,
     };
     let reply = if has_plugin {
         let attempt = || async {
@@ -140,8 +135,8 @@ async fn set(set: SetBucket, connection: &Connection, format: Format) -> anyhow:
         "nothing to change; name a property, as in `rejoin bucket set {} --ttl 1h`",
         set.bucket
     );
-    for path in set.reset.iter().filter(|path| set.is_set(path)) {
-        errln!("warning: --reset has no effect on {path}, which another option sets");
+    if let Some(path) = set.reset.iter().find(|path| set.is_set(path)) {
+        anyhow::bail!("--reset names {path}, which another option sets; remove one of them");
     }
     let properties = properties(set.properties, connection).await?;
     let request = proto::UpdateBucketRequest {

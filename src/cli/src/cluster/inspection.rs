@@ -98,11 +98,7 @@ impl Display for StatusView {
         if let more @ 1.. = self.shortages.len().saturating_sub(SHORTAGES_SHOWN) {
             writeln!(f, "{more} more buckets lack owners; --json lists them all")?;
         }
-        // `stand_ins` is the deprecated name of `fallbacks`.
-        let counters = self
-            .counters
-            .iter()
-            .filter(|(name, value)| **value > 0 && *name != "stand_ins");
+        let counters = self.counters.iter().filter(|(_, value)| **value > 0);
         let counters = counters.map(|(name, value)| match name.contains("bytes") {
             true => (name.as_str(), size(*value)),
             false => (name.as_str(), value.to_string()),

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use tonic::Code;
 
 /// The resolver that the demo uploads.
-pub const CART_PLUGIN: &[u8] = include_bytes!("../../embedded/plugins/bin/shopping-cart.wasm");
+const CART_PLUGIN: &[u8] = include_bytes!("../../embedded/plugins/bin/shopping-cart.wasm");
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 const HEAL_TIMEOUT: Duration = Duration::from_secs(30);
 

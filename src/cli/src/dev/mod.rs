@@ -25,7 +25,6 @@ use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
 
-const PLUGIN_FILE: &str = "shopping-cart.wasm";
 const MEETING_TIMEOUT: Duration = Duration::from_secs(10);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// A start that takes longer is explained, and a signal no longer waits for its end.
@@ -63,12 +62,6 @@ pub async fn run(dev: Dev, format: Format) -> anyhow::Result<()> {
         started = starting => started?,
         _ = interrupted => return Ok(()),
     };
-    if format == Format::Text {
-        // Scripts written for earlier releases upload it from here.
-        let plugin = folder.join(PLUGIN_FILE);
-        std::fs::write(&plugin, demo::CART_PLUGIN)
-            .with_context(|| format!("writing {}", plugin.display()))?;
-    }
     if is_growing
         && !matches!(
             tokio::time::timeout(JOIN_TIMEOUT, joined(&cluster)).await,

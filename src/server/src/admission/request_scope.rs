@@ -90,10 +90,7 @@ impl RequestScope for proto::CreateBucketRequest {
     }
 
     fn detail(&self) -> Option<String> {
-        let bound = self.properties.as_ref().map(bound).unwrap_or_default();
-        #[allow(deprecated)]
-        let replace = if self.replace { "replace " } else { "" };
-        let detail = format!("{replace}{bound}").trim_end().to_owned();
+        let detail = self.properties.as_ref().map(bound)?;
         (!detail.is_empty()).then_some(detail)
     }
 }

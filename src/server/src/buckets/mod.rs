@@ -10,7 +10,6 @@ pub mod rivals;
 use crate::admission::deadline::timeout_ms;
 use crate::admission::permission::Permission;
 use crate::kv::listing;
-use crate::membership::handle::MembershipError;
 use crate::node::lookup::{bucket_name, known_bucket};
 use crate::node::{Node, lookup, usage};
 use crate::plugins::host::PluginHost;
@@ -31,9 +30,6 @@ use rejoin_wire::proto::v1::buckets_server::Buckets;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
-/// Copies of one program that start together all create their bucket with `replace`, so losing that race is no error.
-const REPLACE_ATTEMPTS_MAX: usize = 4;
-
 /// Creates, changes, describes and removes buckets.
 pub struct BucketsService {
     pub node: Arc<Node>,
@@ -52,34 +48,14 @@ impl Buckets for BucketsService {
         let request = request.into_inner();
         let name = bucket_name(&request.bucket)?;
         let asked = request.properties.unwrap_or_default();
-        let (keep_expiry, write_tokens) = (asked.keep_expiry, asked.write_tokens);
         let merging = match asked.merge_on_put {
             Some(false) if is_withheld => MergeRequest::Off(MergeOff::Withheld),
             given => given.into(),
         };
-        let (properties, mut warnings) = self.checked(&name, asked, merging, is_restored).await?;
-        #[allow(deprecated)]
-        let may_replace = request.replace;
-        let replaced = self.node.membership.catalog().bucket(&name).cloned();
-        let (properties, nodes_reached) = if may_replace {
-            self.create_or_replace(&name, properties, keep_expiry, write_tokens)
-                .await?
-        } else {
-            let created = self.node.membership.create_bucket(&name, properties);
-            created.await?
-        };
+        let (properties, warnings) = self.checked(&name, asked, merging, is_restored).await?;
+        let created = self.node.membership.create_bucket(&name, properties);
+        let (properties, nodes_reached) = created.await?;
         let nodes_reached = nodes_reached as u32;
-        if let Some(before) = replaced {
-            let checks = self.host.checks();
-            warnings.extend(checks.removal_warnings(&before, &properties));
-            warnings.extend(checks.change_warnings(&name, &before, &properties));
-            warnings.extend(protection::report(
-                &name,
-                self.node.snapshot().placement.members(),
-                &before,
-                &properties,
-            ));
-        }
         Ok(Response::new(proto::CreateBucketResponse {
             warnings,
             bucket: Some(encode_bucket_at(&self.node.snapshot(), &name, &properties)),
@@ -287,56 +263,6 @@ impl BucketsService {
         };
         warnings.extend(checks.warnings(name, None, &properties, &laws));
         Ok((properties, warnings))
-    }
-
-    /// Gives a bucket these properties, whether it exists or not. Returns them, and how many nodes have them now.
-    async fn create_or_replace(
-        &self,
-        name: &BucketName,
-        wanted: Properties,
-        keep_expiry: Option<bool>,
-        write_tokens: Option<bool>,
-    ) -> Result<(Properties, usize), Status> {
-        let membership = &self.node.membership;
-        let mut attempts = 1;
-        loop {
-            let before = membership.catalog().bucket(name).cloned();
-            let edited = match before {
-                None => membership.create_bucket(name, wanted.clone()).await,
-                Some(before) => {
-                    if wanted.n != before.n {
-                        self.check_size(&wanted)?;
-                    }
-                    let mut after = wanted.clone().after(&before);
-                    // A program that knows nothing of collections may still replace the other properties.
-                    after.collection_separator =
-                        after.collection_separator.or(before.collection_separator);
-                    after.has_caller_ids |= before.has_caller_ids;
-                    after.feed = after.feed.or(before.feed);
-                    after.keeps_expiry = keep_expiry.unwrap_or(before.keeps_expiry);
-                    after.has_write_tokens = write_tokens.unwrap_or(before.has_write_tokens);
-                    check_fixed(&before, &after)?;
-                    self.host
-                        .checks()
-                        .adopt_layout(Some(&before), &mut after)
-                        .await?;
-                    protection::check_refills(&self.node.snapshot().placement, &before, &after)?;
-                    self.host
-                        .checks()
-                        .check_same_type(name, &before, &after)
-                        .await?;
-                    membership.edit_bucket(name, &before, after).await
-                }
-            };
-            match edited {
-                Err(
-                    MembershipError::Exists(_)
-                    | MembershipError::NoSuchBucket(_)
-                    | MembershipError::Overtaken(_),
-                ) if attempts < REPLACE_ATTEMPTS_MAX => attempts += 1,
-                edited => return Ok(edited?),
-            }
-        }
     }
 
     /// Checks what an update changes. The rest was checked when it was set, and the cluster may have another size

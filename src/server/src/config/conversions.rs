@@ -1,105 +1,82 @@
-//! Finds the settings whose value is not the one that was written: `weight = 2.7` is 3, and `cluster = 1.10` is "1.1".
+//! Refuses a setting whose value would not be the one that was written: `weight = 2.7` would be 3, and `cluster = 1.10` "1.1".
 //!
-//! The `config` crate converts between types without complaint. Released nodes run with the results, so they are reported
-//! and not refused.
+//! The `config` crate must convert between types, because variables are text, and does so without complaint.
 //!
 //! Invariant: it compares what was given with what the node uses, so a new setting is covered without a change here.
 
+use super::error::ConfigError;
 use config::{Value, ValueKind};
 use serde_json::Value as Json;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-/// One warning for each lossy conversion. `given` is what the sources say, `used` the resulting configuration.
-pub fn warnings(given: &Value, used: &Json, file_text: &str) -> Vec<String> {
-    let file = DeTable::parse(file_text)
-        .ok()
-        .map(|table| Spanned::new(table.span(), DeValue::Table(table.into_inner())));
-    let mut comparison = ValueComparison {
-        file_text,
-        warnings: Vec::new(),
+/// `given` is what the sources say, and `used` the resulting configuration.
+pub fn check(given: &Value, used: &Json, file_text: &str) -> Result<(), ConfigError> {
+    let (table, _) = DeTable::parse_recoverable(file_text);
+    let file = Spanned::new(table.span(), DeValue::Table(table.into_inner()));
+    compare("", given, used, Some(&file), file_text)
+}
+
+fn compare(
+    field: &str,
+    given: &Value,
+    used: &Json,
+    in_file: Option<&Spanned<DeValue<'_>>>,
+    file_text: &str,
+) -> Result<(), ConfigError> {
+    match &given.kind {
+        ValueKind::Table(table) => table.iter().try_for_each(|(key, value)| {
+            let inner = format!("{field}.{key}");
+            let in_file = in_file.and_then(|table| table.get_ref().get(key.as_str()));
+            compare(&inner, value, &used[key], in_file, file_text)
+        }),
+        ValueKind::Array(items) => items.iter().enumerate().try_for_each(|(index, item)| {
+            let in_file = in_file.and_then(|array| array.get_ref().get(index));
+            compare(
+                &format!("{field}[{index}]"),
+                item,
+                &used[index],
+                in_file,
+                file_text,
+            )
+        }),
+        _ => {
+            // Only a value from the file has an origin. Its spelling is lost once it is parsed.
+            let spelling = given
+                .origin()
+                .and(in_file)
+                .map(|value| &file_text[value.span()]);
+            let text = given.to_string();
+            let Some(problem) = problem(&text, spelling.unwrap_or(&text), used) else {
+                return Ok(());
+            };
+            Err(ConfigError::Inexact {
+                field: field.trim_start_matches('.').to_owned(),
+                written: spelling.map_or_else(|| format!("{text:?}"), str::to_owned),
+                problem,
+            })
+        }
+    }
+}
+
+/// A name that a cluster already has must remain possible, so an escape such as `\u0020` passes where its character does not.
+fn problem(text: &str, written: &str, used: &Json) -> Option<String> {
+    let unquoted = written.trim_matches(['"', '\'']);
+    let is_quoted = unquoted != written;
+    let fix = match used {
+        Json::Number(number) if text.parse().ok() != number.as_u64() => "give a whole number",
+        Json::Bool(_) if text.parse().is_ok_and(|n: f64| n != 0.0 && n != 1.0) => {
+            "give true or false"
+        }
+        Json::String(_) if written.contains(char::REPLACEMENT_CHARACTER) => {
+            return Some("has bytes that are not UTF-8; write it in UTF-8".to_owned());
+        }
+        Json::String(used) if used != text => return None,
+        Json::String(_) if text.trim() != text && unquoted.trim() != unquoted => {
+            return Some("begins or ends with white space; remove it".to_owned());
+        }
+        Json::String(_) if !is_quoted && text != written => "put it in quotes",
+        _ => return None,
     };
-    comparison.compare("", given, used, file.as_ref());
-    comparison.warnings.sort();
-    comparison.warnings
-}
-
-struct ValueComparison<'a> {
-    file_text: &'a str,
-    warnings: Vec<String>,
-}
-
-impl ValueComparison<'_> {
-    fn compare(
-        &mut self,
-        field: &str,
-        given: &Value,
-        used: &Json,
-        in_file: Option<&Spanned<DeValue<'_>>>,
-    ) {
-        match &given.kind {
-            ValueKind::Table(table) => {
-                for (key, value) in table {
-                    let inner = if field.is_empty() {
-                        key.clone()
-                    } else {
-                        format!("{field}.{key}")
-                    };
-                    let in_file = in_file.and_then(|table| table.get_ref().get(key.as_str()));
-                    self.compare(&inner, value, &used[key.as_str()], in_file);
-                }
-            }
-            ValueKind::Array(items) => {
-                for (index, item) in items.iter().enumerate() {
-                    let in_file = in_file.and_then(|array| array.get_ref().get(index));
-                    self.compare(&format!("{field}[{index}]"), item, &used[index], in_file);
-                }
-            }
-            ValueKind::String(text) => {
-                let problem = problem_of_text(text, used);
-                self.warnings.extend(
-                    problem.map(|problem| format!("`{field}` is {text:?}, which {problem}")),
-                );
-            }
-            kind => {
-                // Only the file has numbers, and their spelling is lost once it is parsed.
-                let written = in_file.and_then(|value| self.file_text.get(value.span()));
-                if let Some(written) = written
-                    && let Some(fix) = fix_for_literal(kind, written, used)
-                {
-                    self.warnings.push(format!(
-                        "`{field}` is {written}, which is read as {used}; {fix}"
-                    ));
-                }
-            }
-        }
-    }
-}
-
-fn problem_of_text(text: &str, used: &Json) -> Option<String> {
-    match used {
-        Json::Number(_) if text.parse::<u64>().is_err() => {
-            Some(format!("is read as {used}; give a whole number"))
-        }
-        Json::String(_) if text.contains(char::REPLACEMENT_CHARACTER) => {
-            Some("has U+FFFD in place of bytes that are not UTF-8; write it in UTF-8".to_owned())
-        }
-        Json::String(used) if used == text && text.trim() != text => {
-            Some("begins or ends with white space; that is part of the value".to_owned())
-        }
-        _ => None,
-    }
-}
-
-/// What to write in place of a number or a boolean that is not used as it stands.
-fn fix_for_literal(given: &ValueKind, written: &str, used: &Json) -> Option<&'static str> {
-    let converted = given.to_string();
-    match used {
-        Json::Number(number) if number.to_string() != converted => Some("give a whole number"),
-        Json::Bool(_) if !matches!(converted.as_str(), "true" | "false" | "0" | "1") => {
-            Some("give true or false")
-        }
-        Json::String(text) if *text == converted && text != written => Some("put it in quotes"),
-        _ => None,
-    }
+    Some(format!("would be read as {used}; {fix}"))
 }

@@ -109,10 +109,6 @@ pub fn tombstone_horizon() -> Duration {
     Duration::from_millis(TOMBSTONE_HORIZON_MS_DEFAULT)
 }
 
-pub fn converge_quiet() -> Duration {
-    Duration::from_secs(10)
-}
-
 pub fn audit_one_in() -> u64 {
     AUDIT_ONE_IN
 }

@@ -23,13 +23,20 @@ pub enum ConfigError {
     },
     #[error("there is no setting `{found}`: the unit goes into the value; write `{fix}`")]
     UnitInName { found: String, fix: String },
-    #[error("`{name}` is {found:?}; give a whole number of milliseconds")]
-    NoMilliseconds { name: String, found: String },
-    #[error("both `{field}` and its deprecated name `{former}` are given; remove `{former}`")]
-    BothNames {
-        former: &'static str,
-        field: &'static str,
+    #[error("delete or correct line {line} of {file}: {why}")]
+    UnknownKey {
+        file: PathBuf,
+        line: usize,
+        why: serde::de::value::Error,
     },
+    #[error("`{field}` is {written}, which {problem}")]
+    Inexact {
+        field: String,
+        written: String,
+        problem: String,
+    },
+    #[error("REJOIN_ROUTES names {0} twice; remove one of the addresses")]
+    RepeatedRoute(String),
     #[error("{variable} is not UTF-8 text")]
     NotText { variable: String },
     #[error(

@@ -8,6 +8,7 @@ use rejoin_system::text::{self, TextEncoding};
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
+use toml::de::DeTable;
 
 /// Far more than the largest list of members needs.
 const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
@@ -59,6 +60,23 @@ impl ConfigFile {
             resolve_paths(&mut values, "", &folder);
         }
         Ok(values)
+    }
+
+    /// Refuses the first key that is not among `known`. Serde would refuse it too, but cannot name its line.
+    pub fn check_keys(&self, known: &'static [&'static str]) -> Result<(), ConfigError> {
+        let (table, _) = DeTable::parse_recoverable(&self.text);
+        let unknown = table.get_ref().keys().filter(|key| {
+            let name = key.get_ref().split('.').next().unwrap_or_default();
+            name != RELATIVE_TO_FILE && !known.contains(&name)
+        });
+        match unknown.min_by_key(|key| key.span().start) {
+            Some(key) => Err(ConfigError::UnknownKey {
+                file: self.path.clone(),
+                line: self.text[..key.span().start].split('\n').count(),
+                why: serde::de::Error::unknown_field(key.get_ref(), known),
+            }),
+            None => Ok(()),
+        }
     }
 }
 

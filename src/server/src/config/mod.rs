@@ -7,7 +7,6 @@
 
 mod conversions;
 mod defaults;
-mod deprecated;
 mod error;
 mod file;
 mod quantities;
@@ -216,9 +215,6 @@ pub struct Config {
     /// How long every node must know only the tombstone of a key before it is removed.
     #[serde(default = "defaults::tombstone_horizon", with = "duration")]
     pub tombstone_horizon: Duration,
-    /// Has no effect. It is accepted so that the files of earlier releases stay valid.
-    #[serde(default = "defaults::converge_quiet", with = "duration")]
-    pub converge_quiet: Duration,
     /// Replace a running process with the same node name, which the operator knows to be the wrong one.
     #[serde(default)]
     pub take_over: bool,
@@ -237,7 +233,7 @@ pub struct Config {
     /// Certificates, for clients and between nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsConfig>,
-    /// Not a setting: one line for each thing that was given and is deprecated, or is not used as it stands.
+    /// Not a setting: one line for each thing that was given and has no effect.
     #[serde(skip)]
     pub warnings: Vec<String>,
 }
@@ -296,7 +292,6 @@ impl Config {
             protocol_max: defaults::protocol(),
             reap_interval: defaults::reap_interval(),
             tombstone_horizon: defaults::tombstone_horizon(),
-            converge_quiet: defaults::converge_quiet(),
             take_over: false,
             development: false,
             cors_origins: Vec::new(),
@@ -331,13 +326,16 @@ impl Config {
         let fields = Self::fields();
         let file = file.map(ConfigFile::read).transpose()?;
         let mut warnings = unknown_variables::warnings(&fields);
-        let merged = sources::merge(&fields, file.as_ref(), flags, &mut warnings)?;
+        let merged = sources::merge(&fields, file.as_ref(), flags)?;
+        if let Some(file) = &file {
+            file.check_keys(fields_of::<Self>())?;
+        }
         let given = merged.cache.clone();
         let config: Self = merged.try_deserialize()?;
-        config.check()?;
         let used = serde_json::to_value(&config).expect("all its paths were made from text");
         let file_text = file.map(|file| file.text).unwrap_or_default();
-        warnings.extend(conversions::warnings(&given, &used, &file_text));
+        conversions::check(&given, &used, &file_text)?;
+        config.check()?;
         warnings.extend(config.unused_settings());
         warnings.extend(ProcessLimits::get().cache_warning(config.cache_bytes));
         Ok(Self { warnings, ..config })
@@ -375,14 +373,6 @@ impl Config {
         for (field, is_set, needed, has_needed) in needs {
             if is_set && !has_needed {
                 warnings.push(format!("`{field}` has no effect without `{needed}`"));
-            }
-        }
-        for (field, count) in [
-            ("shards", self.shards),
-            ("guest_threads", self.guest_threads),
-        ] {
-            if usize::from(count) > THREADS_MAX {
-                warnings.push(format!("`{field}` is {count}, which is read as {THREADS_MAX}, the most that a node uses"));
             }
         }
         if let Some(listed) = self.members.iter().find(|member| member.node == self.node) {
@@ -490,7 +480,11 @@ impl Config {
 
     fn bounded_amounts(&self) -> Vec<RangeCheck> {
         let plugin_bytes = 1..=PLUGIN_BYTES_MAX as u64;
+        let threads =
+            |field, count: u16| RangeCheck::number(field, count.into(), 0..=THREADS_MAX as u64);
         vec![
+            threads("shards", self.shards),
+            threads("guest_threads", self.guest_threads),
             RangeCheck::number("weight", self.weight.into(), 1..=WEIGHT_MAX.into()),
             RangeCheck::number(
                 "client_connections",
@@ -646,9 +640,7 @@ fn read_token_file(file: &Path) -> Result<Secret, String> {
     let secret = Secret::read(open, TOKEN_FILE_BYTES_MAX).map_err(|error| error.to_string())?;
     let text = secret.without_byte_order_mark();
     let token = text.trim_ascii();
-    // Earlier releases counted a byte order mark as part of the token, and their files must keep working.
-    let fits = |token: &[u8]| (TOKEN_BYTES_MIN..=TOKEN_BYTES_MAX).contains(&token.len());
-    if !fits(token) && !fits(secret.trim_ascii()) {
+    if !(TOKEN_BYTES_MIN..=TOKEN_BYTES_MAX).contains(&token.len()) {
         let found = token.len();
         return Err(format!(
             "the token has {found} bytes; give {TOKEN_BYTES_MIN} to {TOKEN_BYTES_MAX}"

@@ -4,7 +4,6 @@
 //!
 //! Invariant: every field has a variable, because the names come from the types. `unknown_variables` reports the others.
 
-use super::deprecated::{RENAMED, Renamed, rename_keys, with_unit};
 use super::error::ConfigError;
 use super::file::ConfigFile;
 use config::{Map, Source, Value};
@@ -22,27 +21,14 @@ pub fn merge(
     fields: &[String],
     file: Option<&ConfigFile>,
     flags: Vec<(&str, Value)>,
-    warnings: &mut Vec<String>,
 ) -> Result<config::Config, ConfigError> {
     let mut builder = config::Config::builder();
     if let Some(file) = file {
-        let mut values = file.values()?;
-        rename_keys(&mut values, warnings)?;
-        builder = builder.add_source(FileValues(values));
-    }
-    // An environment that serves two releases may have both names. The current one is set later, and wins.
-    for Renamed { former, field } in RENAMED {
-        if let Some(text) = read_variable(former)? {
-            let name = variable(former);
-            let duration = with_unit(&name, text.into())?;
-            let current = variable(field);
-            warnings.push(format!("{name} is deprecated; set {current}={duration}"));
-            builder = builder.set_override(field, duration)?;
-        }
+        builder = builder.add_source(FileValues(file.values()?));
     }
     for field in fields {
         if let Some(text) = read_variable(field)? {
-            builder = builder.set_override(field, parse(field, &text, warnings)?)?;
+            builder = builder.set_override(field, parse(field, &text)?)?;
         }
     }
     for (field, value) in flags {
@@ -91,7 +77,7 @@ fn read_variable(field: &str) -> Result<Option<String>, ConfigError> {
 }
 
 /// The value of a field, from the text of its variable.
-fn parse(field: &str, text: &str, warnings: &mut Vec<String>) -> Result<Value, ConfigError> {
+fn parse(field: &str, text: &str) -> Result<Value, ConfigError> {
     let member = |(node, location): (String, String)| {
         let (peer, zone) = location.split_once('@').unwrap_or((&location, ""));
         let fields = [("node", node.as_str()), ("peer", peer), ("zone", zone)];
@@ -103,9 +89,7 @@ fn parse(field: &str, text: &str, warnings: &mut Vec<String>) -> Result<Value, C
             let mut routes = Map::<String, String>::new();
             for (node, address) in pairs(field, text)? {
                 if routes.insert(node.clone(), address).is_some() {
-                    warnings.push(format!(
-                        "REJOIN_ROUTES names {node} twice; the last address is used"
-                    ));
+                    return Err(ConfigError::RepeatedRoute(node));
                 }
             }
             routes.into()
@@ -132,12 +116,9 @@ fn pairs(field: &str, text: &str) -> Result<Vec<(String, String)>, ConfigError> 
     items(text).map(pair).collect()
 }
 
-/// Refuses a name that is modelled on the deprecated ones, such as `sync_timeout_ms`. As a variable it would silently do nothing.
+/// Refuses a name with a unit, such as `sync_timeout_ms`. As a variable it would only get a warning.
 fn refuse_unit_in_name(field: &str, merged: &config::Config) -> Result<(), ConfigError> {
     let found = format!("{field}_ms");
-    if RENAMED.iter().any(|renamed| renamed.former == found) {
-        return Ok(());
-    }
     if let Some(ms) = read_variable(&found)? {
         return Err(ConfigError::UnitInName {
             found: variable(&found),

@@ -4,7 +4,6 @@
 //!
 //! Invariant: a warning never shows a variable's value, which may be a secret.
 
-use super::deprecated::RENAMED;
 use super::sources::variable;
 use rejoin_system::supervisor::BREAK_VARIABLE;
 
@@ -40,9 +39,7 @@ pub fn warnings(fields: &[String]) -> Vec<String> {
 }
 
 fn warning(name: &str, value: &str, known: &[(String, String)]) -> Option<String> {
-    let is_read = name == BREAK_VARIABLE
-        || known.iter().any(|(variable, _)| variable == name)
-        || RENAMED.iter().any(|old| variable(old.former) == name);
+    let is_read = name == BREAK_VARIABLE || known.iter().any(|(variable, _)| variable == name);
     if is_read || is_service_link(name, value) {
         return None;
     }

@@ -201,14 +201,8 @@ impl Cluster for ClusterService {
         request: Request<proto::SetPolicyRequest>,
     ) -> Result<Response<proto::SetPolicyResponse>, Status> {
         let policy = membership::set_policy(&self.observer(), request.into_inner()).await;
-        let policy = policy?;
-        #[allow(deprecated)]
-        let reply = proto::SetPolicyResponse {
-            replace_after_ms: policy.replace_after_ms,
-            paused: policy.paused,
-            policy: Some(policy),
-        };
-        Ok(Response::new(reply))
+        let policy = Some(policy?);
+        Ok(Response::new(proto::SetPolicyResponse { policy }))
     }
 
     async fn accept_loss(

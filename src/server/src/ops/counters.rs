@@ -7,7 +7,6 @@ use crate::plugins::upgrades;
 use crate::runtime::inbox::Input;
 use crate::telemetry::metrics::definitions as metric;
 use crate::telemetry::metrics::definitions::Metric;
-use crate::telemetry::metrics::deprecated::STAND_INS;
 use rejoin_core::machine::activity::Activity;
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;
@@ -15,7 +14,7 @@ use std::sync::atomic::Ordering::Relaxed;
 type Count = fn(&Activity) -> u64;
 
 /// Per-shard counters; the node reports their sums.
-static SUMS: [(&Metric, Count); 41] = [
+static SUMS: [(&Metric, Count); 39] = [
     (&metric::GETS, |shard| shard.gets),
     (&metric::PUTS, |shard| shard.puts),
     (&metric::LISTS, |shard| shard.lists),
@@ -26,8 +25,6 @@ static SUMS: [(&Metric, Count); 41] = [
     (&metric::SIBLINGS_WARNINGS, |shard| {
         shard.copies.siblings_warnings
     }),
-    (&metric::BACKGROUND_MERGES, |_| 0),
-    (&metric::BACKGROUND_MERGES_FAILED, |_| 0),
     (&metric::MERGES_RETAINED, |shard| {
         shard.copies.merges_retained
     }),
@@ -154,12 +151,8 @@ pub async fn counters(host: &PluginHost) -> Vec<(&'static Metric, u64)> {
 
 /// The counters as `Cluster.Status` names them.
 pub fn by_name(counters: Vec<(&'static Metric, u64)>) -> HashMap<String, u64> {
-    let mut named: HashMap<String, u64> = counters
+    counters
         .into_iter()
         .map(|(metric, value)| (metric.key(), value))
-        .collect();
-    if let Some(&fallbacks) = named.get(&metric::FALLBACKS.key()) {
-        named.insert(STAND_INS.key(), fallbacks);
-    }
-    named
+        .collect()
 }

@@ -116,7 +116,6 @@ pub fn copies(properties: &Properties, list: &PreferenceList) -> u32 {
 }
 
 /// Also returns the dots of the logged merges that lacked an ancestor.
-#[allow(deprecated)] // `seat`
 async fn view(
     host: &PluginHost,
     role: proto::ReplicaRole,
@@ -156,7 +155,6 @@ async fn view(
     let view = proto::ReplicaView {
         node: id.as_str().to_owned(),
         role: role.into(),
-        seat: role.into(),
         zone: node.snapshot().placement.zone_of(id).to_owned(),
         unreached,
         siblings: siblings(&inspected.object),

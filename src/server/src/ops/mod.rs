@@ -6,7 +6,6 @@ mod backup_journals;
 pub mod backups;
 pub mod cluster;
 mod counters;
-pub mod deprecated_metrics;
 pub mod explain;
 mod explain_fields;
 mod files;

@@ -67,8 +67,3 @@ pub fn ready_or_read_only(node: Option<&Node>) -> ProbeAnswer {
         _ => ready(node),
     }
 }
-
-/// The deprecated `/healthz`: readiness, with the word that its users expect.
-pub fn serving(node: Option<&Node>) -> ProbeAnswer {
-    ready(node).map(|_| "serving")
-}

@@ -11,7 +11,7 @@ use crate::admission::connection_limit::{LimitedListener, TimedConnection};
 use crate::config::Config;
 use crate::gateway::origins::is_address;
 use crate::node::Node;
-use crate::ops::{deprecated_metrics, metrics, probes};
+use crate::ops::{metrics, probes};
 use crate::plugins::host::PluginHost;
 use axum::Router;
 use axum::extract::State;
@@ -96,7 +96,6 @@ impl Monitoring {
             .route("/livez", probe(probes::live))
             .route("/startupz", probe(probes::started))
             .route("/readyz", get(readiness))
-            .route("/healthz", probe(probes::serving))
             .route("/metrics", get(scrape))
             .with_state(Arc::clone(&self));
         let mut listener = LimitedListener::new(listener);
@@ -209,10 +208,7 @@ async fn scrape(State(pages): State<Arc<Monitoring>>, headers: HeaderMap) -> Res
     let Some(host) = pages.host.get() else {
         return text(StatusCode::SERVICE_UNAVAILABLE, probes::OPENING);
     };
-    let page = metrics::collect(host).await.map(|mut page| {
-        deprecated_metrics::append(&mut page, &host.measured_guests());
-        page.finish()
-    });
+    let page = metrics::collect(host).await.map(|page| page.finish());
     match page {
         Ok(Ok(page)) => ([(header::CONTENT_TYPE, CONTENT_TYPE)], page).into_response(),
         Ok(Err(error)) => text(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),

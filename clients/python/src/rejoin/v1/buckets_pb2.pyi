@@ -19,11 +19,6 @@ if sys.version_info >= (3, 11):
 else:
     from typing_extensions import TypeAlias as _TypeAlias, Never as _Never
 
-if sys.version_info >= (3, 13):
-    from warnings import deprecated as _deprecated
-else:
-    from typing_extensions import deprecated as _deprecated
-
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class _Policy:
@@ -219,15 +214,13 @@ class Properties(_message.Message):
     """The most disk space for that history in each copy of the bucket, at least 64 KiB; default 1 GiB."""
     keep_expiry: _builtins.bool
     """With a type: a put that names no time to live leaves the expiry of an existing key as it is, instead of extending it to
-    `ttl_ms`. Default false. Needs all nodes on 0.4.0 or later.
+    `ttl_ms`. Default false.
     """
     edits: _builtins.bool
-    """The values are JSON objects, and concurrent saves merge field by field. Fixed when the bucket is created. Needs all nodes on
-    0.5.0 or later. See docs/edits.md.
-    """
+    """The values are JSON objects, and concurrent saves merge field by field. Fixed when the bucket is created. See docs/edits.md."""
     write_tokens: _builtins.bool
     """The clients send a token with each write, and repeat the write if its node is lost. Default false; an `exact` bucket has
-    tokens in any case. Needs all nodes on 0.5.0 or later. See docs/reference/write-tokens.md.
+    tokens in any case. See docs/reference/write-tokens.md.
     """
     @_builtins.property
     def resolver(self) -> Global___Binding: ...
@@ -440,19 +433,8 @@ class CreateBucketRequest(_message.Message):
 
     BUCKET_FIELD_NUMBER: _builtins.int
     PROPERTIES_FIELD_NUMBER: _builtins.int
-    REPLACE_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     """1 to 64 lower-case letters, digits, `-`, `_` and `.`."""
-    @_builtins.property
-    @_deprecated("""This field has been marked as deprecated using proto field options.""")
-    def replace(self) -> _builtins.bool:
-        """Deprecated: use `Update`. If the bucket exists, replaces all its properties instead of failing."""
-
-    @replace.setter
-    @_deprecated("""This field has been marked as deprecated using proto field options.""")
-    def replace(self, value: _builtins.bool) -> None:
-        """Deprecated: use `Update`. If the bucket exists, replaces all its properties instead of failing."""
-
     @_builtins.property
     def properties(self) -> Global___Properties: ...
     def __init__(
@@ -460,11 +442,10 @@ class CreateBucketRequest(_message.Message):
         *,
         bucket: _builtins.str = ...,
         properties: Global___Properties | None = ...,
-        replace: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["properties", b"properties"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "properties", b"properties", "replace", b"replace"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "properties", b"properties"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -594,12 +575,12 @@ class Bucket(_message.Message):
     bucket: _builtins.str
     validator_level: _builtins.str
     """The validator's level, which decides what it is shown: `stored`, `outcomes`, `writes`, `views`, or `bytes` if it declares
-    none. Empty without a validator, and from nodes up to 0.4.0.
+    none. Empty without a validator.
     """
     uses_write_tokens: _builtins.bool
-    """Whether clients are to send write tokens: the bucket has `write_tokens` or `exact`, and all nodes run 0.5.0 or later."""
+    """Whether clients are to send write tokens: the bucket has `write_tokens` or `exact`."""
     is_merge_on_put_withheld: _builtins.bool
-    """Merge on put is off because of the law check or an incident, not because an operator has turned it off. False before 0.5.0."""
+    """Merge on put is off because of the law check or an incident, not because an operator has turned it off."""
     @_builtins.property
     def properties(self) -> Global___Properties:
         """Every field is set."""

@@ -19,11 +19,6 @@ if sys.version_info >= (3, 11):
 else:
     from typing_extensions import TypeAlias as _TypeAlias, Never as _Never
 
-if sys.version_info >= (3, 13):
-    from warnings import deprecated as _deprecated
-else:
-    from typing_extensions import deprecated as _deprecated
-
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class _Role:
@@ -112,27 +107,6 @@ REPLICA_ROLE_FALLBACK: ReplicaRole.ValueType  # 2
 REPLICA_ROLE_PENDING: ReplicaRole.ValueType  # 3
 """Will keep the key once the membership change is over."""
 Global___ReplicaRole: _TypeAlias = ReplicaRole  # noqa: Y015
-
-class _Seat:
-    ValueType = _typing.NewType("ValueType", _builtins.int)
-    V: _TypeAlias = ValueType  # noqa: Y015
-
-class _SeatEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Seat.ValueType], _builtins.type):
-    DESCRIPTOR: _descriptor.EnumDescriptor
-    SEAT_UNSPECIFIED: _Seat.ValueType  # 0
-    SEAT_PRIMARY: _Seat.ValueType  # 1
-    SEAT_FALLBACK: _Seat.ValueType  # 2
-    SEAT_PENDING: _Seat.ValueType  # 3
-
-@_deprecated("""This enum has been marked as deprecated using proto enum options.""")
-class Seat(_Seat, metaclass=_SeatEnumTypeWrapper):
-    """Deprecated: use `ReplicaRole`, which has the same numbers."""
-
-SEAT_UNSPECIFIED: Seat.ValueType  # 0
-SEAT_PRIMARY: Seat.ValueType  # 1
-SEAT_FALLBACK: Seat.ValueType  # 2
-SEAT_PENDING: Seat.ValueType  # 3
-Global___Seat: _TypeAlias = Seat  # noqa: Y015
 
 @_typing.final
 class StatusRequest(_message.Message):
@@ -498,13 +472,11 @@ class RingResponse(_message.Message):
     """The node that answered."""
     origin: _builtins.str
     """Identifies the cluster. If a request has this text in its metadata `rejoin-origin`, a node of any other cluster refuses it
-    with WRONG_CLUSTER. Nodes of one cluster may return different texts, so do not compare them. Empty before 0.5.0, and if all
+    with WRONG_CLUSTER. Nodes of one cluster may return different texts, so do not compare them. Empty if all
     members keep their data in memory.
     """
     token_time_ms: _builtins.int
-    """The node's wall clock, in milliseconds since 1970, from which clients count the time in their write tokens. 0: a member runs a
-    release before 0.5.0, so send none.
-    """
+    """The node's wall clock, in milliseconds since 1970, from which clients count the time in their write tokens. 0: send none."""
     @_builtins.property
     def members(self) -> _containers.RepeatedCompositeFieldContainer[Global___Member]: ...
     @_builtins.property
@@ -1071,28 +1043,6 @@ class SetPolicyResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     POLICY_FIELD_NUMBER: _builtins.int
-    REPLACE_AFTER_MS_FIELD_NUMBER: _builtins.int
-    PAUSED_FIELD_NUMBER: _builtins.int
-    @_builtins.property
-    @_deprecated("""This field has been marked as deprecated using proto field options.""")
-    def replace_after_ms(self) -> _builtins.int:
-        """Deprecated: use `policy.replace_after_ms`."""
-
-    @replace_after_ms.setter
-    @_deprecated("""This field has been marked as deprecated using proto field options.""")
-    def replace_after_ms(self, value: _builtins.int) -> None:
-        """Deprecated: use `policy.replace_after_ms`."""
-
-    @_builtins.property
-    @_deprecated("""This field has been marked as deprecated using proto field options.""")
-    def paused(self) -> _builtins.bool:
-        """Deprecated: use `policy.paused`."""
-
-    @paused.setter
-    @_deprecated("""This field has been marked as deprecated using proto field options.""")
-    def paused(self, value: _builtins.bool) -> None:
-        """Deprecated: use `policy.paused`."""
-
     @_builtins.property
     def policy(self) -> Global___MembershipPolicy:
         """As it is in force now."""
@@ -1101,12 +1051,10 @@ class SetPolicyResponse(_message.Message):
         self,
         *,
         policy: Global___MembershipPolicy | None = ...,
-        replace_after_ms: _builtins.int = ...,
-        paused: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["policy", b"policy"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["paused", b"paused", "policy", b"policy", "replace_after_ms", b"replace_after_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["policy", b"policy"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1773,7 +1721,6 @@ class ReplicaView(_message.Message):
     ACTOR_FIELD_NUMBER: _builtins.int
     RETAINED_FIELD_NUMBER: _builtins.int
     HINTS_FIELD_NUMBER: _builtins.int
-    SEAT_FIELD_NUMBER: _builtins.int
     ZONE_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     role: Global___ReplicaRole.ValueType
@@ -1783,16 +1730,6 @@ class ReplicaView(_message.Message):
     actors: _builtins.int
     actor: _builtins.str
     """The actor under which the node would write the key; empty if it would create a new one."""
-    @_builtins.property
-    @_deprecated("""This field has been marked as deprecated using proto field options.""")
-    def seat(self) -> Global___Seat.ValueType:
-        """Deprecated: use `role`."""
-
-    @seat.setter
-    @_deprecated("""This field has been marked as deprecated using proto field options.""")
-    def seat(self, value: Global___Seat.ValueType) -> None:
-        """Deprecated: use `role`."""
-
     zone: _builtins.str
     """Empty: the node has none."""
     @_builtins.property
@@ -1815,12 +1752,11 @@ class ReplicaView(_message.Message):
         actor: _builtins.str = ...,
         retained: _abc.Iterable[Global___RetainedMerge] | None = ...,
         hints: _abc.Iterable[Global___HintView] | None = ...,
-        seat: Global___Seat.ValueType = ...,
         zone: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["actor", b"actor", "actors", b"actors", "hints", b"hints", "node", b"node", "object_hash", b"object_hash", "retained", b"retained", "role", b"role", "seat", b"seat", "siblings", b"siblings", "unreached", b"unreached", "zone", b"zone"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["actor", b"actor", "actors", b"actors", "hints", b"hints", "node", b"node", "object_hash", b"object_hash", "retained", b"retained", "role", b"role", "siblings", b"siblings", "unreached", b"unreached", "zone", b"zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -24,11 +24,6 @@ if sys.version_info >= (3, 11):
 else:
     from typing_extensions import TypeAlias as _TypeAlias, Never as _Never
 
-if sys.version_info >= (3, 13):
-    from warnings import deprecated as _deprecated
-else:
-    from typing_extensions import deprecated as _deprecated
-
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class _Quorum:
@@ -126,7 +121,7 @@ class Condition(_Condition, metaclass=_ConditionEnumTypeWrapper):
     """The precondition of a write. The key's first reachable primary reads R replicas, then compares and stores while the key's
     other conditional writes wait. Of simultaneous writers exactly one wins, if R + W > N, the same primaries stay up, and all
     writers of the key use conditions. This is not consensus: during a failure, a partition or a change of owners two writers may
-    both win, and both values are kept as siblings. So they may in a cluster with a node before 0.2.0. See docs/conditions.md.
+    both win, and both values are kept as siblings. See docs/conditions.md.
 
     A condition costs the availability of a get: where fewer than R replicas can be reached, the write fails and stores nothing.
     After an unknown outcome, retry a put with the same `request_id`; without one, the retry may fail on its own first attempt.
@@ -173,7 +168,7 @@ class GetRequest(_message.Message):
     """In a bucket that has a type: return the stored state instead of its view."""
     query: _builtins.bytes
     """In a bucket that has a type: return the type's answer to this query, of at most 64 KiB, instead of the view. A key without a
-    value has no answer. Nodes before 0.3.0 ignore it, so check `is_query_answer`.
+    value has no answer.
     """
     quorum: Global___Quorum.ValueType
     """In place of the bucket's."""
@@ -360,7 +355,7 @@ class GetResponse(_message.Message):
     is_query_answer: _builtins.bool
     """`values` has the answer to the request's query, and `is_view` is set too."""
     is_unconfirmed: _builtins.bool
-    """No value was found, but no owner with the whole partition answered, so the key may exist. Never set before 0.3.0."""
+    """No value was found, but no owner with the whole partition answered, so the key may exist."""
     @_builtins.property
     def values(self) -> _containers.RepeatedCompositeFieldContainer[Global___Value]:
         """None: not found. Several: unresolved siblings."""
@@ -479,18 +474,17 @@ class PutRequest(_message.Message):
     """
     expires_at_ms: _builtins.int
     """When the value expires, in milliseconds since 1970; at most ten years ahead, or it is cut to that. Pass the `expires_at_ms`
-    of the value that is replaced to keep its expiry, whatever the client's clock says. It overrides `ttl_ms`. Nodes before 0.2.0
-    ignore it, so also send the time that is left as `ttl_ms`.
+    of the value that is replaced to keep its expiry, whatever the client's clock says. It overrides `ttl_ms`.
     """
     request_id: _builtins.bytes
     """Makes a repetition harmless, as in ApplyRequest. Empty: none."""
     require_first_primary: _builtins.bool
     """Fail with UNAVAILABLE (`FIRST_PRIMARY_UNREACHABLE`, `not-stored`) unless the key's first primary coordinates the write."""
     omit_value: _builtins.bool
-    """Leave `merged` out of the response, here and in a preview. The context is the same either way. Nodes before 0.2.0 ignore it."""
+    """Leave `merged` out of the response, here and in a preview. The context is the same either way."""
     keep_expiry: _builtins.bool
     """In a bucket that has a type: act as if the bucket had `keep_expiry`. Imports set it. It has no effect beside `ttl_ms` or
-    `expires_at_ms`. Nodes before 0.4.0 ignore it.
+    `expires_at_ms`.
     """
     quorum: Global___Quorum.ValueType
     """In place of the bucket's."""
@@ -726,7 +720,7 @@ class ApplyRequest(_message.Message):
     a save covers `to`.
     """
     condition: Global___Condition.ValueType
-    """As in PutRequest. Needs all nodes on 0.3.0 or later; if the queried node is older, it ignores the condition."""
+    """As in PutRequest."""
     context: _builtins.bytes
     """For CONDITION_IF_CONTEXT, or the one that came with the `from` of a save. Otherwise ignored."""
     quorum: Global___Quorum.ValueType
@@ -814,9 +808,7 @@ class ApplyResponse(_message.Message):
     changed: _builtins.bool
     """Whether the operation changed the view, or created the key. None without a view, and with `view_is_later`."""
     view_is_later: _builtins.bool
-    """The view may include later operations: this is a replay whose first answer is no longer known, or the coordinator is older
-    than 0.3.0.
-    """
+    """The view may include later operations: this is a replay whose first answer is no longer known."""
     siblings: _builtins.int
     """After a save that leaves a field undecided: how many siblings a get returns. There is no view then. Otherwise 0."""
     is_save: _builtins.bool
@@ -933,13 +925,11 @@ class DeleteRequest(_message.Message):
     dw: _builtins.int
     """As in PutRequest."""
     condition: Global___Condition.ValueType
-    """CONDITION_IF_CONTEXT or CONDITION_IF_PRESENT. Nodes before 0.2.0 ignore it, and delete what the context covers."""
+    """CONDITION_IF_CONTEXT or CONDITION_IF_PRESENT."""
     require_first_primary: _builtins.bool
     """As in PutRequest."""
     force: _builtins.bool
-    """Skip the bucket's validator. Only for administrators, and written to the audit log. Needs all nodes on 0.4.0 or later; if the
-    queried node is older, it makes an ordinary delete.
-    """
+    """Skip the bucket's validator. Only for administrators, and written to the audit log."""
     quorum: Global___Quorum.ValueType
     """These four as in PutRequest."""
     write_zones: _builtins.int
@@ -1003,7 +993,7 @@ class DeleteResponse(_message.Message):
     ZONES_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
     siblings: _builtins.int
-    """The same as `survivors`, also from nodes before 0.3.0."""
+    """The same as `survivors`."""
     replicas_answered: _builtins.int
     primaries_answered: _builtins.int
     coordinator: _builtins.str
@@ -1337,7 +1327,7 @@ class ChangesResponse(_message.Message):
     caught_up: _builtins.bool
     """Nothing is left that the owners had stored when this page began."""
     collection: _builtins.bytes
-    """The collection that the page is limited to. Check it: a node before 0.4.0 answers with the whole bucket."""
+    """The collection that the page is limited to."""
     @_builtins.property
     def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___FeedChange]: ...
     @_builtins.property
@@ -1512,70 +1502,6 @@ class BatchPutResponse(_message.Message):
 
 Global___BatchPutResponse: _TypeAlias = BatchPutResponse  # noqa: Y015
 
-@_deprecated("""This message has been marked as deprecated using proto message options.""")
-@_typing.final
-class BatchGetReply(_message.Message):
-    """Deprecated: use `BatchGetResponse`, which has the same encoding."""
-
-    DESCRIPTOR: _descriptor.Descriptor
-
-    INDEX_FIELD_NUMBER: _builtins.int
-    RESPONSE_FIELD_NUMBER: _builtins.int
-    ERROR_FIELD_NUMBER: _builtins.int
-    index: _builtins.int
-    @_builtins.property
-    def response(self) -> Global___GetResponse: ...
-    @_builtins.property
-    def error(self) -> Global___ItemError: ...
-    def __init__(
-        self,
-        *,
-        index: _builtins.int = ...,
-        response: Global___GetResponse | None = ...,
-        error: Global___ItemError | None = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "outcome", b"outcome", "response", b"response"]  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "index", b"index", "outcome", b"outcome", "response", b"response"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_outcome: _TypeAlias = _typing.Literal["response", "error"]  # noqa: Y015
-    _WhichOneofArgType_outcome: _TypeAlias = _typing.Literal["outcome", b"outcome"]  # noqa: Y015
-    def WhichOneof(self, oneof_group: _WhichOneofArgType_outcome) -> _WhichOneofReturnType_outcome | None: ...
-
-Global___BatchGetReply: _TypeAlias = BatchGetReply  # noqa: Y015
-
-@_deprecated("""This message has been marked as deprecated using proto message options.""")
-@_typing.final
-class BatchPutReply(_message.Message):
-    """Deprecated: use `BatchPutResponse`, which has the same encoding."""
-
-    DESCRIPTOR: _descriptor.Descriptor
-
-    INDEX_FIELD_NUMBER: _builtins.int
-    RESPONSE_FIELD_NUMBER: _builtins.int
-    ERROR_FIELD_NUMBER: _builtins.int
-    index: _builtins.int
-    @_builtins.property
-    def response(self) -> Global___PutResponse: ...
-    @_builtins.property
-    def error(self) -> Global___ItemError: ...
-    def __init__(
-        self,
-        *,
-        index: _builtins.int = ...,
-        response: Global___PutResponse | None = ...,
-        error: Global___ItemError | None = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "outcome", b"outcome", "response", b"response"]  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "index", b"index", "outcome", b"outcome", "response", b"response"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_outcome: _TypeAlias = _typing.Literal["response", "error"]  # noqa: Y015
-    _WhichOneofArgType_outcome: _TypeAlias = _typing.Literal["outcome", b"outcome"]  # noqa: Y015
-    def WhichOneof(self, oneof_group: _WhichOneofArgType_outcome) -> _WhichOneofReturnType_outcome | None: ...
-
-Global___BatchPutReply: _TypeAlias = BatchPutReply  # noqa: Y015
-
 @_typing.final
 class ItemError(_message.Message):
     """The status that the request alone would have ended with."""
@@ -1628,7 +1554,7 @@ class WatchRequest(_message.Message):
     Empty: from now on.
     """
     prefix: _builtins.bytes
-    """Only changes of keys that begin with it. Nodes before 0.2.0 ignore it."""
+    """Only changes of keys that begin with it."""
     def __init__(
         self,
         *,

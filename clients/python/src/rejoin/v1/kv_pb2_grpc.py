@@ -108,7 +108,7 @@ class KvServicer(object):
 
     def IssueWriteToken(self, request, context):
         """A token for one write of a key, with which the write can be repeated at any node and is stored at most once. Stores nothing,
-        and asks no other node. Needs all nodes on 0.5.0 or later. See docs/reference/write-tokens.md.
+        and asks no other node. See docs/reference/write-tokens.md.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

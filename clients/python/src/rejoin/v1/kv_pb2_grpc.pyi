@@ -48,7 +48,7 @@ class KvStub:
     """
     IssueWriteToken: _grpc.UnaryUnaryMultiCallable[_kv_pb2.IssueWriteTokenRequest, _kv_pb2.IssueWriteTokenResponse]
     """A token for one write of a key, with which the write can be repeated at any node and is stored at most once. Stores nothing,
-    and asks no other node. Needs all nodes on 0.5.0 or later. See docs/reference/write-tokens.md.
+    and asks no other node. See docs/reference/write-tokens.md.
     """
     Preview: _grpc.UnaryUnaryMultiCallable[_kv_pb2.PutRequest, _kv_pb2.PreviewResponse]
     """What a put would do to the versions on R replicas now: its validation, its merge, its siblings. Stores nothing. Needs the
@@ -110,7 +110,7 @@ class KvAsyncStub(KvStub):
     """
     IssueWriteToken: _aio.UnaryUnaryMultiCallable[_kv_pb2.IssueWriteTokenRequest, _kv_pb2.IssueWriteTokenResponse]  # type: ignore[assignment]
     """A token for one write of a key, with which the write can be repeated at any node and is stored at most once. Stores nothing,
-    and asks no other node. Needs all nodes on 0.5.0 or later. See docs/reference/write-tokens.md.
+    and asks no other node. See docs/reference/write-tokens.md.
     """
     Preview: _aio.UnaryUnaryMultiCallable[_kv_pb2.PutRequest, _kv_pb2.PreviewResponse]  # type: ignore[assignment]
     """What a put would do to the versions on R replicas now: its validation, its merge, its siblings. Stores nothing. Needs the
@@ -193,7 +193,7 @@ class KvServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_kv_pb2.IssueWriteTokenResponse, _abc.Awaitable[_kv_pb2.IssueWriteTokenResponse]]:
         """A token for one write of a key, with which the write can be repeated at any node and is stored at most once. Stores nothing,
-        and asks no other node. Needs all nodes on 0.5.0 or later. See docs/reference/write-tokens.md.
+        and asks no other node. See docs/reference/write-tokens.md.
         """
 
     @_abc_1.abstractmethod

@@ -10,7 +10,7 @@ The rules for a client:
 
 1. No call waits for a stream or for other calls. Open a stream in the background when a call finds another in progress at the
    same node. Set no deadline on it, and send one empty message. Until `ready` arrives, all calls are unary.
-2. If the stream fails before `ready`, or `ready` takes over 2 s, cancel it. The node is older, or a proxy cannot carry the
+2. If the stream fails before `ready`, or `ready` takes over 2 s, cancel it. A proxy may be unable to carry the
    stream. Do not try again for 30 s. That says nothing about the node's health.
 3. Send all calls that are waiting in one message, at once. A call is unary if it would exceed a limit of `PipelineReady`, or has
    less time left than ten times what the client waited for `ready`.

@@ -394,7 +394,7 @@ class PluginStatus(_message.Message):
     is_quarantined: _builtins.bool
     """Two nodes got different results from it, and it resolves nothing."""
     default_fuel: _builtins.int
-    """The fuel of a call in a bucket that sets none. 0 before 0.5.0."""
+    """The fuel of a call in a bucket that sets none."""
     @_builtins.property
     def plugin(self) -> Global___Plugin: ...
     @_builtins.property

@@ -171,7 +171,7 @@ class PluginsServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def RollbackRole(self, request, context):
-        """Like Rollback, for the resolver or the validator alone. Nodes before 0.4.0 refuse it, and change nothing.
+        """Like Rollback, for the resolver or the validator alone.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

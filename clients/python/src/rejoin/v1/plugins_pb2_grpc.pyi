@@ -61,7 +61,7 @@ class PluginsStub:
     Rollback: _grpc.UnaryUnaryMultiCallable[_plugins_pb2.RollbackRequest, _plugins_pb2.RollbackResponse]
     """Restores the binding of an earlier epoch immediately, under a new epoch: its plugin was activated before."""
     RollbackRole: _grpc.UnaryUnaryMultiCallable[_plugins_pb2.RollbackRoleRequest, _plugins_pb2.RollbackResponse]
-    """Like Rollback, for the resolver or the validator alone. Nodes before 0.4.0 refuse it, and change nothing."""
+    """Like Rollback, for the resolver or the validator alone."""
     Pause: _grpc.UnaryUnaryMultiCallable[_plugins_pb2.PauseRequest, _plugins_pb2.PauseResponse]
     """Pauses or resumes a bucket's resolver. While it is paused, gets return siblings and puts add siblings; the validator still
     runs.
@@ -112,7 +112,7 @@ class PluginsAsyncStub(PluginsStub):
     Rollback: _aio.UnaryUnaryMultiCallable[_plugins_pb2.RollbackRequest, _plugins_pb2.RollbackResponse]  # type: ignore[assignment]
     """Restores the binding of an earlier epoch immediately, under a new epoch: its plugin was activated before."""
     RollbackRole: _aio.UnaryUnaryMultiCallable[_plugins_pb2.RollbackRoleRequest, _plugins_pb2.RollbackResponse]  # type: ignore[assignment]
-    """Like Rollback, for the resolver or the validator alone. Nodes before 0.4.0 refuse it, and change nothing."""
+    """Like Rollback, for the resolver or the validator alone."""
     Pause: _aio.UnaryUnaryMultiCallable[_plugins_pb2.PauseRequest, _plugins_pb2.PauseResponse]  # type: ignore[assignment]
     """Pauses or resumes a bucket's resolver. While it is paused, gets return siblings and puts add siblings; the validator still
     runs.
@@ -226,7 +226,7 @@ class PluginsServicer(metaclass=_abc_1.ABCMeta):
         request: _plugins_pb2.RollbackRoleRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_plugins_pb2.RollbackResponse, _abc.Awaitable[_plugins_pb2.RollbackResponse]]:
-        """Like Rollback, for the resolver or the validator alone. Nodes before 0.4.0 refuse it, and change nothing."""
+        """Like Rollback, for the resolver or the validator alone."""
 
     @_abc_1.abstractmethod
     def Pause(

@@ -81,15 +81,6 @@ impl TenantMeter {
     pub fn wall_us_percentile(&self, percent: usize) -> u64 {
         percentile(self.latest.iter().map(|(_, wall_us)| *wall_us), percent)
     }
-
-    /// Calls that had no usable answer.
-    pub fn failures(&self) -> u64 {
-        let failures = self
-            .outcomes
-            .iter()
-            .filter(|(name, _)| name.starts_with('R'));
-        failures.map(|(_, count)| count).sum()
-    }
 }
 
 /// The nearest-rank percentile; 0 without values.
@@ -300,7 +291,7 @@ mod tests {
             (1, 1, 7)
         );
         assert_eq!(meter.outcomes["deleted"], 2);
-        assert_eq!((meter.outcomes["R006"], meter.failures()), (1, 1));
+        assert_eq!(meter.outcomes["R006"], 1);
     }
 
     #[test]

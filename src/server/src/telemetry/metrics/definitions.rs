@@ -2,7 +2,7 @@
 //!
 //! The pages for Prometheus, the names in `Cluster.Status` and `docs/metrics.md` are all made from here. Counts nothing.
 //!
-//! Invariant: a metric that is defined neither here nor in `deprecated` is on no page.
+//! Invariant: a metric that is not defined here is on no page.
 
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Unit;
@@ -210,12 +210,6 @@ metrics! {
         SIBLINGS_WARNINGS = Counter "siblings_warnings":
             "Writes that left more than 16 siblings under their key";
             alert "it grows: a client writes without the context of its reads";
-        BACKGROUND_MERGES = Counter "background_merges":
-            "Always 0, because nodes store no merges by themselves";
-            alert "(informational)";
-        BACKGROUND_MERGES_FAILED = Counter "background_merges_failed":
-            "Always 0, for the same reason";
-            alert "(informational)";
         MERGES_RETAINED = Counter "merges_retained":
             "Versions that a merge has replaced and that are kept for `rejoin plugin unmerge`";
             alert "(informational)";

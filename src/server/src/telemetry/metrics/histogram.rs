@@ -66,15 +66,6 @@ impl Histogram {
         self.sum = self.sum.saturating_add(value);
     }
 
-    /// Adds the observations of a histogram with the same bounds.
-    pub fn merge(&mut self, other: &Self) {
-        debug_assert_eq!(self.bounds, other.bounds);
-        for (count, more) in self.counts.iter_mut().zip(other.counts) {
-            *count += more;
-        }
-        self.sum = self.sum.saturating_add(other.sum);
-    }
-
     pub fn count(&self) -> u64 {
         self.counts.iter().sum()
     }

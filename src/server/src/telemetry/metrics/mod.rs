@@ -5,7 +5,6 @@
 //! Invariant: no bucket, plugin or client makes the labels grow beyond their bounds.
 
 pub mod definitions;
-pub mod deprecated;
 pub mod histogram;
 pub mod label;
 pub mod page;

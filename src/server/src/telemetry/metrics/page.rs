@@ -77,18 +77,6 @@ impl Page {
         );
     }
 
-    /// Repeats the samples of a metric under another definition with the same labels.
-    pub fn alias(&mut self, metric: &Metric, alias: &'static Metric) {
-        assert_eq!(metric.labels, alias.labels, "{}", alias.name);
-        let found = self.0.iter().find(|of| std::ptr::eq(of.metric, metric));
-        if let Some(samples) = found.map(|family| family.samples.clone()) {
-            self.0.push(MetricFamily {
-                metric: alias,
-                samples,
-            });
-        }
-    }
-
     pub fn append(&mut self, other: Self) {
         self.0.extend(other.0);
     }

@@ -19,7 +19,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file rejoin/v1/kv.proto.
  */
 export const file_rejoin_v1_kv: GenFile = /*@__PURE__*/
-  fileDesc("ChJyZWpvaW4vdjEva3YucHJvdG8SCXJlam9pbi52MSK8AQoKR2V0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg4KAXIYAyABKA1IAIgBARIVCg13aXRoX3NpYmxpbmdzGAQgASgIEg8KAnByGAUgASgNSAGIAQESCwoDcmF3GAYgASgIEhIKBXF1ZXJ5GAcgASgMSAKIAQESIQoGcXVvcnVtGB4gASgOMhEucmVqb2luLnYxLlF1b3J1bUIECgJfckIFCgNfcHJCCAoGX3F1ZXJ5ItQBCgVWYWx1ZRINCgV2YWx1ZRgBIAEoDBIUCgxjb250ZW50X3R5cGUYAiABKAkSMAoIbWV0YWRhdGEYAyADKAsyHi5yZWpvaW4udjEuVmFsdWUuTWV0YWRhdGFFbnRyeRIVCg13cml0dGVuX2F0X21zGAQgASgEEhoKDWV4cGlyZXNfYXRfbXMYBSABKARIAIgBARovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCEAoOX2V4cGlyZXNfYXRfbXMiXQoHU2libGluZxILCgNkb3QYASABKAkSHwoFdmFsdWUYAiABKAsyEC5yZWpvaW4udjEuVmFsdWUSEQoJdG9tYnN0b25lGAMgASgIEhEKCW1lcmdlZF9ieRgEIAEoCSJjCghSZXNvbHZlZBIpCgpyZXNvbHV0aW9uGAEgASgOMhUucmVqb2luLnYxLlJlc29sdXRpb24SDgoGcGx1Z2luGAIgASgJEgwKBGZ1ZWwYAyABKAQSDgoGcmVhc29uGAQgASgJIt4CCgtHZXRSZXNwb25zZRIgCgZ2YWx1ZXMYASADKAsyEC5yZWpvaW4udjEuVmFsdWUSDwoHY29udGV4dBgCIAEoDBIlCghyZXNvbHZlZBgDIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIkCghzaWJsaW5ncxgEIAMoCzISLnJlam9pbi52MS5TaWJsaW5nEhkKEXJlcGxpY2FzX2Fuc3dlcmVkGAUgASgNEhoKEnByaW1hcmllc19hbnN3ZXJlZBgGIAEoDRIRCglyaW5nX2hhc2gYFCABKAYSFQoIYW5jZXN0b3IYFSABKAxIAIgBARIPCgdpc192aWV3GBYgASgIEhcKD2lzX3F1ZXJ5X2Fuc3dlchgXIAEoCBINCgV6b25lcxgeIAMoCRIWCg5pc191bmNvbmZpcm1lZBgfIAEoCBIQCgh3YXJuaW5ncxggIAMoCUILCglfYW5jZXN0b3Ii+AQKClB1dFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBINCgV2YWx1ZRgDIAEoDBIPCgdjb250ZXh0GAQgASgMEhQKDGNvbnRlbnRfdHlwZRgFIAEoCRI1CghtZXRhZGF0YRgGIAMoCzIjLnJlam9pbi52MS5QdXRSZXF1ZXN0Lk1ldGFkYXRhRW50cnkSDgoBdxgHIAEoDUgAiAEBEhsKA2FjaxgIIAEoDjIOLnJlam9pbi52MS5BY2sSDwoCcHcYCSABKA1IAYgBARITCgZ0dGxfbXMYCiABKARIAogBARInCgljb25kaXRpb24YCyABKA4yFC5yZWpvaW4udjEuQ29uZGl0aW9uEg8KAmR3GBQgASgNSAOIAQESGgoNZXhwaXJlc19hdF9tcxgVIAEoBEgEiAEBEhIKCnJlcXVlc3RfaWQYFiABKAwSHQoVcmVxdWlyZV9maXJzdF9wcmltYXJ5GBcgASgIEhIKCm9taXRfdmFsdWUYGCABKAgSEwoLa2VlcF9leHBpcnkYGSABKAgSIQoGcXVvcnVtGB4gASgOMhEucmVqb2luLnYxLlF1b3J1bRIYCgt3cml0ZV96b25lcxgfIAEoDUgFiAEBEhMKC3dyaXRlX3Rva2VuGCAgASgMEhcKD2lzX3NvbGVfYXR0ZW1wdBghIAEoCBovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCBAoCX3dCBQoDX3B3QgkKB190dGxfbXNCBQoDX2R3QhAKDl9leHBpcmVzX2F0X21zQg4KDF93cml0ZV96b25lcyJYChZJc3N1ZVdyaXRlVG9rZW5SZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSIQoGcXVvcnVtGAMgASgOMhEucmVqb2luLnYxLlF1b3J1bSIuChdJc3N1ZVdyaXRlVG9rZW5SZXNwb25zZRITCgt3cml0ZV90b2tlbhgBIAEoDCKyAgoLUHV0UmVzcG9uc2USDwoHY29udGV4dBgBIAEoDBIQCghzaWJsaW5ncxgCIAEoDRIlCghyZXNvbHZlZBgDIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIZChFyZXBsaWNhc19hbnN3ZXJlZBgEIAEoDRIaChJwcmltYXJpZXNfYW5zd2VyZWQYBSABKA0SEwoLY29vcmRpbmF0b3IYBiABKAkSCwoDZG90GAcgASgJEiAKBm1lcmdlZBgIIAEoCzIQLnJlam9pbi52MS5WYWx1ZRIRCglyaW5nX2hhc2gYFCABKAYSEAoId2FybmluZ3MYCSADKAkSGAoQZHVyYWJsZV9hbnN3ZXJlZBgVIAEoDRIQCghyZXBsYXllZBgWIAEoCBINCgV6b25lcxgeIAMoCSK9AwoMQXBwbHlSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSEQoJb3BlcmF0aW9uGAMgASgMEhIKCnJlcXVlc3RfaWQYBCABKAwSDgoBdxgFIAEoDUgAiAEBEhsKA2FjaxgGIAEoDjIOLnJlam9pbi52MS5BY2sSDwoCcHcYByABKA1IAYgBARIPCgJkdxgIIAEoDUgCiAEBEhMKBnR0bF9tcxgJIAEoBEgDiAEBEh0KFXJlcXVpcmVfZmlyc3RfcHJpbWFyeRgKIAEoCBISCgpvbWl0X3ZhbHVlGAsgASgIEicKCWNvbmRpdGlvbhgMIAEoDjIULnJlam9pbi52MS5Db25kaXRpb24SDwoHY29udGV4dBgNIAEoDBIhCgZxdW9ydW0YHiABKA4yES5yZWpvaW4udjEuUXVvcnVtEhgKC3dyaXRlX3pvbmVzGB8gASgNSASIAQESEwoLd3JpdGVfdG9rZW4YICABKAwSFwoPaXNfc29sZV9hdHRlbXB0GCEgASgIQgQKAl93QgUKA19wd0IFCgNfZHdCCQoHX3R0bF9tc0IOCgxfd3JpdGVfem9uZXMi1QIKDUFwcGx5UmVzcG9uc2USHgoEdmlldxgBIAEoCzIQLnJlam9pbi52MS5WYWx1ZRIPCgdjb250ZXh0GAIgASgMEhAKCHJlcGxheWVkGAMgASgIEhkKEXJlcGxpY2FzX2Fuc3dlcmVkGAQgASgNEhoKEnByaW1hcmllc19hbnN3ZXJlZBgFIAEoDRITCgtjb29yZGluYXRvchgGIAEoCRILCgNkb3QYByABKAkSEAoId2FybmluZ3MYCSADKAkSFAoHY2hhbmdlZBgKIAEoCEgAiAEBEhUKDXZpZXdfaXNfbGF0ZXIYCyABKAgSEAoIc2libGluZ3MYDCABKA0SDwoHaXNfc2F2ZRgNIAEoCBIRCglyaW5nX2hhc2gYFCABKAYSGAoQZHVyYWJsZV9hbnN3ZXJlZBgVIAEoDRINCgV6b25lcxgeIAMoCUIKCghfY2hhbmdlZCKVAQoPUHJldmlld1Jlc3BvbnNlEhUKDWlzX2NvbmN1cnJlbnQYASABKAgSEAoIc2libGluZ3MYAiABKA0SJQoIcmVzb2x2ZWQYAyABKAsyEy5yZWpvaW4udjEuUmVzb2x2ZWQSIAoGbWVyZ2VkGAQgASgLMhAucmVqb2luLnYxLlZhbHVlEhAKCHdhcm5pbmdzGAUgAygJIvICCg1EZWxldGVSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSDwoHY29udGV4dBgDIAEoDBIOCgF3GAQgASgNSACIAQESGwoDYWNrGAUgASgOMg4ucmVqb2luLnYxLkFjaxIPCgJwdxgGIAEoDUgBiAEBEg8KAmR3GBQgASgNSAKIAQESJwoJY29uZGl0aW9uGBUgASgOMhQucmVqb2luLnYxLkNvbmRpdGlvbhIdChVyZXF1aXJlX2ZpcnN0X3ByaW1hcnkYFiABKAgSDQoFZm9yY2UYFyABKAgSIQoGcXVvcnVtGB4gASgOMhEucmVqb2luLnYxLlF1b3J1bRIYCgt3cml0ZV96b25lcxgfIAEoDUgDiAEBEhMKC3dyaXRlX3Rva2VuGCAgASgMEhcKD2lzX3NvbGVfYXR0ZW1wdBghIAEoCEIECgJfd0IFCgNfcHdCBQoDX2R3Qg4KDF93cml0ZV96b25lcyLtAQoORGVsZXRlUmVzcG9uc2USDwoHY29udGV4dBgBIAEoDBIQCghzaWJsaW5ncxgCIAEoDRIZChFyZXBsaWNhc19hbnN3ZXJlZBgDIAEoDRIaChJwcmltYXJpZXNfYW5zd2VyZWQYBCABKA0SEwoLY29vcmRpbmF0b3IYBSABKAkSCwoDZG90GAYgASgJEhEKCXN1cnZpdm9ycxgHIAEoDRIQCgh3YXJuaW5ncxgIIAMoCRIRCglyaW5nX2hhc2gYFCABKAYSGAoQZHVyYWJsZV9hbnN3ZXJlZBgVIAEoDRINCgV6b25lcxgeIAMoCSKCAQoPTGlzdEtleXNSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIOCgZwcmVmaXgYAiABKAwSFgoJcGFnZV9zaXplGAMgASgNSACIAQESEgoKcGFnZV90b2tlbhgEIAEoDBIVCg1hbGxvd19wYXJ0aWFsGAUgASgIQgwKCl9wYWdlX3NpemUiTQoQTGlzdEtleXNSZXNwb25zZRIMCgRrZXlzGAEgAygMEhcKD25leHRfcGFnZV90b2tlbhgCIAEoDBISCgppc19wYXJ0aWFsGAMgASgIIrsCCgtTY2FuUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcHJlZml4GAIgASgMEg0KBXN0YXJ0GAMgASgMEgsKA2VuZBgEIAEoDBISCgpkZXNjZW5kaW5nGAUgASgIEhYKCXBhZ2Vfc2l6ZRgGIAEoDUgAiAEBEhIKCnBhZ2VfdG9rZW4YByABKAwSEQoJa2V5c19vbmx5GAggASgIEgsKA3JhdxgJIAEoCBIOCgFyGAogASgNSAGIAQESDwoCcHIYCyABKA1IAogBARIhCgZxdW9ydW0YHiABKA4yES5yZWpvaW4udjEuUXVvcnVtEhUKDWFsbG93X3BhcnRpYWwYHyABKAgSGgoSYWxsb3dfZmFpbGVkX3ZpZXdzGAwgASgIQgwKCl9wYWdlX3NpemVCBAoCX3JCBQoDX3ByInIKDFNjYW5SZXNwb25zZRIiCgVpdGVtcxgBIAMoCzITLnJlam9pbi52MS5TY2FuSXRlbRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAwSEQoJcmluZ19oYXNoGBQgASgGEhIKCmlzX3BhcnRpYWwYAyABKAgikQEKCFNjYW5JdGVtEgsKA2tleRgBIAEoDBIgCgZ2YWx1ZXMYAiADKAsyEC5yZWpvaW4udjEuVmFsdWUSDwoHY29udGV4dBgDIAEoDBIlCghyZXNvbHZlZBgEIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIPCgdpc192aWV3GAUgASgIEg0KBWVycm9yGAYgASgJIrsBCg5DaGFuZ2VzUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGY3Vyc29yGAIgASgMEhYKCXBhZ2Vfc2l6ZRgDIAEoDUgAiAEBEg8KB3dhaXRfbXMYBCABKA0SDQoFc2xpY2UYBSABKA0SDgoGc2xpY2VzGAYgASgNEgsKA3JhdxgHIAEoCBIXCgpjb2xsZWN0aW9uGAggASgMSAGIAQFCDAoKX3BhZ2Vfc2l6ZUINCgtfY29sbGVjdGlvbiKVAQoPQ2hhbmdlc1Jlc3BvbnNlEiYKB2NoYW5nZXMYASADKAsyFS5yZWpvaW4udjEuRmVlZENoYW5nZRIOCgZjdXJzb3IYAiABKAwSEQoJY2F1Z2h0X3VwGAMgASgIEg4KBnJlc2V0cxgEIAMoDRITCgtyZXNldHNfZG9uZRgFIAMoDRISCgpjb2xsZWN0aW9uGAYgASgMIuEBCgpGZWVkQ2hhbmdlEgsKA2tleRgBIAEoDBIRCglwYXJ0aXRpb24YAiABKA0SDwoHZGVsZXRlZBgDIAEoCBIgCgZ2YWx1ZXMYBCADKAsyEC5yZWpvaW4udjEuVmFsdWUSDwoHY29udGV4dBgFIAEoDBIlCghyZXNvbHZlZBgGIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIPCgdpc192aWV3GAcgASgIEg0KBWVycm9yGAggASgJEhgKC3N0YWxlX2F0X21zGAkgASgESACIAQFCDgoMX3N0YWxlX2F0X21zIoMBChJCYXRjaEFwcGx5UmVzcG9uc2USDQoFaW5kZXgYASABKAQSLAoIcmVzcG9uc2UYAiABKAsyGC5yZWpvaW4udjEuQXBwbHlSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAQgkKB291dGNvbWUifwoQQmF0Y2hHZXRSZXNwb25zZRINCgVpbmRleBgBIAEoBBIqCghyZXNwb25zZRgCIAEoCzIWLnJlam9pbi52MS5HZXRSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAQgkKB291dGNvbWUifwoQQmF0Y2hQdXRSZXNwb25zZRINCgVpbmRleBgBIAEoBBIqCghyZXNwb25zZRgCIAEoCzIWLnJlam9pbi52MS5QdXRSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAQgkKB291dGNvbWUigAEKDUJhdGNoR2V0UmVwbHkSDQoFaW5kZXgYASABKAQSKgoIcmVzcG9uc2UYAiABKAsyFi5yZWpvaW4udjEuR2V0UmVzcG9uc2VIABIlCgVlcnJvchgDIAEoCzIULnJlam9pbi52MS5JdGVtRXJyb3JIADoCGAFCCQoHb3V0Y29tZSKAAQoNQmF0Y2hQdXRSZXBseRINCgVpbmRleBgBIAEoBBIqCghyZXNwb25zZRgCIAEoCzIWLnJlam9pbi52MS5QdXRSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAOgIYAUIJCgdvdXRjb21lImAKCUl0ZW1FcnJvchIMCgRjb2RlGAEgASgFEg8KB21lc3NhZ2UYAiABKAkSDgoGcmVhc29uGAMgASgJEg8KB291dGNvbWUYBCABKAkSEwoLd3JpdGVfdG9rZW4YBSABKAkiQAoMV2F0Y2hSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIQCghwb3NpdGlvbhgCIAEoDBIOCgZwcmVmaXgYAyABKAwinQEKDVdhdGNoUmVzcG9uc2USEAoIcG9zaXRpb24YASABKAwSJQoHcmVhY2hlZBgCIAEoCzISLnJlam9pbi52MS5SZWFjaGVkSAASJQoHY2hhbmdlZBgDIAEoCzISLnJlam9pbi52MS5DaGFuZ2VkSAASIwoGcmVzeW5jGAQgASgLMhEucmVqb2luLnYxLlJlc3luY0gAQgcKBWV2ZW50IgkKB1JlYWNoZWQijQEKB0NoYW5nZWQSCwoDa2V5GAEgASgMEgwKBGRvdHMYAiADKAkSEAoIc3RhbmRpbmcYAyABKA0SDwoHaXNfbGl2ZRgEIAEoCBIaCg1saXZlX3VudGlsX21zGAUgASgESACIAQESFgoOdW5zZXR0bGVkX2RvdHMYBiADKAlCEAoOX2xpdmVfdW50aWxfbXMiCAoGUmVzeW5jKkUKBlF1b3J1bRIWChJRVU9SVU1fVU5TUEVDSUZJRUQQABIRCg1RVU9SVU1fR0xPQkFMEAESEAoMUVVPUlVNX0xPQ0FMEAIqbwoKUmVzb2x1dGlvbhIaChZSRVNPTFVUSU9OX1VOU1BFQ0lGSUVEEAASFQoRUkVTT0xVVElPTl9TSU5HTEUQARIVChFSRVNPTFVUSU9OX01FUkdFRBACEhcKE1JFU09MVVRJT05fU0lCTElOR1MQAyo9CgNBY2sSEwoPQUNLX1VOU1BFQ0lGSUVEEAASEAoMQUNLX0JVRkZFUkVEEAESDwoLQUNLX0RVUkFCTEUQAipzCglDb25kaXRpb24SGQoVQ09ORElUSU9OX1VOU1BFQ0lGSUVEEAASFwoTQ09ORElUSU9OX0lGX0FCU0VOVBABEhgKFENPTkRJVElPTl9JRl9DT05URVhUEAISGAoUQ09ORElUSU9OX0lGX1BSRVNFTlQQAzK+BwoCS3YSPAoDR2V0EhUucmVqb2luLnYxLkdldFJlcXVlc3QaFi5yZWpvaW4udjEuR2V0UmVzcG9uc2UiBurgGAIYARI8CgNQdXQSFS5yZWpvaW4udjEuUHV0UmVxdWVzdBoWLnJlam9pbi52MS5QdXRSZXNwb25zZSIG6uAYAhgCEkIKBUFwcGx5EhcucmVqb2luLnYxLkFwcGx5UmVxdWVzdBoYLnJlam9pbi52MS5BcHBseVJlc3BvbnNlIgbq4BgCGAISYAoPSXNzdWVXcml0ZVRva2VuEiEucmVqb2luLnYxLklzc3VlV3JpdGVUb2tlblJlcXVlc3QaIi5yZWpvaW4udjEuSXNzdWVXcml0ZVRva2VuUmVzcG9uc2UiBurgGAIYAhJHCgdQcmV2aWV3EhUucmVqb2luLnYxLlB1dFJlcXVlc3QaGi5yZWpvaW4udjEuUHJldmlld1Jlc3BvbnNlIgnq4BgFMgECGAESRQoGRGVsZXRlEhgucmVqb2luLnYxLkRlbGV0ZVJlcXVlc3QaGS5yZWpvaW4udjEuRGVsZXRlUmVzcG9uc2UiBurgGAIYAhJLCghMaXN0S2V5cxIaLnJlam9pbi52MS5MaXN0S2V5c1JlcXVlc3QaGy5yZWpvaW4udjEuTGlzdEtleXNSZXNwb25zZSIG6uAYAhgBEj8KBFNjYW4SFi5yZWpvaW4udjEuU2NhblJlcXVlc3QaFy5yZWpvaW4udjEuU2NhblJlc3BvbnNlIgbq4BgCGAESSgoIQmF0Y2hHZXQSFS5yZWpvaW4udjEuR2V0UmVxdWVzdBobLnJlam9pbi52MS5CYXRjaEdldFJlc3BvbnNlIgbq4BgCGAEoATABEkoKCEJhdGNoUHV0EhUucmVqb2luLnYxLlB1dFJlcXVlc3QaGy5yZWpvaW4udjEuQmF0Y2hQdXRSZXNwb25zZSIG6uAYAhgCKAEwARJQCgpCYXRjaEFwcGx5EhcucmVqb2luLnYxLkFwcGx5UmVxdWVzdBodLnJlam9pbi52MS5CYXRjaEFwcGx5UmVzcG9uc2UiBurgGAIYAigBMAESSAoHQ2hhbmdlcxIZLnJlam9pbi52MS5DaGFuZ2VzUmVxdWVzdBoaLnJlam9pbi52MS5DaGFuZ2VzUmVzcG9uc2UiBurgGAIYARJECgVXYXRjaBIXLnJlam9pbi52MS5XYXRjaFJlcXVlc3QaGC5yZWpvaW4udjEuV2F0Y2hSZXNwb25zZSIG6uAYAhgBMAFiBnByb3RvMw", [file_rejoin_v1_access]);
+  fileDesc("ChJyZWpvaW4vdjEva3YucHJvdG8SCXJlam9pbi52MSK8AQoKR2V0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg4KAXIYAyABKA1IAIgBARIVCg13aXRoX3NpYmxpbmdzGAQgASgIEg8KAnByGAUgASgNSAGIAQESCwoDcmF3GAYgASgIEhIKBXF1ZXJ5GAcgASgMSAKIAQESIQoGcXVvcnVtGB4gASgOMhEucmVqb2luLnYxLlF1b3J1bUIECgJfckIFCgNfcHJCCAoGX3F1ZXJ5ItQBCgVWYWx1ZRINCgV2YWx1ZRgBIAEoDBIUCgxjb250ZW50X3R5cGUYAiABKAkSMAoIbWV0YWRhdGEYAyADKAsyHi5yZWpvaW4udjEuVmFsdWUuTWV0YWRhdGFFbnRyeRIVCg13cml0dGVuX2F0X21zGAQgASgEEhoKDWV4cGlyZXNfYXRfbXMYBSABKARIAIgBARovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCEAoOX2V4cGlyZXNfYXRfbXMiXQoHU2libGluZxILCgNkb3QYASABKAkSHwoFdmFsdWUYAiABKAsyEC5yZWpvaW4udjEuVmFsdWUSEQoJdG9tYnN0b25lGAMgASgIEhEKCW1lcmdlZF9ieRgEIAEoCSJjCghSZXNvbHZlZBIpCgpyZXNvbHV0aW9uGAEgASgOMhUucmVqb2luLnYxLlJlc29sdXRpb24SDgoGcGx1Z2luGAIgASgJEgwKBGZ1ZWwYAyABKAQSDgoGcmVhc29uGAQgASgJIt4CCgtHZXRSZXNwb25zZRIgCgZ2YWx1ZXMYASADKAsyEC5yZWpvaW4udjEuVmFsdWUSDwoHY29udGV4dBgCIAEoDBIlCghyZXNvbHZlZBgDIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIkCghzaWJsaW5ncxgEIAMoCzISLnJlam9pbi52MS5TaWJsaW5nEhkKEXJlcGxpY2FzX2Fuc3dlcmVkGAUgASgNEhoKEnByaW1hcmllc19hbnN3ZXJlZBgGIAEoDRIRCglyaW5nX2hhc2gYFCABKAYSFQoIYW5jZXN0b3IYFSABKAxIAIgBARIPCgdpc192aWV3GBYgASgIEhcKD2lzX3F1ZXJ5X2Fuc3dlchgXIAEoCBINCgV6b25lcxgeIAMoCRIWCg5pc191bmNvbmZpcm1lZBgfIAEoCBIQCgh3YXJuaW5ncxggIAMoCUILCglfYW5jZXN0b3Ii+AQKClB1dFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBINCgV2YWx1ZRgDIAEoDBIPCgdjb250ZXh0GAQgASgMEhQKDGNvbnRlbnRfdHlwZRgFIAEoCRI1CghtZXRhZGF0YRgGIAMoCzIjLnJlam9pbi52MS5QdXRSZXF1ZXN0Lk1ldGFkYXRhRW50cnkSDgoBdxgHIAEoDUgAiAEBEhsKA2FjaxgIIAEoDjIOLnJlam9pbi52MS5BY2sSDwoCcHcYCSABKA1IAYgBARITCgZ0dGxfbXMYCiABKARIAogBARInCgljb25kaXRpb24YCyABKA4yFC5yZWpvaW4udjEuQ29uZGl0aW9uEg8KAmR3GBQgASgNSAOIAQESGgoNZXhwaXJlc19hdF9tcxgVIAEoBEgEiAEBEhIKCnJlcXVlc3RfaWQYFiABKAwSHQoVcmVxdWlyZV9maXJzdF9wcmltYXJ5GBcgASgIEhIKCm9taXRfdmFsdWUYGCABKAgSEwoLa2VlcF9leHBpcnkYGSABKAgSIQoGcXVvcnVtGB4gASgOMhEucmVqb2luLnYxLlF1b3J1bRIYCgt3cml0ZV96b25lcxgfIAEoDUgFiAEBEhMKC3dyaXRlX3Rva2VuGCAgASgMEhcKD2lzX3NvbGVfYXR0ZW1wdBghIAEoCBovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCBAoCX3dCBQoDX3B3QgkKB190dGxfbXNCBQoDX2R3QhAKDl9leHBpcmVzX2F0X21zQg4KDF93cml0ZV96b25lcyJYChZJc3N1ZVdyaXRlVG9rZW5SZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSIQoGcXVvcnVtGAMgASgOMhEucmVqb2luLnYxLlF1b3J1bSIuChdJc3N1ZVdyaXRlVG9rZW5SZXNwb25zZRITCgt3cml0ZV90b2tlbhgBIAEoDCKyAgoLUHV0UmVzcG9uc2USDwoHY29udGV4dBgBIAEoDBIQCghzaWJsaW5ncxgCIAEoDRIlCghyZXNvbHZlZBgDIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIZChFyZXBsaWNhc19hbnN3ZXJlZBgEIAEoDRIaChJwcmltYXJpZXNfYW5zd2VyZWQYBSABKA0SEwoLY29vcmRpbmF0b3IYBiABKAkSCwoDZG90GAcgASgJEiAKBm1lcmdlZBgIIAEoCzIQLnJlam9pbi52MS5WYWx1ZRIRCglyaW5nX2hhc2gYFCABKAYSEAoId2FybmluZ3MYCSADKAkSGAoQZHVyYWJsZV9hbnN3ZXJlZBgVIAEoDRIQCghyZXBsYXllZBgWIAEoCBINCgV6b25lcxgeIAMoCSK9AwoMQXBwbHlSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSEQoJb3BlcmF0aW9uGAMgASgMEhIKCnJlcXVlc3RfaWQYBCABKAwSDgoBdxgFIAEoDUgAiAEBEhsKA2FjaxgGIAEoDjIOLnJlam9pbi52MS5BY2sSDwoCcHcYByABKA1IAYgBARIPCgJkdxgIIAEoDUgCiAEBEhMKBnR0bF9tcxgJIAEoBEgDiAEBEh0KFXJlcXVpcmVfZmlyc3RfcHJpbWFyeRgKIAEoCBISCgpvbWl0X3ZhbHVlGAsgASgIEicKCWNvbmRpdGlvbhgMIAEoDjIULnJlam9pbi52MS5Db25kaXRpb24SDwoHY29udGV4dBgNIAEoDBIhCgZxdW9ydW0YHiABKA4yES5yZWpvaW4udjEuUXVvcnVtEhgKC3dyaXRlX3pvbmVzGB8gASgNSASIAQESEwoLd3JpdGVfdG9rZW4YICABKAwSFwoPaXNfc29sZV9hdHRlbXB0GCEgASgIQgQKAl93QgUKA19wd0IFCgNfZHdCCQoHX3R0bF9tc0IOCgxfd3JpdGVfem9uZXMi1QIKDUFwcGx5UmVzcG9uc2USHgoEdmlldxgBIAEoCzIQLnJlam9pbi52MS5WYWx1ZRIPCgdjb250ZXh0GAIgASgMEhAKCHJlcGxheWVkGAMgASgIEhkKEXJlcGxpY2FzX2Fuc3dlcmVkGAQgASgNEhoKEnByaW1hcmllc19hbnN3ZXJlZBgFIAEoDRITCgtjb29yZGluYXRvchgGIAEoCRILCgNkb3QYByABKAkSEAoId2FybmluZ3MYCSADKAkSFAoHY2hhbmdlZBgKIAEoCEgAiAEBEhUKDXZpZXdfaXNfbGF0ZXIYCyABKAgSEAoIc2libGluZ3MYDCABKA0SDwoHaXNfc2F2ZRgNIAEoCBIRCglyaW5nX2hhc2gYFCABKAYSGAoQZHVyYWJsZV9hbnN3ZXJlZBgVIAEoDRINCgV6b25lcxgeIAMoCUIKCghfY2hhbmdlZCKVAQoPUHJldmlld1Jlc3BvbnNlEhUKDWlzX2NvbmN1cnJlbnQYASABKAgSEAoIc2libGluZ3MYAiABKA0SJQoIcmVzb2x2ZWQYAyABKAsyEy5yZWpvaW4udjEuUmVzb2x2ZWQSIAoGbWVyZ2VkGAQgASgLMhAucmVqb2luLnYxLlZhbHVlEhAKCHdhcm5pbmdzGAUgAygJIvICCg1EZWxldGVSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSDwoHY29udGV4dBgDIAEoDBIOCgF3GAQgASgNSACIAQESGwoDYWNrGAUgASgOMg4ucmVqb2luLnYxLkFjaxIPCgJwdxgGIAEoDUgBiAEBEg8KAmR3GBQgASgNSAKIAQESJwoJY29uZGl0aW9uGBUgASgOMhQucmVqb2luLnYxLkNvbmRpdGlvbhIdChVyZXF1aXJlX2ZpcnN0X3ByaW1hcnkYFiABKAgSDQoFZm9yY2UYFyABKAgSIQoGcXVvcnVtGB4gASgOMhEucmVqb2luLnYxLlF1b3J1bRIYCgt3cml0ZV96b25lcxgfIAEoDUgDiAEBEhMKC3dyaXRlX3Rva2VuGCAgASgMEhcKD2lzX3NvbGVfYXR0ZW1wdBghIAEoCEIECgJfd0IFCgNfcHdCBQoDX2R3Qg4KDF93cml0ZV96b25lcyLtAQoORGVsZXRlUmVzcG9uc2USDwoHY29udGV4dBgBIAEoDBIQCghzaWJsaW5ncxgCIAEoDRIZChFyZXBsaWNhc19hbnN3ZXJlZBgDIAEoDRIaChJwcmltYXJpZXNfYW5zd2VyZWQYBCABKA0SEwoLY29vcmRpbmF0b3IYBSABKAkSCwoDZG90GAYgASgJEhEKCXN1cnZpdm9ycxgHIAEoDRIQCgh3YXJuaW5ncxgIIAMoCRIRCglyaW5nX2hhc2gYFCABKAYSGAoQZHVyYWJsZV9hbnN3ZXJlZBgVIAEoDRINCgV6b25lcxgeIAMoCSKCAQoPTGlzdEtleXNSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIOCgZwcmVmaXgYAiABKAwSFgoJcGFnZV9zaXplGAMgASgNSACIAQESEgoKcGFnZV90b2tlbhgEIAEoDBIVCg1hbGxvd19wYXJ0aWFsGAUgASgIQgwKCl9wYWdlX3NpemUiTQoQTGlzdEtleXNSZXNwb25zZRIMCgRrZXlzGAEgAygMEhcKD25leHRfcGFnZV90b2tlbhgCIAEoDBISCgppc19wYXJ0aWFsGAMgASgIIrsCCgtTY2FuUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcHJlZml4GAIgASgMEg0KBXN0YXJ0GAMgASgMEgsKA2VuZBgEIAEoDBISCgpkZXNjZW5kaW5nGAUgASgIEhYKCXBhZ2Vfc2l6ZRgGIAEoDUgAiAEBEhIKCnBhZ2VfdG9rZW4YByABKAwSEQoJa2V5c19vbmx5GAggASgIEgsKA3JhdxgJIAEoCBIOCgFyGAogASgNSAGIAQESDwoCcHIYCyABKA1IAogBARIhCgZxdW9ydW0YHiABKA4yES5yZWpvaW4udjEuUXVvcnVtEhUKDWFsbG93X3BhcnRpYWwYHyABKAgSGgoSYWxsb3dfZmFpbGVkX3ZpZXdzGAwgASgIQgwKCl9wYWdlX3NpemVCBAoCX3JCBQoDX3ByInIKDFNjYW5SZXNwb25zZRIiCgVpdGVtcxgBIAMoCzITLnJlam9pbi52MS5TY2FuSXRlbRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAwSEQoJcmluZ19oYXNoGBQgASgGEhIKCmlzX3BhcnRpYWwYAyABKAgikQEKCFNjYW5JdGVtEgsKA2tleRgBIAEoDBIgCgZ2YWx1ZXMYAiADKAsyEC5yZWpvaW4udjEuVmFsdWUSDwoHY29udGV4dBgDIAEoDBIlCghyZXNvbHZlZBgEIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIPCgdpc192aWV3GAUgASgIEg0KBWVycm9yGAYgASgJIrsBCg5DaGFuZ2VzUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGY3Vyc29yGAIgASgMEhYKCXBhZ2Vfc2l6ZRgDIAEoDUgAiAEBEg8KB3dhaXRfbXMYBCABKA0SDQoFc2xpY2UYBSABKA0SDgoGc2xpY2VzGAYgASgNEgsKA3JhdxgHIAEoCBIXCgpjb2xsZWN0aW9uGAggASgMSAGIAQFCDAoKX3BhZ2Vfc2l6ZUINCgtfY29sbGVjdGlvbiKVAQoPQ2hhbmdlc1Jlc3BvbnNlEiYKB2NoYW5nZXMYASADKAsyFS5yZWpvaW4udjEuRmVlZENoYW5nZRIOCgZjdXJzb3IYAiABKAwSEQoJY2F1Z2h0X3VwGAMgASgIEg4KBnJlc2V0cxgEIAMoDRITCgtyZXNldHNfZG9uZRgFIAMoDRISCgpjb2xsZWN0aW9uGAYgASgMIuEBCgpGZWVkQ2hhbmdlEgsKA2tleRgBIAEoDBIRCglwYXJ0aXRpb24YAiABKA0SDwoHZGVsZXRlZBgDIAEoCBIgCgZ2YWx1ZXMYBCADKAsyEC5yZWpvaW4udjEuVmFsdWUSDwoHY29udGV4dBgFIAEoDBIlCghyZXNvbHZlZBgGIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIPCgdpc192aWV3GAcgASgIEg0KBWVycm9yGAggASgJEhgKC3N0YWxlX2F0X21zGAkgASgESACIAQFCDgoMX3N0YWxlX2F0X21zIoMBChJCYXRjaEFwcGx5UmVzcG9uc2USDQoFaW5kZXgYASABKAQSLAoIcmVzcG9uc2UYAiABKAsyGC5yZWpvaW4udjEuQXBwbHlSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAQgkKB291dGNvbWUifwoQQmF0Y2hHZXRSZXNwb25zZRINCgVpbmRleBgBIAEoBBIqCghyZXNwb25zZRgCIAEoCzIWLnJlam9pbi52MS5HZXRSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAQgkKB291dGNvbWUifwoQQmF0Y2hQdXRSZXNwb25zZRINCgVpbmRleBgBIAEoBBIqCghyZXNwb25zZRgCIAEoCzIWLnJlam9pbi52MS5QdXRSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAQgkKB291dGNvbWUiYAoJSXRlbUVycm9yEgwKBGNvZGUYASABKAUSDwoHbWVzc2FnZRgCIAEoCRIOCgZyZWFzb24YAyABKAkSDwoHb3V0Y29tZRgEIAEoCRITCgt3cml0ZV90b2tlbhgFIAEoCSJACgxXYXRjaFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEhAKCHBvc2l0aW9uGAIgASgMEg4KBnByZWZpeBgDIAEoDCKdAQoNV2F0Y2hSZXNwb25zZRIQCghwb3NpdGlvbhgBIAEoDBIlCgdyZWFjaGVkGAIgASgLMhIucmVqb2luLnYxLlJlYWNoZWRIABIlCgdjaGFuZ2VkGAMgASgLMhIucmVqb2luLnYxLkNoYW5nZWRIABIjCgZyZXN5bmMYBCABKAsyES5yZWpvaW4udjEuUmVzeW5jSABCBwoFZXZlbnQiCQoHUmVhY2hlZCKNAQoHQ2hhbmdlZBILCgNrZXkYASABKAwSDAoEZG90cxgCIAMoCRIQCghzdGFuZGluZxgDIAEoDRIPCgdpc19saXZlGAQgASgIEhoKDWxpdmVfdW50aWxfbXMYBSABKARIAIgBARIWCg51bnNldHRsZWRfZG90cxgGIAMoCUIQCg5fbGl2ZV91bnRpbF9tcyIICgZSZXN5bmMqRQoGUXVvcnVtEhYKElFVT1JVTV9VTlNQRUNJRklFRBAAEhEKDVFVT1JVTV9HTE9CQUwQARIQCgxRVU9SVU1fTE9DQUwQAipvCgpSZXNvbHV0aW9uEhoKFlJFU09MVVRJT05fVU5TUEVDSUZJRUQQABIVChFSRVNPTFVUSU9OX1NJTkdMRRABEhUKEVJFU09MVVRJT05fTUVSR0VEEAISFwoTUkVTT0xVVElPTl9TSUJMSU5HUxADKj0KA0FjaxITCg9BQ0tfVU5TUEVDSUZJRUQQABIQCgxBQ0tfQlVGRkVSRUQQARIPCgtBQ0tfRFVSQUJMRRACKnMKCUNvbmRpdGlvbhIZChVDT05ESVRJT05fVU5TUEVDSUZJRUQQABIXChNDT05ESVRJT05fSUZfQUJTRU5UEAESGAoUQ09ORElUSU9OX0lGX0NPTlRFWFQQAhIYChRDT05ESVRJT05fSUZfUFJFU0VOVBADMr4HCgJLdhI8CgNHZXQSFS5yZWpvaW4udjEuR2V0UmVxdWVzdBoWLnJlam9pbi52MS5HZXRSZXNwb25zZSIG6uAYAhgBEjwKA1B1dBIVLnJlam9pbi52MS5QdXRSZXF1ZXN0GhYucmVqb2luLnYxLlB1dFJlc3BvbnNlIgbq4BgCGAISQgoFQXBwbHkSFy5yZWpvaW4udjEuQXBwbHlSZXF1ZXN0GhgucmVqb2luLnYxLkFwcGx5UmVzcG9uc2UiBurgGAIYAhJgCg9Jc3N1ZVdyaXRlVG9rZW4SIS5yZWpvaW4udjEuSXNzdWVXcml0ZVRva2VuUmVxdWVzdBoiLnJlam9pbi52MS5Jc3N1ZVdyaXRlVG9rZW5SZXNwb25zZSIG6uAYAhgCEkcKB1ByZXZpZXcSFS5yZWpvaW4udjEuUHV0UmVxdWVzdBoaLnJlam9pbi52MS5QcmV2aWV3UmVzcG9uc2UiCergGAUyAQIYARJFCgZEZWxldGUSGC5yZWpvaW4udjEuRGVsZXRlUmVxdWVzdBoZLnJlam9pbi52MS5EZWxldGVSZXNwb25zZSIG6uAYAhgCEksKCExpc3RLZXlzEhoucmVqb2luLnYxLkxpc3RLZXlzUmVxdWVzdBobLnJlam9pbi52MS5MaXN0S2V5c1Jlc3BvbnNlIgbq4BgCGAESPwoEU2NhbhIWLnJlam9pbi52MS5TY2FuUmVxdWVzdBoXLnJlam9pbi52MS5TY2FuUmVzcG9uc2UiBurgGAIYARJKCghCYXRjaEdldBIVLnJlam9pbi52MS5HZXRSZXF1ZXN0GhsucmVqb2luLnYxLkJhdGNoR2V0UmVzcG9uc2UiBurgGAIYASgBMAESSgoIQmF0Y2hQdXQSFS5yZWpvaW4udjEuUHV0UmVxdWVzdBobLnJlam9pbi52MS5CYXRjaFB1dFJlc3BvbnNlIgbq4BgCGAIoATABElAKCkJhdGNoQXBwbHkSFy5yZWpvaW4udjEuQXBwbHlSZXF1ZXN0Gh0ucmVqb2luLnYxLkJhdGNoQXBwbHlSZXNwb25zZSIG6uAYAhgCKAEwARJICgdDaGFuZ2VzEhkucmVqb2luLnYxLkNoYW5nZXNSZXF1ZXN0GhoucmVqb2luLnYxLkNoYW5nZXNSZXNwb25zZSIG6uAYAhgBEkQKBVdhdGNoEhcucmVqb2luLnYxLldhdGNoUmVxdWVzdBoYLnJlam9pbi52MS5XYXRjaFJlc3BvbnNlIgbq4BgCGAEwAWIGcHJvdG8z", [file_rejoin_v1_access]);
 
 /**
  * @generated from message rejoin.v1.GetRequest
@@ -67,7 +67,7 @@ export type GetRequest = Message<"rejoin.v1.GetRequest"> & {
 
   /**
    * In a bucket that has a type: return the type's answer to this query, of at most 64 KiB, instead of the view. A key without a
-   * value has no answer. Nodes before 0.3.0 ignore it, so check `is_query_answer`.
+   * value has no answer.
    *
    * @generated from field: optional bytes query = 7;
    */
@@ -285,7 +285,7 @@ export type GetResponse = Message<"rejoin.v1.GetResponse"> & {
   zones: string[];
 
   /**
-   * No value was found, but no owner with the whole partition answered, so the key may exist. Never set before 0.3.0.
+   * No value was found, but no owner with the whole partition answered, so the key may exist.
    *
    * @generated from field: bool is_unconfirmed = 31;
    */
@@ -390,8 +390,7 @@ export type PutRequest = Message<"rejoin.v1.PutRequest"> & {
 
   /**
    * When the value expires, in milliseconds since 1970; at most ten years ahead, or it is cut to that. Pass the `expires_at_ms`
-   * of the value that is replaced to keep its expiry, whatever the client's clock says. It overrides `ttl_ms`. Nodes before 0.2.0
-   * ignore it, so also send the time that is left as `ttl_ms`.
+   * of the value that is replaced to keep its expiry, whatever the client's clock says. It overrides `ttl_ms`.
    *
    * @generated from field: optional uint64 expires_at_ms = 21;
    */
@@ -412,7 +411,7 @@ export type PutRequest = Message<"rejoin.v1.PutRequest"> & {
   requireFirstPrimary: boolean;
 
   /**
-   * Leave `merged` out of the response, here and in a preview. The context is the same either way. Nodes before 0.2.0 ignore it.
+   * Leave `merged` out of the response, here and in a preview. The context is the same either way.
    *
    * @generated from field: bool omit_value = 24;
    */
@@ -420,7 +419,7 @@ export type PutRequest = Message<"rejoin.v1.PutRequest"> & {
 
   /**
    * In a bucket that has a type: act as if the bucket had `keep_expiry`. Imports set it. It has no effect beside `ttl_ms` or
-   * `expires_at_ms`. Nodes before 0.4.0 ignore it.
+   * `expires_at_ms`.
    *
    * @generated from field: bool keep_expiry = 25;
    */
@@ -684,7 +683,7 @@ export type ApplyRequest = Message<"rejoin.v1.ApplyRequest"> & {
   omitValue: boolean;
 
   /**
-   * As in PutRequest. Needs all nodes on 0.3.0 or later; if the queried node is older, it ignores the condition.
+   * As in PutRequest.
    *
    * @generated from field: rejoin.v1.Condition condition = 12;
    */
@@ -786,8 +785,7 @@ export type ApplyResponse = Message<"rejoin.v1.ApplyResponse"> & {
   changed?: boolean | undefined;
 
   /**
-   * The view may include later operations: this is a replay whose first answer is no longer known, or the coordinator is older
-   * than 0.3.0.
+   * The view may include later operations: this is a replay whose first answer is no longer known.
    *
    * @generated from field: bool view_is_later = 11;
    */
@@ -925,7 +923,7 @@ export type DeleteRequest = Message<"rejoin.v1.DeleteRequest"> & {
   dw?: number | undefined;
 
   /**
-   * CONDITION_IF_CONTEXT or CONDITION_IF_PRESENT. Nodes before 0.2.0 ignore it, and delete what the context covers.
+   * CONDITION_IF_CONTEXT or CONDITION_IF_PRESENT.
    *
    * @generated from field: rejoin.v1.Condition condition = 21;
    */
@@ -939,8 +937,7 @@ export type DeleteRequest = Message<"rejoin.v1.DeleteRequest"> & {
   requireFirstPrimary: boolean;
 
   /**
-   * Skip the bucket's validator. Only for administrators, and written to the audit log. Needs all nodes on 0.4.0 or later; if the
-   * queried node is older, it makes an ordinary delete.
+   * Skip the bucket's validator. Only for administrators, and written to the audit log.
    *
    * @generated from field: bool force = 23;
    */
@@ -986,7 +983,7 @@ export type DeleteResponse = Message<"rejoin.v1.DeleteResponse"> & {
   context: Uint8Array;
 
   /**
-   * The same as `survivors`, also from nodes before 0.3.0.
+   * The same as `survivors`.
    *
    * @generated from field: uint32 siblings = 2;
    */
@@ -1428,7 +1425,7 @@ export type ChangesResponse = Message<"rejoin.v1.ChangesResponse"> & {
   resetsDone: number[];
 
   /**
-   * The collection that the page is limited to. Check it: a node before 0.4.0 answers with the whole bucket.
+   * The collection that the page is limited to.
    *
    * @generated from field: bytes collection = 6;
    */
@@ -1619,84 +1616,6 @@ export const BatchPutResponseSchema: GenMessage<BatchPutResponse> = /*@__PURE__*
   messageDesc(file_rejoin_v1_kv, 24);
 
 /**
- * Deprecated: use `BatchGetResponse`, which has the same encoding.
- *
- * @generated from message rejoin.v1.BatchGetReply
- * @deprecated
- */
-export type BatchGetReply = Message<"rejoin.v1.BatchGetReply"> & {
-  /**
-   * @generated from field: uint64 index = 1;
-   */
-  index: bigint;
-
-  /**
-   * @generated from oneof rejoin.v1.BatchGetReply.outcome
-   * @deprecated
-   */
-  outcome: {
-    /**
-     * @generated from field: rejoin.v1.GetResponse response = 2;
-     */
-    value: GetResponse;
-    case: "response";
-  } | {
-    /**
-     * @generated from field: rejoin.v1.ItemError error = 3;
-     */
-    value: ItemError;
-    case: "error";
-  } | { case: undefined; value?: undefined };
-};
-
-/**
- * Describes the message rejoin.v1.BatchGetReply.
- * Use `create(BatchGetReplySchema)` to create a new message.
- * @deprecated
- */
-export const BatchGetReplySchema: GenMessage<BatchGetReply> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 25);
-
-/**
- * Deprecated: use `BatchPutResponse`, which has the same encoding.
- *
- * @generated from message rejoin.v1.BatchPutReply
- * @deprecated
- */
-export type BatchPutReply = Message<"rejoin.v1.BatchPutReply"> & {
-  /**
-   * @generated from field: uint64 index = 1;
-   */
-  index: bigint;
-
-  /**
-   * @generated from oneof rejoin.v1.BatchPutReply.outcome
-   * @deprecated
-   */
-  outcome: {
-    /**
-     * @generated from field: rejoin.v1.PutResponse response = 2;
-     */
-    value: PutResponse;
-    case: "response";
-  } | {
-    /**
-     * @generated from field: rejoin.v1.ItemError error = 3;
-     */
-    value: ItemError;
-    case: "error";
-  } | { case: undefined; value?: undefined };
-};
-
-/**
- * Describes the message rejoin.v1.BatchPutReply.
- * Use `create(BatchPutReplySchema)` to create a new message.
- * @deprecated
- */
-export const BatchPutReplySchema: GenMessage<BatchPutReply> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 26);
-
-/**
  * The status that the request alone would have ended with.
  *
  * @generated from message rejoin.v1.ItemError
@@ -1742,7 +1661,7 @@ export type ItemError = Message<"rejoin.v1.ItemError"> & {
  * Use `create(ItemErrorSchema)` to create a new message.
  */
 export const ItemErrorSchema: GenMessage<ItemError> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 27);
+  messageDesc(file_rejoin_v1_kv, 25);
 
 /**
  * @generated from message rejoin.v1.WatchRequest
@@ -1762,7 +1681,7 @@ export type WatchRequest = Message<"rejoin.v1.WatchRequest"> & {
   position: Uint8Array;
 
   /**
-   * Only changes of keys that begin with it. Nodes before 0.2.0 ignore it.
+   * Only changes of keys that begin with it.
    *
    * @generated from field: bytes prefix = 3;
    */
@@ -1774,7 +1693,7 @@ export type WatchRequest = Message<"rejoin.v1.WatchRequest"> & {
  * Use `create(WatchRequestSchema)` to create a new message.
  */
 export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 28);
+  messageDesc(file_rejoin_v1_kv, 26);
 
 /**
  * @generated from message rejoin.v1.WatchResponse
@@ -1816,7 +1735,7 @@ export type WatchResponse = Message<"rejoin.v1.WatchResponse"> & {
  * Use `create(WatchResponseSchema)` to create a new message.
  */
 export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 29);
+  messageDesc(file_rejoin_v1_kv, 27);
 
 /**
  * All changes of this bucket up to the position have been sent. The first event of a stream, and one from time to time while only
@@ -1832,7 +1751,7 @@ export type Reached = Message<"rejoin.v1.Reached"> & {
  * Use `create(ReachedSchema)` to create a new message.
  */
 export const ReachedSchema: GenMessage<Reached> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 30);
+  messageDesc(file_rejoin_v1_kv, 28);
 
 /**
  * This node's copy of a key changed.
@@ -1888,7 +1807,7 @@ export type Changed = Message<"rejoin.v1.Changed"> & {
  * Use `create(ChangedSchema)` to create a new message.
  */
 export const ChangedSchema: GenMessage<Changed> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 31);
+  messageDesc(file_rejoin_v1_kv, 29);
 
 /**
  * Unknown changes were missed: list the keys. Later changes are reported.
@@ -1903,7 +1822,7 @@ export type Resync = Message<"rejoin.v1.Resync"> & {
  * Use `create(ResyncSchema)` to create a new message.
  */
 export const ResyncSchema: GenMessage<Resync> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 32);
+  messageDesc(file_rejoin_v1_kv, 30);
 
 /**
  * Which replicas count towards R and W. See docs/zones.md.
@@ -2016,7 +1935,7 @@ export const AckSchema: GenEnum<Ack> = /*@__PURE__*/
  * The precondition of a write. The key's first reachable primary reads R replicas, then compares and stores while the key's
  * other conditional writes wait. Of simultaneous writers exactly one wins, if R + W > N, the same primaries stay up, and all
  * writers of the key use conditions. This is not consensus: during a failure, a partition or a change of owners two writers may
- * both win, and both values are kept as siblings. So they may in a cluster with a node before 0.2.0. See docs/conditions.md.
+ * both win, and both values are kept as siblings. See docs/conditions.md.
  *
  * A condition costs the availability of a get: where fewer than R replicas can be reached, the write fails and stores nothing.
  * After an unknown outcome, retry a put with the same `request_id`; without one, the retry may fail on its own first attempt.
@@ -2101,7 +2020,7 @@ export const Kv: GenService<{
   },
   /**
    * A token for one write of a key, with which the write can be repeated at any node and is stored at most once. Stores nothing,
-   * and asks no other node. Needs all nodes on 0.5.0 or later. See docs/reference/write-tokens.md.
+   * and asks no other node. See docs/reference/write-tokens.md.
    *
    * @generated from rpc rejoin.v1.Kv.IssueWriteToken
    */

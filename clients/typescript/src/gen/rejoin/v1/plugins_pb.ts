@@ -402,7 +402,7 @@ export type PluginStatus = Message<"rejoin.v1.PluginStatus"> & {
   isQuarantined: boolean;
 
   /**
-   * The fuel of a call in a bucket that sets none. 0 before 0.5.0.
+   * The fuel of a call in a bucket that sets none.
    *
    * @generated from field: uint64 default_fuel = 6;
    */
@@ -1688,7 +1688,7 @@ export const Plugins: GenService<{
     output: typeof RollbackResponseSchema;
   },
   /**
-   * Like Rollback, for the resolver or the validator alone. Nodes before 0.4.0 refuse it, and change nothing.
+   * Like Rollback, for the resolver or the validator alone.
    *
    * @generated from rpc rejoin.v1.Plugins.RollbackRole
    */
