@@ -2,7 +2,7 @@
 //!
 //! `tests/upgrade` runs the binaries of other releases.
 
-use super::harness::{Harness, error_info, putting, texts, until};
+use super::harness::{Harness, error_info, getting, putting, texts, until};
 use super::http_client::Http;
 use futures_util::future::join_all;
 use rejoin_core::metadata::facts::{PROTOCOL_MAX, PROTOCOL_MIN};
@@ -43,7 +43,8 @@ async fn two_of_three_founders_keep_every_guarantee_before_the_third_has_started
         let refusals = outcomes.iter().filter_map(|outcome| outcome.as_ref().err());
         let reasons = Vec::from_iter(refusals.map(|status| error_info(status).0));
         assert_eq!(reasons, ["CONDITION_FAILED"; 5], "{key}");
-        assert_eq!(texts(&node.get("notes", &key).await).len(), 1, "{key}");
+        let found = node.try_get(getting("notes", &key)).await;
+        assert_eq!(texts(&found.expect("two replicas")).len(), 1, "{key}");
     }
 
     let created = harness.run(0, "bucket create carts --edits").await;
@@ -82,6 +83,10 @@ async fn receipts_cover_from_once_the_last_node_is_upgraded_and_older_ones_still
         })
         .await;
         harness.all_agree().await;
+        until("both nodes answer", async || {
+            node.try_get(getting("lists", "old")).await.is_ok()
+        })
+        .await;
     };
     harness.edit("bucket create lists --edits --n 2").await;
     let http = Http::at(harness.cluster.url(0));

@@ -256,10 +256,8 @@ impl Session {
         let (from, context) = self.writers[turn.writer].clone();
         let mut to = from[0].clone();
         let mut items = Vec::from_iter(from.iter().flat_map(items).cloned());
-        // In a set, two states of one item are two members, and leaving one out would remove it.
         let mut known = BTreeSet::new();
-        let is_set = self.list == r#""set""#;
-        items.retain(|item| known.insert(if is_set { item } else { &item["id"] }.to_string()));
+        items.retain(|item| known.insert(self.name_of(item)));
         self.last_number += 1;
         let number = self.last_number;
         match turn.edit {
@@ -291,10 +289,14 @@ impl Session {
         };
         self.log += &format!(" {to} = {:?}", outcome.as_ref().map(|reply| reply.dot));
         if outcome.as_ref().map_or_else(is_unknown, |_| true) {
-            let kept = members(std::slice::from_ref(&to));
-            let dropped = members(&from).into_keys();
+            let count = |document: &Value, id: &u64| {
+                let items = self::items(document).iter();
+                items.filter(|item| item["id"] == *id).count()
+            };
+            // A list can have an item twice, in two states. Two writers who each drop another of them have removed it.
+            let is_dropped = |id: &u64| from.iter().any(|old| count(old, id) > count(&to, id));
             self.removed
-                .extend(dropped.filter(|number| !kept.contains_key(number)));
+                .extend(members(&from).into_keys().filter(is_dropped));
         }
         match outcome {
             Ok(reply) => {
@@ -315,6 +317,13 @@ impl Session {
                 Err(error)
             }
         }
+    }
+
+    /// Two states of an item are two members, unless the list is split by id.
+    fn name_of(&self, item: &Value) -> String {
+        let rule: Value = serde_json::from_str(self.list).expect("JSON");
+        let field = rule["by"].as_str().and_then(|by| item.get(by));
+        field.unwrap_or(item).to_string()
     }
 
     fn send(&mut self, first: usize, event: Event) -> Outcome {
