@@ -20,6 +20,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
         "core",
         &[
             "bytes",
+            "encoding_rs",
             "hex",
             "md-5",
             "rejoin-edits",
