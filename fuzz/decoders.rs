@@ -6,6 +6,8 @@
 
 // The inspection asks Wasmtime one question, below.
 extern crate self as wasmtime;
+// The command line uses the server's `plugins::params`.
+extern crate self as rejoin_server;
 
 #[path = "../src/cli/src/backup"]
 pub mod backup {
@@ -21,8 +23,8 @@ pub mod lines {
     pub mod fields;
     mod header;
     mod json_lines;
-    mod json_objects;
-    mod json_values;
+    mod json_records;
+    mod json_value;
     mod nesting;
     pub mod notes;
     pub mod options;
@@ -47,6 +49,11 @@ pub mod records {
 #[path = "../src/server/src/gateway"]
 pub mod gateway {
     pub mod context_text;
+}
+
+#[path = "../src/server/src/plugins"]
+pub mod plugins {
+    pub mod params;
 }
 
 #[path = "../src/storage/src/envelope.rs"]

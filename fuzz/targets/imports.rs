@@ -2,7 +2,7 @@
 
 use rejoin_cli::lines::fields::{JsonFields, Scalar};
 use rejoin_cli::lines::options::InputOptions;
-use rejoin_cli::lines::reader::RecordReader;
+use rejoin_cli::lines::reader::read_records;
 use rejoin_cli::lines::record::{RecordOrigin, Unit};
 use rejoin_cli::records::column::{NumberStyle, ValueColumn};
 use rejoin_cli::records::content::{PlainContent, ViewShape};
@@ -11,7 +11,7 @@ use rejoin_cli::records::key::{KeyMaker, KeyRecipe};
 use rejoin_cli::records::line::{self, ImportRecord};
 use rejoin_wire::proto::v1 as proto;
 use serde::de::IgnoredAny;
-use std::io::Cursor;
+use std::io::{Cursor, ErrorKind};
 use std::path::Path;
 
 const RECORD_BYTES_MAX: usize = 4096;
@@ -33,11 +33,15 @@ fn read(bytes: &[u8], records: Option<&str>) {
         ..InputOptions::default()
     };
     let source = Box::new(Cursor::new(bytes.to_vec()));
-    let Ok(mut reader) = RecordReader::new(source, Path::new("-"), &options) else {
-        return;
-    };
-    let records = std::iter::from_fn(|| reader.read().ok().flatten());
-    for record in records.take(RECORDS_MAX) {
+    let mut records = Vec::new();
+    let _ = read_records(source, Path::new("-"), &options, &mut |record, _| {
+        if records.len() == RECORDS_MAX {
+            return Err(ErrorKind::QuotaExceeded.into());
+        }
+        records.push(record);
+        Ok(())
+    });
+    for record in records {
         let Ok(text) = record.text else { continue };
         match record.place.unit {
             Unit::Row => assert!(is_json(&text), "a row becomes JSON"),

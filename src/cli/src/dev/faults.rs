@@ -3,9 +3,8 @@
 //! Invariant: each line gets one answer on standard output, after it has taken effect. A refused line changes nothing.
 
 use crate::input;
-use crate::lines::json_lines::LineReader;
 use crate::lines::record::{InputRecord, VALUE_RECORD_BYTES_MAX};
-use crate::lines::source;
+use crate::lines::source::InputText;
 use crate::output::Format;
 use rejoin_system::supervisor;
 use rejoin_testkit::local::LocalCluster;
@@ -20,8 +19,9 @@ pub fn read_commands() -> anyhow::Result<mpsc::Receiver<InputRecord>> {
     let (sender, commands) = mpsc::channel(1);
     supervisor::blocking("the reader of faults", move || {
         let read = || -> std::io::Result<()> {
-            let mut reader = LineReader::new(source::text(source, None)?, VALUE_RECORD_BYTES_MAX);
-            while let Some(line) = reader.read()? {
+            let mut text = InputText::open(source, None)?;
+            while let Some((line, _)) = text.peek_line(VALUE_RECORD_BYTES_MAX)? {
+                text.skip_line()?;
                 if sender.blocking_send(line).is_err() {
                     break;
                 }

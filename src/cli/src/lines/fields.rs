@@ -289,7 +289,7 @@ fn one_of<T>(name: &str, text: Option<T>, binary: Option<T>) -> Result<Option<T>
 }
 
 /// The parser sees one line at a time, so its own line number is always 1.
-fn without_position(error: &serde_json::Error) -> String {
+pub fn without_position(error: &serde_json::Error) -> String {
     let message = error.to_string();
     match message.rsplit_once(" at line ") {
         Some((cause, _)) => cause.to_owned(),

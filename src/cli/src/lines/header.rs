@@ -90,16 +90,11 @@ impl TableHeader {
     }
 
     fn new(text: &[u8], delimiter: u8) -> Self {
-        let mut dialect = TableDialect {
-            delimiter,
-            has_quotes: true,
-            is_padded: true,
-            has_escapes: false,
-            row_end: RowEnd::Any,
-        };
+        let mut dialect = TableDialect::new(delimiter);
         let mut row = dialect.split(text);
         if row.has_stray_quote {
-            row = dialect.split(first_line(text));
+            dialect.has_quotes = false;
+            row = dialect.split(text);
         }
         let begins = |cell: &SplitCell<'_>| {
             String::from_utf8_lossy(cell.written).starts_with(char::is_whitespace)
@@ -121,20 +116,20 @@ impl TableHeader {
             dialect,
             columns,
             bytes: row.written.len(),
-            is_quoted: row.cells.iter().any(|cell| cell.quoted.is_some()),
+            is_quoted: row.cells.iter().any(|cell| cell.is_quoted),
             row_end: RowEnd::of_line(row.written),
         }
     }
 
     /// Makes the dialect that of a database's dump, whose rows are written as its header is.
     pub fn expect_escapes(&mut self) {
+        if self.columns.len() == 1 {
+            self.dialect = TableDialect::new(b'\t');
+        }
         self.dialect.has_escapes = true;
         self.dialect.has_quotes = self.is_quoted;
         // MySQL does not escape a carriage return.
         self.dialect.row_end = self.row_end;
-        if self.columns.len() == 1 {
-            self.dialect.delimiter = b'\t';
-        }
     }
 
     /// Those that are not empty.
@@ -208,7 +203,7 @@ impl ColumnNames {
         if fits && !row.words().any(is_name) {
             return None;
         }
-        let delimiters = DELIMITERS.into_iter().chain([current.dialect.delimiter]);
+        let delimiters = DELIMITERS.into_iter().chain([current.dialect.delimiter()]);
         let mut header = delimiters
             .map(|it| TableHeader::new(row.written, it))
             .max_by_key(|header| self.known(header))?;

@@ -1,67 +1,66 @@
-//! Splits JSON Lines. A line ends with LF, CRLF or CR.
+//! Reads JSON Lines, in which an object may also go on over further lines.
+//!
+//! Invariant: a line that was cut off takes no other with it, and an object inside a broken one is not taken for a record.
 
-use super::record::{InputRecord, RecordBytes, Unit};
-use super::source::{BUFFER_BYTES, Source, buffered};
-use std::io::{self, BufRead as _, BufReader};
+use super::backslashes::unescaped;
+use super::json_value;
+use super::options::InputOptions;
+use super::record::RecordSink;
+use super::source::InputText;
+use serde::de::IgnoredAny;
+use std::io;
 
-pub struct LineReader {
-    source: BufReader<Source>,
-    bytes_max: usize,
-    number: u64,
-    /// The last line ended with CR, so an LF that follows belongs to it.
-    is_after_cr: bool,
-}
+const INNER: &str = "not a record: it is inside an object above it that is not valid JSON";
 
-impl LineReader {
-    pub fn new(source: Source, bytes_max: usize) -> Self {
-        Self {
-            source: BufReader::with_capacity(BUFFER_BYTES, source),
-            bytes_max,
-            number: 0,
-            is_after_cr: false,
+pub fn read(mut input: InputText, options: &InputOptions, sink: RecordSink<'_>) -> io::Result<()> {
+    let bytes_max = options.record_bytes_max;
+    // The parser has failed on this line. Starting it again at each line above would take quadratic time.
+    let mut failed_line = 0;
+    let mut may_be_inner = false;
+    let mut is_value_due = false;
+    while let Some((mut record, length)) = input.peek_line(bytes_max)? {
+        if options.has_escapes {
+            let unescape = |line: String| unescaped(&line)?.ok_or("the line is null".to_owned());
+            record.text = record.text.and_then(unescape);
         }
-    }
-
-    pub fn read(&mut self) -> io::Result<Option<InputRecord>> {
-        while let Some(line) = self.read_line()? {
-            self.number += 1;
-            if let Some(record) = line.finish(Unit::Line.at(self.number)) {
-                return Ok(Some(record));
+        let line = record.text.as_deref().unwrap_or_default();
+        let error = serde_json::from_str::<IgnoredAny>(line).err();
+        let is_object = line.starts_with('{');
+        let is_cut = error.as_ref().is_some_and(serde_json::Error::is_eof);
+        let is_open = line.contains('{') && (is_cut || !line.ends_with('}'));
+        let is_field_open = !is_object && line.ends_with([':', '[']);
+        let mut joined = None;
+        if is_object && is_cut && !options.has_escapes && record.place.number >= failed_line {
+            match json_value::measure(&mut input, bytes_max)? {
+                Ok(end) => joined = Some(end).filter(|end| *end > length),
+                Err(fault) => {
+                    failed_line = fault.line;
+                    if line == "{" {
+                        record.text = Err(fault.message);
+                    }
+                }
             }
         }
-        Ok(None)
-    }
-
-    /// Whether `read` has a line without reading more, which could wait for a pipe.
-    pub fn has_buffered_line(&self) -> bool {
-        let mut text = self
-            .source
-            .buffer()
-            .iter()
-            .skip_while(|byte| !byte.is_ascii_graphic());
-        text.any(|byte| matches!(byte, b'\n' | b'\r'))
-    }
-
-    fn read_line(&mut self) -> io::Result<Option<RecordBytes>> {
-        let mut line = RecordBytes::new(self.bytes_max);
-        loop {
-            let buffer = buffered(&mut self.source)?;
-            if buffer.is_empty() {
-                return Ok(line.last().map(|_| line));
+        if let Some(end) = joined {
+            record.text = json_value::take(&mut input, end);
+            if !may_be_inner && input.peek(1)? == b"," {
+                input.consume(1);
             }
-            if std::mem::take(&mut self.is_after_cr) && buffer[0] == b'\n' {
-                self.source.consume(1);
-                continue;
-            }
-            let end = buffer.iter().position(|byte| matches!(byte, b'\n' | b'\r'));
-            let length = end.unwrap_or(buffer.len());
-            line.push(&buffer[..length]);
-            if let Some(end) = end {
-                self.is_after_cr = buffer[end] == b'\r';
-                self.source.consume(end + 1);
-                return Ok(Some(line));
-            }
-            self.source.consume(length);
+        } else {
+            input.skip_line()?;
         }
+        if !is_object || (error.is_some() && joined.is_none()) {
+            may_be_inner |= is_open;
+        } else if may_be_inner {
+            // No line of JSON Lines begins as the rest of an outer object does.
+            let is_continued = input.next_byte()?.is_some_and(|it| b",]}\"".contains(&it));
+            may_be_inner = is_continued || is_value_due;
+            if may_be_inner {
+                record.text = Err(INNER.to_owned());
+            }
+        }
+        is_value_due = is_field_open;
+        sink(record, input.may_wait())?;
     }
+    Ok(())
 }

@@ -9,9 +9,9 @@ mod backslashes;
 mod cells;
 pub mod fields;
 mod header;
-pub(crate) mod json_lines;
-mod json_objects;
-mod json_values;
+mod json_lines;
+mod json_records;
+mod json_value;
 mod nesting;
 pub mod notes;
 pub mod options;
@@ -31,12 +31,12 @@ use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesOrdered;
 use options::InputOptions;
-use reader::RecordReader;
+use reader::read_records;
 use record::{InputRecord, Place, RecordOrigin, Unit};
 use rejoin_core::escape::one_line;
 use rejoin_system::supervisor;
 use repeats::RepeatedErrors;
-use source::BUFFER_BYTES;
+use source::{BUFFER_BYTES, Source};
 use std::collections::VecDeque;
 use std::io::{self, IsTerminal as _};
 use std::path::Path;
@@ -128,7 +128,7 @@ impl LineJob {
         let (sender, batches) = mpsc::channel(READ_AHEAD_BATCHES);
         let path = path.to_owned();
         let reader = supervisor::blocking("the reader of lines", move || {
-            read_ahead(RecordReader::new(source, &path, &options)?, &sender)
+            read_ahead(source, &path, &options, &sender)
         });
         Ok(Self {
             name,
@@ -306,33 +306,30 @@ impl WindowEntry {
 
 /// Hands over batches of lines until the input or the job ends.
 fn read_ahead(
-    mut reader: RecordReader,
+    source: Source,
+    path: &Path,
+    options: &InputOptions,
     batches: &mpsc::Sender<VecDeque<InputRecord>>,
 ) -> io::Result<()> {
     let mut batch = VecDeque::new();
     let mut bytes = 0;
-    loop {
-        let line = match reader.read() {
-            Ok(Some(line)) => line,
-            end => {
-                let _ = batches.blocking_send(batch);
-                return end.map(drop);
-            }
-        };
+    let read = read_records(source, path, options, &mut |line, may_wait| {
         bytes += line.bytes() + size_of::<InputRecord>();
         batch.push_back(line);
-        if bytes < BUFFER_BYTES && !reader.may_wait() {
-            continue;
+        if bytes < BUFFER_BYTES && !may_wait {
+            return Ok(());
         }
         // Empty batches fill the queue behind a very long line, so that the next one is not read before it is taken.
         let fillers = READ_AHEAD_BATCHES * usize::from(bytes > WINDOW_BYTES);
         for _ in 0..=fillers {
-            if batches.blocking_send(std::mem::take(&mut batch)).is_err() {
-                return Ok(());
-            }
+            let sent = batches.blocking_send(std::mem::take(&mut batch));
+            sent.map_err(|_| io::Error::other("the job has ended"))?;
         }
         bytes = 0;
-    }
+        Ok(())
+    });
+    let _ = batches.blocking_send(batch);
+    read
 }
 
 /// The window after a line that took this long. On a slow cluster, more lines in flight would only wait, and time out.

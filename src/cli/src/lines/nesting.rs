@@ -2,7 +2,7 @@
 //!
 //! Invariant: if an outermost object in that start has the key field, the outermost objects are the records.
 
-use super::json_values::value_length;
+use serde::de::IgnoredAny;
 use std::collections::BTreeMap;
 
 /// Deep enough for `data.repository.issues.nodes`.
@@ -132,14 +132,18 @@ fn members(object: &[u8]) -> impl Iterator<Item = (String, &[u8])> {
     std::iter::from_fn(move || Some((serde_json::from_slice(parts.next()?).ok()?, parts.next()?)))
 }
 
-/// The values up to a closing bracket. The last may be cut off.
+/// The values up to a closing bracket. One that is cut off or malformed takes the rest of the text.
 fn values(mut text: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
-        let start = text
-            .iter()
-            .position(|it| it.is_ascii_graphic() && !b",:".contains(it))?;
-        let (value, rest) = text[start..].split_at(value_length(&text[start..]));
-        text = rest;
-        (!value.is_empty()).then_some(value)
+        let is_token = |it: &u8| it.is_ascii_graphic() && !b",:".contains(it);
+        let rest = &text[text.iter().position(is_token)?..];
+        let mut parser = serde_json::Deserializer::from_slice(rest).into_iter::<IgnoredAny>();
+        let length = match parser.next()? {
+            Ok(_) => parser.byte_offset(),
+            Err(_) if b"]}".contains(&rest[0]) => return None,
+            Err(_) => rest.len(),
+        };
+        text = &rest[length..];
+        Some(&rest[..length])
     })
 }

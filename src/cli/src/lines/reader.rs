@@ -2,17 +2,13 @@
 //!
 //! Invariant: it holds a bounded part of the input, and never returns one that a read error has cut short.
 
-use super::backslashes::unescaped;
-use super::cells::{filled_lines, is_line_end, trimmed};
+use super::cells::{filled_lines, trimmed};
 use super::header::TableHeader;
-use super::json_lines::LineReader;
-use super::json_objects::JsonObjectReader;
-use super::json_values::ValueReader;
 use super::nesting::RecordNesting;
 use super::options::InputOptions;
-use super::record::{InputRecord, Unit};
-use super::source::{self, Source, unreadable};
-use super::table::TableReader;
+use super::record::{RecordSink, Unit, is_line_end};
+use super::source::{BUFFER_BYTES, InputText, Source, unreadable};
+use super::{json_lines, json_records, table};
 use rejoin_core::limits::VALUE_BYTES_MAX;
 use std::io;
 use std::path::Path;
@@ -21,129 +17,82 @@ const COLUMNS_SHOWN_MAX: usize = 20;
 /// More than a value may have, so that a record's own key is seen even if it follows an array of objects with that field.
 const SURVEY_BYTES: usize = 4 * VALUE_BYTES_MAX;
 
-pub enum RecordReader {
-    Lines(JsonObjectReader),
-    /// JSON that a database has escaped once more, as it does any cell.
-    EscapedLines(LineReader),
-    Values(ValueReader),
-    Table(Box<TableReader>),
+/// The content decides. The name only tells a table with a fault from JSON Lines whose first line has one.
+pub fn read_records<'a>(
+    source: Source,
+    name: &Path,
+    options: &'a InputOptions,
+    sink: RecordSink<'a>,
+) -> io::Result<()> {
+    let mut input = InputText::open(source, options.encoding)?;
+    if let Some(path) = &options.records {
+        return json_records::read(input, Some(path), options, sink);
+    }
+    let wanted = &options.columns;
+    let shows_lines = |start: &[u8]| {
+        let ended = &start[..start.iter().rposition(is_line_end).unwrap_or(0)];
+        let mut lines = filled_lines(ended).map(trimmed);
+        lines.any(|line| wanted.is_empty() || line.starts_with('{'))
+    };
+    while input.held().len() < BUFFER_BYTES && !shows_lines(input.held()) && input.fill()? {}
+    let line = filled_lines(input.held()).next();
+    let line = line.map(trimmed).unwrap_or_default();
+    if line.starts_with('{') {
+        return read_objects(input, &line, options, sink);
+    }
+    let (mut offset, mut header) = TableHeader::find(input.held(), wanted);
+    if header.has(wanted) && !wanted.is_empty() && offset + header.bytes == input.held().len() {
+        (offset, header) = TableHeader::find(input.peek(options.record_bytes_max)?, wanted);
+    }
+    // A string in an array could pass for a header.
+    let is_array = line
+        .strip_prefix('[')
+        .is_some_and(|rest| !rest.starts_with(char::is_alphanumeric));
+    if header.has(wanted) && !wanted.is_empty() && !is_array {
+        table::read(input, offset, header, options, sink)
+    } else if line.starts_with('[') {
+        json_records::read(input, None, options, sink)
+    } else if is_table_name(name) && !line.is_empty() {
+        Err(missing_columns(&header, wanted))
+    } else {
+        json_lines::read(input, options, sink)
+    }
 }
 
-impl RecordReader {
-    /// The content decides. The name only tells a table with a fault from JSON Lines whose first line has one.
-    pub fn new(source: Source, name: &Path, options: &InputOptions) -> io::Result<Self> {
-        match Self::for_layout(source, name, options)? {
-            Self::Values(_) if options.has_escapes => Err(unreadable(
-                "--quotes backslash needs a table, or one JSON record on each line; export other JSON with `psql -At` or `mysql --raw`",
-            )),
-            reader => Ok(reader),
+/// For an input whose first `line` begins with `{`.
+fn read_objects<'a>(
+    mut input: InputText,
+    line: &str,
+    options: &'a InputOptions,
+    sink: RecordSink<'a>,
+) -> io::Result<()> {
+    let mut spans_lines = line == "{";
+    if let Some(key) = options.columns.first() {
+        // JSON Lines from a pipe must not wait for more.
+        let is_whole = serde_json::from_str::<serde::de::IgnoredAny>(line).is_ok();
+        let mut nesting = RecordNesting::survey(input.held(), key);
+        if !is_whole || matches!(nesting, RecordNesting::Inside(_)) {
+            nesting = RecordNesting::survey(input.peek(SURVEY_BYTES)?, key);
         }
-    }
-
-    fn for_layout(source: Source, name: &Path, options: &InputOptions) -> io::Result<Self> {
-        let source = source::text(source, options.encoding)?;
-        if let Some(path) = &options.records {
-            return Ok(Self::Values(ValueReader::new(source, Some(path), options)));
-        }
-        let wanted = &options.columns;
-        let (mut start, mut source) = source::peek(source, |start| {
-            let ended = &start[..start.iter().rposition(is_line_end).unwrap_or(0)];
-            filled_lines(ended)
-                .map(trimmed)
-                .any(|line| wanted.is_empty() || line.starts_with('{'))
-        })?;
-        let line = filled_lines(&start).next().map(trimmed).unwrap_or_default();
-        if line.starts_with('{') {
-            return Self::of_objects(source, start, &line, options);
-        }
-        let (mut offset, mut header) = TableHeader::find(&start, wanted);
-        if header.has(wanted) && !wanted.is_empty() && offset + header.bytes == start.len() {
-            (start, source) = source::peek_far(source, options.record_bytes_max)?;
-            (offset, header) = TableHeader::find(&start, wanted);
-        }
-        // A string in an array could pass for a header.
-        let is_array = line
-            .strip_prefix('[')
-            .is_some_and(|rest| !rest.starts_with(char::is_alphanumeric));
-        if header.has(wanted) && !wanted.is_empty() && !is_array {
-            let table = TableReader::new(source, offset, header, options)?;
-            return Ok(Self::Table(Box::new(table)));
-        }
-        if line.starts_with('[') {
-            return Ok(Self::Values(ValueReader::new(source, None, options)));
-        }
-        if is_table_name(name) && !line.is_empty() {
-            return Err(missing_columns(&header, wanted));
-        }
-        Ok(Self::of_lines(source, options))
-    }
-
-    /// For an input whose first `line` begins with `{`.
-    fn of_objects(
-        mut source: Source,
-        mut start: Vec<u8>,
-        line: &str,
-        options: &InputOptions,
-    ) -> io::Result<Self> {
-        let mut spans_lines = line == "{";
-        if let Some(key) = options.columns.first() {
-            // JSON Lines from a pipe must not wait for more.
-            let is_whole = serde_json::from_str::<serde::de::IgnoredAny>(line).is_ok();
-            if !is_whole || matches!(RecordNesting::survey(&start, key), RecordNesting::Inside(_)) {
-                (start, source) = source::peek_far(source, SURVEY_BYTES)?;
+        let first = Unit::Record.at(1);
+        match nesting {
+            RecordNesting::Inside(path) => {
+                let warning =
+                    format!("only the records in \"{path}\" are read; choose with --records");
+                options.notes.warn(first, &warning);
+                return json_records::read(input, Some(&path), options, sink);
             }
-            let first = Unit::Record.at(1);
-            match RecordNesting::survey(&start, key) {
-                RecordNesting::Inside(path) => {
-                    let warning =
-                        format!("only the records in \"{path}\" are read; choose with --records");
-                    options.notes.warn(first, &warning);
-                    return Ok(Self::Values(ValueReader::new(source, Some(&path), options)));
-                }
-                RecordNesting::Flat(Some(advice)) => {
-                    options.notes.warn(first, &advice);
-                    spans_lines |= line.ends_with(['[', '{']);
-                }
-                RecordNesting::Flat(None) => {}
+            RecordNesting::Flat(Some(advice)) => {
+                options.notes.warn(first, &advice);
+                spans_lines |= line.ends_with(['[', '{']);
             }
-        }
-        Ok(if spans_lines {
-            Self::Values(ValueReader::new(source, None, options))
-        } else {
-            Self::of_lines(source, options)
-        })
-    }
-
-    fn of_lines(source: Source, options: &InputOptions) -> Self {
-        let lines = LineReader::new(source, options.record_bytes_max);
-        if options.has_escapes {
-            Self::EscapedLines(lines)
-        } else {
-            Self::Lines(JsonObjectReader::new(lines, options.record_bytes_max))
+            RecordNesting::Flat(None) => {}
         }
     }
-
-    pub fn read(&mut self) -> io::Result<Option<InputRecord>> {
-        match self {
-            Self::Lines(reader) => reader.read(),
-            Self::EscapedLines(reader) => Ok(reader.read()?.map(|record| InputRecord {
-                text: record.text.and_then(|line| {
-                    unescaped(&line)?.ok_or_else(|| "the line is null".to_owned())
-                }),
-                ..record
-            })),
-            Self::Values(reader) => reader.read(),
-            Self::Table(reader) => reader.read(),
-        }
-    }
-
-    /// Whether the records so far should be handed over first. Only JSON Lines are written to a pipe one by one.
-    pub fn may_wait(&self) -> bool {
-        match self {
-            Self::Lines(reader) => !reader.has_buffered_line(),
-            Self::EscapedLines(reader) => !reader.has_buffered_line(),
-            Self::Values(_) | Self::Table(_) => false,
-        }
+    if spans_lines {
+        json_records::read(input, None, options, sink)
+    } else {
+        json_lines::read(input, options, sink)
     }
 }
 

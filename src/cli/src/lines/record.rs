@@ -2,6 +2,7 @@
 
 use rejoin_core::limits::{OBJECT_BYTES_MAX, VALUE_BYTES_MAX};
 use std::fmt::{self, Display, Formatter};
+use std::io;
 
 /// Room for the largest key with all its siblings, even if every byte is escaped.
 pub const KEY_RECORD_BYTES_MAX: usize = 3 * OBJECT_BYTES_MAX;
@@ -47,11 +48,8 @@ pub struct InputRecord {
     pub text: Result<String, String>,
 }
 
-/// The bytes of a record while it is read. Those beyond the limit are dropped.
-pub struct RecordBytes {
-    bytes: Vec<u8>,
-    bytes_max: usize,
-}
+/// Takes each record, and whether the next one may have to wait for a pipe. An error ends the reading.
+pub type RecordSink<'a> = &'a mut dyn FnMut(InputRecord, bool) -> io::Result<()>;
 
 impl Unit {
     pub fn noun(self) -> &'static str {
@@ -83,51 +81,17 @@ impl InputRecord {
     }
 }
 
-impl RecordBytes {
-    pub fn new(bytes_max: usize) -> Self {
-        Self {
-            bytes: Vec::new(),
-            bytes_max,
-        }
+/// The text of a record without the padding around it, or why it cannot be read.
+pub fn record_text(bytes: &[u8], unit: Unit, bytes_max: usize) -> Result<String, String> {
+    if bytes.len() > bytes_max {
+        return Err(too_long(unit, bytes_max));
     }
+    let text = str::from_utf8(bytes).map_err(|_| not_utf8(unit))?;
+    Ok(text.trim_matches(is_padding).to_owned())
+}
 
-    pub fn starts_with(&self, start: &[u8]) -> bool {
-        self.bytes.starts_with(start)
-    }
-
-    pub fn last(&self) -> Option<u8> {
-        self.bytes.last().copied()
-    }
-
-    pub fn push(&mut self, more: &[u8]) {
-        let room = self.bytes_max + 1 - self.bytes.len();
-        let more = &more[..more.len().min(room)];
-        if self.bytes.capacity() - self.bytes.len() < more.len() {
-            let doubling = self.bytes.len().max(more.len());
-            self.bytes.reserve_exact(doubling.min(room));
-        }
-        self.bytes.extend_from_slice(more);
-    }
-
-    /// None if it is blank.
-    pub fn finish(self, place: Place) -> Option<InputRecord> {
-        let text = self.into_text(place.unit);
-        (text.as_deref() != Ok("")).then_some(InputRecord {
-            place,
-            origin: RecordOrigin::Json,
-            text,
-        })
-    }
-
-    pub fn into_text(self, unit: Unit) -> Result<String, String> {
-        if self.bytes.len() > self.bytes_max {
-            return Err(too_long(unit, self.bytes_max));
-        }
-        let mut text = String::from_utf8(self.bytes).map_err(|_| not_utf8(unit))?;
-        text.truncate(text.trim_end_matches(is_padding).len());
-        text.drain(..text.len() - text.trim_start_matches(is_padding).len());
-        Ok(text)
-    }
+pub fn is_line_end(byte: &u8) -> bool {
+    matches!(byte, b'\n' | b'\r')
 }
 
 /// Files that were joined have a byte order mark in the middle, and DOS tools end a file with Ctrl-Z.
@@ -140,12 +104,11 @@ pub fn too_long(unit: Unit, bytes_max: usize) -> String {
 }
 
 pub fn not_utf8(unit: Unit) -> String {
-    let advice = match unit {
-        Unit::Row => ", or name its encoding, as in --encoding windows-1252",
-        Unit::Line | Unit::Record => "",
-    };
+    not_text(&format!("the {}", unit.noun()), "UTF-8")
+}
+
+pub fn not_text(what: &str, encoding: &str) -> String {
     format!(
-        "the {} is not valid UTF-8; save the file as UTF-8{advice}",
-        unit.noun()
+        "{what} is not valid {encoding}; save the file as UTF-8, or name its encoding, as in `rejoin import --encoding windows-1252`"
     )
 }

@@ -7,8 +7,8 @@ use super::cells::{RowEnd, SplitCell, SplitRow, filled_lines, first_line, trimme
 use super::fields::is_json_number;
 use super::header::{ColumnNames, TableHeader, is_comment, is_label, named_delimiter};
 use super::options::InputOptions;
-use super::record::{InputRecord, Place, RecordOrigin, Unit, not_utf8, too_long};
-use super::source::unreadable;
+use super::record::{InputRecord, Place, RecordOrigin, Unit, is_padding, not_utf8, too_long};
+use super::source::{BYTE_ORDER_MARK, unreadable};
 use serde_json::Value;
 use std::collections::HashMap;
 use std::io;
@@ -16,7 +16,6 @@ use std::io;
 pub const STRAY_QUOTE: &str = "a quote is not closed at the end of its cell; quote the whole cell and double the quotes inside it, or give --quotes text or --quotes backslash";
 /// How far below the title of a joined file its header is looked for.
 const TITLE_LINES_MAX: usize = 5;
-pub const TITLE_BYTES_MAX: usize = 4096;
 const TOTALS: [&str; 8] = [
     "total",
     "totals",
@@ -124,7 +123,9 @@ impl RowJudge {
             return false;
         }
         let header = &self.header;
-        let lines = || filled_lines(row.written).map(|line| header.dialect.split(line));
+        let mut unquoted = header.dialect.clone();
+        unquoted.has_quotes = false;
+        let lines = || filled_lines(row.written).map(|line| unquoted.split(line));
         let key = self.key_column();
         let has_digit = |line: &SplitRow<'_>| {
             let written = line.cells.get(key?)?.written;
@@ -138,17 +139,17 @@ impl RowJudge {
         });
         // Prose has a space after a comma, and code has its tabs at the start of a line.
         let has_cells = |line: &[u8]| {
-            let is_tight = |pair: &[u8]| pair[0] == header.dialect.delimiter && pair[1] != b' ';
+            let is_tight = |pair: &[u8]| pair[0] == header.dialect.delimiter() && pair[1] != b' ';
             line.trim_ascii().windows(2).any(is_tight)
         };
-        let mut quoted = row.cells.iter().filter_map(|cell| cell.quoted);
+        let mut quoted = row.quoted().map(str::as_bytes);
         let hides_cells = !header.is_quoted
             && lines().skip(1).any(|line| header.fits(&line))
             && quoted
                 .any(|it| filled_lines(it).nth(1).is_some() && filled_lines(it).any(has_cells));
         // Prose has commas, but hardly the same number of tabs on each line.
         let is_certain =
-            header.dialect.delimiter == b'\t' && !header.is_quoted && is_whole && is_keyed;
+            header.dialect.delimiter() == b'\t' && !header.is_quoted && is_whole && is_keyed;
         let place = Unit::Row.at(self.place.number + 1);
         if is_certain {
             self.header.dialect.has_quotes = false;
@@ -156,7 +157,8 @@ impl RowJudge {
         } else if is_keyed
             || hides_cells
             || (is_whole
-                && (header.dialect.delimiter != b',' || lines().count() + header.columns.len() > 4))
+                && (header.dialect.delimiter() != b','
+                    || lines().count() + header.columns.len() > 4))
         {
             self.options.notes.warn(place, "a quoted cell has lines that look like rows, and is stored as one cell; choose with --quotes text or --quotes csv");
         }
@@ -182,7 +184,7 @@ impl RowJudge {
             }
             // A database shell aligns its cells, and quotes none between bars.
             if is_first && !self.header.is_quoted {
-                let has_quotes = self.header.dialect.delimiter != b'|';
+                let has_quotes = self.header.dialect.delimiter() != b'|';
                 self.header.dialect.has_quotes = self.options.has_quotes.unwrap_or(has_quotes);
                 self.header
                     .columns
@@ -197,9 +199,7 @@ impl RowJudge {
         }
         if let Some(header) = self.further_header(row, after) {
             // Only a byte order mark proves that the same names are no data.
-            if !row.words().eq(self.header.names())
-                || !row.written.starts_with("\u{feff}".as_bytes())
-            {
+            if !row.words().eq(self.header.names()) || !row.written.starts_with(BYTE_ORDER_MARK) {
                 self.options
                     .notes
                     .ignore(self.place, "without --headers first, further header rows");
@@ -223,7 +223,7 @@ impl RowJudge {
             );
         }
         let origin = RecordOrigin::Table {
-            delimiter: self.header.dialect.delimiter,
+            delimiter: self.header.dialect.delimiter(),
         };
         Ok(Some(InputRecord {
             place: self.place,
@@ -238,9 +238,8 @@ impl RowJudge {
             .options
             .trims
             .map_or(self.options.has_escapes, |trims| !trims);
-        let is_value = |cell: &SplitCell<'_>| {
-            cell.quoted.is_some() || (keeps_spaces && cell.written.contains(&b' '))
-        };
+        let is_value =
+            |cell: &SplitCell<'_>| cell.is_quoted || (keeps_spaces && cell.written.contains(&b' '));
         row.words().next().is_none()
             && !(self.header.columns.len() == 1 && row.cells.iter().any(is_value))
     }
@@ -277,7 +276,7 @@ impl RowJudge {
                 header.names().eq(self.header.names()) && !row.words().eq(header.names());
             let is_odd = |column| self.lacks_number(row, column);
             (is_familiar && !differs_only_in_case)
-                || row.written.starts_with("\u{feff}".as_bytes())
+                || row.written.starts_with(BYTE_ORDER_MARK)
                 || self.key_column().is_some_and(is_odd)
                 || (known > 1 && (0..self.numeric.len()).any(is_odd))
         } else {
@@ -371,11 +370,10 @@ impl RowJudge {
             if has(|cell| cell.written == b"NULL") {
                 self.warn("NULL is stored as text, though `mysql --batch` also writes a null so; export with `mysql -N` and JSON_OBJECT to keep them apart");
             }
-            if has(|cell| cell.quoted.is_none() && matches!(cell.written, [b'"', .., b'"'])) {
+            if has(|cell| !cell.is_quoted && matches!(cell.written, [b'"', .., b'"'])) {
                 self.warn("the quotes around a cell are kept, because the header has none; if they enclose cells, quote its names too");
             }
-            let keeps_return =
-                |it: &SplitCell<'_>| it.quoted.is_none() && it.written.ends_with(b"\r");
+            let keeps_return = |it: &SplitCell<'_>| !it.is_quoted && it.written.ends_with(b"\r");
             if self.header.dialect.row_end == RowEnd::Lf
                 && row.cells.last().is_some_and(keeps_return)
             {
@@ -386,20 +384,18 @@ impl RowJudge {
             return;
         }
         // A program that doubles quotes writes no escapes.
-        if has(|cell| {
-            seem_escapes(cell.written) && !cell.quoted.is_some_and(|it| it.contains(&b'"'))
-        }) {
+        if has(|cell| seem_escapes(cell.written) && !(cell.is_quoted && cell.text.contains('"'))) {
             self.warn("backslashes are read as text, which is right for CSV, but MySQL and PostgreSQL's text format write escapes so; choose with --quotes backslash, or else --quotes text or --quotes csv");
         }
-        let is_needless = |inside: &[u8]| {
-            !inside.is_empty() && !inside.iter().any(|it| b"\",;|\t\r\n".contains(it))
+        let is_needless = |inside: &str| {
+            !inside.is_empty() && !inside.contains(['"', ',', ';', '|', '\t', '\r', '\n'])
         };
         // Database shells write these two delimiters, and no quotes.
-        let delimiter = self.header.dialect.delimiter;
+        let delimiter = self.header.dialect.delimiter();
         if !b"\t|".contains(&delimiter) || self.header.is_quoted {
             return;
         }
-        if row.cells.iter().filter_map(|it| it.quoted).any(is_needless) {
+        if row.quoted().any(is_needless) {
             self.warn(
                 "the quotes around a cell are removed; choose with --quotes text or --quotes csv",
             );
@@ -424,7 +420,7 @@ impl RowJudge {
             && row
                 .cells
                 .iter()
-                .any(|it| it.quoted.is_none() && it.written.starts_with(b" \""));
+                .any(|it| !it.is_quoted && it.written.starts_with(b" \""));
         if has_late_quote {
             self.warn(
                 "a quote after a space is read as text; choose with --spaces trim or --spaces keep",
@@ -446,9 +442,9 @@ impl RowJudge {
         str::from_utf8(row.written).map_err(|_| not_utf8(Unit::Row))?;
         let mut fields = Vec::new();
         for (index, (column, cell)) in self.header.columns.iter().zip(&row.cells).enumerate() {
-            let mut text = cell.text();
-            if cell.quoted.is_none() && self.options.trims.unwrap_or(column.is_padded) {
-                text = cell.trimmed().into();
+            let mut text = &*cell.text;
+            if !cell.is_quoted && self.options.trims.unwrap_or(column.is_padded) {
+                text = text.trim_matches(is_padding);
                 if self.options.trims.is_none() && text.len() < cell.written.len() {
                     self.warn("the header is padded, so the spaces around cells are removed; choose with --spaces trim or --spaces keep");
                 }
@@ -457,7 +453,7 @@ impl RowJudge {
                 let name = self.header.field_name(index);
                 let rank = self.ranks.get(&name).copied().unwrap_or(usize::MAX);
                 let value = if self.options.has_escapes {
-                    Value::from(unescaped(&text)?)
+                    Value::from(unescaped(text)?)
                 } else {
                     Value::from(text)
                 };

@@ -6,16 +6,27 @@ use super::line::RecordExpiry;
 use super::parser::RecordParser;
 use crate::arguments::data::ImportArgs;
 use crate::lines::options::InputOptions;
-use crate::lines::reader::RecordReader;
+use crate::lines::reader::read_records;
+use crate::lines::record::InputRecord;
 use clap::{Args as _, Command, FromArgMatches as _};
 use rejoin_wire::proto::v1 as proto;
-use std::io::Cursor;
+use std::io::{self, Cursor};
 use std::path::Path;
 
 /// Options, the file, its records as `key=value` or `!` if refused, and part of a message; empty if there is to be none.
 type Case<'a> = (&'a str, &'a str, &'a str, &'a str);
 
 const ID_AND_V: &str = "--key-field id --value-field v";
+
+fn read(file: impl Into<Vec<u8>>, options: &InputOptions) -> io::Result<Vec<InputRecord>> {
+    let mut records = Vec::new();
+    let source = Box::new(Cursor::new(file.into()));
+    read_records(source, Path::new("-"), options, &mut |record, _| {
+        records.push(record);
+        Ok(())
+    })?;
+    Ok(records)
+}
 
 fn check(shape: Option<ViewShape>, shared: &str, cases: &[Case<'_>]) {
     let mut failures = Vec::new();
@@ -27,9 +38,7 @@ fn check(shape: Option<ViewShape>, shared: &str, cases: &[Case<'_>]) {
         let arguments = ImportArgs::from_arg_matches(&matches).expect("options");
         let properties = proto::Properties::default();
         let (mut parser, input) = RecordParser::new(&arguments, &properties, shape);
-        let source = Box::new(Cursor::new(file.to_string()));
-        let mut reader = RecordReader::new(source, Path::new("-"), &input).expect(file);
-        let records = Vec::from_iter(std::iter::from_fn(|| reader.read().expect(file)));
+        let records = read(*file, &input).expect(file);
         records.iter().for_each(|record| parser.observe(record));
         let mut said = String::new();
         let stored = Vec::from_iter(records.into_iter().map(|it| {
@@ -114,6 +123,7 @@ fn dumps_of_mysql_and_postgresql_keep_their_text() {
         ("", "id\tv\n1\ta\\\nb\\\tc\n2\td\\\\\n3\te", "1=a\nb\tc|2=d\\|3=e", ""),
         ("", "\"id\",\"v\"\n\"1\",\"a,\\\"\"\n2,\"\\\\\"\n\\N,\"c\"\n", "1=a,\"|2=\\|!", "\"id\" is null"),
         ("", "id,v\n\"1\",\"a\"\n", "\"1\"=\"a\"", "quote its names"),
+        ("", "\"id\",\"v\"\n\"1\\\",\"a\"\n\"2\",\"b\"\n", "!|2=b", "a quote is not closed"),
         // COPY
         ("", "id|v\n1|a\\|b\n", "1=a|b", ""),
         ("", "{\"id\":1,\"v\":\"a\\\\n\\\\\"\"}\n", "1=a\n\"", ""),
@@ -129,8 +139,7 @@ fn dumps_of_mysql_and_postgresql_keep_their_text() {
         has_escapes: true,
         ..InputOptions::default()
     };
-    let array = RecordReader::new(Box::new(Cursor::new("[{}]")), Path::new("-"), &options);
-    let error = array.err().expect("a refusal").to_string();
+    let error = read("[{}]", &options).expect_err("a refusal").to_string();
     assert!(error.contains("psql -At"), "{error}");
 }
 
@@ -234,8 +243,7 @@ fn data_above_the_header_stops_the_import() {
         ("a1,Anna\nb2,Bert\nid,name\nz3,Zoe\n", "looks like data"),
         ("Id,Name\nid,Indonesian\nit,Italian\n", "another case"),
     ] {
-        let reader = RecordReader::new(Box::new(Cursor::new(file)), Path::new("-"), &options);
-        let error = reader.err().expect(file).to_string();
+        let error = read(file, &options).expect_err(file).to_string();
         assert!(error.contains(message), "{error}");
     }
 }
@@ -470,14 +478,14 @@ fn an_object_inside_one_that_spans_lines_is_no_record() {
         ("", "{\"id\":1,\"v\":1}\n{\n\"id\":2,\"v\":\n{\"id\":9,\"v\":9}\n}", r#"1=1|2={"id":9,"v":9}"#, ""),
         ("", "{ \"id\":1\n, \"v\":\"}\"\n}, {\"id\":2,\n\"v\":2},", "1=}|2=2", ""),
         ("", long.as_str(), "1=1|2=2", ""),
-        // It is not valid, or not closed.
-        ("", "{\"id\":1,\"v\":\n{\"id\":9,\"v\":9}\n,}\n{\"id\":2,\"v\":2}", "!|2=2", "not a JSON object"),
-        ("", "{\"id\":1,\n\"v\":\n{\"id\":9,\"v\":9}\n{\"id\":2,\"v\":2}", "!|2=2", "goes on to line 3"),
-        ("", "{\"id\":0} {\"id\":1,\"v\":\n{\"id\":9,\"v\":9}\n}\n{\"id\":2,\"v\":2}", "!|2=2", "does not begin its line"),
-        ("", "{\"id\":0,\"v\":0}\nx = {\"id\":1,\"v\":\n{\"id\":9,\"v\":9}\n}", "0=0|!", "does not begin its line"),
-        ("", "{\"id\":1,\"v\": // 5\" }\n{\"id\":9,\"v\":9}\n}\n{\"id\":2,\"v\":2}", "!|2=2", "has a comment"),
-        ("", "{\"id\":1,\"v\":\n# a\n/* b\n} */\n{\"id\":9,\"v\":9}\n}\n{\"id\":2,\"v\":2}", "!|2=2", "has a comment"),
-        ("", "{\"id\":1,\"s\":\"a\nb\",\"v\":\n{\"id\":9,\"v\":9}\n}\n{\"id\":2,\"v\":2}", "!|2=2", "a line break in a string"),
+        // It is not valid, or not closed, so each of its lines is reported.
+        ("", "{\"id\":1,\"v\":\n{\"id\":9,\"v\":9}\n,}\n{\"id\":2,\"v\":2}", "!|!|!|2=2", "inside an object"),
+        ("", "{\"id\":1,\n\"v\":\n{\"id\":9,\"v\":9}\n{\"id\":2,\"v\":2}", "!|!|!|2=2", "inside an object"),
+        ("", "{\"id\":0} {\"id\":1,\"v\":\n{\"id\":9,\"v\":9}\n}\n{\"id\":2,\"v\":2}", "!|!|!|2=2", "inside an object"),
+        ("", "{\"id\":0,\"v\":0}\nx = {\"id\":1,\"v\":\n{\"id\":9,\"v\":9}\n}", "0=0|!|!|!", "inside an object"),
+        ("", "{\"id\":1,\"v\": // 5\"\n{\"id\":9,\"v\":9}\n}\n{\"id\":2,\"v\":2}", "!|!|!|2=2", "inside an object"),
+        ("", "{\"id\":1,\"v\":\n# a\n/* b\n} */\n{\"id\":9,\"v\":9}\n}\n{\"id\":2,\"v\":2}", "!|!|!|!|!|!|2=2", "inside an object"),
+        ("", "{\"id\":1,\"s\":\"a\nb\",\"v\":\n{\"id\":9,\"v\":9}\n}\n{\"id\":2,\"v\":2}", "!|!|!|!|2=2", "inside an object"),
     ];
     check(None, ID_AND_V, &cases);
     let export = "{\"key\":\"a\",\"value\":\n{\"key\":\"b\",\"value\":1}\n}";
@@ -492,12 +500,62 @@ fn a_line_that_is_cut_off_takes_no_other_with_it() {
         let file = format!(
             "{{\"id\":0,\"v\":0}}\n{cut}\n{cut}\n{{\"id\":2,\"v\":2}}\n{{\"id\":3,\"v\":3}}\n{cut}\n{{\"id\":4,\"v\":4}}"
         );
-        // Two such lines in a row look like the elements of an array.
-        if !cut.ends_with("},") {
-            let stored = "0=0|!|!|2=2|3=3|!|4=4";
-            check(None, ID_AND_V, &[("", &file, stored, "not a JSON object")]);
-        }
+        let stored = "0=0|!|!|2=2|3=3|!|4=4";
+        check(None, ID_AND_V, &[("", &file, stored, "not a JSON object")]);
     }
+}
+
+#[test]
+fn a_bad_record_of_an_array_names_its_line_and_the_others_are_read() {
+    #[rustfmt::skip]
+    let cases = [
+        ("", "[{\"id\":1,\"v\":1},\r\n{\"id\":2,\"v\":[NaN,\"\t\\x\\\"]\"]},\r\n{\"id\":3,\"v\":3},]", "1=1|!|3=3", "on line 2"),
+        ("", "{\n\"id\":1,\"v\":1,\n}\n{\n\"id\":2,\"v\":2\n}", "!|2=2", "on line 3"),
+        ("", "{\"id\":1,\"v\":1}\n{\n\"id\" 2}", "1=1|!|!", "on line 3"),
+    ];
+    check(None, ID_AND_V, &cases);
+    let options = InputOptions {
+        record_bytes_max: 16,
+        ..InputOptions::default()
+    };
+    let file = [
+        br#"[{"a":"more than sixteen bytes"},"caf"#,
+        &b"\xe9\",7]"[..],
+    ];
+    let records = read(file.concat(), &options).expect("an array");
+    let texts = Vec::from_iter(records.into_iter().map(|it| it.text));
+    assert!(matches!(&texts[..], [Err(long), Err(western), Ok(last)]
+        if long.contains("longer than") && western.contains("--encoding") && last == "7"));
+}
+
+#[test]
+fn a_byte_that_its_encoding_lacks_stops_the_import_at_its_line() {
+    let options = InputOptions {
+        record_bytes_max: 16,
+        encoding: Some(encoding_rs::SHIFT_JIS),
+        ..InputOptions::default()
+    };
+    let error = read(*b"{}\n{}\n\"\xff\"\n", &options).expect_err("not text");
+    assert!(
+        error
+            .to_string()
+            .starts_with("line 3 is not valid Shift_JIS")
+    );
+}
+
+#[test]
+fn a_cell_is_stored_as_it_is_written_or_its_row_is_refused() {
+    let long = "a,\"\"\r\n".repeat(5000);
+    let file = format!("id,v\r\n1,\"{long}\"\r\n2,b");
+    let stored = format!("1={}|2=b", long.replace("\"\"", "\""));
+    #[rustfmt::skip]
+    let cases = [
+        ("--quotes csv", file.as_str(), stored.as_str(), ""),
+        ("", "id,v\n\"1\"x,a\n2,\"b \" \n3,\"c\"d\"\n4,\"\"", "!|2=b |!|4=", "a quote is not closed"),
+        ("", "id,v\n1,a\n2,\"b", "1=a|!", "a quote is not closed"),
+        ("", "id, v, x\n1, \"a,\", \"b\"\n2, \"c\n\"\"d\"\"\", e\n3, \"Al\" Y, f", "1=a,|2=c\n\"d\"|3=\"Al\" Y", "--spaces"),
+    ];
+    check(None, ID_AND_V, &cases);
 }
 
 #[test]
