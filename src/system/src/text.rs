@@ -4,17 +4,10 @@
 //!
 //! Invariant: no character is replaced or guessed. Bytes in any other encoding are an error.
 
+use encoding_rs::UTF_8;
 use std::borrow::Cow;
 use std::io;
 use std::path::Path;
-
-/// The encodings that can be recognised from the first bytes of a text.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TextEncoding {
-    Utf8,
-    Utf16Le,
-    Utf16Be,
-}
 
 /// Bytes that are not text.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -25,49 +18,17 @@ pub struct TextError {
     pub encoding: &'static str,
 }
 
-impl TextEncoding {
-    /// The encoding of a text with these first bytes, and the length of its byte order mark.
-    pub fn detect(start: &[u8]) -> (Self, usize) {
-        match start {
-            [0xef, 0xbb, 0xbf, ..] => (Self::Utf8, 3),
-            [0xff, 0xfe, ..] => (Self::Utf16Le, 2),
-            [0xfe, 0xff, ..] => (Self::Utf16Be, 2),
-            _ => (Self::Utf8, 0),
-        }
-    }
-
-    /// The bytes of a line feed.
-    pub fn line_feed(self) -> &'static [u8] {
-        match self {
-            Self::Utf8 => b"\n",
-            Self::Utf16Le => b"\n\0",
-            Self::Utf16Be => b"\0\n",
-        }
-    }
-
-    /// Decodes the bytes that follow the byte order mark.
-    pub fn decode(self, bytes: &[u8]) -> Result<Cow<'_, str>, TextError> {
-        match self {
-            Self::Utf8 => std::str::from_utf8(bytes)
-                .map(Cow::Borrowed)
-                .map_err(|error| TextError::after(&bytes[..error.valid_up_to()], "UTF-8")),
-            Self::Utf16Le => decode_utf16(bytes, u16::from_le_bytes).map(Cow::Owned),
-            Self::Utf16Be => decode_utf16(bytes, u16::from_be_bytes).map(Cow::Owned),
-        }
-    }
-}
-
-impl TextError {
-    fn after(valid: &[u8], encoding: &'static str) -> Self {
-        let line = valid.split(|byte| *byte == b'\n').count();
-        Self { line, encoding }
-    }
-}
-
 /// The text of a whole file, without its byte order mark.
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, TextError> {
-    let (encoding, mark) = TextEncoding::detect(bytes);
-    encoding.decode(&bytes[mark..])
+    let (text, encoding, is_malformed) = UTF_8.decode(bytes);
+    if !is_malformed {
+        return Ok(text);
+    }
+    let valid = text.split(char::REPLACEMENT_CHARACTER).next();
+    Err(TextError {
+        line: valid.unwrap_or_default().split('\n').count(),
+        encoding: encoding.name(),
+    })
 }
 
 /// Like `std::fs::read_to_string`, for a file that a person may have saved.
@@ -75,21 +36,6 @@ pub fn read(path: &Path) -> io::Result<String> {
     let bytes = std::fs::read(path)?;
     let text = decode(&bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
     Ok(text.into_owned())
-}
-
-fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, TextError> {
-    let (pairs, rest) = bytes.as_chunks::<2>();
-    let mut text = String::with_capacity(pairs.len());
-    for character in char::decode_utf16(pairs.iter().copied().map(unit)) {
-        match character {
-            Ok(character) => text.push(character),
-            Err(_) => return Err(TextError::after(text.as_bytes(), "UTF-16")),
-        }
-    }
-    if !rest.is_empty() {
-        return Err(TextError::after(text.as_bytes(), "UTF-16"));
-    }
-    Ok(text)
 }
 
 #[cfg(test)]

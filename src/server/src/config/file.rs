@@ -1,10 +1,10 @@
 //! Reads the configuration file, in any encoding that `rejoin_system::text` knows.
 //!
-//! Invariant: a file that an earlier release read gives the same values.
+//! Invariant: a file that is not valid in its encoding is refused, so no value has a replaced character.
 
 use super::error::ConfigError;
 use config::{FileFormat, Format, Map, Value, ValueKind};
-use rejoin_system::text::{self, TextEncoding};
+use rejoin_system::text;
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
@@ -90,11 +90,7 @@ fn read_text(path: &Path) -> io::Result<String> {
             "it has more than {FILE_BYTES_MAX} bytes"
         )));
     }
-    let text = match TextEncoding::detect(&bytes) {
-        // A Latin-1 comment does no harm, and a value with replaced bytes gets a warning.
-        (TextEncoding::Utf8, mark) => String::from_utf8_lossy(&bytes[mark..]),
-        _ => text::decode(&bytes).map_err(io::Error::other)?,
-    };
+    let text = text::decode(&bytes).map_err(io::Error::other)?;
     if text.contains('\0') {
         return Err(io::Error::other(
             "it contains NUL bytes, as UTF-16 or a binary file does; save it as UTF-8",

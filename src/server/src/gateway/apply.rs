@@ -21,7 +21,7 @@ use http::{HeaderMap, StatusCode};
 use rejoin_core::limits::VALUE_BYTES_MAX;
 use rejoin_core::limits::edits::SAVE_BYTES_MAX;
 use rejoin_system::by_name::ByName;
-use rejoin_system::text::TextEncoding;
+use rejoin_system::text;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::write_options::WriteMessage as _;
 use serde::de::IgnoredAny;
@@ -185,9 +185,8 @@ fn check_content_type(asked: &HeaderMap) -> Result<(), Status> {
 
 /// JSON that an editor has saved with a mark, as plain UTF-8. Other bytes may be a binary format, and stay as they are.
 fn without_byte_order_mark(operation: Bytes) -> Bytes {
-    let (encoding, mark) = TextEncoding::detect(&operation);
-    if mark > 0
-        && let Ok(text) = encoding.decode(&operation[mark..])
+    if encoding_rs::Encoding::for_bom(&operation).is_some()
+        && let Ok(text) = text::decode(&operation)
         && serde_json::from_str::<IgnoredAny>(&text).is_ok()
     {
         return text.into_owned().into();

@@ -13,11 +13,12 @@ use crate::status;
 use axum::body::{Body, BodyDataStream};
 use axum::extract::{FromRequest, Request};
 use bytes::Bytes;
+use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 use futures_util::stream::{self, Stream, StreamExt as _};
 use http::header::{self, HeaderMap, HeaderValue};
 use rejoin_core::limits::{DEADLINE_DEFAULT_MS, VALUE_BYTES_MAX};
 use rejoin_system::running_time;
-use rejoin_system::text::{TextEncoding, TextError};
+use rejoin_system::text::TextError;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -155,13 +156,13 @@ impl BodyReader {
                 Some(encoding) => encoding,
                 None => reader.encoding().await?,
             };
-            while let Some(bytes) = reader.line(encoding.line_feed(), number + 1).await? {
+            while let Some(bytes) = reader.line(line_feed(encoding), number + 1).await? {
                 number += 1;
-                let text = encoding.decode(&bytes);
-                let text = text.map_err(|error| {
+                let text = encoding.decode_without_bom_handling_and_without_replacement(&bytes);
+                let text = text.ok_or_else(|| {
                     not_text(TextError {
                         line: number,
-                        ..error
+                        encoding: encoding.name(),
                     })
                 })?;
                 // Files that were concatenated have a byte order mark at the start of each.
@@ -179,9 +180,9 @@ impl BodyReader {
     }
 
     /// Consumes the byte order mark, if there is one.
-    async fn encoding(&mut self) -> Result<TextEncoding, Status> {
+    async fn encoding(&mut self) -> Result<&'static Encoding, Status> {
         while self.buffer.len() < MARK_BYTES_MAX && self.fill().await? {}
-        let (encoding, mark) = TextEncoding::detect(&self.buffer);
+        let (encoding, mark) = Encoding::for_bom(&self.buffer).unwrap_or((UTF_8, 0));
         self.start = mark;
         Ok(encoding)
     }
@@ -274,6 +275,16 @@ pub fn not_text(error: TextError) -> Status {
 fn cut_off(why: impl std::fmt::Display) -> Status {
     let error = format!("the request body was cut off: {why}");
     status::invalid(Reason::BadMessage, error)
+}
+
+fn line_feed(encoding: &Encoding) -> &'static [u8] {
+    if encoding == UTF_16LE {
+        b"\n\0"
+    } else if encoding == UTF_16BE {
+        b"\0\n"
+    } else {
+        b"\n"
+    }
 }
 
 fn too_slow() -> Status {
