@@ -8,7 +8,7 @@
 use rejoin_core::limits::transport::{
     CLIENT_CONNECTION_WINDOW_BYTES, CLIENT_STREAM_WINDOW_BYTES, KEY_FILE_BYTES_MAX,
 };
-use rejoin_core::pem::normalized;
+use rejoin_core::pem;
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 use std::fmt;
 use std::fs::File;
@@ -52,7 +52,7 @@ pub enum AddressError {
         "the token is not sent to {0:?}, which is plain text and not this machine; use https://, or if you trust the network, `--plain-text private-network` (in Rust, `BearerToken::for_private_network`)"
     )]
     TokenInPlainText(String),
-    #[error("the authorities hold no certificate in PEM form")]
+    #[error("the authorities hold no certificate in PEM form, or a damaged one")]
     Authorities,
     #[error("the client's certificate and key cannot be used: {0}")]
     Identity(String),
@@ -64,16 +64,17 @@ impl Tls {
     /// Trusts servers whose certificates these authorities have signed; PEM, one or several.
     pub fn trusting(authorities: impl Into<Vec<u8>>) -> Result<Self, AddressError> {
         let saved: Vec<u8> = authorities.into();
-        let authorities = normalized(&saved);
+        let authorities = pem::decoded(&saved);
         let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&authorities).collect();
-        match found.is_ok_and(|found| !found.is_empty()) {
-            true => Ok(Self {
-                authorities,
-                shown: None,
-                files: None,
-            }),
-            false => Err(AddressError::Authorities),
+        let found = found.map_or(0, |found| found.len());
+        if found == 0 || pem::check_found(&authorities, "CERTIFICATE", found).is_err() {
+            return Err(AddressError::Authorities);
         }
+        Ok(Self {
+            authorities,
+            shown: None,
+            files: None,
+        })
     }
 
     /// Loads the files. A client checks them for changes whenever it refreshes the ring. Open connections keep their
@@ -105,9 +106,9 @@ impl Tls {
     pub fn showing(self, certificate: impl Into<Vec<u8>>, key: impl Into<Vec<u8>>) -> Self {
         let certificate: Vec<u8> = certificate.into();
         let saved_key: Zeroizing<Vec<u8>> = Zeroizing::new(key.into());
-        let key = Zeroizing::new(normalized(&saved_key));
+        let key = Zeroizing::new(pem::decoded(&saved_key));
         Self {
-            shown: Some((normalized(&certificate), key)),
+            shown: Some((pem::decoded(&certificate), key)),
             ..self
         }
     }
@@ -252,6 +253,8 @@ mod tests {
     async fn what_is_no_certificate_is_refused_and_no_key_is_shown() {
         assert_eq!(Tls::trusting("nothing"), Err(AddressError::Authorities));
         let made = generate_simple_self_signed(vec!["localhost".to_owned()]).expect("made");
+        let indented = format!("{0} {0}", made.cert.pem());
+        assert_eq!(Tls::trusting(indented), Err(AddressError::Authorities));
         let tls = Tls::trusting(made.cert.pem()).expect("one certificate");
         let key = made.signing_key.serialize_pem();
         let whole = tls.clone().showing(made.cert.pem(), key.clone());

@@ -6,7 +6,7 @@
 
 use crate::secret::Secret;
 use rejoin_core::limits::transport::KEY_FILE_BYTES_MAX;
-use rejoin_core::pem::normalized;
+use rejoin_core::pem;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::os::unix::fs::PermissionsExt as _;
@@ -23,6 +23,8 @@ pub enum PemError {
     Permissions { file: PathBuf },
     #[error("{} has more than {KEY_FILE_BYTES_MAX} bytes, which no key or certificate needs", .file.display())]
     TooLarge { file: PathBuf },
+    #[error("{}: {why}", .file.display())]
+    Damaged { file: PathBuf, why: pem::DamagedPem },
     #[error("{} has no {what} in PEM form ({why}); make one with `rejoin cert`", .file.display())]
     Malformed {
         file: PathBuf,
@@ -33,7 +35,7 @@ pub enum PemError {
 
 /// The bytes of a file of certificates.
 pub fn read(file: &Path) -> Result<Vec<u8>, PemError> {
-    Ok(normalized(&watched(file)?))
+    Ok(pem::decoded(&watched(file)?))
 }
 
 /// The bytes of the file of a private key, which only its owner may read.
@@ -48,7 +50,7 @@ pub fn read_secret(file: &Path) -> Result<Secret, PemError> {
             file: file.to_owned(),
         });
     }
-    Ok(normalized(&watched(file)?).into())
+    Ok(pem::decoded(&watched(file)?).into())
 }
 
 /// Reads any of these files to detect changes. The bytes are secret because the file may be a private key.
@@ -76,6 +78,10 @@ pub fn certificates(file: &Path, bytes: &[u8]) -> Result<Vec<CertificateDer<'sta
     };
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(bytes).collect();
     let found = found.map_err(|error| malformed(error.to_string()))?;
+    pem::check_found(bytes, "CERTIFICATE", found.len()).map_err(|why| PemError::Damaged {
+        file: file.to_owned(),
+        why,
+    })?;
     match found.is_empty() {
         true => Err(malformed("none was found".to_owned())),
         false => Ok(found),

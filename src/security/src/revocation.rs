@@ -5,10 +5,13 @@
 //! Invariant: a certificate is identified by its serial number and its issuer, never by the number alone.
 
 use crate::cryptography::provider;
+use rejoin_core::pem::check_found;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
 use std::collections::BTreeMap;
 use webpki::{BorrowedCertRevocationList, EndEntityCert, OwnedCertRevocationList};
+use x509_parser::asn1_rs::{FromDer as _, Oid};
+use x509_parser::revocation_list::CertificateRevocationList;
 
 /// The identity of a presented certificate.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,6 +55,7 @@ impl RevocationList {
     pub fn all(pem: &[u8]) -> Result<Vec<Self>, String> {
         let found: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(pem).collect();
         let found = found.map_err(|error| error.to_string())?;
+        check_found(pem, "X509 CRL", found.len()).map_err(|error| error.to_string())?;
         match found.is_empty() {
             true => Err("it has no list in PEM form".to_owned()),
             false => found.into_iter().map(Self::read).collect(),
@@ -112,17 +116,16 @@ impl RevocationList {
 
     /// Whether this authority has signed it.
     pub fn is_signed_by(&self, authority: &CertificateDer<'_>) -> bool {
-        let (Ok(authority), Some(signed)) = (EndEntityCert::try_from(authority), signed(&self.der))
-        else {
+        let list = CertificateRevocationList::from_der(&self.der);
+        let (Ok(authority), Ok((_, list))) = (EndEntityCert::try_from(authority), list) else {
             return false;
         };
-        let algorithms = provider().signature_verification_algorithms.all;
-        let mut fitting = algorithms
-            .iter()
-            .filter(|known| known.signature_alg_id().as_ref() == signed.algorithm);
-        fitting.any(|known| {
-            let verified = authority.verify_signature(*known, signed.text, signed.signature);
-            verified.is_ok()
+        let (text, signature) = (list.tbs_cert_list.as_ref(), &list.signature_value.data);
+        let mut algorithms = provider().signature_verification_algorithms.all.iter();
+        algorithms.any(|known| {
+            Oid::from_der(&known.signature_alg_id())
+                .is_ok_and(|(_, oid)| oid == list.signature_algorithm.algorithm)
+                && authority.verify_signature(*known, text, signature).is_ok()
         })
     }
 }
@@ -137,53 +140,6 @@ fn is_called(authority: &CertificateDer<'_>, name: &[u8]) -> bool {
 pub fn number(serial: &[u8]) -> &[u8] {
     let zeros = serial.iter().take_while(|byte| **byte == 0).count();
     &serial[zeros..]
-}
-
-/// The parts of something that was signed: `SEQUENCE { text, algorithm, signature }`.
-struct Signed<'a> {
-    text: &'a [u8],
-    algorithm: &'a [u8],
-    signature: &'a [u8],
-}
-
-const SEQUENCE: u8 = 0x30;
-const BIT_STRING: u8 = 0x03;
-
-fn signed(der: &[u8]) -> Option<Signed<'_>> {
-    let (outer, _) = element(SEQUENCE, der)?;
-    let (text, rest) = element(SEQUENCE, outer.contents)?;
-    let (algorithm, rest) = element(SEQUENCE, rest)?;
-    let (signature, _) = element(BIT_STRING, rest)?;
-    Some(Signed {
-        text: text.whole,
-        algorithm: algorithm.contents,
-        // Signatures are whole bytes.
-        signature: signature.contents.strip_prefix(&[0])?,
-    })
-}
-
-struct Element<'a> {
-    whole: &'a [u8],
-    contents: &'a [u8],
-}
-
-/// Splits off the first DER element; `None` if it has another tag or is longer than the input.
-fn element(tag: u8, der: &[u8]) -> Option<(Element<'_>, &[u8])> {
-    let (&found, rest) = der.split_first()?;
-    let (&first, rest) = rest.split_first()?;
-    let (length, rest) = match usize::from(first) {
-        short @ 0..=0x7f => (short, rest),
-        // A list has less than four gigabytes.
-        long @ 0x81..=0x84 => {
-            let (digits, rest) = rest.split_at_checked(long - 0x80)?;
-            let join = |length: usize, digit: &u8| length << 8 | usize::from(*digit);
-            (digits.iter().fold(0, join), rest)
-        }
-        _ => return None,
-    };
-    let (contents, after) = rest.split_at_checked(length)?;
-    let whole = &der[..der.len() - after.len()];
-    (found == tag).then_some((Element { whole, contents }, after))
 }
 
 #[cfg(test)]
@@ -220,11 +176,43 @@ mod tests {
         assert!(added.is_err());
     }
 
+    #[test]
+    fn no_list_of_a_joined_file_is_skipped() {
+        let made = found(Realm::Peers, 10).expect("made");
+        let authority = Authority::load(Realm::Peers, made.certificate.as_bytes(), &made.key);
+        let list = authority.expect("it fits").revoke(None, &[]);
+        let list = list.expect("signed");
+        let plain = |text: &str| text.as_bytes().to_vec();
+        let wide = |text: &str| {
+            let marked = format!("\u{feff}{text}");
+            Vec::from_iter(marked.encode_utf16().flat_map(u16::to_le_bytes))
+        };
+        let count = |parts: [Vec<u8>; 2]| {
+            let lists = RevocationList::all(&rejoin_core::pem::decoded(&parts.concat()));
+            lists.map(|lists| lists.len())
+        };
+        let marked = format!("\u{feff}{list}");
+        assert_eq!(count([plain(&marked), plain(&marked)]), Ok(2));
+        assert_eq!(count([plain(list.trim_end()), plain(&list)]), Ok(2));
+        assert_eq!(count([wide(&list), wide(&list)]), Ok(2));
+        let disabled = String::from_iter(list.lines().map(|line| format!("# {line}\n")));
+        assert_eq!(count([plain(&list), plain(&disabled)]), Ok(1));
+        for parts in [
+            [plain(&list), plain(&list[1..])],
+            [plain(&list), plain(&list[30..])],
+            [plain(&list), plain(&format!("  {list}"))],
+            [plain(&list), wide(&list)],
+            [wide(&list), plain(&list)],
+        ] {
+            let refusal = count(parts).expect_err("one list is unreadable");
+            assert!(refusal.contains("is damaged"), "{refusal}");
+        }
+    }
+
     proptest! {
         #[test]
         fn any_bytes_are_a_list_or_an_error(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             let _ = RevocationList::read(CertificateRevocationListDer::from(bytes.clone()));
-            let _ = signed(&bytes);
             let _ = RevocationList::all(&bytes);
         }
     }

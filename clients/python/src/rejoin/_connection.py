@@ -7,6 +7,7 @@ own error for a missing connection looks like that for a broken one.
 from __future__ import annotations
 
 import asyncio
+import codecs
 import ipaddress
 import os
 import re
@@ -70,9 +71,11 @@ class Tls:
 
 
 def _read_pem(file: str | os.PathLike[str]) -> bytes:
-    """As ASCII, also from UTF-16. gRPC skips a section after a byte order mark, or after a missing line feed."""
-    saved = Path(file).read_bytes().replace(b"\0", b"")
-    return re.sub(rb"[\x80-\xff]+|(?<=-----)(?=-----BEGIN )", b"\n", saved)
+    """As ASCII. gRPC skips a section after a byte order mark, or after a missing line feed."""
+    saved = Path(file).read_bytes()
+    is_utf16 = saved.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    text = saved.decode("utf-16" if is_utf16 else "utf-8", "replace")
+    return re.sub("\ufeff|(?<=-----)(?=-----BEGIN )", "\n", text).encode("ascii", "replace")
 
 
 @dataclass(frozen=True)
