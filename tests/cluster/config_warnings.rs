@@ -127,7 +127,7 @@ async fn settings_without_effect_get_a_warning() {
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn exact_values_and_the_variables_of_kubernetes_and_of_clients_get_none() {
-    let lines = b"# caf\xe9\nweight = 2.7\ncluster = 7\npartitions = 64.0\nshards = '2'\ncache_bytes = 1_000_000\nhedge_after = 0";
+    let lines = b"# caf\xc3\xa9\nweight = 2.7\ncluster = 7\npartitions = 64.0\nshards = '2'\ncache_bytes = 1_000_000\nhedge_after = 0";
     let variables = [
         ("REJOIN_WEIGHT", "2"),
         ("REJOIN_SERVICE_HOST", "10.0.0.1"),
