@@ -298,6 +298,7 @@ impl Speaker {
                 "Unmerge",
                 calls
                     .unmerge(peer_proto::UnmergeRequest {
+                        effort: 3,
                         bucket: bucket.clone(),
                         ..Default::default()
                     })

@@ -28,12 +28,12 @@ fn golden_bytes_of_a_bucket_with_collections_are_read_and_written() {
     assert_eq!(catalog.bucket(&name), Some(&separated_by("/")));
     assert_eq!(catalog.encode(), golden);
 
-    let stored = Bytes::from([b"\x03", &golden[..]].concat());
-    let (mut journal, read) = CatalogJournal::read(stored.clone(), []).expect("a stored catalog");
+    let stored = |guard: u8| Bytes::from([&[guard], &golden[..]].concat());
+    let (mut journal, read) = CatalogJournal::read(stored(3), []).expect("a stored catalog");
     assert_eq!(read, catalog);
     assert_eq!(
         journal.write_whole(&catalog),
-        [(Bytes::from_static(WHOLE_KEY), Some(stored))]
+        [(Bytes::from_static(WHOLE_KEY), Some(stored(6)))]
     );
 
     // A record's place on the disk, and a record in a backup, name their partition without the catalog.

@@ -27,6 +27,15 @@ pub struct MergeError {
 const BYTES_READ_MAX: usize = CATALOG_MERGED_TIMES * CATALOG_BYTES_MAX;
 
 impl Catalog {
+    pub fn remembered(&self, kind: Remembered) -> usize {
+        self.rows.remembered(kind)
+    }
+
+    /// Whether so many more rows of a kind fit.
+    pub fn has_room(&self, kind: Remembered, more: usize) -> bool {
+        self.remembered(kind) + more <= kind.limit()
+    }
+
     /// An edit that adds nothing is accepted even if two sides that were merged exceed the bounds: otherwise nothing could be
     /// removed, and no membership change would ever end.
     pub(super) fn check(&self, subject: &Subject, row: &Row) -> Result<(), EditError> {
@@ -256,5 +265,24 @@ mod tests {
         let before = most.hash();
         assert!(most.merge(full("d")).is_err());
         assert_eq!(most.hash(), before);
+    }
+
+    #[test]
+    fn bucket_names_run_out_but_can_be_reused() {
+        let me = NodeId::new("a").expect("a good name");
+        let mut catalog = Catalog::default();
+        let mut edit = |number: usize, fact| {
+            let name = BucketName::new(&format!("b{number}")).expect("a good name");
+            catalog.edit(Subject::Bucket(name), fact, me.clone())
+        };
+        for number in 0..BUCKET_NAMES_MAX {
+            edit(number, Fact::Removed { generation: 0 }).expect("within the limit");
+        }
+        assert_eq!(
+            edit(BUCKET_NAMES_MAX, Fact::Bucket(Default::default())),
+            Err(EditError::BucketNames(BUCKET_NAMES_MAX))
+        );
+        edit(0, Fact::Bucket(Default::default())).expect("a name can be reused");
+        assert!(Catalog::decode(catalog.encode()) == Ok(catalog));
     }
 }

@@ -211,13 +211,16 @@ fn replica_that_cannot_delete_spreads_no_expired_entry_and_catches_up() {
 #[test]
 fn hint_carries_no_expired_entry() {
     let settings = RepairSettings {
-        reap_interval_ms: 0,
         anti_entropy_interval_ms: 0,
         ..RepairSettings::default()
     };
     let mut cluster = merging(Cluster::with(&ALL, 2, settings));
     cluster.silence(node("c"));
     overwrite(&mut cluster, &cart());
+    // So that no sweep deletes the senders' entries.
+    for name in ["a", "b"] {
+        cluster.set_read_only(&node(name), true);
+    }
     cluster.run(AGE_MS + LATE_MS);
     cluster.end_silence();
     cluster.run_until(|cluster| cluster.has(&node("c"), &cart()));
