@@ -37,6 +37,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const SEEDS: u64 = 400;
 const KEYS: usize = 6;
 const TIMEOUT_MS: u64 = 3_000;
+const ONLY_ON_A_LEAVER: &str = "runs that kept a write only on a node that left";
 
 /// What the oracle of these runs notes.
 #[derive(Default)]
@@ -430,6 +431,19 @@ impl World {
                 None => self.puts_on(node),
             })
             .collect();
+        let old_copies = self
+            .slips
+            .handed_over
+            .keys()
+            .flat_map(|node| self.puts_on(*node));
+        let is_acknowledged =
+            |put: usize| matches!(self.history.attempts[put].fate, Fate::Acknowledged { .. });
+        if old_copies
+            .filter(|put| is_acknowledged(*put))
+            .any(|put| !held.contains(&put))
+        {
+            self.slips.note(ONLY_ON_A_LEAVER);
+        }
         let founding = Some(self.setup.placement.change());
         let catalogs: Vec<_> = self
             .memberships()
@@ -533,8 +547,46 @@ fn rare_orders_after_a_lost_disk_lose_nothing() {
 /// Both owners lose their disks after a leave, and before the node that left has deleted its old copies.
 #[test]
 fn old_copy_on_a_node_that_left_is_not_a_surviving_write() {
-    let world = run(1_798_870_318_842_185_092, Mutant::None, Trace::hashed());
-    assert!(!world.slips.handed_over.is_empty());
+    let is_plain = |plan: &Plan| {
+        plan.zones == 0 && plan.faults.is_empty() && plan.buckets.values().all(|it| it.n == 2)
+    };
+    let plan = (0..).map(plan).find(is_plain).expect("some seed has it");
+    let mut members = Vec::from_iter(0..plan.founders);
+    let mut world = World::new(plan, Mutant::None, Trace::hashed());
+    world.is_scripted = true;
+    world.set_peace(true);
+    world.run_to(3_000);
+    world.put_blindly(0, 0);
+    world.run_to(6_000);
+    world.sync_all();
+    let has_copy = |world: &World, node: usize| !world.puts_on(node).is_empty();
+    let owner = members.iter().position(|node| has_copy(&world, *node));
+    let leaver = members.remove(owner.expect("the put is stored"));
+    let leave = Wish::Leave([plan::node(leaver)].into());
+    world.with_membership(members[0], |membership, now, effects| {
+        let proposed = membership.propose(now, &leave, None, false, effects);
+        proposed.expect("all are there");
+    });
+    let run_until_known = |world: &mut World, count: usize| loop {
+        let knows = |node: &&usize| world.leavers_known_to(**node) == [leaver];
+        if members.iter().filter(knows).count() >= count {
+            break;
+        }
+        assert!(world.cluster.now_ms < 60_000, "the leave does not settle");
+        world.run_to(world.cluster.now_ms + 1);
+    };
+    run_until_known(&mut world, 1);
+    world.crash(leaver);
+    world.cluster.nodes[leaver].notes.member.is_awaited = true;
+    run_until_known(&mut world, members.len());
+    for &node in &members {
+        if has_copy(&world, node) {
+            world.lose_disk(node);
+        }
+    }
+    world.cluster.nodes[leaver].notes.member.is_awaited = false;
+    world.judge_slips();
+    assert!(world.slips.seen.contains_key(ONLY_ON_A_LEAVER));
     let violations = world.history.violations;
     assert!(violations.is_empty(), "{violations:?}");
 }

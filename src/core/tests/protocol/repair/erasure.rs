@@ -208,23 +208,29 @@ fn replica_that_cannot_delete_spreads_no_expired_entry_and_catches_up() {
     assert_eq!(holders(&cluster), NONE);
 }
 
+/// Only a hint that is delivered between the expiry and the sweep can show that, so the owner returns at various times.
 #[test]
 fn hint_carries_no_expired_entry() {
-    let settings = RepairSettings {
-        anti_entropy_interval_ms: 0,
-        ..RepairSettings::default()
-    };
-    let mut cluster = merging(Cluster::with(&ALL, 2, settings));
-    cluster.silence(node("c"));
-    overwrite(&mut cluster, &cart());
-    // So that no sweep deletes the senders' entries.
-    for name in ["a", "b"] {
-        cluster.set_read_only(&node(name), true);
+    let mut is_shown = false;
+    for away_ms in (AGE_MS - 15_000..AGE_MS + LATE_MS).step_by(1_000) {
+        let settings = RepairSettings {
+            anti_entropy_interval_ms: 0,
+            ..RepairSettings::default()
+        };
+        let mut cluster = merging(Cluster::with(&ALL, 2, settings));
+        cluster.silence(node("c"));
+        overwrite(&mut cluster, &cart());
+        let expired_at_ms = cluster.sim.now_ms + AGE_MS + 100;
+        cluster.run(away_ms);
+        cluster.end_silence();
+        cluster.run_until(|cluster| cluster.has(&node("c"), &cart()));
+        if cluster.sim.now_ms > expired_at_ms {
+            let holders = holders(&cluster);
+            assert!(!holders.contains(&"c"), "away for {away_ms} ms");
+            is_shown |= holders == ["a", "b"];
+        }
     }
-    cluster.run(AGE_MS + LATE_MS);
-    cluster.end_silence();
-    cluster.run_until(|cluster| cluster.has(&node("c"), &cart()));
-    assert_eq!(holders(&cluster), ["a", "b"]);
+    assert!(is_shown, "the sweep always came first");
 }
 
 #[test]
