@@ -35,11 +35,6 @@ impl LocalProcesses {
         Self([PathBuf::from("/proc/self")].into())
     }
 
-    pub fn with_ids(ids: impl IntoIterator<Item = u32>) -> Self {
-        let folder = |id| PathBuf::from(format!("/proc/{id}"));
-        Self(ids.into_iter().map(folder).collect())
-    }
-
     /// The nodes that listen on these addresses.
     pub async fn of_nodes(addresses: &[String]) -> Option<Self> {
         let listeners = listeners();

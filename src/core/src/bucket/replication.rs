@@ -47,15 +47,6 @@ impl Properties {
         }
     }
 
-    /// Whether only nodes that know zones can read the bucket's row.
-    pub fn uses_zones(&self) -> bool {
-        self.zoning != Zoning::default()
-            || self
-                .transition
-                .as_ref()
-                .is_some_and(|last| last.zoned.is_some())
-    }
-
     /// Checks the zone settings against the cluster.
     pub fn check_zones(&self, placement: &Placement) -> Result<(), PropertiesError> {
         Ok(self.check_members(placement.members())?)
