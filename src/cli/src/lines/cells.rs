@@ -17,11 +17,13 @@ pub const COLUMNS_MAX: usize = 16_384;
 /// Each quote after a space makes the parser start again, so their number in a row has a bound.
 const PADDED_QUOTES_MAX: usize = 256;
 
+/// Building one takes far longer than parsing a row.
+type SharedParser = Rc<RefCell<csv::Reader<Cursor<Vec<u8>>>>>;
+
 #[derive(Clone)]
 pub struct TableDialect {
     delimiter: u8,
-    /// Building one takes far longer than parsing a row.
-    parser: Rc<RefCell<csv::Reader<Cursor<Vec<u8>>>>>,
+    parser: SharedParser,
     pub has_quotes: bool,
     /// White space may stand before an opening quote.
     pub is_padded: bool,
@@ -65,9 +67,18 @@ impl TableDialect {
             .from_reader(Cursor::default());
         // Otherwise a seek would first read them.
         parser.set_byte_headers(ByteRecord::new());
+        Self::with_parser(delimiter, Rc::new(RefCell::new(parser)))
+    }
+
+    /// The same as `new` with this delimiter, but quick.
+    pub fn renewed(&self) -> Self {
+        Self::with_parser(self.delimiter, Rc::clone(&self.parser))
+    }
+
+    fn with_parser(delimiter: u8, parser: SharedParser) -> Self {
         Self {
             delimiter,
-            parser: Rc::new(RefCell::new(parser)),
+            parser,
             has_quotes: true,
             is_padded: true,
             has_escapes: false,

@@ -38,13 +38,15 @@ pub struct ColumnNames {
     stems: HashSet<String>,
     /// As a table with a column for each year has.
     has_numbers: bool,
+    /// Those that a further header may have.
+    dialects: [TableDialect; DELIMITERS.len()],
 }
 
 impl TableHeader {
     /// The first row with the wanted columns, and its offset. Without one, the widest row.
     pub fn find(text: &[u8], wanted: &[String]) -> (usize, Self) {
-        let mut delimiters = DELIMITERS.to_vec();
-        let mut widest = (0, Self::new(b"", b','));
+        let mut dialects = Vec::from(DELIMITERS.map(TableDialect::new));
+        let mut widest = (0, Self::new(b"", &TableDialect::new(b',')));
         let mut offset = 0;
         for _ in 0..PREAMBLE_LINES_MAX {
             let written = first_line(&text[offset..]);
@@ -53,10 +55,10 @@ impl TableHeader {
                 break;
             }
             if let Some(delimiter) = named_delimiter(&line) {
-                delimiters = vec![delimiter];
-            } else if let Some(header) = delimiters
+                dialects = vec![TableDialect::new(delimiter)];
+            } else if let Some(header) = dialects
                 .iter()
-                .map(|delimiter| Self::new(&text[offset..], *delimiter))
+                .map(|dialect| Self::new(&text[offset..], dialect))
                 .max_by_key(|header| {
                     let has = header.has(wanted);
                     (
@@ -86,11 +88,12 @@ impl TableHeader {
         };
         let is_comment = is_comment(&trimmed(first_line(text)));
         let is_label = self.names().next().is_some_and(is_label);
-        (is_comment || is_label) && DELIMITERS.iter().any(|it| Self::new(next, *it).has(wanted))
+        let is_header = |it| Self::new(next, &TableDialect::new(it)).has(wanted);
+        (is_comment || is_label) && DELIMITERS.into_iter().any(is_header)
     }
 
-    fn new(text: &[u8], delimiter: u8) -> Self {
-        let mut dialect = TableDialect::new(delimiter);
+    fn new(text: &[u8], dialect: &TableDialect) -> Self {
+        let mut dialect = dialect.renewed();
         let mut row = dialect.split(text);
         if row.has_stray_quote {
             dialect.has_quotes = false;
@@ -182,6 +185,7 @@ impl ColumnNames {
             spellings: folded.chain(exact).collect(),
             stems: header.names().flat_map(stems).collect(),
             has_numbers: header.names().any(is_json_number),
+            dialects: DELIMITERS.map(TableDialect::new),
         }
     }
 
@@ -203,8 +207,8 @@ impl ColumnNames {
         if fits && !row.words().any(is_name) {
             return None;
         }
-        let delimiters = DELIMITERS.into_iter().chain([current.dialect.delimiter()]);
-        let mut header = delimiters
+        let dialects = self.dialects.iter().chain([&current.dialect]);
+        let mut header = dialects
             .map(|it| TableHeader::new(row.written, it))
             .max_by_key(|header| self.known(header))?;
         for column in &mut header.columns {
