@@ -27,7 +27,10 @@ pub fn read(mut input: InputText, options: &InputOptions, sink: RecordSink<'_>) 
         let error = serde_json::from_str::<IgnoredAny>(line).err();
         let is_object = line.starts_with('{');
         let is_cut = error.as_ref().is_some_and(serde_json::Error::is_eof);
-        let is_open = line.contains('{') && (is_cut || !line.ends_with('}'));
+        let at_error = error.as_ref().and_then(|it| it.column().checked_sub(1));
+        let has_comment =
+            at_error.is_some_and(|at| matches!(line.as_bytes().get(at), Some(b'/' | b'#')));
+        let is_open = line.contains('{') && (is_cut || has_comment || !line.ends_with('}'));
         let is_field_open = !is_object && line.ends_with([':', '[']);
         let mut joined = None;
         if is_object && is_cut && !options.has_escapes && record.place.number >= failed_line {
