@@ -49,6 +49,12 @@ export const merge = (a, b) => ({ n: Math.min(a.n, b.n) });"#;
         error["message"],
         r#"P080 the script was refused: the case "the greater wins" failed: expected merged {"n":2}, got merged {"n":1}"#
     );
+    let impossible = r#"export const validates = "writes";
+export const cases = [{ action: "merge", caller: "anna", next: 1, ok: true }];
+export function validate(next) {}"#;
+    save(harness.folder(), "rule.js", impossible);
+    let error = harness.run(0, &line).await.unwrap_err();
+    assert!(error.contains("has no `caller`"), "{error}");
     assert_eq!(push(&harness, "rule.js", LIMIT).await["version"], "1.0.0");
     harness.end().await;
 }

@@ -132,9 +132,8 @@ impl PreparedFixture {
                 level.name()
             ));
         }
-        // A script is exempt, because a failed case refuses its push.
         let has_caller = write.caller.as_ref().is_some_and(|name| !name.is_empty());
-        (has_caller && !is_from_client(write.action) && !is_script).then(|| {
+        (has_caller && !is_from_client(write.action)).then(|| {
             format!(
                 "on a node, the action `{}` has no `caller`; remove it from the fixture",
                 write.action.name()
