@@ -197,6 +197,7 @@ impl Catalog {
 mod tests {
     use super::*;
     use crate::bucket::Properties;
+    use crate::limits::BUCKET_NAMES_MAX;
     use crate::metadata::row::Edit;
     use crate::names::{BucketName, NodeId};
 
