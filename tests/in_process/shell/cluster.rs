@@ -51,6 +51,7 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot, watch};
 use tonic::transport::Endpoint;
 
+const RESOLVER: Digest = Digest([7; 32]);
 const PARTITIONS: u16 = 16;
 const TIMEOUT_MS: u64 = 5_000;
 /// Beyond its deadline nobody waits for a request.
@@ -182,7 +183,7 @@ fn buckets(nodes: usize) -> BucketTable {
         ..Properties::default()
     };
     let resolved = Properties {
-        policy: Policy::Resolver(Binding::new(Digest([7; 32]))),
+        policy: Policy::Resolver(Binding::new(RESOLVER)),
         ..plain.clone()
     };
     BucketTable::from([(bucket("notes"), plain), (bucket("carts"), resolved)])
@@ -513,7 +514,7 @@ fn start(
     let workers = Workers::in_tasks(Arc::new(guest), 2, 64, &supervisor);
     let guests = Arc::new(Guests::new(
         Arc::new(workers),
-        watch::channel(Default::default()).1,
+        watch::channel([RESOLVER].into()).1,
         clock,
         Default::default(),
     ));
