@@ -91,6 +91,7 @@ fn saved<'a>(
                 dot,
                 at_ms: 7,
                 seen: &seen,
+                has_rule_changed: true,
             },
             edit,
             layout,

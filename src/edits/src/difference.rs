@@ -41,6 +41,7 @@ pub struct SaveDifference<'s> {
     pub seen: &'s SeenSaves,
     /// The writer has seen exactly the saves that the document has.
     pub is_current: bool,
+    pub has_rule_changed: bool,
 }
 
 /// Where a value stands in its container.
@@ -110,7 +111,14 @@ impl SaveDifference<'_> {
             if !old.is_empty() && self.can_enter(node, &split) {
                 let is_implied =
                     self.compare_members(node, &old, &new, position)? && position.is_collection;
-                if resplit::misses_conversion(node, &split, self.dot, self.seen) {
+                let is_in_vain = match split {
+                    Split::Fields => {
+                        self.has_rule_changed
+                            && resplit::misses_replaced_object(node, self.dot, self.seen)
+                    }
+                    _ => resplit::misses_conversion(node, &split, self.dot, self.seen),
+                };
+                if is_in_vain {
                     return Err(DocumentError::resplit());
                 }
                 if is_implied {

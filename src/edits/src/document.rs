@@ -32,6 +32,8 @@ pub struct Save<'s> {
     pub at_ms: u64,
     /// The context of the document that the writer started from.
     pub seen: &'s SeenSaves,
+    /// Earlier saves may have had another layout.
+    pub has_rule_changed: bool,
 }
 
 /// What a save came to.
@@ -116,13 +118,19 @@ impl<'a> Document<'a> {
         edit: DocumentEdit<'_, 'a>,
         layout: &Layout,
     ) -> Result<Saved, DocumentError> {
-        let Save { dot, at_ms, seen } = save;
+        let Save {
+            dot,
+            at_ms,
+            seen,
+            has_rule_changed,
+        } = save;
         let is_current = seen.includes(&self.clock) && self.clock.includes(seen);
         SaveDifference {
             dot,
             at_ms,
             seen,
             is_current,
+            has_rule_changed,
         }
         .note(&mut self.root, edit, layout)?;
         self.clock.advance(dot);

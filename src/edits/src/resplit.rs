@@ -64,12 +64,23 @@ pub fn drop_united(node: &mut FieldNode) {
     node.values.retain(|value| value.dot != UNITED);
 }
 
-/// Whether the save removes or changes a member that an unseen conversion has written anew. The save would have no effect on it.
+/// Whether the save edits a list inside an object that an unseen save has replaced as a whole. The edit would have no effect.
+///
+/// Stamps do not tell that from an object that was set to `null` and written anew, where voiding the edit is right.
+pub fn misses_replaced_object(node: &FieldNode, dot: SaveDot, seen: &SeenSaves) -> bool {
+    let is_object = |value: &&Stamp<FieldValue>| match &value.content {
+        FieldValue::Whole(json) => Split::Fields.has_kind_of(json),
+        FieldValue::Parts(split) => *split == Split::Fields,
+    };
+    !node.shown_values().any(|value| seen.covers(value.dot))
+        && replacements(node, dot, seen).iter().any(is_object)
+        && enters_list(node, dot)
+}
+
+/// Whether the save removes or changes a member of a list that an unseen conversion has written anew. That would have no effect.
 pub fn misses_conversion(node: &FieldNode, split: &Split, dot: SaveDot, seen: &SeenSaves) -> bool {
-    let conversions = Vec::from_iter(node.shown_values().filter(|value| {
-        value.dot != dot && !seen.covers(value.dot) && find(&node.additions, value.dot).is_none()
-    }));
-    if *split == Split::Fields || conversions.is_empty() {
+    let conversions = replacements(node, dot, seen);
+    if conversions.is_empty() {
         return false;
     }
     let unopened = conversions.iter().filter_map(|value| match &value.content {
@@ -178,6 +189,25 @@ pub fn adopt_united(
             .map_err(|path| format!("/{}{path}", child.name))?;
     }
     Ok(())
+}
+
+/// The values that other saves have put in the place of earlier ones, unseen by this one.
+fn replacements<'n, 'a>(
+    node: &'n FieldNode<'a>,
+    dot: SaveDot,
+    seen: &SeenSaves,
+) -> Vec<&'n Stamp<FieldValue<'a>>> {
+    Vec::from_iter(node.shown_values().filter(|value| {
+        value.dot != dot && !seen.covers(value.dot) && find(&node.additions, value.dot).is_none()
+    }))
+}
+
+fn enters_list(node: &FieldNode, dot: SaveDot) -> bool {
+    let enters = |child: &FieldNode| match child.intents.get(&dot) {
+        Some(Intent::Enter(split)) => *split != Split::Fields || enters_list(child, dot),
+        _ => false,
+    };
+    node.children.iter().any(enters)
 }
 
 fn is_opened(node: &FieldNode) -> bool {

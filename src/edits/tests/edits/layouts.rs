@@ -71,6 +71,7 @@ impl Key {
             dot: SaveDot { actor, counter },
             at_ms: self.node * 1_000 + counter,
             seen: &base.seen,
+            has_rule_changed: true,
         };
         let from = Vec::from_iter(base.documents.iter().map(|text| json(text)));
         let edit = DocumentEdit {
@@ -242,4 +243,24 @@ fn field_added_beyond_a_partition_joins_an_object_that_became_one_value() {
         assert_eq!(shown.len(), 1, "{shown:?}");
         assert_eq!(json(&shown[0]), json(r#"{"items":{"a":2,"b":1,"c":1}}"#));
     }
+}
+
+#[test]
+fn writer_who_has_missed_the_replacement_of_a_lists_object_is_refused() {
+    let mut key = Key::default().at(1);
+    key.declare(SINGLE);
+    key.update(r#"{"items":{"tags":[1,2,3]}}"#);
+    let base = key.read();
+    key.update(r#"{"items":{"tags":[2,3,4]}}"#);
+    for rule in [r#"{"fields": {"tags": "set"}}"#, r#"{"each": "set"}"#] {
+        key.declare(rule);
+        for to in [
+            r#"{"items":{"tags":[1,3]}}"#,
+            r#"{"items":{"tags":[1,2,3,5]}}"#,
+        ] {
+            assert_eq!(key.save(&base, to), refusal(), "{rule} {to}");
+        }
+    }
+    key.update(r#"{"items":{"tags":[2,4]}}"#);
+    assert_eq!(key.read().documents, [r#"{"items":{"tags":[2,4]}}"#]);
 }

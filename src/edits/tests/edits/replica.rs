@@ -74,6 +74,7 @@ impl Replica {
             dot,
             at_ms: self.now_ms,
             seen: &base.seen,
+            has_rule_changed: false,
         };
         let saved = document
             .save(

@@ -479,6 +479,7 @@ fn documents_that_cannot_be_merged_are_refused() {
             dot: SaveDot { actor, counter: 1 },
             at_ms: 0,
             seen: &SeenSaves::default(),
+            has_rule_changed: false,
         };
         let edit = DocumentEdit {
             from: &[],

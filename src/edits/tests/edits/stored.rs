@@ -89,6 +89,7 @@ fn damaged_stamps_cause_no_panic() {
                 dot,
                 at_ms: 0,
                 seen: &document.clock().clone(),
+                has_rule_changed: false,
             };
             document
                 .save(

@@ -84,6 +84,7 @@ impl<'a> Drafting<'a> {
             dot,
             at_ms: self.wall_ms,
             seen: &seen,
+            has_rule_changed: self.properties.activation.epoch > 0,
         };
         let saved = document
             .save(
