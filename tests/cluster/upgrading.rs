@@ -49,6 +49,12 @@ async fn two_of_three_founders_keep_every_guarantee_before_the_third_has_started
 
     let created = harness.run(0, "bucket create carts --edits").await;
     created.expect("a bucket that merges edits");
+    let http = Http::at(harness.cluster.url(0));
+    for (body, status) in [(r#"{"to": {}}"#, 200), (r#"{"from": {}, "to": {}}"#, 422)] {
+        let id = [("idempotency-key", "1")];
+        let reply = http.send("PATCH /v1/buckets/carts/keys/k", &id, body).await;
+        assert_eq!(reply.status, status, "{reply:?}");
+    }
     assert_eq!(node.members().await.cluster_version, PROTOCOL_MIN);
     harness.end().await;
 }

@@ -5,16 +5,17 @@
 /// The peer protocol of 0.5.0.
 const PROTOCOL: u32 = 10;
 
-/// Whether the cluster may have a node of the previous release. By default it has none.
+/// Whether the cluster has a node of the previous release. By default it has none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct PreviousRelease {
     is_present: bool,
 }
 
 impl PreviousRelease {
-    pub fn new(cluster_version: u32) -> Self {
+    /// From the versions that the nodes have reported. A founder that has yet to start must not hold a new cluster back.
+    pub fn new(mut versions: impl Iterator<Item = u32>) -> Self {
         Self {
-            is_present: cluster_version <= PROTOCOL,
+            is_present: versions.any(|version| version == PROTOCOL),
         }
     }
 

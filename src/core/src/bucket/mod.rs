@@ -117,7 +117,7 @@ pub struct Properties {
     pub has_built_in_resolver: bool,
     /// Likewise derived, from the validator's row.
     pub validator_sight: ValidatorSight,
-    /// Likewise derived, from the cluster version.
+    /// Likewise derived, from the rows of the nodes.
     pub previous_release: PreviousRelease,
 }
 

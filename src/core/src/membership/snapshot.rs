@@ -105,7 +105,9 @@ impl Snapshot {
     /// The buckets as shards use them.
     pub fn bucket_table(&self) -> BucketTable {
         let mut table = self.catalog.bucket_table();
-        let previous_release = PreviousRelease::new(self.cluster_version());
+        let nodes = self.placement.nodes().iter();
+        let reported = nodes.filter_map(|node| self.catalog.node(node));
+        let previous_release = PreviousRelease::new(reported.map(|facts| facts.speaks.max));
         for bucket in table.values_mut() {
             bucket.previous_release = previous_release;
             self.apply_plugin_facts(bucket);

@@ -8,6 +8,7 @@ use rejoin_core::causality::version::Version;
 use rejoin_core::codec::{Reader, Writer};
 use rejoin_core::coordinator::request::PutRequest;
 use rejoin_core::names::{BucketName, Key};
+use rejoin_core::previous_release::PreviousRelease;
 
 const ACTOR: Actor = Actor {
     incarnation: Incarnation(0x0102_0304_0506_0708),
@@ -72,7 +73,14 @@ fn request_tag_keeps_its_hashes() {
     let mut request = PutRequest::new(key(), Context::default(), Version::value("milk", 0));
     request.terms.request_id = "id".into();
     let tag = request.tag().unwrap();
-    assert_eq!((tag.id, tag.content), (0xbf7b_2731_27f5_98b2, 0x9260_56db));
+    assert_eq!(
+        (tag.id, tag.content),
+        (0xbf7b_2731_27f5_98b2, 0x9dc3_c7a4)
+    );
+    // The hash of peer protocol 10.
+    assert!(request.has_content(0x9260_56db));
+    request.terms.previous_release = PreviousRelease::new([10].into_iter());
+    assert_eq!(request.content_hash(), 0x9260_56db);
 }
 
 #[test]
