@@ -40,3 +40,5 @@ pub const CONDITION_DOTS_MAX: usize = 8;
 pub const PADDING_SLACK_BYTES: usize = 4 * 1024;
 /// There, one part in so many of the room that a typed key's view leaves is kept for callers who may delete the key.
 pub const GUARDED_ROOM_PARTS: usize = 4;
+/// What a write keeps of its time while it waits for a plugin to be loaded: enough to be judged and stored, or to report its failure.
+pub const AFTER_PLUGIN_WAIT_MS: u64 = 500;

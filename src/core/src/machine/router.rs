@@ -453,7 +453,10 @@ impl Router {
             | Event::Pause(_)
             | Event::Disk(_)
             | Event::Room(_) => self.background.on_event(cx, event),
-            Event::PluginsReady(digests) => cx.ready_plugins = Some(digests),
+            Event::PluginsReady(digests) => {
+                cx.ready_plugins = Some(digests);
+                self.requests.on_plugins_ready(cx);
+            }
             Event::Message { from, message } => self.on_message(cx, from, message),
             Event::Peer { node, is_connected } => {
                 self.requests.feed_waits().on_link(cx, &node);

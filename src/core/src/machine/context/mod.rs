@@ -106,6 +106,12 @@ impl<S: Storage> ShardContext<S> {
 }
 
 impl ShardContext {
+    /// Whether this node has yet to fetch or compile the plugin.
+    pub fn lacks_plugin(&self, digest: Digest) -> bool {
+        let ready = self.ready_plugins.as_ref();
+        ready.is_some_and(|ready| !ready.contains(&digest))
+    }
+
     pub fn configure(&mut self, settings: RepairSettings) {
         self.view.set_settings(settings);
         self.store.merge_ages_mut().keeps_all = settings.reap_interval_ms == 0;

@@ -1,4 +1,4 @@
-//! Holds new writes back while this node doubts too many peers for their quorum, or for a moment after another attempt was in their way.
+//! Holds new writes back while this node doubts too many peers for their quorum or lacks their plugin, or for a moment after another attempt was in their way.
 //!
 //! If the node is cut off, a write that it had stored would end with an unknown outcome. One that waits here can still be refused,
 //! and sent to another node.

@@ -254,6 +254,11 @@ impl ClientRequests {
         self.puts.release_held(cx);
     }
 
+    /// A plugin has been loaded, for which writes may be held back.
+    pub fn on_plugins_ready(&mut self, cx: &mut ShardContext) {
+        self.puts.release_held(cx);
+    }
+
     /// A peer is down: no request waits for it any longer.
     pub fn on_peer_down(&mut self, cx: &mut ShardContext, peer: &NodeId) {
         self.scans

@@ -10,9 +10,10 @@ use crate::coordinator::put::step::{ClientWrite, PutOrigin, PutRoute};
 use crate::coordinator::request::{PutError, PutRequest};
 use crate::limits::disk::SICK_AFTER_MS;
 use crate::limits::reads::PUT_DISK_WAIT_MS;
+use crate::limits::writes::AFTER_PLUGIN_WAIT_MS;
 use crate::machine::context::ShardContext;
 use crate::machine::context::disk_queue::{DeferredPut, DeferredWork};
-use crate::names::{NodeId, RequestId};
+use crate::names::{Millis, NodeId, RequestId};
 use crate::replica::disk::waiter::{DiskWaiter, ReadClass};
 use crate::replica::layout::ReplicaRole;
 
@@ -82,6 +83,18 @@ pub fn doubts_quorum(cx: &ShardContext, request: &PutRequest, route: &PutRoute) 
             plan.check_without(needed, is_silent).is_err()
                 && plan.check_without(needed, is_lost).is_ok()
         })
+}
+
+/// Until when a put waits for a validator or a type that this node is still loading. It then goes on, and fails if it needs that.
+pub fn awaits_plugin(cx: &ShardContext, write: &ClientWrite, route: &PutRoute) -> Option<Millis> {
+    let bucket = &route.properties;
+    let data_type = bucket.data_type.as_ref().and(bucket.policy.resolver());
+    let mut needed = bucket.validator.iter().chain(data_type);
+    let until = Millis(write.deadline.0.saturating_sub(AFTER_PLUGIN_WAIT_MS));
+    (needed.any(|binding| cx.lacks_plugin(binding.digest))
+        && !write.request.terms.is_forced
+        && cx.now.monotonic < until)
+        .then_some(until)
 }
 
 /// Has the put wait for the disk, or returns it if it need not.

@@ -93,8 +93,6 @@ fn is_unfit(cx: &ShardContext, key: &Key, is_ordered: bool) -> bool {
 
 /// After an upgrade or on a new disk, fetching and compiling a plugin can take longer than a request may.
 fn lacks_plugin(cx: &ShardContext, key: &Key) -> bool {
-    let ready = cx.ready_plugins.as_ref();
-    ready
-        .zip(cx.view.properties(key))
-        .is_some_and(|(ready, bucket)| bucket.plugins().any(|digest| !ready.contains(&digest)))
+    let bucket = cx.view.properties(key);
+    bucket.is_some_and(|bucket| bucket.plugins().any(|digest| cx.lacks_plugin(digest)))
 }

@@ -341,6 +341,12 @@ fn primary_that_lacks_the_validator_passes_writes_on_unless_all_do() {
             }
             begin_put(&mut cluster, &primaries[via], &key, adjust);
             cluster.run(100);
+            if lacking == 3 {
+                cluster.run(4_000);
+                assert!(cluster.asked.is_empty() && cluster.refused.is_empty());
+                cluster.step(&primaries[0], Event::PluginsReady([VALIDATOR].into()));
+                cluster.run(100);
+            }
             let asked = Vec::from_iter(cluster.asked.iter().map(|(node, ..)| node));
             let mut request = PutRequest::new(key, Default::default(), Version::tombstone(0));
             adjust(&mut request);

@@ -14,8 +14,8 @@ use super::held_writes::HeldWrites;
 use super::merge_queue::MergeQueue;
 use super::open_offers::{OfferSubject, OpenOffers};
 use super::put_entry::{
-    await_disk, doubts_quorum, keep_loaded, other_primaries, route_here, stays_until_sick,
-    uphold_bucket,
+    await_disk, awaits_plugin, doubts_quorum, keep_loaded, other_primaries, route_here,
+    stays_until_sick, uphold_bucket,
 };
 use super::put_offer::{doubts_deciders, offer};
 use super::put_plan::PutPlan;
@@ -436,6 +436,9 @@ impl Puts {
             // Stamped now, it would count as newer than the writes that were acknowledged while it waited.
             Ok(_) if cx.now.monotonic >= write.deadline => {
                 reply(cx, write.origin, Err(PutError::too_late()))
+            }
+            Ok(route) if let Some(until) = awaits_plugin(cx, &write, &route) => {
+                self.held.hold(cx, write, is_last_resort, until)
             }
             Ok(route) if doubts_quorum(cx, &write.request, &route) => {
                 self.held.hold(cx, write, is_last_resort, Millis(u64::MAX))
