@@ -106,7 +106,6 @@ async fn create_buckets(node: &Connection) -> Result<()> {
         let request = proto::CreateBucketRequest {
             bucket: bucket.to_owned(),
             properties,
-            ..Default::default()
         };
         node.buckets().create(request).await?;
     }

@@ -65,7 +65,6 @@ async fn create_bucket(channel: Channel) -> anyhow::Result<()> {
     let request = CreateBucketRequest {
         bucket: BUCKET.to_owned(),
         properties: None,
-        ..Default::default()
     };
     match BucketsClient::new(channel).create(request).await {
         Ok(reply) => {

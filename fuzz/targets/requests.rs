@@ -250,7 +250,6 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let create = proto::CreateBucketRequest {
         bucket: carts(),
         properties: Some(properties),
-        ..Default::default()
     };
     let dry_run = proto::DryRunRequest {
         bucket: carts(),

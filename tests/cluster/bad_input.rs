@@ -548,7 +548,6 @@ async fn create(node: &Node, bucket: &str, properties: proto::Properties) -> Res
     let asked = proto::CreateBucketRequest {
         bucket: bucket.to_owned(),
         properties: Some(properties),
-        ..Default::default()
     };
     node.try_create(asked).await.map(|_| ())
 }

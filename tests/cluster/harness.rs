@@ -459,7 +459,6 @@ impl Node {
         let asked = proto::CreateBucketRequest {
             bucket: bucket.to_owned(),
             properties: Some(properties),
-            ..Default::default()
         };
         self.try_create(asked).await.expect("the bucket")
     }

@@ -367,10 +367,8 @@ async fn any_bytes_come_out_of_a_get_as_they_went_in_and_any_key_can_be_typed() 
         errors.contains(&format!("notes/{typed} is not found")),
         "{errors}"
     );
-    // A backslash that begins no escape stands for itself.
-    printed(&harness, &["put", "notes", r"a\q", "literal"], b"").await;
-    let value = printed(&harness, &["get", "notes", r"a\\q"], b"").await;
-    assert_eq!(value, b"literal");
+    let refused = harness.run(0, r"put notes a\q literal").await.unwrap_err();
+    assert!(refused.contains("begins no escape"), "{refused}");
 
     // Several values have no bytes of their own: a line each, escaped.
     for value in ["one\\", "two\n"] {

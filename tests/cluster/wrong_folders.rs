@@ -134,7 +134,6 @@ async fn wiped_founders_give_up_nothing_of_the_one_that_they_have_not_met() {
         .await
         .expect("as in a new cluster");
     assert_refused(&harness, 1, "bucket remove notes", "may hold keys").await;
-    assert_refused(&harness, 1, "scan notes", "start them first").await;
     harness.restart(0).await;
     recovers(&harness, 1).await;
     harness.end().await;

@@ -254,7 +254,6 @@ impl Client {
         let asked = proto::CreateBucketRequest {
             bucket: name.into(),
             properties: Some(properties),
-            ..Default::default()
         };
         let send = |NodeAttempt { line, left, .. }| {
             let asked = timed(asked.clone(), left);

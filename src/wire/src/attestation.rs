@@ -28,7 +28,6 @@ pub(super) fn encode_attest(
         proof: proof.0,
         step,
         meant,
-        ..Default::default()
     }
 }
 

@@ -277,7 +277,6 @@ impl SecuredNode {
         let asked = || proto::CreateBucketRequest {
             bucket: bucket.to_owned(),
             properties: Some(of_one_node()),
-            ..Default::default()
         };
         until("the node has its cluster", async || {
             match admin.try_create(asked()).await {

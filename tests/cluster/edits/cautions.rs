@@ -39,10 +39,8 @@ async fn arrays_that_do_not_merge_as_their_writers_expect_give_a_warning() {
     )
     .await;
     assert!(said.contains("/todo now merge by member"), "{said}");
-    assert_warns(
-        &board.try_save(&first, with(&[], &[], &[])).await,
-        "replaced the list /todo",
-    );
+    let stale = board.try_save(&first, with(&[], &[], &[])).await;
+    stale.is_problem(409, "WRITE_CONFLICT");
 
     let second = board.get().await;
     let moved = board.try_save(&second, with(&[2, 3], &[1], &[])).await;
@@ -56,6 +54,15 @@ async fn arrays_that_do_not_merge_as_their_writers_expect_give_a_warning() {
             .try_save(&board.get().await, with(&[2, 3, 2], &[], &[]))
             .await,
         "stored once",
+    );
+    let third = board.get().await;
+    let mut emptied = third.value.clone();
+    emptied["todo"] = Value::Null;
+    board.save(&third, emptied.clone()).await;
+    emptied["todo"] = json!([2]);
+    assert_warns(
+        &board.try_save(&third, emptied).await,
+        "replaced the list /todo",
     );
 
     let said = warnings(&harness, "plugin rollback lists").await;

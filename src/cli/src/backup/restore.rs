@@ -262,7 +262,6 @@ impl Restore {
         let request = proto::CreateBucketRequest {
             bucket: name.as_str().to_owned(),
             properties: Some(wanted),
-            ..Default::default()
         };
         let mut request = self.connection.binding_request(request);
         request.metadata_mut().insert(wire::RESTORED, 1.into());

@@ -125,7 +125,6 @@ async fn create_bucket(
     let request = connection.binding_request(proto::CreateBucketRequest {
         bucket: bucket.to_owned(),
         properties: Some(properties),
-        ..Default::default()
     });
     let reply = ProgressLine::new(format).during("creating the bucket", buckets.create(request));
     match reply.await {

@@ -34,7 +34,6 @@ impl DeployStep {
             return Self::Create(proto::CreateBucketRequest {
                 bucket,
                 properties: Some(properties),
-                ..proto::CreateBucketRequest::default()
             });
         }
         if let Some((role, wanted)) = activated(plan) {

@@ -157,7 +157,6 @@ async fn create_bucket(
     let request = node.binding_request(proto::CreateBucketRequest {
         bucket: bucket.to_owned(),
         properties: Some(properties.clone()),
-        ..Default::default()
     });
     let nodes_reached = match node.buckets().create(request).await {
         // An earlier demo has used the same folder.

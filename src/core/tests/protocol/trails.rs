@@ -73,10 +73,7 @@ fn request_tag_keeps_its_hashes() {
     let mut request = PutRequest::new(key(), Context::default(), Version::value("milk", 0));
     request.terms.request_id = "id".into();
     let tag = request.tag().unwrap();
-    assert_eq!(
-        (tag.id, tag.content),
-        (0xbf7b_2731_27f5_98b2, 0x9dc3_c7a4)
-    );
+    assert_eq!((tag.id, tag.content), (0xbf7b_2731_27f5_98b2, 0x9dc3_c7a4));
     // The hash of peer protocol 10.
     assert!(request.has_content(0x9260_56db));
     request.terms.previous_release = PreviousRelease::new([10].into_iter());
