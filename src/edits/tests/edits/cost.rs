@@ -9,7 +9,7 @@ use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
 
 /// For each byte of the stored document, `from` and `to`. A member of two bytes takes a node of 120, with its stamps, in several copies.
-const ALLOCATED_PER_BYTE_MAX: u64 = 2_000;
+const ALLOCATED_PER_BYTE_MAX: u64 = 800;
 
 /// What a save's size is spent on.
 #[derive(Debug, Clone, Copy)]
