@@ -111,14 +111,11 @@ impl SaveDifference<'_> {
             if !old.is_empty() && self.can_enter(node, &split) {
                 let is_implied =
                     self.compare_members(node, &old, &new, position)? && position.is_collection;
-                let is_in_vain = match split {
-                    Split::Fields => {
-                        self.has_rule_changed
-                            && resplit::misses_replaced_object(node, self.dot, self.seen)
-                    }
+                let is_in_vain = || match split {
+                    Split::Fields => resplit::misses_replaced_object(node, self.dot, self.seen),
                     _ => resplit::misses_conversion(node, &split, self.dot, self.seen),
                 };
-                if is_in_vain {
+                if self.has_rule_changed && is_in_vain() {
                     return Err(DocumentError::resplit());
                 }
                 if is_implied {

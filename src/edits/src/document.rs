@@ -32,7 +32,7 @@ pub struct Save<'s> {
     pub at_ms: u64,
     /// The context of the document that the writer started from.
     pub seen: &'s SeenSaves,
-    /// Earlier saves may have had another layout.
+    /// Earlier saves may have had another layout. Otherwise what looks like a conversion has taken the place of `null`.
     pub has_rule_changed: bool,
 }
 

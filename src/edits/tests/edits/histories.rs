@@ -322,6 +322,12 @@ fn every_edit_holds_in_fresh_seeds() {
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
+/// A list takes the place of `null`, and later loses its implied addition. It then looks like one that a save has converted.
+#[test]
+fn stale_save_is_not_refused_under_a_rule_that_has_never_changed() {
+    World::new(3_266, Mutant::None).run().unwrap();
+}
+
 #[test]
 fn variants_without_deferral_or_own_dots_are_caught() {
     for mutant in [Mutant::NoDeferral, Mutant::NoOwnDots] {

@@ -186,7 +186,10 @@ impl Session {
             Move::Declare(list) => {
                 let layout = format!(r#"{{"fields": {{"items": {list}}}, "others": "latest"}}"#);
                 let layout = Layout::parse(layout.as_bytes()).expect("a layout");
-                self.run.edit(|bucket| bucket.edits = Some(layout.into()));
+                self.run.edit(|bucket| {
+                    bucket.edits = Some(layout.into());
+                    bucket.activation.epoch += 1;
+                });
                 self.list = list;
             }
             Move::Get { writer, node } => self.get(writer, node),
