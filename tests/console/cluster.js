@@ -43,9 +43,9 @@ export class Cluster {
     this.#folder = await mkdtemp(join(tmpdir(), "rejoin-console-"));
     if (access) await this.writeAccess(access);
     const environment = access && { REJOIN_ACCESS_FILE: join(this.#folder, "access.toml") };
-    const zoned = zones ? ["--zones", zones, "--faults"] : [];
+    const layout = zones ? ["--zones", zones, "--faults"] : ["--port", 0];
     const { ready } = await this.#spawn(
-      ["dev", "--nodes", nodes, "--port", 0, "--json", "--data", join(this.#folder, "dev"), ...zoned],
+      ["dev", "--nodes", nodes, "--json", "--data", join(this.#folder, "dev"), ...layout],
       environment,
     );
     this.urls = JSON.parse(ready).urls;
