@@ -120,7 +120,8 @@ impl RevocationList {
         let (Ok(authority), Ok((_, list))) = (EndEntityCert::try_from(authority), list) else {
             return false;
         };
-        let (text, signature) = (list.tbs_cert_list.as_ref(), &list.signature_value.data);
+        let text = list.tbs_cert_list.as_ref();
+        let signature = &list.signature_value.data;
         let mut algorithms = provider().signature_verification_algorithms.all.iter();
         algorithms.any(|known| {
             Oid::from_der(&known.signature_alg_id())

@@ -202,7 +202,8 @@ impl RecordWalk<'_> {
     }
 
     fn unexpected(&self, byte: u8) -> io::Error {
-        let (byte, line) = (byte.escape_ascii(), self.input.line_at(0));
+        let byte = byte.escape_ascii();
+        let line = self.input.line_at(0);
         unreadable(format!(
             "it is not JSON: unexpected `{byte}` on line {line}"
         ))

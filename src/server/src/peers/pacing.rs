@@ -386,7 +386,8 @@ mod tests {
 
     #[tokio::test]
     async fn small_message_passes_a_large_one() {
-        let (near, far) = (PeerLink::default(), PeerLink::default());
+        let near = PeerLink::default();
+        let far = PeerLink::default();
         let (mut forth, mut near_reader) = open(near.accept().1, Box::new(|_| {}));
         let (mut back, mut far_reader) = open(far.accept().1, Box::new(|_| {}));
         let mut sent = [reply(1, 50_000), reply(2, 1)];
