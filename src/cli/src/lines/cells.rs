@@ -143,7 +143,8 @@ impl TableDialect {
     /// Unlike in CSV, a backslash may escape a delimiter or a line end outside quotes.
     fn split_dump<'a>(&self, text: &'a [u8], mut start: usize) -> SplitRow<'a> {
         let mut row = SplitRow::default();
-        let (mut open, mut close) = (None, None);
+        let mut open = None;
+        let mut close = None;
         let mut at = start;
         loop {
             let rest = &text[at..];

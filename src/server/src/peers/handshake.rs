@@ -120,7 +120,9 @@ impl PeerIdentity {
     /// Two nodes use the highest version that both speak; without one they do not talk.
     #[allow(clippy::result_large_err)] // Its caller returns it as it is.
     fn check_speech(&self, hello: &Hello) -> Result<u32, Status> {
-        let (ours, min, max) = (self.speaks, hello.version_min, hello.version_max);
+        let ours = self.speaks;
+        let min = hello.version_min;
+        let max = hello.version_max;
         ours.common(Speaks { min, max }).ok_or_else(|| {
             Status::failed_precondition(format!(
                 "node {} speaks versions {} to {} of the peer protocol, and its peer {min} to {max}; only consecutive releases can share a cluster, so stop all nodes, upgrade them all, and start them",
