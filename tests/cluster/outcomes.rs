@@ -94,12 +94,13 @@ async fn document_has_one_owner_and_bad_input_costs_only_its_sender() {
     );
     assert_eq!(forum.replace(Kind::Admin, "", berts).await.status, 200);
 
-    for code in ["R00"; 5].into_iter().chain(["R010"]) {
-        assert_refused(
-            &forum.replace(Kind::Admin, "", r#"{"spins":true}"#).await,
-            code,
-        );
+    let spin = || forum.replace(Kind::Admin, "", r#"{"spins":true}"#);
+    for _ in 0..5 {
+        assert_refused(&spin().await, "R00");
     }
+    let resting = spin().await;
+    assert_refused(&resting, "R010");
+    resting.is_problem(503, "NOT_STORED");
     assert_eq!(forum.replace(Kind::Writer, "", berts).await.status, 200);
     assert_eq!(
         forum.send(Kind::Writer, "DELETE", "", &[], "").await.status,

@@ -90,6 +90,16 @@ async fn a_bucket_whose_validator_traps_takes_nothing_in() {
         .unwrap_err();
     check_refusal(&refused, "VALIDATOR_FAILED");
     assert!(refused.message().contains("R001"), "{refused}");
+
+    // After five failures, the node stops calling it for a while. That says nothing about the next value.
+    let put = || node.try_put(putting("closed", "key", "other"));
+    for _ in 0..4 {
+        check_refusal(&put().await.unwrap_err(), "VALIDATOR_FAILED");
+    }
+    let resting = put().await.unwrap_err();
+    assert_eq!(resting.code(), Code::Unavailable, "{resting}");
+    assert_eq!(error_info(&resting).0, "NOT_STORED");
+    assert!(resting.message().contains("R010"), "{resting}");
     assert!(node.record("closed", "key").await.siblings.is_empty());
     harness.end().await;
 }

@@ -101,7 +101,7 @@ reasons! {
     "Keys and values" {
         ConditionFailed = "CONDITION_FAILED", [FailedPrecondition], [NotStored], "The condition of a put or delete does not hold. The metadata has `live` and `dots`.", "Get the key, and decide again.";
         RefusedByValidator = "REFUSED_BY_VALIDATOR", [FailedPrecondition], [NotStored], "The bucket's validator refused the value.", "Fix the value; the message has the validator's code.";
-        ValidatorFailed = "VALIDATOR_FAILED", [FailedPrecondition], [NotStored], "The validator could not be run.", "See [failed plugin calls](#failed-plugin-calls).";
+        ValidatorFailed = "VALIDATOR_FAILED", [FailedPrecondition], [NotStored], "The validator fails on this write, for example with a trap.", "See [failed plugin calls](#failed-plugin-calls).";
         OperationRefused = "OPERATION_REFUSED", [InvalidArgument], [NotStored], "The bucket's type refused the operation.", "Fix the operation; the message has the plugin's code and text.";
         QueryRefused = "QUERY_REFUSED", [InvalidArgument], [NotStored], "The bucket's type refused the query of a get, or the query exceeds 64 KiB or came with `raw`.", "Fix the query; the message has the plugin's code and text.";
         BucketNotTyped = "BUCKET_NOT_TYPED", [FailedPrecondition], [NotStored], "An operation or a query was sent to a bucket that has no type.", "Use a put or a plain get, or a bucket created with `--type`.";

@@ -240,7 +240,7 @@ fn of_rejection(kind: Rejection) -> (Code, Reason) {
         Rejection::DocumentGone => (Code::Aborted, Reason::DocumentGone),
         Rejection::KeyFull => (Code::ResourceExhausted, Reason::KeyFull),
         Rejection::TypeFailed => (Code::FailedPrecondition, Reason::TypeFailed),
-        Rejection::TypeUnavailable => (Code::Unavailable, Reason::NotStored),
+        Rejection::PluginUnavailable => (Code::Unavailable, Reason::NotStored),
         Rejection::FirstPrimaryUnreachable => (Code::Unavailable, Reason::FirstPrimaryUnreachable),
         Rejection::TokenUnusable => (Code::Unavailable, Reason::TokenUnusable),
         Rejection::TokenReused => (Code::InvalidArgument, Reason::TokenReused),

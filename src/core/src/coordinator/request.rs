@@ -485,8 +485,8 @@ pub enum Rejection {
     Conflict,
     /// The plugin of the bucket's type fails on this input, or may not be run.
     TypeFailed,
-    /// That plugin did not answer on this node; a retry is safe.
-    TypeUnavailable,
+    /// A type, validator or resolver that the write needs did not answer on this node; a retry is safe.
+    PluginUnavailable,
     FirstPrimaryUnreachable,
     /// This node cannot store the write under its token. Without one it may.
     TokenUnusable,
@@ -523,7 +523,7 @@ pub enum PutError {
     Condition(#[from] ConditionFailure),
     #[error("{message}")]
     Rejected { kind: Rejection, message: String },
-    /// The bucket takes no unchecked values: it fails closed. Nothing was stored.
+    /// The validator fails on this write, and would do so again. Nothing was stored.
     #[error("the bucket's validator did not judge the value, and nothing was stored: {0}")]
     Unvalidated(String),
     /// Nothing was stored; the request as it is will not succeed.
@@ -596,7 +596,7 @@ impl PutError {
             Self::Unvalidated(_) | Self::TooLarge(_) => true,
             Self::Rejected { kind, .. } => !matches!(
                 kind,
-                Rejection::TypeUnavailable
+                Rejection::PluginUnavailable
                     | Rejection::FirstPrimaryUnreachable
                     | Rejection::TokenUnusable
                     | Rejection::TokenReused

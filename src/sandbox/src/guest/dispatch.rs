@@ -95,8 +95,13 @@ impl Caller<'_> {
                 .chain(&mut write.previous)
                 .filter(|_| upgrades)
             {
-                if let Ok(Ok(current)) = self.upgraded(question, value, &mut report) {
-                    *value = current;
+                match self.upgraded(question, value, &mut report) {
+                    Ok(Ok(current)) => *value = current,
+                    // The verdict on the old format would be this node's alone.
+                    Err(failure) if !failure.is_deterministic() => {
+                        return Ok(CallReport::failed(failure));
+                    }
+                    Ok(Err(_)) | Err(_) => {}
                 }
             }
         }

@@ -165,9 +165,7 @@ impl Review {
         };
         match (question.ask, answer) {
             // A short deadline must not decide what counts as the previous value.
-            (_, Answer::Failed(failure))
-                if self.sight >= ValidatorSight::Outcomes && !failure.is_deterministic() =>
-            {
+            (_, Answer::Failed(failure)) if !failure.is_deterministic() => {
                 return Some(Answer::Failed(failure));
             }
             (Ask::Resolve(siblings), answer) if side == Side::Next => {

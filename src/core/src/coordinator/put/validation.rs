@@ -34,7 +34,7 @@ pub fn weigh(answer: Answer, mode: ValidatorMode) -> Result<Option<Warning>, Put
                 message: shown(&message),
             },
         },
-        Answer::Failed(failure) => PutError::Unvalidated(failure.to_string()),
+        Answer::Failed(failure) => unvalidated(&failure),
         _ => PutError::Unvalidated("a resolver answered instead".to_owned()),
     };
     enforce(error, mode).map(Some)
@@ -112,6 +112,7 @@ pub fn incompatible(why: &str) -> PutError {
 
 /// Whether a type could show a key with one more sibling, and would still be able to shrink it.
 pub fn check_fit(answer: Answer) -> Result<(), PutError> {
+    check_available(&answer)?;
     match answer {
         Answer::Applied { state, .. } => match state.map_or(0, |state| state.len()) {
             0..=PUT_STATE_BYTES_MAX => Ok(()),
@@ -132,12 +133,32 @@ pub fn overfull(why: &str) -> PutError {
 
 /// The error for a data type that gave no answer.
 pub fn type_failure(failure: &GuestFailure) -> PutError {
-    let kind = if failure.is_deterministic() {
-        Rejection::TypeFailed
+    if failure.is_deterministic() {
+        Rejection::TypeFailed.error(format!("nothing was stored: {failure}"))
     } else {
-        Rejection::TypeUnavailable
-    };
-    kind.error(format!("nothing was stored: {failure}"))
+        unavailable(failure)
+    }
+}
+
+/// The error for a validator that gave no verdict.
+pub fn unvalidated(failure: &GuestFailure) -> PutError {
+    if failure.is_deterministic() {
+        PutError::Unvalidated(failure.to_string())
+    } else {
+        unavailable(failure)
+    }
+}
+
+/// Fails if the cause of a missing answer lies with this node, so that the caller is not told to change the request.
+pub fn check_available(answer: &Answer) -> Result<(), PutError> {
+    match answer {
+        Answer::Failed(failure) if !failure.is_deterministic() => Err(unavailable(failure)),
+        _ => Ok(()),
+    }
+}
+
+fn unavailable(failure: &GuestFailure) -> PutError {
+    Rejection::PluginUnavailable.error(format!("nothing was stored: {failure}"))
 }
 
 /// Whether a data type has accepted an operation.

@@ -85,11 +85,15 @@ pub fn doubts_quorum(cx: &ShardContext, request: &PutRequest, route: &PutRoute) 
         })
 }
 
-/// Until when a put waits for a validator or a type that this node is still loading. It then goes on, and fails if it needs that.
+/// Until when a put waits for a validator, or the type or resolver that it depends on, which this node is still loading. It then goes on, and fails if it needs that.
 pub fn awaits_plugin(cx: &ShardContext, write: &ClientWrite, route: &PutRoute) -> Option<Millis> {
     let bucket = &route.properties;
     let data_type = bucket.data_type.as_ref().and(bucket.policy.resolver());
-    let mut needed = bucket.validator.iter().chain(data_type);
+    let mut needed = bucket
+        .validator
+        .iter()
+        .chain(data_type)
+        .chain(bucket.upgrader());
     let until = Millis(write.deadline.0.saturating_sub(AFTER_PLUGIN_WAIT_MS));
     (needed.any(|binding| cx.lacks_plugin(binding.digest))
         && !write.request.terms.is_forced

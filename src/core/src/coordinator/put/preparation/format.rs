@@ -8,6 +8,7 @@ use crate::causality::version::Version;
 use crate::coordinator::merge::Merge;
 use crate::coordinator::put::outcome::{check_unpaused, unmergeable, upgrade_refusal};
 use crate::coordinator::put::step::PutStep;
+use crate::coordinator::put::validation::unvalidated;
 use crate::coordinator::request::PutError;
 use crate::reconcile::answer::{Answer, Resolution};
 use crate::reconcile::question::{Ask, Question};
@@ -58,7 +59,7 @@ impl Preparation {
             }
             Answer::Failed(failure) => {
                 self.is_review_late = true;
-                PutError::Unvalidated(failure.to_string())
+                unvalidated(&failure)
             }
             _ => PutError::Unvalidated("the resolver answered another question".to_owned()),
         };

@@ -13,8 +13,8 @@ use super::outcome::{check_raw_state, check_single};
 use super::review::Review;
 use super::step::{ClientWrite, LocalCopy, PutStep, ReadPurpose};
 use super::validation::{
-    check_fit, check_parsed, check_state, enforce, incompatibility, incompatible, overfull,
-    type_failure, validate, weigh,
+    check_available, check_fit, check_parsed, check_state, enforce, incompatibility, incompatible,
+    overfull, type_failure, validate, weigh,
 };
 use crate::bucket::{Policy, Properties};
 use crate::causality::ancestry::{common_ancestor, lacks_ancestor, lineage_of};
@@ -353,7 +353,10 @@ impl Preparation {
                     ..
                 } => self.fail(incompatible(&why)),
                 // The value may not be at fault, so the key stays writable (invariant 2).
-                _ => self.keep_siblings(why),
+                answer => match check_available(&answer) {
+                    Ok(()) => self.keep_siblings(why),
+                    Err(error) => self.fail(error),
+                },
             },
             Phase::Reviewing(mut review) => {
                 match review.on_answer(answer).map(|answer| self.weigh(answer)) {
@@ -581,6 +584,12 @@ impl Preparation {
             };
             self.phase = Phase::MergingStored(why);
             return PutStep::Ask(Box::new(question));
+        }
+        // The siblings would be refused as a conflict, although the same write may pass a moment later.
+        if self.properties.guards_outcomes()
+            && let Err(error) = check_available(&answer)
+        {
+            return self.fail(error);
         }
         // In a typed bucket this is no conflict, because no context would help.
         if self.is_judged_last()

@@ -10,7 +10,7 @@ use super::outcome::{check_unpaused, conflict, upgrade_refusal};
 use super::replication::Acknowledgements;
 use super::review::Review;
 use super::step::{ClientWrite, LocalCopy, PutStep, ReadPurpose};
-use super::validation::weigh;
+use super::validation::{check_available, unvalidated, weigh};
 use crate::bucket::{Binding, Properties};
 use crate::causality::context::Context;
 use crate::causality::document;
@@ -21,9 +21,7 @@ use crate::causality::version::Version;
 use crate::coordinator::condition::WriteCondition;
 use crate::coordinator::guest_deadline::{judge_by, out_of_time, resolve_by};
 use crate::coordinator::merge::Merge;
-use crate::coordinator::request::{
-    PreviewReply, PutError, PutReply, Rejection, Resolved, Ttl, WriteKind,
-};
+use crate::coordinator::request::{PreviewReply, PutError, PutReply, Resolved, Ttl, WriteKind};
 use crate::coordinator::shown::{PolicyStep, ShownValues};
 use crate::coordinator::warning::Warning;
 use crate::limits::VALUE_BYTES_MAX;
@@ -184,7 +182,7 @@ impl Saving {
                 Answer::Viewed {
                     view: Err(refusal), ..
                 } => Err(upgrade_refusal(refusal)),
-                Answer::Failed(failure) => Err(PutError::Unvalidated(failure.to_string())),
+                Answer::Failed(failure) => Err(unvalidated(&failure)),
                 _ => self.review(attempt),
             },
             Phase::Asking(attempt, Asked::Verdicts(reviews)) => {
@@ -322,18 +320,14 @@ impl Saving {
         siblings: &[Version],
         answer: Answer,
     ) -> Result<PutStep, PutError> {
-        if let Answer::Failed(failure) = &answer
-            && !failure.is_deterministic()
-        {
+        if let Err(error) = check_available(&answer) {
             let request = &self.write.request;
             let is_put =
                 request.terms.kind == WriteKind::Version && !request.version.is_tombstone();
             if self.properties.needs_previous()
                 || (is_put && attempt.draft.is_none() && !request.context.is_absent())
             {
-                return Err(
-                    Rejection::TypeUnavailable.error(format!("nothing was stored: {failure}"))
-                );
+                return Err(error);
             }
             self.is_resolver_late = true;
         }
