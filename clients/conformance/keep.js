@@ -1,6 +1,6 @@
 // For the tests of forced deletes: a validator that refuses every delete.
 
-export const validates = "writes";
+export const validates = "stored";
 
 /**
  * @param {unknown} _next

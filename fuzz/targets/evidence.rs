@@ -72,7 +72,6 @@ pub fn seeds() -> Vec<Vec<u8>> {
         "idempotent",
         "absorbing",
         "associative",
-        "acceptable",
         "convergent",
         "judging",
     ];

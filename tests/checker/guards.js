@@ -1,5 +1,5 @@
 // The rules that `guarded.rs` judges. A value is a set of numbers, of which 0 and 1 name its owners.
-export const validates = "outcomes";
+export const validates = "stored";
 
 const OWNERS = ["anna", "bert"];
 

@@ -227,7 +227,7 @@ async fn unlawful_script_is_pushed_and_bound_with_warnings() {
         assert_eq!(plugin.name, "append");
         assert_eq!(plugin.law_check.map(|check| check.grade), Some(0));
         assert!(
-            logged().contains("`validates` has no effect"),
+            logged().contains("the export `cases` is not checked"),
             "{}",
             logged()
         );

@@ -304,7 +304,7 @@ async fn plugins_buckets_and_the_cluster_speak_json() {
         .line(&["bucket", "set", "carts", "--validator", "cart-validator"])
         .await;
     let described = shell.line(&["bucket", "describe", "carts"]).await;
-    assert_eq!(described["validator_level"], "bytes");
+    assert_eq!(described["validator_level"], "views");
     harness.end().await;
 }
 

@@ -44,15 +44,31 @@ async fn push_both(harness: &Harness) -> String {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
-async fn hint_and_warnings_name_the_validator_and_the_ancestors() {
+async fn both_roles_are_bound_together_and_the_hint_names_the_ancestors() {
     let harness = Harness::of(1).await;
     for _ in 0..2 {
         let hint = push_both(&harness).await;
-        let options = "NAME --resolver both --validator both --ancestors 2";
+        let options = "NAME --resolver both --ancestors 2";
         assert!(hint.contains(options), "{hint}");
     }
     let gaps = ["which is not called", "retains none"];
-    assert_warns(&harness, "bucket create a --n 1 --resolver both", &gaps).await;
+    assert_warns(
+        &harness,
+        "bucket create a --n 1 --resolver both",
+        &gaps[1..],
+    )
+    .await;
+    harness.edit("bucket create e --n 1").await;
+    harness.edit("plugin activate e both").await;
+    harness.edit("bucket create f --n 1").await;
+    harness.edit("bucket set f --resolver both").await;
+    for bucket in ["a", "e", "f"] {
+        let bound = harness.node(0).await.properties(bucket).await.unwrap();
+        assert_eq!(
+            bound.validator.unwrap().plugin,
+            bound.resolver.unwrap().plugin
+        );
+    }
     let source = r#"import { edited, record } from "rejoin";
         export const merge = record({ title: edited });"#;
     push(&harness, "page.js", source).await;

@@ -63,13 +63,12 @@ async fn rollback_of_the_resolver_keeps_the_validator_and_unmerge_finds_all_its_
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn each_step_that_weakens_a_validator_warns() {
     let harness = Harness::of(1).await;
-    for rule in [validator("outcomes"), validator("writes"), String::new()] {
+    for rule in [validator("outcomes"), validator("views"), String::new()] {
         push(&harness, "rule.js", &format!("{MERGE}\n{rule}")).await;
     }
     let create = format!("bucket create b --n 1 --resolver rule@1.0.0 {PATIENT}");
     let said = warnings(&harness, &create).await;
-    let gaps = Vec::from_iter(said.lines().map(|line| line.contains(r#""stored""#)));
-    assert_eq!(gaps, [true, true], "{said}");
+    assert_eq!(said, "");
     let backup = harness.folder().join("all.backup");
     harness
         .edit(&format!("backup create --out {}", backup.display()))
@@ -81,7 +80,7 @@ async fn each_step_that_weakens_a_validator_warns() {
             "bucket create c --n 3 --r 1 --validator rule@1.0.0",
             "R + W does not exceed N",
         ),
-        ("plugin pause b", "while the resolver is paused"),
+        ("plugin pause b", "without the resolver's checks"),
         (
             "bucket set b --validator-limit wall=1s",
             "resumes the paused",
@@ -94,7 +93,7 @@ async fn each_step_that_weakens_a_validator_warns() {
             "bucket set b --resolver rule@2.0.0",
             "but the validator is rule@1.0.0",
         ),
-        ("plugin activate b rule@2.0.0", "does not see the outcome"),
+        ("plugin activate b rule@2.0.0", "does not see deletes"),
         (
             "plugin activate b rule@3.0.0",
             "rule@2.0.0 is still the validator",

@@ -157,6 +157,7 @@ mod upgrading;
 mod uploading;
 mod validated_writes;
 mod validating;
+mod validator_levels;
 mod versions;
 mod warnings;
 mod write_tokens;

@@ -9,11 +9,11 @@ use futures_util::future::join_all;
 use rejoin_wire::proto::v1 as proto;
 use serde_json::json;
 
-const SEATS: &str = r#"export const validates = "outcomes";
+const SEATS: &str = r#"export const validates = "stored";
 export function validate(next) {
   if (next?.length > 3) throw new Error("at most three seats");
 }"#;
-const POSTS: &str = r#"export const validates = "outcomes";
+const POSTS: &str = r#"export const validates = "stored";
 export function validate(next, { previous, caller, action, expiresAt, now, contentType, metadata }) {
   while (next?.spins);
   if (metadata.tell) throw new Error(`saw ${expiresAt - now} ${contentType} ${metadata.tell}`);
@@ -214,7 +214,7 @@ async fn large_post_does_not_pay_for_a_value_that_would_lock_its_owner_out() {
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn first_expiry_that_a_caller_names_must_pass_as_a_delete_of_the_new_value() {
-    const ORDERS: &str = r#"export const validates = "outcomes";
+    const ORDERS: &str = r#"export const validates = "stored";
 export function validate(next, { action, previous }) {
   if (action === "delete" && !previous?.draft) throw new Error("orders are never deleted");
 }"#;

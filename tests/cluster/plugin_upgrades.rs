@@ -250,7 +250,7 @@ async fn keys_whose_views_fail_block_neither_an_export_nor_a_scan_that_allows_th
     harness.end().await;
 }
 
-/// The released set breaks `replay`. A validator makes the bucket's plugins go through today's law check.
+/// The released set breaks `replay`.
 #[tokio::test]
 #[ignore = "long"]
 async fn exact_bucket_of_a_faulty_version_is_warned_of_and_keeps_working_also_after_a_restore() {

@@ -49,7 +49,7 @@ export const merge = (a, b) => ({ n: Math.min(a.n, b.n) });"#;
         error["message"],
         r#"P080 the script was refused: the case "the greater wins" failed: expected merged {"n":2}, got merged {"n":1}"#
     );
-    let impossible = r#"export const validates = "writes";
+    let impossible = r#"export const validates = "stored";
 export const cases = [{ action: "merge", caller: "anna", next: 1, ok: true }];
 export function validate(next) {}"#;
     save(harness.folder(), "rule.js", impossible);

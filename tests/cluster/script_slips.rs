@@ -4,7 +4,7 @@ use super::harness::{Harness, putting};
 use super::scripts::{PATIENT, push};
 
 const LIMITED: &str = r#"export { max as merge } from "rejoin";
-async function check(next, limit) { if (next > limit) throw new Error(`above ${limit}`); }
+function check(next, limit) { if (next > limit) throw new Error(`above ${limit}`); }
 export function validate(next, { params }) { check(next, params.limit); }"#;
 
 /// Runs a command that must succeed, and returns all that it prints.

@@ -75,9 +75,14 @@ async fn stranger_stores_nothing_that_the_validator_has_not_seen() {
             .run("plugin pause mine")
             .await
             .unwrap()
-            .contains("writes are refused")
+            .contains("without the resolver's checks")
     );
-    assert_refused(&forum.replace(Kind::Admin, "", POST).await, "paused");
+    assert_eq!(forum.replace(Kind::Admin, "", POST).await.status, 200);
+    let theft = POST.replace("admin", "writer");
+    assert_refused(
+        &forum.replace(Kind::Writer, "", theft).await,
+        "may only like",
+    );
     forum.run("delete mine k --force").await.unwrap();
 }
 
@@ -147,31 +152,13 @@ async fn validator_sees_the_format_of_a_resolver_in_another_plugin() {
         200
     );
 
-    for (line, pair) in [
-        (
-            "bucket create a --n 1 --type counter --exact --validator posts",
-            "`exact`",
-        ),
-        (
-            "bucket create a --n 3 --r 1 --w 1 --validator posts",
-            "R + W",
-        ),
-        ("bucket create a --n 1 --validator roles", "`upgrade`"),
-    ] {
-        let error = forum.run(line).await.unwrap_err();
-        assert!(
-            error.contains("`stored` cannot be combined") && error.contains(pair),
-            "{error}"
-        );
-    }
     forum
-        .push("older.js", &NO_DELETES.replace("stored", "outcomes"))
-        .await;
-    let said = forum
-        .run("bucket set mine --validator older")
+        .run("bucket set mine --merge-on-put false")
         .await
         .unwrap();
-    assert!(said.contains("later upgrades to a forbidden one"), "{said}");
+    let old_format = forum.replace(Kind::Admin, "", r#"{"role":"guest"}"#).await;
+    assert_eq!(old_format.status, 200, "{old_format:?}");
+    assert_eq!(forum.get("").await.json(), json!({"roles": ["guest"]}));
 }
 
 #[tokio::test]

@@ -184,7 +184,7 @@ async fn value_that_lost_its_merge_does_not_get_past_a_validator_of_outcomes() {
     const FIRST: &str = r#"export const examples = [["a"], ["b"]];
 export function merge(a, b) { return JSON.stringify(a) <= JSON.stringify(b) ? a : b; }
 "#;
-    const EDITORS: &str = r#"export const validates = "outcomes";
+    const EDITORS: &str = r#"export const validates = "stored";
 export function validate(next, { previous, action }) {
   if (action === "put" && previous && next.some((name) => !previous.includes(name))) throw new Error("no new editors");
 }

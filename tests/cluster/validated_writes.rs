@@ -36,7 +36,7 @@ async fn each_write_is_judged_beside_the_one_before_or_not_stored() {
     let validated = "--validator steps --validator-limit wall=2s";
     harness
         .edit(&format!(
-            "bucket create highest --resolver max {PATIENT} --merge-on-put false {validated}"
+            "bucket create highest --resolver max {PATIENT} {validated}"
         ))
         .await;
     harness
@@ -49,7 +49,7 @@ async fn each_write_is_judged_beside_the_one_before_or_not_stored() {
         .await;
     let nodes = harness.nodes().await;
 
-    // `previous` is what the resolver shows of the siblings, and only one of the racing writers gets each step.
+    // `previous` is what a get shows, and only one of the racing writers gets each step.
     for step in 1..=4 {
         let value = step.to_string();
         let racers = nodes
@@ -68,10 +68,12 @@ async fn each_write_is_judged_beside_the_one_before_or_not_stored() {
             .contains("delete undefined: 4 to undefined")
     );
 
-    // Without a resolver, it is each sibling.
-    assert!(stored(&nodes[0], "plain", "1").await && stored(&nodes[1], "plain", "2").await);
+    // Siblings from before the validator are each shown as `previous`.
+    harness.edit("bucket create older").await;
+    assert!(stored(&nodes[0], "older", "1").await && stored(&nodes[1], "older", "2").await);
+    harness.edit(&format!("bucket set older {validated}")).await;
     assert!(
-        refusal(&harness, 2, "put plain k 3")
+        refusal(&harness, 2, "put older k 3 --replace")
             .await
             .contains("1 to 3")
     );
@@ -156,7 +158,10 @@ async fn only_the_owner_may_write_and_a_forged_context_hides_nothing() {
     assert!(stored(&writer, "mine", owned).await);
     let context = read(&admin, "mine", "k").await.context;
     let error = admin
-        .try_put(putting("mine", "k", r#"{"owner":"admin"}"#))
+        .try_put(proto::PutRequest {
+            context: context.clone(),
+            ..putting("mine", "k", r#"{"owner":"admin"}"#)
+        })
         .await
         .unwrap_err();
     assert!(

@@ -327,7 +327,7 @@ for (const [type, Client] of Object.entries(CLIENTS)) {
         assert.ok(response.ok, text);
         return JSON.parse(text);
       };
-      const source = `export const validates = "outcomes";
+      const source = `export const validates = "stored";
         export function validate(next, { key }) {
           if (!(next instanceof Uint8Array) || key !== "open") throw new Error("not yours");
         }`;

@@ -107,19 +107,30 @@ test("validator's level follows what it uses, not the words in it", () => {
     ["views", "next, { params: { most, least } }", "if (next.n > most || next.n < least) throw 1;"],
     ["views", "next, write", 'if (next.write !== write?.key) throw "write";'],
     ["views", "next, call", "check(next, call);", "function check(next, { key }) { if (next.id !== key) throw 1; }"],
-    ["writes", "next, write, old = write.previous", "if (old) throw 1;"],
-    ["writes", "next, write", "const { caller } = write; if (caller === '') throw 1;"],
-    ["writes", "next, write", "console.log(write, JSON.stringify(write), { ...write }.caller);"],
-    ["writes", "next, c", "if (c.previous?.all?.some((c) => c.locked)) throw 1;"],
-    ["writes", "next", "if (arguments[1].previous) throw 1;"],
-    ["writes", "next", "if (next === undefined) throw 1;", 'export const validates = "writes";'],
+    ["stored", "next, write, old = write.previous", "if (old) throw 1;"],
+    ["stored", "next, write", "const { caller } = write; if (caller === '') throw 1;"],
+    ["stored", "next, write", "console.log(write, JSON.stringify(write), { ...write }.caller);"],
+    ["stored", "next, c", "if (c.previous?.all?.some((c) => c.locked)) throw 1;"],
+    ["stored", "next", "if (arguments[1].previous) throw 1;"],
+    ["stored", "next", "if (next === undefined) throw 1;", 'export const validates = "writes";'],
+    ["stored", "next", "", 'export const validates = "outcomes";'],
+    ["stored", "next, { now = 7, expiresAt }", "if (expiresAt < now) throw 1;"],
+    ["stored", "next, write", "if (write.previous ?? write.old) throw 1;"],
+    ["stored", "next", "if (next === undefined) throw 1;"],
+    ["stored", "next", 'if (!next) throw Error("orders are never deleted");'],
+    ["views", "next", "if (next === undefined) return; if (next.n) throw 1;"],
+    ["views", "next", 'if (next === undefined || next === null) throw Error("no object");'],
+    ["views", "next", 'if (!next || typeof next !== "object") throw Error("no object");'],
+    ["views", "next", "if (next.deleted) throw 1;"],
+    ["views", "next", "if (!next || next.deleted) throw 1;", VIEWS],
+    ["views", "step", "if (step.next && !step.action) throw 1;", 'export const cases = [{ next: { next: 1, action: "go" }, ok: true }];'],
   ]) {
     const { extras, warnings } = push(validator(...parts));
     assert.deepEqual([...extras("validates"), warnings], [level, ""], parts.join(" | "));
   }
 });
 
-test("validator's slip is refused at the push, or named in a warning", () => {
+test("validator's slip is refused at the push", () => {
   for (const [reason, ...parts] of [
     [/has 3 parameters/, "newDoc, oldDoc, userCtx", "if (oldDoc && oldDoc.owner !== userCtx.name) throw 1;"],
     [/reads `owner`/, "newDoc, oldDoc", "if (newDoc.x && oldDoc.owner) throw 1;"],
@@ -130,22 +141,26 @@ test("validator's slip is refused at the push, or named in a warning", () => {
     [/never "update"/, "next, write", 'switch (write.action) { case "update": throw 1; }'],
     [/as a number/, "next, last", "if (next < last) throw 1;"],
     [/only with `export const validates = "stored"`/, "next, { previous }", "if (previous) throw 1;", VIEWS],
-    [/must be "stored", "outcomes", "views" or "writes"/, "next", "", 'export const validates = "write";'],
-  ]) {
-    assert.throws(() => push(validator(...parts)), reason, parts.join(" | "));
-  }
-  for (const [reason, ...parts] of [
+    [/must be "stored" or "views"/, "next", "", 'export const validates = "write";'],
     [/reads `most`/, "next, { most = 3 }", "if (next > most) throw 1;"],
-    [/reads `old`/, "next, write", "if (write.previous ?? write.old) throw 1;"],
+    [/is the value itself/, "write", "if (write.next.n < write.previous?.n) throw 1;"],
     [/never "create"/, "next, { action }", 'if (["put", "create"].includes(action)) throw 1;'],
     [/sees deletes only with/, "next", "if (!next || next._deleted) throw 1;"],
-    [/deletes will be refused/, "next, { previous }", "if (next.n < previous?.n) throw 1;"],
-    [/sees deletes only with/, "next", "if (next === undefined) throw 1;"],
+    [/`shape` has no effect/, "next", "", "const shape = {};"],
     [/`validates` has no effect/, "next", "", 'const validates = "writes";'],
     [/not the previous value itself/, "next, old", "if (!old && next.n) throw 1;"],
   ]) {
-    assert.match(push(validator(...parts)).warnings, reason, parts.join(" | "));
+    assert.throws(() => push(validator(...parts)), reason, parts.join(" | "));
   }
+  assert.match(push(validator("next, { previous }", "if (next.n < previous?.n) throw 1;")).warnings, /deletes will be refused/);
+});
+
+test("script whose validator would never be called is refused", () => {
+  const merge = 'export { max as merge } from "rejoin";\n';
+  for (const rest of ["const validate = () => {};", "export function validator() {}", 'export const validates = "stored";']) {
+    assert.throws(() => push(merge + rest), /`validat\w+` has no effect/, rest);
+  }
+  assert.equal(push("export const validated = (n) => n, examples = [1, 2], merge = (a, b) => validated(Math.max(a, b));").warnings, "");
 });
 
 test("validator's slip that the push cannot see refuses the write, even if it is caught", () => {
@@ -156,8 +171,7 @@ test("validator's slip that the push cannot see refuses the write, even if it is
   assert.throws(() => push(validator("next, write", body, VIEWS)).put({ name: "previous" }), /only with/);
 });
 
-const OUTCOMES = 'export const validates = "outcomes";';
-const WRITES = 'export const validates = "writes";';
+const STORED = 'export const validates = "stored";';
 const OUTCOME_EXTRAS = {
   action: "put",
   "now-ms": "1700000000000",
@@ -178,58 +192,49 @@ const OUTCOME = {
   previousMetadata: { by: "anna" },
 };
 
-test("only a validator of outcomes gets the expiry, content type and metadata", () => {
+test("validator that sees the write gets the expiry, content type and metadata", () => {
   for (const [level, extras, parts] of [
-    [OUTCOMES, OUTCOME_EXTRAS, OUTCOME],
-    [OUTCOMES, { action: "put", "now-ms": "5" }, { now: 5, metadata: {}, previousMetadata: {} }],
-    [WRITES, OUTCOME_EXTRAS, {}],
+    [STORED, OUTCOME_EXTRAS, OUTCOME],
+    [STORED, { action: "put", "now-ms": "5" }, { now: 5, metadata: {}, previousMetadata: {} }],
+    ["", OUTCOME_EXTRAS, OUTCOME],
   ]) {
     const { judge } = push(validator("next, write", "throw JSON.stringify(write);", level));
     assert.throws(() => judge("1", extras), { message: JSON.stringify({ key: "key", params: {}, action: "put", ...parts }) });
   }
 });
 
-test("level of outcomes is never inferred, and reading its parts without it names it", () => {
+test("part of the write that the level hides names the level that has it", () => {
   const named = /only with `export const validates = "stored"`/;
-  const parts = Object.keys(OUTCOME);
-  const { extras, warnings } = push(validator(`next, { ${parts} }`, `console.log(${parts}, metadata.by, previousMetadata.by);`, OUTCOMES));
-  assert.deepEqual([...extras("validates"), warnings], ["outcomes", ""]);
-  for (const level of ["", VIEWS, WRITES]) assert.throws(() => push(validator("next, { expiresAt }", "if (expiresAt) throw 1;", level)), named);
-  const { put } = push(validator("next, write", "if (next?.name) try { write[next.name]; } catch {}"));
-  for (const name of parts) assert.throws(() => put({ name }), named);
-  assert.throws(() => push(validator("next, { ttl }", "if (ttl) throw 1;", OUTCOMES)), /reads `ttl`.*expiresAt/);
-  assert.match(push(validator("next", "if (next.n) throw 1;", OUTCOMES)).warnings, /deletes will be refused/);
-
-  const withDefault = push(validator("next, { now = 7 }", "if (now !== 7) throw 1;"));
-  assert.deepEqual(withDefault.extras("validates"), ["writes"]);
-  assert.match(withDefault.warnings, named);
-  assert.equal(withDefault.judge("1", OUTCOME_EXTRAS), "");
+  assert.throws(() => push(validator("next, { expiresAt }", "if (expiresAt) throw 1;", VIEWS)), named);
+  const { put } = push(validator("next, write", "if (next?.name) try { write[next.name]; } catch {}", VIEWS));
+  for (const name of Object.keys(OUTCOME)) assert.throws(() => put({ name }), named);
+  assert.throws(() => push(validator("next, { ttl }", "if (ttl) throw 1;", STORED)), /reads `ttl`.*expiresAt/);
 });
 
-test("validator of outcomes gets documents as bytes, and no other value that is not JSON", () => {
+test("validator that sees the write gets documents as bytes, and no other value that is not JSON", () => {
   const write = { action: "apply", previous: "1", operation: "\u0002", document: "" };
   const body = `console.log(next, previous);
     throw [next, previous, operation].map((bytes) => bytes instanceof Uint8Array && [bytes.length, ...bytes.slice(0, 1)]).join(" ");`;
-  const { judge } = push(validator("next, { previous, operation }", body, OUTCOMES));
+  const { judge } = push(validator("next, { previous, operation }", body, STORED));
   assert.throws(() => judge("\u0003\u0000", write), { message: "2,3 1,49 1,2" });
   assert.throws(() => judge("", { action: "delete", previous: "1", document: "" }), { message: "false 1,49 false" });
   assert.throws(() => judge("\u0003", { action: "put" }), /cannot read the value/);
-  assert.throws(() => push(validator("", "", WRITES)).judge("\u0003", write), /cannot read the value/);
-  const decoding = push(validator("next", "throw new TextDecoder().decode(structuredClone(next)) + new TextDecoder().decode(next);", OUTCOMES));
+  assert.throws(() => push(validator("", "", VIEWS)).judge("\u0003", write), /cannot read the value/);
+  const decoding = push(validator("next", "throw new TextDecoder().decode(structuredClone(next)) + new TextDecoder().decode(next);", STORED));
   assert.throws(() => decoding.judge("a", write), { message: "aa" });
 });
 
 test("rule that was written for JSON refuses a document", () => {
   const write = { action: "put", previous: "\u0001", document: "" };
-  const locking = push(validator("next, { previous }", "try { if (previous?.locked) return false; } catch {}", OUTCOMES));
+  const locking = push(validator("next, { previous }", "try { if (previous?.locked) return false; } catch {}", STORED));
   assert.throws(() => locking.judge("\u0003", write), /reads `locked` of a binary document/);
-  const shaped = push(validator("", "", `${OUTCOMES} export const shape = { n: "integer" };`));
+  const shaped = push(validator("", "", `${STORED} export const shape = { n: "integer" };`));
   assert.throws(() => shaped.judge("\u0003", write), /does not fit `shape`/);
 });
 
 test("case gives the parts of an outcome, and documents", () => {
   const cases = `export const cases = [{ next: new Uint8Array([255]), previous: new Uint8Array(), ...${JSON.stringify(OUTCOME)}, ok: true }];`;
-  assert.deepEqual(JSON.parse(push(validator("", "", OUTCOMES + cases)).extras("fixture")[0]), {
+  assert.deepEqual(JSON.parse(push(validator("", "", STORED + cases)).extras("fixture")[0]), {
     name: "cases[0]",
     action: "put",
     caller: "",
@@ -242,7 +247,7 @@ test("case gives the parts of an outcome, and documents", () => {
     document: true,
     expect: { ok: true },
   });
-  assert.throws(() => push(validator("", "", `${WRITES} export const cases = [{ next: 1, now: 1, ok: true }];`)), /has `now`.*"stored"/);
+  assert.throws(() => push(validator("", "", `${VIEWS} export const cases = [{ next: 1, now: 1, ok: true }];`)), /has `now`.*"stored"/);
 });
 
 test("endless loop is reported with its line, wherever in a round it is interrupted", () => {

@@ -10,7 +10,10 @@ const UPGRADE = `export const examples = [{ role: "member" }];
 const PUT = { action: "put" };
 const script = (body, rest = "", level = "stored") =>
   push(`${RULES} export const validates = "${level}"; ${rest}
-  export function validate(next, { previous, action, caller, params${level === "stored" ? ", metadata, now" : ""} }) { if (action === "delete") return; ${body} }`);
+  export function validate(next, { previous, action, caller, params, metadata, now }) { if (action === "delete") return; ${body} }`);
+const ofValues = (body) => push(`export function validate(next, { params }) { ${body} }`);
+/** No generated write has such a field, so the push does not reach what follows. */
+const HIDDEN = "if (!/^z{3}$/.test(next.id)) return;";
 const names = (warnings) => warnings.map((line) => /`params\.(.*?)`/.exec(line)[1]).sort();
 
 test("stored judges both values in the current format, and shows an unusable previous one as it is", () => {
@@ -29,7 +32,7 @@ test("stored judges both values in the current format, and shows an unusable pre
 });
 
 test("calling upgrade for validate leaves it on for merges", () => {
-  for (const [body, helper] of [["upgrade(next);", ""], ["roles(next);", "const roles = (v) => upgrade(v).roles;"]]) {
+  for (const [body, helper] of [["if (upgrade(next).x) throw 1;", ""], ["if (roles(next)?.[2]) throw 1;", "const roles = (v) => upgrade(v).roles;"]]) {
     const { merge } = script(body, `${UPGRADE} ${helper} export const merge = record({ roles: union });`, "writes");
     assert.deepEqual(merge([{ role: "a" }, { role: "b" }]), { roles: ["a", "b"] });
   }
@@ -78,7 +81,7 @@ test("binding names each param that is read but absent", () => {
   }
 });
 
-test("stored refuses a write that was compared with an absent param, and defaults work", () => {
+test("validator refuses a write that was compared with an absent param, and defaults work", () => {
   for (const limit of ["params.limit", "params.limit * 100", "params.limit + 1", "params.limit?.high"]) {
     assert.throws(() => script(`if (next.n > (params.other ?? 9) || next.n > ${limit}) throw 1;`).put({ n: 5 }), /`params.limit`/);
   }
@@ -91,17 +94,17 @@ test("stored refuses a write that was compared with an absent param, and default
   ]) {
     assert.equal(script(`${check} if (next.optional > 3) throw 1;`).put({ n: 5 }), "", check);
   }
-  assert.equal(script("if (next.n > params.limit) throw 1;", "", "outcomes").put({ n: 5 }), "");
+  assert.throws(() => ofValues("if (next.n > params.limit) throw 1;").put({ n: 5 }), /`params.limit`/);
 });
 
 test("unhandled rejection or pending job fails the call of every export", () => {
   const helper = 'async function check(n) { if (n === 7) throw Error("seven"); if (n === 8) await n; }';
-  const { put, warnings } = script("check(next);", helper, "writes");
-  assert.match(warnings, /cannot wait for an `async` helper/);
+  assert.throws(() => script("if (!check(next)) throw 1;", helper), /cannot wait for an `async` helper/);
+  assert.throws(() => script(`${HIDDEN} if (!check(1)) throw 1;`, helper).put({ id: "zzz" }), /cannot wait for an `async` helper/);
   const type = push(`${helper} export const operations = [1, 2], apply = (_, n) => (check(n), n), view = (n) => (check(n), n);
     export const merge = (a, b) => (check(a), Math.max(a, b));`);
   const { upgrade } = script("", `${helper} export const upgrade = (n) => (check(n), n);`);
-  for (const call of [put, type.view, (n) => type.apply(1, n), (n) => type.merge([n, 1]), (n) => upgrade(String(n))]) {
+  for (const call of [type.view, (n) => type.apply(1, n), (n) => type.merge([n, 1]), (n) => upgrade(String(n))]) {
     assert.throws(() => call(7), /seven \(rule.js:1\)/);
     assert.throws(() => call(8), /before its asynchronous work/);
     call(1);
@@ -109,17 +112,20 @@ test("unhandled rejection or pending job fails the call of every export", () => 
   assert.throws(() => script("", `${helper} check(7);`), /seven/);
 });
 
-test("change of an argument is reported, and at stored a change of next is refused", () => {
+test("change of an argument is refused at the push, or else fails the call", () => {
+  const value = { id: "zzz", role: "admin", tags: [], text: "x".repeat(5_000) };
   for (const body of ['next.role = "member";', 'if (next.role === "admin") delete next.role;', 'next.tags?.push("x");']) {
-    const value = { role: "admin", tags: [] };
-    const older = script(body, "", "writes");
-    assert.match(older.warnings, /changes `next`/, body);
-    assert.equal(older.put(value), "");
-    assert.match(older.logged().join(), /changes `next`/);
-    assert.throws(() => script(body).put(value), /changes `next`/);
+    for (const packed of [script, ofValues]) {
+      assert.throws(() => packed(body), /changes `next`/, body);
+      assert.throws(() => packed(HIDDEN + body).put(value), /changes `next`/, body);
+    }
   }
-  assert.match(script("if (previous) previous.n = 1;").warnings, /changes `previous`/);
-  assert.equal(script("structuredClone(next).n = 1;").warnings, "");
+  for (const [body, problem] of [["if (previous) previous.n = 1;", /changes `previous`/], ['metadata.by = "ann";', /changes `metadata`/]]) {
+    assert.throws(() => script(body), problem);
+    assert.throws(() => script(HIDDEN + body).put(value), problem);
+  }
+  assert.throws(() => push("export function validate(next, write) { write.expiresAt = 0; }"), /changes `expiresAt`/);
+  assert.equal(script("structuredClone(next).n = 1;").put(value), "");
 });
 
 test("push warns if valid data would fail a merge or a check", () => {
@@ -137,13 +143,6 @@ test("push warns if valid data would fail a merge or a check", () => {
   }
   assert.match(script("if (next.n < previous.n) throw 1;").warnings, /new keys will be refused/);
   assert.equal(script('if (caller === "admin") return; if (typeof next.n !== "number") throw 1;').warnings, "");
-});
-
-test("push of a validator of outcomes names stored where a gap applies", () => {
-  const warnings = (body, rest) => script(body, rest, "outcomes").warnings;
-  assert.match(warnings("if (previous && next.n !== previous.n) throw 1;"), /"stored".*looks like `previous`/);
-  assert.match(warnings("", `${UPGRADE} export const merge = record({ roles: union });`), /"stored".*`upgrade`.*cannot merge/);
-  assert.equal(warnings("if (previous || next.n > 1) throw 1;"), "");
 });
 
 test("absent param is found through a copy of the params, unless the copy has a default", () => {
@@ -166,7 +165,7 @@ test("absent param is found through a copy of the params, unless the copy has a 
   }
 });
 
-test("binding warns of a param that compares as NaN", () => {
+test("binding is refused for a param that compares as NaN", () => {
   for (const [condition, wrong, right] of [
     ["next.n > params.limit", ["1,000", "10k", { most: 1 }], [1000, "1000", "2026-01-15", "09:00"]],
     ["next.n > { ...params }.limit * 100", ["1,000"], [1]],
@@ -176,23 +175,23 @@ test("binding warns of a param that compares as NaN", () => {
     ["now > new Date(params.limit)", [], ["2026-01-15"]],
   ]) {
     const { bind } = script(`if (${condition}) throw 1;`);
-    for (const limit of wrong) assert.match(bind({ limit }).join(), /^`validate` reads `params.limit`.*no number/, condition);
+    for (const limit of wrong) assert.throws(() => bind({ limit }), /`validate` reads `params.limit`.*no number/, condition);
     for (const limit of right) assert.deepEqual(bind({ limit }), [], condition);
   }
 });
 
-test("push warns of code that has no effect, and not of its correct relatives", () => {
+test("push refuses code that has no effect, and not its correct relatives", () => {
   const warnings = (body) => script(`if (action !== "put") return; ${body}`).warnings;
   const generator = "function* check(value) { if (value.n > 5) throw 1; yield 1; }";
-  for (const [body, warning] of [
+  for (const [body, problem] of [
     ['if (previous === null && next.status !== "placed") throw Error("new");', /not null.*new \(rule.js:2\)/],
     ['if (previous !== null) return; if (next.status === "paid") throw 1;', /not null/],
     ["metadata.by = caller;", /changes `metadata`/],
     ['next = { ...next, role: "member" };', /copy is never stored/],
     [`${generator} check(next);`, /generator `check`/],
-    ["return { ...next };", /will be refused.*returned an object/],
+    ["return { ...next };", /returned an object/],
   ]) {
-    assert.match(warnings(body), warning, body);
+    assert.throws(() => warnings(body), problem, body);
   }
   for (const body of [
     'if (previous == null && next.status !== "placed") throw 1;',
@@ -207,5 +206,5 @@ test("push warns of code that has no effect, and not of its correct relatives", 
   ]) {
     assert.equal(warnings(body), "", body);
   }
-  assert.throws(() => script("return { ...next };").put({}), /returned an object, which is never stored/);
+  assert.throws(() => script(`${HIDDEN} return { ...next };`).put({ id: "zzz" }), /returned an object, which is never stored/);
 });

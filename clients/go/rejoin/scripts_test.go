@@ -25,7 +25,7 @@ func TestAnUnlawfulScriptIsPushedAndBoundWithWarnings(t *testing.T) {
 	plugin, err := client.PushScript(ctx, "append.js", source)
 	must(t, err)
 	expect(t, "[append 1.0.0 0]")([]any{plugin.Name, plugin.Version, plugin.LawCheck.Grade}, nil)
-	if !regexp.MustCompile("WARN rejoin: `validates` has no effect.* plugin=append").MatchString(logged.String()) {
+	if !regexp.MustCompile("WARN rejoin: the export `cases` is not checked.* plugin=append").MatchString(logged.String()) {
 		t.Errorf("the log has no warning about the push: %q", logged.String())
 	}
 

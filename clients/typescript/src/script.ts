@@ -20,7 +20,7 @@ export interface MergeCall<Value, Params = AnyParams> extends Partial<ScriptCall
   ancestor?: Value;
 }
 
-/** What a validator sees if its script has `export const validates = "writes"`. */
+/** The action of a write, its caller and the previous value. `OutcomeCall` has the other parts too. */
 export interface ValidateCall<Value, Operation = unknown, Params = AnyParams> extends ScriptCall<Params> {
   /** `merge` is the result of a merge, and `check` the law check or a dry run. */
   action: "put" | "delete" | "apply" | "merge" | "check";
@@ -71,7 +71,7 @@ export type ValidateOutcome<Value, Operation = unknown, Params = AnyParams> = (
   call: OutcomeCall<Value, Operation, Params>,
 ) => undefined;
 
-/** The export `validate` beside `export const validates = "writes"`. `next` is undefined for a delete. */
+/** Like `ValidateOutcome`, for a validator that needs no expiry, content type or metadata. */
 export type ValidateWrite<Value, Operation = unknown, Params = AnyParams> = (
   next: Value | undefined,
   call: ValidateCall<Value, Operation, Params>,

@@ -7,7 +7,7 @@ import { quietly } from "../runtime/absent.js";
 import { prepare } from "../runtime/environment.js";
 import { native } from "../runtime/native.js";
 import { exactNumber } from "../runtime/numbers.js";
-import { Script } from "../runtime/script.js";
+import { asyncHelper, Script } from "../runtime/script.js";
 import { ancestorUse } from "./ancestor.js";
 import { casesOf, fixturesOf, mergingValues } from "./cases.js";
 import { Exploration } from "./exploration.js";
@@ -20,7 +20,7 @@ import { Probes } from "./probes.js";
 import { Site } from "./rule-shape.js";
 import { RulePlace } from "./rule-values.js";
 import { Search } from "./search.js";
-import { chooseSight, outcomeGaps } from "./sight.js";
+import { chooseSight } from "./sight.js";
 import { forbiddenImport, lineOf, vocabularyOf } from "./source.js";
 import { suggestedRule } from "./suggestion.js";
 import { tokenize } from "./tokens.js";
@@ -241,11 +241,11 @@ class Analysis {
         plan.paramTrials.copied = [...probes.copied.values()];
         plan.paramTrials.operands = [...probes.operands.values()];
       }
-      warnings.push(...exploration.warnings.values(), ...outcomeGaps(script, exploration.readsPrevious));
+      if (script.asynchronous.has("validate")) throw `${asyncHelper("validate")} (${file})`;
+      if (exploration.problem) throw exploration.problem;
+      warnings.push(...exploration.warnings.values());
     }
-    for (const name of script.asynchronous) {
-      warnings.push(`\`${name}\` cannot wait for an \`async\` helper: its result always counts as true, and an \`await\` fails the call; remove \`async\``);
-    }
+    warnings.push(...Array.from(script.asynchronous, asyncHelper));
     for (const warning of warnings) plan.extras.push(["warning", /** @type {any} */ (warning).toWellFormed()]);
     return { plan: JSON.stringify(plan) };
   }

@@ -1,7 +1,7 @@
 // Turns the export `cases` into fixtures, which the node runs against the packed plugin.
 
 import { native } from "../runtime/native.js";
-import { DECLARATION, OUTCOME_PARTS, seesOutcomes, textIfJson, WRITE_PARTS } from "../runtime/write.js";
+import { ATTRIBUTE_PARTS, DECLARATION, textIfJson, WRITE_PARTS } from "../runtime/write.js";
 import { isObject } from "./inference.js";
 
 /** @typedef {import("../runtime/write.js").Level} Level */
@@ -15,7 +15,7 @@ const DOCUMENTS = ["params", "ancestor", "previous", "operation"];
 const FORMS = [
   { role: "apply", inputs: ["operations"], options: ["siblings"], results: ["view", "refused"] },
   { role: "merge", inputs: ["siblings"], options: ["ancestor"], results: ["merged", "keepSiblings"] },
-  { role: "validate", inputs: ["next", "action"], options: ["previous", "caller", "operation", ...OUTCOME_PARTS], results: ["ok", "refused"] },
+  { role: "validate", inputs: ["next", "action"], options: ["previous", "caller", "operation", ...ATTRIBUTE_PARTS], results: ["ok", "refused"] },
 ];
 const USAGE = "write { siblings: [a, b], merged }, { next, ok: true } or { operations: […], view }";
 
@@ -86,7 +86,7 @@ function fixture(given, module, level) {
   if (unknown) throw `has the unknown field \`${unknown}\`; a case of \`${role}\` has ${known.join(", ")}`;
   if (!module[role]) throw `is a case of \`${role}\`, which the script does not export`;
   if (!result || another) throw `needs either \`${results.join("` or `")}\``;
-  const written = seesOutcomes(level) && role === "validate" ? jsonOrBytes : native.write;
+  const written = level === "stored" && role === "validate" ? jsonOrBytes : native.write;
   /** @type {Record<string, unknown>} */
   const made = { expect: expectation(result, given[result]) };
   for (const name of names) {
@@ -99,13 +99,12 @@ function fixture(given, module, level) {
     made[name] = value.map((item) => (name === "siblings" ? { value: native.write(item) } : native.write(item)));
   }
   if (role !== "validate") return made;
-  const hidden = { views: [...WRITE_PARTS, ...OUTCOME_PARTS], writes: OUTCOME_PARTS, outcomes: undefined, stored: undefined }[level];
-  const part = names.find((name) => hidden?.includes(name));
+  const part = level === "views" && names.find((name) => WRITE_PARTS.includes(name));
   if (part) throw `has \`${part}\`, which \`validate\` sees only with ${DECLARATION}`;
   const incoming = { value: given.action === "delete" ? "" : written(given.next) };
   const action = given.action ?? (given.operation === undefined ? "put" : "apply");
   const caller = action === "merge" || action === "check" ? undefined : "";
-  return { ...(level !== "views" && { action, caller }), incoming, ...made, ...(seesOutcomes(level) && outcomeFields(given, incoming)) };
+  return level === "views" ? { incoming, ...made } : { action, caller, ...made, ...attributeFields(given, incoming) };
 }
 
 /**
@@ -114,7 +113,7 @@ function fixture(given, module, level) {
  * @param {object} incoming
  * @returns {Record<string, unknown>}
  */
-function outcomeFields(given, incoming) {
+function attributeFields(given, incoming) {
   return {
     incoming: { ...incoming, written_at_ms: given.now, content_type: given.contentType, metadata: given.metadata },
     expires_at_ms: given.expiresAt,

@@ -3,13 +3,13 @@
 // It starts from the author's values and from `{}`, and fills in the fields that the validator reads and does not find. A write that
 // gets somewhere new is varied further.
 //
-// Invariant: a generated write may be one that no client sends, so it never refuses a script.
+// Invariant: a generated write may be one that no client sends, so no verdict on it refuses a script. Only code that cannot work does.
 
 import { quietly, watchAbsent } from "../runtime/absent.js";
 import { native } from "../runtime/native.js";
 import { nearestNumber } from "../runtime/numbers.js";
-import { ReturnedValue } from "../runtime/script.js";
-import { changedArgument, Slip, trialCall } from "../runtime/write.js";
+import { LostValue } from "../runtime/script.js";
+import { Slip, trialCall } from "../runtime/write.js";
 import { isObject } from "./inference.js";
 
 /** @typedef {Record<string, any>} Write In the form of a case. */
@@ -39,9 +39,10 @@ export class Exploration {
     this.numbers = [0, 2, 1e9, ...vocabulary.numbers];
     /** @type {Map<string, string>} One of each kind. */
     this.warnings = new Map();
+    /** @type {string | undefined} The first reason why the validator does not do what it says. */
+    this.problem = undefined;
     /** @type {Map<string, string[]>} */
     this.params = new Map();
-    this.readsPrevious = false;
     /** @type {Set<string>} */
     this.reached = new Set();
     /** @type {{ text: string, absent: string[][] }[]} */
@@ -170,7 +171,6 @@ export class Exploration {
    */
   call(given) {
     const { script, warnings } = this;
-    const { level } = script.domain.sight;
     const text = native.write(given);
     const write = parse(text);
     /** @type {string[][]} */
@@ -184,25 +184,15 @@ export class Exploration {
       if (path[0] === "params" && this.params.size < PARAMS_MAX && path.slice(1).every(isFixed)) this.params.set(path.join("."), path.slice(1));
     };
     for (const part of WATCHED) watchAbsent(write[part], [part], onRead);
-    const call = trialCall(write, level);
-    if (!this.readsPrevious && Object(call.previous) === call.previous) {
-      const get = (/** @type {object} */ target, /** @type {string | symbol} */ name) => {
-        this.readsPrevious = true;
-        return Reflect.get(target, name);
-      };
-      call.previous = new Proxy(Object(call.previous), { get });
-    }
+    const call = trialCall(write);
     const ran = { text, absent, action: call.action };
     try {
       script.judge(write.next, call);
     } catch (error) {
       this.hasRefused ||= !(error instanceof TypeError);
-      if (error instanceof Slip || error instanceof ReturnedValue) warnings.set("slip", `some writes will be refused: ${script.explain(error)}`);
+      if (error instanceof LostValue) this.problem ??= script.explain(error);
+      if (error instanceof Slip) warnings.set("slip", `some writes will be refused: ${script.explain(error)}`);
       return { ...ran, refusal: { error } };
-    }
-    for (const name of ["next", "previous", "operation", "metadata"]) {
-      const change = given[name] !== undefined && changedArgument(name, native.write(given[name]), write[name]);
-      if (change) warnings.set(name, `${level === "stored" && name === "next" ? "some writes will be refused: " : ""}${change}`);
     }
     return ran;
   }

@@ -42,16 +42,20 @@ export function checkedFunctions({ module, file }, tokens) {
 }
 
 /**
+ * Throws for a name whose absence leaves writes unchecked.
  * @param {Script} script
  * @param {Token[]} tokens
- * @returns {string[]}
+ * @returns {string[]} Warnings.
  */
 export function ignoredNames({ module, file }, tokens) {
   const unused = unusedNames(tokens, ["function", "const", "let", "var"]);
-  const hidden = OPTIONAL.filter((name) => unused.includes(name)).map((name) => [name, "it is not exported"]);
-  const misspelt = Object.keys(module).filter((name) => /^validat/i.test(name) && !module.validate);
-  const all = [...hidden, ...misspelt.map((name) => [name, "the script exports no `validate`"])];
-  return all.map(([name = "", cause]) => `\`${name}\` has no effect, because ${cause} (${file}:${lineOf(tokens, name)})`);
+  const ignored = (/** @type {string} */ name, /** @type {string} */ cause) => `\`${name}\` has no effect, because ${cause} (${file}:${lineOf(tokens, name)})`;
+  const isHelper = (/** @type {string} */ name) => tokens.some((_, index) => reads(tokens, index, name, "(") && !reads(tokens, index - 1, "function"));
+  const misspelt = Object.keys(module).find((name) => /^validat/i.test(name) && !module.validate && !isHelper(name));
+  if (misspelt) throw ignored(misspelt, "the script exports no `validate`; rename it, or remove it");
+  const vital = unused.find((name) => name === "validate" || name === "validates" || (name === "shape" && module.validate));
+  if (vital) throw ignored(vital, "it is not exported; write `export` before it, or remove it");
+  return OPTIONAL.filter((name) => unused.includes(name)).map((name) => ignored(name, "it is not exported"));
 }
 
 /**

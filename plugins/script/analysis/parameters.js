@@ -14,7 +14,7 @@ import { closing, reads, tokenize } from "./tokens.js";
  */
 
 /** Names that people give to an earlier value. */
-export const OLDER_VALUE = /^(ancestor|base|before|current|existing|old|orig|original|parent|prev|previous|saved|stored)(_?(doc|document|value|state))?$/i;
+const OLDER_VALUE = /^(ancestor|base|before|current|existing|old|orig|original|parent|prev|previous|saved|stored)(_?(doc|document|value|state))?$/i;
 
 export class Parameters {
   /** @param {Function} code */

@@ -1,6 +1,6 @@
 // Repeats the writes of an exploration with one part replaced, to find checks that can never refuse anything.
 //
-// Invariant: a finding is a warning, or a lead that a real write has to confirm. It never refuses a script.
+// Invariant: a finding about params is a lead that a binding or a real write has to confirm. The others refuse the script.
 
 import { quietly, supply, undefinedParam } from "../runtime/absent.js";
 import { native } from "../runtime/native.js";
@@ -31,12 +31,12 @@ export class Probes {
   }
 
   /**
-   * Runs the exploration too, and adds to its warnings and params.
+   * Runs the exploration too, and adds to its findings and params.
    * @param {string[]} writes The author's own.
    */
   run(writes) {
     const { exploration } = this;
-    if (!resumesGenerator(() => exploration.run(writes))) this.warnOfGenerator();
+    if (!resumesGenerator(() => exploration.run(writes))) this.findIdleGenerator();
     const own = [...writes, '{"next":{}}'];
     const probe = (/** @type {(text: string) => void} */ check) => {
       quietly(() => native.bounded(() => [...own, ...exploration.distinct].forEach(check), POLLS_MAX));
@@ -52,15 +52,15 @@ export class Probes {
   }
 
   /** The engine shows when a generator runs, but not when one is made. */
-  warnOfGenerator() {
-    const { tokens } = this;
-    const { script, warnings } = this.exploration;
+  findIdleGenerator() {
+    const { tokens, exploration } = this;
+    const { script } = exploration;
     for (const [index, { line }] of tokens.entries()) {
       if (!reads(tokens, index, "function", "*")) continue;
       const name = tokens[reads(tokens, index - 1, "=") ? index - 2 : index + 2];
       if (name?.kind !== "name" || !tokenize(String(script.module.validate)).some(({ text }) => text === name.text)) continue;
       const remedy = "calling a generator does not run it, so iterate over its result or remove the `*`; if it is iterated, add a case that reaches it";
-      warnings.set("generator", `no trial of \`validate\` ran the generator \`${name.text}\`: ${remedy} (${script.file}:${line})`);
+      exploration.problem ??= `no trial of \`validate\` ran the generator \`${name.text}\`: ${remedy} (${script.file}:${line})`;
       return;
     }
   }
@@ -70,7 +70,7 @@ export class Probes {
    * @param {string} text
    */
   checkCopies(text) {
-    const { fields, params, warnings, hasRefused } = this.exploration;
+    const { fields, params, hasRefused } = this.exploration;
     /** @type {Map<string, string[]>} */
     const copies = new Map();
     const before = native.undefinedOperands();
@@ -78,7 +78,7 @@ export class Probes {
       for (const part of ["next", "params"]) watchCopies(write[part], [part], (path) => copies.set(path.join("."), path));
     });
     if (copies.has("next") && !hasRefused && !this.mentions("throw")) {
-      warnings.set("copy", "`validate` copies `next` and refuses nothing, but a changed copy is never stored; throw to refuse the write");
+      this.exploration.problem ??= "`validate` copies `next` and refuses nothing, but a changed copy is never stored; throw to refuse the write, or add a case that is refused";
     }
     if (native.undefinedOperands() === before) return;
     for (const parent of copies.values()) {
@@ -121,9 +121,9 @@ export class Probes {
    */
   checkNull(text) {
     const { exploration } = this;
-    const { script, warnings, constants } = exploration;
+    const { script, constants } = exploration;
     const first = parse(text);
-    if (warnings.has("null") || first.previous !== undefined) return;
+    if (exploration.problem || first.previous !== undefined) return;
     /** @type {(write: Write, previous: unknown) => unknown} */
     const errorWith = (write, previous) => exploration.call({ ...write, previous }).refusal?.error;
     const place = (/** @type {unknown} */ error) => Object(error).stack?.split("\n", 1)[0] ?? String(error);
@@ -133,7 +133,7 @@ export class Probes {
       const error = errorWith(write, null);
       if (error === undefined || error instanceof TypeError || errorWith(write, undefined) !== undefined) continue;
       if ([false, {}].some((other) => place(errorWith(write, other)) === place(error))) continue;
-      warnings.set("null", `\`previous\` is undefined for a new key, not null, so new keys skip this refusal: ${script.explain(error)}`);
+      exploration.problem ??= `\`previous\` is undefined for a new key, not null, so new keys skip this refusal: ${script.explain(error)}`;
       return;
     }
   }
@@ -149,7 +149,7 @@ export class Probes {
     const write = { params: {}, ...parse(text) };
     change(write);
     try {
-      script.judge(write.next, trialCall(write, script.domain.sight.level));
+      script.judge(write.next, trialCall(write));
       return true;
     } catch {
       return false;

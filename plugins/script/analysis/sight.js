@@ -1,16 +1,20 @@
-// Decides what a validator gets to see, and finds the slips by which it would enforce nothing.
+// Decides what a validator gets to see, and refuses the slips by which it would enforce nothing.
 //
 // The text of the function gives only the first guess. runtime/write.js refuses every write for which that guess was too narrow.
 
 import { native } from "../runtime/native.js";
-import { CALL_PARTS, DECLARATION, missingPart, OUTCOME_PARTS, PROBED, SIGNATURE, Slip, seesOutcomes, trialCall, WRITE_PARTS } from "../runtime/write.js";
-import { OLDER_VALUE, Parameters } from "./parameters.js";
+import { ACTION_PARTS, CALL_PARTS, DECLARATION, missingPart, PROBED, SIGNATURE, Slip, trialCall, WRITE_PARTS } from "../runtime/write.js";
+import { casesOf } from "./cases.js";
+import { Parameters } from "./parameters.js";
 import { lineOf } from "./source.js";
 import { closing, reads } from "./tokens.js";
 
 /** @typedef {import("../runtime/script.js").Script} Script */
 
 const ACTIONS = ["put", "delete", "apply", "merge", "check"];
+/** The level for each value of the export `validates`. */
+const LEVELS = new Map(/** @type {const} */ ([["views", "views"], ["stored", "stored"], ["writes", "stored"], ["outcomes", "stored"]]));
+const DELETION = /delet|remov/i;
 
 /**
  * Sets the sight of the script's domain. Throws if the validator cannot work.
@@ -24,52 +28,32 @@ export function chooseSight(script, tokens, examples) {
   const declared = declaredLevel(script.module);
   const parameters = new Parameters(script.module.validate);
   const write = parameters.use(1);
-  const known = [...CALL_PARTS, ...WRITE_PARTS, ...PROBED, ...(seesOutcomes(declared) ? OUTCOME_PARTS : [])];
-  const asked = [...write.needed, ...write.optional].find((name) => WRITE_PARTS.includes(name));
-  const warnings = checkedPositions(parameters, place);
-  const unknown = [...write.needed, ...write.optional].filter((name) => !known.includes(name));
-  const isVital = (/** @type {string} */ name) =>
-    write.needed.includes(name) ? !isAlternative(parameters, name) : OLDER_VALUE.test(name) && parameters.mentions(name).length > 1;
-  const missing = unknown.find(isVital) ?? (declared === "views" && asked);
-  if (missing) throw `${missingPart(missing, declared)} ${place}`;
+  const names = [...write.needed, ...write.optional];
+  checkPositions(script, parameters, place);
+  const unknown = names.filter((name) => ![...CALL_PARTS, ...WRITE_PARTS, ...PROBED].includes(name));
+  const asked = names.find((name) => WRITE_PARTS.includes(name));
+  const missing = unknown.find((name) => !isAlternative(parameters, name)) ?? (declared === "views" && asked);
+  if (missing) throw `${missingPart(missing)} ${place}`;
 
   const { sight } = script.domain;
   sight.optional = unknown;
   sight.isDeclared = Boolean(declared);
-  const mayReadMore = write.escapes || [...write.needed, ...write.optional].some((name) => !CALL_PARTS.includes(name));
-  sight.level = declared ?? (mayReadMore ? "writes" : "views");
-  warnings.push(...sight.optional.map((name) => `${missingPart(name, declared)} ${place}`));
-  if (write.needed.includes("action") && !parameters.use(0).needed.includes("action")) warnings.push(...checkedActions(parameters, place));
+  const mayReadMore = write.escapes || names.some((name) => !CALL_PARTS.includes(name));
+  sight.level = declared ?? (mayReadMore || forbidsDeletes(script, parameters, place) ? "stored" : "views");
+  const warnings = write.needed.includes("action") && !parameters.use(0).needed.includes("action") ? checkedActions(parameters, place) : [];
 
   const values = examples.length ? examples.slice(0, 3) : ["{}"];
-  const onPut = values.map((value) => errorOf(script, value, "put", value));
-  const [value = ""] = values;
-  const onDelete = sight.level !== "views" ? errorOf(script, undefined, "delete", value) : undefined;
-  const lacksNext = onDelete instanceof TypeError && /undefined/.test(onDelete.message) && String(onDelete) !== String(onPut[0]);
-  if (lacksNext && !declared && !tokens.some(({ text }) => WRITE_PARTS.includes(text))) {
+  const tryPuts = () => values.map((value) => errorOf(script, value, "put", value));
+  const [onPut] = tryPuts();
+  const onDelete = sight.level === "stored" ? errorOf(script, undefined, "delete", values[0] ?? "") : undefined;
+  const lacksNext = onDelete instanceof TypeError && /undefined/.test(onDelete.message) && String(onDelete) !== String(onPut);
+  if (lacksNext && !declared && !asked && !tokens.some(({ text }) => ACTION_PARTS.includes(text))) {
     sight.level = "views";
+    tryPuts();
   } else if (lacksNext) {
     warnings.push(`deletes will be refused, because \`next\` is undefined for them: ${script.explain(onDelete)}; test for \`action === "delete"\``);
-  } else if (sight.level === "views" && !declared && (parameters.use(0).mayBeUndefined || /delet/i.test(String(script.module.validate)))) {
-    warnings.push(`\`validate\` sees deletes only with ${DECLARATION} ${place}`);
   }
   return warnings;
-}
-
-/**
- * The ways around a validator of outcomes that the level "stored" closes.
- * @param {Script} script
- * @param {boolean} readsPrevious
- * @returns {string[]} Warnings.
- */
-export function outcomeGaps({ module, domain }, readsPrevious) {
-  const gaps = [
-    domain.upgrades && !module.apply && "a value of an old format can pass, and become a forbidden one through `upgrade`",
-    module.merge && !module.apply && "a value that `merge` cannot merge can pass, and block other clients' puts",
-    module.apply && "an operation can change the state without changing the view",
-    readsPrevious && "a value that looks like `previous` can differ from it in a long number or in white space",
-  ].filter(Boolean);
-  return domain.sight.level === "outcomes" && gaps.length ? [`write ${DECLARATION}, because at the level "outcomes" ${gaps.join("; ")}`] : [];
 }
 
 /**
@@ -78,34 +62,49 @@ export function outcomeGaps({ module, domain }, readsPrevious) {
  */
 function declaredLevel({ validates }) {
   if (validates === undefined || typeof validates === "function") return undefined;
-  if (!["stored", "outcomes", "views", "writes"].includes(validates)) throw `\`validates\` must be "stored", "outcomes", "views" or "writes"`;
-  return validates;
+  if (!LEVELS.has(validates)) throw '`validates` must be "stored" or "views"';
+  return LEVELS.get(validates);
 }
 
 /**
+ * Whether a validator that takes only the value means to refuse its absence, and not just every value that is no object.
+ * Throws if that is unclear.
+ * @param {Script} script
  * @param {Parameters} parameters
  * @param {string} place
- * @returns {string[]} Warnings.
+ * @returns {boolean}
  */
-function checkedPositions(parameters, place) {
-  const warnings = [];
+function forbidsDeletes(script, parameters, place) {
+  const onDelete = errorOf(script, undefined, "delete", "{}");
+  if (onDelete === undefined || onDelete instanceof TypeError) return false;
+  const origin = (/** @type {unknown} */ error) => Object(error).stack ?? String(error);
+  const refusesAlike = ["null", "0"].some((value) => origin(errorOf(script, value, "put", "{}")).split("\n", 1)[0] === origin(onDelete).split("\n", 1)[0]);
+  if (DELETION.test(String(onDelete)) || (parameters.use(0).mayBeUndefined && !refusesAlike)) return true;
+  if (!/delet/i.test(String(script.module.validate))) return false;
+  throw `\`validate\` sees deletes only with ${DECLARATION}; write that, or "views" if it is about values alone ${place}`;
+}
+
+/**
+ * Throws if the function expects other arguments than it gets.
+ * @param {Script} script
+ * @param {Parameters} parameters
+ * @param {string} place
+ */
+function checkPositions({ module }, parameters, place) {
   const { tokens, starts } = parameters;
-  for (const [position, start] of starts.entries()) {
-    const { needed, escapes, hasDefault } = parameters.use(position);
-    const isUsed = needed.length > 0 || escapes;
-    if (position === 0 && needed.includes("next") && needed.some((name) => WRITE_PARTS.includes(name))) {
-      warnings.push(`the first argument of \`validate\` is the value itself; it is called as ${SIGNATURE} ${place}`);
-    }
-    if (position === 1 && parameters.seemsOlderValue(position)) {
-      warnings.push(`the second argument of \`validate\` is not the previous value itself; it is called as ${SIGNATURE} ${place}`);
-    }
-    if (position < 2 || !isUsed || tokens[start]?.text === "...") continue;
-    const problem = `\`validate\` has ${starts.length} parameters, but is called as ${SIGNATURE} ${place}`;
-    // A function that calls itself may pass more.
-    if (!hasDefault && parameters.mentions("validate").length < 2) throw problem;
-    if (!parameters.use(1).needed.length) warnings.push(problem);
+  const { needed } = parameters.use(0);
+  const isField = casesOf(module, "validate").some(({ next }) => next?.next !== undefined);
+  if (needed.includes("next") && needed.some((name) => ACTION_PARTS.includes(name)) && !isField) {
+    throw `the first argument of \`validate\` is the value itself; it is called as ${SIGNATURE}; if values have a field \`next\`, add such a case ${place}`;
   }
-  return warnings;
+  if (parameters.seemsOlderValue(1)) throw `the second argument of \`validate\` is not the previous value itself; it is called as ${SIGNATURE} ${place}`;
+  // A function that calls itself may pass more.
+  if (parameters.mentions("validate").length > 1) return;
+  for (const [position, start] of starts.entries()) {
+    const use = parameters.use(position);
+    if (position < 2 || !(use.needed.length > 0 || use.escapes) || tokens[start]?.text === "...") continue;
+    if (!use.hasDefault || !parameters.use(1).needed.length) throw `\`validate\` has ${starts.length} parameters, but is called as ${SIGNATURE} ${place}`;
+  }
 }
 
 /**
@@ -120,7 +119,7 @@ function isAlternative({ tokens }, name) {
 }
 
 /**
- * Finds strings that `action` is compared with, and never equals. Throws if the validator names no real action either.
+ * Finds strings that `action` is compared with, and never equals. Throws unless that may be a field of the value.
  * @param {Parameters} parameters
  * @param {string} place
  * @returns {string[]} Warnings.
@@ -141,7 +140,7 @@ function checkedActions({ tokens, starts }, place) {
   const names = compared.filter(({ kind, text }) => kind === "string" && text).map(({ text }) => text);
   const warnings = names.filter((name) => !ACTIONS.includes(name)).map((name) => `\`action\` is never "${name}"; it is one of ${ACTIONS.join(", ")} ${place}`);
   const isDataToo = tokens.some((_, index) => reads(tokens, index, ".", "action") && !reads(tokens, index - 1, write));
-  if (warnings.length && warnings.length === names.length && !isDataToo) throw warnings[0];
+  if (warnings.length && !isDataToo) throw warnings[0];
   return warnings;
 }
 
@@ -155,7 +154,7 @@ function checkedActions({ tokens, starts }, place) {
  */
 function errorOf(script, next, action, previous) {
   try {
-    native.bounded(() => script.validate(next, trialCall({ action, previous: JSON.parse(previous) }, script.domain.sight.level)));
+    native.bounded(() => script.validate(next, trialCall({ action, previous: JSON.parse(previous) })));
     return undefined;
   } catch (error) {
     if (error instanceof Slip) throw error;

@@ -5,7 +5,7 @@ import { closing, reads } from "./tokens.js";
 /** @typedef {import("./tokens.js").Token} Token */
 
 /**
- * Below the level "stored", a script that calls the function, other than for `validate`, has a use of its own for it.
+ * Unless it declares the level "stored", a script that calls the function, other than for `validate`, has a use of its own for it.
  * @param {Record<string, any>} module
  * @param {Token[]} tokens
  * @returns {boolean}

@@ -1,4 +1,4 @@
-// Tells the operator who binds a script which of the params that it reads the bucket lacks, or has in a form that is no number.
+// Tells the operator who binds a script which of the params that it reads the bucket lacks, and refuses a limit that is no number.
 
 import { quietly, watchAbsent } from "./absent.js";
 import { native } from "./native.js";
@@ -27,10 +27,12 @@ const POLLS_MAX = 4;
 const WRITES_LENGTH_MAX = 6 * 1024;
 /** Dates and times of day are rightly compared as text. */
 const TIME = /^(\d{4}-|\d\d:)\d\d/;
+/** Text such as "1,000", "$5" or "10k" was meant as a number. */
+const NUMERAL = /^\W*\d/;
 const SHOWN_MAX = 40;
 
 /**
- * Each warning begins with the function, by which a node tells the role that it concerns.
+ * Each warning begins with the function, by which a node tells the role that it concerns. Throws if a check could never refuse.
  * @param {import("./script.js").Script} script
  * @param {ParamTrials} trials
  * @param {unknown} params
@@ -58,8 +60,10 @@ export function paramWarnings(script, { paths, operands, words, writes, merges, 
     const value = path.reduce((/** @type {any} */ outer, name) => outer?.[name], params);
     if (value === undefined || !Number.isNaN(Number(value)) || words.includes(value) || (!needsNumber && TIME.test(value))) continue;
     const shown = Array.from(native.write(value).slice(0, 2 * SHOWN_MAX)).slice(0, SHOWN_MAX).join("");
-    const remedy = needsNumber ? "write it as a number" : "write it as a number, unless it is compared with text";
-    warnings.add(`\`validate\` reads \`params.${path.join(".")}\` to compare or calculate, but no number is greater or less than ${shown}; ${remedy}`);
+    const problem = `\`validate\` reads \`params.${path.join(".")}\` to compare or calculate, but no number is greater or less than ${shown}`;
+    if (needsNumber) throw `${problem}; write it as a number`;
+    if (typeof value !== "string" || NUMERAL.test(value)) throw `${problem}; write it as a number, or add a case that compares it with text`;
+    warnings.add(`${problem}; write it as a number, unless it is compared with text`);
   }
   const call = { key: "key", params };
   const attempt = (/** @type {string} */ name, /** @type {() => unknown} */ work) => {
@@ -84,7 +88,7 @@ export function paramWarnings(script, { paths, operands, words, writes, merges, 
       length += text.length;
       const write = Object(native.parse(text, nearestNumber));
       const next = write.next === undefined ? undefined : native.write(write.next);
-      attempt("validate", () => script.validate(next, trialCall({ ...write, params }, script.domain.sight.level)));
+      attempt("validate", () => script.validate(next, trialCall({ ...write, params })));
     }
   };
   quietly(() => native.bounded(tryAll, POLLS_MAX));

@@ -12,7 +12,6 @@ import { paramWarnings } from "./params.js";
 import { Script, UnfitValue } from "./script.js";
 import { mayBeMixed, mixedTimes } from "./times.js";
 import { VariantMerge } from "./variants.js";
-import { seesOutcomes } from "./write.js";
 
 /** @typedef {[number, string, string]} Answer */
 
@@ -101,11 +100,10 @@ export function resolve(key, siblings, extras, params) {
  */
 export function validate(key, value, extras, params, keyBytes) {
   return refusing("", () => {
-    const isStored = plan.domain.sight.level === "stored";
-    if (isStored) checkEncoding(keyBytes, extras.document ? undefined : value);
+    if (plan.domain.sight.level === "stored") checkEncoding(keyBytes, extras.document ? undefined : value);
     const operands = native.undefinedOperands();
     validateWrite(call(key, params), value, extras);
-    if (!isStored || !plan.paramTrials || native.undefinedOperands() === operands) return "";
+    if (!plan.paramTrials || native.undefinedOperands() === operands) return "";
     const name = undefinedParam((onRead) => {
       const watched = call(key, params);
       watchAbsent(watched.params, ["params"], onRead);
@@ -144,8 +142,8 @@ function logMixedTimes() {
 /** @type {(given: import("./script.js").Call, value: ArrayBuffer, extras: Record<string, ArrayBuffer | undefined>) => void} */
 function validateWrite(given, value, extras) {
   const action = extras.action && native.text(extras.action);
-  const hasOutcome = seesOutcomes(plan.domain.sight.level);
-  const isDocument = hasOutcome && extras.document !== undefined;
+  const isStored = plan.domain.sight.level === "stored";
+  const isDocument = isStored && extras.document !== undefined;
   const read = (/** @type {ArrayBuffer} */ bytes) => (isDocument ? new Uint8Array(bytes) : jsonOrText(bytes));
   const next = isDocument ? new Uint8Array(value) : value;
   const previous = extras.previous && read(extras.previous);
@@ -156,7 +154,7 @@ function validateWrite(given, value, extras) {
     caller: extras.caller && native.text(extras.caller),
     previous,
     operation: extras.operation && read(extras.operation),
-    ...(hasOutcome && outcomeParts(extras)),
+    ...(isStored && attributes(extras)),
   };
   script.validate(action === "delete" ? undefined : next, write, !isText);
 }
@@ -184,7 +182,7 @@ function call(key, params) {
  * @param {Record<string, ArrayBuffer | undefined>} extras
  * @returns {Record<string, unknown>}
  */
-function outcomeParts(extras) {
+function attributes(extras) {
   const text = (/** @type {ArrayBuffer | undefined} */ bytes) => bytes && native.text(bytes);
   const time = (/** @type {ArrayBuffer | undefined} */ bytes) => bytes && Number(native.text(bytes));
   return {

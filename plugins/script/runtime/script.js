@@ -5,7 +5,7 @@ import { definitions, Unmergeable } from "../rules/rules.js";
 import { quietly } from "./absent.js";
 import { incomparable } from "./comparable.js";
 import { clashOf } from "./environment.js";
-import { LEFT_JOBS, LOG_WARN, native } from "./native.js";
+import { LEFT_JOBS, native } from "./native.js";
 import { exactNumber, nearestNumber, siblingNumbers } from "./numbers.js";
 import { misfit } from "./shape.js";
 import { changedArgument, textIfJson, withGuard } from "./write.js";
@@ -26,14 +26,11 @@ import { changedArgument, textIfJson, withGuard } from "./write.js";
  * @property {string[]} examples In the current format, for a script that both merges by rules and validates what is stored.
  */
 
-/** Below the level "stored", only values up to this size are watched for changes, so that large ones need no more fuel. */
-const WATCHED_BYTES_MAX = 4096;
-
 /** A value that the script was not called with, or a result that was not used. */
 export class UnfitValue extends Error {}
 
-/** The result of a validator that seems to expect it to be stored. */
-export class ReturnedValue extends UnfitValue {}
+/** A validator returns a value, or changes one, as if that were stored. */
+export class LostValue extends UnfitValue {}
 
 export class Script {
   /**
@@ -73,6 +70,7 @@ export class Script {
     if (left === LEFT_JOBS) {
       throw new UnfitValue(`\`${name}\` in ${this.file} returned before its asynchronous work was done; remove \`async\`, \`await\` and promises`);
     }
+    if (left && name === "validate") throw new UnfitValue(`${asyncHelper(name)} (${this.file})`);
     return result;
   }
 
@@ -157,12 +155,7 @@ export class Script {
     const onNumber = isStored && call.action !== "apply" ? exactNumber : nearestNumber;
     const value = text === undefined ? text : this.read(text, "the value", shape, "`shape`", onNumber);
     if (isStored && text !== undefined) this.checkComparable(value, call.previous);
-    const isWatched = isStored || (text instanceof ArrayBuffer && text.byteLength <= WATCHED_BYTES_MAX);
-    const before = isWatched ? textIfJson(value) : undefined;
     this.judge(value, call);
-    const change = changedArgument("next", before, value);
-    if (change && isStored) throw new UnfitValue(`${change} (${this.file})`);
-    if (change) native.log(LOG_WARN, change);
   }
 
   /**
@@ -198,10 +191,15 @@ export class Script {
    * @param {Call} call
    */
   judge(value, call) {
+    const { previous, operation, metadata, previousMetadata } = Object(call);
+    const watched = Object.entries({ next: value, previous, operation, metadata, previousMetadata }).filter(([, part]) => Object(part) === part);
+    const before = watched.map(([, part]) => textIfJson(part));
     const verdict = withGuard(value, call, this.domain.sight, (write) => this.invoke("validate", value, write));
+    const changed = watched.find(([, part], index) => textIfJson(part) !== before[index]);
+    if (changed) throw new LostValue(`${changedArgument(changed[0])} (${this.file})`);
     if (typeof verdict === "object" && verdict !== null && !(verdict instanceof Error || verdict instanceof Promise)) {
       const kind = Array.isArray(verdict) ? "an array" : "an object";
-      throw new ReturnedValue(`\`validate\` in ${this.file} returned ${kind}, which is never stored; it accepts by returning nothing, and refuses by throwing`);
+      throw new LostValue(`\`validate\` in ${this.file} returned ${kind}, which is never stored; it accepts by returning nothing, and refuses by throwing`);
     }
     if (verdict !== undefined && verdict !== true) {
       throw new UnfitValue(`\`validate\` in ${this.file} returned ${String(verdict)}; it accepts by returning nothing`);
@@ -287,6 +285,11 @@ export class Script {
     if (clash) throw new UnfitValue(`${what} holds "${clash}", which ${this.file} uses as a method of all objects`);
     return value;
   }
+}
+
+/** @type {(name: string) => string} */
+export function asyncHelper(name) {
+  return `\`${name}\` cannot wait for an \`async\` helper: its result always counts as true, and an \`await\` fails the call; remove \`async\``;
 }
 
 /**

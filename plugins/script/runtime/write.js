@@ -4,19 +4,20 @@
 
 import { native } from "./native.js";
 
-/** @typedef {"views" | "writes" | "outcomes" | "stored"} Level */
+/** @typedef {"views" | "stored"} Level */
 
 /**
  * @typedef {object} Sight
  * @property {Level} level
  * @property {boolean} isDeclared Whether the level is the export `validates`.
- * @property {string[]} optional Unknown names that the validator can do without.
+ * @property {string[]} optional Unknown names that stand beside a real one, as in `write.previous ?? write.old`.
  */
 
 export const CALL_PARTS = ["key", "params"];
-export const WRITE_PARTS = ["previous", "caller", "action", "operation"];
-/** Below the level "outcomes" these are unknown names, so a validator that has a default for one gets that default. */
-export const OUTCOME_PARTS = ["now", "expiresAt", "contentType", "metadata", "previousExpiresAt", "previousContentType", "previousMetadata"];
+export const ACTION_PARTS = ["previous", "caller", "action", "operation"];
+export const ATTRIBUTE_PARTS = ["now", "expiresAt", "contentType", "metadata", "previousExpiresAt", "previousContentType", "previousMetadata"];
+/** What only the level "stored" gets. */
+export const WRITE_PARTS = [...ACTION_PARTS, ...ATTRIBUTE_PARTS];
 export const DECLARATION = '`export const validates = "stored"`';
 export const SIGNATURE = "validate(next, { previous, caller, action, operation, key, params })";
 /** What the language, or code that prints an object, asks of any object. */
@@ -25,23 +26,17 @@ export const PROBED = ["toJSON", "then", ...Object.getOwnPropertyNames(Object.pr
 /** A validator's misuse of its arguments. */
 export class Slip extends Error {}
 
-/** @type {(level: Level | undefined) => boolean} */
-export function seesOutcomes(level) {
-  return level === "outcomes" || level === "stored";
-}
-
 /**
  * The second argument for a write that is given in the form of a case.
  * @param {Record<string, any>} given
- * @param {Level} level
  * @returns {{ key: string, params: unknown, action: string, previous: unknown, operation: unknown, caller: string }}
  */
-export function trialCall(given, level) {
+export function trialCall(given) {
   const { key = "key", params = {}, previous, operation, action = operation === undefined ? "put" : "apply" } = given;
   const caller = action === "merge" || action === "check" ? undefined : (given.caller ?? "");
   const { now = 0, expiresAt, contentType, metadata = {}, previousExpiresAt, previousContentType, previousMetadata = {} } = given;
-  const outcome = { now, expiresAt, contentType, metadata, previousExpiresAt, previousContentType, previousMetadata };
-  return { key, params, action, caller, previous, operation, ...(seesOutcomes(level) && outcome) };
+  const attributes = { now, expiresAt, contentType, metadata, previousExpiresAt, previousContentType, previousMetadata };
+  return { key, params, action, caller, previous, operation, ...attributes };
 }
 
 /** @type {(value: unknown) => string | undefined} */
@@ -53,25 +48,19 @@ export function textIfJson(value) {
   }
 }
 
-/**
- * What to tell the author if `validate` has changed an argument, whose text was `before`.
- * @type {(name: string, before: string | undefined, value: unknown) => string | undefined}
- */
-export function changedArgument(name, before, value) {
-  if (before === undefined || textIfJson(value) === before) return undefined;
+/** @type {(name: string) => string} */
+export function changedArgument(name) {
   return `\`validate\` changes \`${name}\`, but such a change is never stored; throw to refuse the write, or work on \`structuredClone(${name})\``;
 }
 
 /**
  * @param {string} name
- * @param {Level | undefined} level
  * @returns {string}
  */
-export function missingPart(name, level) {
-  const others = seesOutcomes(level) ? `, and also gets ${OUTCOME_PARTS.join(", ")}` : "";
-  return WRITE_PARTS.includes(name) || OUTCOME_PARTS.includes(name)
+export function missingPart(name) {
+  return WRITE_PARTS.includes(name)
     ? `\`validate\` reads \`${name}\`, which it gets only with ${DECLARATION}`
-    : `\`validate\` reads \`${name}\`, which its second argument does not have; it is called as ${SIGNATURE}${others}`;
+    : `\`validate\` reads \`${name}\`, which its second argument does not have; it is called as ${SIGNATURE}, and also gets ${ATTRIBUTE_PARTS.join(", ")}`;
 }
 
 /**
@@ -93,15 +82,17 @@ export function withGuard(next, write, { level, isDeclared, optional }, validate
     hint === "number" ? trip(`\`validate\` uses its second argument as a number; it is called as ${SIGNATURE}`) : "[object Object]";
   const checked = (/** @type {string | symbol} */ name) => {
     const isGiven = typeof name === "symbol" || (Object.hasOwn(write, name) && !hidden.includes(name));
-    return isGiven || PROBED.includes(name) || optional.includes(name) ? name : trip(missingPart(name, level));
+    return isGiven || PROBED.includes(name) || optional.includes(name) ? name : trip(missingPart(name));
   };
   // Where the level is declared, a copy such as `{ ...write }` counts as reading the hidden parts.
   const guarded = new Proxy(hidden.length && !isDeclared ? { key: write.key, params: write.params } : write, {
     get: (target, name) => (name === Symbol.toPrimitive ? asPrimitive : Reflect.get(target, checked(name))),
     has: (target, name) => checked(name) in target,
     getOwnPropertyDescriptor: (target, name) => Reflect.getOwnPropertyDescriptor(target, checked(name)),
+    set: (_, name) => trip(changedArgument(String(name))),
+    deleteProperty: (_, name) => trip(changedArgument(String(name))),
   });
-  if (seesOutcomes(level)) {
+  if (level === "stored") {
     for (const value of [next, write.previous, write.operation]) if (value instanceof Uint8Array) forbidFields(value, trip);
   }
   const verdict = validate(guarded);

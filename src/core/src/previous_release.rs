@@ -23,4 +23,10 @@ impl PreviousRelease {
     pub fn hashes_only_values(self) -> bool {
         self.is_present
     }
+
+    /// Whether a validator that has declared `writes` or `outcomes` still has that level, instead of `stored`. Otherwise a write's
+    /// verdict would depend on the release of its coordinator.
+    pub fn keeps_validator_levels(self) -> bool {
+        self.is_present
+    }
 }

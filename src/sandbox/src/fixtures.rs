@@ -11,7 +11,7 @@ use crate::laws::outcome::{first_difference, shown};
 use crate::laws::written::{JsonBytes, WrittenSibling};
 use crate::library::{Admitted, Library};
 use bytes::Bytes;
-use rejoin_core::bucket::{Binding, ValidatorSight};
+use rejoin_core::bucket::Binding;
 use rejoin_core::causality::ancestry::assume_ancestor;
 use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::escape::printable_bytes;
@@ -35,7 +35,7 @@ pub struct PreparedFixture {
     pub(crate) question: Question,
     listed: Vec<Version>,
     /// The parts of a write that it supplies, each with the lowest level that sees it.
-    parts: Vec<(&'static str, ValidatorSight)>,
+    parts: Vec<&'static str>,
     has_ancestor: bool,
     expect: Expect,
 }
@@ -114,13 +114,7 @@ impl PreparedFixture {
         }
         let level = admitted.description.sight;
         let is_script = admitted.description.script.is_some();
-        let unseen: Vec<_> = self
-            .parts
-            .iter()
-            .filter(|(_, lowest)| level < *lowest)
-            .map(|(part, _)| *part)
-            .collect();
-        if !unseen.is_empty() {
+        if !level.sees_writes() && !self.parts.is_empty() {
             let remedy = if is_script {
                 "write `export const validates = \"stored\"`"
             } else {
@@ -128,7 +122,7 @@ impl PreparedFixture {
             };
             return Some(format!(
                 "a node never shows {} to this validator, whose level is `{}`; {remedy}",
-                unseen.join(" or "),
+                self.parts.join(" or "),
                 level.name()
             ));
         }
@@ -199,12 +193,11 @@ struct Fixture {
     ancestor: Option<Document>,
     siblings: Option<Vec<WrittenSibling<Document>>>,
     incoming: Option<WrittenSibling<Document>>,
-    /// With it, `incoming` is a write for a validator that sees whole writes, and so are the next three.
+    /// With it, `incoming` is a write for a validator that sees whole writes, and so is what follows, up to `document`.
     action: Option<String>,
     caller: Option<String>,
     previous: Option<Document>,
     operation: Option<Document>,
-    /// This and the next four are for a validator of outcomes.
     expires_at_ms: Option<u64>,
     previous_expires_at_ms: Option<u64>,
     previous_content_type: Option<String>,
@@ -221,34 +214,27 @@ impl Fixture {
         self.action.as_deref() == Some(WriteAction::Delete.name())
     }
 
-    fn parts(&self) -> Vec<(&'static str, ValidatorSight)> {
-        use ValidatorSight::{Outcomes, Writes};
+    fn parts(&self) -> Vec<&'static str> {
         let parts = [
-            (self.is_delete(), "a delete", Writes),
-            (self.caller.is_some(), "`caller`", Writes),
-            (self.previous.is_some(), "`previous`", Writes),
-            (self.operation.is_some(), "`operation`", Writes),
-            (self.expires_at_ms.is_some(), "`expires_at_ms`", Outcomes),
+            (self.is_delete(), "a delete"),
+            (self.caller.is_some(), "`caller`"),
+            (self.previous.is_some(), "`previous`"),
+            (self.operation.is_some(), "`operation`"),
+            (self.expires_at_ms.is_some(), "`expires_at_ms`"),
             (
                 self.previous_expires_at_ms.is_some(),
                 "`previous_expires_at_ms`",
-                Outcomes,
             ),
             (
                 self.previous_content_type.is_some(),
                 "`previous_content_type`",
-                Outcomes,
             ),
-            (
-                self.previous_metadata.is_some(),
-                "`previous_metadata`",
-                Outcomes,
-            ),
-            (self.is_document, "`document`", Outcomes),
+            (self.previous_metadata.is_some(), "`previous_metadata`"),
+            (self.is_document, "`document`"),
         ];
         parts
             .into_iter()
-            .filter_map(|(is_given, part, lowest)| is_given.then_some((part, lowest)))
+            .filter_map(|(is_given, part)| is_given.then_some(part))
             .collect()
     }
 }
@@ -410,6 +396,7 @@ fn validation(fixture: &Fixture, mut next: Version) -> Result<Ask, MalformedFixt
     }
     let anonymous = is_from_client(action).then_some("");
     Ok(Ask::Review(Box::new(ReviewedWrite {
+        checks_unseen: true,
         action,
         caller: fixture.caller.as_deref().or(anonymous).map(Into::into),
         operation: fixture

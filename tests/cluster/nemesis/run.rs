@@ -246,12 +246,12 @@ pub async fn set_up(
     faults
 }
 
-/// Has a script merge the sets of `UNION`, and judge each of their writes.
+/// Has a script merge the sets of `UNION`, and judge each value that is written or merged.
 async fn bind_script(harness: &Harness) {
     const SOURCE: &str = r#"export const examples = [["a"], ["b", "c"]];
         export const merge = (a, b) => [...new Set([...a, ...b])].sort();
-        export function validate(next, { previous }) {
-          if (!Array.isArray(next) || !Array.isArray(previous ?? [])) throw new Error("not a set");
+        export function validate(next) {
+          if (!Array.isArray(next)) throw new Error("not a set");
         }"#;
     crate::scripts::push(harness, "union.js", SOURCE).await;
     harness

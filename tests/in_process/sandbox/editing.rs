@@ -62,7 +62,7 @@ impl EditLog {
             fuel: FUEL,
             ..Binding::new(self.admitted.digest)
         };
-        terms(binding, None)
+        terms(binding)
     }
 
     /// The samples count only under their own params, so each gets the variant's.

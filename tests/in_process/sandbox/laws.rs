@@ -227,7 +227,7 @@ async fn a_binding_finds_what_the_search_of_the_upload_found() {
     let uploaded = node.examine(&of_corpus("session-keys")).await;
     let terms = Terms {
         grade_at_upload: uploaded.grade(),
-        ..terms(Binding::new(uploaded.digest), None)
+        ..terms(Binding::new(uploaded.digest))
     };
     let bound = node.bind(&terms, Vec::new()).expect("a report");
     assert!(bound.failures[0].frame.key.starts_with(b"session:"));
@@ -343,7 +343,7 @@ async fn live_siblings_show_a_mistake_that_needs_more_than_thirty_two_of_them() 
         "(if (result i32) (i32.gt_u (local.get $count) (i32.const 32)) (then {PICK_FIRST}) (else {keep}))"
     ));
     let plugin = node.library.admit(text.component().into()).await;
-    let terms = terms(Binding::new(plugin.expect("a plugin").digest), None);
+    let terms = terms(Binding::new(plugin.expect("a plugin").digest));
     for (count, broken) in [(32, None), (33, Some(Law::Commutative))] {
         let siblings = (0..count).map(|number| Version::value(number.to_string(), 7));
         let live = vec![(Bytes::from_static(b"anna"), siblings.collect())];
@@ -393,7 +393,7 @@ async fn resolver_that_always_returns_an_empty_value_keeps_its_grade_with_a_warn
         .admit(text.component().into())
         .await
         .expect("a plugin");
-    let terms = terms(Binding::new(admitted.digest), None);
+    let terms = terms(Binding::new(admitted.digest));
     let report =
         on_a_thread(|| examine_without_search(&node.library, &admitted, &terms)).expect("a report");
     assert_eq!(
@@ -471,10 +471,9 @@ async fn a_counterexample_does_not_fail_with_the_mended_plugin() {
     assert_eq!(replayed, Ok(Ok(EvidenceReplay::Holds)));
 }
 
-pub(super) fn terms(resolver: Binding, validator: Option<Binding>) -> Terms {
+pub(super) fn terms(resolver: Binding) -> Terms {
     Terms {
         resolver,
-        validator,
         grade_at_upload: None,
         is_typed: false,
         value_bytes_max: VALUE_BYTES_MAX,
@@ -486,10 +485,10 @@ async fn the_fuel_of_a_binding_is_what_it_is_checked_with() {
     let node = Node::open();
     let cart = node.admit("bin/shopping-cart.wasm").await;
     let mut binding = Binding::new(cart.digest);
-    let report = node.bind(&terms(binding.clone(), None), Vec::new());
+    let report = node.bind(&terms(binding.clone()), Vec::new());
     assert_eq!(report.expect("a report").grade(), Some(Grade::Lawful));
     binding.fuel = 1_000;
-    let report = node.bind(&terms(binding, None), Vec::new());
+    let report = node.bind(&terms(binding), Vec::new());
     let report = report.expect("a report");
     assert_eq!(report.decisive().map(|found| found.law), Some(Law::Total));
     assert!(refused(&report).is_some());
@@ -501,7 +500,7 @@ async fn siblings_of_the_bucket_can_show_what_no_sample_does() {
     let plugin = node.admit(&of_corpus("trap-on-empty")).await;
     let live = ["", "a"].map(|value| Version::value(value, 7)).to_vec();
     let set = (Bytes::from_static(b"anna"), live);
-    let terms = terms(Binding::new(plugin.digest), None);
+    let terms = terms(Binding::new(plugin.digest));
     let report = node.bind(&terms, vec![set]).expect("a report");
     let found = report.decisive().expect("a failure");
     assert_eq!(found.origin.to_string(), "siblings of the bucket");
@@ -518,13 +517,12 @@ async fn upload_covers_a_binding_only_under_equal_terms_and_with_lawful_siblings
     let covers = |upload: &LawReport, terms: &Terms, live: &[LiveSet]| {
         on_a_thread(|| upload_covers_binding(&node.library, upload, terms, live)).unwrap()
     };
-    let equal = terms(Binding::new(upload.digest), None);
+    let equal = terms(Binding::new(upload.digest));
     assert!(covers(&upload, &equal, &live));
-    let changes: [fn(&mut Terms); 4] = [
+    let changes: [fn(&mut Terms); 3] = [
         |terms| terms.resolver.params = Bytes::from_static(b"{}"),
         |terms| terms.resolver.fuel /= 2,
         |terms| terms.value_bytes_max /= 2,
-        |terms| terms.validator = Some(terms.resolver.clone()),
     ];
     for change in changes {
         let mut other = equal.clone();
@@ -533,7 +531,7 @@ async fn upload_covers_a_binding_only_under_equal_terms_and_with_lawful_siblings
     }
 
     let faulty = node.examine(&of_corpus("trap-on-empty")).await;
-    let its_terms = terms(Binding::new(faulty.digest), None);
+    let its_terms = terms(Binding::new(faulty.digest));
     assert!(!covers(&faulty, &its_terms, &[]));
     assert!(!covers(&upload, &its_terms, &[]));
     let missed = LawReport {
@@ -542,26 +540,6 @@ async fn upload_covers_a_binding_only_under_equal_terms_and_with_lawful_siblings
     };
     assert!(covers(&missed, &its_terms, &[]));
     assert!(!covers(&missed, &its_terms, &live));
-}
-
-#[tokio::test]
-async fn what_the_buckets_validator_refuses_may_not_be_merged_on_put() {
-    let node = Node::open();
-    let resolver = node.admit("bin/shopping-cart.wasm").await;
-    let validator = node.admit("bin/cart-validator.wasm").await;
-    let mut strict = Binding::new(validator.digest);
-    strict.params = Bytes::from_static(
-        br#"{"type":"object","properties":{"items":{"type":"object","maxProperties":2}}}"#,
-    );
-    assert_eq!(
-        node.library.check_params(strict.digest, &strict.params),
-        Ok(())
-    );
-    let terms = terms(Binding::new(resolver.digest), Some(strict));
-    let report = node.bind(&terms, Vec::new()).expect("a report");
-    let found = report.decisive().expect("a failure");
-    assert_eq!(found.law, Law::Acceptable, "{found}");
-    assert_eq!(report.grade(), Some(Grade::Commutative));
 }
 
 #[tokio::test]

@@ -52,7 +52,7 @@ impl Corpus {
         };
         Terms {
             is_typed: true,
-            ..terms(binding, None)
+            ..terms(binding)
         }
     }
 

@@ -1,9 +1,8 @@
-//! Validators of outcomes: what a compiled plugin and a script are given, and how the law check treats them.
+//! Validators that see the write: what a compiled plugin and a script are given, and how the law check treats them.
 
-use super::laws::terms;
 use super::plugins::{TempLibrary, Text, asking};
 use super::scripts::{TAGS, pack, script_settings};
-use rejoin_core::bucket::{Binding, Scaling, ValidatorSight};
+use rejoin_core::bucket::Scaling;
 use rejoin_core::causality::version::Version;
 use rejoin_core::metadata::grade::Grade;
 use rejoin_core::reconcile::answer::{Answer, Judgement};
@@ -11,8 +10,7 @@ use rejoin_core::reconcile::question::Ask;
 use rejoin_core::reconcile::review::{ReviewedWrite, WriteAction};
 use rejoin_sandbox::cases;
 use rejoin_sandbox::fixtures::PreparedFixture;
-use rejoin_sandbox::laws::admission::{examine_upload, examine_without_search};
-use rejoin_sandbox::laws::law::Law;
+use rejoin_sandbox::laws::admission::examine_upload;
 use rejoin_sandbox::library::Admitted;
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -66,29 +64,23 @@ async fn compiled_validator_gets_the_extras_of_its_level() {
         r#"previous-metadata: {"by":"anna"}"#,
         "document: ",
     ];
-    for (level, expected) in [("outcomes", &all[..]), ("writes", &all[..4])] {
+    for level in ["stored", "outcomes", "writes"] {
         let digest = temp.admit(compiled(level, SHOW_EXTRA)).await;
         let admitted = temp.library.admitted(digest).unwrap();
         let binding = asking(digest, Ask::View(Default::default())).binding;
         let failure = |index: usize| {
-            let mut fixture = json!({
+            let fixture = json!({
                 "action": "apply", "caller": "bert", "operation": "like", "document": true,
                 "incoming": {"value": "x".repeat(index), "written_at_ms": 10, "content_type": "text/new", "metadata": {"by": "bert"}},
                 "expires_at_ms": 11,
                 "previous": "post", "previous_expires_at_ms": 12, "previous_content_type": "text/old", "previous_metadata": {"by": "anna"},
                 "expect": {"ok": true},
             });
-            if level == "writes" {
-                let fields = fixture.as_object_mut().unwrap();
-                fields.retain(|name, _| {
-                    !name.starts_with("previous_") && name != "expires_at_ms" && name != "document"
-                });
-            }
             let fixture = PreparedFixture::parse(&fixture.to_string(), level, &binding).unwrap();
             fixture.run(&temp.library, &admitted).unwrap().failure
         };
         let given: BTreeSet<String> = (0..=all.len()).filter_map(failure).collect();
-        let expected: BTreeSet<String> = expected
+        let expected: BTreeSet<String> = all
             .iter()
             .map(|extra| format!("expected acceptance, got a refusal, {extra}"))
             .collect();
@@ -117,7 +109,7 @@ async fn fixture_fails_if_no_node_would_make_its_call() {
             (
                 json!({"action": "put", "expires_at_ms": 1}),
                 "`expires_at_ms`",
-                3,
+                2,
             ),
             (
                 json!({"action": "merge", "caller": "anna"}),
@@ -141,7 +133,7 @@ async fn fixture_fails_if_no_node_would_make_its_call() {
 #[tokio::test(flavor = "multi_thread")]
 async fn script_judges_a_large_document_within_its_default_limits() {
     let temp = TempLibrary::with(script_settings());
-    let source = "export const validates = 'outcomes';
+    let source = "export const validates = 'stored';
         export function validate(next, { caller, previous, expiresAt, now }) {
           if (expiresAt - now > 5) throw 'too long';
           if (caller !== 'anna' || next?.at(-1) !== 255 || previous?.length !== next.length) throw 'refused';
@@ -175,27 +167,14 @@ async fn script_judges_a_large_document_within_its_default_limits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_a_validator_of_outcomes_may_refuse_the_merge_of_valid_values() {
+async fn validator_of_either_level_may_refuse_the_merge_of_valid_values() {
     let temp = TempLibrary::with(script_settings());
-    let both = admit_script(&temp, &format!("{TAGS}{}", at_most_two_tags("outcomes"))).await;
-    let report = block_in_place(|| examine_upload(&temp.library, &both)).unwrap();
-    assert_eq!(
-        report.grade(),
-        Some(Grade::Lawful),
-        "{:?}",
-        report.finding()
-    );
-    assert_eq!(report.sight, ValidatorSight::Outcomes);
-
-    for (level, broken) in [("outcomes", None), ("writes", Some(Law::Acceptable))] {
-        let validator = admit_script(&temp, &at_most_two_tags(level)).await;
-        let terms = terms(
-            Binding::new(both.digest),
-            Some(Binding::new(validator.digest)),
-        );
-        let report =
-            block_in_place(|| examine_without_search(&temp.library, &both, &terms)).unwrap();
-        assert_eq!(report.decisive().map(|found| found.law), broken, "{level}");
+    for level in ["views", "stored"] {
+        let both = admit_script(&temp, &format!("{TAGS}{}", at_most_two_tags(level))).await;
+        let report = block_in_place(|| examine_upload(&temp.library, &both)).unwrap();
+        assert_eq!(report.finding(), None);
+        assert_eq!(report.grade(), Some(Grade::Lawful));
+        assert_eq!(report.sight.name(), level);
     }
 }
 
@@ -204,7 +183,7 @@ async fn validator_that_refuses_everything_hides_no_fault_of_the_resolver() {
     let temp = TempLibrary::with(script_settings());
     let source = "export const examples = [1, 2];
         export const merge = (a, b) => a - b;
-        export const validates = 'outcomes';
+        export const validates = 'stored';
         export function validate() { throw 'never'; }";
     let script = admit_script(&temp, source).await;
     let report = block_in_place(|| examine_upload(&temp.library, &script)).unwrap();

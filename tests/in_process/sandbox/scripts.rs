@@ -433,7 +433,7 @@ async fn validator_sees_writes_only_if_it_asks_for_them() {
         (
             "next, { caller } = {}",
             "if (!caller) throw 'who?';",
-            ValidatorSight::Writes,
+            ValidatorSight::Stored,
         ),
     ] {
         let script = Loaded::new(&format!(

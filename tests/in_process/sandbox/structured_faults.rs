@@ -108,7 +108,7 @@ async fn each_witness_breaks_its_resolver_but_not_the_correct_twin() {
             // With this grade, a binding does not search.
             let terms = Terms {
                 grade_at_upload: Some(Grade::Lawful),
-                ..terms(Binding::new(digest), None)
+                ..terms(Binding::new(digest))
             };
             let live = vec![(Bytes::from_static(b"key"), siblings.clone())];
             let report =

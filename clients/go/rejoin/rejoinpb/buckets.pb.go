@@ -910,8 +910,7 @@ type Bucket struct {
 	Usage *BucketUsage `protobuf:"bytes,23,opt,name=usage,proto3" json:"usage,omitempty"`
 	// The bucket's plugins of which the answering node ships a newer version. Set by `Describe` and `List`.
 	Upgrades []*PluginUpgrade `protobuf:"bytes,24,rep,name=upgrades,proto3" json:"upgrades,omitempty"`
-	// The validator's level, which decides what it is shown: `stored`, `outcomes`, `writes`, `views`, or `bytes` if it declares
-	// none. Empty without a validator.
+	// The validator's level, which decides what it is shown: `stored` or `views`. Empty without a validator.
 	ValidatorLevel string `protobuf:"bytes,25,opt,name=validator_level,json=validatorLevel,proto3" json:"validator_level,omitempty"`
 	// Whether clients are to send write tokens: the bucket has `write_tokens` or `exact`.
 	UsesWriteTokens bool `protobuf:"varint,26,opt,name=uses_write_tokens,json=usesWriteTokens,proto3" json:"uses_write_tokens,omitempty"`

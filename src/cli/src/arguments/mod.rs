@@ -444,9 +444,6 @@ pub enum PluginCommand {
         /// [default: the plugin whose digest the evidence names, next to it or in build].
         #[arg(long, value_name = "FILE")]
         plugin: Option<PathBuf>,
-        /// The bucket's validator, if the evidence names one.
-        #[arg(long, value_name = "FILE")]
-        validator: Option<PathBuf>,
     },
     /// Show one plugin: a file, or an uploaded plugin.
     ///

@@ -65,7 +65,6 @@ fn terms(properties: &Properties) -> Option<Terms> {
     let resolver = properties.policy.resolver()?;
     properties.merge_on_put.then(|| Terms {
         resolver: resolver.clone(),
-        validator: properties.validator.clone(),
         value_bytes_max: properties.value_bytes_max,
         // The grade in the backup is that of an earlier check.
         grade_at_upload: None,
@@ -75,8 +74,6 @@ fn terms(properties: &Properties) -> Option<Terms> {
 
 /// Why the resolver may not merge on put; `None` if it may.
 async fn examine(terms: Terms, plugins: &mut MergeCheck) -> anyhow::Result<Option<String>> {
-    let validator = terms.validator.as_ref().map(|binding| binding.digest);
-    plugins.library_with(validator).await?;
     let library = Arc::clone(plugins.library_with(Some(terms.resolver.digest)).await?);
     let check = move || examine_binding(&library, &terms, Vec::new());
     let report = blocking("a law check", check).await??;

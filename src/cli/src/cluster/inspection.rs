@@ -11,6 +11,7 @@ use crate::output::{Format, MergeView, SiblingView, UsageView, each, hex64, line
 use crate::plugin_names::PluginNames;
 use crate::readable::{count, duration, size};
 use crate::table::{Table, fields};
+use rejoin_core::escape::one_line;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
@@ -41,6 +42,7 @@ views! {
         departed: String,
         shortages: Vec<ShortageView> = each(&status.shortages, ShortageView::new),
         obstacles: Vec<ObstacleView> = each(&status.obstacles, ObstacleView::new),
+        warnings: Vec<String>,
         usage: BTreeMap<String, UsageView> = status.usage.iter().map(|(bucket, usage)| (bucket.clone(), UsageView::new(usage))).collect(),
     }
 
@@ -97,6 +99,9 @@ impl Display for StatusView {
         }
         if let more @ 1.. = self.shortages.len().saturating_sub(SHORTAGES_SHOWN) {
             writeln!(f, "{more} more buckets lack owners; --json lists them all")?;
+        }
+        for warning in &self.warnings {
+            writeln!(f, "warning: {}", one_line(warning))?;
         }
         let counters = self.counters.iter().filter(|(_, value)| **value > 0);
         let counters = counters.map(|(name, value)| match name.contains("bytes") {

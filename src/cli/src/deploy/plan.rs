@@ -201,19 +201,9 @@ async fn find_rules(
         }
         return Ok((rules, resolves && validates));
     }
-    // A node makes a script its bucket's validator too. For an uploaded plugin, only the bucket shows whether it is one.
-    let validator = bound[VALIDATOR].and_then(|digest| book.status(digest)?.plugin.as_ref());
-    let is_own_validator = |rule: &NamedRule| match &rule.file {
-        Some(file) => file.script.is_some(),
-        None => {
-            ShippedPlugin::by_name(&rule.name).is_none()
-                && validator.is_some_and(|validator| validator.name == rule.name)
-        }
-    };
     match rules {
-        [Some(rule), None] if rule.roles[VALIDATOR] && is_own_validator(&rule) => {
-            Ok(([Some(rule.clone()), Some(rule)], true))
-        }
+        // As a node does.
+        [Some(rule), None] if rule.roles[VALIDATOR] => Ok(([Some(rule.clone()), Some(rule)], true)),
         rules => Ok((rules, false)),
     }
 }

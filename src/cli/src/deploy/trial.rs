@@ -364,7 +364,7 @@ impl BoundRule {
                 other => Some(result_text(other)),
             })
         };
-        if self.admitted.description.sight < ValidatorSight::Writes {
+        if !self.admitted.description.sight.sees_writes() {
             return judge(Ask::Validate(value.clone()));
         }
         let is_json = |view: &Bytes| serde_json::from_slice::<IgnoredAny>(view).is_ok();

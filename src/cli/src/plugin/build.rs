@@ -16,7 +16,6 @@ use crate::progress::ProgressLine;
 use crate::readable::{duration, size};
 use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
-use rejoin_core::bucket::ValidatorSight;
 use rejoin_core::limits::{PLUGIN_BYTES_DEFAULT, PLUGIN_BYTES_MAX};
 use rejoin_sandbox::inspection::{Names, StructureLimits, inspect};
 use rejoin_sandbox::library::Admitted;
@@ -198,7 +197,7 @@ views! {
         #[serde(skip_serializing_if = "Option::is_none")]
         validator_level: Option<&'static str> = admitted.roles.validator.then(|| admitted.description.sight.name()),
         #[serde(skip)]
-        sees_writes: bool = admitted.description.sight >= ValidatorSight::Writes,
+        sees_writes: bool = admitted.description.sight.sees_writes(),
         laws_claimed: Vec<String> = admitted.description.laws.names(),
         size_bytes: usize = component.bytes.len(),
         sha256: String = admitted.digest.to_string(),

@@ -9,7 +9,7 @@ use crate::failure::FailureKind;
 use crate::output::{each, lines};
 use crate::readable::count;
 use bytes::Bytes;
-use rejoin_core::bucket::{Binding, Properties, Scaling, ValidatorSight};
+use rejoin_core::bucket::{Binding, Properties, Scaling};
 use rejoin_core::causality::version::Version;
 use rejoin_core::escape::{escape, one_line, printable_bytes};
 use rejoin_core::limits::GUEST_WALL_MS_MAX;
@@ -135,7 +135,7 @@ impl Contender {
             return Ok(None);
         };
         let ask = match ask {
-            Ask::Review(write) if self.admitted.description.sight < ValidatorSight::Writes => {
+            Ask::Review(write) if !self.admitted.description.sight.sees_writes() => {
                 if write.action == WriteAction::Delete {
                     return Ok(Some(ACCEPTED.to_owned()));
                 }
@@ -311,7 +311,7 @@ impl<'a> Comparison<'a> {
         let sees_writes = self
             .contenders
             .iter()
-            .any(|contender| contender.admitted.description.sight >= ValidatorSight::Writes);
+            .any(|contender| contender.admitted.description.sight.sees_writes());
         // The type's plugin is not loaded here. Documents are the only views besides JSON that a script can judge.
         let is_document = self.is_typed
             && values
@@ -458,15 +458,13 @@ fn changed_inputs(old: &Contender, new: &Contender) -> Vec<String> {
     let before = &old.admitted.description;
     let after = &new.admitted.description;
     let mut changes = Vec::new();
-    if old.validator.is_some() && before.sight != after.sight {
-        let [before, after] = [before.sight, after.sight].map(|sight| match sight {
-            ValidatorSight::Bytes => "stored values",
-            ValidatorSight::Views => "new values",
-            ValidatorSight::Writes => "whole writes (which include deletes, and need R primaries)",
-            ValidatorSight::Stored => {
+    if old.validator.is_some() && before.sight.sees_writes() != after.sight.sees_writes() {
+        let [before, after] = [before.sight, after.sight].map(|sight| {
+            if sight.sees_writes() {
                 "all that is stored (which includes deletes, and needs R primaries)"
+            } else {
+                "new values"
             }
-            ValidatorSight::Outcomes => "outcomes (which include deletes, and need R primaries)",
         });
         changes.push(format!("`validate` sees {after} instead of {before}"));
     }

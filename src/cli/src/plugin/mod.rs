@@ -51,11 +51,7 @@ pub async fn run(command: PluginCommand, server: &Server) -> anyhow::Result<()> 
         }
         PluginCommand::Test(test) if test.watch => watch::run(&test, format).await,
         PluginCommand::Test(test) => test::run(&test, &test::library(&test)?, format).await,
-        PluginCommand::Replay {
-            evidence,
-            plugin,
-            validator,
-        } => replay::run(&evidence, plugin, validator, format).await,
+        PluginCommand::Replay { evidence, plugin } => replay::run(&evidence, plugin, format).await,
         PluginCommand::Inspect {
             plugin,
             source: true,

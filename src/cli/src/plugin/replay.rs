@@ -12,12 +12,7 @@ use rejoin_sandbox::laws::operations::evidence::HistoryEvidence;
 use rejoin_sandbox::library::digest_of;
 use std::path::{Path, PathBuf};
 
-pub async fn run(
-    file: &Path,
-    plugin: Option<PathBuf>,
-    validator: Option<PathBuf>,
-    format: Format,
-) -> anyhow::Result<()> {
+pub async fn run(file: &Path, plugin: Option<PathBuf>, format: Format) -> anyhow::Result<()> {
     let text =
         rejoin_system::text::read(file).with_context(|| format!("reading {}", file.display()))?;
     let evidence = match HistoryEvidence::from_json(&text) {
@@ -36,9 +31,6 @@ pub async fn run(
     };
     let offline = OfflineLibrary::open(PLUGIN_BYTES_MAX)?;
     let admitted = offline.admit(&plugin).await?;
-    if let Some(validator) = validator {
-        offline.admit(&validator).await?;
-    }
     let digest = admitted.digest;
     let replayed = match &evidence {
         AnyEvidence::Merge(evidence) => replay_merge(evidence, &offline, digest)?,

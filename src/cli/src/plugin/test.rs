@@ -211,7 +211,6 @@ fn examine(
             params.clone(),
             Some(test.fuel.unwrap_or_else(|| report.fuel_granted())),
         ),
-        validator: None,
         grade_at_upload: report.grade(),
         is_typed: admitted.is_updater,
         value_bytes_max: VALUE_BYTES_MAX,

@@ -123,10 +123,6 @@ pub async fn run(file: &Path, connection: &Connection, format: Format) -> anyhow
         roles.first().unwrap_or(&"validator")
     };
     let mut options = format!("--{role} {name}");
-    // Only a script takes both roles by default.
-    if script_name.is_none() && role != "validator" && roles.contains(&"validator") {
-        options += &format!(" --validator {name}");
-    }
     if role == "resolver" && view.remarks.iter().any(|remark| remark == THREE_WAY_REMARK) {
         options += " --ancestors 2";
     }

@@ -306,31 +306,39 @@ impl Properties {
             && self.validator_sight != ValidatorSight::Bytes
     }
 
-    /// Whether the validator is shown whole writes.
+    /// Whether the validator has the level `stored`.
     pub fn sees_writes(&self) -> bool {
-        self.validator.is_some() && self.validator_sight >= ValidatorSight::Writes
+        self.validator.is_some() && self.validator_sight.sees_writes()
     }
 
-    /// Whether the validator is shown what a write does.
+    /// Whether it judges what a write leaves, with its expiry. Differs from `sees_writes` only beside the previous release.
     pub fn sees_outcomes(&self) -> bool {
-        self.validator.is_some() && self.validator_sight >= ValidatorSight::Outcomes
+        self.sees_writes()
+            && !(self.previous_release.keeps_validator_levels()
+                && self.validator_sight == ValidatorSight::Writes)
     }
 
-    /// Whether it also refuses writes.
+    /// Whether a write is checked for what the validator cannot see. Differs from `sees_writes` only beside the previous release.
+    pub fn checks_unseen(&self) -> bool {
+        self.sees_writes()
+            && (!self.previous_release.keeps_validator_levels()
+                || self.validator_sight == ValidatorSight::Stored)
+    }
+
+    /// Whether a write is refused unless it leaves just the value that was judged.
     pub fn guards_outcomes(&self) -> bool {
         self.sees_outcomes() && self.validator_mode == ValidatorMode::Enforce
     }
 
     /// Whether nothing may be stored that the validator has not judged.
     pub fn guards_stored(&self) -> bool {
-        self.guards_outcomes() && self.validator_sight == ValidatorSight::Stored
+        self.checks_unseen() && self.validator_mode == ValidatorMode::Enforce
     }
 
-    /// The resolver that brings values into the current format for the validator. A type does that for its views.
+    /// The resolver that brings values into the current format for the validator. A type does that for its views, and a resolver
+    /// that is paused costs this check instead of the bucket's writes.
     pub fn upgrader(&self) -> Option<&Binding> {
-        let is_needed = self.validator.is_some()
-            && self.validator_sight == ValidatorSight::Stored
-            && self.data_type.is_none();
+        let is_needed = self.checks_unseen() && self.data_type.is_none() && self.paused().is_none();
         self.policy.resolver().filter(|_| is_needed)
     }
 

@@ -1,30 +1,34 @@
 //! What a bucket's validator has asked to see (`docs/validators.md`).
+//!
+//! Invariant: there are two levels, whatever was declared. A validator sees either the value alone, or the whole write.
 
-/// A plugin chooses it with the extra `validates`. The numbers are stored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+/// The extra `validates` of a plugin, as its row records it. The numbers are stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum ValidatorSight {
-    /// The bytes of a new value or state.
+    /// It declares nothing. Like `Views`, but in a typed bucket it reads the state.
     #[default]
     Bytes = 0,
-    /// In a typed bucket, the view that the key will have.
+    /// The new value; in a typed bucket, the view that the key will have.
     Views = 1,
-    /// That, the previous value, the caller and the action, deletes included.
+    /// This and the next are other names for `Stored`.
     Writes = 2,
-    /// The same, but of what a get will show afterwards, with its expiry.
     Outcomes = 3,
-    /// The same in the current format, and nothing is stored that it could not see.
+    /// What a get will show afterwards, the previous value, the caller and the action. Nothing is stored that it could not see.
     Stored = 4,
 }
 
 impl ValidatorSight {
-    /// As a plugin declares it. One that declares nothing has `bytes`.
+    /// Whether its level is `stored`.
+    pub fn sees_writes(self) -> bool {
+        !matches!(self, Self::Bytes | Self::Views)
+    }
+
+    /// The name of its level.
     pub fn name(self) -> &'static str {
-        match self {
-            Self::Bytes => "bytes",
-            Self::Views => "views",
-            Self::Writes => "writes",
-            Self::Outcomes => "outcomes",
-            Self::Stored => "stored",
+        if self.sees_writes() {
+            "stored"
+        } else {
+            "views"
         }
     }
 }

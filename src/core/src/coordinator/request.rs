@@ -481,7 +481,7 @@ pub enum Rejection {
     BaseRequired,
     /// A save started from a document that has been deleted, or has expired.
     DocumentGone,
-    /// The validator judges outcomes, and the write would not have just one.
+    /// The validator has the level `stored`, and the write would leave siblings.
     Conflict,
     /// The plugin of the bucket's type fails on this input, or may not be run.
     TypeFailed,

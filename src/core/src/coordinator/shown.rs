@@ -97,6 +97,23 @@ pub fn policy_inputs(object: &Object, properties: &Properties, wall_ms: u64) -> 
     }
 }
 
+/// The live values as their writers left them, in canonical order.
+pub fn unmerged(object: &Object, properties: &Properties, wall_ms: u64) -> Vec<Version> {
+    let object = &*properties.with_expiry(object);
+    let Some(layout) = &properties.edits else {
+        return canonical_siblings(object, wall_ms);
+    };
+    let documents = document::inputs(object, wall_ms)
+        .into_iter()
+        .filter_map(|(dot, version)| {
+            let mut alone = Object::default();
+            alone.event(dot.actor, version.clone());
+            let variants = document::variants(&alone, layout, wall_ms).ok()?;
+            variants.into_iter().next()
+        });
+    canonical(documents.collect())
+}
+
 impl ShownValues {
     /// After the resolver's answer about these siblings.
     pub fn answered(

@@ -105,14 +105,18 @@ impl Snapshot {
     /// The buckets as shards use them.
     pub fn bucket_table(&self) -> BucketTable {
         let mut table = self.catalog.bucket_table();
-        let nodes = self.placement.nodes().iter();
-        let reported = nodes.filter_map(|node| self.catalog.node(node));
-        let previous_release = PreviousRelease::new(reported.map(|facts| facts.speaks.max));
+        let previous_release = self.previous_release();
         for bucket in table.values_mut() {
             bucket.previous_release = previous_release;
             self.apply_plugin_facts(bucket);
         }
         table
+    }
+
+    pub fn previous_release(&self) -> PreviousRelease {
+        let nodes = self.placement.nodes().iter();
+        let reported = nodes.filter_map(|node| self.catalog.node(node));
+        PreviousRelease::new(reported.map(|facts| facts.speaks.max))
     }
 
     /// Lets the default limits of a binding grow with the input.

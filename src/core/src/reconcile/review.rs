@@ -19,6 +19,8 @@ pub struct ReviewedWrite {
     pub next: Version,
     /// The values and the operation are those of a document type, and so not JSON.
     pub is_document: bool,
+    /// Whether JSON is refused unless the validator can read it exactly. False only beside the previous release.
+    pub checks_unseen: bool,
 }
 
 /// How a value comes to be judged.
@@ -43,6 +45,7 @@ impl ReviewedWrite {
             previous: None,
             next,
             is_document: false,
+            checks_unseen: true,
         }
     }
 

@@ -7,7 +7,6 @@ use super::wit_types::ExtraGiven;
 use super::write_extras::write_extras;
 use super::{Caller, exactness};
 use bytes::Bytes;
-use rejoin_core::bucket::ValidatorSight;
 use rejoin_core::causality::version::Version;
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution};
 use rejoin_core::reconcile::question::{Ask, DOUBTFUL_FIT, Question};
@@ -76,7 +75,7 @@ impl Caller<'_> {
         write: &ReviewedWrite,
     ) -> Result<CallReport, &'static str> {
         let mut write = write.clone();
-        if self.plugin.sight == ValidatorSight::Stored {
+        if self.plugin.sight.sees_writes() && write.checks_unseen {
             let mut report = CallReport::not_started();
             if let Some(judgement) = exactness::refusal(&write) {
                 report.answer = Answer::Judged { judgement, fuel: 0 };

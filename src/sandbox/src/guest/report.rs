@@ -177,9 +177,7 @@ impl From<DescriptionTaken> for Description {
             Some(b"writes") => Ok(ValidatorSight::Writes),
             Some(b"outcomes") => Ok(ValidatorSight::Outcomes),
             Some(b"stored") => Ok(ValidatorSight::Stored),
-            Some(_) => Err(
-                "its extra `validates` is not `stored`, `outcomes`, `writes` or `views`".to_owned(),
-            ),
+            Some(_) => Err("its extra `validates` is neither `stored` nor `views`".to_owned()),
         };
         let script_texts = |name: &'static str| {
             let all = if extra("script").is_some() {

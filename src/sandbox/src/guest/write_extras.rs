@@ -1,6 +1,6 @@
 //! What a validator is told about a write besides its value (`docs/validators.md`).
 //!
-//! Invariant: a plugin of an earlier level gets the extras that it always got, so its fuel stays the same.
+//! Invariant: a validator of the level `views` gets none, so its verdict depends on the value alone.
 
 use bytes::Bytes;
 use rejoin_core::bucket::ValidatorSight;
@@ -18,7 +18,7 @@ pub(super) fn write_extras(
     write: &ReviewedWrite,
     sight: ValidatorSight,
 ) -> Vec<(&'static str, Bytes)> {
-    if sight < ValidatorSight::Writes {
+    if !sight.sees_writes() {
         return Vec::new();
     }
     let mut extras = vec![
@@ -29,17 +29,12 @@ pub(super) fn write_extras(
             write.previous.as_ref().and_then(Version::bytes).cloned(),
         ),
         ("action", Some(write.action.name().into())),
+        ("now-ms", Some(text(write.next.written_at_ms))),
+        ("document", write.is_document.then(Bytes::new)),
     ];
-    if sight >= ValidatorSight::Outcomes {
-        extras.push(("now-ms", Some(text(write.next.written_at_ms))));
-        extras.push(("document", write.is_document.then(Bytes::new)));
-        extras.extend(OF_NEXT.into_iter().zip(attributes(&write.next)));
-        extras.extend(
-            OF_PREVIOUS
-                .into_iter()
-                .zip(write.previous.iter().flat_map(attributes)),
-        );
-    }
+    extras.extend(OF_NEXT.into_iter().zip(attributes(&write.next)));
+    let previous = write.previous.iter().flat_map(attributes);
+    extras.extend(OF_PREVIOUS.into_iter().zip(previous));
     extras
         .into_iter()
         .filter_map(|(name, value)| Some((name, value?)))

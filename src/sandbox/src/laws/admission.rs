@@ -29,7 +29,7 @@ use crate::laws::report::Counterexample;
 use crate::library::{Admitted, Library};
 use crate::upload_error::UploadError;
 use bytes::Bytes;
-use rejoin_core::bucket::{Binding, ValidatorSight};
+use rejoin_core::bucket::Binding;
 use rejoin_core::causality::version::Version;
 use rejoin_core::limits::VALUE_BYTES_MAX;
 use rejoin_core::metadata::grade::Grade;
@@ -46,7 +46,6 @@ pub type LiveSet = (Bytes, Vec<Version>);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Terms {
     pub resolver: Binding,
-    pub validator: Option<Binding>,
     pub value_bytes_max: usize,
     /// The grade in the catalog, if there is one.
     pub grade_at_upload: Option<Grade>,
@@ -55,19 +54,11 @@ pub struct Terms {
 }
 
 impl Terms {
-    fn candidate(&self, library: &Library, admitted: &Admitted) -> Candidate {
-        // A validator that is missing stays, so that its first call ends the check.
-        let validator = self.validator.clone().filter(|validator| {
-            library
-                .admitted(validator.digest)
-                .ok()
-                .is_none_or(|found| must_accept_merges(found.description.sight, self.is_typed))
-        });
+    fn candidate(&self, admitted: &Admitted) -> Candidate {
         Candidate {
             digest: admitted.digest,
             fuel: self.resolver.fuel,
             value_bytes_max: self.value_bytes_max,
-            validator,
             is_resolver: true,
             is_validator: false,
             is_upcaster: admitted.is_upcaster,
@@ -201,30 +192,13 @@ pub fn examine_upload_with(
     Ok(with_stories(library, admitted, report))
 }
 
-/// Whether the law check requires a validator to accept the merge of any values that it accepts.
-///
-/// The check has a type's states, which a validator of views never gets. A validator of outcomes exists to refuse some merges.
-pub fn must_accept_merges(sight: ValidatorSight, is_typed: bool) -> bool {
-    match sight {
-        ValidatorSight::Bytes => true,
-        ValidatorSight::Views | ValidatorSight::Writes => !is_typed,
-        ValidatorSight::Outcomes | ValidatorSight::Stored => false,
-    }
-}
-
 /// The terms under which an upload is graded.
 fn upload_candidate(admitted: &Admitted) -> Candidate {
     let fuel = admitted.description.limits.fuel_or_default();
-    let must_accept = must_accept_merges(admitted.description.sight, admitted.is_updater);
-    let validator = (admitted.roles.validator && must_accept).then(|| Binding {
-        fuel,
-        ..Binding::new(admitted.digest)
-    });
     Candidate {
         digest: admitted.digest,
         fuel,
         value_bytes_max: VALUE_BYTES_MAX,
-        validator,
         is_resolver: admitted.roles.resolver,
         is_validator: admitted.roles.validator,
         is_upcaster: admitted.is_upcaster,
@@ -244,7 +218,7 @@ pub fn upload_covers_binding(
 ) -> Result<bool, UploadError> {
     let admitted = library.admitted(terms.resolver.digest);
     let admitted = admitted.map_err(|failure| unchecked(failure.to_string()))?;
-    let candidate = terms.candidate(library, &admitted);
+    let candidate = terms.candidate(&admitted);
     let tried = Candidate {
         is_validator: false,
         ..upload_candidate(&admitted)
@@ -280,7 +254,7 @@ pub fn examine_binding(
         // The upload made this very search, and found nothing.
         return Ok(with_stories(library, &admitted, checked.report));
     }
-    let candidate = terms.candidate(library, &admitted);
+    let candidate = terms.candidate(&admitted);
     let options = SearchOptions::default();
     let report = search(library, &admitted, &candidate, &[params], &options, checked)?;
     Ok(with_stories(library, &admitted, report))
@@ -356,7 +330,7 @@ fn check_terms(
             case.origin = CaseOrigin::Mutated;
         }
     }
-    let candidate = terms.candidate(library, admitted);
+    let candidate = terms.candidate(admitted);
     check_fixed(
         library,
         admitted,
@@ -452,7 +426,7 @@ pub fn examine_live(
     terms: &Terms,
     live: Vec<LiveSet>,
 ) -> Option<Counterexample> {
-    let candidate = terms.candidate(library, &library.admitted(terms.resolver.digest).ok()?);
+    let candidate = terms.candidate(&library.admitted(terms.resolver.digest).ok()?);
     library
         .turns
         .share(|| first_violation(library, &candidate, &terms.cases(live)))

@@ -255,7 +255,6 @@ impl<'a> Check<'a> {
             self.attempt(case, Law::Total, &[sibling.clone(), sibling.clone()])?;
             self.attempt(case, Law::Idempotent, std::slice::from_ref(sibling))?;
         }
-        self.attempt(case, Law::Acceptable, &list)?;
         if matches!(case.origin, CaseOrigin::Sample(_)) {
             self.attempt(case, Law::Convergent, &list)?;
         }
@@ -387,7 +386,6 @@ mod tests {
             digest: DIGEST,
             fuel: FUEL_DEFAULT,
             value_bytes_max: 1_000,
-            validator: None,
             is_resolver: true,
             is_validator: false,
             is_upcaster: false,

@@ -13,7 +13,6 @@ use super::outcome::{Finding, TrialOutcome};
 use super::report::{Counterexample, LawReport};
 use super::trial::try_law;
 use super::written::{EvidenceFile, JsonBytes, WrittenSibling};
-use rejoin_core::bucket::{Binding, GuestLimits, Scaling};
 use rejoin_core::limits::FUEL_MAX;
 use rejoin_core::names::Digest;
 use rejoin_system::by_name::ByName;
@@ -41,8 +40,9 @@ pub struct Evidence {
     ancestor: Option<JsonBytes>,
     fuel: u64,
     value_bytes_max: usize,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    validator: Option<Validator>,
+    /// Files of earlier releases may name one. No law depends on it.
+    #[serde(default, skip_serializing)]
+    validator: Option<serde_json::Value>,
     /// In the order in which they break the law.
     siblings: Vec<WrittenSibling>,
     expected: WrittenOutcome,
@@ -56,14 +56,6 @@ pub struct Evidence {
     /// The siblings are mutated bytes, and the failure did not affect the grade.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_warning: bool,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Validator {
-    plugin: String,
-    params: JsonBytes,
-    fuel: u64,
 }
 
 /// What a question came to.
@@ -125,11 +117,7 @@ impl Evidence {
             ancestor: found.frame.ancestor.as_deref().map(JsonBytes::of),
             fuel: candidate.fuel,
             value_bytes_max: candidate.value_bytes_max,
-            validator: candidate.validator.as_ref().map(|validator| Validator {
-                plugin: validator.digest.to_string(),
-                params: JsonBytes::of(&validator.params),
-                fuel: validator.fuel,
-            }),
+            validator: None,
             siblings: found.siblings.iter().map(WrittenSibling::of).collect(),
             expected: WrittenOutcome::of(&found.expected),
             got: WrittenOutcome::of(&found.got),
@@ -189,15 +177,10 @@ impl Evidence {
     ) -> Result<Result<EvidenceReplay, CheckAbort>, EvidenceError> {
         let form = EvidenceError::Form;
         let law = self.law()?;
-        let validator = match &self.validator {
-            None => None,
-            Some(validator) => Some(self.validator(validator, plugin)?),
-        };
         let candidate = Candidate {
             digest: plugin,
             fuel: self.fuel.min(FUEL_MAX),
             value_bytes_max: self.value_bytes_max,
-            validator,
             is_resolver: law != Law::Judging,
             is_validator: law == Law::Judging,
             is_upcaster: law == Law::Stable,
@@ -232,22 +215,6 @@ impl Evidence {
         );
         let finding = try_law(&mut examiner, law, &frame, &siblings);
         Ok(finding.map(|finding| self.compare(finding)))
-    }
-
-    fn validator(&self, written: &Validator, plugin: Digest) -> Result<Binding, EvidenceError> {
-        let named = digest(&written.plugin)?;
-        Ok(Binding {
-            // A plugin that judges its own work is replaced with it.
-            digest: if named == self.digest()? {
-                plugin
-            } else {
-                named
-            },
-            params: written.params.bytes().map_err(EvidenceError::Form)?,
-            fuel: written.fuel.min(FUEL_MAX),
-            limits: GuestLimits::default(),
-            scaling: Scaling::Off,
-        })
     }
 
     fn compare(&self, finding: Finding) -> EvidenceReplay {

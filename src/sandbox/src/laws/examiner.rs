@@ -99,8 +99,6 @@ pub struct Candidate {
     pub fuel: u64,
     /// Bytes of a value in the bucket.
     pub value_bytes_max: usize,
-    /// Judges what is merged: the bucket's, or the plugin itself.
-    pub validator: Option<Binding>,
     pub is_resolver: bool,
     pub is_validator: bool,
     pub is_upcaster: bool,

@@ -21,8 +21,6 @@ pub enum Law {
     Absorbing,
     /// `f(f(A, B), C) = f(A, B, C)`, and so for every group.
     Associative,
-    /// The validator that accepts what goes in accepts what comes out.
-    Acceptable,
     /// Three replicas that merge on put in any order end with `f` of all that was put.
     Convergent,
     /// A validator judges the same value the same way twice, and without a failure.
@@ -36,14 +34,13 @@ pub enum Law {
 }
 
 /// All of them.
-pub const LAWS: [Law; 12] = [
+pub const LAWS: [Law; 11] = [
     Law::Total,
     Law::Deterministic,
     Law::Commutative,
     Law::Idempotent,
     Law::Absorbing,
     Law::Associative,
-    Law::Acceptable,
     Law::Convergent,
     Law::Judging,
     Law::Stable,
@@ -58,9 +55,7 @@ impl Law {
             Self::Deterministic => None,
             Self::Total | Self::Commutative | Self::Discerning => Some(Grade::Deterministic),
             Self::Idempotent | Self::Absorbing | Self::Associative => Some(Grade::Commutative),
-            Self::Acceptable | Self::Convergent | Self::Stable | Self::Editable => {
-                Some(Grade::Commutative)
-            }
+            Self::Convergent | Self::Stable | Self::Editable => Some(Grade::Commutative),
             Self::Judging => Some(Grade::Lawful),
         }
     }
@@ -74,7 +69,6 @@ impl Law {
             Self::Idempotent => "idempotent",
             Self::Absorbing => "absorbing",
             Self::Associative => "associative",
-            Self::Acceptable => "acceptable",
             Self::Convergent => "convergent",
             Self::Judging => "judging",
             Self::Stable => "stable",
@@ -96,7 +90,6 @@ impl Law {
             Self::Idempotent => "merging a merged value with itself changes it",
             Self::Absorbing => "merging a result again with a sibling that is in it changes it",
             Self::Associative => "merging in groups gives other bytes than merging all at once",
-            Self::Acceptable => "the validator refuses what it makes of accepted siblings",
             Self::Convergent => "replicas that merge in another order end with another value",
             Self::Judging => "its validator fails, or judges the same value differently",
             Self::Stable => "upgrading an upgraded value changes it",
@@ -119,9 +112,6 @@ impl Law {
             Self::Absorbing => "do not count a value twice; take a union or a maximum",
             Self::Associative => {
                 "let the answer depend on the contents only, not on how many siblings there are or when they were merged"
-            }
-            Self::Acceptable => {
-                "keep what is merged within the validator's rules, or set its `validates` to `outcomes`"
             }
             Self::Convergent => "make it associative and idempotent for these values",
             Self::Judging => "judge by the arguments only, and refuse instead of trapping",

@@ -211,10 +211,8 @@ impl LawReport {
         for warning in &self.script_warnings {
             remarks.push(format!("warning: {warning}"));
         }
-        match self.sight {
-            ValidatorSight::Bytes | ValidatorSight::Views => {}
-            ValidatorSight::Writes => remarks.push("validator: it sees whole writes, deletes included, so a write to its bucket needs R primaries; its level is `writes`, and `outcomes` would also judge the merged result and the expiry".to_owned()),
-            ValidatorSight::Outcomes | ValidatorSight::Stored => remarks.push(format!("validator: it sees outcomes, deletes included, so a write to its bucket needs R primaries, and is refused if it would leave siblings (level `{}`)", self.sight.name())),
+        if self.sight.sees_writes() {
+            remarks.push("validator: it sees whole writes, deletes included, so a write to its bucket needs R primaries, and is refused if it would leave siblings (level `stored`)".to_owned());
         }
         if self.keeps_growing {
             remarks.push("warning: a value grows each time that it is merged with itself, so keys will fill up; drop what is there twice".to_owned());

@@ -31,7 +31,6 @@ pub(super) fn try_law(
         Law::Idempotent => idempotent(examiner, frame, siblings),
         Law::Absorbing => absorbing(examiner, frame, siblings),
         Law::Associative => associative(examiner, frame, siblings),
-        Law::Acceptable => acceptable(examiner, frame, siblings),
         Law::Convergent => convergent(examiner, frame, siblings),
         Law::Judging => judging(examiner, frame, siblings),
         Law::Stable => stable(examiner, frame, siblings),
@@ -210,37 +209,6 @@ fn stable(
         }
     }
     Ok(Finding::Holds)
-}
-
-fn acceptable(
-    examiner: &mut Examiner<'_>,
-    frame: &Frame,
-    siblings: &[Version],
-) -> Result<Finding, CheckAbort> {
-    let Some(validator) = examiner.candidate.validator.clone() else {
-        return Ok(Finding::Unchecked);
-    };
-    for sibling in siblings {
-        match examiner.judge(frame, validator.clone(), sibling)? {
-            TrialOutcome::Priced(outcome, _) if *outcome == TrialOutcome::Accepted => {}
-            _ => return Ok(Finding::Unchecked),
-        }
-    }
-    let TrialOutcome::One(merged) = examiner.merge(frame, siblings.to_vec())? else {
-        return Ok(Finding::Unchecked);
-    };
-    if merged.is_tombstone() {
-        return Ok(Finding::Holds); // Deletes are not judged.
-    }
-    let expected = TrialOutcome::Accepted;
-    Ok(match examiner.judge(frame, validator, &merged)? {
-        TrialOutcome::Priced(outcome, _) if *outcome == expected => Finding::Holds,
-        TrialOutcome::Priced(got, _) => Finding::Broken {
-            expected,
-            got: *got,
-        },
-        got => Finding::Broken { expected, got },
-    })
 }
 
 fn convergent(

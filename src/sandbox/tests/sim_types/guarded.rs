@@ -46,16 +46,6 @@ enum Move {
     Limit(usize),
 }
 
-impl Setting {
-    fn level(&self) -> ValidatorSight {
-        if self.store != Store::Exact && self.seed % 4 < 2 {
-            ValidatorSight::Stored
-        } else {
-            ValidatorSight::Outcomes
-        }
-    }
-}
-
 fn draw(seed: u64) -> (Setting, Vec<Move>) {
     let rng = &mut ChaCha8Rng::seed_from_u64(seed);
     let guards = [Guard::OnlyOwner, Guard::NeverBackwards, Guard::AtMostThree];
@@ -113,7 +103,7 @@ fn start(setting: &Setting) -> Run {
     // A guard would refuse most of the siblings that a feed has to show.
     if !setting.combination.has(Feature::Feed) {
         bucket.validator = Some(GUARDS.binding.clone());
-        bucket.validator_sight = setting.level();
+        bucket.validator_sight = ValidatorSight::Stored;
     }
     match setting.store {
         Store::Siblings => (bucket.policy, bucket.merge_on_put) = (Policy::Siblings, false),

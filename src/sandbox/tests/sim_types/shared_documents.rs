@@ -14,6 +14,7 @@ use rejoin_core::bucket::{Policy, ValidatorSight};
 use rejoin_core::causality::context::Context;
 use rejoin_core::coordinator::condition::WriteCondition;
 use rejoin_core::coordinator::request::{PutRequest, WriteKind};
+use rejoin_core::previous_release::PreviousRelease;
 use rejoin_core::reconcile::question::Question;
 use serde_json::{Value, json};
 use std::sync::LazyLock;
@@ -100,6 +101,7 @@ fn start(seed: u64, level: ValidatorSight) -> Run {
     bucket.edits = Some(SCRIPT.layout().into());
     bucket.validator = Some(SCRIPT.binding.clone());
     bucket.validator_sight = level;
+    bucket.previous_release = PreviousRelease::new([10].into_iter()); // It spares only the older levels.
     let guests = Box::new(|_: &str, question: &Question| SCRIPT.answer(question));
     Run::new(seed, &combination, bucket, "post".to_owned(), guests, false)
 }
@@ -224,7 +226,7 @@ fn stranger_cannot_cancel_the_owners_save_in_fresh_seeds() {
 }
 
 #[test]
-fn level_outcomes_lets_a_stranger_cancel_it() {
+fn level_outcomes_of_the_previous_release_lets_a_stranger_cancel_it() {
     let mut harms =
         (0..20).filter_map(|seed| play(seed, ValidatorSight::Outcomes, &draw(seed).1).err());
     assert!(harms.any(|(harm, _)| harm == Harm::Altered));

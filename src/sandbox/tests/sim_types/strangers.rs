@@ -9,6 +9,7 @@ use rand_chacha::ChaCha8Rng;
 use rejoin_core::bucket::{Policy, ValidatorSight};
 use rejoin_core::causality::context::Context;
 use rejoin_core::coordinator::request::Ttl;
+use rejoin_core::previous_release::PreviousRelease;
 use rejoin_core::reconcile::question::{Ask, Question};
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -17,8 +18,6 @@ const SEEDS_DEFAULT: u64 = 400;
 const ATTEMPTS: usize = 12;
 
 static STORED: LazyLock<Packed> = LazyLock::new(|| Packed::new("posts.js", SCRIPT));
-static OUTCOMES: LazyLock<Packed> =
-    LazyLock::new(|| Packed::new("posts.js", &SCRIPT.replace("\"stored\"", "\"outcomes\"")));
 
 fn draw(seed: u64) -> (u64, Vec<Attempt>) {
     let rng = &mut ChaCha8Rng::seed_from_u64(seed);
@@ -26,11 +25,7 @@ fn draw(seed: u64) -> (u64, Vec<Attempt>) {
 }
 
 fn start(seed: u64, level: ValidatorSight, is_typed: bool) -> Run {
-    let script: &'static Packed = if level == ValidatorSight::Stored {
-        &STORED
-    } else {
-        &OUTCOMES
-    };
+    let script: &'static Packed = &STORED;
     let kind = if is_typed {
         Plugin::LwwMap
     } else {
@@ -46,6 +41,7 @@ fn start(seed: u64, level: ValidatorSight, is_typed: bool) -> Run {
     let mut bucket = plugin.bucket(&combination, 2);
     bucket.validator = Some(script.binding.clone());
     bucket.validator_sight = level;
+    bucket.previous_release = PreviousRelease::new([10].into_iter()); // It spares only the older levels.
     if !is_typed {
         bucket.policy = Policy::Resolver(script.binding.clone());
     }
@@ -129,7 +125,7 @@ fn stranger_can_neither_alter_nor_block_a_post_in_fresh_seeds() {
 }
 
 #[test]
-fn level_outcomes_breaks_that_law() {
+fn level_outcomes_of_the_previous_release_breaks_that_law() {
     let harms =
         (0..60).filter_map(|seed| play(seed, ValidatorSight::Outcomes, &draw(seed).1).err());
     assert_eq!(

@@ -136,22 +136,20 @@ async fn judge(
                 message: status.message().to_owned(),
             }));
         }
-    } else if sight >= ValidatorSight::Outcomes
-        || versions.iter().any(|version| version.stamps.is_some())
-    {
+    } else if sight.sees_writes() || versions.iter().any(|version| version.stamps.is_some()) {
         versions = found.versions;
         versions.retain(|version| !version.is_tombstone());
     } else if matches!(found.resolved, Resolved::Merged { .. }) {
-        versions.extend(found.versions); // What gets show can break a rule that each sibling keeps.
+        versions.extend(found.versions); // A merge can break a rule that each sibling keeps.
     }
     for mut version in versions {
-        if sight == ValidatorSight::Stored
+        if sight.sees_writes()
             && let Err((code, message)) = upgrade(host, &key, &mut version, turn).await
         {
             let key = key.bytes().clone();
             return Ok(Word::Bad(proto::DryRunFinding { key, code, message }));
         }
-        let ask = if sight >= ValidatorSight::Outcomes {
+        let ask = if sight.sees_writes() {
             Ask::Review(Box::new(ReviewedWrite {
                 is_document: is_document(host, &key),
                 ..ReviewedWrite::new(WriteAction::Check, version)

@@ -93,10 +93,13 @@ impl Buckets for BucketsService {
         }
         let catalog = self.node.membership.catalog();
         grant_updated(&catalog, &before, (&given, &paths), &mut wanted);
+        if !paths.iter().any(|path| path == "validator") {
+            checks.add_own_validator(&before, &mut wanted);
+        }
         let mut warnings = Vec::new();
         let mut touches_merging = update.touches_merging;
         if let Some(role) = role_of_params(&paths) {
-            warnings.extend(checks.share_params(role, &before, &mut wanted).await?);
+            warnings.extend(checks.share_params(role, &before, &mut wanted));
             touches_merging |= wanted.policy != before.policy;
         }
         warnings.extend(self.check_change(&before, &wanted).await?);
@@ -110,9 +113,8 @@ impl Buckets for BucketsService {
             };
             checks.check_laws(&name, merging, &mut wanted).await?
         } else {
-            checks
-                .check_laws_with_validator(&name, &before, &mut wanted)
-                .await?
+            wanted.merge_off = before.merge_off;
+            LawVerdict::NotChecked
         };
         let after = wanted.after(&before);
         if paths.iter().any(|path| concerns_rules(path)) || touches_merging {
@@ -245,7 +247,7 @@ impl BucketsService {
         checks.name_to_digest(asked.resolver.as_mut())?;
         checks.name_to_digest(asked.validator.as_mut())?;
         checks.bind_type(&mut asked).await?;
-        checks.bind_own_validator(&mut asked).await?;
+        checks.bind_own_validator(&mut asked);
         let mut properties = wire::decode(asked.clone()).map_err(status::of_properties)?;
         let mut warnings = development::fit_defaults(&self.node, &asked, &mut properties);
         lookup::check_durability(&self.node, &properties)?;

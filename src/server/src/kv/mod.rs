@@ -6,6 +6,7 @@ pub mod batch;
 mod changes;
 mod fit;
 pub mod listing;
+mod merge_review;
 pub(crate) mod pipeline;
 pub(crate) mod preview;
 mod rpc;
@@ -26,6 +27,8 @@ use crate::status;
 use crate::telemetry::Instruments;
 use crate::telemetry::metrics::label::{Operation, RequestOutcome};
 use changes::FeedService;
+use merge_review::MergeReview;
+use rejoin_core::causality::object::Object;
 use rejoin_core::coordinator::warning::Warning;
 use rejoin_core::limits::BATCHES_MAX;
 use rejoin_core::names::BucketName;
@@ -86,6 +89,16 @@ impl KvService {
         let begun = Instant::now();
         let reply = self.node.shards.get(request, timeout_ms).await;
         let mut reply = reply.map_err(|error| lookup::of_get(&self.node, error))?;
+        if reply.siblings.len() > 1
+            && let Some(check) = MergeReview::new(&self.node, key.bucket(), is_raw).map(Box::new)
+        {
+            let left_ms = timeout_ms.saturating_sub(begun.elapsed().as_millis() as u64);
+            let reply = &mut *reply;
+            let object = Box::new(Object::from_parts(&reply.context, reply.siblings.clone()));
+            let shown = (&mut reply.versions, &mut reply.resolved);
+            // Half, so that the siblings are still in time if the validator is not.
+            Box::pin(check.apply(&self.host, &key, &object, shown, left_ms / 2)).await?;
+        }
         let is_query_answer = query.is_some();
         let viewer = match query {
             Some(query) => Some(Box::new(Viewer::for_query(

@@ -41,7 +41,9 @@ pub async fn try_write(
     let node = &host.node;
     let (name, properties) = lookup::known_bucket(node, request.key.bucket().as_str())?;
     let mut properties = node.membership.catalog().restricted(&properties);
-    node.snapshot().apply_plugin_facts(&mut properties);
+    let snapshot = node.snapshot();
+    snapshot.apply_plugin_facts(&mut properties);
+    properties.previous_release = snapshot.previous_release();
     let fit = FitCheck::new(host, &request);
     let found = lookup::get_within(
         node,
@@ -71,8 +73,11 @@ pub async fn try_write(
         warnings.extend(fit.warning(host, &reply.resolved, deadline).await);
     }
     if reply.is_concurrent && !properties.merge_on_put && properties.edits.is_none() {
-        // Each get will make the merge that this put does not store, without a validator.
-        (properties.merge_on_put, properties.validator) = (true, None);
+        // Each get will make the merge that this put does not store. Only a validator of values judges it then.
+        properties.merge_on_put = true;
+        if properties.sees_writes() {
+            properties.validator = None;
+        }
         let view = run(host, start(properties), deadline)
             .await
             .map_err(status::of_put)?;

@@ -4,6 +4,7 @@
 //!
 //! Invariant: the token of a page names the last key that the page has dealt with, also if the page is cut short here.
 
+use super::merge_review::MergeReview;
 use super::view::{RETRY_PAUSE, Viewer};
 use crate::admission::deadline::Deadline;
 use crate::node::{Node, lookup};
@@ -12,7 +13,6 @@ use crate::reason::Reason;
 use crate::status;
 use prost::Message as _;
 use rejoin_core::coordinator::scan::{ScanRequest, ScannedKey, ScannedPage};
-use rejoin_core::coordinator::shown::ShownValues;
 use rejoin_core::limits::scans::{GUEST_RETRIES_MAX, SCAN_PAGE_BYTES, SCAN_PAGE_FUEL};
 use rejoin_core::names::Key;
 use rejoin_wire::key_value::{encode_resolved, encode_value};
@@ -31,6 +31,7 @@ pub async fn page(
     let bucket = request.bucket.clone();
     let page = read(node, request, deadline).await?;
     let viewer = Viewer::new(node, &bucket).filter(|_| !asked.raw);
+    let check = MergeReview::new(node, &bucket, asked.raw);
     // Views get half of the time that is left, so that a slow type shortens the page instead of failing it.
     let reserve_ms = deadline.left_ms() / 2;
     let mut resume_after = page.resume_after;
@@ -47,10 +48,13 @@ pub async fn page(
         }
         let key = Key::new(bucket.clone(), scanned.key.clone());
         let key = key.map_err(|error| status::internal(error.to_string()))?;
-        let Some(viewer) = &viewer else {
+        let check = check
+            .as_ref()
+            .filter(|_| scanned.object.versions().nth(1).is_some());
+        if viewer.is_none() && check.is_none() {
             items.push(encode_item(&key, scanned));
             continue;
-        };
+        }
         if let Some(last) = items.last()
             && (fuel >= SCAN_PAGE_FUEL || deadline.left_ms() < reserve_ms)
         {
@@ -59,12 +63,20 @@ pub async fn page(
         }
         // A key whose view fails begins the next page, unless it is sure to fail again and may be reported.
         let retries = GUEST_RETRIES_MAX * usize::from(asked.allow_failed_views && items.is_empty());
-        let viewed = view(viewer, host, &key, &mut scanned.shown, retries, deadline).await;
+        let viewed = view(
+            (check, viewer.as_ref()),
+            host,
+            &key,
+            &mut scanned,
+            retries,
+            deadline,
+        )
+        .await;
         let item = match viewed {
             Ok(used) => {
                 fuel += used;
                 Some(proto::ScanItem {
-                    is_view: true,
+                    is_view: viewer.is_some(),
                     ..encode_item(&key, scanned)
                 })
             }
@@ -94,12 +106,12 @@ pub async fn page(
     })
 }
 
-/// Makes one view, and returns its fuel. With retries, it leaves time to report a failure.
+/// Checks the merge of one key, makes its view, and returns its fuel. With retries, it leaves time to report a failure.
 async fn view(
-    viewer: &Viewer,
+    (check, viewer): (Option<&MergeReview>, Option<&Viewer>),
     host: &PluginHost,
     key: &Key,
-    shown: &mut ShownValues,
+    ScannedKey { shown, object, .. }: &mut ScannedKey,
     mut retries: usize,
     deadline: Deadline,
 ) -> Result<u64, Status> {
@@ -110,15 +122,29 @@ async fn view(
     };
     let left_ms = || deadline.left_ms().saturating_sub(reserve_ms);
     loop {
-        let viewed = viewer
-            .show(
-                host,
-                key,
-                &mut shown.versions,
-                &mut shown.resolved,
-                left_ms(),
-            )
-            .await;
+        let viewed = async {
+            let mut fuel = 0;
+            if let Some(check) = check {
+                let shown = (&mut shown.versions, &mut shown.resolved);
+                fuel += check
+                    .apply(host, key, object, shown, left_ms() / 2)
+                    .await?
+                    .fuel;
+            }
+            if let Some(viewer) = viewer {
+                fuel += viewer
+                    .show(
+                        host,
+                        key,
+                        &mut shown.versions,
+                        &mut shown.resolved,
+                        left_ms(),
+                    )
+                    .await?;
+            }
+            Ok::<u64, Status>(fuel)
+        };
+        let viewed = viewed.await;
         let may_pass = viewed
             .as_ref()
             .is_err_and(|failure| failure.code() == Code::Unavailable);

@@ -213,7 +213,7 @@ pub fn check_query(query: Option<&[u8]>, is_raw: bool) -> Result<(), Status> {
     Err(status::invalid(Reason::QueryRefused, error))
 }
 
-fn of_failure(key: &Key, failure: &GuestFailure) -> Status {
+pub(super) fn of_failure(key: &Key, failure: &GuestFailure) -> Status {
     let code = if failure.is_deterministic() {
         Code::FailedPrecondition
     } else {
@@ -222,7 +222,7 @@ fn of_failure(key: &Key, failure: &GuestFailure) -> Status {
     failed(key, code, &failure.to_string())
 }
 
-fn failed(key: &Key, code: Code, why: &str) -> Status {
+pub(super) fn failed(key: &Key, code: Code, why: &str) -> Status {
     let error =
         format!("the view of {key} could not be made: {why}; a raw get returns its stored state");
     status::new(code, Reason::ViewFailed, Some(Outcome::NotStored), error)

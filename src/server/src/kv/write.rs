@@ -8,10 +8,10 @@ use crate::admission::deadline::Deadline;
 use crate::admission::permission::Permission;
 use crate::node::{Node, lookup};
 use crate::plugins::host::PluginHost;
-use crate::plugins::{ancestors, upgrades};
+use crate::plugins::{ancestors, guarding, upgrades};
 use crate::reason::Reason;
 use crate::status;
-use rejoin_core::bucket::{Ack, Properties, ValidatorSight};
+use rejoin_core::bucket::Ack;
 use rejoin_core::causality::context::Context;
 use rejoin_core::coordinator::request::{PutError, PutReply, PutRequest, Rejection, WriteKind};
 use rejoin_core::coordinator::warning::Warning;
@@ -146,13 +146,9 @@ fn scope_request_id(node: &Node, request: &mut PutRequest, caller: &str) -> Resu
         return Ok(());
     }
     let catalog = node.membership.catalog();
-    // A receipt that a stranger has left under the same id would have the owner's write acknowledged and dropped.
-    let is_guarded = |bucket: &Properties| {
-        catalog.validator_sight(bucket) == ValidatorSight::Stored && !bucket.is_exact()
-    };
     let has_caller_ids = catalog
         .bucket(bucket)
-        .map(|bucket| bucket.has_caller_ids || is_guarded(bucket));
+        .map(|bucket| guarding::has_caller_ids(&catalog, bucket));
     if has_caller_ids.ok_or_else(|| lookup::unknown(node, bucket))? {
         let named = [&(caller.len() as u64).to_be_bytes(), caller.as_bytes(), id].concat();
         *id = digest_of(&named).0.to_vec().into();
@@ -165,7 +161,7 @@ pub(crate) fn name_caller(node: &Node, request: &mut PutRequest, permission: &Pe
     request.terms.sender = permission.sender_name();
     let catalog = &node.membership.peek().catalog;
     let bucket = catalog.bucket(request.key.bucket());
-    if bucket.is_some_and(|bucket| catalog.validator_sight(bucket) >= ValidatorSight::Writes) {
+    if bucket.is_some_and(|bucket| catalog.validator_sight(bucket).sees_writes()) {
         request.terms.caller = Some(permission.caller_name().into());
         request.terms.is_admin = permission.is_admin();
     }

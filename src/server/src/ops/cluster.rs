@@ -79,6 +79,13 @@ impl Cluster for ClusterService {
         let reached = reached.chain([node.id().clone()]).collect();
         let mut shortages = shortages(&snapshot, &reached);
         shortages.retain(|shortage| permission.shows(&shortage.bucket));
+        let mut warnings = Vec::new();
+        for (name, bucket) in snapshot.catalog.buckets() {
+            if permission.shows(name.as_str()) {
+                let skipped = self.host.checks().skipped_checks(name, bucket);
+                warnings.extend(skipped.iter().map(|text| format!("bucket {name}: {text}")));
+            }
+        }
         let peers = links.into_iter().map(|(id, link)| proto::Peer {
             node: id.as_str().to_owned(),
             address: match snapshot.catalog.node(&id) {
@@ -101,6 +108,7 @@ impl Cluster for ClusterService {
             departed: snapshot.departure_cause(node.id()).unwrap_or_default(),
             obstacles: obstacles(&node.membership, &node.reachability),
             shortages,
+            warnings,
             usage: estimate
                 .by_name(&snapshot)
                 .into_iter()

@@ -32,10 +32,8 @@ pub async fn activate(
     let (name, before) = known_bucket(node, &request.bucket)?;
     let digest = find(host, &request.plugin).await?;
     let checks = host.checks();
-    if request.role == i32::from(proto::PluginRole::Unspecified)
-        && checks.is_validating_script(digest).await?
-    {
-        request.set_role(role_of_script(node, digest, &before));
+    if request.role == i32::from(proto::PluginRole::Unspecified) && checks.validates(digest) {
+        request.set_role(role_of_validator(node, digest, &before));
     }
     let mut wanted = bound(node, &request, digest, &before)?;
     let mut warnings = Vec::new();
@@ -45,13 +43,13 @@ pub async fn activate(
         } else {
             BindingRole::Resolver
         };
-        warnings.extend(checks.share_params(role, &before, &mut wanted).await?);
+        warnings.extend(checks.share_params(role, &before, &mut wanted));
     } else if request.role() == proto::PluginRole::Both
-        && checks.is_validating_script(digest).await?
+        && checks.validates(digest)
         && let (Policy::Resolver(resolver), Some(validator)) =
             (&mut wanted.policy, &mut wanted.validator)
     {
-        // A script that gains a role takes its params along.
+        // A plugin that gains a role takes its params along.
         if before.validator.is_none() {
             validator.params = resolver.params.clone();
         } else if before.policy.resolver().is_none() {
@@ -102,8 +100,8 @@ pub async fn activate(
     })
 }
 
-/// A script that validates takes the roles of its earlier version. In a bucket without a validator, it takes all that it exports.
-fn role_of_script(node: &Node, digest: Digest, bucket: &Properties) -> proto::PluginRole {
+/// A plugin that validates takes the roles of its earlier version. In a bucket without a validator, it takes all that it exports.
+fn role_of_validator(node: &Node, digest: Digest, bucket: &Properties) -> proto::PluginRole {
     let catalog = node.membership.catalog();
     let name = |digest| catalog.plugin(digest).map(|facts| &facts.name);
     let is_same = |bound: &Binding| name(bound.digest) == name(digest);
@@ -188,7 +186,6 @@ pub async fn rollback(
     if back.edits.is_some() {
         host.checks().adopt_layout(None, &mut back).await?;
     }
-    host.checks().check_guarded(&back).await?;
     if !request.force
         && role != Some(BindingRole::Validator)
         && before.data_type.is_some()

@@ -1,6 +1,6 @@
 //! Checks whether a bucket may use its plugins with the settings that an operator asks for.
 //!
-//! Invariant: a resolver is checked with the bucket's params, fuel and validator, and on the bucket's stored values.
+//! Invariant: a resolver is checked with the bucket's params and fuel, and on the bucket's stored values.
 
 use super::distribution::Plugins;
 use super::shipped::ShippedPlugin;
@@ -15,7 +15,7 @@ use rejoin_core::metadata::row::PluginFacts;
 use rejoin_core::names::{BucketName, Digest};
 use rejoin_core::reconcile::answer::GuestFailure;
 use rejoin_sandbox::guest::ParamsError;
-use rejoin_sandbox::laws::admission::{Terms, must_accept_merges};
+use rejoin_sandbox::laws::admission::Terms;
 use rejoin_sandbox::laws::report::LawReport;
 use rejoin_sandbox::upload_error::UploadError;
 use std::sync::Arc;
@@ -51,7 +51,6 @@ impl BindingChecks<'_> {
             warnings.extend(self.check_binding("validator", binding).await?);
         }
         self.check_validator(properties)?;
-        self.check_guarded(properties).await?;
         Ok(warnings)
     }
 
@@ -77,8 +76,7 @@ impl BindingChecks<'_> {
         }
         let is_as_shipped = ShippedPlugin::by_any_version(resolver.digest).is_some_and(|shipped| {
             shipped.type_name.is_some() && resolver.fuel >= catalog.fuel_for(resolver.digest, None)
-        }) && resolver.params.is_empty()
-            && self.validator_of_states(properties).is_none();
+        }) && resolver.params.is_empty();
         if !is_as_shipped {
             let report = match self.check_resolver(bucket, properties).await {
                 Ok(report) => report,
@@ -184,7 +182,7 @@ impl BindingChecks<'_> {
             }
             // A stored row may lack the level.
             let sight = admitted.description.sight;
-            if sight != facts.sight && sight != ValidatorSight::Bytes {
+            if sight != facts.sight && facts.sight == ValidatorSight::Bytes {
                 let facts = PluginFacts {
                     sight,
                     ..facts.clone()
@@ -221,16 +219,6 @@ impl BindingChecks<'_> {
         }
     }
 
-    /// The validator, if the law check shows it the resolver's merges.
-    pub(super) fn validator_of_states<'a>(
-        &self,
-        properties: &'a Properties,
-    ) -> Option<&'a Binding> {
-        let sight = self.node.membership.catalog().validator_sight(properties);
-        let must_accept = must_accept_merges(sight, properties.data_type.is_some());
-        properties.validator.as_ref().filter(|_| must_accept)
-    }
-
     /// Grades the resolver of a bucket under its terms; none without a resolver. The plugins have to be ready here.
     pub(super) async fn check_resolver(
         &self,
@@ -254,7 +242,6 @@ impl BindingChecks<'_> {
             grade_at_upload: graded.map(|graded| graded.grade),
             is_typed,
             resolver,
-            validator: self.validator_of_states(properties).cloned(),
             value_bytes_max: properties.value_bytes_max,
         };
         let stored = StoredSample::new(self.node, bucket);

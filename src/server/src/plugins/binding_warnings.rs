@@ -6,11 +6,10 @@ use super::binding::BindingChecks;
 use super::layout::list_warnings;
 use super::merging::LawVerdict;
 use super::shipped::ShippedPlugin;
-use rejoin_core::bucket::zones::QuorumScope;
 use rejoin_core::bucket::{Binding, MergeOff, Properties, ValidatorMode, ValidatorSight};
 use rejoin_core::metadata::incident::IncidentScope;
 use rejoin_core::names::{BucketName, Digest};
-use rejoin_sandbox::guest::Description;
+use rejoin_sandbox::guest::{Admitted, Description};
 use std::collections::BTreeSet;
 
 impl BindingChecks<'_> {
@@ -100,7 +99,7 @@ impl BindingChecks<'_> {
         let catalog = self.node.membership.catalog();
         let mut warnings = list_warnings(before, after);
         if before.edits.is_some()
-            && catalog.validator_sight(before) >= ValidatorSight::Writes
+            && catalog.validator_sight(before).sees_writes()
             && let Some((old, new)) = before.policy.resolver().zip(after.policy.resolver())
             && (old.digest != new.digest || old.params != new.params)
         {
@@ -117,21 +116,13 @@ impl BindingChecks<'_> {
                     "{earlier} no longer checks writes: {plugin} replaces it as the validator"
                 ));
             }
-            let sight = catalog.validator_sight(after);
-            let loss = match catalog.validator_sight(before) {
-                level if level <= sight => None,
-                ValidatorSight::Stored if sight == ValidatorSight::Outcomes => {
-                    Some("all that a write stores")
-                }
-                ValidatorSight::Stored | ValidatorSight::Outcomes
-                    if sight == ValidatorSight::Writes =>
-                {
-                    Some("the outcome of a write, or its expiry")
-                }
-                ValidatorSight::Stored | ValidatorSight::Outcomes | ValidatorSight::Writes => {
-                    Some("deletes, callers or previous values")
-                }
-                _ => after.data_type.is_some().then_some("views"),
+            let old_sight = catalog.validator_sight(before);
+            let new_sight = catalog.validator_sight(after);
+            let loss = if old_sight.sees_writes() && !new_sight.sees_writes() {
+                Some("deletes, callers or previous values")
+            } else {
+                let reads_states = new_sight == ValidatorSight::Bytes && after.data_type.is_some();
+                (reads_states && old_sight != new_sight).then_some("views")
             };
             if let Some(loss) = loss {
                 warnings.push(format!("unlike {earlier}, {plugin} does not see {loss}; check what it declares as `validates`"));
@@ -149,7 +140,7 @@ impl BindingChecks<'_> {
             warnings.push(format!("this change resumes the paused resolver {plugin}; `rejoin plugin pause {bucket}` pauses it again"));
         }
         if let Some((resolver, validator)) = after.policy.resolver().zip(after.validator.as_ref())
-            && catalog.validator_sight(after) == ValidatorSight::Stored
+            && catalog.validator_sight(after).sees_writes()
             && before.policy.resolver() != Some(resolver)
             && self
                 .loaded(resolver.digest)
@@ -192,34 +183,19 @@ impl BindingChecks<'_> {
                 "the validator {plugin} only warns, so writes that it refuses are stored; `rejoin bucket set {bucket} --reset validator-warns` enforces it"
             )];
         }
-        let mut warnings = Vec::new();
-        let sight = self.node.membership.catalog().validator_sight(after);
-        if sight < ValidatorSight::Outcomes {
-            return warnings;
+        let catalog = self.node.membership.catalog();
+        if !catalog.validator_sight(after).sees_writes() {
+            return Vec::new();
         }
-        warnings.extend(
-            self.gap_warning(after, sight)
-                .map(|gap| format!("{plugin} {gap}")),
-        );
-        if sight == ValidatorSight::Stored && after.activation.is_paused {
-            warnings.push(format!("{plugin} has the level `stored`, which needs the resolver, so writes are refused while it is paused"));
-        } else if after.policy.resolver().is_some()
-            && (after.activation.is_paused || (!after.merge_on_put && after.edits.is_none()))
+        let mut warnings = self.skipped_checks(bucket, after);
+        let resolver = after.policy.resolver();
+        if after.data_type.is_some()
+            && resolver.is_some_and(|bound| ShippedPlugin::by_any_version(bound.digest).is_none())
         {
-            let cause = if after.activation.is_paused {
-                "the resolver is paused"
-            } else {
-                "merge on put is off"
-            };
-            warnings.push(format!("{plugin} validates outcomes, so concurrent puts are refused with WRITE_CONFLICT while {cause}"));
+            warnings.push(format!("{plugin} sees the type's view, not its state; if one operation can change both the view and something that the view hides, check `operation` too"));
         }
         if after.ttl_ms.is_some() && !after.has_one_state() {
             warnings.push(format!("a put that gives the bucket's time to live to a longer-lived key must also pass {plugin} as a delete; such a put can name its own time to live"));
-        }
-        if after.zoning.quorum == QuorumScope::Local {
-            warnings.push(format!("with local quorums, {plugin} may not see the writes of other zones, so its rule can be broken; use the global quorum"));
-        } else if !after.zoning.is_per_zone && after.r.saturating_add(after.w) <= after.n {
-            warnings.push(format!("R + W does not exceed N, so {plugin} may not see an acknowledged write, and its rule can be broken; raise R or W"));
         }
         warnings
     }
@@ -290,7 +266,7 @@ impl BindingChecks<'_> {
         let consequence = if after.edits.is_some() {
             "so it may choose wrongly between concurrent values of a field, although all replicas will agree"
         } else if after.merge_on_put {
-            "so the bucket may refuse operations or keep siblings; correct its validator"
+            "so the bucket may refuse operations or keep siblings"
         } else if after.data_type.is_some() {
             "so the bucket refuses operations until a corrected version is activated"
         } else if is_withheld {
@@ -298,13 +274,8 @@ impl BindingChecks<'_> {
         } else {
             "so gets may show a wrong merge; merge on put is off, and every sibling stays stored"
         };
-        let validator = self
-            .validator_of_states(after)
-            .filter(|_| catalog.upload_finding(resolver).is_none())
-            .map(|validator| format!(" with the validator {}", self.label(validator.digest)))
-            .unwrap_or_default();
         Some(format!(
-            "{plugin} fails the law check{validator}, {consequence}. Law check: {finding}"
+            "{plugin} fails the law check, {consequence}. Law check: {finding}"
         ))
     }
 
@@ -365,11 +336,20 @@ impl BindingChecks<'_> {
         name(one.digest) == name(other.digest)
     }
 
+    /// None unless it is ready without compiling.
+    pub(super) fn loaded(&self, digest: Digest) -> Option<Admitted> {
+        let library = self.plugins.library();
+        library
+            .is_loaded(digest)
+            .then(|| library.admitted(digest))?
+            .ok()
+    }
+
     fn description(&self, digest: Digest) -> Option<Description> {
         Some(self.loaded(digest)?.description)
     }
 
-    fn label(&self, digest: Digest) -> String {
+    pub(super) fn label(&self, digest: Digest) -> String {
         match self.node.membership.catalog().plugin(digest) {
             Some(facts) => format!("{}@{}", facts.name, facts.version),
             None => digest.to_string(),

@@ -1,131 +1,108 @@
-//! The settings under which a validator could not guard all that is stored (`docs/validators.md`).
+//! The checks of the level `stored` that a bucket's other settings prevent (`docs/reference/validators.md`).
 //!
-//! Invariant: the level `stored` is refused beside each of them, whichever of the two is set last.
+//! Invariant: such a setting costs only that check, never the bucket's writes, and the operator is told the remedy.
 
 use super::binding::BindingChecks;
 use super::shipped::ShippedPlugin;
-use crate::reason::Reason;
-use crate::status;
 use rejoin_core::bucket::zones::QuorumScope;
 use rejoin_core::bucket::{Properties, ValidatorMode, ValidatorSight};
-use rejoin_core::names::Digest;
+use rejoin_core::metadata::catalog::Catalog;
+use rejoin_core::names::BucketName;
 use rejoin_sandbox::guest::Admitted;
-use tonic::Status;
 
 impl BindingChecks<'_> {
-    pub(super) async fn check_guarded(&self, properties: &Properties) -> Result<(), Status> {
-        let sight = self.node.membership.catalog().validator_sight(properties);
-        if sight != ValidatorSight::Stored
-            || properties.validator_mode == ValidatorMode::Warn
-            || self.is_restored
-        {
-            return Ok(());
+    /// What the bucket's validator cannot guard, each with its remedy. Runs and compiles no plugin.
+    pub fn skipped_checks(&self, bucket: &BucketName, properties: &Properties) -> Vec<String> {
+        let catalog = self.node.membership.catalog();
+        let Some(validator) = properties.validator.as_ref().filter(|_| {
+            properties.validator_mode == ValidatorMode::Enforce
+                && catalog.validator_sight(properties).sees_writes()
+        }) else {
+            return Vec::new();
+        };
+        let mut gaps = self.setting_gaps(bucket, &catalog.restricted(properties));
+        gaps.extend(self.plugin_gap(bucket, properties));
+        if !has_caller_ids(&catalog, properties) {
+            let remedy = if properties.is_exact() {
+                "use a bucket with `--request-ids per-caller`"
+            } else {
+                "activate a version that declares the level `stored`"
+            };
+            gaps.push(format!(
+                "cannot keep one caller from using up another's request id; {remedy}"
+            ));
         }
-        for digest in Vec::from_iter(properties.plugins()) {
-            self.stage(digest).await?;
-        }
+        let plugin = self.label(validator.digest);
+        Vec::from_iter(
+            gaps.iter()
+                .map(|gap| format!("the validator {plugin} {gap}")),
+        )
+    }
+
+    fn setting_gaps(&self, bucket: &BucketName, properties: &Properties) -> Vec<String> {
+        let mut gaps = Vec::new();
         let is_alone = self.node.config.development && self.node.nodes_total() == 1;
         let replicas = if is_alone { 1 } else { properties.n };
-        match unguarded_setting(properties, replicas).or_else(|| self.unguarded_plugin(properties))
+        if properties.zoning.quorum == QuorumScope::Local {
+            gaps.push(format!("may miss the writes of other zones, because the quorums are local; run `rejoin bucket set {bucket} --quorum global`"));
+        } else if !properties.zoning.is_per_zone
+            && properties.r.saturating_add(properties.w) <= replicas
         {
-            None => Ok(()),
-            Some(pair) => Err(status::invalid(
-                Reason::BadProperties,
-                format!("a validator of the level `stored` cannot be combined with {pair}"),
-            )),
+            gaps.push(
+                "may miss an acknowledged write, because R + W does not exceed N; raise R or W"
+                    .to_owned(),
+            );
         }
+        if properties.is_exact() {
+            gaps.push("cannot see that operations which change no view still fill the key; use a bucket that is not `exact`".to_owned());
+        }
+        if properties.ancestors > 0 {
+            gaps.push("cannot see that each accepted put pushes out an ancestor; use a bucket with `--edits` instead of `--ancestors`".to_owned());
+        }
+        if properties.data_type.is_some() || properties.policy.resolver().is_none() {
+            return gaps;
+        }
+        if let Some(reason) = properties.paused() {
+            gaps.push(format!("gets values without the resolver's checks of their format, and concurrent puts fail with WRITE_CONFLICT: {reason}"));
+        } else if !properties.merge_on_put && properties.edits.is_none() {
+            gaps.push(format!("cannot judge merges while merge on put is off, so concurrent puts fail with WRITE_CONFLICT; run `rejoin bucket set {bucket} --merge-on-put true`"));
+        }
+        gaps
     }
 
-    /// What a bucket can store without its validator of `outcomes` or `stored` having seen it.
-    pub(super) fn gap_warning(
-        &self,
-        properties: &Properties,
-        sight: ValidatorSight,
-    ) -> Option<String> {
-        let resolver = properties.policy.resolver()?.digest;
-        let is_typed = properties.data_type.is_some();
-        let is_own_type = is_typed && ShippedPlugin::by_any_version(resolver).is_none();
-        if sight == ValidatorSight::Stored && properties.ancestors > 0 {
-            return Some("cannot see that each accepted put pushes out an ancestor, without which another caller's removal is undone; use a bucket with `--edits` instead of `--ancestors`".to_owned());
-        }
-        if sight == ValidatorSight::Stored {
-            return is_own_type.then(|| "sees the type's view, not its state; if one operation can change both the view and something that the view hides, check `operation` too".to_owned());
-        }
-        let gap = if is_own_type || ShippedPlugin::hides_state(resolver) {
-            "an operation that leaves the view unchanged, but makes later ones fail"
-        } else if is_typed {
-            return None;
-        } else if self
-            .loaded(resolver)
-            .is_some_and(|plugin| plugin.upgrades())
-        {
-            "a value that the resolver later upgrades to a forbidden one, or cannot merge"
-        } else {
-            "a value that the resolver cannot merge, after which other clients' puts fail"
+    fn plugin_gap(&self, bucket: &BucketName, properties: &Properties) -> Option<String> {
+        let validator = self.loaded(properties.validator.as_ref()?.digest)?;
+        let resolver = match properties.policy.resolver() {
+            Some(bound) => Some(self.loaded(bound.digest)?),
+            None => None,
         };
-        Some(format!(
-            "has the level `outcomes`, so it can accept {gap}; declare `validates = \"stored\"` to prevent that"
-        ))
-    }
-
-    /// None unless it is ready without compiling.
-    pub(super) fn loaded(&self, digest: Digest) -> Option<Admitted> {
-        let library = self.plugins.library();
-        library
-            .is_loaded(digest)
-            .then(|| library.admitted(digest))?
-            .ok()
-    }
-
-    fn unguarded_plugin(&self, properties: &Properties) -> Option<&'static str> {
-        let library = self.plugins.library();
-        let validator = library
-            .admitted(properties.validator.as_ref()?.digest)
-            .ok()?;
-        let resolver = properties
-            .policy
-            .resolver()
-            .and_then(|bound| library.admitted(bound.digest).ok());
         let upgrader = resolver.as_ref().filter(|_| properties.data_type.is_none());
         if upgrader.is_some_and(|it| {
             it.description.script.is_some() && it.description.script_upgrades.is_none()
         }) {
-            Some(
-                "a resolver that was packed with an older engine, which cannot show a value in its current format; run `rejoin plugin upgrade BUCKET --scripts`, or push a changed version of it",
-            )
+            Some(format!(
+                "may be shown old formats, because the resolver was packed with an older engine; run `rejoin plugin upgrade {bucket} --scripts`"
+            ))
         } else if validator.upgrades()
             && !validator.is_updater
             && !upgrader.is_some_and(Admitted::upgrades)
         {
-            Some(
-                "an `upgrade` that the bucket's resolver lacks, because another format would be stored than was judged; bind the plugin as the resolver too, or stop exporting `upgrade`",
-            )
+            Some("judges values after its `upgrade`, but they are stored without it; bind the plugin as the resolver too, or stop exporting `upgrade`".to_owned())
         } else if resolver.is_some_and(|it| ShippedPlugin::hides_state(it.digest)) {
-            Some(
-                "this version of the bucket's type, whose states hold more than their views show; run `rejoin plugin upgrade` first",
-            )
+            Some(format!(
+                "cannot see all that this version of the type stores; run `rejoin plugin upgrade {bucket}`"
+            ))
         } else {
             None
         }
     }
 }
 
-fn unguarded_setting(properties: &Properties, replicas: u8) -> Option<&'static str> {
-    if properties.is_exact() {
-        Some(
-            "`exact`, because operations that change no view would still fill the key; use a bucket that is not exact",
-        )
-    } else if properties.zoning.quorum == QuorumScope::Local {
-        Some(
-            "local quorums, because it would not see the writes of other zones; use the global quorum",
-        )
-    } else if !properties.zoning.is_per_zone
-        && properties.r.saturating_add(properties.w) <= replicas
-    {
-        Some(
-            "an R + W that does not exceed N, because it could miss an acknowledged write; raise R or W, or lower N",
-        )
-    } else {
-        None
-    }
+/// Whether each caller has request ids of its own. Under a validator of the level `stored`, a stranger's receipt would otherwise
+/// have the owner's write acknowledged and dropped.
+///
+/// Receipts hold the result, so it follows what the validator has declared: an upgrade of the nodes must not hide them from retries.
+pub fn has_caller_ids(catalog: &Catalog, bucket: &Properties) -> bool {
+    bucket.has_caller_ids
+        || (catalog.validator_sight(bucket) == ValidatorSight::Stored && !bucket.is_exact())
 }

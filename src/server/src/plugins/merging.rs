@@ -100,26 +100,6 @@ impl BindingChecks<'_> {
         Ok(verdict)
     }
 
-    /// Checks the laws again if an edit that keeps the resolver changes the validator, which has to accept its merges.
-    pub async fn check_laws_with_validator(
-        &self,
-        bucket: &BucketName,
-        before: &Properties,
-        wanted: &mut Properties,
-    ) -> Result<LawVerdict, Status> {
-        wanted.merge_off = before.merge_off;
-        if self.validator_of_states(before) == self.validator_of_states(wanted)
-            || matches!(self.inherited_request(before), MergeRequest::Off(_))
-        {
-            return Ok(LawVerdict::NotChecked);
-        }
-        if wanted.data_type.is_some() || before.merge_on_put {
-            // A merge that the validator refuses is not stored, so the bucket can go on merging the others.
-            return self.verdict(bucket, MergeRequest::Recheck, wanted).await;
-        }
-        self.check_laws(bucket, MergeRequest::Recheck, wanted).await
-    }
-
     async fn verdict(
         &self,
         bucket: &BucketName,

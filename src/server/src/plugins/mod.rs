@@ -10,7 +10,7 @@ pub mod binding;
 mod binding_warnings;
 pub mod distribution;
 mod download;
-mod guarding;
+pub(crate) mod guarding;
 pub mod guests;
 pub mod host;
 pub mod law_check;

@@ -69,7 +69,6 @@ impl LawMonitor {
             .filter(|_| catalog.restricted(properties).merge_on_put)?;
         let terms = Terms {
             resolver: resolver.clone(),
-            validator: None,
             value_bytes_max: properties.value_bytes_max,
             grade_at_upload: None,
             is_typed: properties.data_type.is_some(),

@@ -1,32 +1,31 @@
-//! The params of a script that is both the resolver and the validator of a bucket.
+//! The params of a plugin that is both the resolver and the validator of a bucket.
 //!
 //! Invariant: a change to the params of one role reaches the other, or the operator is told that it does not.
 
 use super::binding::BindingChecks;
 use rejoin_core::bucket::history::BindingRole;
 use rejoin_core::bucket::{Policy, Properties};
-use tonic::Status;
 
 impl BindingChecks<'_> {
-    /// For a request that sets the params of `role` alone. If both roles of a script had the same params, they still do
+    /// For a request that sets the params of `role` alone. If both roles of a plugin had the same params, they still do
     /// afterwards. Returns a warning if the other role keeps its own.
-    pub async fn share_params(
+    pub fn share_params(
         &self,
         role: BindingRole,
         before: &Properties,
         wanted: &mut Properties,
-    ) -> Result<Option<String>, Status> {
+    ) -> Option<String> {
         let (Policy::Resolver(resolver), Some(validator)) =
             (&mut wanted.policy, &mut wanted.validator)
         else {
-            return Ok(None);
+            return None;
         };
         let (changed, other, other_role) = match role {
             BindingRole::Resolver => (resolver, validator, "validator"),
             BindingRole::Validator => (validator, resolver, "resolver"),
         };
         if changed.params == other.params {
-            return Ok(None);
+            return None;
         }
         let were_shared = before
             .policy
@@ -35,17 +34,14 @@ impl BindingChecks<'_> {
             .is_some_and(|(resolver, validator)| {
                 resolver.digest == validator.digest && resolver.params == validator.params
             });
-        if were_shared
-            && changed.digest == other.digest
-            && self.is_validating_script(other.digest).await?
-        {
+        if were_shared && changed.digest == other.digest {
             other.params = changed.params.clone();
-            return Ok(None);
+            return None;
         }
         let catalog = self.node.membership.catalog();
         let name = |digest| catalog.plugin(digest).map(|facts| &facts.name);
-        Ok(name(other.digest).filter(|plugin| name(changed.digest) == Some(plugin)).map(|plugin| {
+        name(other.digest).filter(|plugin| name(changed.digest) == Some(plugin)).map(|plugin| {
             format!("{plugin} is also the {other_role}, where it keeps other params; change those with `rejoin bucket set --{other_role}-params`")
-        }))
+        })
     }
 }

@@ -59,29 +59,35 @@ impl BindingChecks<'_> {
         Ok(())
     }
 
-    /// Makes a script that also exports `validate` the validator of a new bucket that names no other.
-    pub async fn bind_own_validator(&self, asked: &mut proto::Properties) -> Result<(), Status> {
+    /// Makes a resolver that also exports `validate` the validator of a new bucket that names no other.
+    pub fn bind_own_validator(&self, asked: &mut proto::Properties) {
         if let Some(resolver) = &asked.resolver
             && let Some(digest) = Digest::parse(&resolver.plugin)
             && asked.validator.is_none()
             && !self.is_restored
-            && self.is_validating_script(digest).await?
+            && self.validates(digest)
         {
             asked.validator = Some(resolver.clone());
         }
-        Ok(())
     }
 
-    pub(super) async fn is_validating_script(&self, digest: Digest) -> Result<bool, Status> {
+    /// The same for an update that gives a bucket without a validator another resolver.
+    pub fn add_own_validator(&self, before: &Properties, wanted: &mut Properties) {
+        if let Some(resolver) = wanted.policy.resolver()
+            && wanted.validator.is_none()
+            && before.validator.is_none()
+            && !before.plugins().any(|bound| bound == resolver.digest)
+            && self.validates(resolver.digest)
+        {
+            wanted.validator = Some(resolver.clone());
+        }
+    }
+
+    pub(super) fn validates(&self, digest: Digest) -> bool {
         let catalog = self.node.membership.catalog();
-        if !catalog
+        catalog
             .plugin(digest)
             .is_some_and(|facts| facts.is_validator)
-        {
-            return Ok(false);
-        }
-        self.stage(digest).await?;
-        Ok(self.plugins.is_script(digest))
     }
 
     /// Refuses a plugin without operations as the resolver of a typed bucket. The plugin has to be ready.
@@ -114,7 +120,6 @@ impl BindingChecks<'_> {
         if before.data_type != wanted.data_type {
             return Err(status::of_properties(PropertiesDecodeError::TypeIsFixed));
         }
-        self.check_guarded(wanted).await?;
         if before.validator != wanted.validator {
             self.check_validator(wanted)?;
         }
@@ -167,8 +172,10 @@ impl BindingChecks<'_> {
         let sees_views = sight != ValidatorSight::Bytes;
         let shipped = |binding: &Binding| ShippedPlugin::by_any_version(binding.digest);
         let has_shipped_type = properties.policy.resolver().and_then(shipped).is_some();
+        // A script that 0.5.0 packed at the level `writes` keeps the engine that it had.
+        let reads_documents = matches!(sight, ValidatorSight::Outcomes | ValidatorSight::Stored);
         let reads_only_json = shipped(validator).is_some()
-            || (self.plugins.is_script(validator.digest) && sight < ValidatorSight::Outcomes);
+            || (self.plugins.is_script(validator.digest) && !reads_documents);
         if !has_shipped_type || !reads_only_json || self.is_restored {
             return Ok(());
         }

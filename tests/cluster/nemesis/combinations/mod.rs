@@ -39,7 +39,7 @@ const KEYS_PER_BUCKET_FEED: usize = 6;
 /// Between the test's two clocks, and from rounding.
 const SKEW_MS: u64 = 25;
 /// For binary documents, to which a node binds no validator of JSON.
-const ANY_OUTCOME: &str = r#"export const validates = "outcomes"; export function validate() {}"#;
+const ANY_OUTCOME: &str = r#"export const validates = "stored"; export function validate() {}"#;
 
 pub struct Combinations {
     clients: JoinSet<Vec<(KeyClient, History)>>,

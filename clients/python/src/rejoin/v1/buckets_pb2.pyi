@@ -574,9 +574,7 @@ class Bucket(_message.Message):
     IS_MERGE_ON_PUT_WITHHELD_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     validator_level: _builtins.str
-    """The validator's level, which decides what it is shown: `stored`, `outcomes`, `writes`, `views`, or `bytes` if it declares
-    none. Empty without a validator.
-    """
+    """The validator's level, which decides what it is shown: `stored` or `views`. Empty without a validator."""
     uses_write_tokens: _builtins.bool
     """Whether clients are to send write tokens: the bucket has `write_tokens` or `exact`."""
     is_merge_on_put_withheld: _builtins.bool

@@ -181,6 +181,7 @@ class StatusResponse(_message.Message):
     SHORTAGES_FIELD_NUMBER: _builtins.int
     USAGE_FIELD_NUMBER: _builtins.int
     OBSTACLES_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     version: _builtins.str
     uptime_ms: _builtins.int
@@ -213,6 +214,10 @@ class StatusResponse(_message.Message):
     def obstacles(self) -> _containers.RepeatedCompositeFieldContainer[Global___Obstacle]:
         """What removals, refills and moves wait for, as the queried node sees it."""
 
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """What the rules of a bucket cannot guarantee with its present settings and plugins. Each names the bucket and the remedy."""
+
     def __init__(
         self,
         *,
@@ -229,10 +234,11 @@ class StatusResponse(_message.Message):
         shortages: _abc.Iterable[Global___Shortage] | None = ...,
         usage: _abc.Mapping[_builtins.str, _buckets_pb2.BucketUsage] | None = ...,
         obstacles: _abc.Iterable[Global___Obstacle] | None = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["counters", b"counters", "departed", b"departed", "durable_available", b"durable_available", "metadata_hash", b"metadata_hash", "node", b"node", "obstacles", b"obstacles", "peers", b"peers", "ring_hash", b"ring_hash", "shortages", b"shortages", "storage", b"storage", "uptime_ms", b"uptime_ms", "usage", b"usage", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counters", b"counters", "departed", b"departed", "durable_available", b"durable_available", "metadata_hash", b"metadata_hash", "node", b"node", "obstacles", b"obstacles", "peers", b"peers", "ring_hash", b"ring_hash", "shortages", b"shortages", "storage", b"storage", "uptime_ms", b"uptime_ms", "usage", b"usage", "version", b"version", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

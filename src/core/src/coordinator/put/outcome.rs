@@ -1,4 +1,4 @@
-//! The writes that a validator of outcomes is not even asked about (`docs/validators.md`).
+//! The writes that a validator of the level `stored` is not even asked about (`docs/validators.md`).
 //!
 //! Invariant: after a write that passes, the key has just the value that the validator was shown, or none, or is unchanged.
 
@@ -55,16 +55,6 @@ pub fn check_unchanged(local: &Object, judged: &Context) -> Result<(), PutError>
         return Ok(());
     }
     Err(conflict("the key changed while the validator ran"))
-}
-
-/// For a validator of the level `stored`.
-pub fn check_unpaused(properties: &Properties) -> Result<(), PutError> {
-    match properties.paused() {
-        None => Ok(()),
-        Some(reason) => Err(PutError::Unvalidated(format!(
-            "at the level `stored` it needs the bucket's resolver, but {reason}"
-        ))),
-    }
 }
 
 /// The sandbox may refuse a value before the resolver sees it, with a code of its own.

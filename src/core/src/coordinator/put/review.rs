@@ -6,7 +6,7 @@
 //! Invariant: a write is accepted only if it was accepted beside each previous value.
 
 use super::side_effect::{SideEffect, SideEffects};
-use crate::bucket::{Binding, Policy, Properties, ValidatorSight};
+use crate::bucket::{Binding, Policy, Properties};
 use crate::causality::version::{Content, Version};
 use crate::coordinator::request::{PutRequest, WriteKind};
 use crate::names::Key;
@@ -22,7 +22,8 @@ use bytes::Bytes;
 pub struct Review {
     key: Key,
     validator: Binding,
-    sight: ValidatorSight,
+    sees_writes: bool,
+    sees_outcomes: bool,
     write: ReviewedWrite,
     /// Those that have not been judged yet.
     previous: Vec<Version>,
@@ -38,7 +39,7 @@ pub struct Review {
     value_bytes_max: usize,
 }
 
-/// What the validator is shown. Only one of outcomes gets beyond the first.
+/// What the validator is shown. Only one of the level `stored` gets beyond the first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Write,
@@ -55,7 +56,7 @@ enum Side {
 }
 
 impl Review {
-    /// A client's write to a key with these live values, in canonical order. For an operation, and for a validator of outcomes,
+    /// A client's write to a key with these live values, in canonical order. For an operation, and for a validator of the level `stored`,
     /// `next` is what will be stored. None without a validator.
     pub fn of_client(
         request: &PutRequest,
@@ -110,7 +111,7 @@ impl Review {
         write.caller = request.terms.caller.clone();
         let mut review = *Self::new(&request.key, write, Vec::new(), properties)?;
         review.side_effects = SideEffects::new(request, next, previous, properties);
-        if has_hidden_change && review.sight == ValidatorSight::Stored && !request.terms.is_admin {
+        if has_hidden_change && properties.checks_unseen() && !request.terms.is_admin {
             review.side_effects.note_hidden_edit();
         }
         if properties.sees_writes() {
@@ -130,26 +131,10 @@ impl Review {
         if let Some((_, question)) = self.pending.last() {
             return Box::new(question.clone());
         }
-        let ask = match self.sight {
-            ValidatorSight::Bytes | ValidatorSight::Views => Ask::Validate(self.write.next.clone()),
-            ValidatorSight::Writes | ValidatorSight::Outcomes | ValidatorSight::Stored => {
-                let mut write = Box::new(self.write.clone());
-                write.previous = self.previous().cloned();
-                if self.stage == Stage::Echo {
-                    write.action = WriteAction::Put;
-                    write.operation = None;
-                    write.previous = Some(write.next.clone());
-                    write.next.metadata.clear(); // It would buy fuel too.
-                } else if let Stage::Delete(effect) = self.stage {
-                    if effect == SideEffect::NamedExpiry {
-                        write.previous = Some(write.next.clone());
-                    }
-                    write.action = WriteAction::Delete;
-                    write.operation = None;
-                    write.next = Version::value(Bytes::new(), write.next.written_at_ms);
-                }
-                Ask::Review(write)
-            }
+        let ask = if self.sees_writes {
+            Ask::Review(self.shown_write())
+        } else {
+            Ask::Validate(self.write.next.clone())
         };
         Box::new(Question {
             key: self.key.clone(),
@@ -216,6 +201,25 @@ impl Review {
         None
     }
 
+    fn shown_write(&self) -> Box<ReviewedWrite> {
+        let mut write = Box::new(self.write.clone());
+        write.previous = self.previous().cloned();
+        if self.stage == Stage::Echo {
+            write.action = WriteAction::Put;
+            write.operation = None;
+            write.previous = Some(write.next.clone());
+            write.next.metadata.clear(); // It would buy fuel too.
+        } else if let Stage::Delete(effect) = self.stage {
+            if effect == SideEffect::NamedExpiry {
+                write.previous = Some(write.next.clone());
+            }
+            write.action = WriteAction::Delete;
+            write.operation = None;
+            write.next = Version::value(Bytes::new(), write.next.written_at_ms);
+        }
+        write
+    }
+
     fn on_verdict(&mut self, answer: Answer) -> Option<Answer> {
         let Answer::Judged {
             mut judgement,
@@ -260,7 +264,7 @@ impl Review {
         }
         // Reading the value twice costs at most twice as much, so a cheap write needs no echo.
         self.stage = Stage::Echo;
-        self.sight >= ValidatorSight::Outcomes
+        self.sees_outcomes
             && matches!(self.write.action, WriteAction::Put | WriteAction::Apply)
             && self.fuel > self.question().allowance().fuel / 3
     }
@@ -315,19 +319,18 @@ impl Review {
         let mut review = Box::new(Self {
             key: key.clone(),
             validator: properties.validator.clone()?,
-            sight: properties.validator_sight,
+            sees_writes: properties.sees_writes(),
+            sees_outcomes: properties.sees_outcomes(),
             write: ReviewedWrite {
                 is_document: properties.has_documents(),
+                checks_unseen: properties.checks_unseen(),
                 ..write
             },
             previous: Vec::new(),
             stage: Stage::Write,
             side_effects: SideEffects::default(),
             deletes: Vec::new(),
-            upgrader: properties
-                .upgrader()
-                .filter(|_| properties.paused().is_none())
-                .cloned(),
+            upgrader: properties.upgrader().cloned(),
             fuel: 0,
             pending: Vec::new(),
             value_bytes_max: properties.value_bytes_max,
@@ -378,7 +381,7 @@ fn view_of(siblings: Vec<Version>) -> Ask {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bucket::ValidatorMode;
+    use crate::bucket::{ValidatorMode, ValidatorSight};
     use crate::causality::context::Context;
     use crate::causality::dot::{Actor, Incarnation};
     use crate::causality::object::Object;
@@ -386,6 +389,7 @@ mod tests {
     use crate::coordinator::put::receipts::RecentReceipts;
     use crate::coordinator::put::step::{ClientWrite, LocalCopy, PutOrigin, PutStep};
     use crate::names::{BucketName, ClientId, Digest, Millis, NodeId, Now};
+    use crate::previous_release::PreviousRelease;
     use crate::reconcile::answer::Resolution;
 
     /// The resolver's answer about the previous value lacks the client's value, which would be lost.
@@ -396,6 +400,7 @@ mod tests {
             merge_on_put: true,
             validator: Some(Binding::new(Digest([2; 32]))),
             validator_sight: ValidatorSight::Writes,
+            previous_release: PreviousRelease::new([10].into_iter()),
             validator_mode: ValidatorMode::Warn,
             ..Properties::default()
         };
@@ -426,7 +431,6 @@ mod tests {
             },
         });
         assert!(matches!(first, PutStep::Ask(question) if matches!(question.ask, Ask::Resolve(_))));
-        put.on_timer();
         let last = match put.on_timer() {
             PutStep::Ask(_) => put.on_answer(Answer::Resolved {
                 resolution: Resolution::Merged("a+b".into()),

@@ -2,7 +2,7 @@
 //!
 //! Whoever may delete a value may do anything to it, so each of these has to pass the validator as a delete.
 
-use crate::bucket::{Properties, ValidatorSight};
+use crate::bucket::Properties;
 use crate::causality::version::Version;
 use crate::coordinator::request::{PutRequest, WriteKind};
 use crate::limits::writes::GUARDED_ROOM_PARTS;
@@ -63,8 +63,8 @@ impl SideEffects {
         if !properties.sees_outcomes() || next.is_tombstone() {
             return Self::default();
         }
-        let guards_change = properties.validator_sight == ValidatorSight::Stored
-            && live.iter().all(|value| value.content != next.content);
+        let guards_change =
+            properties.checks_unseen() && live.iter().all(|value| value.content != next.content);
         let changes_state = guards_change
             && properties.data_type.is_some()
             && request.terms.kind == WriteKind::Operation;
@@ -80,7 +80,10 @@ impl SideEffects {
                 .then_some(usual_end_ms),
             guards_bytes: guards_change && !properties.has_one_state() && !request.terms.is_admin,
             guards_integers: guards_change && !request.terms.is_admin,
-            guards_state: changes_state && !properties.has_built_in_resolver,
+            // An exact state records every operation, so each would count.
+            guards_state: changes_state
+                && !properties.has_built_in_resolver
+                && !properties.is_exact(),
             grown_state_bytes: if changes_state && bytes(next) > live.iter().map(bytes).sum() {
                 bytes(next)
             } else {

@@ -46,6 +46,7 @@ mod slow_disks;
 mod summary;
 mod trees;
 mod upkeep;
+mod validators;
 mod worn_keys;
 mod zones;
 

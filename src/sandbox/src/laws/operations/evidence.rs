@@ -96,7 +96,6 @@ impl HistoryEvidence {
             digest: plugin,
             fuel: self.fuel.min(FUEL_MAX),
             value_bytes_max: self.value_bytes_max.min(VALUE_BYTES_MAX),
-            validator: None,
             is_resolver: true,
             is_validator: false,
             is_upcaster: false,

@@ -121,7 +121,6 @@ impl<'a> Search<'a> {
             digest,
             fuel: FUEL_DEFAULT,
             value_bytes_max: VALUE_BYTES_MAX,
-            validator: None,
             is_resolver: true,
             is_validator: false,
             is_upcaster: admitted.is_upcaster,

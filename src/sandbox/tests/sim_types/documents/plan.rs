@@ -64,7 +64,11 @@ pub fn draw(seed: u64) -> (Start, Vec<Move>) {
         .copied();
     let start = Start {
         seed,
-        setting: Setting::draw(resolver, validator >= Some(Writes), rng),
+        setting: Setting::draw(
+            resolver,
+            validator.is_some_and(ValidatorSight::sees_writes),
+            rng,
+        ),
         quorums: *[&Quorums::ALL[..], &[Quorums::One, Quorums::Sloppy]]
             .concat()
             .choose(rng)

@@ -3,6 +3,7 @@
 //! Invariant: the first key of a page is always dealt with, so no key blocks the feed.
 
 use crate::admission::deadline::Deadline;
+use crate::kv::merge_review::MergeReview;
 use crate::kv::view::{RETRY_PAUSE, Viewer};
 use crate::plugins::host::PluginHost;
 use crate::status;
@@ -19,6 +20,7 @@ pub struct EventWriter<'a> {
     host: &'a PluginHost,
     bucket: &'a BucketName,
     viewer: Option<Viewer>,
+    check: Option<MergeReview>,
     deadline: Deadline,
     fuel: u64,
 }
@@ -41,6 +43,7 @@ impl<'a> EventWriter<'a> {
             host,
             bucket,
             viewer,
+            check: MergeReview::new(&host.node, bucket, is_raw),
             deadline,
             fuel: 0,
         }
@@ -109,7 +112,27 @@ impl<'a> EventWriter<'a> {
         } = found.value.clone();
         let mut is_worth_retrying = false;
         let deleted = shown.versions.is_empty();
-        if let Some(viewer) = &self.viewer {
+        if let Some(check) = &self.check {
+            let values = (&mut shown.versions, &mut shown.resolved);
+            let timeout_ms = self.deadline.left_ms() / 2;
+            match check
+                .apply(self.host, &key, found.object, values, timeout_ms)
+                .await
+            {
+                Ok(checked) => {
+                    self.fuel += checked.fuel;
+                    is_worth_retrying = checked.passing_failure.is_some();
+                    error = error.or(checked.passing_failure);
+                }
+                Err(failure) => {
+                    is_worth_retrying = failure.code() == Code::Unavailable;
+                    error = Some(failure.message().to_owned());
+                    shown.versions.clear();
+                }
+            }
+        }
+        let is_withheld = !deleted && shown.versions.is_empty();
+        if let Some(viewer) = self.viewer.as_ref().filter(|_| !is_withheld) {
             let viewed = viewer
                 .show(
                     self.host,

@@ -550,8 +550,7 @@ export type Bucket = Message<"rejoin.v1.Bucket"> & {
   upgrades: PluginUpgrade[];
 
   /**
-   * The validator's level, which decides what it is shown: `stored`, `outcomes`, `writes`, `views`, or `bytes` if it declares
-   * none. Empty without a validator.
+   * The validator's level, which decides what it is shown: `stored` or `views`. Empty without a validator.
    *
    * @generated from field: string validator_level = 25;
    */

@@ -6,7 +6,7 @@ use super::{Phase, Preparation};
 use crate::causality::object::Object;
 use crate::causality::version::Version;
 use crate::coordinator::merge::Merge;
-use crate::coordinator::put::outcome::{check_unpaused, unmergeable, upgrade_refusal};
+use crate::coordinator::put::outcome::{unmergeable, upgrade_refusal};
 use crate::coordinator::put::step::PutStep;
 use crate::coordinator::put::validation::unvalidated;
 use crate::coordinator::request::PutError;
@@ -19,9 +19,6 @@ impl Preparation {
         let Some(binding) = self.properties.upgrader().cloned() else {
             return self.validate();
         };
-        if let Err(error) = check_unpaused(&self.properties) {
-            return self.refuse_or_warn(error);
-        }
         if self.version().is_tombstone() {
             return self.validate();
         }
@@ -43,13 +40,7 @@ impl Preparation {
             } => {
                 self.upgraded =
                     Some(current.value).filter(|value| Some(value) != self.version().bytes());
-                if self.upgraded.is_none() || self.properties.merge_on_put {
-                    return self.validate();
-                }
-                PutError::Refused {
-                    code: "old-format".to_owned(),
-                    message: "the value has an old format, and is not upgraded while merge on put is off; send the current format".to_owned(),
-                }
+                return self.validate();
             }
             Answer::Viewed {
                 view: Err(refusal), ..
@@ -63,7 +54,10 @@ impl Preparation {
             }
             _ => PutError::Unvalidated("the resolver answered another question".to_owned()),
         };
-        self.refuse_or_warn(error)
+        match self.enforce(error) {
+            Ok(()) => self.validate(),
+            Err(error) => self.fail(error),
+        }
     }
 
     /// Stores the upgraded form of a put that replaces all of the key's values.
@@ -105,14 +99,6 @@ impl Preparation {
                 .find(|stored| rejoin_json::read_alike(stored, merged))
         {
             *merged = stored.clone();
-        }
-    }
-
-    /// Fails the put, unless the validator only warns.
-    fn refuse_or_warn(&mut self, error: PutError) -> PutStep {
-        match self.enforce(error) {
-            Ok(()) => self.validate(),
-            Err(error) => self.fail(error),
         }
     }
 }

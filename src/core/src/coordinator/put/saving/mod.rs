@@ -6,7 +6,7 @@
 
 mod draft;
 
-use super::outcome::{check_unpaused, conflict, upgrade_refusal};
+use super::outcome::{conflict, upgrade_refusal};
 use super::replication::Acknowledgements;
 use super::review::Review;
 use super::step::{ClientWrite, LocalCopy, PutStep, ReadPurpose};
@@ -409,7 +409,6 @@ impl Saving {
         {
             None => self.review(attempt),
             Some((binding, value)) => {
-                check_unpaused(&self.properties)?;
                 let question = self.question(
                     binding,
                     Ask::Upgrade {

@@ -1,0 +1,102 @@
+//! The level `stored`: when a validator moves to it, and what its writes say while a plugin is busy.
+
+use super::cluster::{Cluster, key, node};
+use super::upkeep::cluster;
+use rejoin_core::bucket::{Binding, Policy, ValidatorSight};
+use rejoin_core::causality::context::Context;
+use rejoin_core::causality::version::Version;
+use rejoin_core::coordinator::request::{PutError, PutRequest, Rejection, Ttl};
+use rejoin_core::machine::event::Event;
+use rejoin_core::names::{ClientId, Digest};
+use rejoin_core::previous_release::PreviousRelease;
+use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement};
+use rejoin_core::reconcile::question::{Ask, Question};
+use rejoin_core::reconcile::review::WriteAction;
+use rejoin_core::reconcile::update::StateView;
+
+/// A validator that forbids deletes, and a resolver that has no time to merge.
+fn guest(question: &Question) -> Answer {
+    let judged = |judgement| Answer::Judged { judgement, fuel: 1 };
+    match &question.ask {
+        Ask::Review(write) if write.action == WriteAction::Delete => judged(Judgement::Refused {
+            code: "kept".to_owned(),
+            message: String::new(),
+        }),
+        Ask::Review(_) => judged(Judgement::Accepted),
+        Ask::Upgrade { value, .. } => Answer::Viewed {
+            view: Ok(StateView {
+                value: value.bytes().unwrap().clone(),
+                content_type: String::new(),
+            }),
+            fuel: 1,
+        },
+        _ => Answer::Failed(GuestFailure::Busy),
+    }
+}
+
+fn guarded(declared: ValidatorSight) -> Cluster {
+    let mut cluster = cluster(&["a", "b", "c"]);
+    cluster.guest = Some(guest);
+    cluster.edit("notes", |bucket| {
+        bucket.policy = Policy::Siblings;
+        bucket.merge_on_put = false;
+        bucket.validator = Some(Binding::new(Digest([1; 32])));
+        bucket.validator_sight = declared;
+    });
+    cluster
+}
+
+fn put(cluster: &mut Cluster, name: &str, ttl: Ttl) -> Result<(), PutError> {
+    let value = Version::value("1", 0);
+    let mut request = PutRequest::new(key("notes", name), Context::default(), value);
+    request.ttl = ttl;
+    request.terms.caller = Some("anna".into());
+    let event = Event::Put {
+        client: ClientId(1),
+        request: Box::new(request),
+        timeout_ms: 5_000,
+    };
+    cluster.step(&node("a"), event);
+    cluster.deliver();
+    cluster.put_outcome.take().expect("an answer").map(drop)
+}
+
+fn rejection(outcome: Result<(), PutError>) -> Option<Rejection> {
+    match outcome {
+        Err(PutError::Rejected { kind, .. }) => Some(kind),
+        _ => None,
+    }
+}
+
+#[test]
+fn validator_of_writes_moves_to_stored_when_the_last_node_has_upgraded() {
+    let mut cluster = guarded(ValidatorSight::Writes);
+    let run = |cluster: &mut Cluster, versions: [u32; 2]| {
+        cluster.edit("notes", |bucket| {
+            bucket.previous_release = PreviousRelease::new(versions.into_iter());
+        });
+    };
+    run(&mut cluster, [11, 10]);
+    for _ in 0..2 {
+        assert_eq!(put(&mut cluster, "early", Ttl::Of(1_000)), Ok(()));
+    }
+
+    run(&mut cluster, [11, 11]);
+    let expiring = put(&mut cluster, "late", Ttl::Of(1_000));
+    assert!(matches!(expiring, Err(PutError::Refused { .. })));
+    assert_eq!(put(&mut cluster, "late", Ttl::Bucket), Ok(()));
+    let sibling = put(&mut cluster, "late", Ttl::Bucket);
+    assert_eq!(rejection(sibling), Some(Rejection::Conflict));
+}
+
+#[test]
+fn busy_resolver_is_no_conflict() {
+    let mut cluster = guarded(ValidatorSight::Stored);
+    cluster.edit("notes", |bucket| {
+        bucket.policy = Policy::Resolver(Binding::new(Digest([2; 32])));
+        bucket.merge_on_put = true;
+    });
+    assert_eq!(put(&mut cluster, "k", Ttl::Bucket), Ok(()));
+    let merged = put(&mut cluster, "k", Ttl::Bucket);
+    assert_eq!(rejection(merged), Some(Rejection::PluginUnavailable));
+}
