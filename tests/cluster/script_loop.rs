@@ -201,7 +201,7 @@ async fn released_script_gets_the_new_engine_only_on_request_and_shows_what_chan
     assert!(
         preview[0]["changes"]
             .to_string()
-            .contains("instead of whole writes")
+            .contains("instead of all that is stored")
     );
     let pushed = push(&harness, "newest.js", &source).await;
     assert_eq!(pushed["version"], "1.0.0");

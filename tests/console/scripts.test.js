@@ -227,7 +227,7 @@ test("the_validator_template_sees_outcomes_and_allows_deletes", async (t) => {
   const stricter = (await source.inputValue()).replace("10000", "10");
   await source.fill(stricter);
   await tryScript(page);
-  await see(card(page, "Law report"), "it sees outcomes");
+  await see(card(page, "Law report"), "it sees whole writes");
   await activate(page);
   await assert.rejects(cluster.put("notes", "long", '"more than ten"'), /too large/);
   const target = { bucket: "notes", key: base64("short") };
