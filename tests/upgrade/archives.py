@@ -95,6 +95,9 @@ def with_todays_upgrades(bucket: dict[str, Any]) -> dict[str, Any]:
 def differences(expected: Any, found: Any, path: str) -> Iterator[str]:
     if path.endswith("bucket list"):
         expected = [with_todays_upgrades(bucket) for bucket in expected]
+    if path.endswith("validator_level"):
+        # Each of the five levels of 0.5.0 has become one of two.
+        expected = {"bytes": "views", "writes": "stored", "outcomes": "stored"}.get(expected, expected)
     if path.endswith("plugin list"):
         # The releases list plugins in different orders.
         expected, found = (sorted(plugins, key=lambda plugin: plugin["digest"]) for plugins in (expected, found))
